@@ -45,7 +45,7 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("connector-sqlite", &["connect-api", "connector-jdbc", "wire"]),
     ("streams", &["client", "wire"]),
     ("sql-language", &["wire"]),
-    ("sql-functions", &["connect-api", "connect-transforms", "security", "sql-language", "wire"]),
+    ("sql-functions", &["connect-api", "security", "sql-language", "wire"]),
     ("sql-formats", &["connect-api", "connect-converters", "schema", "serdes", "sql-language", "wire"]),
     ("sql", &["sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
     ("sql-server", &["client", "security", "serdes", "service", "sql", "sql-formats", "sql-functions", "sql-language", "streams", "wire"]),

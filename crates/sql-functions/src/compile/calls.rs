@@ -1,0 +1,183 @@
+//! Calls of functions: the choice of the overload, the casts of the arguments, and the types of lambdas.
+
+use ottla_sql_language::ast::{Expr, ExprKind};
+use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value};
+use ottla_wire::common::suggest::closest;
+
+use super::builder::{Builder, Purpose, typed};
+use super::node::{Node, type_text};
+use crate::arguments::Arguments;
+use crate::catalog;
+use crate::context::{Code, Context};
+use crate::failure::{Outcome, fail};
+use crate::function::{Body, Folding, Function, FunctionKind, Setup};
+use crate::limits::check_type;
+use crate::signature::{Actual, Bindings, Declared, choose, joined};
+
+/// A call whose overload has been chosen.
+pub(super) struct Call {
+    pub(super) function: &'static Function,
+    pub(super) result: SqlType,
+    /// The arguments that are computed for each row.
+    pub(super) values: Vec<Code>,
+    types: Vec<Option<SqlType>>,
+    /// The positions among `values`, and the names, of the parameters for which NULL is a failure.
+    required: Vec<(usize, String)>,
+    lambdas: Vec<Code>,
+    literals: Vec<Value>,
+}
+
+pub(super) fn find(name: &str) -> SqlResult<&'static Function> {
+    catalog::function(name).ok_or_else(|| {
+        let similar = closest(&name.to_ascii_uppercase(), catalog::functions().iter().map(|function| function.name));
+        let hint = similar.map(|similar| format!(". Did you mean {similar}?")).unwrap_or_default();
+        SqlError::new(format!("Can't find any functions with the name '{name}'{hint}"))
+    })
+}
+
+impl Builder<'_> {
+    pub(super) fn call<'e>(&mut self, expr: &'e Expr, name: &str, arguments: &'e [Expr]) -> SqlResult<Node<'e>> {
+        let function = find(name)?;
+        if self.purpose != Purpose::Typing && function.kind != FunctionKind::Scalar {
+            let kind = if function.kind == FunctionKind::Table { "a table" } else { "an aggregate" };
+            return Err(SqlError::new(format!(
+                "Can't find any functions with the name '{name}' that can stand here: it is {kind} function"
+            )));
+        }
+        let call = self.resolve(function, arguments)?;
+        Ok(match function.kind {
+            FunctionKind::Aggregate => typed(expr, Some(call.folding(self)?.result_type)),
+            FunctionKind::Table => typed(expr, Some(call.result)),
+            FunctionKind::Scalar => scalar(expr, call),
+        })
+    }
+
+    pub(super) fn resolve(&mut self, function: &'static Function, arguments: &[Expr]) -> SqlResult<Call> {
+        // `COUNT(*)` counts a value that is never NULL.
+        let any_row = [Expr::literal(1_i64)];
+        let arguments = if arguments.is_empty() && function.name == "COUNT" { &any_row } else { arguments };
+        let (mut nodes, mut actuals) = (Vec::new(), Vec::new());
+        for argument in arguments {
+            let node = if let ExprKind::Lambda { .. } = argument.kind { typed(argument, None) } else { self.node(argument)? };
+            actuals.push(match (&argument.kind, &node.sql_type) {
+                (ExprKind::Lambda { parameters, .. }, _) => Actual::Lambda(parameters.len()),
+                (ExprKind::IntervalUnit(_), _) => Actual::Unit,
+                (_, sql_type) => sql_type.clone().map_or(Actual::Null, Actual::Typed),
+            });
+            nodes.push(node);
+        }
+        self.bind(function, nodes, &actuals)
+    }
+
+    fn bind(&mut self, function: &'static Function, nodes: Vec<Node>, actuals: &[Actual]) -> SqlResult<Call> {
+        let (signatures, mut bindings) = (function.signatures(), Bindings::default());
+        let signature = choose(&function.spelling(), &signatures, actuals, function.kind != FunctionKind::Aggregate)?;
+        let (mut values, mut types, mut required, mut lambdas, mut literals) = (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for (position, (formal, node)) in signature.formals_for(nodes.len()).into_iter().flatten().zip(nodes).enumerate() {
+            match &node.expr.kind {
+                ExprKind::Lambda { parameters, body } => {
+                    lambdas
+                        .push(self.lambda(&formal.declared, parameters, body, &mut bindings).map_err(|error| error.at(node.expr.place))?);
+                }
+                ExprKind::Literal(value) if formal.is_literal => literals.push(value.clone()),
+                _ if formal.is_literal => {
+                    let (name, position, expr) = (function.name, position + 1, node.expr);
+                    let message =
+                        format!("Parameter {position} passed to function {name} must be a literal constant, but was expression: '{expr}'");
+                    return Err(SqlError::new(message).at(expr.place));
+                }
+                kind => {
+                    let wanted = node.sql_type.as_ref().and_then(|actual| formal.declared.bind(actual, true, &mut bindings));
+                    let node = match (&wanted, kind) {
+                        (Some(wanted), _) if node.sql_type.as_ref() != Some(wanted) => {
+                            self.guard(node.cast(wanted, self.cast_mode())?, &wanted.to_string())
+                        }
+                        (_, ExprKind::Call { name, .. } | ExprKind::Dereference { field: name, .. }) => self.guard(node, name),
+                        _ => node,
+                    };
+                    required.extend(formal.refuses_null.then(|| (values.len(), formal.name.clone())));
+                    values.push(node.code);
+                    types.push(wanted);
+                }
+            }
+        }
+        let result = signature.result.resolve(&bindings)?;
+        check_type(&result)?;
+        Ok(Call { function, result, values, types, required, lambdas, literals })
+    }
+
+    fn lambda(&mut self, declared: &Declared, parameters: &[Name], body: &Expr, bindings: &mut Bindings) -> SqlResult<Code> {
+        let Declared::Lambda(inputs, result) = declared else { return Err(SqlError::new("A lambda cannot stand here.")) };
+        let inputs = inputs.iter().map(|input| input.resolve(bindings)).collect::<SqlResult<Vec<_>>>()?;
+        let outer = self.variables.len();
+        self.variables.extend(parameters.iter().cloned().zip(inputs.iter().cloned()));
+        let body = self.node(body);
+        self.variables.truncate(outer);
+        let body = body?;
+        if body.sql_type.as_ref().is_some_and(|actual| result.bind(actual, false, bindings).is_some()) {
+            return Ok(body.code);
+        }
+        let actual = type_text(body.sql_type.as_ref());
+        let given = format!("LAMBDA ({}) => {actual}", joined(&inputs));
+        Err(SqlError::new(match (&**result, result.resolve(bindings)) {
+            (Declared::Generic(name), Ok(bound)) => {
+                format!(
+                    "Found invalid instance of generic schema when mapping {declared} to {given}. Cannot map {name} to both {bound} and {actual}"
+                )
+            }
+            _ => format!("Cannot infer generics for {declared} from {given} because they do not have the same schema structure."),
+        }))
+    }
+}
+
+impl Call {
+    pub(super) fn folding(&self, builder: &Builder) -> SqlResult<Folding> {
+        let types = self.types.iter().map(|sql_type| sql_type.clone().or((self.function.name == "COUNT").then_some(SqlType::BigInt)));
+        let types = types.collect::<Option<Vec<_>>>().unwrap_or_default();
+        let (Body::Aggregate(set_up), Some((input, others))) = (self.function.body, types.split_first()) else {
+            return Err(SqlError::new(format!("{} needs arguments with a type. Cast NULL to the type that you mean.", self.function.name)));
+        };
+        set_up(&Setup { input, others, literals: Arguments(&self.literals), settings: builder.settings })
+    }
+}
+
+/// Computes the arguments and hands them to `action`. A few of them need no allocation.
+pub(super) fn with_values<R>(
+    codes: &[Code],
+    context: &mut Context,
+    action: impl FnOnce(Arguments, &mut Context) -> Outcome<R>,
+) -> Outcome<R> {
+    let (mut few, mut many) = ([const { Value::Null }; 4], Vec::new());
+    let values = few.get_mut(..codes.len()).unwrap_or_else(|| {
+        many.resize(codes.len(), Value::Null);
+        &mut many
+    });
+    for (value, code) in values.iter_mut().zip(codes) {
+        *value = code(context)?;
+        context.read(value)?;
+    }
+    action(Arguments(values), context)
+}
+
+fn scalar(expr: &Expr, call: Call) -> Node<'_> {
+    let Call { function, result, values, types, required, lambdas, .. } = call;
+    let prepared = if let Body::Prepared(prepare) = function.body { Some(prepare(&types)) } else { None };
+    Node::new(expr, result, move |context| {
+        with_values(&values, context, |arguments, context| {
+            if let Some((_, name)) = required.iter().find(|(position, _)| arguments.get(*position).is_null()) {
+                fail!("Failed to invoke function {}: {name} is NULL", function.name);
+            }
+            if !function.sees_null && arguments.0.iter().any(Value::is_null) {
+                return Ok(Value::Null);
+            }
+            let outcome = match (function.body, &prepared) {
+                (Body::Plain(body), _) => body(arguments),
+                (Body::Lambda(body), _) => body(arguments, &lambdas, context),
+                (_, Some(body)) => body(arguments),
+                _ => fail!("{} is not a scalar function", function.name),
+            };
+            let made = outcome.and_then(|value| context.made(value));
+            made.map_err(|failure| failure.within(format_args!("Failed to invoke function {}", function.name)))
+        })
+    })
+}

@@ -1,0 +1,247 @@
+//! The compiler, and the three kinds of thing that it makes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_sql_language::ast::{Expr, ExprKind};
+use ottla_sql_language::{LogicalSchema, Name, SqlError, SqlResult, SqlType, Value, quoted};
+
+use super::builder::{Builder, Columns, Purpose};
+use super::calls::{Call, find, with_values};
+use crate::arguments::Arguments;
+use crate::cast::coerce;
+use crate::context::{Code, Context};
+use crate::failure::{Outcome, Report};
+use crate::function::{Body, Folding, FunctionKind};
+use crate::java;
+use crate::settings::Settings;
+
+/// Types and compiles expressions over rows with given columns. Column references must be unqualified.
+pub struct Compiler<'a> {
+    columns: Columns,
+    settings: &'a Settings,
+    purpose: Purpose,
+}
+
+impl<'a> Compiler<'a> {
+    /// For rows that hold the **value** columns of `schema` in order. As in ksqlDB, the caller adds keys
+    /// and pseudo-columns to the value.
+    pub fn new(schema: &LogicalSchema, settings: &'a Settings) -> Compiler<'a> {
+        Compiler::with_columns(schema.value().map(|column| (column.name.clone(), column.sql_type.clone())), settings)
+    }
+
+    /// For rows that hold `columns` in order. Of two with one name the first counts.
+    pub fn with_columns(columns: impl IntoIterator<Item = (impl Into<Name>, SqlType)>, settings: &'a Settings) -> Compiler<'a> {
+        let mut by_name = Columns::new();
+        for (index, (name, sql_type)) in columns.into_iter().enumerate() {
+            by_name.entry(name.into()).or_insert((index, sql_type));
+        }
+        Compiler { columns: by_name, settings, purpose: Purpose::Running }
+    }
+
+    /// Follows ksqlDB's rule for pull queries, in which a failure of a part makes the whole expression NULL.
+    pub fn for_pull_query(self) -> Compiler<'a> {
+        Compiler { purpose: Purpose::Pulling, ..self }
+    }
+
+    fn builder(&self, purpose: Purpose) -> Builder<'_> {
+        Builder { columns: &self.columns, settings: self.settings, purpose, variables: Vec::new(), used: BTreeSet::new() }
+    }
+
+    /// Returns the type of `expression`, which may call aggregate and table functions. As in ksqlDB, it
+    /// does not look into casts and most predicates, so [`Compiler::compile`] can still refuse it.
+    pub fn type_of(&self, expression: &Expr) -> SqlResult<Option<SqlType>> {
+        Ok(self.builder(Purpose::Typing).node(expression)?.sql_type)
+    }
+
+    /// Compiles a scalar expression. `role` is what errors call it: `Select`, `Predicate` and so on.
+    pub fn compile(&self, expression: &Expr, role: &str) -> SqlResult<Compiled> {
+        let mut builder = self.builder(self.purpose);
+        let node = builder.node(expression).map_err(|error| {
+            let role = if self.purpose == Purpose::Pulling { "expression" } else { role };
+            let cause = error.message.strip_suffix('.').unwrap_or(&error.message);
+            SqlError { message: format!("Invalid {role}: {cause}. expression: {expression}"), ..error }
+        })?;
+        Ok(Compiled { sql_type: node.sql_type, code: node.code, columns: builder.used.into_iter().collect() })
+    }
+
+    /// Compiles a call of an aggregate function, with the expressions that are its arguments.
+    pub fn aggregate(&self, call: &Expr) -> SqlResult<Aggregate> {
+        let (resolved, builder) = self.resolve(call, FunctionKind::Aggregate)?;
+        let folding = resolved.folding(&builder).map_err(|error| error.at(call.place))?;
+        Ok(Aggregate { folding, arguments: resolved.values.into(), columns: builder.used.into_iter().collect() })
+    }
+
+    /// Compiles a call of a table function, with the expressions that are its arguments.
+    pub fn table_function(&self, call: &Expr) -> SqlResult<TableFunction> {
+        let (Call { function, result, values, .. }, builder) = self.resolve(call, FunctionKind::Table)?;
+        let Body::Table(body) = function.body else { return Err(SqlError::new(format!("{call} is not a table function."))) };
+        Ok(TableFunction {
+            name: function.name,
+            sql_type: result,
+            body,
+            arguments: values.into(),
+            columns: builder.used.into_iter().collect(),
+        })
+    }
+
+    /// A failure of an argument makes that argument NULL, as if an earlier step had computed it.
+    fn resolve(&self, call: &Expr, kind: FunctionKind) -> SqlResult<(Call, Builder<'_>)> {
+        let mut builder = self.builder(self.purpose);
+        let resolved = match &call.kind {
+            ExprKind::Call { name, arguments } if find(name)?.kind == kind => builder.resolve(find(name)?, arguments),
+            _ => Err(SqlError::new(format!("{call} is not a call of the right kind of function."))),
+        };
+        let mut resolved = resolved.map_err(|error| error.at(call.place))?;
+        for argument in &mut resolved.values {
+            let code = argument.clone();
+            *argument = Arc::new(move |context| code(context).or_else(|failure| context.recover(failure)));
+        }
+        Ok((resolved, builder))
+    }
+}
+
+/// A scalar expression, ready to run. It is cheap to clone.
+#[derive(Clone)]
+pub struct Compiled {
+    sql_type: Option<SqlType>,
+    code: Code,
+    columns: Arc<[usize]>,
+}
+
+impl Compiled {
+    /// The type of its values, which a bare `NULL` does not have.
+    pub fn sql_type(&self) -> Option<&SqlType> {
+        self.sql_type.as_ref()
+    }
+
+    /// The indexes of the columns that it reads, in ascending order.
+    pub fn columns(&self) -> &[usize] {
+        &self.columns
+    }
+
+    /// Returns the value for `row`. If the expression fails, the value is NULL and `report` hears why.
+    /// A failure in a cast, in a constructor or in a call that is an argument makes only that part NULL.
+    pub fn evaluate(&self, row: &[Value], report: Report) -> Value {
+        let outcome = (self.code)(&mut Context::new(row, report));
+        outcome.map_err(report).unwrap_or_default()
+    }
+
+    /// Returns whether the value for `row` is TRUE.
+    pub fn holds(&self, row: &[Value], report: Report) -> bool {
+        self.evaluate(row, report).as_bool() == Some(true)
+    }
+}
+
+/// A call of an aggregate function, whose state is a value of [`Aggregate::state_type`]. It is cheap to clone.
+#[derive(Clone)]
+pub struct Aggregate {
+    folding: Folding,
+    arguments: Arc<[Code]>,
+    columns: Arc<[usize]>,
+}
+
+impl Aggregate {
+    pub fn state_type(&self) -> &SqlType {
+        &self.folding.state_type
+    }
+
+    pub fn result_type(&self) -> &SqlType {
+        &self.folding.result_type
+    }
+
+    /// The indexes of the columns that it reads, in ascending order.
+    pub fn columns(&self) -> &[usize] {
+        &self.columns
+    }
+
+    /// Returns whether rows can be taken out again, which an aggregation of a table needs.
+    pub fn can_undo(&self) -> bool {
+        self.folding.fold.can_undo()
+    }
+
+    /// Returns the state of a group without rows.
+    pub fn init(&self) -> Value {
+        self.folding.fold.init()
+    }
+
+    /// Evaluates the arguments over `row` and adds them to `state`. After a failure the state is as it
+    /// was, and the query must stop if the failure [is fatal](crate::Failure::is_fatal).
+    pub fn add(&self, state: &mut Value, row: &[Value], report: Report) {
+        let outcome = with_values(&self.arguments, &mut Context::new(row, report), |arguments, _| self.folding.fold.add(state, arguments));
+        outcome.unwrap_or_else(report);
+    }
+
+    /// Takes `row` out of `state` again.
+    pub fn undo(&self, state: &mut Value, row: &[Value], report: Report) {
+        let outcome = with_values(&self.arguments, &mut Context::new(row, report), |arguments, _| self.folding.fold.undo(state, arguments));
+        outcome.unwrap_or_else(report);
+    }
+
+    /// Joins the state of a later session to `state`.
+    pub fn merge(&self, state: &mut Value, other: &Value, report: Report) {
+        self.folding.fold.merge(state, other).unwrap_or_else(report);
+    }
+
+    /// Returns what the query shows for `state`.
+    pub fn result(&self, state: &Value) -> Value {
+        self.folding.fold.result(state)
+    }
+}
+
+/// A call of a table function. It is cheap to clone.
+#[derive(Clone)]
+pub struct TableFunction {
+    name: &'static str,
+    sql_type: SqlType,
+    body: fn(Arguments) -> Outcome<Vec<Value>>,
+    arguments: Arc<[Code]>,
+    columns: Arc<[usize]>,
+}
+
+impl TableFunction {
+    /// The type of each value that it gives.
+    pub fn sql_type(&self) -> &SqlType {
+        &self.sql_type
+    }
+
+    /// The indexes of the columns that it reads, in ascending order.
+    pub fn columns(&self) -> &[usize] {
+        &self.columns
+    }
+
+    /// Returns one value for each row that `row` turns into, and none after a failure.
+    pub fn apply(&self, row: &[Value], report: Report) -> Vec<Value> {
+        let body = |arguments: Arguments, _: &mut Context| if arguments.get(0).is_null() { Ok(Vec::new()) } else { (self.body)(arguments) };
+        let outcome = with_values(&self.arguments, &mut Context::new(row, report), body);
+        outcome
+            .map_err(|failure| report(failure.within(format_args!("Table function {} threw an exception", self.name))))
+            .unwrap_or_default()
+    }
+}
+
+/// Evaluates an expression without columns and fits it to the column `name`, as `INSERT VALUES` and the
+/// keys of pull queries do. `operation` is what errors call the statement, such as `insert value`.
+pub fn resolve_constant(expression: &Expr, name: &str, to: &SqlType, operation: &str, settings: &Settings) -> SqlResult<Value> {
+    let refuse = |message: String| Err(SqlError::new(message).at(expression.place));
+    if expression.walk().any(|part| matches!(part.kind, ExprKind::Column { .. })) {
+        return refuse(format!("Unsupported column reference in {operation}: {expression}"));
+    }
+    let compiled = Compiler::new(&LogicalSchema::new(Vec::new()), settings).compile(expression, operation)?;
+    let mut first_failure = None;
+    let value = compiled.evaluate(&[], &mut |failure| _ = first_failure.get_or_insert(failure));
+    if let Some(failure) = first_failure {
+        return refuse(failure.to_string());
+    }
+    let Some(from) = compiled.sql_type() else { return Ok(Value::Null) };
+    if let Some(fitted) = coerce(&value, from, to) {
+        return Ok(fitted);
+    }
+    let hint = match (from, to) {
+        (SqlType::String, SqlType::Timestamp) => ". Timestamp format must be yyyy-mm-ddThh:mm:ss[.S]",
+        (SqlType::String, SqlType::Time) => ". Time format must be hh:mm:ss[.S]",
+        (SqlType::String, SqlType::Date) => ". Date format must be yyyy-mm-dd",
+        _ => "",
+    };
+    refuse(format!("Expected type {to} for field {} but got {}({}){hint}", quoted(name), from.base_name(), java::text(&value, from)?))
+}

@@ -1,0 +1,58 @@
+//! A part of an expression that has been typed and compiled.
+
+use std::sync::Arc;
+
+use ottla_sql_language::ast::Expr;
+use ottla_sql_language::{SqlResult, SqlType, Value};
+
+use crate::cast::{self, Mode};
+use crate::context::{Code, Context};
+use crate::failure::Outcome;
+
+pub(super) struct Node<'e> {
+    pub(super) expr: &'e Expr,
+    pub(super) sql_type: Option<SqlType>,
+    pub(super) code: Code,
+    /// The value, if it is the same for every row.
+    pub(super) constant: Option<Value>,
+    /// What a constructor holds, before it is converted. The keys of a map come before its values.
+    pub(super) parts: Vec<Node<'e>>,
+}
+
+impl<'e> Node<'e> {
+    pub(super) fn new(expr: &'e Expr, sql_type: SqlType, code: impl Fn(&mut Context) -> Outcome + Send + Sync + 'static) -> Node<'e> {
+        Node { expr, sql_type: Some(sql_type), code: Arc::new(code), constant: None, parts: Vec::new() }
+    }
+
+    pub(super) fn constant(expr: &'e Expr, sql_type: Option<SqlType>, value: Value) -> Node<'e> {
+        Node { expr, sql_type, constant: Some(value.clone()), code: Arc::new(move |_| Ok(value.clone())), parts: Vec::new() }
+    }
+
+    /// Converts the values to `to`. A constant is converted once, unless that fails.
+    pub(super) fn cast(&self, to: &SqlType, mode: Mode) -> SqlResult<Node<'e>> {
+        let Some(from) = self.sql_type.clone().filter(|from| from != to) else {
+            return Ok(Node {
+                sql_type: Some(to.clone()),
+                code: self.code.clone(),
+                constant: self.constant.clone(),
+                parts: Vec::new(),
+                ..*self
+            });
+        };
+        cast::check(&from, to)?;
+        if let Some(Ok(value)) = self.constant.as_ref().map(|value| cast::convert(value, &from, to, mode)) {
+            return Ok(Node::constant(self.expr, Some(to.clone()), value));
+        }
+        let (code, target) = (self.code.clone(), to.clone());
+        Ok(Node::new(self.expr, to.clone(), move |context| {
+            let value = code(context)?;
+            context.read(&value)?;
+            context.made(cast::convert(&value, &from, &target, mode)?)
+        }))
+    }
+}
+
+/// Prints a type as ksqlDB's messages do.
+pub(super) fn type_text(sql_type: Option<&SqlType>) -> String {
+    sql_type.map_or_else(|| "null".to_owned(), ToString::to_string)
+}

@@ -1,0 +1,184 @@
+//! Comparisons, `BETWEEN`, `IN` and `LIKE`. As in ksqlDB, a comparison with NULL is false, not NULL.
+
+use std::cmp::Ordering;
+use std::collections::HashSet;
+
+use ottla_sql_language::ast::{ComparisonOperator, Expr};
+use ottla_sql_language::{SqlError, SqlResult, SqlType, Value};
+use regex::Regex;
+
+use super::common_type::unify;
+use super::node::Node;
+use crate::arguments::double;
+use crate::cache::Cache;
+use crate::cast::{self, Mode};
+use crate::context::{Code, Context};
+use crate::failure::{Failure, Outcome, fail};
+use crate::time::calendar::DAY_MS;
+use crate::{decimal, java};
+
+/// An operator with its right side.
+struct Test {
+    operator: ComparisonOperator,
+    right: Code,
+    /// The type of time as which a string on either side is read.
+    time: Option<SqlType>,
+}
+
+pub(super) fn comparison<'e>(expr: &'e Expr, left: Node, tests: &[(ComparisonOperator, Node)]) -> SqlResult<Node<'e>> {
+    let tests = tests.iter().map(|(operator, right)| Test::new(&left, *operator, right)).collect::<SqlResult<Vec<_>>>()?;
+    let left = left.code;
+    Ok(Node::new(expr, SqlType::Boolean, move |context| {
+        let left = left(context)?;
+        for test in &tests {
+            if !test.holds(&left, context)? {
+                return Ok(false.into());
+            }
+        }
+        Ok(true.into())
+    }))
+}
+
+impl Test {
+    fn new(left: &Node, operator: ComparisonOperator, right: &Node) -> SqlResult<Test> {
+        use ComparisonOperator::{
+            Equal, GreaterThan, GreaterThanOrEqual, IsDistinctFrom, IsNotDistinctFrom, LessThan, LessThanOrEqual, NotEqual,
+        };
+        use SqlType::{Array, Boolean, Date, Map, Struct, Timestamp};
+        let (Some(left_type), Some(right_type)) = (&left.sql_type, &right.sql_type) else {
+            let [left, right] = [&left.sql_type, &right.sql_type].map(|sql_type| sql_type.as_ref().map_or("NULL", SqlType::base_name));
+            let symbol = operator.symbol();
+            return Err(SqlError::new(format!(
+                "Comparison with NULL not supported: {left} {symbol} {right}\nUse 'IS NULL' or 'IS NOT NULL' instead."
+            )));
+        };
+        let is_alike = left_type.base_name() == right_type.base_name();
+        let is_valid = match (left_type, right_type) {
+            (Boolean | Array(_) | Map(..) | Struct(_), _) => {
+                is_alike && matches!(operator, Equal | NotEqual | IsDistinctFrom | IsNotDistinctFrom)
+            }
+            (Date | Timestamp, Date | Timestamp) => true,
+            (SqlType::String, other) | (other, SqlType::String) => is_alike || other.is_time(),
+            _ => is_alike || left_type.is_number() && right_type.is_number(),
+        };
+        if !is_valid {
+            let name = match operator {
+                Equal => "EQUAL",
+                NotEqual => "NOT_EQUAL",
+                LessThan => "LESS_THAN",
+                LessThanOrEqual => "LESS_THAN_OR_EQUAL",
+                GreaterThan => "GREATER_THAN",
+                GreaterThanOrEqual => "GREATER_THAN_OR_EQUAL",
+                IsDistinctFrom => "IS_DISTINCT_FROM",
+                IsNotDistinctFrom => "IS_NOT_DISTINCT_FROM",
+            };
+            return Err(SqlError::new(format!("Cannot compare {} ({left_type}) to {} ({right_type}) with {name}.", left.expr, right.expr)));
+        }
+        // A constant is converted once where that cannot change the outcome.
+        let is_printed_double =
+            |value: &Value| double(value).and_then(|near| Ok(decimal::of(&near.into())? == decimal::of(value)?)) == Ok(true);
+        let converts = match &right.constant {
+            Some(Value::String(_)) => left_type.is_time(),
+            Some(value @ Value::Decimal(_)) => *left_type == SqlType::Double && is_printed_double(value),
+            _ => false,
+        };
+        let time = [left_type, right_type].into_iter().find(|side| side.is_time()).cloned();
+        Ok(Test { operator, right: if converts { right.cast(left_type, Mode::Explicit)?.code } else { right.code.clone() }, time })
+    }
+
+    fn holds(&self, left: &Value, context: &mut Context) -> Outcome<bool> {
+        let right = (self.right)(context)?;
+        if left.is_null() || right.is_null() {
+            let are_both = left.is_null() && right.is_null();
+            return Ok(self.operator == if are_both { ComparisonOperator::IsNotDistinctFrom } else { ComparisonOperator::IsDistinctFrom });
+        }
+        context.read(left)?;
+        // Only NaN has no order, and is neither equal nor unequal to anything.
+        Ok(self.order(left, &right)?.is_some_and(|order| match self.operator {
+            ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom => order.is_eq(),
+            ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom => order.is_ne(),
+            ComparisonOperator::LessThan => order.is_lt(),
+            ComparisonOperator::LessThanOrEqual => order.is_le(),
+            ComparisonOperator::GreaterThan => order.is_gt(),
+            ComparisonOperator::GreaterThanOrEqual => order.is_ge(),
+        }))
+    }
+
+    fn order(&self, left: &Value, right: &Value) -> Outcome<Option<Ordering>> {
+        Ok(Some(match (left, right, &self.time) {
+            (_, _, Some(time)) => milliseconds(left, time)?.cmp(&milliseconds(right, time)?),
+            (Value::Decimal(left), Value::Decimal(right), _) => left.cmp(right),
+            (Value::Decimal(_), ..) | (_, Value::Decimal(_), _) => decimal::of(left)?.cmp(&decimal::of(right)?),
+            (Value::Double(_), ..) | (_, Value::Double(_), _) => return Ok(double(left)?.partial_cmp(&double(right)?)),
+            (Value::Integer(_) | Value::BigInt(_), ..) => left.as_i64().cmp(&right.as_i64()),
+            (Value::Array(_) | Value::Map(_) | Value::Struct(_), ..) => (left != right).cmp(&false),
+            _ => java::compare(left, right)?,
+        }))
+    }
+}
+
+fn milliseconds(value: &Value, time: &SqlType) -> Outcome<i64> {
+    match value {
+        Value::Date(days) => Ok(i64::from(*days) * DAY_MS),
+        Value::Time(ms) => Ok((*ms).into()),
+        Value::Timestamp(ms) => Ok(*ms),
+        Value::String(_) => milliseconds(&cast::convert(value, &SqlType::String, time, Mode::Explicit)?, time),
+        _ => Err(Failure::wrong_type()),
+    }
+}
+
+/// The first of the items is the value that is looked for.
+pub(super) fn membership<'e>(expr: &'e Expr, items: &[Node<'e>], guard: &dyn Fn(Node<'e>) -> Node<'e>) -> SqlResult<Node<'e>> {
+    let Some((_, converted)) = unify(items, Mode::Explicit)? else { return Ok(Node::constant(expr, Some(SqlType::Boolean), false.into())) };
+    let mut converted =
+        converted.into_iter().zip(items).map(|(node, item)| if node.sql_type == item.sql_type { node } else { guard(node) });
+    let wanted = converted.next().ok_or_else(Failure::wrong_type)?.code;
+    let (constants, others): (Vec<Node>, Vec<Node>) = converted.partition(|item| item.constant.is_some());
+    let constants: HashSet<Value> = constants.into_iter().filter_map(|item| item.constant).map(without_scale).collect();
+    let others: Vec<Code> = others.into_iter().map(|item| item.code).collect();
+    Ok(Node::new(expr, SqlType::Boolean, move |context| {
+        let wanted = without_scale(wanted(context)?);
+        context.read(&wanted)?;
+        let mut is_found = constants.contains(&wanted);
+        for other in &others {
+            is_found |= without_scale(other(context)?) == wanted;
+        }
+        Ok((is_found && !wanted.is_null()).into())
+    }))
+}
+
+fn without_scale(value: Value) -> Value {
+    if let Value::Decimal(number) = value { number.normalized().into() } else { value }
+}
+
+pub(super) fn like<'e>(expr: &'e Expr, value: Node, pattern: Node, escape: Option<char>) -> SqlResult<Node<'e>> {
+    for side in [&value, &pattern] {
+        if let Some(other) = side.sql_type.as_ref().filter(|sql_type| **sql_type != SqlType::String) {
+            return Err(SqlError::new(format!("LIKE needs strings, but {} is {other}.", side.expr)).at(side.expr.place));
+        }
+    }
+    let (value, pattern, patterns) = (value.code, pattern.code, Cache::new(move |pattern| like_regex(pattern, escape)));
+    Ok(Node::new(expr, SqlType::Boolean, move |context| {
+        let (value, pattern) = (value(context)?, pattern(context)?);
+        context.read(&value)?;
+        let (Some(text), Some(pattern)) = (value.as_str(), pattern.as_str()) else { fail!("An operand of LIKE is NULL") };
+        patterns.with(pattern, |regex| Ok(regex.is_match(text).into()))
+    }))
+}
+
+/// Differs: in ksqlDB the wildcards do not match the end of a line, so `'%error%'` misses a stack trace.
+fn like_regex(pattern: &str, escape: Option<char>) -> Outcome<Regex> {
+    let (mut characters, mut regex) = (pattern.chars(), String::from(r"(?s)\A"));
+    let literal = |character: char| regex::escape(character.encode_utf8(&mut [0; 4]));
+    while let Some(character) = characters.next() {
+        regex += &match character {
+            _ if Some(character) == escape => {
+                literal(characters.next().ok_or_else(|| Failure::new("LIKE pattern must not end with escape character"))?)
+            }
+            '%' => ".*".to_owned(),
+            '_' => ".".to_owned(),
+            _ => literal(character),
+        };
+    }
+    Regex::new(&(regex + r"\z")).map_err(|_| Failure::new("The pattern of LIKE is too long"))
+}

@@ -1,0 +1,52 @@
+//! Why an expression has no value for a row.
+
+use ottla_sql_language::{SqlError, Value};
+
+/// Why an expression has no value for one row. `Display` gives the cause.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Failure {
+    message: String,
+    is_fatal: bool,
+}
+
+/// Hears of each failure, for the processing log.
+pub type Report<'a> = &'a mut dyn FnMut(Failure);
+
+pub(crate) type Outcome<T = Value> = Result<T, Failure>;
+
+impl Failure {
+    pub(crate) fn new(message: impl Into<String>) -> Failure {
+        Failure { message: message.into(), is_fatal: false }
+    }
+
+    /// Whether the query must stop, because every later result of an aggregate would be wrong.
+    pub fn is_fatal(&self) -> bool {
+        self.is_fatal
+    }
+
+    pub(crate) fn fatal(self) -> Failure {
+        Failure { is_fatal: true, ..self }
+    }
+
+    pub(crate) fn within(self, what: impl std::fmt::Display) -> Failure {
+        Failure { message: format!("{what}: {}", self.message), ..self }
+    }
+
+    /// A value is not of the type that its column or expression has.
+    pub(crate) fn wrong_type() -> Failure {
+        Failure::new("A value does not have the type of its column")
+    }
+}
+
+impl From<Failure> for SqlError {
+    fn from(failure: Failure) -> SqlError {
+        SqlError::new(failure.message)
+    }
+}
+
+/// Returns early with a [`Failure`] that has the formatted message.
+macro_rules! fail {
+    ($($message:tt)*) => { return Err($crate::failure::Failure::new(format!($($message)*))) };
+}
+pub(crate) use fail;

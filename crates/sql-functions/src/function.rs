@@ -1,0 +1,163 @@
+//! What a function is: its names, its description, its overloads and its code.
+
+use std::sync::Arc;
+
+use ottla_sql_language::{SqlResult, SqlType, Value};
+
+use crate::arguments::Arguments;
+use crate::context::{Code, Context};
+use crate::failure::{Failure, Outcome};
+use crate::settings::Settings;
+use crate::signature::Signature;
+
+/// How a function relates rows to results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FunctionKind {
+    Scalar,
+    Aggregate,
+    Table,
+}
+
+/// A function with all its overloads, as `DESCRIBE FUNCTION` shows it.
+#[derive(Clone, Copy)]
+pub struct Function {
+    /// In upper case.
+    pub name: &'static str,
+    pub kind: FunctionKind,
+    /// As `SHOW FUNCTIONS` has it: `STRING`, `MATHEMATICAL`, `DATE / TIME` and so on.
+    pub category: &'static str,
+    pub description: &'static str,
+    pub(crate) overloads: &'static [&'static str],
+    pub(crate) body: Body,
+    /// Whether the body runs when an argument is NULL. Otherwise the result is NULL.
+    pub(crate) sees_null: bool,
+    /// The name in ksqlDB's messages, if it is not in lower case.
+    spelling: Option<&'static str>,
+}
+
+/// One overload.
+#[non_exhaustive]
+pub struct Variant {
+    pub parameters: Vec<Parameter>,
+    pub return_type: String,
+}
+
+#[non_exhaustive]
+pub struct Parameter {
+    pub name: String,
+    pub type_name: String,
+    pub is_variadic: bool,
+}
+
+pub(crate) type Prepared = Box<dyn Fn(Arguments) -> Outcome + Send + Sync>;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Body {
+    Plain(fn(Arguments) -> Outcome),
+    /// Makes the code of one call from the types of its arguments, so that the call can keep a cache.
+    Prepared(fn(&[Option<SqlType>]) -> Prepared),
+    /// Gets the arguments that are values, and the bodies of those that are lambdas.
+    Lambda(fn(Arguments, &[Code], &mut Context) -> Outcome),
+    Table(fn(Arguments) -> Outcome<Vec<Value>>),
+    Aggregate(fn(&Setup) -> SqlResult<Folding>),
+}
+
+/// What is known of a call of an aggregate before it runs.
+pub(crate) struct Setup<'a> {
+    /// The type of the first argument.
+    pub(crate) input: &'a SqlType,
+    /// The types of the further arguments that come from each row.
+    pub(crate) others: &'a [SqlType],
+    pub(crate) literals: Arguments<'a>,
+    pub(crate) settings: &'a Settings,
+}
+
+#[derive(Clone)]
+pub(crate) struct Folding {
+    pub(crate) state_type: SqlType,
+    pub(crate) result_type: SqlType,
+    pub(crate) fold: Arc<dyn Fold>,
+}
+
+impl Folding {
+    pub(crate) fn of(state_type: SqlType, result_type: SqlType, fold: impl Fold + 'static) -> SqlResult<Folding> {
+        Ok(Folding { state_type, result_type, fold: Arc::new(fold) })
+    }
+}
+
+/// The code of an aggregate. A step that fails leaves the state as it was.
+pub(crate) trait Fold: Send + Sync {
+    fn init(&self) -> Value;
+
+    fn add(&self, state: &mut Value, arguments: Arguments) -> Outcome<()>;
+
+    fn merge(&self, state: &mut Value, other: &Value) -> Outcome<()>;
+
+    fn can_undo(&self) -> bool {
+        false
+    }
+
+    fn undo(&self, _state: &mut Value, _arguments: Arguments) -> Outcome<()> {
+        Err(Failure::new("The function cannot be applied to a table").fatal())
+    }
+
+    fn result(&self, state: &Value) -> Value {
+        state.clone()
+    }
+}
+
+impl Function {
+    pub(crate) const fn new(
+        category: &'static str,
+        name: &'static str,
+        overloads: &'static [&'static str],
+        description: &'static str,
+        body: Body,
+    ) -> Function {
+        let kind = match body {
+            Body::Table(_) => FunctionKind::Table,
+            Body::Aggregate(_) => FunctionKind::Aggregate,
+            _ => FunctionKind::Scalar,
+        };
+        Function { name, kind, category, description, overloads, body, sees_null: false, spelling: None }
+    }
+
+    pub(crate) const fn seeing_null(self) -> Function {
+        Function { sees_null: true, ..self }
+    }
+
+    pub(crate) const fn spelled(self, spelling: &'static str) -> Function {
+        Function { spelling: Some(spelling), ..self }
+    }
+
+    pub(crate) const fn in_upper_case(self) -> Function {
+        self.spelled(self.name)
+    }
+
+    pub(crate) fn spelling(&self) -> String {
+        self.spelling.map_or_else(|| self.name.to_ascii_lowercase(), str::to_owned)
+    }
+
+    pub(crate) fn signatures(&self) -> Vec<Signature> {
+        Signature::parse_all(self.overloads).unwrap_or_default()
+    }
+
+    pub fn variants(&self) -> Vec<Variant> {
+        let variant = |signature: Signature| Variant {
+            return_type: signature.result.to_string(),
+            parameters: (signature.formals.into_iter())
+                .map(|formal| Parameter { type_name: formal.declared.to_string(), name: formal.name, is_variadic: formal.is_variadic })
+                .collect(),
+        };
+        self.signatures().into_iter().map(variant).collect()
+    }
+}
+
+/// Lists functions of one category. Each has a name, overloads, a description, a body and options.
+macro_rules! functions {
+    ($category:literal: $($name:literal $overloads:tt $description:literal $kind:ident($body:expr) $(.$option:ident($($argument:expr)?))*;)*) => {
+        &[$($crate::function::Function::new($category, $name, &$overloads, $description, $crate::function::Body::$kind($body))
+            $(.$option($($argument)?))*),*]
+    };
+}
+pub(crate) use functions;

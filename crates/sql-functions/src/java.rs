@@ -1,0 +1,143 @@
+//! What values inherit from Java: their texts, their order, the order of a map's entries, and the
+//! UTF-16 units in which strings are counted.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use bytes::Bytes;
+use ottla_sql_language::{Entries, SqlType, Value};
+use ottla_wire::internal::java::{hash, number};
+
+use crate::decimal;
+use crate::failure::{Failure, Outcome, fail};
+use crate::limits::push;
+use crate::time::iso::{clock_text, date_text, timestamp_text};
+
+/// Returns the length in UTF-16 units.
+pub(crate) fn length(text: &str) -> usize {
+    if text.is_ascii() { text.len() } else { text.chars().map(char::len_utf16).sum() }
+}
+
+/// Returns the units from `start` to `end`. Half of a character becomes `?`, as it does when Java writes it.
+pub(crate) fn substring(text: &str, start: usize, end: usize) -> Cow<'_, str> {
+    if text.is_ascii() {
+        return text.get(start..end.min(text.len())).unwrap_or("").into();
+    }
+    from_units(text.encode_utf16().take(end).skip(start)).into()
+}
+
+pub(crate) fn from_units(units: impl IntoIterator<Item = u16>) -> String {
+    char::decode_utf16(units).map(|character| character.unwrap_or('?')).collect()
+}
+
+/// Orders by UTF-16 units, which differs from the order of UTF-8 only from U+E000 on.
+pub(crate) fn compare_text(left: &str, right: &str) -> Ordering {
+    match left.bytes().zip(right.bytes()).find(|(left, right)| left != right) {
+        Some((0xEE.., 0xEE..)) => left.encode_utf16().cmp(right.encode_utf16()),
+        Some((left, right)) => left.cmp(&right),
+        None => left.len().cmp(&right.len()),
+    }
+}
+
+/// Orders two values of one type as `compareTo` does: NaN is the largest double, and bytes have a sign.
+pub(crate) fn compare(left: &Value, right: &Value) -> Outcome<Ordering> {
+    Ok(match (left, right) {
+        (Value::Boolean(left), Value::Boolean(right)) => left.cmp(right),
+        (Value::Integer(left), Value::Integer(right))
+        | (Value::Date(left), Value::Date(right))
+        | (Value::Time(left), Value::Time(right)) => left.cmp(right),
+        (Value::BigInt(left), Value::BigInt(right)) | (Value::Timestamp(left), Value::Timestamp(right)) => left.cmp(right),
+        (Value::Double(left), Value::Double(right)) if left.is_nan() || right.is_nan() => left.is_nan().cmp(&right.is_nan()),
+        (Value::Double(left), Value::Double(right)) => left.total_cmp(right),
+        (Value::Decimal(left), Value::Decimal(right)) => left.cmp(right),
+        (Value::String(left), Value::String(right)) => compare_text(left, right),
+        (Value::Bytes(left), Value::Bytes(right)) => left.iter().map(|byte| *byte as i8).cmp(right.iter().map(|byte| *byte as i8)),
+        _ => fail!("Arrays, maps and structs have no order"),
+    })
+}
+
+/// Returns the largest or the smallest of the values that are not NULL, and the first of equal ones.
+pub(crate) fn extreme(values: &[Value], wanted: Ordering) -> Outcome {
+    let mut best = &Value::Null;
+    for value in values.iter().filter(|value| !value.is_null()) {
+        if best.is_null() || compare(value, best)? == wanted {
+            best = value;
+        }
+    }
+    Ok(best.clone())
+}
+
+/// Returns the entries in the order of a `HashMap` that was made for them, if the keys are strings.
+pub(crate) fn in_map_order(entries: &Entries) -> Vec<(&Value, &Value)> {
+    let order = hash::map_order(entries.keys().map(|key| key.as_str().unwrap_or("")), entries.len());
+    order.into_iter().filter_map(|index| entries.get_index(index)).collect()
+}
+
+pub(crate) fn base64(bytes: &[u8]) -> String {
+    STANDARD.encode(bytes)
+}
+
+/// Reads Base64 as Java does, which does not need the padding.
+pub(crate) fn from_base64(text: &str) -> Outcome<Bytes> {
+    const CONFIG: GeneralPurposeConfig =
+        GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true).with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    const ENGINE: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, CONFIG);
+    ENGINE.decode(text).map(Bytes::from).map_err(|error| Failure::new(format!("Illegal base64: {error}")))
+}
+
+/// Prints as `toString` does. Differs: Java prints only the length of bytes, and here they are Base64.
+pub(crate) fn text(value: &Value, sql_type: &SqlType) -> Outcome<String> {
+    let mut out = String::new();
+    write(value, sql_type, &mut out)?;
+    Ok(out)
+}
+
+fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
+    let separator = |index: usize, separator| if index == 0 { "" } else { separator };
+    match (value, sql_type) {
+        (Value::Null, _) => push(out, "null"),
+        (Value::Boolean(value), _) => push(out, &value.to_string()),
+        (Value::Integer(number), _) => push(out, &number.to_string()),
+        (Value::BigInt(number), _) => push(out, &number.to_string()),
+        (Value::Double(value), _) => push(out, &number::double(*value)),
+        (Value::Decimal(number), _) => push(out, &decimal::java_text(number)),
+        (Value::String(text), _) => push(out, text),
+        (Value::Bytes(bytes), _) => push(out, &base64(bytes)),
+        (Value::Date(days), _) => push(out, &date_text((*days).into())),
+        (Value::Time(ms), _) => push(out, &clock_text((*ms).into())[..8]),
+        (Value::Timestamp(ms), _) => {
+            let text = timestamp_text(*ms).replace('T', " ");
+            push(out, text.strip_suffix("00").or(text.strip_suffix('0')).unwrap_or(&text))
+        }
+        (Value::Array(items), SqlType::Array(item_type)) => {
+            push(out, "[")?;
+            for (index, item) in items.iter().enumerate() {
+                push(out, separator(index, ", "))?;
+                write(item, item_type, out)?;
+            }
+            push(out, "]")
+        }
+        (Value::Map(entries), SqlType::Map(key_type, value_type)) => {
+            push(out, "{")?;
+            for (index, (key, value)) in in_map_order(entries).into_iter().enumerate() {
+                push(out, separator(index, ", "))?;
+                write(key, key_type, out)?;
+                push(out, "=")?;
+                write(value, value_type, out)?;
+            }
+            push(out, "}")
+        }
+        (Value::Struct(values), SqlType::Struct(fields)) => {
+            push(out, "Struct{")?;
+            for (index, (field, value)) in fields.iter().zip(values.iter()).filter(|(_, value)| !value.is_null()).enumerate() {
+                push(out, &format!("{}{}=", separator(index, ","), field.name))?;
+                write(value, &field.sql_type, out)?;
+            }
+            push(out, "}")
+        }
+        _ => Err(Failure::wrong_type()),
+    }
+}

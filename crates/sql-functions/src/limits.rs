@@ -1,0 +1,89 @@
+//! How large a value may become, and how much work one row may cause.
+//!
+//! Every result of a function or a constructor is weighed. A function whose result can be many times
+//! larger than its arguments also asks here before it allocates.
+
+use ottla_sql_language::{SqlError, SqlResult, SqlType, Value};
+
+use crate::failure::{Outcome, fail};
+
+/// The largest value that an expression or an aggregate makes. Text and bytes count by their length,
+/// and each element, entry or field counts 16 bytes more.
+pub const MAX_VALUE_BYTES: usize = 16 << 20;
+
+pub(crate) const ELEMENT_BYTES: usize = 16;
+
+/// What one expression may read and make for one row in all. This ends lambdas inside lambdas.
+pub(crate) const MAX_WORK_BYTES: usize = 16 * MAX_VALUE_BYTES;
+
+/// Lambdas can double a type at each level of a short statement.
+const MAX_TYPE_PARTS: usize = 100_000;
+
+pub(crate) fn check_bytes(bytes: usize) -> Outcome<()> {
+    if bytes > MAX_VALUE_BYTES {
+        fail!("The value would be larger than the limit of {} MiB", MAX_VALUE_BYTES >> 20);
+    }
+    Ok(())
+}
+
+pub(crate) fn check_elements(count: usize) -> Outcome<()> {
+    check_bytes(count.saturating_mul(ELEMENT_BYTES))
+}
+
+/// Adds the size of `value` to `total`, and stops at the limit: elements can share their memory, so
+/// a value that is small in memory may be huge when it is written.
+pub(crate) fn weigh(value: &Value, total: &mut usize) -> Outcome<()> {
+    match value {
+        Value::String(text) => *total += text.len(),
+        Value::Bytes(bytes) => *total += bytes.len(),
+        Value::Decimal(number) => *total += number.as_bigint_and_scale().0.bits() as usize / 3,
+        Value::Array(items) | Value::Struct(items) => items.iter().try_for_each(|item| weigh_element(item, total))?,
+        Value::Map(entries) => entries.iter().try_for_each(|(key, value)| weigh_element(key, total).and_then(|()| weigh(value, total)))?,
+        _ => {}
+    }
+    check_bytes(*total)
+}
+
+pub(crate) fn weigh_element(value: &Value, total: &mut usize) -> Outcome<()> {
+    *total += ELEMENT_BYTES;
+    weigh(value, total)
+}
+
+/// Appends to a text, unless it would pass the limit.
+pub(crate) fn push(text: &mut String, more: &str) -> Outcome<()> {
+    check_bytes(text.len() + more.len())?;
+    text.push_str(more);
+    Ok(())
+}
+
+/// Collects elements, and stops when there are too many.
+pub(crate) fn array(items: impl IntoIterator<Item = Value>) -> Outcome {
+    let items: Vec<Value> = items.into_iter().take(MAX_VALUE_BYTES / ELEMENT_BYTES + 1).collect();
+    check_elements(items.len())?;
+    Ok(Value::Array(items.into()))
+}
+
+/// Puts new elements in the place of an aggregate's state, unless they pass the limit.
+pub(crate) fn replace_state(state: &mut Value, items: impl IntoIterator<Item = Value>) -> Outcome<()> {
+    let next = Value::array(items);
+    weigh(&next, &mut 0)?;
+    *state = next;
+    Ok(())
+}
+
+pub(crate) fn check_type(sql_type: &SqlType) -> SqlResult<()> {
+    let (mut pending, mut parts) = (vec![sql_type], 0);
+    while let Some(next) = pending.pop() {
+        parts += 1;
+        if parts > MAX_TYPE_PARTS {
+            return Err(SqlError::new(format!("The type of this expression has more than {MAX_TYPE_PARTS} parts.")));
+        }
+        match next {
+            SqlType::Array(item) => pending.push(item),
+            SqlType::Map(key, value) => pending.extend([&**key, &**value]),
+            SqlType::Struct(fields) => pending.extend(fields.iter().map(|field| &field.sql_type)),
+            _ => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,16 @@
+//! The functions that work on one row, by category.
+
+pub(crate) mod arrays;
+pub(crate) mod bytes;
+pub(crate) mod conditional;
+pub(crate) mod dates;
+pub(crate) mod json;
+mod json_tree;
+pub(crate) mod lambdas;
+pub(crate) mod maps;
+pub(crate) mod math;
+pub(crate) mod regex;
+pub(crate) mod strings;
+pub(crate) mod tables;
+mod uri;
+pub(crate) mod urls;

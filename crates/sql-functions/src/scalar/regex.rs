@@ -1,0 +1,86 @@
+//! The functions with regular expressions, which have Java's syntax.
+
+use ottla_security::internal::{Found, MissingGroup, Pattern};
+use ottla_sql_language::Value;
+
+use crate::arguments::Arguments;
+use crate::cache::Cache;
+use crate::failure::{Failure, Outcome, fail};
+use crate::function::{Function, Prepared, functions};
+use crate::limits::{push, weigh_element};
+
+pub(crate) const FUNCTIONS: &[Function] = functions! { "REGULAR EXPRESSION":
+    "REGEXP_EXTRACT" ["VARCHAR pattern, VARCHAR input -> VARCHAR", "VARCHAR pattern, VARCHAR input, INT group -> VARCHAR"]
+        "Returns the first match, or a group of it, and NULL if nothing matches." Prepared(|_| with_pattern(0, extract));
+    "REGEXP_EXTRACT_ALL" ["VARCHAR pattern, VARCHAR input -> ARRAY<VARCHAR>", "VARCHAR pattern, VARCHAR input, INT group -> ARRAY<VARCHAR>"]
+        "Returns all matches, or one group of each." Prepared(|_| with_pattern(0, extract_all));
+    "REGEXP_REPLACE" ["VARCHAR str, VARCHAR regexp, VARCHAR newStr -> VARCHAR"]
+        "Replaces every match. In the replacement, $1 and ${name} stand for groups." Prepared(|_| with_pattern(1, replace));
+    "REGEXP_SPLIT_TO_ARRAY" ["VARCHAR string, VARCHAR regexp -> ARRAY<VARCHAR>"] "Splits at every match."
+        Prepared(|_| with_pattern(1, split));
+};
+
+fn with_pattern(index: usize, body: fn(&Pattern, Arguments) -> Outcome) -> Prepared {
+    let compile = |text: &str| Pattern::new(text).map_err(|why| Failure::new(format!("Invalid regular expression pattern: {text}: {why}")));
+    let patterns = Cache::new(compile);
+    Box::new(move |arguments| patterns.with(arguments.text(index)?, |pattern| body(pattern, arguments)))
+}
+
+fn matches<'a>(pattern: &'a Pattern, text: &'a str) -> impl Iterator<Item = Outcome<Found<'a>>> {
+    pattern.find_all(text).map(|found| found.map_err(|_| Failure::new("The regular expression needs too much backtracking")))
+}
+
+/// Returns nothing for a group that the pattern does not have.
+fn group(pattern: &Pattern, arguments: Arguments) -> Outcome<Option<usize>> {
+    let Ok(group) = usize::try_from(arguments.integer_or(2, 0)) else { fail!("The number of a group must not be negative") };
+    Ok(Some(group).filter(|group| *group <= pattern.group_count()))
+}
+
+fn extract(pattern: &Pattern, arguments: Arguments) -> Outcome {
+    let found = matches(pattern, arguments.text(1)?).next().transpose()?;
+    Ok(found.zip(group(pattern, arguments)?).and_then(|(found, group)| *found.groups.get(group)?).into())
+}
+
+fn extract_all(pattern: &Pattern, arguments: Arguments) -> Outcome {
+    let Some(group) = group(pattern, arguments)? else { return Ok(Value::Null) };
+    let (mut all, mut size) = (Vec::new(), 0);
+    for found in matches(pattern, arguments.text(1)?) {
+        let value = Value::from(found?.groups.get(group).copied().flatten());
+        weigh_element(&value, &mut size)?;
+        all.push(value);
+    }
+    Ok(Value::array(all))
+}
+
+fn replace(pattern: &Pattern, arguments: Arguments) -> Outcome {
+    let (text, replacement) = (arguments.text(0)?, pattern.replacement(arguments.text(2)?, MissingGroup::Refused));
+    let (mut out, mut copied) = (String::new(), 0);
+    for found in matches(pattern, text) {
+        let found = found?;
+        push(&mut out, text.get(copied..found.place.start).unwrap_or(""))?;
+        replacement.as_ref().map_err(|why| Failure::new(*why))?.parts(&found).try_for_each(|part| push(&mut out, part))?;
+        copied = found.place.end;
+    }
+    Ok((out + &text[copied..]).into())
+}
+
+fn split(pattern: &Pattern, arguments: Arguments) -> Outcome {
+    let text = arguments.text(0)?;
+    let (mut parts, mut start, mut size) = (Vec::new(), 0, 0);
+    for found in matches(pattern, text) {
+        let place = found?.place;
+        // An empty match at the start of the text gives no empty part.
+        if place.end > 0 {
+            let part = Value::from(text.get(start..place.start).unwrap_or(""));
+            weigh_element(&part, &mut size)?;
+            parts.push(part);
+            start = place.end;
+        }
+    }
+    parts.push(text[start..].into());
+    // ksqlDB drops empty parts at the end only for a pattern that matches the empty string.
+    if !text.is_empty() && matches(pattern, "").next().is_some() {
+        while parts.pop_if(|part| part.as_str() == Some("")).is_some() {}
+    }
+    Ok(Value::array(parts))
+}

@@ -1,0 +1,30 @@
+//! The table functions, which turn one row into many.
+
+use ottla_sql_language::Value;
+
+use crate::arguments::Arguments;
+use crate::failure::Outcome;
+use crate::function::{Function, functions};
+use crate::limits::weigh_element;
+
+pub(crate) const FUNCTIONS: &[Function] = functions! { "TABLE":
+    "CUBE_EXPLODE" ["ARRAY<T> columns -> ARRAY<T>"] "Gives a row for each way to replace some of an array's elements by NULL." Table(cube);
+    "EXPLODE" ["ARRAY<DECIMAL> input -> DECIMAL", "ARRAY<T> list -> T"] "Gives a row for each element of an array."
+        Table(|a| Ok(a.items(0).to_vec()));
+};
+
+/// Counts in binary over the elements that are not NULL, with the last element as the lowest bit.
+fn cube(arguments: Arguments) -> Outcome<Vec<Value>> {
+    let columns = arguments.items(0);
+    let (mut rows, mut row, mut size) = (Vec::new(), vec![Value::Null; columns.len()], 0);
+    loop {
+        let next = Value::array(row.iter().cloned());
+        weigh_element(&next, &mut size)?;
+        rows.push(next);
+        let Some(lowest) = row.iter().zip(columns).rposition(|(shown, column)| shown.is_null() && !column.is_null()) else {
+            return Ok(rows);
+        };
+        row[lowest] = columns[lowest].clone();
+        row[lowest + 1..].fill(Value::Null);
+    }
+}

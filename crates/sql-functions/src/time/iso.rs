@@ -1,0 +1,101 @@
+//! The texts of dates and times in casts, comparisons and `INSERT`, and `TIMESTAMP_FORMAT`.
+
+use std::sync::{Arc, LazyLock};
+
+use super::calendar::{DAY_MS, civil, epoch_day, month_length};
+use super::pattern::Pattern;
+use super::zone::Zone;
+use crate::failure::{Failure, Outcome};
+
+/// Reads a timestamp as `TIMESTAMP_FORMAT` does: by a pattern of Java's `DateTimeFormatter`, and in UTC
+/// unless the text has a zone.
+#[derive(Clone, Debug)]
+pub struct TimestampFormat(Arc<(Pattern, Zone)>);
+
+impl TimestampFormat {
+    pub fn new(pattern: &str) -> Result<TimestampFormat, Failure> {
+        Ok(TimestampFormat(Arc::new((Pattern::new(pattern)?, Zone::utc()))))
+    }
+
+    /// Returns the milliseconds since 1970.
+    pub fn parse(&self, text: &str) -> Result<i64, Failure> {
+        self.0.0.parse(text)?.instant(&self.0.1)
+    }
+}
+
+/// Reads milliseconds since 1970 from a text such as `2020-01` or `2020-01-02T03:04:05.678+0100`.
+pub fn parse_partial_timestamp(text: &str) -> Result<i64, Failure> {
+    const FORMAT: &str = "yyyy-MM-dd'T'HH:mm:ss.SSS";
+    static PATTERN: LazyLock<Outcome<Pattern>> = LazyLock::new(|| Pattern::new(FORMAT));
+    let (date, time) = text.split_once('T').map_or_else(|| (complete_date(text), ""), |(date, time)| (date.to_owned(), time));
+    let (time, offset) = time.split_at(time.find('+').or(time.find('-')).unwrap_or(time.len()));
+    let time = time.strip_suffix('Z').unwrap_or(time);
+    let read = || {
+        let zone = Zone::of(if offset.is_empty() { "Z" } else { offset });
+        let zone = zone.map_err(|failure| failure.within(format_args!("Failed to parse timezone '{offset}'")))?;
+        let whole = format!("{date}T{time}{}", "00:00:00.000".get(time.len()..).unwrap_or(""));
+        PATTERN.as_ref().map_err(Clone::clone)?.parse(&whole)?.instant(&zone)
+    };
+    read().map_err(|failure| {
+        Failure::new(format!(
+            "Failed to parse timestamp '{text}': {failure}\nRequired format is: \"{FORMAT}\", with an optional numeric 4-digit timezone, \
+             such as 2026-03-07T14:30:00.000+0100. The end may be left out, as in 2026-03-07"
+        ))
+    })
+}
+
+fn complete_date(text: &str) -> String {
+    format!("{text}{}", ["-01-01", "-01", ""][text.matches('-').count().min(2)])
+}
+
+/// Reads numbers of exactly the given widths, with `separator` between them.
+fn numbers<const N: usize>(text: &str, separator: char, widths: [usize; N]) -> Option<[i64; N]> {
+    let (mut parts, mut numbers) = (text.split(separator), [0; N]);
+    for (number, width) in numbers.iter_mut().zip(widths) {
+        *number = parts.next().filter(|part| part.len() == width && part.bytes().all(|byte| byte.is_ascii_digit()))?.parse().ok()?;
+    }
+    parts.next().is_none().then_some(numbers)
+}
+
+pub(crate) fn parse_date(text: &str) -> Outcome<i32> {
+    match numbers(&complete_date(text), '-', [4, 2, 2]) {
+        Some([year, month @ 1..=12, day]) if (1..=month_length(year, month)).contains(&day) => Ok(epoch_day(year, month, day) as i32),
+        _ => Err(Failure::new(format!("Failed to parse date '{text}'\nRequired format is: \"yyyy-MM-dd\". The end may be left out"))),
+    }
+}
+
+pub(crate) fn parse_time(text: &str) -> Outcome<i32> {
+    let (clock, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let read = || {
+        let short = || numbers(text, ':', [2, 2]).map(|[hour, minute]| [hour, minute, 0]);
+        let [hour @ ..24, minute @ ..60, second @ ..60] = numbers(clock, ':', [2, 2, 2]).or_else(short)? else { return None };
+        let [nanos] = numbers(&format!("{fraction:0<9}"), '.', [9])?;
+        Some((((hour * 60 + minute) * 60 + second) * 1000 + nanos / 1_000_000) as i32)
+    };
+    read().ok_or_else(|| {
+        Failure::new(format!("Failed to parse time '{text}'\nRequired format is: \"HH:mm:ss.SSS\". The seconds may be left out"))
+    })
+}
+
+/// Prints days since 1970 as `2026-03-07`.
+pub fn date_text(days: i64) -> String {
+    let (year, month, day) = civil(days);
+    let sign = if year > 9999 { "+" } else { &"-"[..usize::from(year < 0)] };
+    format!("{sign}{:04}-{month:02}-{day:02}", year.abs())
+}
+
+/// Prints the time of day as `14:30:00.000`.
+pub fn clock_text(ms: i64) -> String {
+    let ms = ms.rem_euclid(DAY_MS);
+    format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000)
+}
+
+/// Prints a TIME as a cast does: without milliseconds, and without seconds if they are 0.
+pub(crate) fn time_text(ms: i64) -> String {
+    clock_text(ms)[..if ms / 1000 % 60 == 0 { 5 } else { 8 }].to_owned()
+}
+
+/// Prints milliseconds since 1970 as `2026-03-07T14:30:00.000`.
+pub fn timestamp_text(ms: i64) -> String {
+    format!("{}T{}", date_text(ms.div_euclid(DAY_MS)), clock_text(ms))
+}
