@@ -1,0 +1,197 @@
+//! What the threads of one running application share with each other and with its handle.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_client::consumer::OffsetReset;
+use ottla_client::protocol::messages::streams_group_heartbeat_request::Topology;
+use ottla_client::protocol::messages::streams_group_heartbeat_response::{EndpointToPartitions, TopicPartition};
+use ottla_client::{Admin, Cluster};
+use ottla_wire::common::clock::Clock;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use super::config::Config;
+use super::directory::Directory;
+use super::pool::Pool;
+use super::state::TaskState;
+use super::status::{Endpoint, StreamsState, TaskId, TaskStatus};
+use crate::byte_store::ByteStore;
+use crate::description::{Changelog, Description};
+use crate::error::StreamsError;
+use crate::plan::Plan;
+use crate::settings::{Counters, Settings};
+
+/// How long a member may take for its last commit.
+const STOP_WITHIN: Duration = Duration::from_secs(30);
+
+/// How an application gets its tasks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Grouped,
+    /// It has all tasks, and keeps nothing in the cluster.
+    Alone,
+    /// As `Alone`, and it stops at the offsets where its inputs ended when it started.
+    UntilEnd,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Ending {
+    pub(super) is_stopping: bool,
+    pub(super) error: Option<StreamsError>,
+}
+
+/// What one member has published.
+#[derive(Default)]
+pub(super) struct MemberStatus {
+    /// The active tasks that it was given; `None` while it has no assignment.
+    pub(super) assigned: Option<BTreeSet<TaskId>>,
+    pub(super) is_running: bool,
+    pub(super) tasks: Vec<TaskStatus>,
+    /// The state of its tasks that may be queried.
+    pub(super) leases: BTreeMap<TaskId, Arc<dyn ByteStore>>,
+}
+
+#[derive(Default)]
+pub(super) struct Status {
+    pub(super) members: Vec<MemberStatus>,
+    pub(super) counters: Counters,
+    /// The number of partitions of each topic, as last seen.
+    pub(super) partitions: BTreeMap<String, usize>,
+    /// The active and the standby tasks at each `application.server`.
+    pub(super) endpoints: Vec<(Endpoint, BTreeSet<TaskId>, BTreeSet<TaskId>)>,
+    /// The `max.message.bytes` of topics that have refused a record for its size.
+    pub(super) size_limits: BTreeMap<String, usize>,
+}
+
+pub(super) struct Application {
+    pub(super) id: String,
+    pub(super) mode: Mode,
+    pub(super) plan: Arc<Plan>,
+    pub(super) settings: Arc<Settings>,
+    pub(super) config: Config,
+    pub(super) offset_resets: BTreeMap<String, OffsetReset>,
+    pub(super) group_topology: Topology,
+    pub(super) cluster: Cluster,
+    pub(super) admin: Admin,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) directory: Arc<Directory>,
+    /// The state of all global tables, if there are any.
+    pub(super) global: Option<Arc<TaskState>>,
+    pub(super) awaits_global: AtomicBool,
+    pub(super) is_paused: AtomicBool,
+    /// The state of tasks that were closed a moment ago, since they often come back at once.
+    pub(super) parked: Mutex<BTreeMap<TaskId, (Arc<TaskState>, Instant)>>,
+    pub(super) changing_topology: tokio::sync::Mutex<()>,
+    /// One for each member.
+    pub(super) wakes: Vec<Arc<Notify>>,
+    pub(super) status: Mutex<Status>,
+    pub(super) state: watch::Sender<StreamsState>,
+    pub(super) ending: watch::Sender<Ending>,
+    pub(super) pool: Arc<Pool>,
+}
+
+impl Application {
+    pub(super) fn description(&self) -> &Description {
+        &self.plan.description
+    }
+
+    /// Returns the topics that tasks read: inputs, and in a group changelogs too.
+    pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
+        let (description, is_grouped) = (self.description(), self.mode == Mode::Grouped);
+        description.subtopologies.iter().flat_map(move |subtopology| {
+            let inputs = subtopology.inputs.iter().filter(move |input| is_grouped || !input.internal).map(|input| input.name.as_str());
+            inputs.chain(subtopology.stores.iter().filter_map(move |store| match &description.stores[*store].changelog {
+                Changelog::Own(topic) if is_grouped && !subtopology.global => Some(topic.as_str()),
+                _ => None,
+            }))
+        })
+    }
+
+    pub(super) fn status(&self) -> MutexGuard<'_, Status> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn parked(&self) -> MutexGuard<'_, BTreeMap<TaskId, (Arc<TaskState>, Instant)>> {
+        self.parked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps the state of a closed task for its next start.
+    pub(super) fn park(&self, id: TaskId, state: Arc<TaskState>) {
+        if !self.description().subtopologies[id.subtopology].global {
+            state.end_term();
+            self.parked().insert(id, (state, Instant::now()));
+        }
+    }
+
+    /// Writes and closes the state that has been parked for `time`.
+    pub(super) fn close_parked(&self, time: Duration) -> Result<(), StreamsError> {
+        let closed: Vec<_> = self.parked().extract_if(.., |_, (_, since)| since.elapsed() >= time).collect();
+        closed.into_iter().map(|(_, (state, _))| state.close()).fold(Ok(()), Result::and)
+    }
+
+    pub(super) fn publish(&self, member: usize, published: MemberStatus, counters: Counters) {
+        let mut status = self.status();
+        status.members[member] = published;
+        status.counters += counters;
+        let state = match &status.members {
+            members if members.iter().any(|member| member.assigned.is_none()) => StreamsState::Rebalancing,
+            members if members.iter().all(|member| member.is_running) => StreamsState::Running,
+            _ => StreamsState::Restoring,
+        };
+        self.state.send_if_modified(|known| std::mem::replace(known, state) != state);
+    }
+
+    pub(super) fn learn_endpoints(&self, endpoints: &[EndpointToPartitions]) {
+        let tasks = |topics: &[TopicPartition]| {
+            let mut tasks = BTreeSet::new();
+            for topic in topics {
+                let reader = self.description().subtopologies.iter().position(|it| it.inputs.iter().any(|input| input.name == topic.topic));
+                tasks.extend(topic.partitions.iter().filter_map(|partition| Some(TaskId::new(reader?, *partition))));
+            }
+            tasks
+        };
+        let known = endpoints.iter().map(|it| {
+            let endpoint = Endpoint { host: it.user_endpoint.host.clone(), port: it.user_endpoint.port };
+            (endpoint, tasks(&it.active_partitions), tasks(&it.standby_partitions))
+        });
+        self.status().endpoints = known.collect();
+    }
+
+    pub(super) fn wake_members(&self) {
+        self.wakes.iter().for_each(|wake| wake.notify_one());
+    }
+
+    /// Returns whether tasks other than those of global tables may take records.
+    pub(super) fn may_process(&self) -> bool {
+        !self.awaits_global.load(Ordering::SeqCst) && !self.is_paused.load(Ordering::SeqCst)
+    }
+
+    /// Makes the members commit and end.
+    pub(super) fn stop(&self) {
+        self.ending.send_modify(|ending| ending.is_stopping = true);
+        self.wake_members();
+    }
+
+    /// Makes the members end without a commit. The first error is the application's.
+    pub(super) fn fail(&self, error: StreamsError) {
+        self.ending.send_modify(|ending| {
+            ending.error.get_or_insert_with(|| {
+                tracing::error!(application = self.id, "{error}");
+                error
+            });
+        });
+    }
+
+    /// Waits until the members must end whatever they are doing.
+    pub(super) async fn aborted(&self) {
+        let mut ending = self.ending.subscribe();
+        drop(ending.wait_for(|ending| ending.is_stopping || ending.error.is_some()).await);
+        if tokio::time::timeout(STOP_WITHIN, ending.wait_for(|ending| ending.error.is_some())).await.is_err() {
+            let message = format!("the last commit took more than {} s; the next start repeats its work", STOP_WITHIN.as_secs());
+            self.fail(StreamsError::Unavailable(message));
+        }
+    }
+}

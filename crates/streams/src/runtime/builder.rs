@@ -1,0 +1,285 @@
+//! Sets up an application, starts its members, and cleans up after them.
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use ottla_client::consumer::OffsetReset;
+use ottla_client::internal::is_property_of;
+use ottla_client::{Admin, ClientKind};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::{properties, topic_name};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tracing_subscriber::EnvFilter;
+
+use super::application::{Application, MemberStatus, Mode, Status};
+use super::config::{self, ClientConfigs, Config, Properties};
+use super::directory::Directory;
+use super::fault::failed;
+use super::group_topology::group_topology;
+use super::handle::RunningStreams;
+use super::member;
+use super::pool::{Pool, StreamsPool};
+use super::state::TaskState;
+use super::status::StreamsState;
+use crate::error::{Stage, StreamsError};
+use crate::plan::Plan;
+use crate::settings::{Failure, Handler, Response, Settings};
+use crate::topology::Topology;
+
+/// The folder in `state.dir` for applications without a group. No id has this name.
+const WITHOUT_GROUP: &str = "without a group";
+
+/// An application that has not started yet: a topology, an id and properties.
+///
+/// All processes with the same id share the work. A wrong topology, property or file is reported by
+/// [`run`](Self::run) or [`start`](Self::start).
+#[must_use]
+#[doc(alias = "StreamsConfig")]
+pub struct Streams {
+    id: String,
+    /// Or the first mistake.
+    plan: Result<Arc<Plan>, StreamsError>,
+    properties: Properties,
+    handlers: Vec<(Stage, Handler)>,
+    offset_resets: BTreeMap<String, OffsetReset>,
+    mode: Mode,
+    pool: Option<Arc<Pool>>,
+}
+
+impl Streams {
+    /// `id` names the group, and begins the names of the internal topics.
+    pub fn new(id: impl Into<String>, topology: impl FnOnce(&Topology)) -> Streams {
+        let id = id.into();
+        let plan = Topology::build(&id, topology);
+        Streams { id, plan, properties: Properties::new(), handlers: Vec::new(), offset_resets: BTreeMap::new(), mode: Mode::Grouped, pool: None }
+    }
+
+    /// Sets `bootstrap.servers`.
+    pub fn bootstrap(self, servers: impl Into<String>) -> Streams {
+        self.property("bootstrap.servers", servers.into())
+    }
+
+    /// Sets a property of Kafka Streams or of its clients. The last value counts.
+    pub fn property(mut self, name: impl Into<String>, value: impl ToString) -> Streams {
+        self.properties.insert(name.into(), value.to_string());
+        self
+    }
+
+    /// Sets all properties of a file.
+    pub fn properties(mut self, file: impl AsRef<Path>) -> Streams {
+        let file = file.as_ref();
+        let bytes = std::fs::read(file).map_err(|error| error.to_string());
+        match bytes.and_then(|bytes| properties::read(&bytes).map_err(|error| error.to_string())) {
+            Ok(read) => {
+                read.warnings.iter().for_each(|warning| tracing::warn!("{}: {warning}", file.display()));
+                self.properties.extend(read.properties);
+            }
+            Err(cause) => self.plan = self.plan.and(Err(StreamsError::Config(format!("cannot read {}: {cause}", file.display())))),
+        }
+        self
+    }
+
+    /// Sets the handler that decides about records which fail at this stage.
+    pub fn on_error(mut self, stage: Stage, handler: impl Fn(&Failure<'_>) -> Response + Send + Sync + 'static) -> Streams {
+        self.handlers.push((stage, Arc::new(handler)));
+        self
+    }
+
+    /// Replaces `auto.offset.reset` for one input topic.
+    pub fn offset_reset(mut self, topic: impl Into<String>, reset: OffsetReset) -> Streams {
+        self.offset_resets.insert(topic.into(), reset);
+        self
+    }
+
+    /// Runs on the threads and connections of a pool, whose properties are the defaults.
+    pub fn pool(mut self, pool: &StreamsPool) -> Streams {
+        self.pool = Some(Arc::clone(&pool.0));
+        self
+    }
+
+    /// Reads all partitions in this process, and leaves no group, offset, internal topic or file
+    /// behind. It starts where `auto.offset.reset` says, and fails instead of repeating a record.
+    pub fn without_group(mut self) -> Streams {
+        self.mode = Mode::Alone;
+        self
+    }
+
+    /// As [`without_group`](Self::without_group), and stops when it has processed what the inputs held
+    /// at its start.
+    pub fn until_end(mut self) -> Streams {
+        self.mode = Mode::UntilEnd;
+        self
+    }
+
+    /// Runs until Ctrl-C, SIGTERM or a failure. A second signal ends it without a last commit.
+    ///
+    /// If the program has no subscriber of `tracing`, this logs to stderr as `RUST_LOG` says.
+    pub async fn run(self) -> Result<(), StreamsError> {
+        let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn,ottla_streams=info"));
+        let log = tracing_subscriber::fmt().with_env_filter(filter).with_target(false).with_ansi(std::io::stderr().is_terminal());
+        drop(log.with_writer(std::io::stderr).try_init());
+        let listen = |kind| signal(kind).map_err(|error| StreamsError::Unavailable(format!("cannot listen for signals: {error}")));
+        let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        let mut signalled = async || {
+            tokio::select! {
+                _ = interrupt.recv() => {}
+                _ = terminate.recv() => {}
+            }
+        };
+        let running = tokio::select! {
+            running = self.start() => running?,
+            () = signalled() => return Ok(()),
+        };
+        tokio::select! {
+            outcome = running.ended() => return outcome,
+            () = signalled() => {}
+        }
+        tokio::select! {
+            outcome = running.stop() => outcome,
+            () = signalled() => Err(StreamsError::Unavailable("stopped without waiting for the last commit".to_owned())),
+        }
+    }
+
+    /// Checks the properties, connects, and starts the application on threads of its own or of its
+    /// pool. It returns before the application has tasks; see [`RunningStreams::running`].
+    pub async fn start(self) -> Result<RunningStreams, StreamsError> {
+        let given = self.given()?;
+        let Streams { id, plan, handlers, offset_resets, mode, pool, .. } = self;
+        let (plan, mut settings) = (plan?, Settings { logged: mode == Mode::Grouped, ..Settings::default() });
+        config::check_names(&given, &mut settings)?;
+        handlers.into_iter().for_each(|(stage, handler)| *settings.handler(stage) = handler);
+        let subtopologies = &plan.description.subtopologies;
+        let is_read = |topic: &String| subtopologies.iter().any(|it| !it.global && it.inputs.iter().any(|input| input.name == *topic));
+        if let Some(topic) = offset_resets.keys().find(|topic| !is_read(topic)) {
+            return Err(StreamsError::Config(format!("offset_reset names {topic}, which no stream or table reads")));
+        }
+        let own_clients = ClientConfigs::default();
+        let mut config = Config::new(&id, &given, pool.as_ref().map_or(&own_clients, |pool| &pool.clients))?;
+        let workers = match mode {
+            _ if subtopologies.iter().all(|it| it.global) => 0,
+            Mode::Grouped => config.threads,
+            Mode::Alone | Mode::UntilEnd => 1,
+        };
+        config.threads = workers.max(1);
+        let has_global = subtopologies.iter().any(|it| it.global);
+        let members = workers + usize::from(has_global);
+        if members == 0 {
+            return Err(StreamsError::Topology("it reads no topic".to_owned()));
+        }
+        let directory = Directory::lock(&config.state_dir, if mode == Mode::Grouped { &id } else { WITHOUT_GROUP });
+        let directory = directory.map_err(|error| unusable(&config.state_dir, &error))?;
+        let pool = match pool {
+            Some(pool) => pool,
+            None => Pool::connect(given, own_clients, &id, members).await?,
+        };
+        let admin = Admin::new(pool.cluster.clone());
+        let global = directory.claim("global").filter(|_| has_global);
+        let (description, memory_bytes) = (Arc::clone(&plan.description), config.memory_bytes);
+        let group = (mode == Mode::Grouped).then(|| (admin.clone(), id.clone(), config.group_configs.clone()));
+        let prepared = pool.io().spawn(async move {
+            if let Some((admin, id, configs)) = group {
+                configure_group(&admin, &id, &configs).await?;
+            }
+            let Some(claim) = global else { return Ok(None) };
+            let open = move || TaskState::open(description, claim, memory_bytes, mode == Mode::Grouped).map(Arc::new).map(Some);
+            tokio::task::spawn_blocking(open).await.map_err(|error| StreamsError::State(error.to_string()))?
+        });
+        let global = prepared.await.map_err(|error| StreamsError::State(error.to_string()))??;
+        let app = Arc::new(Application {
+            group_topology: group_topology(&plan.description, &config),
+            settings: Arc::new(settings),
+            cluster: pool.cluster.clone(),
+            clock: SystemClock::shared(),
+            awaits_global: AtomicBool::new(has_global),
+            is_paused: AtomicBool::new(false),
+            parked: Mutex::default(),
+            changing_topology: tokio::sync::Mutex::default(),
+            wakes: (0..members).map(|_| Arc::default()).collect(),
+            status: Mutex::new(Status { members: (0..members).map(|_| MemberStatus::default()).collect(), ..Status::default() }),
+            state: watch::Sender::new(StreamsState::Rebalancing),
+            ending: watch::Sender::default(),
+            id,
+            mode,
+            plan,
+            config,
+            offset_resets,
+            admin,
+            directory,
+            global,
+            pool,
+        });
+        app.pool.spawn_work(supervise(Arc::clone(&app), workers));
+        Ok(RunningStreams(app))
+    }
+
+    /// Deletes this application's state on this machine, except that of processes which run. The next
+    /// start restores it from the changelogs.
+    pub fn clean_up(&self) -> Result<(), StreamsError> {
+        let root = config::state_dir(&self.given()?)?;
+        Directory::remove_all(&root, &self.id).map_err(|error| unusable(&root, &error))
+    }
+
+    /// Returns the properties with those of the pool.
+    fn given(&self) -> Result<Properties, StreamsError> {
+        topic_name::validate(&self.id).map_err(|cause| StreamsError::Config(format!("the application id must fit a topic's name: {cause}")))?;
+        let Some(pool) = &self.pool else { return Ok(self.properties.clone()) };
+        for (key, value) in &self.properties {
+            let is_shared = key.starts_with("admin.") || (is_property_of(ClientKind::Admin, key) && !["client.id", "retries"].contains(&&**key));
+            if is_shared && pool.properties.get(key) != Some(value) {
+                return Err(StreamsError::Config(format!("{key} belongs to the connections that the pool shares: set it there")));
+            }
+        }
+        Ok(pool.properties.clone().into_iter().chain(self.properties.clone()).collect())
+    }
+}
+
+fn unusable(root: &Path, error: &std::io::Error) -> StreamsError {
+    StreamsError::State(format!("cannot keep state in {}: {error}; set state.dir to another directory", root.display()))
+}
+
+/// Gives the group these configs, and waits a moment until the brokers use them.
+async fn configure_group(admin: &Admin, group: &str, configs: &Properties) -> Result<(), StreamsError> {
+    let resource = ConfigResource::new(ConfigResourceType::Group, group);
+    let keys: Vec<String> = configs.keys().cloned().collect();
+    let are_set = async || {
+        let described = admin.describe_configs(std::slice::from_ref(&resource), Some(&keys), false).await;
+        let entries: Vec<_> = described.into_values().flatten().flatten().collect();
+        configs.iter().all(|(key, value)| entries.iter().any(|entry| entry.name == *key && entry.value.as_ref() == Some(value)))
+    };
+    if configs.is_empty() || are_set().await {
+        return Ok(());
+    }
+    let set = |(name, value): (&String, &String)| AlterConfigOp { name: name.clone(), type_: AlterConfigOpType::Set, value: Some(value.clone()) };
+    let changes = BTreeMap::from([(resource.clone(), configs.iter().map(set).collect())]);
+    let altered: Result<(), _> = admin.incremental_alter_configs(&changes, false).await.into_values().collect();
+    altered.map_err(|error| failed(format_args!("cannot set {} for the group {group}", keys.join(", ")), &error))?;
+    for _ in 0..50 {
+        if are_set().await {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    Ok(())
+}
+
+/// Runs the members, of which the first `workers` are not for global tables, and then closes the state.
+async fn supervise(app: Arc<Application>, workers: usize) {
+    let members = (0..app.wakes.len()).map(|number| {
+        let own = Arc::clone(&app);
+        let member = app.pool.spawn_work(async move {
+            member::run(Arc::clone(&own), number, number >= workers).await.unwrap_or_else(|error| own.fail(error));
+        });
+        async { member.await.unwrap_or_else(|error| app.fail(StreamsError::State(format!("a thread has ended: {error}")))) }
+    });
+    futures_util::future::join_all(members).await;
+    let global = app.global.as_ref().map_or(Ok(()), |global| global.close());
+    app.close_parked(Duration::ZERO).and(global).unwrap_or_else(|error| app.fail(error));
+    app.directory.unlock();
+    app.state.send_replace(if app.ending.borrow().error.is_some() { StreamsState::Failed } else { StreamsState::Stopped });
+}

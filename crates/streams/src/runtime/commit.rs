@@ -1,0 +1,161 @@
+//! The tasks of one thread as a whole: where their outputs go, and how they are committed.
+//!
+//! A commit empties the caches, sends the outputs, commits them with the offsets, and only then lets
+//! the writes reach the state. Each task that has written anything commits its offsets, so that the
+//! coordinator can refuse the transaction of a member that has lost the task.
+//!
+//! Source: `TaskExecutor`, `StreamTask.prepareCommit`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_client::consumer::OffsetAndMetadata;
+use ottla_wire::protocol::batch::Record;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::application::{Application, Mode};
+use super::fault::failed;
+use super::membership::Seat;
+use super::status::TaskId;
+use super::topology_change::Offsets;
+use super::work::{MAX_SLICE, Work};
+use super::writer::Writer;
+use crate::error::StreamsError;
+use crate::record::Destination;
+
+/// In a transaction, outputs wait for the commit until they have this size. Nobody could read them
+/// sooner, and so the transaction is not open while a slow closure runs.
+const HELD_BYTES: usize = 256 << 10;
+
+pub(super) struct Works {
+    pub(super) app: Arc<Application>,
+    pub(super) seat: Option<Arc<Seat>>,
+    /// The number of the thread, from 1.
+    pub(super) thread: usize,
+    pub(super) wake: Arc<Notify>,
+    pub(super) all: BTreeMap<TaskId, Work>,
+    pub(super) writer: Option<Writer>,
+    /// The next offset in the queues that stand for repartition topics without a group.
+    pub(super) local_offset: i64,
+}
+
+impl Works {
+    pub(super) fn need_commit(&self) -> bool {
+        self.all.values().any(Work::needs_commit)
+    }
+
+    /// Returns the task and the input that get a partition of a sink, if that is a queue in memory.
+    fn local_reader(app: &Application, destination: Destination) -> Option<(usize, usize, &str)> {
+        let Destination::Sink(sink) = destination else { return None };
+        let sink = Some(&app.description().sinks[sink]).filter(|sink| sink.internal && app.mode != Mode::Grouped)?;
+        let mut subtopologies = app.description().subtopologies.iter().enumerate();
+        subtopologies.find_map(|(id, it)| Some((id, it.inputs.iter().position(|input| input.name == sink.name)?, sink.name.as_str())))
+    }
+
+    /// Returns whether a queue in memory that the task writes to is so long that it should wait.
+    pub(super) fn is_held_back(&self, id: TaskId) -> bool {
+        let sinks = self.app.description().subtopologies[id.subtopology].sinks.iter();
+        sinks.filter_map(|sink| Works::local_reader(&self.app, Destination::Sink(*sink))).any(|(subtopology, input, _)| {
+            self.all.values().any(|work| work.id.subtopology == subtopology && work.task.queued(input) > 16 * MAX_SLICE)
+        })
+    }
+
+    /// Sends a task's outputs, unless they can wait for the commit.
+    pub(super) async fn send_if_due(&mut self, id: TaskId) -> Result<(), StreamsError> {
+        let can_wait = self.seat.is_some() && self.app.config.exactly_once;
+        let is_due = self.all.get_mut(&id).is_some_and(|work| !can_wait || work.task.outputs().size_bytes() >= HELD_BYTES);
+        if is_due { self.send(id).await } else { Ok(()) }
+    }
+
+    async fn send(&mut self, id: TaskId) -> Result<(), StreamsError> {
+        let app = &*self.app;
+        let Some(work) = self.all.get_mut(&id) else { return Ok(()) };
+        let mut local = Vec::new();
+        if app.mode != Mode::Grouped {
+            let partitions = &app.status().partitions;
+            for output in work.task.outputs().iter() {
+                let Some((subtopology, input, topic)) = Works::local_reader(app, output.destination) else { continue };
+                let (key, value) = (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
+                let record = Record { offset: self.local_offset, timestamp: output.timestamp, key, value, headers: output.headers.to_vec() };
+                self.local_offset += 1;
+                local.push((TaskId::new(subtopology, output.partition(partitions.get(topic).copied().unwrap_or(1))), input, record));
+            }
+        }
+        if local.len() < work.task.outputs().len() {
+            let writer = match &mut self.writer {
+                Some(writer) => writer,
+                none => none.insert(Writer::start(&self.app, self.thread).await?),
+            };
+            writer.send(work, |destination| Works::local_reader(app, destination).is_some()).await?;
+        }
+        work.task.outputs().clear();
+        for (reader, input, record) in local {
+            self.all.get_mut(&reader).into_iter().for_each(|work| work.task.push(input, record.clone()));
+        }
+        Ok(())
+    }
+
+    /// Finishes the records that a task has taken, and sends what is in its cache.
+    async fn flush(&mut self, id: TaskId) -> Result<(), StreamsError> {
+        while let Some(work) = self.all.get_mut(&id)
+            && !work.task.flush(self.app.clock.now_ms())?
+        {
+            let is_waiting = work.task.is_waiting();
+            self.send_if_due(id).await?;
+            if is_waiting && timeout(self.app.config.max_poll_interval, self.wake.notified()).await.is_err() {
+                return Err(StreamsError::Unavailable("a call of map_async took longer than max.poll.interval.ms".to_owned()));
+            }
+        }
+        self.send_if_due(id).await
+    }
+
+    /// Commits all tasks that have done anything.
+    pub(super) async fn commit(&mut self) -> Result<(), StreamsError> {
+        let ids: Vec<TaskId> = self.all.values().filter(|work| work.needs_commit()).map(|work| work.id).collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        for id in &ids {
+            self.flush(*id).await?;
+        }
+        for id in &ids {
+            self.send(*id).await?;
+        }
+        let (mut offsets, metadata) = (Offsets::new(), self.app.cluster.metadata());
+        for work in ids.iter().filter_map(|id| self.all.get(id)) {
+            // Offsets and checkpoints name their topics, which must still be the same.
+            let used = work.inputs.iter().map(|it| (&it.partition, it.topic_id)).chain(work.logs.iter().map(|it| (&it.partition, it.topic_id)));
+            for (partition, topic_id) in used {
+                if metadata.topic(&partition.topic).is_some_and(|topic| topic.id != topic_id) {
+                    return Err(StreamsError::Unavailable(format!("the topic {} was deleted and created again", partition.topic)));
+                }
+            }
+            for offset in work.task.offsets() {
+                let partition = work.inputs.iter().find(|input| input.index == offset.input).map(|input| input.partition.clone());
+                offsets.extend(partition.zip(Some(OffsetAndMetadata { offset: offset.offset, leader_epoch: None, metadata: offset.metadata })));
+            }
+        }
+        if let Some(writer) = &mut self.writer {
+            writer.commit(self.seat.as_deref().map(|seat| (seat, &offsets))).await?;
+        }
+        let now_ms = self.app.clock.now_ms();
+        for work in self.all.values_mut().filter(|work| ids.contains(&work.id)) {
+            let sources = work.logs.iter().filter(|log| log.is_source);
+            let mut checkpoints: Vec<_> = sources.filter_map(|log| Some(log.checkpoint(offsets.get(&log.partition)?.offset, now_ms))).collect();
+            for (store, delivery) in std::mem::take(&mut work.logged) {
+                // Without an offset the old checkpoint stays, and a restore only repeats some records.
+                let offset = delivery.wait().await.map_err(|error| failed("cannot write to a changelog", &error))?.offset;
+                let log = work.logs.iter().find(|log| log.stores.contains(&store));
+                checkpoints.extend(log.zip(offset).map(|(log, offset)| log.checkpoint(offset + 1, now_ms)));
+            }
+            work.state.apply(work.task.take_writes(), checkpoints)?;
+            work.must_commit = false;
+            for input in &mut work.inputs {
+                input.committed = offsets.remove(&input.partition).unwrap_or_else(|| input.committed.clone());
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,59 @@
+//! Decides which errors end an application, and after which it starts over from its last commit.
+
+use std::fmt::Display;
+
+use ottla_client::{ClientError, ConsumerError, ErrorCode, TopicPartition, TransactionError};
+use ottla_wire::common::inert::line;
+
+use crate::error::StreamsError;
+
+/// Returns a client's error as `Unavailable`, which a member survives, or as `Cluster`.
+pub(super) fn failed(what: impl Display, error: &ClientError) -> StreamsError {
+    let message = format!("{what}: {}", line(&error.to_string()));
+    if may_pass(error) { StreamsError::Unavailable(message) } else { StreamsError::Cluster(message) }
+}
+
+/// Returns the error of a reader. A position that is no longer valid is found again by a new start.
+pub(super) fn of_reader(error: ConsumerError) -> StreamsError {
+    match error {
+        ConsumerError::Client(error) => failed("cannot read the input topics or changelogs", &error),
+        ConsumerError::Corrupt { partition, offset, error } => unreadable(&partition, offset, &error),
+        ConsumerError::OffsetOutOfRange { partition, offset } => StreamsError::Unavailable(format!("{partition} has no offset {offset}")),
+        ConsumerError::NoOffsetForPartition(partitions) => {
+            let topic = partitions.first().map_or("", |partition| &partition.topic);
+            StreamsError::Unavailable(format!("the topic {topic} was deleted and created again"))
+        }
+        error => StreamsError::Unavailable(error.to_string()),
+    }
+}
+
+pub(super) fn unreadable(partition: &TopicPartition, offset: i64, error: &dyn Display) -> StreamsError {
+    StreamsError::Cluster(format!("the batch at offset {offset} of {partition} cannot be read: {error}"))
+}
+
+fn may_pass(error: &ClientError) -> bool {
+    match error {
+        ClientError::Transaction(TransactionError::Abortable(cause) | TransactionError::Fatal(cause)) => may_pass(cause),
+        ClientError::Transaction(_) | ClientError::TimedOut { .. } | ClientError::Closed(_) => true,
+        // The member or its producer was fenced, or its transaction has timed out.
+        ClientError::Api(refusal) if OF_OLD_MEMBERS.contains(&refusal.code) => true,
+        error => error.recovery().is_retriable(),
+    }
+}
+
+const OF_OLD_MEMBERS: [ErrorCode; 14] = [
+    ErrorCode::FencedMemberEpoch,
+    ErrorCode::GroupIdNotFound,
+    ErrorCode::IllegalGeneration,
+    ErrorCode::InvalidProducerEpoch,
+    ErrorCode::InvalidProducerIdMapping,
+    ErrorCode::InvalidTxnState,
+    ErrorCode::OutOfOrderSequenceNumber,
+    ErrorCode::ProducerFenced,
+    ErrorCode::RebalanceInProgress,
+    ErrorCode::StaleMemberEpoch,
+    ErrorCode::TransactionAbortable,
+    ErrorCode::UnknownMemberId,
+    ErrorCode::UnknownProducerId,
+    ErrorCode::UnknownServerError,
+];

@@ -1,0 +1,166 @@
+//! The handle of a running application: its state, its end, and queries of its stores.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use ottla_client::producer::partition_for_key;
+
+use super::application::Application;
+use super::status::{Owner, StreamsState, TaskId, TaskStatus};
+use crate::codec::Data;
+use crate::error::StreamsError;
+use crate::query::StoreReader;
+use crate::settings::Counters;
+use crate::topic::Store;
+
+/// An application that has started. Dropping this stops it without waiting; [`stop`](Self::stop)
+/// waits for its last commit.
+#[doc(alias = "KafkaStreams")]
+pub struct RunningStreams(pub(super) Arc<Application>);
+
+impl RunningStreams {
+    pub fn application_id(&self) -> &str {
+        &self.0.id
+    }
+
+    pub fn state(&self) -> StreamsState {
+        *self.0.state.borrow()
+    }
+
+    /// Returns why the application has failed.
+    pub fn error(&self) -> Option<StreamsError> {
+        self.0.ending.borrow().error.clone()
+    }
+
+    /// Waits until every task of this process is at work. Fails if the application ends first.
+    pub async fn running(&self) -> Result<(), StreamsError> {
+        self.reached(&[StreamsState::Running, StreamsState::Stopped, StreamsState::Failed]).await?;
+        if self.state() == StreamsState::Stopped { Err(self.has_stopped()) } else { Ok(()) }
+    }
+
+    /// Waits until the application has stopped or failed.
+    pub async fn ended(&self) -> Result<(), StreamsError> {
+        self.reached(&[StreamsState::Stopped, StreamsState::Failed]).await
+    }
+
+    async fn reached(&self, states: &[StreamsState]) -> Result<(), StreamsError> {
+        drop(self.0.state.subscribe().wait_for(|state| states.contains(state)).await);
+        self.error().map_or(Ok(()), Err)
+    }
+
+    fn has_stopped(&self) -> StreamsError {
+        StreamsError::Unavailable(format!("the application {} has stopped", self.0.id))
+    }
+
+    /// Commits, leaves the group, and writes the state to disk. The commit may take 30 s.
+    #[doc(alias = "close")]
+    pub async fn stop(&self) -> Result<(), StreamsError> {
+        self.0.stop();
+        self.ended().await
+    }
+
+    /// Makes the tasks take no more records until [`resume`](Self::resume). They keep their place in
+    /// the group, and standbys and global tables stay up to date.
+    pub fn pause(&self) {
+        self.0.is_paused.store(true, Ordering::SeqCst);
+    }
+
+    pub fn resume(&self) {
+        if self.0.is_paused.swap(false, Ordering::SeqCst) {
+            self.0.wake_members();
+        }
+    }
+
+    /// Returns the tasks of this process, with their offsets and stream times.
+    pub fn tasks(&self) -> Vec<TaskStatus> {
+        let mut tasks: Vec<_> = self.0.status().members.iter().flat_map(|member| member.tasks.clone()).collect();
+        tasks.sort_by_key(|task| task.id);
+        tasks
+    }
+
+    /// Returns the number of offsets that the tasks of this process have yet to commit or restore.
+    pub fn lag(&self) -> i64 {
+        self.0.status().members.iter().flat_map(|member| &member.tasks).map(TaskStatus::lag).sum()
+    }
+
+    /// Returns what this process has counted and committed.
+    pub fn counters(&self) -> Counters {
+        self.0.status().counters
+    }
+
+    /// Returns the committed rows of a whole store.
+    ///
+    /// This fails with [`StreamsError::Unavailable`] while a partition restores or is in another
+    /// process, so a missing row is never a sign of that. With several processes, ask
+    /// [`owner_of`](Self::owner_of), and call [`store_in`](Self::store_in) there.
+    pub fn store<K: Data, V: Data>(&self, store: impl Into<Store<K, V>>) -> Result<StoreReader<K, V>, StreamsError> {
+        let store = store.into();
+        let (_, count) = self.partitions(store.name())?;
+        self.store_in(store, &Vec::from_iter(0..count as i32))
+    }
+
+    /// As [`store`](Self::store), for some partitions.
+    pub fn store_in<K: Data, V: Data>(&self, store: impl Into<Store<K, V>>, partitions: &[i32]) -> Result<StoreReader<K, V>, StreamsError> {
+        let store = store.into();
+        let name = store.name().to_owned();
+        StoreReader::new(&self.0.plan.description, store, |subtopology| {
+            let members = &self.0.status().members;
+            let part = |partition: &i32| {
+                let id = TaskId::new(subtopology, *partition);
+                let lease = members.iter().find_map(|member| member.leases.get(&id));
+                lease.map(|lease| (*partition, Arc::clone(lease))).ok_or_else(|| {
+                    let reason = match members.iter().any(|member| member.assigned.as_ref().is_some_and(|ids| ids.contains(&id))) {
+                        _ if matches!(self.state(), StreamsState::Stopped | StreamsState::Failed) => return self.has_stopped(),
+                        true => "is being restored",
+                        false => "is not in this process",
+                    };
+                    StreamsError::Unavailable(format!("partition {partition} of the store {name} {reason}"))
+                })
+            };
+            let mut parts = partitions.iter().map(part).collect::<Result<Vec<_>, _>>()?;
+            // The partitions of a global table are one state.
+            parts.truncate(if self.0.description().subtopologies[subtopology].global { 1 } else { usize::MAX });
+            Ok(parts)
+        })
+    }
+
+    /// Returns where the rows of a key are, if the topic that fills the store is partitioned by it.
+    #[doc(alias = "queryMetadataForKey")]
+    pub fn owner_of<K: Data, V: Data>(&self, store: impl Into<Store<K, V>>, key: &K) -> Result<Owner, StreamsError> {
+        let store = store.into();
+        let (subtopology, count) = self.partitions(store.name())?;
+        let bytes = StoreReader::new(&self.0.plan.description, store, |_| Ok(Vec::new()))?.key_bytes(key)?;
+        Ok(self.owner(TaskId::new(subtopology, partition_for_key(&bytes.unwrap_or_default(), count))))
+    }
+
+    /// Returns where each partition of a store is.
+    pub fn owners(&self, store: &str) -> Result<Vec<Owner>, StreamsError> {
+        let (subtopology, count) = self.partitions(store)?;
+        Ok((0..count as i32).map(|partition| self.owner(TaskId::new(subtopology, partition))).collect())
+    }
+
+    fn owner(&self, id: TaskId) -> Owner {
+        let (status, own) = (self.0.status(), &self.0.config.server);
+        let is_local = status.members.iter().any(|member| member.assigned.as_ref().is_some_and(|ids| ids.contains(&id)));
+        let others = status.endpoints.iter().filter(|(endpoint, active, _)| active.contains(&id) && Some(endpoint) != own.as_ref());
+        let active = if is_local { own.clone() } else { others.map(|(endpoint, ..)| endpoint.clone()).next() };
+        let standbys = status.endpoints.iter().filter(|(_, _, standby)| standby.contains(&id)).map(|(endpoint, ..)| endpoint.clone());
+        Owner { partition: id.partition, is_local, active, standbys: standbys.collect() }
+    }
+
+    /// Returns the sub-topology of a store, and its number of partitions.
+    fn partitions(&self, store: &str) -> Result<(usize, usize), StreamsError> {
+        let description = self.0.description();
+        let (_, subtopology) = description.store(store).ok_or_else(|| StreamsError::State(format!("the topology has no store {store:?}")))?;
+        let known = &self.0.status().partitions;
+        let counts: Option<Vec<usize>> = description.subtopologies[subtopology].inputs.iter().map(|it| known.get(&it.name).copied()).collect();
+        let count = counts.and_then(|counts| counts.into_iter().max()).filter(|count| *count > 0);
+        Ok((subtopology, count.ok_or_else(|| StreamsError::Unavailable(format!("the store {store} has not been assigned yet")))?))
+    }
+}
+
+impl Drop for RunningStreams {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}

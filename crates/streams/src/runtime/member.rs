@@ -1,0 +1,480 @@
+//! The loop of one thread: it follows its assignment, restores, processes and commits.
+//!
+//! A member of the group gets its tasks from its seat. The member for global tables, and that of an
+//! application without a group, have a task for every partition.
+//!
+//! Source: `StreamThread`, `TaskManager`, `GlobalStreamThread`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Wake;
+use std::time::Duration;
+
+use ottla_client::internal::PartitionReader;
+use ottla_client::{ClientConfig, TopicPartition};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::application::{Application, MemberStatus, Mode};
+use super::commit::Works;
+use super::fault::of_reader;
+use super::membership::{self, Seat, Tasks};
+use super::opening::{self, Opening};
+use super::state::SYNC_INTERVAL;
+use super::status::{TaskId, TaskRole};
+use super::topology_change::{self, Offsets};
+use super::work::{Input, Work};
+use super::writer::Writer;
+use super::offsets;
+use crate::error::StreamsError;
+use crate::settings::Counters;
+
+/// The state of a task that has left is written and closed after this time.
+const PARKED_FOR: Duration = Duration::from_secs(30);
+const CHORES_INTERVAL: Duration = Duration::from_secs(10);
+
+struct WakeMember(Arc<Notify>);
+
+impl Wake for WakeMember {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
+}
+
+/// Work on the threads for I/O that wakes the member when it is done. Dropping it ends it.
+struct Job<T>(oneshot::Receiver<T>);
+
+impl<T: Send + 'static> Job<T> {
+    fn start(wake: &Arc<Notify>, work: impl Future<Output = T> + Send + 'static) -> Job<T> {
+        let (wake, (mut sender, receiver)) = (Arc::clone(wake), oneshot::channel());
+        tokio::spawn(async move {
+            tokio::select! {
+                () = sender.closed() => {}
+                outcome = work => drop(sender.send(outcome)),
+            }
+            wake.notify_one();
+        });
+        Job(receiver)
+    }
+
+    fn finished(job: &mut Option<Job<T>>) -> Option<T> {
+        let outcome = job.as_mut()?.0.try_recv().ok()?;
+        *job = None;
+        Some(outcome)
+    }
+}
+
+/// What the chores have found out.
+struct Findings {
+    /// The committed offsets of source topics that standbys follow.
+    committed: Offsets,
+    has_spare_group: bool,
+}
+
+struct Member {
+    app: Arc<Application>,
+    /// Its place among the application's members.
+    number: usize,
+    is_global: bool,
+    works: Works,
+    /// The tasks that it has, or is opening.
+    target: Option<Tasks>,
+    opening: Option<Job<Result<Vec<Work>, StreamsError>>>,
+    chores: Option<Job<Findings>>,
+    input: Arc<PartitionReader>,
+    /// There is one while a task restores or stands by.
+    changelogs: Option<Arc<PartitionReader>>,
+    committed_at: Option<Instant>,
+    chores_at: Instant,
+    purged_at: Instant,
+    has_spare_group: bool,
+    /// How often it has started over without a success in between, and since when.
+    failures: Option<(u32, Instant)>,
+    /// What the tasks have counted and committed since the last publication.
+    counters: Counters,
+    has_news: bool,
+}
+
+/// Runs one member until the application stops or fails.
+pub(super) async fn run(app: Arc<Application>, number: usize, is_global: bool) -> Result<(), StreamsError> {
+    let (wake, thread) = (Arc::clone(&app.wakes[number]), number + 1);
+    let member_id = format!("{}-{thread}", app.directory.process_id);
+    let seat = (app.mode == Mode::Grouped && !is_global).then(|| Arc::new(Seat::new(app.id.clone(), member_id, Arc::clone(&wake))));
+    let input = reader(&app, if is_global { &app.config.global } else { &app.config.input }, &format!("{thread}-consumer"))?;
+    let (leave, must_leave) = oneshot::channel::<()>();
+    let heartbeats = seat.clone().map(|seat| tokio::spawn(membership::run(Arc::clone(&app), seat, must_leave)));
+    let mut member = Member {
+        has_spare_group: seat.is_some() && number == 0,
+        works: Works { app: Arc::clone(&app), seat, thread, wake, all: BTreeMap::new(), writer: None, local_offset: 0 },
+        app: Arc::clone(&app),
+        number,
+        is_global,
+        target: None,
+        opening: None,
+        chores: None,
+        input,
+        changelogs: None,
+        committed_at: None,
+        chores_at: Instant::now(),
+        purged_at: Instant::now(),
+        failures: None,
+        counters: Counters::default(),
+        has_news: false,
+    };
+    tokio::select! {
+        biased;
+        () = app.aborted() => {}
+        outcome = member.work() => outcome.unwrap_or_else(|error| app.fail(error)),
+    }
+    member.drop_all().await;
+    drop(leave);
+    if let Some(heartbeats) = heartbeats {
+        drop(heartbeats.await);
+    }
+    Ok(())
+}
+
+fn reader(app: &Application, config: &ClientConfig, name: &str) -> Result<Arc<PartitionReader>, StreamsError> {
+    PartitionReader::start(config, &app.cluster, &format!("{}-{name}", app.id)).map(Arc::new).map_err(of_reader)
+}
+
+impl Member {
+    async fn work(&mut self) -> Result<(), StreamsError> {
+        loop {
+            // These futures exist before the turn looks, so that no response is missed.
+            let (input, changelogs) = (Arc::clone(&self.input), self.changelogs.clone());
+            let (fetched, logged) = (input.changed(), changelogs.as_ref().unwrap_or(&input).changed());
+            let is_stopping = self.app.ending.borrow().is_stopping;
+            let outcome = if is_stopping { self.commit().await.map(|()| false) } else { self.turn().await };
+            if std::mem::take(&mut self.has_news) {
+                self.publish();
+            }
+            match outcome {
+                // The group's next owner of the tasks repeats what was not committed.
+                Err(StreamsError::Unavailable(reason)) if is_stopping => {
+                    tracing::warn!(application = self.app.id, "stopping without the last commit: {reason}");
+                    return Ok(());
+                }
+                outcome if is_stopping => return outcome.map(drop),
+                Ok(true) => tokio::task::yield_now().await,
+                Ok(false) => tokio::select! {
+                    () = self.works.wake.notified() => {}
+                    () = fetched => {}
+                    () = logged => {}
+                    () = sleep_until(self.next_turn()) => {}
+                },
+                Err(StreamsError::Unavailable(reason)) if self.works.seat.is_some() => self.start_over(reason).await?,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Does a little of everything that is due. Returns whether more may be due at once.
+    async fn turn(&mut self) -> Result<bool, StreamsError> {
+        let mut is_busy = self.follow_assignment().await?;
+        if let Some(error) = self.input.take_error().or_else(|| self.changelogs.as_ref()?.take_error()) {
+            return Err(of_reader(error));
+        }
+        if let Some(opened) = Job::finished(&mut self.opening) {
+            opened?.into_iter().try_for_each(|work| self.add(work))?;
+            (is_busy, self.has_news) = (true, true);
+        }
+        is_busy |= self.restore()?;
+        if self.works.all.values().any(|work| work.is_running() && work.must_commit) {
+            self.commit().await?;
+            is_busy = true;
+        }
+        let may_process = self.is_global || self.app.may_process();
+        let ids: Vec<TaskId> = self.works.all.values().filter(|work| may_process && work.is_running()).map(|work| work.id).collect();
+        for id in ids {
+            let is_held_back = self.works.is_held_back(id);
+            let Some(work) = self.works.all.get_mut(&id) else { continue };
+            if is_held_back {
+                // It must not wait for records that it will not get, since others may wait for it.
+                work.inputs.iter().for_each(|input| work.task.set_lag(input.index, Some(0)));
+            } else {
+                work.feed(&self.input, self.app.mode == Mode::UntilEnd && !self.is_global)?;
+            }
+            let (queued, has_worked) = (self.works.local_offset, work.process(self.app.clock.now_ms())?);
+            self.works.send_if_due(id).await?;
+            is_busy |= has_worked || queued != self.works.local_offset || self.commit_if_due().await?;
+            if has_worked {
+                self.commit_if_due().await?;
+                self.works.seat.iter().for_each(|seat| seat.state().seen_at = Instant::now());
+            }
+        }
+        is_busy |= self.commit_if_due().await?;
+        if self.chores_at <= Instant::now() && self.target.is_some() && self.opening.is_none() {
+            self.start_chores()?;
+        }
+        if let Some(findings) = Job::finished(&mut self.chores) {
+            self.heed(findings)?;
+            is_busy = true;
+        }
+        self.note_ends(is_busy);
+        Ok(is_busy)
+    }
+
+    /// Returns when the clock alone gives the member something to do.
+    fn next_turn(&self) -> Instant {
+        let (now, now_ms) = (Instant::now(), self.app.clock.now_ms());
+        let running = self.works.all.values().filter(|work| work.is_running() && (self.is_global || self.app.may_process()));
+        let waits = running.filter_map(|work| work.task.deadline()).map(|at| Duration::from_millis(at.saturating_sub(now_ms).max(1).unsigned_abs()));
+        let wait = waits.chain([self.chores_interval()]).min().unwrap_or_default();
+        let commit = self.committed_at.filter(|_| self.works.need_commit()).map(|at| at + self.commit_interval());
+        commit.into_iter().chain(Some(self.chores_at).filter(|at| *at > now)).fold(now + wait, Instant::min)
+    }
+
+    fn chores_interval(&self) -> Duration {
+        let config = &self.app.config;
+        CHORES_INTERVAL.min(config.purge_interval).min(config.max_poll_interval / 4).max(Duration::from_millis(10))
+    }
+
+    fn commit_interval(&self) -> Duration {
+        // A row of a global table counts only once it is in the state.
+        if self.is_global { Duration::ZERO } else { self.app.config.commit_interval }
+    }
+
+    async fn commit_if_due(&mut self) -> Result<bool, StreamsError> {
+        let config = &self.app.config;
+        let is_full = || self.works.all.values().map(|work| work.task.written_bytes()).sum::<usize>() > config.memory_bytes / 4 / config.threads;
+        let is_due = self.works.need_commit() && (self.committed_at.is_none_or(|at| at.elapsed() >= self.commit_interval()) || is_full());
+        if is_due {
+            self.commit().await?;
+        }
+        Ok(is_due)
+    }
+
+    async fn commit(&mut self) -> Result<(), StreamsError> {
+        if self.works.need_commit() {
+            self.works.commit().await?;
+            (self.committed_at, self.failures, self.has_news) = (Some(Instant::now()), None, true);
+            self.works.all.values_mut().for_each(|work| self.counters += work.task.take_counters());
+        }
+        Ok(())
+    }
+
+    /// Closes and opens tasks as the group has decided. Returns whether anything has changed.
+    async fn follow_assignment(&mut self) -> Result<bool, StreamsError> {
+        let Some(seat) = self.works.seat.clone() else {
+            if self.target.is_none() {
+                opening::topics(&self.app, true).await?;
+                self.retarget(opening::all_tasks(&self.app, self.is_global)?);
+            }
+            return Ok(false);
+        };
+        let target = {
+            let mut state = seat.state();
+            state.seen_at = Instant::now();
+            if let Some(reason) = &state.lost {
+                return Err(StreamsError::Unavailable(reason.clone()));
+            }
+            if state.target == self.target {
+                return Ok(false);
+            }
+            state.target.clone()
+        };
+        self.opening = None;
+        let tasks = target.clone().unwrap_or_default();
+        let stays = |work: &Work| if work.role == TaskRole::Standby { &tasks.standby } else { &tasks.active }.contains(&work.id);
+        if self.works.all.values().any(|work| work.is_running() && !stays(work)) {
+            self.commit().await?;
+        }
+        self.close(|work| !stays(work));
+        seat.own(tasks.clone());
+        (self.target, self.has_news) = (None, true);
+        if target.is_some() {
+            if self.works.writer.is_none() {
+                // This ends the open transaction of a predecessor, for which a restore would wait.
+                self.works.writer = Some(Writer::start(&self.app, self.works.thread).await?);
+            }
+            let list = |ids: &std::collections::BTreeSet<TaskId>| ids.iter().map(TaskId::to_string).collect::<Vec<_>>().join(" ");
+            tracing::info!(application = self.app.id, thread = self.works.thread, active = list(&tasks.active), standby = list(&tasks.standby), "assigned");
+            self.retarget(tasks);
+        }
+        Ok(true)
+    }
+
+    /// Starts to open the tasks that the member lacks, and divides the memory again.
+    fn retarget(&mut self, target: Tasks) {
+        let (app, all) = (&self.app, &self.works.all);
+        let has_stores = |id: &&TaskId| app.description().subtopologies.get(id.subtopology).is_some_and(|it| !it.stores.is_empty());
+        let sharers = target.active.iter().chain(&target.standby).filter(has_stores).count().max(1) * app.config.threads;
+        let memory_bytes = app.config.memory_bytes / sharers;
+        all.values().filter(|_| !self.is_global).for_each(|work| work.state.set_memory_bytes(memory_bytes));
+        let mut tasks = target.clone();
+        [&mut tasks.active, &mut tasks.standby].into_iter().for_each(|ids| ids.retain(|id| !all.contains_key(id)));
+        let are_new = self.works.seat.is_none() && self.target.is_some();
+        let opening = Opening { app: Arc::clone(app), seat: self.works.seat.clone(), tasks, memory_bytes, are_new };
+        self.opening = Some(Job::start(&self.works.wake, opening.open()));
+        (self.target, self.has_news) = (Some(target), true);
+    }
+
+    fn add(&mut self, mut work: Work) -> Result<(), StreamsError> {
+        work.task.set_async(Some(self.app.pool.io().clone()), Arc::new(WakeMember(Arc::clone(&self.works.wake))).into());
+        if work.role == TaskRole::Global {
+            std::mem::take(&mut work.inputs).into_iter().for_each(|input| work.read(input, &self.input));
+        } else {
+            for log in work.logs.iter().filter(|log| work.role == TaskRole::Standby || log.position < log.end) {
+                let changelogs = match &mut self.changelogs {
+                    Some(changelogs) => changelogs,
+                    none => none.insert(reader(&self.app, &self.app.config.restore, &format!("{}-restore-consumer", self.works.thread))?),
+                };
+                changelogs.add(&log.partition, log.topic_id, log.position, None);
+            }
+        }
+        self.works.all.insert(work.id, work);
+        Ok(())
+    }
+
+    /// Reads changelogs, and starts the tasks that have reached their ends.
+    fn restore(&mut self) -> Result<bool, StreamsError> {
+        let mut is_busy = false;
+        for work in self.works.all.values_mut().filter(|work| !work.is_running()) {
+            if let Some(changelogs) = &self.changelogs {
+                is_busy |= work.restore(changelogs, self.app.clock.now_ms())?;
+            }
+            if work.role == TaskRole::Restoring && work.is_restored() {
+                self.changelogs.iter().for_each(|changelogs| work.logs.iter_mut().for_each(|log| log.stop_reading(changelogs)));
+                std::mem::take(&mut work.inputs).into_iter().for_each(|input| work.read(input, &self.input));
+                (work.role, is_busy) = (TaskRole::Active, true);
+            }
+        }
+        if self.works.all.values().all(Work::is_running) {
+            self.changelogs = None;
+        }
+        self.has_news |= is_busy;
+        Ok(is_busy)
+    }
+
+    /// Drops tasks with all that they have not committed.
+    fn close(&mut self, leaves: impl Fn(&Work) -> bool) {
+        for (id, mut work) in self.works.all.extract_if(.., |_, work| leaves(work)) {
+            work.inputs.iter().for_each(|input| self.input.remove(&input.partition));
+            self.changelogs.iter().for_each(|changelogs| work.logs.iter_mut().for_each(|log| log.stop_reading(changelogs)));
+            self.app.park(id, work.state);
+        }
+    }
+
+    async fn drop_all(&mut self) {
+        (self.target, self.opening, self.chores, self.changelogs) = (None, None, None, None);
+        self.close(|_| true);
+        self.publish();
+        if let Some(writer) = self.works.writer.take() {
+            writer.close().await;
+        }
+    }
+
+    /// Goes back to the last commit and joins again, unless that has not helped for too long.
+    async fn start_over(&mut self, reason: String) -> Result<(), StreamsError> {
+        let (count, since) = self.failures.unwrap_or((0, Instant::now()));
+        if count >= 2 && since.elapsed() >= self.app.config.task_timeout {
+            return Err(StreamsError::Unavailable(format!("nothing was committed for longer than task.timeout.ms: {reason}")));
+        }
+        tracing::warn!(application = self.app.id, thread = self.works.thread, "starting over from the last commit: {reason}");
+        self.failures = Some((count + 1, since));
+        self.drop_all().await;
+        while self.input.take_error().is_some() {}
+        sleep(self.app.cluster.backoff().pause(count)).await;
+        self.works.seat.iter().for_each(|seat| seat.rejoin());
+        Ok(())
+    }
+
+    /// Acts on inputs that have been read as far as they went at the start.
+    fn note_ends(&mut self, is_busy: bool) {
+        let has_all = self.target.is_some() && self.opening.is_none();
+        if !has_all || !self.works.all.values().all(|work| work.role == TaskRole::Standby || work.is_running() && work.has_reached_first_ends()) {
+            return;
+        }
+        if self.is_global {
+            if self.app.awaits_global.swap(false, Ordering::SeqCst) {
+                self.has_news = true;
+                self.app.wake_members();
+            }
+        } else if !is_busy && !self.works.need_commit() && self.app.may_process() {
+            self.failures = None;
+            if self.app.mode == Mode::UntilEnd {
+                self.app.stop();
+            }
+        }
+    }
+
+    fn start_chores(&mut self) -> Result<(), StreamsError> {
+        let (app, seat) = (Arc::clone(&self.app), self.works.seat.clone());
+        self.chores_at = Instant::now() + self.chores_interval();
+        self.works.all.values().try_for_each(|work| work.state.sync(SYNC_INTERVAL))?;
+        if self.number == 0 {
+            app.close_parked(PARKED_FOR.min(app.config.state_cleanup_delay))?;
+            app.directory.remove_unused(app.config.state_cleanup_delay);
+        }
+        if self.chores.is_some() {
+            return Ok(());
+        }
+        let mut consumed = BTreeMap::new();
+        if self.purged_at.elapsed() >= app.config.purge_interval {
+            self.purged_at = Instant::now();
+            for work in self.works.all.values_mut().filter(|work| work.is_running() && !work.must_commit) {
+                let inputs = &app.description().subtopologies[work.id.subtopology].inputs;
+                for input in work.inputs.iter_mut().filter(|input| inputs[input.index].internal && input.committed.offset > input.purged) {
+                    input.purged = input.committed.offset;
+                    consumed.insert(input.partition.clone(), input.purged);
+                }
+            }
+        }
+        let standbys = self.works.all.values().filter(|work| work.role == TaskRole::Standby);
+        let followed: Vec<_> = standbys.flat_map(|work| &work.logs).filter(|log| log.is_source).map(|log| log.partition.clone()).collect();
+        let had_spare_group = self.has_spare_group;
+        // What fails here is tried again next time.
+        let chores = async move {
+            if !consumed.is_empty()
+                && let Some((partition, Err(error))) = app.admin.delete_records(&consumed).await.into_iter().find(|(_, it)| it.is_err())
+            {
+                tracing::warn!(application = app.id, "cannot delete the processed records of {partition}, which keeps growing: {error}");
+            }
+            drop(opening::topics(&app, false).await);
+            let has_spare_group = had_spare_group && !topology_change::finish(&app).await.unwrap_or(false);
+            let Some(seat) = seat else { return Findings { committed: Offsets::new(), has_spare_group } };
+            Findings { committed: offsets::committed(&app, &seat, &followed).await.unwrap_or_default(), has_spare_group }
+        };
+        self.chores = Some(Job::start(&self.works.wake, chores));
+        Ok(())
+    }
+
+    /// Moves the ends of standbys, and reads partitions that topics have gained.
+    fn heed(&mut self, findings: Findings) -> Result<(), StreamsError> {
+        self.has_spare_group = findings.has_spare_group;
+        let (app, metadata) = (Arc::clone(&self.app), self.app.cluster.metadata());
+        for work in self.works.all.values_mut() {
+            for log in work.logs.iter_mut().filter(|_| work.role == TaskRole::Standby) {
+                log.end = log.end.max(findings.committed.get(&log.partition).map_or(0, |committed| committed.offset));
+            }
+            for (index, input) in app.description().subtopologies[work.id.subtopology].inputs.iter().enumerate() {
+                let is_new = work.is_running() && !input.internal && work.inputs.iter().all(|known| known.index != index);
+                if let Some(topic) = metadata.topic(&input.name).filter(|topic| is_new && topic.partition(work.id.partition).is_some()) {
+                    work.read(Input::new(index, TopicPartition::new(&input.name, work.id.partition), topic.id, 0.into(), 0), &self.input);
+                    work.must_commit = true;
+                }
+            }
+        }
+        if self.works.seat.is_none() && self.opening.is_none() && app.mode != Mode::UntilEnd {
+            let target = opening::all_tasks(&app, self.is_global)?;
+            if self.target.as_ref() != Some(&target) {
+                self.retarget(target);
+            }
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self) {
+        let is_complete = !self.is_global || !self.app.awaits_global.load(Ordering::SeqCst);
+        let works = || self.works.all.values();
+        let status = MemberStatus {
+            assigned: self.target.as_ref().map(|target| target.active.clone()),
+            is_running: is_complete && self.opening.is_none() && works().all(|work| work.role != TaskRole::Restoring),
+            tasks: works().map(Work::status).collect(),
+            leases: works().filter(|work| is_complete && work.is_running()).map(|work| (work.id, work.state.lease())).collect(),
+        };
+        self.app.publish(self.number, status, std::mem::take(&mut self.counters));
+    }
+}

@@ -1,0 +1,382 @@
+//! A thread's membership in the streams group: what its heartbeats say, and what it learns from them.
+//!
+//! The heartbeats run on a thread for I/O, so that a slow closure does not stop them. They share a
+//! [`Seat`] with the member that works on the tasks.
+//!
+//! Invariants: a task is reported gone only after the member has committed and closed it. A member
+//! that has lost its tasks joins again only after it has dropped them all, and until then it commits
+//! with its old epoch, which the coordinator refuses.
+//!
+//! Source: `StreamsGroupHeartbeatRequestManager`, `StreamsMembershipManager`; KIP-1071.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_client::consumer::ConsumerGroupMetadata;
+use ottla_client::internal::{Heard, HeartbeatProtocol, Heartbeats, Turn, Woken, refused};
+use ottla_client::protocol::messages::streams_group_heartbeat_request::{Endpoint, KeyValue, TaskIds};
+use ottla_client::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use ottla_client::{ApiError, ClientError, ErrorCode};
+use ottla_wire::common::random::Random;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::application::Application;
+use super::topology_change;
+use super::fault::failed;
+use super::status::TaskId;
+use crate::error::StreamsError;
+
+const MISSING_SOURCE_TOPICS: i8 = 1;
+const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
+const MISSING_INTERNAL_TOPICS: i8 = 3;
+const SHUTDOWN_APPLICATION: i8 = 4;
+const ASSIGNMENT_DELAYED: i8 = 5;
+
+/// The shortest pause between the heartbeats of a member that waits for tasks.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+/// How long a member waits for a group of another kind to become empty. The session of a killed
+/// member lasts 45 s by default.
+const OTHER_GROUP_ENDS_WITHIN: Duration = Duration::from_secs(60);
+const NOT_SUPPORTED: &str = "the brokers do not serve streams groups, which need ottla, or Kafka 4.2 or later with streams.version=1";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Tasks {
+    pub(super) active: BTreeSet<TaskId>,
+    pub(super) standby: BTreeSet<TaskId>,
+}
+
+/// What a member and its heartbeats tell each other.
+pub(super) struct Seat {
+    group_id: String,
+    member_id: String,
+    state: Mutex<SeatState>,
+    pub(super) wake_member: Arc<Notify>,
+    wake_heartbeats: Notify,
+}
+
+pub(super) struct SeatState {
+    /// The last epoch that the coordinator has given. It stays when the member drops out.
+    epoch: i32,
+    /// What the member should have; `None` until the group has an assignment.
+    pub(super) target: Option<Tasks>,
+    owned: Tasks,
+    /// Why the member has to drop its tasks. Nothing is sent until it has done so.
+    pub(super) lost: Option<String>,
+    must_rejoin: bool,
+    /// When the member last looked.
+    pub(super) seen_at: Instant,
+}
+
+impl Seat {
+    pub(super) fn new(group_id: String, member_id: String, wake_member: Arc<Notify>) -> Seat {
+        let state = SeatState { epoch: 0, target: None, owned: Tasks::default(), lost: None, must_rejoin: false, seen_at: Instant::now() };
+        Seat { group_id, member_id, state: Mutex::new(state), wake_member, wake_heartbeats: Notify::new() }
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, SeatState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the identity for commits.
+    pub(super) fn member(&self) -> ConsumerGroupMetadata {
+        let generation_id = self.state().epoch;
+        ConsumerGroupMetadata { generation_id, member_id: self.member_id.clone(), ..ConsumerGroupMetadata::new(&self.group_id) }
+    }
+
+    /// Reports the tasks that the member has now.
+    pub(super) fn own(&self, tasks: Tasks) {
+        self.state().owned = tasks;
+        self.wake_heartbeats.notify_one();
+    }
+
+    /// Joins again, after the member has dropped all tasks and ended its transaction.
+    pub(super) fn rejoin(&self) {
+        let mut state = self.state();
+        (state.target, state.lost, state.owned) = (None, None, Tasks::default());
+        (state.must_rejoin, state.seen_at) = (true, Instant::now());
+        self.wake_heartbeats.notify_one();
+    }
+}
+
+struct Membership {
+    app: Arc<Application>,
+    seat: Arc<Seat>,
+    /// 0 while joining.
+    epoch: i32,
+    /// The tasks in the last heartbeat; `None` if the coordinator may not know them.
+    told: Option<Tasks>,
+    endpoints_epoch: i32,
+    /// Since when the member has been waiting for an assignment.
+    waits_since: Option<Instant>,
+    /// The code of what keeps the group from working, and since when.
+    problem: Option<(i16, Instant)>,
+    /// The last warning, which is not repeated.
+    warned: String,
+    /// Tells the owner of the heartbeats that the group has another topology.
+    has_other_topology: Arc<AtomicBool>,
+}
+
+/// Keeps the member in its group until `leave` ends. Then it leaves.
+pub(super) async fn run(app: Arc<Application>, seat: Arc<Seat>, leave: impl Future) {
+    let has_other_topology = Arc::<AtomicBool>::default();
+    let membership = Membership {
+        app: Arc::clone(&app),
+        seat,
+        epoch: 0,
+        told: None,
+        endpoints_epoch: -1,
+        waits_since: None,
+        problem: None,
+        warned: String::new(),
+        has_other_topology: Arc::clone(&has_other_topology),
+    };
+    let mut heartbeats = Heartbeats::new(app.cluster.clone(), app.id.clone(), membership);
+    let stay = async {
+        for refusals in 0.. {
+            heartbeats.work().await;
+            if !has_other_topology.swap(false, Ordering::Relaxed) {
+                break;
+            }
+            if let Err(error) = topology_change::make_room(&app, refusals % 2 == 1).await {
+                app.fail(error);
+                break;
+            }
+            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+        }
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        () = stay => {}
+        _ = leave => {}
+    }
+    heartbeats.leave().await;
+}
+
+impl HeartbeatProtocol for Membership {
+    type Request = StreamsGroupHeartbeatRequest;
+    type Response = StreamsGroupHeartbeatResponse;
+    type Subscription = Tasks;
+
+    const WORKS_DURING_HEARTBEAT: bool = false;
+    const REJOINS_AT_ONCE: bool = false;
+
+    async fn wait_outside(&mut self) -> Woken {
+        while self.seat.state().lost.is_some() {
+            self.seat.wake_heartbeats.notified().await;
+        }
+        Woken::Join
+    }
+
+    fn turn(&mut self) -> Turn<Tasks> {
+        let mut state = self.seat.state();
+        if std::mem::take(&mut state.must_rejoin) {
+            (self.epoch, self.told) = (0, None);
+        }
+        if state.seen_at.elapsed() > self.app.config.max_poll_interval {
+            tracing::warn!(application = self.app.id, "a thread was busy for longer than max.poll.interval.ms: it leaves the group");
+            return Turn::Leave;
+        }
+        Turn::Stay { has_news: self.told.as_ref() != Some(&state.owned), subscription: state.owned.clone() }
+    }
+
+    fn next_turn(&self, _: Instant) -> Option<Instant> {
+        None
+    }
+
+    async fn changed(&mut self) {
+        self.seat.wake_heartbeats.notified().await;
+    }
+
+    fn heartbeat(&mut self, owned: Tasks) -> StreamsGroupHeartbeatRequest {
+        // Every heartbeat names the tasks. Without them the coordinator fences a member that has
+        // missed the response with its new epoch.
+        let mut request = StreamsGroupHeartbeatRequest {
+            active_tasks: Some(task_ids(&owned.active)),
+            standby_tasks: Some(task_ids(&owned.standby)),
+            warmup_tasks: Some(Vec::new()),
+            ..self.request(self.epoch)
+        };
+        self.told = Some(owned);
+        if self.epoch == 0 {
+            let config = &self.app.config;
+            // A new tag makes the coordinator write a record even for a member that it knows. A former
+            // coordinator that is cut off cannot do that, so it never gets to tell old offsets.
+            let tag = ("ottla.join".to_owned(), format!("{:x}", Random::from_entropy().next_u64()));
+            let tags = config.client_tags.clone().into_iter().chain([tag]);
+            request.client_tags = Some(tags.map(|(key, value)| KeyValue { key, value, ..Default::default() }).collect());
+            request.topology = Some(self.app.group_topology.clone());
+            request.rebalance_timeout_ms = i32::try_from(config.max_poll_interval.as_millis()).unwrap_or(i32::MAX);
+            request.process_id = Some(self.app.directory.process_id.to_string());
+            request.rack_id = config.input.string("client.rack").filter(|rack| !rack.trim().is_empty()).map(str::to_owned);
+            request.user_endpoint = config.server.as_ref().map(|it| Endpoint { host: it.host.clone(), port: it.port, ..Default::default() });
+            request.endpoint_information_epoch = -1;
+        }
+        request
+    }
+
+    fn farewell(&self) -> StreamsGroupHeartbeatRequest {
+        self.request(-1)
+    }
+
+    fn answered(&mut self, response: StreamsGroupHeartbeatResponse) -> Heard {
+        if response.error_code != 0 {
+            self.told = None;
+            return self.refused(ErrorCode::from_code(response.error_code), response.error_message);
+        }
+        self.epoch = response.member_epoch;
+        self.endpoints_epoch = response.endpoint_information_epoch;
+        if let Some(endpoints) = &response.partitions_by_user_endpoint {
+            self.app.learn_endpoints(endpoints);
+        }
+        let interval = Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));
+        let has_status = |code: i8| response.status.iter().flatten().any(|status| status.status_code == code);
+        let is_held_up = [MISSING_SOURCE_TOPICS, MISSING_INTERNAL_TOPICS, INCORRECTLY_PARTITIONED_TOPICS].into_iter().any(has_status);
+        let is_pending = is_held_up || has_status(ASSIGNMENT_DELAYED);
+        self.heed_status(&response, interval);
+
+        let mut state = self.seat.state();
+        state.epoch = self.epoch;
+        // If the member has dropped its tasks meanwhile, this response is about its former self.
+        if !state.must_rejoin {
+            let tasks = |ids: &[ottla_client::protocol::messages::streams_group_heartbeat_response::TaskIds]| {
+                let known = ids.iter().filter_map(|ids| Some((ids.subtopology_id.parse().ok()?, &ids.partitions)));
+                known.flat_map(|(subtopology, partitions)| partitions.iter().map(move |it| TaskId::new(subtopology, *it))).collect()
+            };
+            let given = response.active_tasks.as_ref().zip(response.standby_tasks.as_ref());
+            let given = given.map(|(active, standby)| Tasks { active: tasks(active), standby: tasks(standby) });
+            let target = given.or(state.target.clone()).unwrap_or_default();
+            let target = Some(target).filter(|target| !is_pending || *target != Tasks::default());
+            if state.target != target {
+                state.target = target;
+                self.seat.wake_member.notify_one();
+            }
+        }
+        let waits = is_pending || state.target.as_ref().is_none_or(|target| target.active.is_empty());
+        self.waits_since = waits.then(|| self.waits_since.unwrap_or_else(Instant::now));
+        // The pause grows with the wait, since a member may stay without tasks for good.
+        let pause = self.waits_since.map_or(interval, |since| interval.min(since.elapsed() / 20));
+        Heard::Fine(pause.max(ASK_AGAIN_AFTER))
+    }
+
+    fn unanswered(&mut self, error: ClientError) -> ClientError {
+        self.told = None;
+        if error.is_unsupported_version() {
+            return ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into();
+        }
+        // A broker makes its topic for groups when the first client asks for a coordinator.
+        if error.recovery().is_retriable() && self.has_lasted(ErrorCode::NetworkException.code(), Duration::from_secs(3)) {
+            self.warn(format!("the group's coordinator cannot be reached, and the application keeps trying: {error}"));
+        }
+        error
+    }
+
+    fn on_lost(&mut self) {
+        (self.epoch, self.told) = (0, None);
+        self.seat.state().lost = Some("the member is no longer in the group".to_owned());
+        self.seat.wake_member.notify_one();
+    }
+
+    fn on_fenced(&mut self) {
+        self.on_lost();
+    }
+
+    fn on_error(&mut self, error: ClientError) {
+        let topics: Vec<&str> = self.app.topics().collect();
+        self.app.fail(failed(format!("the group cannot use the topics {}", topics.join(", ")), &error));
+    }
+
+    fn on_fatal(&mut self, error: ClientError) {
+        let is_topology = error.is(ErrorCode::StreamsInvalidTopologyEpoch)
+            || (error.is(ErrorCode::InvalidRequest) && error.to_string().contains("Topology updates are not supported"));
+        if is_topology && self.epoch == 0 {
+            self.has_other_topology.store(true, Ordering::Relaxed);
+        } else {
+            self.app.fail(failed(format!("cannot be a member of the group {}", self.app.id), &error));
+        }
+    }
+
+    fn debug(message: &str, error: Option<&ClientError>) {
+        tracing::debug!(error = error.map(tracing::field::display), "{message}");
+    }
+}
+
+impl Membership {
+    fn request(&self, member_epoch: i32) -> StreamsGroupHeartbeatRequest {
+        StreamsGroupHeartbeatRequest {
+            group_id: self.app.id.clone(),
+            member_id: self.seat.member_id.clone(),
+            member_epoch,
+            endpoint_information_epoch: self.endpoints_epoch,
+            ..Default::default()
+        }
+    }
+
+    fn refused(&mut self, code: ErrorCode, message: Option<String>) -> Heard {
+        match code {
+            // The group was deleted after it had expelled this member.
+            ErrorCode::GroupIdNotFound if self.epoch > 0 => Heard::Fenced,
+            ErrorCode::GroupIdNotFound => {
+                let cause = "it is a group of consumers, or of Java's Streams with group.protocol=classic";
+                if self.has_lasted(code.code(), OTHER_GROUP_ENDS_WITHIN) {
+                    let message = format!("{cause}; stop its members, or choose another application id");
+                    return Heard::Fatal(ApiError::new(code, Some(message)).into());
+                }
+                self.warn(format!("waiting for the members of the group to leave, because {cause}"));
+                Heard::Retry
+            }
+            code => refused(code, message, &self.app.id, NOT_SUPPORTED),
+        }
+    }
+
+    /// Ends the application for a problem that does not go away by itself.
+    fn heed_status(&mut self, response: &StreamsGroupHeartbeatResponse, interval: Duration) {
+        let Some(status) = response.status.iter().flatten().filter(|it| it.status_code != ASSIGNMENT_DELAYED).max_by_key(|it| it.status_code)
+        else {
+            self.problem = None;
+            return self.warned.clear();
+        };
+        let (detail, code) = (&status.status_detail, i16::from(status.status_code) + 1000);
+        let (patience, advice) = match status.status_code {
+            MISSING_SOURCE_TOPICS => (2 * interval, "Create them, and start the application again."),
+            MISSING_INTERNAL_TOPICS if detail.contains("Unauthorized") => (2 * interval, "Allow the application to create them."),
+            MISSING_INTERNAL_TOPICS => (self.app.config.task_timeout.max(2 * interval), "The brokers have not created them."),
+            INCORRECTLY_PARTITIONED_TOPICS => (
+                Duration::ZERO,
+                "Topics that are joined need the same number of partitions. If an input topic has grown, reset the application with \
+                 kafka-streams-application-reset.",
+            ),
+            SHUTDOWN_APPLICATION => (Duration::ZERO, "See the log of that member."),
+            _ => return self.warn(detail.clone()),
+        };
+        if self.has_lasted(code, patience) {
+            self.app.fail(StreamsError::Cluster(format!("{} {advice}", detail.trim_end())));
+        } else if status.status_code == MISSING_SOURCE_TOPICS || self.has_lasted(code, interval) {
+            self.warn(format!("waiting: {detail}"));
+        }
+    }
+
+    /// Notes a problem, and returns whether it has been there for `time`.
+    fn has_lasted(&mut self, code: i16, time: Duration) -> bool {
+        let since = self.problem.filter(|(known, _)| *known == code).map_or_else(Instant::now, |(_, since)| since);
+        self.problem = Some((code, since));
+        since.elapsed() >= time
+    }
+
+    fn warn(&mut self, warning: String) {
+        if self.warned != warning {
+            tracing::warn!(application = self.app.id, "{warning}");
+            self.warned = warning;
+        }
+    }
+}
+
+fn task_ids(tasks: &BTreeSet<TaskId>) -> Vec<TaskIds> {
+    let mut partitions: BTreeMap<_, Vec<i32>> = BTreeMap::new();
+    for task in tasks {
+        partitions.entry(task.subtopology).or_default().push(task.partition);
+    }
+    partitions.into_iter().map(|(id, partitions)| TaskIds { subtopology_id: id.to_string(), partitions, ..Default::default() }).collect()
+}

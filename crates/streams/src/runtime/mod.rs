@@ -1,0 +1,42 @@
+//! Runs a topology against brokers.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `builder`, `config`, `handle`, `status` | what a program sets, and what it can ask |
+//! | `pool`, `application` | what applications share, and what the threads of one share |
+//! | `member`, `commit` | a thread's loop over its tasks, and how it commits them |
+//! | `membership`, `group_topology`, `topology_change`, `offsets` | the streams group |
+//! | `opening`, `restore`, `work`, `writer` | a task's start, its restore, its input and its output |
+//! | `state`, `state_file`, `sorter`, `directory` | committed state, in memory and on disk |
+//!
+//! Invariant: the state of a task holds only what is committed, with the changelog offsets up to
+//! which it is complete. So every failure has one cure: drop the tasks with their uncommitted work,
+//! join again, and go on from the committed offsets and the tails of the changelogs.
+
+mod application;
+mod builder;
+mod commit;
+mod config;
+mod directory;
+mod fault;
+mod group_topology;
+mod handle;
+mod member;
+mod membership;
+mod offsets;
+mod opening;
+mod pool;
+mod restore;
+mod sorter;
+mod state;
+mod state_file;
+mod status;
+mod topology_change;
+mod work;
+mod writer;
+
+pub use builder::Streams;
+pub use handle::RunningStreams;
+pub use ottla_client::consumer::OffsetReset;
+pub use pool::StreamsPool;
+pub use status::{Endpoint, InputStatus, Owner, StreamsState, TaskId, TaskRole, TaskStatus};

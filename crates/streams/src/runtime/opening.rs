@@ -1,0 +1,290 @@
+//! Prepares new tasks: finds where each input starts, and whether the local state fits the changelogs.
+//!
+//! This runs beside the thread's other tasks, because it may wait for an open transaction.
+//!
+//! Invariant: the committed offsets are read before the ends of the changelogs. Once the offsets are
+//! stable, every record of the transaction that committed them is before those ends.
+//!
+//! Source: `StreamTask.completeRestoration`, `StreamThread.resetOffsets`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::cluster::{AutoCreate, Topics};
+use ottla_client::consumer::{OffsetAndMetadata, OffsetReset};
+use ottla_client::metadata::TopicMetadata;
+use ottla_client::{ErrorCode, TopicPartition};
+
+use super::application::{Application, Mode};
+use super::fault::failed;
+use super::membership::{Seat, Tasks};
+use super::restore::{Log, logs_of};
+use super::state::TaskState;
+use super::status::{TaskId, TaskRole};
+use super::topology_change::{self, Offsets};
+use super::work::{Input, Work};
+use super::offsets;
+use crate::byte_store::ByteStore;
+use crate::description::Changelog;
+use crate::error::StreamsError;
+use crate::task::Task;
+
+type Metadata = BTreeMap<String, Arc<TopicMetadata>>;
+type Listed = BTreeMap<TopicPartition, i64>;
+
+/// Returns the metadata of the topics that tasks read, and notes their numbers of partitions.
+pub(super) async fn topics(app: &Application, must_be_fresh: bool) -> Result<Metadata, StreamsError> {
+    let names: Vec<String> = app.topics().collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect();
+    if must_be_fresh {
+        // A failure shows again below.
+        drop(app.cluster.refresh(Topics::Named(&names), AutoCreate::Never).await);
+    }
+    let found = app.cluster.topics(&names, AutoCreate::Never).await.map_err(|error| failed("cannot look up the topics", &error))?;
+    let mut topics = Metadata::new();
+    for (name, topic) in found {
+        let topic = topic.map_err(|error| match error.code() {
+            Some(ErrorCode::UnknownTopicOrPartition) if app.mode != Mode::Grouped || is_global(app, &name) => missing(&name),
+            _ => failed(format_args!("cannot read the topic {name}"), &error),
+        })?;
+        app.status().partitions.insert(name.clone(), topic.partitions.len());
+        topics.insert(name, topic);
+    }
+    Ok(topics)
+}
+
+fn is_global(app: &Application, topic: &str) -> bool {
+    app.description().subtopologies.iter().any(|it| it.global && it.inputs.iter().any(|input| input.name == topic))
+}
+
+fn missing(topic: &str) -> StreamsError {
+    StreamsError::Cluster(format!("the topic {topic} does not exist; create it, and start the application again"))
+}
+
+/// Returns all tasks of the global sub-topologies or of the others, for a member without a group.
+/// There a repartition topic is a queue in memory, with as many partitions as its joins need.
+pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, StreamsError> {
+    let partitions = &mut app.status().partitions;
+    let mut tasks = Tasks::default();
+    for (id, subtopology) in app.description().subtopologies.iter().enumerate().filter(|(_, it)| it.global == global) {
+        for group in &subtopology.copartitioned {
+            let joined = || group.iter().map(|input| &subtopology.inputs[*input]);
+            let counts: BTreeSet<usize> = joined().filter_map(|input| partitions.get(&input.name).copied()).collect();
+            if counts.len() > 1 {
+                let names: Vec<&str> = joined().map(|input| input.name.as_str()).collect();
+                return Err(StreamsError::Cluster(format!("the joined topics {} need the same number of partitions", names.join(", "))));
+            }
+            partitions.extend(joined().map(|input| (input.name.clone(), counts.first().copied().unwrap_or(1))));
+        }
+        let count = subtopology.inputs.iter().map(|input| *partitions.entry(input.name.clone()).or_insert(1)).max().unwrap_or(0);
+        tasks.active.extend((0..count as i32).map(|partition| TaskId::new(id, partition)));
+    }
+    Ok(tasks)
+}
+
+/// The tasks that a member opens at once.
+pub(super) struct Opening {
+    pub(super) app: Arc<Application>,
+    pub(super) seat: Option<Arc<Seat>>,
+    pub(super) tasks: Tasks,
+    /// Each task's share of `statestore.memory.max.bytes`.
+    pub(super) memory_bytes: usize,
+    /// The partitions are new, and so are all their records.
+    pub(super) are_new: bool,
+}
+
+impl Opening {
+    /// Returns the tasks, which have not begun to read.
+    pub(super) async fn open(self) -> Result<Vec<Work>, StreamsError> {
+        let app = &self.app;
+        let topics = topics(app, self.seat.is_some()).await?;
+        let mut works = Vec::new();
+        for (ids, role) in [(&self.tasks.active, TaskRole::Restoring), (&self.tasks.standby, TaskRole::Standby)] {
+            for id in ids {
+                works.push(self.work(*id, role, &topics).await?);
+            }
+        }
+        // A standby needs the offsets only of inputs that are changelogs.
+        for work in works.iter_mut().filter(|work| work.role == TaskRole::Standby) {
+            work.inputs.retain(|input| work.logs.iter().any(|log| log.partition == input.partition));
+        }
+        let inputs: Vec<TopicPartition> = works.iter().flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
+        let (mut committed, mut spare) = (Offsets::new(), Offsets::new());
+        if let Some(seat) = &self.seat {
+            committed = offsets::committed(app, seat, &inputs).await?;
+            if committed.len() < inputs.len() {
+                spare = topology_change::spare_offsets(app).await.map_err(|error| failed("cannot read the spare group's offsets", &error))?;
+            }
+        }
+        let logs = works.iter().flat_map(|work| &work.logs).map(|log| log.partition.clone());
+        let all: Vec<TopicPartition> = inputs.into_iter().chain(logs).collect();
+        let each = |spec: OffsetSpec| all.iter().map(|partition| (partition.clone(), spec)).collect::<Vec<_>>();
+        let firsts = offsets::list(app, each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
+        let isolation = if self.seat.is_some() { IsolationLevel::ReadUncommitted } else { self.isolation() };
+        let ends = offsets::list(app, each(OffsetSpec::Latest), isolation).await?;
+
+        for work in &mut works {
+            for input in std::mem::take(&mut work.inputs) {
+                let Input { index, partition, topic_id, .. } = input;
+                let (first, end) = (offset_in(&firsts, &partition), offset_in(&ends, &partition));
+                let known = committed.get(&partition).or(spare.get(&partition));
+                let mut start = known.cloned().unwrap_or_default();
+                if known.is_none() || !(first..=end).contains(&start.offset) {
+                    let is_active = work.role != TaskRole::Standby;
+                    let offset = if is_active { self.reset(work.id, index, &partition, known, (first, end)).await? } else { first };
+                    work.must_commit |= known.is_some() || offset != first;
+                    start = OffsetAndMetadata { offset, leader_epoch: None, ..start };
+                }
+                // The epoch is Java's, or belongs to an offset that has just been checked.
+                start.leader_epoch = None;
+                work.must_commit |= known.is_some() && !committed.contains_key(&partition);
+                work.inputs.push(Input::new(index, partition, topic_id, start, end));
+            }
+            for log in &mut work.logs {
+                let source = work.inputs.iter().find(|input| self.seat.is_some() && input.partition == log.partition);
+                log.position = offset_in(&firsts, &log.partition);
+                log.end = source.map_or(offset_in(&ends, &log.partition), |input| input.committed.offset);
+            }
+        }
+        if self.seat.is_some() {
+            works.iter_mut().try_for_each(|work| self.use_checkpoints(std::slice::from_mut(work)))?;
+        } else if !self.are_new {
+            // All global tables share one state.
+            self.use_checkpoints(&mut works)?;
+        }
+        Ok(works)
+    }
+
+    fn isolation(&self) -> IsolationLevel {
+        let is_global = self.tasks.active.iter().any(|id| self.app.description().subtopologies[id.subtopology].global);
+        let config = if is_global { &self.app.config.global } else { &self.app.config.input };
+        if config.string("isolation.level") == Some("read_committed") { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted }
+    }
+
+    /// Returns a task with its state and its partitions, but without offsets.
+    async fn work(&self, id: TaskId, role: TaskRole, topics: &Metadata) -> Result<Work, StreamsError> {
+        let app = &self.app;
+        let unknown = || StreamsError::Unavailable(format!("the group has assigned the task {id}, whose partitions are not known yet"));
+        let subtopology = app.description().subtopologies.get(id.subtopology).ok_or_else(unknown)?;
+        let state = match app.global.as_ref().filter(|_| subtopology.global) {
+            Some(global) => Arc::clone(global),
+            None => self.state(id).await?,
+        };
+        let global = app.global.clone().map(|global| global as Arc<dyn ByteStore>);
+        let mut task = Task::new(Arc::clone(&app.plan), id.subtopology, id.partition, Arc::clone(&app.settings), state.clone(), global);
+        let mut inputs = Vec::new();
+        for (index, input) in subtopology.inputs.iter().enumerate() {
+            // A topic of a merge may have fewer partitions than the others.
+            task.set_lag(index, Some(0));
+            if let Some(topic) = topics.get(&input.name).filter(|topic| topic.partition(id.partition).is_some()) {
+                task.set_partitions(index, topic.partitions.len());
+                inputs.push(Input::new(index, TopicPartition::new(&input.name, id.partition), topic.id, OffsetAndMetadata::default(), 0));
+            }
+        }
+        if self.seat.is_some() && inputs.is_empty() {
+            return Err(unknown());
+        }
+        let mut logs = if self.seat.is_some() || subtopology.global { logs_of(app.description(), id) } else { Vec::new() };
+        for log in &mut logs {
+            log.topic_id = topics.get(&log.partition.topic).ok_or_else(unknown)?.id;
+        }
+        logs.retain(|log| !log.is_source || inputs.iter().any(|input| input.partition == log.partition));
+        let role = if subtopology.global { TaskRole::Global } else { role };
+        Ok(Work { id, role, task, state, inputs, logs, must_commit: false, logged: Vec::new(), slice: 1 })
+    }
+
+    /// Returns the parked state of a task, or opens its file. Another thread may still have it.
+    async fn state(&self, id: TaskId) -> Result<Arc<TaskState>, StreamsError> {
+        let app = &self.app;
+        loop {
+            if let Some((state, _)) = app.parked().remove(&id) {
+                return Ok(state);
+            }
+            if let Some(claim) = app.directory.claim(&id.to_string()) {
+                let (description, bytes, is_kept) = (Arc::clone(&app.plan.description), self.memory_bytes, self.seat.is_some());
+                let has_file = claim.path().exists();
+                let open = move || TaskState::open(description, claim, bytes, is_kept).map(Arc::new);
+                if !has_file {
+                    return open();
+                }
+                return tokio::task::spawn_blocking(open).await.map_err(|error| StreamsError::State(error.to_string()))?;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// Returns where an input starts that has no committed offset, or one out of range.
+    async fn reset(
+        &self,
+        id: TaskId,
+        input: usize,
+        partition: &TopicPartition,
+        known: Option<&OffsetAndMetadata>,
+        (first, end): (i64, i64),
+    ) -> Result<i64, StreamsError> {
+        let app = &self.app;
+        let subtopology = &app.description().subtopologies[id.subtopology];
+        let policy = match app.offset_resets.get(&partition.topic) {
+            _ if subtopology.global || subtopology.inputs[input].internal || self.are_new => OffsetReset::Earliest,
+            own => own.copied().unwrap_or(app.config.offset_reset),
+        };
+        let problem = known.map(|it| format!("the committed offset {} of {partition} is outside its offsets {first} to {end}", it.offset));
+        let listed = async |spec| offsets::list(app, [(partition.clone(), spec)], self.isolation()).await.map(|it| offset_in(&it, partition));
+        let offset = match policy {
+            OffsetReset::Earliest => first,
+            OffsetReset::Latest if self.seat.is_none() => end,
+            OffsetReset::Latest => listed(OffsetSpec::Latest).await?,
+            OffsetReset::ByDuration(age) => {
+                let time = app.clock.now_ms().saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)).max(0);
+                Some(listed(OffsetSpec::Timestamp(time)).await?).filter(|offset| *offset >= 0).unwrap_or(end)
+            }
+            OffsetReset::None => {
+                let problem = problem.unwrap_or_else(|| format!("there is no committed offset for {partition}"));
+                return Err(StreamsError::Cluster(format!("{problem}, and auto.offset.reset is none; set one with kafka-streams-groups")));
+            }
+        };
+        if let Some(problem) = problem {
+            tracing::warn!(application = app.id, "{problem}, so records may be missed: going on at {offset}");
+        }
+        Ok(offset)
+    }
+
+    /// Moves the logs of tasks that share one state to its checkpoints, or empties the state.
+    fn use_checkpoints(&self, works: &mut [Work]) -> Result<(), StreamsError> {
+        let (app, now_ms) = (&self.app, self.app.clock.now_ms());
+        let Some((state, id)) = works.first().map(|work| (Arc::clone(&work.state), work.id)) else { return Ok(()) };
+        let logs = || works.iter().flat_map(|work| &work.logs);
+        let mut checkpoints = state.checkpoints();
+        let misfit = checkpoints.iter().find_map(|(name, checkpoint)| match logs().find(|log: &&Log| log.name == *name) {
+            Some(log) => log.misfit(checkpoint, now_ms, app.config.delete_retention).map(|why| format!("{}: it {why}", log.partition)),
+            None => Some("the topology, whose stores have changed".to_owned()),
+        });
+        let subtopology = &app.description().subtopologies[id.subtopology];
+        let is_unlogged = |store: &usize| !subtopology.global && app.description().stores[*store].changelog == Changelog::None;
+        if misfit.is_some() || subtopology.stores.iter().any(is_unlogged) {
+            misfit.inspect(|what| tracing::warn!(application = app.id, task = %id, "discarding the local state, which does not fit {what}"));
+            state.clear()?;
+            checkpoints.clear();
+        }
+        for work in works {
+            for log in &mut work.logs {
+                match checkpoints.get(&log.name) {
+                    Some(checkpoint) => log.position = checkpoint.offset,
+                    None => state.apply(Vec::new(), [log.checkpoint(log.position, now_ms)])?,
+                }
+                // A global table is restored by processing its input.
+                if work.role == TaskRole::Global {
+                    for input in work.inputs.iter_mut().filter(|input| input.partition == log.partition) {
+                        *input = Input::new(input.index, log.partition.clone(), log.topic_id, log.position.into(), log.end);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn offset_in(listed: &Listed, partition: &TopicPartition) -> i64 {
+    listed.get(partition).copied().unwrap_or(0)
+}

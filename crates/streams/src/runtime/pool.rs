@@ -1,0 +1,94 @@
+//! The threads and connections that applications share.
+//!
+//! Tasks run on one set of threads and all I/O on another, so a slow closure stops no heartbeat.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+
+use ottla_client::{ClientKind, Cluster};
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::JoinHandle;
+
+use super::config::{self, ClientConfigs, Properties};
+use super::fault::failed;
+use crate::error::StreamsError;
+use crate::settings::Settings;
+
+/// Threads and connections for many applications in one process; see [`Streams::pool`](crate::Streams::pool).
+///
+/// They share metadata and the connections to coordinators. Each has its own connections for
+/// fetching and for producing, because a broker answers the requests of one connection in turn.
+/// Clones are the same pool, whose threads end with the last clone and the last application.
+#[derive(Clone)]
+pub struct StreamsPool(pub(super) Arc<Pool>);
+
+pub(super) struct Pool {
+    pub(super) properties: Properties,
+    pub(super) clients: ClientConfigs,
+    pub(super) cluster: Cluster,
+    work: Threads,
+    io: Threads,
+}
+
+/// A runtime that may be dropped on any thread, even one of its own.
+struct Threads {
+    handle: Handle,
+    runtime: Option<Runtime>,
+}
+
+impl Threads {
+    fn start(builder: &mut Builder, name: &str, count: usize) -> Result<Threads, StreamsError> {
+        let runtime = builder.thread_name(name).worker_threads(count).build();
+        let runtime = runtime.map_err(|error| StreamsError::Unavailable(format!("cannot start a thread: {error}")))?;
+        Ok(Threads { handle: runtime.handle().clone(), runtime: Some(runtime) })
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl StreamsPool {
+    /// Connects to the cluster, and starts `threads` threads for tasks. The properties say how to
+    /// connect, and are the defaults of each application in the pool.
+    pub async fn connect<K: Into<String>, V: Into<String>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+        threads: usize,
+    ) -> Result<StreamsPool, StreamsError> {
+        let properties = properties.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+        Pool::connect(properties, ClientConfigs::default(), "streams", threads).await.map(StreamsPool)
+    }
+}
+
+impl Pool {
+    pub(super) async fn connect(properties: Properties, clients: ClientConfigs, name: &str, threads: usize) -> Result<Arc<Pool>, StreamsError> {
+        config::check_names(&properties, &mut Settings::default())?;
+        let (admin, name) = (clients.build(ClientKind::Admin, &properties, &["admin."], &[], &[])?, name.to_owned());
+        let threads = threads.max(1);
+        // Closures may recurse as deeply as on a program's main thread.
+        let work = Threads::start(Builder::new_multi_thread().thread_stack_size(8 << 20), "streams-tasks", threads)?;
+        let io = Threads::start(Builder::new_multi_thread().enable_all(), "streams-io", threads.div_ceil(2))?;
+        let connected = io.handle.spawn(async move { Cluster::connect(&admin, &name).await }).await;
+        let connected = connected.map_err(|error| StreamsError::Unavailable(error.to_string()))?;
+        let cluster = connected.map_err(|error| failed("cannot connect to the cluster", &error))?;
+        Ok(Arc::new(Pool { properties, clients, cluster, work, io }))
+    }
+
+    pub(super) fn io(&self) -> &Handle {
+        &self.io.handle
+    }
+
+    /// Runs a future that calls closures or waits for the disk. What it spawns, its timers and its
+    /// sockets belong to the threads for I/O.
+    pub(super) fn spawn_work(&self, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+        let (io, mut work) = (self.io.handle.clone(), Box::pin(work));
+        self.work.handle.spawn(poll_fn(move |context| {
+            let _entered = io.enter();
+            work.as_mut().poll(context)
+        }))
+    }
+}

@@ -1,0 +1,169 @@
+//! Brings the state of a task up to the end of its changelogs.
+//!
+//! A changelog is read from its checkpoint until the position reaches the high watermark, not the
+//! last stable offset, so an open transaction of the previous owner is waited for. A source topic
+//! that serves as changelog is read only up to the offset where processing goes on.
+//!
+//! Source: `StoreChangelogReader`, `ProcessorStateManager`.
+
+use std::time::Duration;
+
+use ottla_client::internal::{Batches, PartitionReader, Taken};
+use ottla_client::{ConsumerRecord, TopicPartition};
+use ottla_wire::common::uuid::Uuid;
+
+use super::fault::unreadable;
+use super::sorter::Sorter;
+use super::state::TaskState;
+use super::state_file::Checkpoint;
+use super::status::TaskId;
+use crate::description::{Changelog, Description, StoreKind};
+use crate::error::StreamsError;
+use crate::task::Task;
+
+/// So many sorted runs are merged at once. An interrupted restore goes on from its last merge.
+const MAX_RUNS: usize = 128;
+
+/// One partition that the state of a task is made from.
+pub(super) struct Log {
+    /// The name of its checkpoint.
+    pub(super) name: String,
+    pub(super) partition: TopicPartition,
+    pub(super) topic_id: Uuid,
+    pub(super) stores: Vec<usize>,
+    /// It is an input of the task.
+    pub(super) is_source: bool,
+    /// The next offset to read.
+    pub(super) position: i64,
+    pub(super) end: i64,
+    /// `Some` if the records are plain rows, which need no look at the store.
+    sorter: Option<Sorter>,
+    /// What was fetched beyond the end of a source topic.
+    ahead: Option<(ConsumerRecord, Box<Batches>)>,
+}
+
+/// Returns the logs of a task, without their offsets.
+pub(super) fn logs_of(description: &Description, id: TaskId) -> Vec<Log> {
+    let subtopology = &description.subtopologies[id.subtopology];
+    let mut logs: Vec<Log> = Vec::new();
+    for &store in &subtopology.stores {
+        let described = &description.stores[store];
+        let (topic, is_source) = match (&described.changelog, subtopology.inputs.first()) {
+            (_, Some(input)) if subtopology.global => (&input.name, true),
+            (Changelog::Own(topic), _) => (topic, false),
+            (Changelog::Source(topic), _) => (topic, true),
+            (Changelog::None, _) => continue,
+        };
+        let at = logs.iter().position(|log| log.partition.topic == *topic).unwrap_or_else(|| {
+            let partition = TopicPartition::new(topic, id.partition);
+            let sorter = (!is_source && described.kind == StoreKind::KeyValue).then(Sorter::default);
+            let name = partition.to_string();
+            logs.push(Log { name, partition, topic_id: Uuid::ZERO, stores: Vec::new(), is_source, position: 0, end: 0, sorter, ahead: None });
+            logs.len() - 1
+        });
+        logs[at].stores.push(store);
+        logs[at].name += &format!(" {} {:?}", described.name, described.kind);
+    }
+    logs
+}
+
+impl Log {
+    pub(super) fn checkpoint(&self, offset: i64, now_ms: i64) -> (String, Checkpoint) {
+        (self.name.clone(), Checkpoint { topic_id: self.topic_id, offset, at_ms: now_ms })
+    }
+
+    /// Returns why state with this checkpoint cannot be brought up to date. The log starts at
+    /// `position`, and forgets a deletion after `delete_retention`.
+    pub(super) fn misfit(&self, checkpoint: &Checkpoint, now_ms: i64, delete_retention: Duration) -> Option<&'static str> {
+        let age = Duration::from_millis(now_ms.saturating_sub(checkpoint.at_ms).max(0).unsigned_abs());
+        if checkpoint.topic_id != self.topic_id {
+            Some("belongs to an earlier topic of that name, or to another cluster")
+        } else if checkpoint.offset > self.end {
+            Some("is ahead of it")
+        } else if checkpoint.offset < self.position {
+            Some("needs records that it no longer has")
+        } else {
+            (checkpoint.offset < self.end && age > delete_retention).then_some("is so old that compaction may have removed deletions")
+        }
+    }
+
+    /// Applies one response. Returns false if there is none. With `follows` the end moves with the
+    /// changelog. `memory_bytes` is what may be held outside the state.
+    pub(super) fn read(
+        &mut self,
+        reader: &PartitionReader,
+        (task, state): (&mut Task, &TaskState),
+        follows: bool,
+        memory_bytes: usize,
+        now_ms: i64,
+    ) -> Result<bool, StreamsError> {
+        if self.position >= self.end && (self.is_source || !follows) {
+            return Ok(false);
+        }
+        let (mut first, mut batches) = match self.ahead.take() {
+            Some((record, batches)) => (Some(record), batches),
+            None => match reader.take(&self.partition) {
+                Taken::Batches(batches) => (None, batches),
+                Taken::Nothing { .. } => return Ok(false),
+            },
+        };
+        if follows && !self.is_source {
+            self.end = batches.end_offset.unwrap_or(self.end);
+        }
+        if let Some(mut sorter) = self.sorter.take() {
+            let mut stored = Vec::new();
+            loop {
+                let more = batches.visit_batch(&mut |lent| {
+                    let record = &lent.record;
+                    // This is `layout::stamped` without an allocation.
+                    stored.clear();
+                    stored.extend_from_slice(&record.timestamp.to_be_bytes());
+                    stored.extend_from_slice(record.value.unwrap_or_default());
+                    record.key.into_iter().for_each(|key| sorter.push(key, record.value.map(|_| stored.as_slice())));
+                });
+                if !more.map_err(|error| unreadable(&self.partition, batches.position().0, &error))? {
+                    break;
+                }
+                if sorter.memory_bytes() > memory_bytes {
+                    state.spill(&mut sorter)?;
+                }
+            }
+            self.position = batches.position().0;
+            if self.position >= self.end || sorter.runs() >= MAX_RUNS {
+                state.load(self.stores[0], std::mem::take(&mut sorter), self.checkpoint(self.position, now_ms))?;
+            }
+            self.sorter = Some(sorter);
+            return Ok(true);
+        }
+        loop {
+            let next = first.take().map_or_else(|| batches.next_record(), |record| Ok(Some(record)));
+            let next = next.map_err(|error| unreadable(&self.partition, batches.position().0, &error))?;
+            let Some(record) = next else {
+                self.position = if self.is_source { batches.position().0.min(self.end) } else { batches.position().0 };
+                // The rest of the response had only markers, which the end may pass later.
+                if self.position < batches.position().0 {
+                    reader.add(&self.partition, self.topic_id, self.position, None);
+                }
+                break;
+            };
+            if self.is_source && record.offset >= self.end {
+                (self.position, self.ahead) = (self.end, Some((record, batches)));
+                break;
+            }
+            for store in &self.stores {
+                task.restore(*store, record.key.as_deref(), record.value.as_deref(), record.timestamp)?;
+            }
+            if task.written_bytes() > memory_bytes / 2 {
+                state.apply(task.take_writes(), [self.checkpoint(record.offset + 1, now_ms)])?;
+            }
+        }
+        state.apply(task.take_writes(), [self.checkpoint(self.position, now_ms)])?;
+        Ok(true)
+    }
+
+    /// Frees what was fetched.
+    pub(super) fn stop_reading(&mut self, reader: &PartitionReader) {
+        reader.remove(&self.partition);
+        self.ahead = None;
+    }
+}

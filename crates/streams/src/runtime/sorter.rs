@@ -1,0 +1,205 @@
+//! Sorts the writes of a restore, however many there are, so that they reach the file in one pass.
+//!
+//! A changelog has its keys in no order. Written as they come, each would cost a page of a large
+//! B-tree. So they are collected in memory, sorted runs go to a temporary file when memory is full,
+//! and the runs are merged at the end. The last write of a key wins.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+/// The length that stands for a deletion.
+const DELETED: u32 = u32::MAX;
+/// The lengths of key and value, which come before their bytes.
+const HEADER: usize = 8;
+const BUFFER: usize = 32 << 10;
+
+/// A function that gets each key with its value, or with `None` if it is deleted.
+pub(super) type Visit<'a> = dyn FnMut(&[u8], Option<&[u8]>) -> io::Result<()> + 'a;
+
+#[derive(Default)]
+pub(super) struct Sorter {
+    entries: Vec<u8>,
+    /// The first bytes of each key, which decide most comparisons, and where its entry starts.
+    index: Vec<([u64; 2], usize)>,
+    file: Option<File>,
+    /// Where each run ends in the file, the oldest first.
+    runs: Vec<u64>,
+}
+
+fn header(key: &[u8], value: Option<&[u8]>) -> [u8; HEADER] {
+    (u64::from(value.map_or(DELETED, |value| value.len() as u32)) << 32 | key.len() as u64).to_le_bytes()
+}
+
+fn lengths(header: &[u8]) -> (usize, Option<usize>) {
+    let both = header.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    (both as u32 as usize, Some((both >> 32) as u32).filter(|length| *length != DELETED).map(|length| length as usize))
+}
+
+fn entry(bytes: &[u8]) -> (&[u8], Option<&[u8]>) {
+    let (key_length, value_length) = lengths(bytes);
+    let (key, rest) = bytes[HEADER..].split_at(key_length);
+    (key, value_length.map(|length| &rest[..length]))
+}
+
+impl Sorter {
+    pub(super) fn push(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let mut prefix = [0; 16];
+        let length = key.len().min(prefix.len());
+        prefix[..length].copy_from_slice(&key[..length]);
+        let prefix = u128::from_be_bytes(prefix);
+        self.index.push(([(prefix >> 64) as u64, prefix as u64], self.entries.len()));
+        self.entries.extend_from_slice(&header(key, value));
+        self.entries.extend_from_slice(key);
+        self.entries.extend_from_slice(value.unwrap_or_default());
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.entries.len() + size_of_val(self.index.as_slice())
+    }
+
+    pub(super) fn runs(&self) -> usize {
+        self.runs.len()
+    }
+
+    /// Passes on the writes in memory in the order of their keys, and forgets them.
+    fn drain_memory(&mut self, visit: &mut Visit<'_>) -> io::Result<()> {
+        let (entries, mut index) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.index));
+        let key = |at: usize| entry(&entries[at..]).0;
+        index.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| key(a.1).cmp(key(b.1))).then(b.1.cmp(&a.1)));
+        index.dedup_by(|a, b| a.0 == b.0 && key(a.1) == key(b.1));
+        index.iter().map(|(_, at)| entry(&entries[*at..])).try_for_each(|(key, value)| visit(key, value))
+    }
+
+    /// Moves the writes in memory to a file that is created at `path` and loses its name at once.
+    pub(super) fn spill(&mut self, path: &Path) -> io::Result<()> {
+        if self.index.is_empty() {
+            return Ok(());
+        }
+        let file = match self.file.take() {
+            Some(file) => file,
+            None => {
+                let file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
+                std::fs::remove_file(path)?;
+                file
+            }
+        };
+        let mut writer = BufWriter::with_capacity(BUFFER, file);
+        self.drain_memory(&mut |key, value| {
+            [&header(key, value), key, value.unwrap_or_default()].iter().try_for_each(|bytes| writer.write_all(bytes))
+        })?;
+        let file = writer.into_inner().map_err(io::IntoInnerError::into_error)?;
+        self.runs.push(file.metadata()?.len());
+        self.file = Some(file);
+        Ok(())
+    }
+
+    /// Passes on the last write of each key, in the order of the keys.
+    pub(super) fn finish(mut self, path: &Path, visit: &mut Visit<'_>) -> io::Result<()> {
+        if self.runs.is_empty() {
+            return self.drain_memory(visit);
+        }
+        self.spill(path)?;
+        let Some(file) = &self.file else { return Ok(()) };
+        let bounds = [0].into_iter().chain(self.runs.iter().copied()).zip(&self.runs);
+        let mut runs: Vec<Run<'_>> = bounds.map(|(at, end)| Run::new(Section { file, at, end: *end })).collect();
+        // Of equal keys, that of the newest run is on top.
+        let mut heads = BinaryHeap::new();
+        for (number, run) in runs.iter_mut().enumerate() {
+            heads.extend(run.advance(Vec::new())?.map(|key| (Reverse(key), number)));
+        }
+        let mut last: Option<Vec<u8>> = None;
+        while let Some((Reverse(key), number)) = heads.pop() {
+            let run = &mut runs[number];
+            if last.as_ref() != Some(&key) {
+                visit(&key, run.has_value.then_some(&run.value))?;
+            }
+            heads.extend(run.advance(last.replace(key).unwrap_or_default())?.map(|key| (Reverse(key), number)));
+        }
+        Ok(())
+    }
+}
+
+struct Section<'a> {
+    file: &'a File,
+    at: u64,
+    end: u64,
+}
+
+impl Read for Section<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let wanted = buffer.len().min(usize::try_from(self.end - self.at).unwrap_or(usize::MAX));
+        let count = self.file.read_at(&mut buffer[..wanted], self.at)?;
+        self.at += count as u64;
+        Ok(count)
+    }
+}
+
+/// A sorted run, and the value of the key that was read last.
+struct Run<'a> {
+    reader: BufReader<Section<'a>>,
+    value: Vec<u8>,
+    has_value: bool,
+}
+
+impl Run<'_> {
+    fn new(section: Section<'_>) -> Run<'_> {
+        Run { reader: BufReader::with_capacity(BUFFER, section), value: Vec::new(), has_value: false }
+    }
+
+    /// Reads the next entry, and returns its key in the memory of `key`.
+    fn advance(&mut self, mut key: Vec<u8>) -> io::Result<Option<Vec<u8>>> {
+        if self.reader.fill_buf()?.is_empty() {
+            return Ok(None);
+        }
+        let mut header = [0; HEADER];
+        self.reader.read_exact(&mut header)?;
+        let (key_length, value_length) = lengths(&header);
+        self.has_value = value_length.is_some();
+        for (bytes, length) in [(&mut key, key_length), (&mut self.value, value_length.unwrap_or(0))] {
+            bytes.resize(length, 0);
+            self.reader.read_exact(bytes)?;
+        }
+        Ok(Some(key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_last_write_of_each_key_comes_in_order(
+            writes in vec((0..20_usize, vec(0..2_u8, 0..3), proptest::option::of(vec(any::<u8>(), 0..3)), 0..8), 0..60)
+        ) {
+            let folder = tempfile::tempdir()?;
+            let path = folder.path().join("runs");
+            let (mut sorter, mut model) = (Sorter::default(), BTreeMap::new());
+            for (zeros, end, value, chance) in writes {
+                // Zeros look like the padding of a short key.
+                let key = [vec![0; zeros / 5 * 5], end].concat();
+                sorter.push(&key, value.as_deref());
+                model.insert(key, value);
+                if chance == 0 {
+                    sorter.spill(&path)?;
+                }
+            }
+            let mut sorted = Vec::new();
+            sorter.finish(&path, &mut |key, value| {
+                sorted.push((key.to_vec(), value.map(<[u8]>::to_vec)));
+                Ok(())
+            })?;
+            prop_assert_eq!(sorted, Vec::from_iter(model));
+            prop_assert!(!path.exists());
+        }
+    }
+}

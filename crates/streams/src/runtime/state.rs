@@ -1,0 +1,310 @@
+//! The committed state of one task: recent writes in memory, over a file that is made when needed.
+//!
+//! Only the task's thread writes. Queries read from any thread, and wait only while writes are added
+//! to memory, never for the disk.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::{Duration, Instant};
+
+use redb::ReadableTable;
+
+use super::directory::Claim;
+use super::sorter::Sorter;
+use super::state_file::{Checkpoint, Checkpoints, FileResult, StateFile, Table};
+use crate::byte_store::{Blob, ByteStore, StoreWrites, Visit, bounds};
+use crate::description::Description;
+use crate::error::StreamsError;
+
+/// A crash costs at most the restore of what was written in this time.
+pub(super) const SYNC_INTERVAL: Duration = Duration::from_secs(30);
+/// State below both limits is restored so quickly that it gets no file.
+const SMALL_BYTES: usize = 1 << 20;
+const SMALL_WRITES: usize = 20_000;
+/// What an entry takes in memory besides its bytes.
+const ENTRY_BYTES: usize = 96;
+
+#[derive(Default)]
+struct Rows {
+    /// `None` hides a row of the file.
+    recent: BTreeMap<Blob, Option<Blob>>,
+    table: Option<Table>,
+}
+
+struct Disk {
+    file: Option<StateFile>,
+    checkpoints: Checkpoints,
+    memory_bytes: usize,
+    recent_bytes: usize,
+    /// The number of writes since the last sync.
+    unsynced: usize,
+    synced_at: Instant,
+}
+
+pub(super) struct TaskState {
+    description: Arc<Description>,
+    /// By the index of the store.
+    rows: RwLock<Vec<Rows>>,
+    disk: Mutex<Disk>,
+    /// Counts how often the task has stopped being active here.
+    terms: AtomicU64,
+    /// False if no later process can use the file.
+    is_kept: bool,
+    path: PathBuf,
+    _claim: Claim,
+}
+
+impl TaskState {
+    /// Opens the task's file, if there is one that can be read.
+    pub(super) fn open(description: Arc<Description>, claim: Claim, memory_bytes: usize, is_kept: bool) -> Result<TaskState, StreamsError> {
+        let disk = Disk { file: None, checkpoints: Checkpoints::new(), memory_bytes, recent_bytes: 0, unsynced: 0, synced_at: Instant::now() };
+        let rows = RwLock::new(description.stores.iter().map(|_| Rows::default()).collect());
+        let state = TaskState { description, rows, disk: Mutex::new(disk), terms: AtomicU64::new(0), is_kept, path: claim.path(), _claim: claim };
+        if !state.path.is_file() {
+            return Ok(state);
+        }
+        let opened = state.guarded(|| {
+            let (file, checkpoints) = StateFile::open(&state.path, memory_bytes / 4)?;
+            state.read_from(&file)?;
+            let mut disk = state.disk();
+            (disk.file, disk.checkpoints) = (Some(file), checkpoints);
+            Ok(())
+        });
+        if let Err(error) = &opened {
+            tracing::warn!("{error}; it is restored from the changelog");
+        }
+        if opened.is_err() || !is_kept {
+            state.clear()?;
+        }
+        Ok(state)
+    }
+
+    fn disk(&self) -> MutexGuard<'_, Disk> {
+        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn rows(&self) -> RwLockReadGuard<'_, Vec<Rows>> {
+        self.rows.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn rows_mut(&self) -> RwLockWriteGuard<'_, Vec<Rows>> {
+        self.rows.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs work on the file. redb may panic on a damaged page, and a task would take that for the
+    /// fault of a record.
+    fn guarded<T>(&self, work: impl FnOnce() -> FileResult<T>) -> Result<T, StreamsError> {
+        let outcome = catch_unwind(AssertUnwindSafe(work)).map_err(|_| "it is damaged".to_owned());
+        let outcome = outcome.and_then(|outcome| outcome.map_err(|error| error.to_string()));
+        outcome.map_err(|cause| StreamsError::State(format!("the state in {} cannot be used: {cause}", self.path.display())))
+    }
+
+    /// Deletes all rows and checkpoints.
+    pub(super) fn clear(&self) -> Result<(), StreamsError> {
+        let mut disk = self.disk();
+        self.rows_mut().fill_with(Rows::default);
+        (disk.checkpoints, disk.recent_bytes, disk.unsynced) = (Checkpoints::new(), 0, 0);
+        let file = disk.file.take();
+        drop(catch_unwind(AssertUnwindSafe(|| drop(file))));
+        self.guarded(|| if self.path.is_file() { Ok(std::fs::remove_file(&self.path)?) } else { Ok(()) })
+    }
+
+    /// Writes the state and closes its file, although others still hold the state.
+    pub(super) fn close(&self) -> Result<(), StreamsError> {
+        self.end_term();
+        let synced = self.sync(Duration::ZERO);
+        self.rows_mut().fill_with(Rows::default);
+        self.disk().file = None;
+        synced
+    }
+
+    pub(super) fn checkpoints(&self) -> Checkpoints {
+        self.disk().checkpoints.clone()
+    }
+
+    /// Returns the task's share of the memory: a quarter caches the file, half holds recent writes
+    /// or those of a restore, and a quarter is for the open transaction.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.disk().memory_bytes
+    }
+
+    /// Changes the share. The cache of an open file keeps its size.
+    pub(super) fn set_memory_bytes(&self, bytes: usize) {
+        self.disk().memory_bytes = bytes;
+    }
+
+    /// Adds committed writes, and the checkpoints that they lead to.
+    pub(super) fn apply(&self, all: Vec<StoreWrites>, checkpoints: impl IntoIterator<Item = (String, Checkpoint)>) -> Result<(), StreamsError> {
+        let mut disk = self.disk();
+        let mut rows = self.rows_mut();
+        for StoreWrites { store, writes } in all {
+            let rows = &mut rows[store];
+            disk.unsynced += writes.len();
+            for (key, value) in writes {
+                let key_bytes = key.len() + ENTRY_BYTES;
+                let size = |value: &Option<Blob>| key_bytes + value.as_ref().map_or(0, |value| value.len());
+                let replaced = if value.is_none() && rows.table.is_none() {
+                    rows.recent.remove(&key)
+                } else {
+                    disk.recent_bytes += size(&value);
+                    rows.recent.insert(key, value)
+                };
+                disk.recent_bytes -= replaced.as_ref().map_or(0, size);
+            }
+        }
+        drop(rows);
+        disk.checkpoints.extend(checkpoints);
+        if disk.recent_bytes > disk.memory_bytes / 2 { self.write_out(&mut disk, None, false) } else { Ok(()) }
+    }
+
+    /// As [`TaskState::apply`], for any number of writes to one store.
+    pub(super) fn load(&self, store: usize, sorter: Sorter, checkpoint: (String, Checkpoint)) -> Result<(), StreamsError> {
+        if sorter.runs() == 0 && sorter.memory_bytes() < SMALL_BYTES {
+            let mut writes = Vec::new();
+            let mut collect = |key: &[u8], value: Option<&[u8]>| {
+                writes.push((key.into(), value.map(Blob::from)));
+                Ok(())
+            };
+            self.guarded(|| Ok(sorter.finish(&self.runs_path(), &mut collect)?))?;
+            return self.apply(vec![StoreWrites { store, writes }], [checkpoint]);
+        }
+        let mut disk = self.disk();
+        disk.checkpoints.extend([checkpoint]);
+        disk.unsynced += 1;
+        self.write_out(&mut disk, Some((store, sorter)), false)
+    }
+
+    /// Frees the memory of a sorter.
+    pub(super) fn spill(&self, sorter: &mut Sorter) -> Result<(), StreamsError> {
+        self.guarded(|| Ok(sorter.spill(&self.runs_path())?))
+    }
+
+    fn runs_path(&self) -> PathBuf {
+        self.path.with_extension("sorting")
+    }
+
+    /// Makes the state survive a crash, unless it is small or was synced within `interval`.
+    pub(super) fn sync(&self, interval: Duration) -> Result<(), StreamsError> {
+        let mut disk = self.disk();
+        let is_small = disk.file.is_none() && disk.recent_bytes < SMALL_BYTES && disk.unsynced < SMALL_WRITES;
+        if !self.is_kept || is_small || disk.unsynced == 0 || disk.synced_at.elapsed() < interval {
+            return Ok(());
+        }
+        self.write_out(&mut disk, None, true)
+    }
+
+    /// Moves the recent writes to the file, and after them those of a sorter.
+    fn write_out(&self, disk: &mut Disk, sorted: Option<(usize, Sorter)>, must_sync: bool) -> Result<(), StreamsError> {
+        let syncs = must_sync || disk.synced_at.elapsed() >= SYNC_INTERVAL;
+        let name = |store: usize| &self.description.stores[store].name;
+        let outcome = self.guarded(|| {
+            let file = match &mut disk.file {
+                Some(file) => file,
+                none => {
+                    let file = none.insert(StateFile::create(&self.path, disk.memory_bytes / 4)?);
+                    if !self.is_kept {
+                        std::fs::remove_file(&self.path)?;
+                    }
+                    file
+                }
+            };
+            let change = file.change()?;
+            for (store, rows) in self.rows().iter().enumerate().filter(|(_, rows)| !rows.recent.is_empty()) {
+                change.write(name(store), |write| rows.recent.iter().try_for_each(|(key, value)| write(key, value.as_deref())))?;
+            }
+            if let Some((store, sorter)) = sorted {
+                change.write(name(store), |write| sorter.finish(&self.runs_path(), write))?;
+            }
+            change.commit(&disk.checkpoints, syncs)?;
+            self.read_from(file)
+        });
+        // After a failure the checkpoints may be ahead of the rows, so they must never be written.
+        disk.unsynced = if syncs || outcome.is_err() { 0 } else { disk.unsynced };
+        outcome?;
+        disk.recent_bytes = 0;
+        disk.synced_at = if syncs { Instant::now() } else { disk.synced_at };
+        Ok(())
+    }
+
+    /// Replaces all rows by those of the file.
+    fn read_from(&self, file: &StateFile) -> FileResult<()> {
+        let fresh = self.description.stores.iter().map(|store| Ok(Rows { recent: BTreeMap::new(), table: file.rows(&store.name)? }));
+        let fresh = fresh.collect::<FileResult<_>>()?;
+        // The old rows are freed after the lock.
+        let _old = std::mem::replace(&mut *self.rows_mut(), fresh);
+        Ok(())
+    }
+
+    /// Returns the state for queries, which fail after [`TaskState::end_term`].
+    pub(super) fn lease(self: &Arc<TaskState>) -> Arc<dyn ByteStore> {
+        Arc::new(Lease { state: Arc::downgrade(self), term: self.terms.load(Ordering::SeqCst) })
+    }
+
+    pub(super) fn end_term(&self) {
+        self.terms.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+impl ByteStore for TaskState {
+    fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError> {
+        let rows = &self.rows()[store];
+        match (rows.recent.get(key), &rows.table) {
+            (None, Some(table)) => self.guarded(|| Ok(table.get(key)?.map(|value| value.value().into()))),
+            (value, _) => Ok(value.cloned().flatten()),
+        }
+    }
+
+    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut Visit<'_>) -> Result<(), StreamsError> {
+        let rows = &self.rows()[store];
+        let mut range = rows.recent.range::<[u8], _>(bounds(from, to));
+        let mut recent = std::iter::from_fn(|| if reverse { range.next_back() } else { range.next() }).peekable();
+        self.guarded(|| {
+            let mut stored = rows.table.as_ref().map(|table| table.range(bounds(from, to))).transpose()?;
+            while let Some(entry) = stored.as_mut().and_then(|range| if reverse { range.next_back() } else { range.next() }) {
+                let (key, value) = entry?;
+                let (key, mut is_hidden) = (key.value(), false);
+                while let Some((newer, value)) = recent.next_if(|(newer, _)| if reverse { ***newer >= *key } else { ***newer <= *key }) {
+                    is_hidden = **newer == *key;
+                    if value.as_ref().is_some_and(|value| !visit(newer, value)) {
+                        return Ok(());
+                    }
+                }
+                if !is_hidden && !visit(key, value.value()) {
+                    return Ok(());
+                }
+            }
+            recent.all(|(key, value)| value.as_ref().is_none_or(|value| visit(key, value)));
+            Ok(())
+        })
+    }
+}
+
+/// The state of a task for as long as the task stays active in this process.
+struct Lease {
+    state: std::sync::Weak<TaskState>,
+    term: u64,
+}
+
+impl Lease {
+    fn read<T>(&self, read: impl FnOnce(&TaskState) -> Result<T, StreamsError>) -> Result<T, StreamsError> {
+        // The term is checked last, because the rows may be cleared as soon as it has ended.
+        let outcome = self.state.upgrade().map(|state| (read(&state), state.terms.load(Ordering::SeqCst)));
+        match outcome {
+            Some((outcome, term)) if term == self.term => outcome,
+            _ => Err(StreamsError::Unavailable("a partition of the store has left this process; ask for the store again".to_owned())),
+        }
+    }
+}
+
+impl ByteStore for Lease {
+    fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError> {
+        self.read(|state| state.get(store, key))
+    }
+
+    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut Visit<'_>) -> Result<(), StreamsError> {
+        self.read(|state| state.scan(store, from, to, reverse, visit))
+    }
+}

@@ -1,0 +1,110 @@
+//! The file of one task: a table of redb for each store, and the checkpoints of its changelogs.
+//!
+//! Invariant: rows and checkpoints change in one transaction, so after a crash the file is a state
+//! that the task once had.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Bound;
+use std::path::Path;
+
+use ottla_wire::common::uuid::Uuid;
+use redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction};
+
+use super::sorter::Visit;
+
+type Bytes = &'static [u8];
+pub(super) type Table = ReadOnlyTable<Bytes, Bytes>;
+pub(super) type FileResult<T> = Result<T, redb::Error>;
+
+/// The number is that of the format. A file with another one is not used.
+const CHECKPOINTS: TableDefinition<'_, Bytes, Bytes> = TableDefinition::new("checkpoints 1");
+
+/// How much of a changelog the state contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Checkpoint {
+    pub(super) topic_id: Uuid,
+    /// The first offset that it may lack.
+    pub(super) offset: i64,
+    /// When the state reached that offset.
+    pub(super) at_ms: i64,
+}
+
+/// By a text that names the changelog's partition, and the stores that it fills with their kinds.
+pub(super) type Checkpoints = BTreeMap<String, Checkpoint>;
+
+pub(super) struct StateFile(Database);
+
+/// One transaction of a file.
+pub(super) struct Change(WriteTransaction);
+
+impl StateFile {
+    /// Opens a file after checking all its pages, because redb trusts what it reads later.
+    pub(super) fn open(path: &Path, cache_bytes: usize) -> FileResult<(StateFile, Checkpoints)> {
+        let database = Database::builder().set_cache_size(cache_bytes).set_check_integrity_on_open(true).open(path)?;
+        let mut checkpoints = Checkpoints::new();
+        for entry in database.begin_read()?.open_table(CHECKPOINTS)?.range(..)? {
+            let (name, bytes) = entry?;
+            let checkpoint = decode(bytes.value()).ok_or_else(|| io::Error::other("a checkpoint is malformed"))?;
+            checkpoints.insert(String::from_utf8_lossy(name.value()).into_owned(), checkpoint);
+        }
+        Ok((StateFile(database), checkpoints))
+    }
+
+    pub(super) fn create(path: &Path, cache_bytes: usize) -> FileResult<StateFile> {
+        Ok(StateFile(Database::builder().set_cache_size(cache_bytes).create(path)?))
+    }
+
+    /// Returns a store's rows as they are now; `None` if it was never written.
+    pub(super) fn rows(&self, store: &str) -> FileResult<Option<Table>> {
+        match self.0.begin_read()?.open_table(TableDefinition::new(&table_name(store))) {
+            Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
+            table => Ok(Some(table?)),
+        }
+    }
+
+    pub(super) fn change(&self) -> FileResult<Change> {
+        Ok(Change(self.0.begin_write()?))
+    }
+}
+
+impl Change {
+    /// Writes what `sorted` passes to its argument, in ascending order of the keys.
+    pub(super) fn write(&self, store: &str, sorted: impl FnOnce(&mut Visit<'_>) -> io::Result<()>) -> FileResult<()> {
+        let mut table = self.0.open_table(TableDefinition::<Bytes, Bytes>::new(&table_name(store)))?;
+        if table.is_empty()? {
+            // A cursor fills whole pages, without a search for each key.
+            let mut cursor = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
+            sorted(&mut |key, value| value.map_or(Ok(()), |value| cursor.insert_before(key, value).map_err(io::Error::other)))?;
+            return Ok(cursor.close()?);
+        }
+        Ok(sorted(&mut |key, value| {
+            match value {
+                Some(value) => table.insert(key, value).map(drop),
+                None => table.remove(key).map(drop),
+            }
+            .map_err(io::Error::other)
+        })?)
+    }
+
+    /// Commits. Without `syncs` a crash takes the file back to its last commit with it.
+    pub(super) fn commit(mut self, checkpoints: &Checkpoints, syncs: bool) -> FileResult<()> {
+        let mut table = self.0.open_table(CHECKPOINTS)?;
+        for (name, Checkpoint { topic_id, offset, at_ms }) in checkpoints {
+            table.insert(name.as_bytes(), [&topic_id.0[..], &offset.to_be_bytes(), &at_ms.to_be_bytes()].concat().as_slice())?;
+        }
+        drop(table);
+        self.0.set_durability(if syncs { Durability::Immediate } else { Durability::None })?;
+        Ok(self.0.commit()?)
+    }
+}
+
+fn table_name(store: &str) -> String {
+    format!("rows of {store}")
+}
+
+fn decode(bytes: &[u8]) -> Option<Checkpoint> {
+    let (topic_id, rest) = bytes.split_first_chunk()?;
+    let (offset, at_ms) = rest.split_first_chunk()?;
+    Some(Checkpoint { topic_id: Uuid(*topic_id), offset: i64::from_be_bytes(*offset), at_ms: i64::from_be_bytes(at_ms.try_into().ok()?) })
+}

@@ -1,0 +1,112 @@
+//! What a running application tells about itself.
+
+use std::fmt;
+
+/// What an application is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StreamsState {
+    /// A thread waits for the group to give it tasks.
+    Rebalancing,
+    /// A task or a global table has yet to catch up with its changelog.
+    Restoring,
+    /// Every task that this process has is at work. It may have none.
+    Running,
+    Stopped,
+    Failed,
+}
+
+/// One partition number of one sub-topology. It is shown as `0_3`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct TaskId {
+    pub subtopology: usize,
+    pub partition: i32,
+}
+
+impl TaskId {
+    pub(super) fn new(subtopology: usize, partition: i32) -> TaskId {
+        TaskId { subtopology, partition }
+    }
+}
+
+impl fmt::Display for TaskId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}_{}", self.subtopology, self.partition)
+    }
+}
+
+/// What a process does with a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TaskRole {
+    /// It processes records.
+    Active,
+    /// It will, when it has read the changelogs.
+    Restoring,
+    /// It follows the changelogs, so that it can take over quickly.
+    Standby,
+    /// It fills a global table.
+    Global,
+}
+
+/// A task of this process, as of its last commit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TaskStatus {
+    pub id: TaskId,
+    pub role: TaskRole,
+    /// What the task reads: its changelogs while it restores or stands by, and else its inputs.
+    pub inputs: Vec<InputStatus>,
+    /// The largest timestamp that the task has seen.
+    pub stream_time: Option<i64>,
+    /// What the task has logged about late or misplaced records.
+    pub warnings: Vec<String>,
+}
+
+/// How far a task has come in one topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct InputStatus {
+    pub topic: String,
+    /// The offset up to which the task has committed or restored.
+    pub offset: i64,
+    /// The end of the partition at the last fetch.
+    pub end_offset: i64,
+}
+
+impl TaskStatus {
+    /// Returns the number of offsets that the task has yet to commit or restore.
+    pub fn lag(&self) -> i64 {
+        self.inputs.iter().map(|input| (input.end_offset - input.offset).max(0)).sum()
+    }
+}
+
+/// The `application.server` of a process.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+#[doc(alias = "HostInfo")]
+pub struct Endpoint {
+    pub host: String,
+    pub port: u16,
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Endpoint { host, port } = self;
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+    }
+}
+
+/// Where one partition of a store is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[doc(alias = "KeyQueryMetadata")]
+pub struct Owner {
+    pub partition: i32,
+    /// Whether this process has the active task, which may still be restoring.
+    pub is_local: bool,
+    /// `None` while the task moves, or if its process has no `application.server`.
+    pub active: Option<Endpoint>,
+    pub standbys: Vec<Endpoint>,
+}

@@ -1,0 +1,113 @@
+//! Lets an application start with other topics than its group knows.
+//!
+//! A streams group refuses another topology even when it is empty, so it has to be deleted, and its
+//! offsets with it. They are first copied to a spare group.
+//!
+//! Invariant: at every moment each offset is in the group or in the spare one. A task looks in the
+//! spare group for an offset that its own lacks, and the spare group is deleted only when a member
+//! finds all its offsets in the group. So the process may be killed at any step, and several may
+//! make the change at once.
+
+use std::collections::BTreeMap;
+
+use ottla_client::consumer::OffsetAndMetadata;
+use ottla_client::protocol::messages::StreamsGroupHeartbeatRequest;
+use ottla_client::{Admin, ClientError, ErrorCode, TopicPartition};
+
+use super::application::Application;
+use super::fault;
+use crate::error::StreamsError;
+
+pub(super) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
+
+fn spare_group(app: &Application) -> String {
+    format!("{}-topology-change", app.id)
+}
+
+async fn offsets_of(admin: &Admin, group: &str) -> Result<Offsets, ClientError> {
+    let listed = admin.list_group_offsets(group, None, true).await?.into_iter();
+    listed.filter_map(|(partition, offset)| offset.map(|offset| Some((partition, offset?))).transpose()).collect()
+}
+
+async fn commit(admin: &Admin, group: &str, offsets: &Offsets) -> Result<(), ClientError> {
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    let results = admin.alter_group_offsets(group, offsets).await.into_values();
+    // The offset of a topic that was deleted meanwhile is not needed.
+    results.filter(|result| !result.as_ref().is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition))).collect()
+}
+
+async fn delete(admin: &Admin, group: &str) -> Result<(), ClientError> {
+    let results = admin.delete_groups(&[group.to_owned()]).await.into_values();
+    results.filter(|result| !result.as_ref().is_err_and(|error| error.is(ErrorCode::GroupIdNotFound))).collect()
+}
+
+/// Replaces the empty group by one without a topology and with the same offsets. After this the
+/// caller tries to join again. `is_sure` says that it was refused a second time.
+pub(super) async fn make_room(app: &Application, is_sure: bool) -> Result<(), StreamsError> {
+    let Ok(_one_thread_at_a_time) = app.changing_topology.try_lock() else {
+        drop(app.changing_topology.lock().await);
+        return Ok(());
+    };
+    let (admin, group, spare) = (&app.admin, &app.id, spare_group(app));
+    let failed = |error| fault::failed(format!("the topology has changed, and the group {group} cannot be replaced"), &error);
+    let described = match admin.describe_streams_groups(std::slice::from_ref(group)).await.remove(group) {
+        Some(Ok(described)) => described,
+        Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(failed(error)),
+        // Another thread or process was faster.
+        _ => return Ok(()),
+    };
+    let (own, others): (Vec<_>, Vec<_>) = described.members.iter().partition(|it| it.process_id == app.directory.process_id.to_string());
+    if !is_sure && !described.members.is_empty() {
+        // They may have replaced the group since the refusal.
+        return Ok(());
+    }
+    if let Some(other) = others.first() {
+        return Err(StreamsError::Cluster(format!(
+            "The group {group} has a member with another topology ({} at {}). If that is another program, choose another application \
+             id. If it is an older version, stop all its instances first; a killed one leaves when its session ends.",
+            other.client_id, other.client_host
+        )));
+    }
+    for member in own {
+        // The directory is locked, so this member belongs to a predecessor that was killed.
+        let member_id = member.member_id.clone();
+        let farewell = StreamsGroupHeartbeatRequest { group_id: group.clone(), member_id, member_epoch: -1, ..Default::default() };
+        app.cluster.send_to(described.coordinator.id, &farewell).await.map_err(failed)?;
+    }
+    tracing::warn!(application = group, "the topology has other topics than before: replacing the group and keeping its offsets");
+    commit(admin, &spare, &offsets_of(admin, group).await.map_err(failed)?).await.map_err(failed)?;
+    match delete(admin, group).await {
+        Err(error) if error.is(ErrorCode::NonEmptyGroup) => return Ok(()),
+        outcome => outcome.map_err(failed)?,
+    }
+    // This fails if a member has joined meanwhile. Its tasks then use the spare group.
+    if let Err(error) = commit(admin, group, &offsets_of(admin, &spare).await.map_err(failed)?).await {
+        tracing::debug!(%error, "the offsets stay in the spare group for now");
+    }
+    Ok(())
+}
+
+/// Returns the offsets that an unfinished change has left in the spare group.
+pub(super) async fn spare_offsets(app: &Application) -> Result<Offsets, ClientError> {
+    match offsets_of(&app.admin, &spare_group(app)).await {
+        // Without the right to use the spare group, no change has begun.
+        Err(error) if error.is(ErrorCode::GroupAuthorizationFailed) || error.is(ErrorCode::GroupIdNotFound) => Ok(Offsets::new()),
+        offsets => offsets,
+    }
+}
+
+/// Deletes the spare group if it is no longer needed. Returns whether it is gone. Only a member may
+/// call this, because a group with a member cannot be deleted again.
+pub(super) async fn finish(app: &Application) -> Result<bool, ClientError> {
+    let spare = spare_offsets(app).await?;
+    if spare.is_empty() {
+        return Ok(true);
+    }
+    let own = offsets_of(&app.admin, &app.id).await?;
+    if spare.keys().any(|partition| !own.contains_key(partition) && app.topics().any(|topic| topic == partition.topic)) {
+        return Ok(false);
+    }
+    delete(&app.admin, &spare_group(app)).await.map(|()| true)
+}

@@ -1,0 +1,159 @@
+//! A task with its state and its partitions: it is restored first, and then fed with records.
+
+use std::time::{Duration, Instant};
+
+use ottla_client::consumer::OffsetAndMetadata;
+use ottla_client::internal::{Batches, PartitionReader, Taken};
+use ottla_client::producer::Delivery;
+use ottla_client::{ConsumerRecord, TopicPartition};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::Record;
+
+use super::fault::unreadable;
+use super::restore::Log;
+use super::state::TaskState;
+use super::status::{InputStatus, TaskId, TaskRole, TaskStatus};
+use crate::error::StreamsError;
+use crate::task::Task;
+
+/// The most records that a task takes before the thread looks at the clock and the other tasks.
+pub(super) const MAX_SLICE: usize = 512;
+/// A slice that took longer is made smaller.
+const SLICE_TIME: Duration = Duration::from_millis(10);
+
+/// A partition that a task reads from the cluster.
+pub(super) struct Input {
+    /// Its index among the inputs of the sub-topology.
+    pub(super) index: usize,
+    pub(super) partition: TopicPartition,
+    pub(super) topic_id: Uuid,
+    /// Where the task starts, and later its last commit.
+    pub(super) committed: OffsetAndMetadata,
+    /// The end when the task was opened, and at the last fetch.
+    pub(super) first_end: i64,
+    end: i64,
+    /// The offset before which records were deleted, if it is a repartition topic.
+    pub(super) purged: i64,
+    batches: Option<Box<Batches>>,
+    /// The offset after what the task has got.
+    position: i64,
+}
+
+impl Input {
+    pub(super) fn new(index: usize, partition: TopicPartition, topic_id: Uuid, start: OffsetAndMetadata, end: i64) -> Input {
+        Input { index, partition, topic_id, position: start.offset, committed: start, first_end: end, end, purged: 0, batches: None }
+    }
+
+    /// Fills the task's queue, with records before `stop`.
+    fn feed(&mut self, task: &mut Task, reader: &PartitionReader, stop: i64) -> Result<(), StreamsError> {
+        while self.position < stop && task.queued(self.index) < MAX_SLICE {
+            let batches = match &mut self.batches {
+                Some(batches) => batches,
+                none => match reader.take(&self.partition) {
+                    Taken::Batches(batches) => {
+                        self.end = batches.end_offset.unwrap_or(self.end);
+                        none.insert(batches)
+                    }
+                    Taken::Nothing { lag } => {
+                        task.set_lag(self.index, lag);
+                        return Ok(());
+                    }
+                },
+            };
+            match batches.next_record().map_err(|error| unreadable(&self.partition, self.position, &error))? {
+                Some(ConsumerRecord { offset, timestamp, key, value, headers, .. }) if offset < stop => {
+                    self.position = offset + 1;
+                    task.push(self.index, Record { offset, timestamp, key, value, headers });
+                }
+                _ => {
+                    self.position = batches.position().0.min(stop);
+                    task.advance(self.index, self.position);
+                    self.batches = None;
+                }
+            }
+        }
+        task.set_lag(self.index, Some(if self.position < stop { (self.end - self.position).max(1) } else { 0 }));
+        Ok(())
+    }
+}
+
+pub(super) struct Work {
+    pub(super) id: TaskId,
+    pub(super) role: TaskRole,
+    pub(super) task: Task,
+    pub(super) state: std::sync::Arc<TaskState>,
+    pub(super) inputs: Vec<Input>,
+    pub(super) logs: Vec<Log>,
+    /// The group does not know where the task starts, and could not find that place again.
+    pub(super) must_commit: bool,
+    /// The last record for each store's changelog since the last commit.
+    pub(super) logged: Vec<(usize, Delivery)>,
+    /// How many records the task takes at once. It starts small, in case a closure is slow.
+    pub(super) slice: usize,
+}
+
+impl Work {
+    pub(super) fn is_running(&self) -> bool {
+        matches!(self.role, TaskRole::Active | TaskRole::Global)
+    }
+
+    pub(super) fn needs_commit(&self) -> bool {
+        self.is_running() && (self.must_commit || self.task.needs_commit())
+    }
+
+    /// Returns whether the task has committed all that its inputs had when it was opened.
+    pub(super) fn has_reached_first_ends(&self) -> bool {
+        self.inputs.iter().all(|input| input.committed.offset >= input.first_end)
+    }
+
+    /// Applies one response of each changelog. Returns whether there was any.
+    pub(super) fn restore(&mut self, reader: &PartitionReader, now_ms: i64) -> Result<bool, StreamsError> {
+        let memory_bytes = self.state.memory_bytes() / 2 / self.logs.len().max(1);
+        let mut has_read = false;
+        for log in &mut self.logs {
+            has_read |= log.read(reader, (&mut self.task, &self.state), self.role == TaskRole::Standby, memory_bytes, now_ms)?;
+        }
+        Ok(has_read)
+    }
+
+    pub(super) fn is_restored(&self) -> bool {
+        self.logs.iter().all(|log| log.position >= log.end)
+    }
+
+    /// Starts to read an input.
+    pub(super) fn read(&mut self, input: Input, reader: &PartitionReader) {
+        let OffsetAndMetadata { offset, leader_epoch, metadata } = &input.committed;
+        self.task.resume(input.index, *offset, metadata);
+        self.task.set_lag(input.index, None);
+        reader.add(&input.partition, input.topic_id, *offset, *leader_epoch);
+        self.inputs.push(input);
+    }
+
+    /// Gives the task what has been fetched; with `until_end` only what was there at its start.
+    pub(super) fn feed(&mut self, reader: &PartitionReader, until_end: bool) -> Result<(), StreamsError> {
+        self.inputs.iter_mut().try_for_each(|input| input.feed(&mut self.task, reader, if until_end { input.first_end } else { i64::MAX }))
+    }
+
+    /// Lets the task take a slice of records. Returns whether it did anything.
+    pub(super) fn process(&mut self, now_ms: i64) -> Result<bool, StreamsError> {
+        let began = Instant::now();
+        let steps = self.task.process(now_ms, self.slice)?;
+        let took = began.elapsed();
+        if took > SLICE_TIME {
+            self.slice = (steps as f64 * SLICE_TIME.div_duration_f64(took)).max(1.0) as usize;
+        } else if steps >= self.slice {
+            self.slice = MAX_SLICE.min(self.slice * 2);
+        }
+        Ok(steps > 0)
+    }
+
+    pub(super) fn status(&self) -> TaskStatus {
+        let status = |partition: &TopicPartition, offset, end_offset| InputStatus { topic: partition.topic.clone(), offset, end_offset };
+        let inputs = match self.is_running() {
+            true => self.inputs.iter().map(|input| status(&input.partition, input.committed.offset, input.end)).collect(),
+            false => self.logs.iter().map(|log| status(&log.partition, log.position, log.end)).collect(),
+        };
+        let warnings = self.task.warnings().map(str::to_owned).collect();
+        TaskStatus { id: self.id, role: self.role, inputs, stream_time: self.task.stream_time(), warnings }
+    }
+}

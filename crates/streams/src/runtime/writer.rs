@@ -1,0 +1,208 @@
+//! The producer of one thread, and its transactions.
+//!
+//! Invariant: after any error the writer is closed. Its successor has the same transactional id, so
+//! its start settles a transaction whose outcome is unknown.
+//!
+//! Source: `StreamsProducer`, `RecordCollectorImpl`.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ottla_client::admin::ConfigResource;
+use ottla_client::cluster::AutoCreate;
+use ottla_client::pool::Use;
+use ottla_client::{ApiError, ClientConfig, ClientError, ErrorCode, Producer, ProducerRecord};
+
+use super::application::{Application, Mode};
+use super::fault::failed;
+use super::membership::Seat;
+use super::offsets;
+use super::topology_change::Offsets;
+use super::work::Work;
+use crate::description::Changelog;
+use crate::error::StreamsError;
+use crate::record::{Destination, Output};
+
+/// How long a writer that is closed may take to abort its transaction.
+const CLOSE_WITHIN: Duration = Duration::from_secs(2);
+/// The least that a batch with one record has besides the key, the value and the headers.
+const BATCH_OVERHEAD: usize = 68;
+
+pub(super) struct Writer {
+    app: Arc<Application>,
+    producer: Producer,
+    /// `None` without transactions.
+    transactional_id: Option<String>,
+    is_in_transaction: bool,
+    /// The topics that were written. A record's tag is the index of its topic.
+    topics: Vec<(Destination, String)>,
+    /// The first record that was not delivered.
+    failure: Arc<OnceLock<(u64, ClientError)>>,
+}
+
+impl Writer {
+    pub(super) async fn start(app: &Arc<Application>, thread: usize) -> Result<Writer, StreamsError> {
+        let is_transactional = app.config.exactly_once && app.mode == Mode::Grouped;
+        let transactional_id = is_transactional.then(|| format!("{}-{}-{thread}", app.id, app.directory.process_id));
+        let mut config = ClientConfig::clone(&app.config.producer);
+        if let Some(id) = &transactional_id {
+            config = config.or_default("transactional.id", id).map_err(|error| StreamsError::Config(error.to_string()))?;
+        }
+        let cluster = app.cluster.with_own_connections(Use::General, &config, &format!("{}-{thread}-producer", app.id));
+        let producer = Producer::start(&config, cluster, AutoCreate::Never, Arc::clone(&app.clock));
+        let producer = producer.map_err(|error| failed("cannot start a producer", &error))?;
+        let failure = Arc::new(OnceLock::new());
+        let first = Arc::clone(&failure);
+        producer.set_failure_listener(Arc::new(move |tag, error| drop(first.set((tag, error)))));
+        if let Some(id) = &transactional_id {
+            producer.init_transactions().await.map_err(|error| failed(format_args!("cannot use the transactional id {id}"), &error))?;
+        }
+        Ok(Writer { app: Arc::clone(app), producer, transactional_id, is_in_transaction: false, topics: Vec::new(), failure })
+    }
+
+    fn begin(&mut self) -> Result<(), ClientError> {
+        if self.transactional_id.is_some() && !std::mem::replace(&mut self.is_in_transaction, true) {
+            self.producer.begin_transaction()?;
+        }
+        Ok(())
+    }
+
+    /// Hands a task's outputs to the producer, except those for which `is_local` is true.
+    pub(super) async fn send(&mut self, work: &mut Work, is_local: impl Fn(Destination) -> bool) -> Result<(), StreamsError> {
+        // A record that is refused may add a dead letter.
+        while work.task.outputs().len() > 0 {
+            let outputs = std::mem::take(work.task.outputs());
+            // The tag, the number of partitions and the size limit of each destination.
+            let mut known: Vec<(Destination, (usize, usize, usize))> = Vec::new();
+            for output in outputs.iter().filter(|output| !is_local(output.destination)) {
+                let (tag, partitions, limit) = match known.iter().find(|(destination, _)| *destination == output.destination) {
+                    Some((_, facts)) => *facts,
+                    None => {
+                        let facts = self.look_up(output.destination).await?;
+                        known.push((output.destination, facts));
+                        facts
+                    }
+                };
+                if let Err(error) = self.begin() {
+                    return Err(self.explain("cannot begin a transaction", error).await);
+                }
+                let topic = &self.topics[tag].1;
+                let Output { key, value, headers, timestamp, .. } = output;
+                let record = ProducerRecord { topic, partition: Some(output.partition(partitions)), timestamp: Some(timestamp), key, value, headers };
+                if let Err(error) = self.producer.check_size(&record).and_then(|()| check_limit(&record, limit)) {
+                    if !matches!(output.destination, Destination::Sink(_)) {
+                        return Err(failed(format_args!("cannot write to {topic}"), &error));
+                    }
+                    work.task.refused(topic, &output, error.into(), false)?;
+                    continue;
+                }
+                match (self.producer.send_tagged(record, tag as u64).await, output.destination) {
+                    (Err(error), _) => return Err(self.explain(&format!("cannot write to {topic}"), error).await),
+                    (Ok(delivery), Destination::Changelog(store)) => match work.logged.iter_mut().find(|(known, _)| *known == store) {
+                        Some((_, last)) => *last = delivery,
+                        None => work.logged.push((store, delivery)),
+                    },
+                    (Ok(_), _) => {}
+                }
+            }
+        }
+        self.check_deliveries().await
+    }
+
+    /// Returns the tag of a destination, its number of partitions and the size that it may refuse.
+    async fn look_up(&mut self, destination: Destination) -> Result<(usize, usize, usize), StreamsError> {
+        let (app, description) = (&self.app, self.app.description());
+        // As in Java, the brokers may create an output topic, but never an internal one this way.
+        let (name, is_internal) = match destination {
+            Destination::Sink(sink) => (description.sinks[sink].name.as_str(), description.sinks[sink].internal),
+            Destination::DeadLetters => (app.settings.dead_letter_topic.as_deref().unwrap_or_default(), false),
+            Destination::Changelog(store) => match &description.stores[store].changelog {
+                Changelog::Own(topic) | Changelog::Source(topic) => (topic.as_str(), true),
+                Changelog::None => ("", true),
+            },
+        };
+        let topic = app.cluster.topic(name, if is_internal { AutoCreate::Never } else { AutoCreate::Allowed }).await;
+        let topic = topic.map_err(|error| match error.code() {
+            Some(ErrorCode::UnknownTopicOrPartition) if !is_internal => {
+                StreamsError::Cluster(format!("the output topic {name} does not exist; create it, and start the application again"))
+            }
+            _ => failed(format_args!("cannot write to {name}"), &error),
+        })?;
+        let tag = self.topics.iter().position(|(known, _)| *known == destination).unwrap_or(self.topics.len());
+        if tag == self.topics.len() {
+            self.topics.push((destination, name.to_owned()));
+        }
+        Ok((tag, topic.partitions.len(), app.status().size_limits.get(name).copied().unwrap_or(usize::MAX)))
+    }
+
+    /// Makes all that was sent final, together with the offsets if there is a group.
+    pub(super) async fn commit(&mut self, group: Option<(&Seat, &Offsets)>) -> Result<(), StreamsError> {
+        let outcome = match group {
+            Some((seat, offsets)) if self.transactional_id.is_some() => {
+                let commit = async {
+                    self.begin()?;
+                    self.producer.send_offsets_to_transaction(offsets, &seat.member()).await?;
+                    self.is_in_transaction = false;
+                    self.producer.commit_transaction().await
+                };
+                commit.await
+            }
+            group => {
+                self.producer.flush().await;
+                self.check_deliveries().await?;
+                let Some((seat, offsets)) = group else { return Ok(()) };
+                offsets::commit(&self.app, seat, offsets).await
+            }
+        };
+        match outcome {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.explain("cannot commit", error).await),
+        }
+    }
+
+    /// Returns the error for a failed call. A record that was not delivered is the better reason.
+    async fn explain(&self, what: &str, error: ClientError) -> StreamsError {
+        // The listener may hear of a failure a moment after the transaction does.
+        drop(tokio::time::timeout(Duration::from_millis(100), self.producer.flush()).await);
+        match self.check_deliveries().await {
+            Err(undelivered) if !self.failure.get().is_some_and(|(_, error)| error.is_of_transaction()) => undelivered,
+            _ => failed(what, &error),
+        }
+    }
+
+    /// Fails if a record was not delivered.
+    ///
+    /// A broker's refusal aborts the transaction, so the record cannot be skipped now. If it was too
+    /// large, the topic's limit is noted, and the next attempt asks the production handler instead.
+    async fn check_deliveries(&self) -> Result<(), StreamsError> {
+        let Some((tag, error)) = self.failure.get() else { return Ok(()) };
+        let topic = self.topics.get(*tag as usize).map_or("a topic", |(_, name)| name);
+        if error.is(ErrorCode::MessageTooLarge) && self.app.config.producer.string("compression.type") == Some("none") {
+            let key = ["max.message.bytes".to_owned()];
+            let described = self.app.admin.describe_configs(&[ConfigResource::topic(topic)], Some(&key), false).await;
+            let limit = described.into_values().flatten().flatten().find(|entry| entry.name == key[0]).and_then(|it| it.value?.parse().ok());
+            if limit.is_some_and(|limit| self.app.status().size_limits.insert(topic.to_owned(), limit) != Some(limit)) {
+                return Err(StreamsError::Unavailable(format!("{topic} has refused a record as too large")));
+            }
+        }
+        Err(failed(format_args!("cannot write to {topic}"), error))
+    }
+
+    /// Aborts an open transaction, if that is possible soon.
+    pub(super) async fn close(self) {
+        if self.is_in_transaction {
+            drop(tokio::time::timeout(CLOSE_WITHIN, self.producer.abort_transaction()).await);
+        }
+        self.producer.close(Duration::ZERO).await;
+    }
+}
+
+fn check_limit(record: &ProducerRecord<'_>, limit: usize) -> Result<(), ClientError> {
+    let headers = record.headers.iter().map(|header| header.key.len() + header.value.as_ref().map_or(0, |value| value.len()));
+    let size = BATCH_OVERHEAD + [record.key, record.value].iter().flatten().map(|bytes| bytes.len()).chain(headers).sum::<usize>();
+    if size <= limit {
+        return Ok(());
+    }
+    let message = format!("the record has {size} bytes, and the topic's max.message.bytes is {limit}");
+    Err(ApiError::new(ErrorCode::MessageTooLarge, Some(message)).into())
+}
