@@ -27,6 +27,9 @@ pub enum StreamsError {
     /// Something that the work needs cannot be reached now. A later try may succeed.
     #[error("{0}")]
     Unavailable(String),
+    /// The cluster refuses the application, or its topics do not fit. Another try would fail too.
+    #[error("{0}")]
+    Cluster(String),
 }
 
 /// Wraps the error of a closure or a format when the record is not at fault, as when a registry is
