@@ -35,5 +35,5 @@ pub use self::serde::{Serde, validate};
 /// What the runner of test cases needs to write and read records by their registered schemas.
 pub mod internal {
     pub use crate::decimals::fit;
-    pub use crate::registered::{Physical, columns_as_struct, options_of};
+    pub use crate::registered::{Physical, message_name, options_of, unregistered_schema};
 }

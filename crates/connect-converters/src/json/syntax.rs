@@ -87,6 +87,11 @@ impl<'a> Parser<'a> {
         Ok(node)
     }
 
+    /// Returns the bytes that have been read.
+    pub fn position(&self) -> usize {
+        self.at
+    }
+
     fn byte(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }

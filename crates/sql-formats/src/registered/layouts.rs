@@ -8,7 +8,7 @@ use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Cache, Framed, Part, SchemaId, SchemaText, Writers};
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
 
-use super::own::{message_name, options_of, own_schema, root_type};
+use super::own::{is_bare_message, message_name, options_of, own_schema, root_type, unregistered_schema};
 use super::physical::Physical;
 use super::reading::Reading;
 use super::writing::Writing;
@@ -193,10 +193,8 @@ pub(crate) struct Unregistered {
 
 impl Unregistered {
     pub(crate) fn new(spec: &FormatSpec, columns: &[Column]) -> SqlResult<Unregistered> {
-        // Only a struct can do without a message around it. A wrapper message has the bytes of one column.
-        let is_bare = spec.is_unwrapped() && matches!(columns, [Column { sql_type: SqlType::Struct(_), .. }]);
-        let own = own_schema(&spec.clone().with_wrapping(spec.wrapping.filter(|_| is_bare)), columns)?;
-        let (stored, root) = (StoredSchema { id: 0, schema: own, dependencies: Vec::new() }, root_type(columns, is_bare));
+        let is_bare = is_bare_message(spec, columns);
+        let (stored, root) = (unregistered_schema(spec, columns)?, root_type(columns, is_bare));
         let physical = || Physical::named(&stored, None, options_of(spec));
         let source = physical().and_then(|physical| Source::new(physical, &root, is_bare, false));
         let target = physical().and_then(|physical| Target::new(physical, &root, is_bare, spec.format));

@@ -8,6 +8,6 @@ mod reading;
 mod writing;
 
 pub(crate) use self::layouts::{Registered, Unregistered};
-pub(crate) use self::own::{DEFAULT_PRECISION, PRECISION, message_name, own_schema};
-pub use self::own::{columns_as_struct, options_of};
+pub(crate) use self::own::{DEFAULT_PRECISION, PRECISION, own_schema};
+pub use self::own::{message_name, options_of, unregistered_schema};
 pub use self::physical::Physical;

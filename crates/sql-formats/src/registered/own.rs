@@ -7,6 +7,7 @@ use ottla_serdes::internal::SchemaText;
 use ottla_sql_language::{Column, SqlError, SqlResult, SqlType};
 
 use crate::format::{AVRO_NAMESPACE, Format, FormatSpec, property};
+use crate::registry::StoredSchema;
 
 pub(crate) const PRECISION: &str = "connect.decimal.precision";
 pub(crate) const DEFAULT_PRECISION: i64 = 64;
@@ -23,7 +24,7 @@ pub fn options_of(spec: &FormatSpec) -> Options {
 }
 
 /// Returns the Protobuf message that `spec` names. Connect's default name stands for none.
-pub(crate) fn message_name(spec: &FormatSpec) -> Option<&str> {
+pub fn message_name(spec: &FormatSpec) -> Option<&str> {
     let name = spec.property(property::FULL_SCHEMA_NAME).map(str::trim);
     name.filter(|name| spec.format == Format::Protobuf && !name.starts_with("ConnectDefault"))
 }
@@ -36,9 +37,16 @@ pub(super) fn root_type(columns: &[Column], is_unwrapped: bool) -> SqlType {
     }
 }
 
-/// Returns the schema of a struct with these columns, in which everything may be null.
-pub fn columns_as_struct(columns: &[Column]) -> Schema {
-    connect_schema(&root_type(columns, false), None).with_optional(false)
+/// Returns whether PROTOBUF_NOSR writes a single column without a message around it. Only a struct
+/// can do without one; the wrapper message of any other type has the bytes of one wrapped column.
+pub(super) fn is_bare_message(spec: &FormatSpec, columns: &[Column]) -> bool {
+    spec.is_unwrapped() && matches!(columns, [Column { sql_type: SqlType::Struct(_), .. }])
+}
+
+/// Returns the schema of PROTOBUF_NOSR, which no registry holds.
+pub fn unregistered_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResult<StoredSchema> {
+    let spec = spec.clone().with_wrapping(spec.wrapping.filter(|_| is_bare_message(spec, columns)));
+    Ok(StoredSchema { id: 0, schema: own_schema(&spec, columns)?, dependencies: Vec::new() })
 }
 
 /// Avro needs a name for each record and map, which is the path that leads to it.

@@ -12,7 +12,7 @@ use crate::error::RegistryError;
 #[derive(Default)]
 pub struct MemoryRegistry(Mutex<State>);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct State {
     schemas: BTreeMap<i32, StoredSchema>,
     /// The ids of each subject's versions.
@@ -23,6 +23,12 @@ impl MemoryRegistry {
     /// Registers a schema under a given id, as a registry in the mode IMPORT does.
     pub fn import(&self, subject: &str, schema: &SchemaText, id: i32) -> Result<i32, RegistryError> {
         self.state().add(subject, schema, Some(id))
+    }
+
+    /// Returns a registry with the same schemas, whose changes do not reach this one.
+    #[must_use]
+    pub fn copy(&self) -> MemoryRegistry {
+        MemoryRegistry(Mutex::new(self.state().clone()))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -1,0 +1,124 @@
+//! Holds a record against the one that a case expects, by the rules of ksqlDB's runner.
+
+use std::collections::HashMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_connect_api::{BigDecimal, Data, Value};
+use ottla_connect_converters::decimal;
+use ottla_connect_converters::json::{Decimals, Style, write_plain};
+use ottla_wire::protocol::batch::RecordHeader;
+
+use crate::case::{Record, Window};
+use crate::json::Json;
+use crate::records::Observed;
+
+const TOLERANCE: f64 = 0.000_001;
+
+/// What is checked besides the key, the window and the value.
+#[derive(Clone, Copy)]
+pub(crate) struct Checks {
+    pub(crate) headers: bool,
+    /// Without inputs, records have the time of their INSERT, and 0 stands for that.
+    pub(crate) zero_timestamps: bool,
+}
+
+/// Returns the first part of the record that is not as expected.
+pub(crate) fn difference(expected: &Record, actual: &Observed, checks: Checks) -> Option<&'static str> {
+    let timestamp = expected.timestamp.filter(|timestamp| *timestamp != 0 || checks.zero_timestamps);
+    let parts = [
+        ("key", matches(&expected.key, &actual.key)),
+        ("window", expected.window == actual.window),
+        ("value", matches(&expected.value, &actual.value)),
+        ("headers", !checks.headers || expected.headers == actual.headers),
+        ("timestamp", timestamp.is_none_or(|timestamp| timestamp == actual.timestamp)),
+    ];
+    parts.into_iter().find(|(_, is_right)| !is_right).map(|(part, _)| part)
+}
+
+/// Checks the number and the order of a topic's records.
+pub(crate) fn check_topic(topic: &str, expected: &[&Record], actual: &[Observed], checks: Checks) -> Result<(), String> {
+    let mut pairs = expected.iter().zip(actual).enumerate();
+    let wrong = pairs.find_map(|(index, (expected, actual))| {
+        let part = difference(expected, actual, checks)?;
+        Some(format!("message {index}: Expected {} but was {}; the {part} differs", show_expected(expected), show_actual(actual)))
+    });
+    if expected.len() == actual.len() {
+        return wrong.map_or(Ok(()), |wrong| Err(format!("Topic '{topic}', {wrong}")));
+    }
+    let first = wrong.unwrap_or_else(|| match actual.get(expected.len()) {
+        Some(extra) => format!("the first extra one is {}", show_actual(extra)),
+        None => format!("the first missing one is {}", show_expected(expected[actual.len()])),
+    });
+    Err(format!("Topic {topic}. Expected <{}> records but it was <{}>; {first}", expected.len(), actual.len()))
+}
+
+fn show_expected(record: &Record) -> String {
+    show(&record.key.to_string(), record.window, &record.value.to_string(), record.timestamp, &record.headers)
+}
+
+fn show_actual(record: &Observed) -> String {
+    let json = |value: &Value| {
+        let (mut out, style) = (Vec::new(), Style { decimals: Decimals::Numeric, replace_null_with_default: false, ..Style::default() });
+        let written = write_plain(&mut out, &Data::schemaless(value.clone()), style);
+        written.map_or_else(|_| value.to_string(), |()| String::from_utf8_lossy(&out).into_owned())
+    };
+    show(&json(&record.key), record.window, &json(&record.value), Some(record.timestamp), &record.headers)
+}
+
+fn show(key: &str, window: Option<Window>, value: &str, timestamp: Option<i64>, headers: &[RecordHeader]) -> String {
+    let mut text = format!("<{key}{}, {value}>", window.map(|window| window.to_string()).unwrap_or_default());
+    text.extend(timestamp.map(|timestamp| format!(" with timestamp={timestamp}")));
+    for RecordHeader { key, value } in headers {
+        text += &format!(" {}={}", String::from_utf8_lossy(key), value.as_ref().map_or("null".to_owned(), |value| STANDARD.encode(value)));
+    }
+    text
+}
+
+fn matches(expected: &Json, actual: &Value) -> bool {
+    fits(expected, actual, 0)
+}
+
+fn fits(expected: &Json, actual: &Value, depth: usize) -> bool {
+    match (expected, actual) {
+        (Json::Null, Value::Null) => true,
+        // Protobuf has no null for bytes, so ksqlDB's runner takes an empty column for one.
+        (Json::Null, Value::Bytes(bytes)) => depth == 1 && bytes.is_empty(),
+        (Json::Boolean(expected), Value::Boolean(actual)) => expected == actual,
+        (Json::Text(expected), Value::String(actual)) => expected == actual,
+        (Json::Text(expected), Value::Bytes(actual)) => *expected == STANDARD.encode(actual),
+        (Json::Text(text) | Json::Number(text), Value::Decimal(actual)) => decimal::parse(text).is_some_and(|it| is_same(&it, actual)),
+        (Json::Number(text), Value::Float64(actual)) => is_near(text, *actual),
+        (Json::Number(text), Value::Float32(actual)) => text.parse() == Ok(*actual) || is_near(text, f64::from(*actual)),
+        (Json::Number(_), _) => {
+            let whole = match *actual {
+                Value::Date(number) | Value::Time(number) => Some(number.into()),
+                Value::Timestamp(number) => Some(number),
+                _ => actual.as_i64(),
+            };
+            whole.is_some() && whole == expected.as_decimal().map(|number| decimal::long_value(&number))
+        }
+        (Json::Array(expected), Value::Array(actual)) => {
+            expected.len() == actual.len() && expected.iter().zip(actual).all(|(expected, actual)| fits(expected, actual, depth + 2))
+        }
+        (Json::Object(expected), Value::Struct(_) | Value::Map(_)) => {
+            let actual: HashMap<String, &Value> = match actual {
+                Value::Struct(own) => own.schema().fields().iter().map(|field| field.name.clone()).zip(own.values()).collect(),
+                Value::Map(entries) => entries.iter().map(|(key, value)| (key.to_string(), value)).collect(),
+                _ => HashMap::new(),
+            };
+            let member = |name: &str| actual.get(name).filter(|value| !value.is_null()).or_else(|| actual.get(&name.to_uppercase()));
+            expected.len() == actual.len() && expected.iter().all(|(name, it)| fits(it, member(name).unwrap_or(&&Value::Null), depth + 1))
+        }
+        _ => false,
+    }
+}
+
+fn is_near(expected: &str, actual: f64) -> bool {
+    expected.parse().is_ok_and(|expected: f64| (expected - actual).abs() < TOLERANCE)
+}
+
+/// Returns whether two decimals have the same value and the same scale.
+pub(crate) fn is_same(one: &BigDecimal, other: &BigDecimal) -> bool {
+    one.as_bigint_and_scale() == other.as_bigint_and_scale()
+}

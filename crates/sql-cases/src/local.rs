@@ -1,0 +1,148 @@
+//! Runs a JSON case on test drivers: one for each query, and one query after the other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use indexmap::{IndexMap, IndexSet};
+use ottla_sql::PersistentQuery;
+use ottla_sql_language::ast::Statement;
+use ottla_sql_language::{Grammar, SqlResult, split};
+use ottla_wire::internal::java::hash::sort_as_map;
+
+use crate::case::Case;
+use crate::compare::{Checks, check_topic};
+use crate::driver::{Driver, now};
+use crate::json::Json;
+use crate::post::{self, KnownTopic};
+use crate::records::{Codec, Raw, layout_of};
+use crate::world::World;
+
+/// Why a case has ended early.
+enum Stop {
+    /// The last statement or a query has failed, as a case may expect.
+    Error(String),
+    /// The case fails whatever it expects.
+    Failure(String),
+}
+
+impl From<String> for Stop {
+    fn from(reason: String) -> Stop {
+        Stop::Failure(reason)
+    }
+}
+
+pub(crate) fn run(case: &Case) -> Result<(), String> {
+    let expected = case.json.object("expectedException")?;
+    let mut run = Run { case, world: World::of_case(case)?.0, queries: IndexMap::new(), written: BTreeMap::new(), incidents: Vec::new() };
+    match (run.statements().and_then(|()| run.queries()), expected) {
+        (Err(Stop::Failure(reason)), _) | (Err(Stop::Error(reason)), None) => Err(reason),
+        (Err(Stop::Error(error)), Some(expected)) => check_error(expected, &error),
+        (Ok(()), Some(expected)) => Err(format!("Expected test to throw {expected}")),
+        (Ok(()), None) => run.check().map_err(|reason| match run.incidents.first() {
+            Some(incident) => format!("{reason}. The processing log begins: {incident}"),
+            None => reason,
+        }),
+    }
+}
+
+/// One text stands for Java's exception and its cause, and their classes are not checked.
+fn check_error(expected: &Json, error: &str) -> Result<(), String> {
+    match [expected.text("message")?, expected.text("causeMessage")?].into_iter().flatten().find(|part| !error.contains(part)) {
+        Some(part) => Err(format!("Expected an error with \"{part}\" but got \"{error}\"")),
+        None => Ok(()),
+    }
+}
+
+struct Run<'a> {
+    case: &'a Case,
+    world: World,
+    queries: IndexMap<String, Arc<PersistentQuery>>,
+    /// The records of each topic, internal ones too.
+    written: BTreeMap<String, Vec<Raw>>,
+    incidents: Vec<String>,
+}
+
+impl Run<'_> {
+    fn statements(&mut self) -> Result<(), Stop> {
+        let script = self.case.statements.join("\n");
+        let mut pieces = split(&script);
+        pieces.retain(|piece| !piece.text.is_empty());
+        // ksqlDB's errors end in their statement, which for one of syntax is the whole script.
+        for piece in &pieces {
+            piece.check_syntax(Grammar::Server).map_err(|error| Stop::Error(format!("{error}\nStatement: {script}")))?;
+        }
+        for (number, piece) in (1..).zip(&pieces) {
+            let statement = piece.parse(&self.world.engine, Grammar::Server);
+            if let Err(error) = statement.and_then(|statement| self.statement(&statement, piece.text)) {
+                let error = format!("{error}\nStatement: {}", piece.text);
+                return Err(if number == pieces.len() { Stop::Error(error) } else { format!("statement {number} failed: {error}").into() });
+            }
+        }
+        Ok(())
+    }
+
+    fn statement(&mut self, statement: &Statement, text: &str) -> SqlResult<()> {
+        if let Statement::InsertValues(insert) = statement {
+            let record = self.world.engine.insert_values(insert, &self.case.properties, now())?;
+            let raw = Raw { key: record.key, value: record.value, timestamp: record.timestamp, headers: Vec::new() };
+            self.written.entry(record.topic).or_default().push(raw);
+            return Ok(());
+        }
+        let applied = self.world.execute(statement, text, &self.case.properties)?;
+        self.queries.retain(|id, _| applied.terminated.iter().all(|query| query.id != *id));
+        self.queries.extend(applied.started.map(|query| (query.id.clone(), query)));
+        Ok(())
+    }
+
+    fn queries(&mut self) -> Result<(), Stop> {
+        let mut inputs = Vec::new();
+        for record in &self.case.inputs {
+            let layout = layout_of(&self.world.engine, &record.topic)?;
+            let raw = Codec { layout: &layout, registry: &*self.world.registry, reads_doubles: false }.write(record)?;
+            self.written.entry(record.topic.clone()).or_default().push(raw.clone());
+            inputs.push((record.topic.as_str(), raw));
+        }
+        for query in self.queries.values() {
+            let sources: IndexSet<&str> = query.sources.iter().map(|source| source.topic.as_str()).collect();
+            let mut others: Vec<&str> = sources.iter().copied().filter(|topic| inputs.iter().all(|(own, _)| own != topic)).collect();
+            sort_as_map(&mut others, |topic| *topic);
+            let earlier = others.into_iter().flat_map(|topic| self.written.get(topic).into_iter().flatten().map(move |raw| (topic, raw.clone())));
+            let records: Vec<_> = inputs.iter().filter(|(topic, _)| sources.contains(topic)).cloned().chain(earlier).collect();
+            let mut driver = Driver::start(query, true).map_err(Stop::Error)?;
+            for (topic, raw) in records {
+                for (topic, raw) in driver.pipe(topic, &raw).map_err(Stop::Error)? {
+                    self.written.entry(topic).or_default().push(raw);
+                }
+            }
+            self.incidents.extend(driver.first_incident());
+        }
+        Ok(())
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let (case, world) = (self.case, &self.world);
+        if self.queries.is_empty() {
+            return Err("test did not generate any queries.".to_owned());
+        }
+        for topic in case.outputs.iter().map(|record| &record.topic).collect::<BTreeSet<_>>() {
+            let layout = layout_of(&world.engine, topic)?;
+            let codec = Codec { layout: &layout, registry: &*world.registry, reads_doubles: case.reads_doubles };
+            let actual = self.written.get(topic).into_iter().flatten().map(|raw| codec.read(raw)).collect::<Result<Vec<_>, _>>()?;
+            let expected: Vec<_> = case.outputs.iter().filter(|record| record.topic == *topic).collect();
+            check_topic(topic, &expected, &actual, Checks { headers: true, zero_timestamps: !case.inputs.is_empty() })?;
+        }
+        case.json.object("post")?.map_or(Ok(()), |post| post::check(post, &world.engine, &self.known_topics(), &*world.registry))
+    }
+
+    /// An internal topic counts once a query has written to it.
+    fn known_topics(&self) -> Vec<KnownTopic<'_>> {
+        let mut names: BTreeMap<String, Option<i32>> = self.written.keys().map(|name| (name.clone(), None)).collect();
+        names.extend(self.world.topics.all().into_iter().map(|(name, info)| (name, Some(info.partitions))));
+        let known = |(name, partitions): (String, Option<i32>)| {
+            let is_sink = self.queries.values().any(|query| query.sink.as_ref().is_some_and(|sink| sink.topic == name));
+            let given = self.case.topics.iter().find(|topic| topic.name == name && !is_sink);
+            Some(KnownTopic { layout: layout_of(&self.world.engine, &name).ok()?, partitions, given })
+        };
+        names.into_iter().filter_map(known).collect()
+    }
+}

@@ -1,0 +1,70 @@
+//! Runs cases side by side, each on a thread of its own and with a limit on its time.
+
+use std::collections::VecDeque;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use crate::outcome::{Outcome, Summary, Verdict};
+
+pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(30);
+/// A case over HTTP mostly waits, so more of them run than a small machine has cores.
+const AT_ONCE: usize = 4;
+/// As much as a program's main thread has.
+const STACK_BYTES: usize = 8 << 20;
+
+pub(crate) struct Job {
+    pub(crate) name: String,
+    pub(crate) work: Box<dyn FnOnce() -> Verdict + Send>,
+}
+
+impl Job {
+    pub(crate) fn new(name: String, check: impl FnOnce() -> Result<(), String> + Send + 'static) -> Job {
+        Job { name, work: Box::new(move || check().map_or_else(Verdict::Failed, |()| Verdict::Passed)) }
+    }
+}
+
+/// Reports in the order of the jobs. A thread that is late is left behind, and ends with the process.
+pub(crate) fn run_all(jobs: Vec<Job>, limit: Duration, report: &mut dyn FnMut(&Outcome)) -> Summary {
+    let (mut jobs, mut running, mut summary) = (jobs.into_iter(), VecDeque::new(), Summary::default());
+    loop {
+        running.extend(jobs.by_ref().take(AT_ONCE - running.len()).map(|job| (job.name, Instant::now() + limit, start(job.work))));
+        let Some((name, deadline, result)) = running.pop_front() else { return summary };
+        let verdict = match result.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+            Ok(verdict) => verdict,
+            Err(RecvTimeoutError::Timeout) => Verdict::Failed(format!("it has not ended after {} s", limit.as_secs())),
+            Err(RecvTimeoutError::Disconnected) => Verdict::Failed("its thread could not start".to_owned()),
+        };
+        summary.count(&verdict);
+        report(&Outcome { name, verdict });
+    }
+}
+
+fn start(work: Box<dyn FnOnce() -> Verdict + Send>) -> Receiver<Verdict> {
+    let (sender, result) = mpsc::channel();
+    let run = move || {
+        let verdict = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+            let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+            Verdict::Failed(format!("it panicked: {}", message.unwrap_or("without a message")))
+        });
+        drop(sender.send(verdict));
+    };
+    drop(std::thread::Builder::new().name("sql-case".to_owned()).stack_size(STACK_BYTES).spawn(run));
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_case_that_panics_or_hangs_fails_alone() {
+        let (_keep, never) = mpsc::channel::<()>();
+        let hangs = Job::new("hangs".to_owned(), move || never.recv().map_err(|error| error.to_string()));
+        assert_eq!(run_all(vec![hangs], Duration::ZERO, &mut |_| {}).failed, 1);
+
+        let jobs = vec![Job::new("a".to_owned(), || panic!("no")), Job::new("b".to_owned(), || Ok(()))];
+        let mut lines = Vec::new();
+        run_all(jobs, TIME_LIMIT, &mut |outcome| lines.push(outcome.to_string()));
+        assert_eq!(lines, ["FAIL a: it panicked: no", "PASS b"]);
+    }
+}
