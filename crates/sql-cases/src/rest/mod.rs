@@ -1,0 +1,240 @@
+//! Runs a case over HTTP, against a broker, a registry and a server that live only for it.
+
+mod cluster;
+mod http;
+mod proto_text;
+mod responses;
+mod server;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use ottla_sql::Engine;
+use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
+use ottla_sql_language::ast::Statement;
+use serde_json::json;
+
+use self::cluster::Cluster;
+use self::http::Http;
+use self::server::Server;
+use crate::case::Case;
+use crate::compare::{Checks, check_topic, difference};
+use crate::json::Json;
+use crate::records::{Codec, Observed, layout_of};
+use crate::schedule::TIME_LIMIT;
+use crate::world::{Preset, World};
+
+/// A store shows a transaction a moment after the broker does, so a wrong answer is asked for again.
+const SETTLING: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_millis(20);
+const JSON: &str = "application/vnd.ksql.v1+json";
+const PROTOBUF: &str = "application/vnd.ksql.v1+protobuf";
+
+/// Why a case has ended early.
+enum Stop {
+    /// The server has refused a request with this status and this entity.
+    Refused(u16, Json),
+    Failure(String),
+}
+
+impl From<String> for Stop {
+    fn from(reason: String) -> Stop {
+        Stop::Failure(reason)
+    }
+}
+
+pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
+    // The server has ended before the case is given up.
+    let deadline = Instant::now() + TIME_LIMIT - server::STOPPING - Duration::from_secs(1);
+    let is_query = |statement: &&String| statement.starts_with("SELECT ");
+    let (others, queries) = case.statements.split_at(case.statements.iter().take_while(|statement| !is_query(statement)).count());
+    if !queries.iter().all(|statement| is_query(&statement)) {
+        return Err("the queries must stand after all other statements".to_owned());
+    }
+    let (mut world, presets) = World::of_case(case)?;
+    let server = Server::start(program.ok_or("a case over HTTP needs the program ottla")?, deadline)?;
+    let cluster = Cluster::connect(&server.broker, deadline)?;
+    cluster.create(&world.topics.all())?;
+    let registry = HttpRegistry::from_url(&format!("http://{}", server.registry)).map_err(|error| error.to_string())?;
+    register(&presets, &registry, Http { address: &server.registry, deadline })?;
+    let has_inserts = rehearse(&mut world, others, case);
+    let run = Run { case, engine: &world.engine, cluster, registry, sql: Http { address: &server.sql, deadline } };
+    match (run.requests(others, queries, has_inserts), case.json.object("expectedError")?) {
+        (Ok(()), None) => Ok(()),
+        (Ok(()), Some(expected)) => Err(format!("Expected the error {expected}, but there was none")),
+        (Err(Stop::Refused(status, entity)), Some(expected)) => responses::check_error(expected, status, &entity, &case.statements),
+        (Err(Stop::Refused(status, entity)), None) => Err(format!("the server answered {status}: {}", entity["message"].plain())),
+        (Err(Stop::Failure(reason)), _) => Err(reason + &server.complaint()),
+    }
+}
+
+/// Like ksqlDB's registry for tests, this one checks no compatibility.
+fn register(presets: &[Preset], registry: &HttpRegistry, http: Http<'_>) -> Result<(), String> {
+    let change = |method, path: &str, body: serde_json::Value| match http.send(method, path, "application/json", &body.to_string())?.json()? {
+        (200, _) => Ok(()),
+        (status, answer) => Err(format!("the registry answered {status} to {path}: {answer}")),
+    };
+    if !presets.is_empty() {
+        change("PUT", "/config", json!({"compatibility": "NONE"}))?;
+    }
+    for Preset { subject, schema, id } in presets {
+        let Some(id) = id else {
+            registry.register(subject, schema).map_err(|error| format!("cannot register the schema of {subject}: {error}"))?;
+            continue;
+        };
+        let references: Vec<_> = schema.references.iter().map(|reference| reference.to_json()).collect();
+        let entity = json!({"schema": &*schema.text, "schemaType": schema.schema_type.name(), "references": references, "id": id, "version": 1});
+        let segment: String = subject.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        change("PUT", "/mode?force=true", json!({"mode": "IMPORT"}))?;
+        change("POST", &format!("/subjects/{segment}/versions"), entity)?;
+        change("PUT", "/mode", json!({"mode": "READWRITE"}))?;
+    }
+    Ok(())
+}
+
+/// Lets the case's own engine learn the formats of the topics. Returns whether a statement writes a record.
+fn rehearse(world: &mut World, statements: &[String], case: &Case) -> bool {
+    let mut has_inserts = false;
+    for text in statements {
+        match world.engine.parse(text) {
+            Ok(Statement::InsertValues(_)) => has_inserts = true,
+            Ok(statement) => drop(world.execute(&statement, text, &case.properties)),
+            Err(_) => {}
+        }
+    }
+    has_inserts
+}
+
+struct Run<'a> {
+    case: &'a Case,
+    engine: &'a Engine,
+    cluster: Cluster,
+    registry: HttpRegistry,
+    sql: Http<'a>,
+}
+
+impl Run<'_> {
+    fn requests(&self, others: &[String], queries: &[String], has_inserts: bool) -> Result<(), Stop> {
+        let case = self.case;
+        let waits_for_query = case.json["inputConditions"].flag("waitForActivePushQuery")? == Some(true);
+        // Java's queries take seconds to start, and so find all inputs there and take them by their
+        // timestamps. Ours start at once, so the inputs come first wherever they can.
+        let is_declared = |topic: &str| self.engine.sources().any(|source| source.topic == topic && !source.is_derived);
+        let writes_first = !waits_for_query && !has_inserts && case.inputs.iter().all(|record| is_declared(&record.topic));
+        if writes_first {
+            self.write_inputs()?;
+        }
+        let entities = if others.is_empty() { Vec::new() } else { self.statements(&others.join("\n"))? };
+        let mut expected = case.json.list("responses")?.iter();
+        for ((entity, expected), statement) in entities.iter().zip(&mut expected).zip(others) {
+            responses::check_admin(expected, entity, statement)?;
+        }
+        if !writes_first && !waits_for_query {
+            self.write_inputs()?;
+        }
+        if waits_for_query || !case.inputs.is_empty() || has_inserts {
+            self.wait_for_queries()?;
+        }
+        let again = queries.iter().filter(|_| case.json.flag("testPullWithProtoFormat") == Ok(Some(true)));
+        for (index, (query, accept)) in queries.iter().map(|query| (query, JSON)).chain(again.map(|query| (query, PROTOBUF))).enumerate() {
+            self.query(query, accept, expected.next(), waits_for_query && index == 0)?;
+        }
+        if let Some(missing) = expected.next() {
+            return Err(format!("there is no response for {missing}").into());
+        }
+        if waits_for_query {
+            self.wait_for_queries()?;
+        }
+        Ok(case.outputs.iter().map(|record| &record.topic).collect::<BTreeSet<_>>().into_iter().try_for_each(|it| self.check_outputs(it))?)
+    }
+
+    fn statements(&self, text: &str) -> Result<Vec<Json>, Stop> {
+        let body = json!({"ksql": text, "streamsProperties": self.case.properties}).to_string();
+        match self.sql.send("POST", "/ksql", JSON, &body)?.json()? {
+            (200, Json::Array(entities)) => Ok(entities),
+            (status, entity) => Err(Stop::Refused(status, entity)),
+        }
+    }
+
+    fn write_inputs(&self) -> Result<(), String> {
+        let mut records = Vec::new();
+        for record in &self.case.inputs {
+            let layout = layout_of(self.engine, &record.topic)?;
+            records.push((record.topic.as_str(), Codec { layout: &layout, registry: &self.registry, reads_doubles: false }.write(record)?));
+        }
+        self.cluster.write(&records)
+    }
+
+    /// Waits until each persistent query runs, and has committed all records of its topics.
+    fn wait_for_queries(&self) -> Result<(), Stop> {
+        let without_number = |id: &str| id.trim_end_matches(|last: char| last.is_ascii_digit()).to_owned();
+        loop {
+            let (listed, mut readers, mut is_running) = (self.statements("SHOW QUERIES;")?, Vec::new(), true);
+            let mut own: Vec<_> = self.engine.queries().collect();
+            for query in listed.first().map_or(Ok(&[][..]), |entity| entity.list("queries"))? {
+                let id = query.required("id")?;
+                if let Some(index) = own.iter().position(|known| without_number(&known.id) == without_number(id)) {
+                    is_running &= query["statusCount"].get("RUNNING").is_some();
+                    let sources = own.remove(index).sources.iter().map(|source| source.topic.clone()).collect();
+                    readers.push((format!("_confluent-ksql-{}query_{id}", server::SERVICE_ID), sources));
+                }
+            }
+            let behind = if is_running { self.cluster.first_behind(&readers)? } else { Some("a query does not run".to_owned()) };
+            match behind {
+                None => return Ok(()),
+                Some(reason) if Instant::now() + PAUSE * 10 > self.sql.deadline => return Err(format!("in the end {reason}").into()),
+                Some(_) => std::thread::sleep(PAUSE),
+            }
+        }
+    }
+
+    /// `writes_inputs` makes it write the inputs as soon as the response has begun.
+    fn query(&self, text: &str, accept: &str, expected: Option<&Json>, writes_inputs: bool) -> Result<(), Stop> {
+        let (path, body) = match accept {
+            JSON => ("/query", json!({"ksql": text, "streamsProperties": self.case.properties})),
+            _ => ("/query-stream", json!({"sql": text, "properties": self.case.properties})),
+        };
+        let (in_order, settled) = (self.case.json["outputConditions"].flag("verifyOrder")? == Some(true), Instant::now() + SETTLING);
+        loop {
+            let mut response = self.sql.send("POST", path, accept, &body.to_string())?;
+            if writes_inputs && response.status == 200 {
+                response.wait_for_entry()?;
+                self.write_inputs()?;
+            }
+            let (result, until) = match response.json()? {
+                (200, Json::Array(entries)) => {
+                    let checked = expected.map_or(Ok(()), |it| responses::check_query(it, &entries, accept == PROTOBUF, text, in_order));
+                    let failed = entries.iter().find_map(|entry| entry.get("errorMessage")).filter(|_| expected.is_none());
+                    (failed.map_or(checked.map_err(Stop::Failure), |error| Err(format!("the query failed: {error}").into())), settled)
+                }
+                // A server that is still starting a query has no rows to give.
+                (503, entity) => (Err(Stop::Refused(503, entity)), self.sql.deadline - SETTLING),
+                (status, entity) => return Err(Stop::Refused(status, entity)),
+            };
+            if result.is_ok() || writes_inputs || Instant::now() > until {
+                return result;
+            }
+            std::thread::sleep(PAUSE * 5);
+        }
+    }
+
+    /// Records have an order only within a partition, so each expected one may be at the head of any.
+    fn check_outputs(&self, topic: &str) -> Result<(), String> {
+        let (layout, checks) = (layout_of(self.engine, topic)?, Checks { headers: false, zero_timestamps: true });
+        let codec = Codec { layout: &layout, registry: &self.registry, reads_doubles: self.case.reads_doubles };
+        let mut partitions: Vec<Vec<Observed>> = Vec::new();
+        for records in self.cluster.read(topic)?.into_values() {
+            partitions.push(records.iter().rev().map(|(_, raw)| codec.read(raw)).collect::<Result<_, _>>()?);
+        }
+        let expected: Vec<_> = self.case.outputs.iter().filter(|record| record.topic == topic).collect();
+        let mut actual = Vec::new();
+        for record in &expected {
+            let is_next = |rest: &&mut Vec<Observed>| rest.last().is_some_and(|head| difference(record, head, checks).is_none());
+            let Some(head) = partitions.iter_mut().find(is_next).and_then(Vec::pop) else { break };
+            actual.push(head);
+        }
+        actual.extend(partitions.into_iter().flat_map(|rest| rest.into_iter().rev()));
+        check_topic(topic, &expected, &actual, checks)
+    }
+}
