@@ -41,7 +41,7 @@ pub(crate) fn check_topic(topic: &str, expected: &[&Record], actual: &[Observed]
     let mut pairs = expected.iter().zip(actual).enumerate();
     let wrong = pairs.find_map(|(index, (expected, actual))| {
         let part = difference(expected, actual, checks)?;
-        Some(format!("message {index}: Expected {} but was {}; the {part} differs", show_expected(expected), show_actual(actual)))
+        Some(format!("message {index}: Expected {} but was {}; look at the {part}", show_expected(expected), show_actual(actual)))
     });
     if expected.len() == actual.len() {
         return wrong.map_or(Ok(()), |wrong| Err(format!("Topic '{topic}', {wrong}")));
