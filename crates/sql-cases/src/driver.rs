@@ -1,0 +1,66 @@
+//! One persistent query on the library's test driver.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use ottla_sql::{Incident, PersistentQuery, ProcessingLog};
+use ottla_streams::{RawRecord, TestDriver};
+use ottla_wire::common::clock::{Clock, SystemClock};
+
+use crate::records::Raw;
+
+/// Returns the timestamp of an inserted record that has no ROWTIME.
+pub(crate) fn now() -> i64 {
+    SystemClock::shared().now_ms()
+}
+
+pub(crate) struct Driver {
+    driver: TestDriver,
+    log: ProcessingLog,
+    first_incident: Arc<OnceLock<String>>,
+    /// For each topic, how many of its records have been sent or handed out.
+    seen: HashMap<String, usize>,
+}
+
+impl Driver {
+    /// `loses_final_results` makes windows expire as Java's do, which ksqlDB's cases expect.
+    pub(crate) fn start(query: &PersistentQuery, loses_final_results: bool) -> Result<Driver, String> {
+        let first_incident = Arc::new(OnceLock::new());
+        let first = first_incident.clone();
+        let log: ProcessingLog = Arc::new(move |incident: Incident| drop(first.set(incident.message)));
+        let mut driver = TestDriver::named(&query.application_id, |app| query.build(app, &log)).map_err(|error| error.to_string())?;
+        for (name, value) in query.streams_properties() {
+            // The engine has checked each property. Those of clients and threads mean nothing here.
+            drop(driver.set(&name, &value));
+        }
+        if loses_final_results {
+            driver.set("emit.final.compat", "true").map_err(|error| error.to_string())?;
+        }
+        Ok(Driver { driver, log, first_incident, seen: HashMap::new() })
+    }
+
+    /// Goes on with another query of the same id, and with the state of this one.
+    pub(crate) fn replace(&mut self, query: &PersistentQuery) -> Result<(), String> {
+        self.driver.upgrade(|app| query.build(app, &self.log)).map_err(|error| error.to_string())
+    }
+
+    /// Processes a record, and returns what the query has written for it, also to internal topics.
+    pub(crate) fn pipe(&mut self, topic: &str, raw: &Raw) -> Result<Vec<(String, Raw)>, String> {
+        let mut record = RawRecord::new(raw.key.clone().map(Into::into), raw.value.clone().map(Into::into), raw.timestamp);
+        record.headers = raw.headers.clone();
+        *self.seen.entry(topic.to_owned()).or_default() += 1;
+        self.driver.pipe(topic, record).map_err(|error| format!("Exception caught in process. {error}"))?;
+        let mut written = Vec::new();
+        for topic in self.driver.topics() {
+            let (records, seen) = (self.driver.records(topic), self.seen.entry(topic.to_owned()).or_default());
+            for RawRecord { key, value, timestamp, headers, .. } in records.iter().skip(std::mem::replace(seen, records.len())).cloned() {
+                written.push((topic.to_owned(), Raw { key: key.map(Into::into), value: value.map(Into::into), timestamp, headers }));
+            }
+        }
+        Ok(written)
+    }
+
+    pub(crate) fn first_incident(&self) -> Option<String> {
+        self.first_incident.get().cloned()
+    }
+}
