@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_wire::common::inert::inert;
+use ottla_wire::common::inert;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::buffer::{Span, State};
@@ -62,6 +62,7 @@ impl Panic {
 pub(crate) struct Cx {
     pub description: Arc<Description>,
     pub settings: Arc<Settings>,
+    pub subtopology: usize,
     pub partition: i32,
     pub record: RecordContext,
     /// The key and value of the source record.
@@ -90,7 +91,7 @@ impl Cx {
     pub(crate) fn new(
         description: Arc<Description>,
         settings: Arc<Settings>,
-        partition: i32,
+        (subtopology, partition): (usize, i32),
         store: Arc<dyn ByteStore>,
         global: Option<Arc<dyn ByteStore>>,
     ) -> Cx {
@@ -98,6 +99,7 @@ impl Cx {
             state: State::new(&description, store),
             description,
             settings,
+            subtopology,
             partition,
             record: RecordContext::of_timer(partition, -1),
             source: (None, None),
@@ -152,10 +154,6 @@ impl Cx {
         self.state.page(store, span, reverse, limit).map_err(|error| self.stop(error))
     }
 
-    pub(crate) fn first(&mut self, store: usize, span: &Span) -> Result<Option<(Blob, Blob)>, StreamsError> {
-        Ok(self.page(store, span, false, 1)?.pop())
-    }
-
     /// Writes a row that had the value `old`, and logs it or leaves it to the cache. Returns true
     /// if the caller must forward the change.
     pub(crate) fn write(&mut self, store: usize, key: &[u8], old: Option<Blob>, new: Option<Blob>) -> Result<bool, StreamsError> {
@@ -204,6 +202,13 @@ impl Cx {
 
     pub(crate) fn drop_null(&mut self) -> Flow {
         self.counters.nulls += 1;
+        self.warn_once("null key or value", |cx| {
+            let RecordContext { topic, partition, offset, .. } = &cx.record;
+            format!(
+                "the record at offset {offset} of {topic}-{partition} is dropped, because a key or value is null where it cannot be. \
+                 A topic shows nulls if its type is an Option. Further ones are only counted"
+            )
+        });
         Ok(())
     }
 
@@ -290,7 +295,7 @@ impl Cx {
             Response::Retry if may_retry => return Ok(Response::Retry),
             _ => return Err(self.stop(StreamsError::Record { stage, topic: topic.to_string(), partition, offset, message })),
         }
-        tracing::warn!("cannot {stage} the record at offset {offset} of {topic}-{partition}, and skips it: {}", inert(&message));
+        tracing::warn!("cannot {stage} the record at offset {offset} of {topic}-{partition}, and skips it: {}", inert::line(&message));
         if settings.dead_letter_topic.is_some() {
             let causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |error| error.source());
             let fields = [

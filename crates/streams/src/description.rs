@@ -1,6 +1,10 @@
 //! A topology without its closures: the topics and stores that the group and the runtime must know.
 
+use std::collections::HashMap;
 use std::fmt;
+
+use crate::error::StreamsError;
+use crate::format::Shape;
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -40,6 +44,8 @@ pub(crate) struct TopicDescription {
     pub internal: bool,
     /// The number of partitions that the user gave a repartition topic.
     pub partitions: Option<i32>,
+    /// The window in its keys.
+    pub shape: Shape,
 }
 
 impl TopicDescription {
@@ -118,6 +124,33 @@ pub(crate) struct RegisterDescription {
 }
 
 impl Description {
+    /// The number of partitions of each topic that is read or written, as a broker works it out from
+    /// those of the topics that are not internal.
+    pub(crate) fn partition_counts(&self, external: impl Fn(&str) -> usize) -> Result<HashMap<String, usize>, StreamsError> {
+        let topics = || self.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs).chain(&self.sinks);
+        let fixed = |topic: &TopicDescription| if topic.internal { topic.partitions.map(|count| count as usize) } else { Some(external(&topic.name)) };
+        let mut counts: HashMap<_, _> = topics().filter_map(|topic| Some((topic.name.clone(), fixed(topic)?))).collect();
+        // A repartition topic comes after the topics that its writer reads.
+        for (at, topic) in self.sinks.iter().enumerate().filter(|(_, topic)| fixed(topic).is_none()) {
+            let writers = self.subtopologies.iter().filter(|subtopology| subtopology.sinks.contains(&at));
+            let count = writers.flat_map(|writer| &writer.inputs).filter_map(|input| counts.get(&input.name).copied()).max();
+            counts.insert(topic.name.clone(), count.unwrap_or(1));
+        }
+        for subtopology in &self.subtopologies {
+            for group in &subtopology.copartitioned {
+                let members = || group.iter().map(|input| &subtopology.inputs[*input]);
+                let count = members().find_map(fixed).or(members().map(|topic| counts[&topic.name]).max()).unwrap_or(1);
+                if members().filter_map(fixed).any(|other| other != count) {
+                    let list: Vec<_> = members().filter_map(|topic| Some(format!("{} has {}", topic.name, fixed(topic)?))).collect();
+                    let list = list.join(", ");
+                    return Err(StreamsError::Topology(format!("joined topics need the same number of partitions, but {list}; repartition one")));
+                }
+                counts.extend(members().map(|topic| (topic.name.clone(), count)));
+            }
+        }
+        Ok(counts)
+    }
+
     /// The indexes of the store with this name, and of its sub-topology.
     pub(crate) fn store(&self, name: &str) -> Option<(usize, usize)> {
         self.subtopologies.iter().enumerate().find_map(|(id, subtopology)| {

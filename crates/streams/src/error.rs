@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ottla_wire::common::inert::inert;
+use ottla_wire::common::inert;
 
 /// The error of a closure or a format. `?` turns any error, and any text, into one.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -18,7 +18,7 @@ pub enum StreamsError {
     #[error("{0}")]
     Config(String),
     /// A record failed, and its handler did not skip it.
-    #[error("cannot {stage} the record at offset {offset} of {topic}-{partition}: {}", inert(message))]
+    #[error("cannot {stage} the record at offset {offset} of {topic}-{partition}: {}", inert::line(message))]
     #[non_exhaustive]
     Record { stage: Stage, topic: String, partition: i32, offset: i64, message: String },
     /// A store cannot be read or written, or is full.

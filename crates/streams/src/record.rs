@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_client::producer::partitioner::partition_for_key;
+use ottla_client::producer::partition_for_key;
 use ottla_wire::protocol::batch::RecordHeader;
 
 /// The place, timestamp and headers of the record that is being processed.

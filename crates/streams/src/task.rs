@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use ottla_client::producer::partitioner::partition_for_key;
+use ottla_client::producer::partition_for_key;
 use ottla_wire::protocol::batch::Record;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -118,7 +118,7 @@ impl Task {
         };
         Task {
             inputs: plan.description.subtopologies[subtopology].inputs.iter().map(|topic| input(&topic.name)).collect(),
-            cx: Cx::new(plan.description.clone(), settings, partition, store, global),
+            cx: Cx::new(plan.description.clone(), settings, (subtopology, partition), store, global),
             idle_given: vec![0; plan.entries[subtopology].waiting.len()],
             plan,
             subtopology,

@@ -108,6 +108,7 @@ pub(crate) struct StoreOptions {
     pub retention_ms: Option<i64>,
     pub history_ms: Option<i64>,
     pub uncached: bool,
+    pub if_needed: bool,
     pub source_as_changelog: bool,
 }
 
@@ -141,6 +142,12 @@ impl<K, V> Store<K, V> {
     #[doc(alias = "withCachingDisabled")]
     pub fn uncached(mut self) -> Store<K, V> {
         self.options.uncached = true;
+        self
+    }
+
+    /// Leaves a table's store out unless a later operator needs its rows.
+    pub fn if_needed(mut self) -> Store<K, V> {
+        self.options.if_needed = true;
         self
     }
 

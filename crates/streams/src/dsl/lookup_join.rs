@@ -1,0 +1,123 @@
+//! Joins in which only a stream's records trigger: with a table, and with a global table.
+
+use std::sync::Arc;
+
+use super::rows::Rows;
+use super::stream::Stream;
+use super::table::Table;
+use crate::codec::Data;
+use crate::context::{Cx, Flow};
+use crate::topic::{Store, Topic};
+use crate::topology::Topology;
+
+/// A table of which every process has all rows, so a stream joins it by any key and without a
+/// repartition. It is read to its end before the first task starts, and has no order in time with
+/// the stream.
+#[doc(alias = "GlobalKTable")]
+#[derive(Clone)]
+pub struct GlobalTable<K, V>(Arc<Rows<K, V>>);
+
+impl Topology {
+    /// Reads all partitions of a topic into a store.
+    #[doc(alias = "globalTable")]
+    pub fn global_table<K: Data, V: Data>(&self, topic: Topic<K, V>, store: impl Into<Store<K, V>>) -> GlobalTable<K, V> {
+        let store = store.into();
+        if store.options.history_ms.is_some() || store.options.if_needed {
+            self.builder().refuse(format!("the store {} of a global table cannot be versioned or left out", store.name));
+        }
+        GlobalTable(Arc::new(self.read_table(topic, store, true).1))
+    }
+}
+
+impl<K: Data, V: Data> GlobalTable<K, V> {
+    fn get(&self, cx: &mut Cx, key: &K) -> Flow<Option<V>> {
+        let (Some(key), Some(global)) = (self.0.key_bytes(key)?, &cx.global) else { return Ok(None) };
+        let stored = global.get(self.0.store, &key).map_err(|error| cx.stop(error))?;
+        Ok(self.0.read(stored.as_deref())?.map(|row| row.0))
+    }
+}
+
+impl<K: Data, V: Data> Stream<K, V> {
+    /// Joins each record with the table's row for its key, and drops it if there is none. If the key
+    /// has changed, the stream goes through `APP-NAME-repartition` first.
+    pub fn join<W: Data, R: Clone + 'static>(
+        &self,
+        name: &str,
+        table: &Table<K, W>,
+        join: impl Fn(&V, &W) -> R + Send + Sync + 'static,
+    ) -> Stream<K, R> {
+        self.join_table(name, table, false, move |value, row| row.map(|row| join(value, row)))
+    }
+
+    /// As [`join`](Self::join), but keeps a record without a row, or with a null key.
+    #[doc(alias = "leftJoin")]
+    pub fn left_join<W: Data, R: Clone + 'static>(
+        &self,
+        name: &str,
+        table: &Table<K, W>,
+        join: impl Fn(&V, Option<&W>) -> R + Send + Sync + 'static,
+    ) -> Stream<K, R> {
+        self.join_table(name, table, true, move |value, row| Some(join(value, row)))
+    }
+
+    fn join_table<W: Data, R: Clone + 'static>(
+        &self,
+        name: &str,
+        table: &Table<K, W>,
+        left: bool,
+        join: impl Fn(&V, Option<&W>) -> Option<R> + Send + Sync + 'static,
+    ) -> Stream<K, R> {
+        let input = Stream { key: self.key.clone().or(table.changes.key.clone()), ..self.clone() }.partitioned(name);
+        let lookup = table.for_lookup();
+        self.app.builder().copartition(input.node, table.changes.node);
+        if left {
+            self.app.builder().keep_null_keys(input.node);
+        }
+        input.feed(input.keyed_child(), move |cx, key, value, out| {
+            if value.is_null() || key.is_null() && !left {
+                return cx.drop_null();
+            }
+            let row = if key.is_null() { None } else { lookup(cx, &key, cx.record.timestamp)? };
+            join(&value, row.as_ref().map(|row| &row.0)).map_or(Ok(()), |result| out.emit(cx, key, result))
+        })
+    }
+}
+
+impl<K: Clone + 'static, V: Data> Stream<K, V> {
+    /// Joins each record with the global table's row for the key that `key` gives it, and drops it
+    /// if there is none.
+    pub fn join_global<G: Data, W: Data, R: Clone + 'static>(
+        &self,
+        table: &GlobalTable<G, W>,
+        key: impl Fn(&K, &V) -> Option<G> + Send + Sync + 'static,
+        join: impl Fn(&V, &W) -> R + Send + Sync + 'static,
+    ) -> Stream<K, R> {
+        self.global(table.clone(), key, move |value, row| row.map(|row| join(value, row)))
+    }
+
+    /// As [`join_global`](Self::join_global), but keeps a record without a row.
+    pub fn left_join_global<G: Data, W: Data, R: Clone + 'static>(
+        &self,
+        table: &GlobalTable<G, W>,
+        key: impl Fn(&K, &V) -> Option<G> + Send + Sync + 'static,
+        join: impl Fn(&V, Option<&W>) -> R + Send + Sync + 'static,
+    ) -> Stream<K, R> {
+        self.app.builder().keep_null_keys(self.node);
+        self.global(table.clone(), key, move |value, row| Some(join(value, row)))
+    }
+
+    fn global<G: Data, W: Data, R: Clone + 'static>(
+        &self,
+        table: GlobalTable<G, W>,
+        foreign_key: impl Fn(&K, &V) -> Option<G> + Send + Sync + 'static,
+        join: impl Fn(&V, Option<&W>) -> Option<R> + Send + Sync + 'static,
+    ) -> Stream<K, R> {
+        self.feed(self.keyed_child(), move |cx, key, value, out| {
+            if value.is_null() {
+                return cx.drop_null();
+            }
+            let row = foreign_key(&key, &value).map_or(Ok(None), |key| table.get(cx, &key))?;
+            join(&value, row.as_ref()).map_or(Ok(()), |result| out.emit(cx, key, result))
+        })
+    }
+}

@@ -1,0 +1,108 @@
+//! The connection between an operator and the ones after it, and between operators and topics.
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use crate::context::{Cx, Flow};
+use crate::description::TopicDescription;
+use crate::error::Stage;
+use crate::format::Shape;
+use crate::record::{Destination, Placement};
+use crate::topology::Builder;
+
+type Operator<K, V> = Box<dyn Fn(&mut Cx, K, V) -> Flow + Send + Sync>;
+
+struct Operators<K, V> {
+    growing: Mutex<Vec<Operator<K, V>>>,
+    /// The first record moves the operators here, where reading takes no lock.
+    complete: OnceLock<Vec<Operator<K, V>>>,
+}
+
+pub(crate) struct Outlet<K, V>(Arc<Operators<K, V>>);
+
+impl<K, V> Clone for Outlet<K, V> {
+    fn clone(&self) -> Self {
+        Outlet(self.0.clone())
+    }
+}
+
+impl<K: Clone, V: Clone> Outlet<K, V> {
+    pub(crate) fn new() -> Self {
+        Outlet(Arc::new(Operators { growing: Mutex::default(), complete: OnceLock::new() }))
+    }
+
+    pub(crate) fn attach(&self, operator: impl Fn(&mut Cx, K, V) -> Flow + Send + Sync + 'static) {
+        self.0.growing.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(operator));
+    }
+
+    /// Carries a record through each following operator in turn, depth first.
+    pub(crate) fn emit(&self, cx: &mut Cx, key: K, value: V) -> Flow {
+        let operators = self.0.complete.get_or_init(|| std::mem::take(&mut self.0.growing.lock().unwrap_or_else(PoisonError::into_inner)));
+        let Some((last, others)) = operators.split_last() else { return Ok(()) };
+        for operator in others {
+            operator(cx, key.clone(), value.clone())?;
+        }
+        last(cx, key, value)
+    }
+}
+
+/// Appends the bytes of a key or value for the topic, and returns false for null.
+pub(crate) type Append<'a> = &'a dyn Fn(&str, &mut Vec<u8>) -> Flow<bool>;
+
+/// A topic that an operator writes.
+#[derive(Clone)]
+pub(crate) struct Sink {
+    index: usize,
+    topic: Arc<str>,
+    shape: Shape,
+}
+
+impl Sink {
+    pub(crate) fn new(builder: &mut Builder, node: usize, topic: TopicDescription) -> Sink {
+        let sink = Sink { index: builder.sinks.len(), topic: topic.name.as_str().into(), shape: topic.shape };
+        builder.sinks.push((node, topic));
+        sink
+    }
+
+    /// Writes a record, unless its key is null and `null_keys` is false.
+    pub(crate) fn send(&self, cx: &mut Cx, key: Append<'_>, value: Append<'_>, null_keys: bool) -> Flow {
+        let (mut key_bytes, mut value_bytes) = std::mem::take(&mut cx.scratch);
+        key_bytes.clear();
+        value_bytes.clear();
+        match key(&self.topic, &mut key_bytes).and_then(|has_key| Ok((has_key, value(&self.topic, &mut value_bytes)?))) {
+            Ok((false, _)) if !null_keys => cx.drop_null()?,
+            Ok((has_key, has_value)) => self.send_bytes(cx, None, has_key.then_some(&key_bytes), has_value.then_some(&value_bytes)),
+            Err(error) => drop(cx.handle(Stage::Production, None, &error, false)?),
+        }
+        cx.scratch = (key_bytes, value_bytes);
+        Ok(())
+    }
+
+    pub(crate) fn send_bytes(&self, cx: &mut Cx, partition: Option<i32>, key: Option<&[u8]>, value: Option<&[u8]>) {
+        let placement = partition.map_or(Placement::ByKey { ignored: self.shape.size_bytes(), otherwise: cx.partition }, Placement::Exact);
+        cx.outputs.push((Destination::Sink(self.index), placement), key, value, cx.record.timestamp, cx.record.headers.clone());
+    }
+}
+
+/// A repartition topic, with the indexes of its input and of the operator that reads it.
+pub(crate) struct Repartition {
+    pub sink: Sink,
+    pub topic: Arc<str>,
+    pub input: usize,
+    pub node: usize,
+}
+
+impl Repartition {
+    /// `name` lacks only the application's id.
+    pub(crate) fn new(builder: &mut Builder, writer: usize, name: &str, shape: Shape, partitions: Option<i32>) -> Repartition {
+        let topic = TopicDescription { name: builder.internal_name(name), internal: true, partitions, shape };
+        let input = builder.input(topic.clone(), false);
+        let node = builder.inputs[input].node;
+        builder.nodes[node].writers.push(writer);
+        let sink = Sink::new(builder, writer, topic);
+        Repartition { topic: sink.topic.clone(), sink, input, node }
+    }
+}
+
+pub(crate) fn repartition_name(name: &str) -> String {
+    format!("{}-repartition", name.strip_suffix("-repartition").unwrap_or(name))
+}

@@ -1,0 +1,106 @@
+//! The typed side of a store: its formats.
+
+use std::sync::Arc;
+
+use crate::byte_store::Blob;
+use crate::codec::Data;
+use crate::context::Flow;
+use crate::description::StoreKind;
+use crate::format::Format;
+use crate::layout::{malformed, unstamped};
+use crate::topic::Store;
+use crate::topology::Builder;
+
+/// The given format, or else the type's. Without either, notes the problem and returns a format
+/// that will never run.
+pub(crate) fn resolve<T: Data>(given: Option<Format<T>>, problem: &mut Option<String>, place: &str) -> Format<T> {
+    given.or_else(T::format).unwrap_or_else(|| {
+        let name = std::any::type_name::<T>();
+        let cure = if name.contains("Windowed<") { "use Topic::windowed, Topic::sessions or key_format" } else { "use key_format or value_format" };
+        problem.get_or_insert_with(|| format!("{place} needs a format for {name}; {cure}"));
+        Format::new(|_, _, _| Err("no format".into()), |_, _| Err("no format".into()))
+    })
+}
+
+/// As `resolve`, for a place that is certain to be used.
+pub(crate) fn require<T: Data>(builder: &mut Builder, given: Option<Format<T>>, place: &str) -> Format<T> {
+    let mut problem = None;
+    let format = resolve(given, &mut problem, place);
+    problem.into_iter().for_each(|problem| builder.refuse(problem));
+    format
+}
+
+#[derive(Clone)]
+pub(crate) struct Rows<K, V> {
+    pub store: usize,
+    pub topic: Arc<str>,
+    pub key: Format<K>,
+    pub value: Format<V>,
+}
+
+impl<K: Data, V: Data> Rows<K, V> {
+    /// Adds a store. `least_ms` is the retention that its operator needs.
+    pub(crate) fn new(builder: &mut Builder, node: usize, store: Store<K, V>, kind: StoreKind, least_ms: i64) -> Rows<K, V> {
+        let Store { name, key, value, options } = store;
+        let has_windows = matches!(kind, StoreKind::Windows { .. } | StoreKind::Sessions);
+        let retention_ms = options.retention_ms.unwrap_or(least_ms);
+        if retention_ms < least_ms {
+            builder.refuse(format!("the retention of {name} is {retention_ms} ms, but its windows and their grace need {least_ms} ms"));
+        } else if options.retention_ms.is_some() && !has_windows {
+            builder.refuse(format!("{name} has no windows, so it cannot have a retention"));
+        } else if options.history_ms.is_some() && kind != StoreKind::Versioned {
+            builder.refuse(format!("{name} cannot be versioned: only table_in, to_table and materialize keep versions"));
+        } else if options.source_as_changelog {
+            builder.refuse(format!("only the store of table_in can use its source as its changelog, and {name} is another"));
+        } else if options.if_needed {
+            builder.refuse(format!("{name} is always needed, so it cannot have the option if_needed"));
+        }
+        let at = builder.store(node, &name, kind, retention_ms);
+        let (spec, place) = (&mut builder.stores[at], format!("the store {name}"));
+        spec.description.cached = !options.uncached && (has_windows || kind == StoreKind::KeyValue);
+        let (key, value) = (resolve(key, &mut spec.problem, &place), resolve(value, &mut spec.problem, &place));
+        Rows { store: at, topic: spec.description.format_topic.as_str().into(), key, value }
+    }
+
+    /// Adds a store of an operator's own, whose changes no cache holds.
+    pub(crate) fn internal(builder: &mut Builder, node: usize, name: &str, kind: StoreKind, formats: Formats<K, V>) -> Rows<K, V> {
+        Rows::new(builder, node, Store { key: formats.0, value: formats.1, ..Store::named(name).uncached() }, kind, 0)
+    }
+
+    /// The bytes of a key, or `None` for null.
+    pub(crate) fn key_bytes(&self, key: &K) -> Flow<Option<Vec<u8>>> {
+        if key.is_null() { Ok(None) } else { self.key.encode(&self.topic, key) }
+    }
+
+    pub(crate) fn value_bytes(&self, value: Option<&V>) -> Flow<Option<Vec<u8>>> {
+        value.filter(|value| !value.is_null()).map_or(Ok(None), |value| self.value.encode(&self.topic, value))
+    }
+
+    pub(crate) fn read_key(&self, bytes: &[u8]) -> Flow<K> {
+        Ok(self.key.decode(&self.topic, Some(bytes))?.ok_or_else(malformed)?)
+    }
+
+    pub(crate) fn read_value(&self, bytes: Option<&[u8]>) -> Flow<Option<V>> {
+        bytes.map_or(Ok(None), |bytes| self.value.decode(&self.topic, Some(bytes)))
+    }
+
+    /// A value as the store has it, or `None` for null.
+    pub(crate) fn stored(&self, timestamp: i64, value: Option<&V>) -> Flow<Option<Blob>> {
+        let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
+        // A format gets an empty buffer, in case it writes at fixed places.
+        let mut out = Vec::with_capacity(64);
+        if !self.value.append(&self.topic, value, &mut out)? {
+            return Ok(None);
+        }
+        out.splice(..0, timestamp.to_be_bytes());
+        Ok(Some(out.into()))
+    }
+
+    /// The value and timestamp of a stored row.
+    pub(crate) fn read(&self, stored: Option<&[u8]>) -> Flow<Option<(V, i64)>> {
+        let Some((timestamp, bytes)) = stored.map(unstamped).transpose()? else { return Ok(None) };
+        Ok(self.read_value(Some(bytes))?.map(|value| (value, timestamp)))
+    }
+}
+
+pub(crate) type Formats<K, V> = (Option<Format<K>>, Option<Format<V>>);

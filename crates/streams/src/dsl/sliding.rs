@@ -1,0 +1,116 @@
+//! Sliding windows, as `KStreamSlidingWindowAggregate` makes them.
+//!
+//! A record has a left window, which ends at its timestamp, and a right window, which starts just
+//! after it and exists once another record falls into it. The timestamp of a window's row is that
+//! of its newest record. Records before the first `size` milliseconds share `[0, size]`.
+
+use super::table::Change;
+use super::window_store::{Arrival, Windows};
+use crate::byte_store::Blob;
+use crate::codec::Data;
+use crate::context::{Cx, Flow};
+use crate::layout::{TimedKey, unstamped};
+use crate::stores::{self, Cursor};
+
+/// One record's pass over the windows of its key.
+struct Pass<'a, K, V, A> {
+    windows: &'a Windows<K, V, A>,
+    record: &'a Arrival<'a, K, V>,
+    size: i64,
+    starts: Vec<i64>,
+    /// The newest window that held the record's time before the record came.
+    right: Option<Blob>,
+    /// The timestamp of the record before this one.
+    previous: Option<i64>,
+}
+
+impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
+    pub(super) fn add_to_sliding(&self, cx: &mut Cx, record: &Arrival<'_, K, V>, size: i64) -> Flow {
+        let (store, time) = (self.rows.store, record.timestamp);
+        let span = stores::timed_rows(cx, store, record.bytes, time - 2 * size, time.saturating_add(1));
+        let pass = Pass { windows: self, record, size, starts: Vec::new(), right: None, previous: None };
+        if time < size { pass.early(cx, Cursor::new(store, span, false)) } else { pass.backwards(cx, Cursor::new(store, span, true)) }
+    }
+}
+
+impl<K: Data, V: Data, A: Data> Pass<'_, K, V, A> {
+    /// The next window's start, the timestamp of its newest record, and its row.
+    fn next(&mut self, cx: &mut Cx, cursor: &mut Cursor) -> Flow<Option<(i64, i64, Blob)>> {
+        let Some((row, stored)) = cursor.next(cx)? else { return Ok(None) };
+        let start = TimedKey::parse(&row)?.time;
+        self.starts.push(start);
+        Ok(Some((start, unstamped(&stored)?.0, stored)))
+    }
+
+    fn backwards(mut self, cx: &mut Cx, mut cursor: Cursor) -> Flow {
+        let (time, left_start) = (self.record.timestamp, self.record.timestamp - self.size);
+        let mut before = None;
+        while let Some((start, newest, stored)) = self.next(cx, &mut cursor)? {
+            if start > time {
+                continue;
+            } else if start < left_start {
+                (before, self.previous) = (Some(stored), Some(newest));
+                break;
+            } else if start > left_start {
+                self.right.get_or_insert_with(|| stored.clone());
+            }
+            self.add(cx, start, Some(stored.clone()), Some(&stored))?;
+            if start == left_start {
+                if newest >= time {
+                    // A record with this timestamp has made all the windows.
+                    return Ok(());
+                }
+                self.previous = Some(newest);
+            }
+        }
+        if let Some(previous) = self.previous.filter(|previous| previous + 1 >= left_start && !self.starts.contains(&(previous + 1))) {
+            self.add(cx, previous + 1, None, None)?;
+            // Java makes this window a second time if it is the left window too.
+            self.starts.extend(Some(previous + 1).filter(|_| !cx.settings.compat));
+        }
+        if !self.starts.contains(&left_start) {
+            let before = before.filter(|_| self.previous.is_some_and(|previous| previous >= left_start));
+            let was = cx.get(self.windows.rows.store, &TimedKey { key: self.record.bytes, time: left_start, extra: 0 }.row())?;
+            self.add(cx, left_start, was, before.as_deref())?;
+        }
+        self.make_right(cx)
+    }
+
+    fn early(mut self, cx: &mut Cx, mut cursor: Cursor) -> Flow {
+        let (time, mut first) = (self.record.timestamp, None);
+        while let Some((start, newest, stored)) = self.next(cx, &mut cursor)? {
+            if start == 0 {
+                (first, self.previous) = (Some(stored), Some(newest).filter(|newest| *newest < time));
+            } else if start <= time {
+                self.right = Some(stored.clone());
+                self.add(cx, start, Some(stored.clone()), Some(&stored))?;
+            }
+        }
+        self.right = self.right.or(first.clone());
+        self.make_right(cx)?;
+        if let Some(previous) = self.previous.filter(|previous| !self.starts.contains(&(previous + 1))) {
+            self.add(cx, previous + 1, None, None)?;
+        }
+        self.add(cx, 0, first.clone(), first.as_deref())
+    }
+
+    /// Adds the record to a window that is open.
+    fn add(&self, cx: &mut Cx, start: i64, was: Option<Blob>, base: Option<&[u8]>) -> Flow {
+        if start.saturating_add(self.size) < self.record.close {
+            return Ok(());
+        }
+        self.windows.add(cx, self.record, start, was, self.windows.rows.read(base)?)
+    }
+
+    /// Makes the record's right window, if later records have come before it.
+    fn make_right(&self, cx: &mut Cx) -> Flow {
+        let start = self.record.timestamp.saturating_add(1);
+        match self.windows.rows.read(self.right.as_deref())? {
+            Some((sum, newest)) if newest > self.record.timestamp && !self.starts.contains(&start) => {
+                let row = TimedKey { key: self.record.bytes, time: start, extra: 0 };
+                self.windows.put(cx, self.record.key, row, None, Change { new: Some(sum), old: None, latest: true }, newest)
+            }
+            _ => Ok(()),
+        }
+    }
+}

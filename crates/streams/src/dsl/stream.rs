@@ -1,0 +1,326 @@
+//! Streams: reading and writing topics, the operators without state, and repartitioning.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::outlet::{Outlet, Repartition, Sink, repartition_name};
+use super::rows::require;
+use crate::codec::Data;
+use crate::context::{Call, Cx, Flow, Unreadable, Work};
+use crate::description::TopicDescription;
+use crate::error::{BoxError, Unavailable};
+use crate::format::{Format, Shape};
+use crate::record::RecordContext;
+use crate::topic::{Extractor, Topic};
+use crate::topology::Topology;
+
+/// Records, each of which is an event of its own. A stream can feed any number of operators.
+///
+/// Closures run on the application's threads. A panic in one is a processing error.
+#[doc(alias = "KStream")]
+pub struct Stream<K, V> {
+    pub(super) app: Topology,
+    pub(super) node: usize,
+    pub(super) out: Outlet<K, V>,
+    pub(super) key: Option<Format<K>>,
+    pub(super) value: Option<Format<V>>,
+    /// A record may not be in the partition of its key.
+    pub(super) rekeyed: bool,
+}
+
+impl<K, V> Clone for Stream<K, V> {
+    fn clone(&self) -> Self {
+        Stream { app: self.app.share(), out: self.out.clone(), key: self.key.clone(), value: self.value.clone(), ..*self }
+    }
+}
+
+impl<K, V> fmt::Debug for Stream<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stream").finish_non_exhaustive()
+    }
+}
+
+pub(super) fn unreadable(error: BoxError) -> BoxError {
+    if error.is::<Unavailable>() { error } else { Unreadable(error).into() }
+}
+
+impl Topology {
+    /// Reads a topic as a stream.
+    pub fn stream<K: Data, V: Data>(&self, topic: Topic<K, V>) -> Stream<K, V> {
+        self.source(topic, false, |value| value, Some)
+    }
+
+    /// Reads a topic as a stream, and takes each record's timestamp from its value.
+    pub fn stream_at<K: Data, V: Data>(&self, topic: Topic<K, V>, time: impl Fn(&V) -> i64 + Send + Sync + 'static) -> Stream<K, V> {
+        self.stream(topic.timestamps(move |_, value, record| Ok(value.map_or(record.timestamp, &time))))
+    }
+
+    /// `present` decides what becomes of a null value, and `format` gives the result its format.
+    pub(super) fn source<K: Data, V: Data, W: Clone + 'static>(
+        &self,
+        topic: Topic<K, V>,
+        global: bool,
+        present: fn(Option<V>) -> Option<W>,
+        format: fn(Format<V>) -> Option<Format<W>>,
+    ) -> Stream<K, W> {
+        let mut builder = self.builder();
+        let ((key, value), place) = (topic.formats(Shape::Plain), format!("the topic {}", topic.name()));
+        let (key, value) = (require(&mut builder, key, &place), require(&mut builder, value, &place));
+        let input = builder.input(TopicDescription { name: topic.name().to_owned(), internal: false, partitions: None, shape: key.shape }, global);
+        drop(builder);
+        let stream = self.read(input, key, value.clone(), topic.extractor, present);
+        Stream { value: format(value), ..stream }
+    }
+
+    fn read<K: Data, V: Data, W: Clone + 'static>(
+        &self,
+        input: usize,
+        key: Format<K>,
+        value: Format<V>,
+        extractor: Option<Extractor<K, V>>,
+        present: fn(Option<V>) -> Option<W>,
+    ) -> Stream<K, W> {
+        let mut builder = self.builder();
+        let input = &mut builder.inputs[input];
+        let stream = Stream { app: self.share(), node: input.node, out: Outlet::new(), key: Some(key.clone()), value: None, rekeyed: false };
+        let (out, by_content) = (stream.out.clone(), extractor.is_some());
+        let decode = Arc::new(move |record: &RecordContext, key_bytes: Option<&[u8]>, value_bytes: Option<&[u8]>| -> Flow<_> {
+            let (key, value) = (key.decode(&record.topic, key_bytes)?, value.decode(&record.topic, value_bytes)?);
+            let timestamp = match (&extractor, &key) {
+                (Some(extract), Some(key)) => Some(extract(key, value.as_ref(), record)?),
+                _ => None,
+            };
+            Ok((key, value, timestamp))
+        });
+        if by_content && input.source.time.is_none() {
+            let decode = decode.clone();
+            input.source.time = Some(Box::new(move |record, key, value| Ok(decode(record, key, value)?.2.unwrap_or(-1))));
+        }
+        input.source.readers.push(Box::new(move |cx, key, value| {
+            let (key, value, timestamp) = decode(&cx.record, key, value).map_err(unreadable)?;
+            let Some((key, value)) = key.zip(present(value)) else {
+                // The broker's timestamp says nothing about the time that the content has.
+                return if by_content { cx.drop_null() } else { cx.arrive(cx.record.timestamp).and_then(|()| cx.drop_null()) };
+            };
+            cx.arrive(timestamp.unwrap_or(cx.record.timestamp))?;
+            out.emit(cx, key, value)
+        }));
+        stream
+    }
+}
+
+impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
+    /// The stream of a new operator after this one, which nothing feeds yet.
+    pub(super) fn child<L: Clone, W: Clone>(&self) -> Stream<L, W> {
+        let node = self.app.builder().node(&[self.node]);
+        Stream { app: self.app.share(), node, out: Outlet::new(), key: None, value: None, rekeyed: true }
+    }
+
+    /// As `child`, for an operator that keeps the keys.
+    pub(super) fn keyed_child<W: Clone>(&self) -> Stream<K, W> {
+        Stream { key: self.key.clone(), rekeyed: self.rekeyed, ..self.child() }
+    }
+
+    pub(super) fn feed<L: Clone + 'static, W: Clone + 'static>(
+        &self,
+        child: Stream<L, W>,
+        operator: impl Fn(&mut Cx, K, V, &Outlet<L, W>) -> Flow + Send + Sync + 'static,
+    ) -> Stream<L, W> {
+        let out = child.out.clone();
+        self.out.attach(move |cx, key, value| operator(cx, key, value, &out));
+        child
+    }
+
+    /// Sets the format in which later operators store and repartition the keys.
+    pub fn key_format(&self, format: Format<K>) -> Stream<K, V> {
+        Stream { key: Some(format), ..self.clone() }
+    }
+
+    /// Sets the format in which later operators store and repartition the values.
+    pub fn value_format(&self, format: Format<V>) -> Stream<K, V> {
+        Stream { value: Some(format), ..self.clone() }
+    }
+
+    pub fn filter(&self, keep: impl Fn(&V) -> bool + Send + Sync + 'static) -> Stream<K, V> {
+        self.filter_with_context(move |_, value, _| Ok(keep(value)))
+    }
+
+    pub fn filter_with_key(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Stream<K, V> {
+        self.filter_with_context(move |key, value, _| Ok(keep(key, value)))
+    }
+
+    pub fn try_filter<E: Into<BoxError>>(&self, keep: impl Fn(&V) -> Result<bool, E> + Send + Sync + 'static) -> Stream<K, V> {
+        self.filter_with_context(move |_, value, _| keep(value).map_err(Into::into))
+    }
+
+    pub fn filter_with_context(&self, keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static) -> Stream<K, V> {
+        let child = Stream { value: self.value.clone(), ..self.keyed_child() };
+        self.feed(child, move |cx, key, value, out| if keep(&key, &value, &cx.record)? { out.emit(cx, key, value) } else { Ok(()) })
+    }
+
+    /// Changes each value, and keeps its key.
+    #[doc(alias = "mapValues")]
+    pub fn map<W: Clone + 'static>(&self, map: impl Fn(V) -> W + Send + Sync + 'static) -> Stream<K, W> {
+        self.map_with_context(move |_, value, _| Ok(map(value)))
+    }
+
+    pub fn map_with_key<W: Clone + 'static>(&self, map: impl Fn(&K, V) -> W + Send + Sync + 'static) -> Stream<K, W> {
+        self.map_with_context(move |key, value, _| Ok(map(key, value)))
+    }
+
+    /// As [`map`](Self::map). An error goes to the processing handler.
+    pub fn try_map<W: Clone + 'static, E: Into<BoxError>>(&self, map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static) -> Stream<K, W> {
+        self.map_with_context(move |_, value, _| map(value).map_err(Into::into))
+    }
+
+    /// As [`try_map`](Self::try_map), with the record's key, place, timestamp and headers.
+    pub fn map_with_context<W: Clone + 'static>(
+        &self,
+        map: impl Fn(&K, V, &RecordContext) -> Result<W, BoxError> + Send + Sync + 'static,
+    ) -> Stream<K, W> {
+        self.feed(self.keyed_child(), move |cx, key, value, out| {
+            let value = map(&key, value, &cx.record)?;
+            out.emit(cx, key, value)
+        })
+    }
+
+    /// Turns each value into any number of values with the same key. An `Option` is such a number.
+    #[doc(alias = "flatMapValues", alias = "filter_map")]
+    pub fn flat_map<I: IntoIterator<Item: Clone + 'static>>(&self, map: impl Fn(V) -> I + Send + Sync + 'static) -> Stream<K, I::Item> {
+        self.flat_map_with_context(move |_, value, _| Ok(map(value)))
+    }
+
+    pub fn flat_map_with_context<I: IntoIterator<Item: Clone + 'static>>(
+        &self,
+        map: impl Fn(&K, V, &RecordContext) -> Result<I, BoxError> + Send + Sync + 'static,
+    ) -> Stream<K, I::Item> {
+        self.feed(self.keyed_child(), move |cx, key, value, out| {
+            map(&key, value, &cx.record)?.into_iter().try_for_each(|value| out.emit(cx, key.clone(), value))
+        })
+    }
+
+    /// Gives each record a new key. The next operator that needs the key repartitions.
+    #[doc(alias = "selectKey")]
+    pub fn key_by<L: Clone + 'static>(&self, key: impl Fn(&V) -> L + Send + Sync + 'static) -> Stream<L, V> {
+        self.key_by_with_key(move |_, value| key(value))
+    }
+
+    pub fn key_by_with_key<L: Clone + 'static>(&self, key: impl Fn(K, &V) -> L + Send + Sync + 'static) -> Stream<L, V> {
+        self.feed(Stream { value: self.value.clone(), ..self.child() }, move |cx, old, value, out| out.emit(cx, key(old, &value), value))
+    }
+
+    /// Promises that each record is in the partition of its key, which saves a repartition. If that
+    /// is false, several tasks each count a part of one key, and joins miss rows.
+    pub fn assume_partitioned(&self) -> Stream<K, V> {
+        Stream { rekeyed: false, ..self.clone() }
+    }
+
+    /// Shows each record to a closure. A record that is processed again is shown again.
+    #[doc(alias = "peek")]
+    pub fn inspect(&self, look: impl Fn(&K, &V) + Send + Sync + 'static) -> Stream<K, V> {
+        self.filter_with_key(move |key, value| {
+            look(key, value);
+            true
+        })
+    }
+
+    /// Ends the stream in a closure. Its effects are not part of the transaction.
+    #[doc(alias = "foreach")]
+    pub fn for_each(&self, take: impl Fn(K, V, &RecordContext) + Send + Sync + 'static) {
+        self.out.attach(move |cx, key, value| {
+            take(key, value, &cx.record);
+            Ok(())
+        });
+    }
+
+    /// Returns the records that match, and the others.
+    #[doc(alias = "branch")]
+    pub fn split(&self, matches: impl Fn(&V) -> bool + Send + Sync + 'static) -> (Stream<K, V>, Stream<K, V>) {
+        let [yes, no] = [(); 2].map(|()| Stream { value: self.value.clone(), ..self.keyed_child() });
+        let rest = no.out.clone();
+        (self.feed(yes, move |cx, key, value, out| if matches(&value) { out } else { &rest }.emit(cx, key, value)), no)
+    }
+
+    /// The records of both streams. It keeps this stream's formats.
+    pub fn merge(&self, other: &Stream<K, V>) -> Stream<K, V> {
+        let node = self.app.builder().node(&[self.node, other.node]);
+        let merged = Stream { node, out: Outlet::new(), rekeyed: self.rekeyed || other.rekeyed, ..self.clone() };
+        let pass = |cx: &mut Cx, key, value, out: &Outlet<K, V>| out.emit(cx, key, value);
+        other.feed(self.feed(merged, pass), pass)
+    }
+
+    /// Changes each value by a future, with up to `limit` of them under way in each task. Results
+    /// come in the order of their records, and a commit waits for them. After a crash the calls
+    /// since the last commit are made again.
+    pub fn map_async<W, E, F>(&self, limit: usize, map: impl Fn(V) -> F + Send + Sync + 'static) -> Stream<K, W>
+    where
+        K: Send,
+        W: Clone + Send + 'static,
+        E: Into<BoxError>,
+        F: Future<Output = Result<W, E>> + Send + 'static,
+    {
+        let mut builder = self.app.builder();
+        if limit == 0 {
+            builder.refuse("map_async needs a limit of at least 1".into());
+        }
+        let queue = builder.async_queues;
+        builder.async_queues += 1;
+        drop(builder);
+        self.feed(self.keyed_child(), move |cx, key, value, out| {
+            let (call, out) = (map(value), out.clone());
+            let future = Box::pin(async move {
+                let result = call.await.map_err(Into::into);
+                Box::new(move |cx: &mut Cx| out.emit(cx, key, result?)) as Work
+            });
+            cx.calls.push(Call { queue, limit, record: cx.record.clone(), source: cx.source.clone(), future });
+            Ok(())
+        })
+    }
+}
+
+impl<K: Data, V: Data> Stream<K, V> {
+    /// Writes the records to a topic, each to the partition that murmur2 gives its key.
+    pub fn to(&self, topic: Topic<K, V>) {
+        let mut builder = self.app.builder();
+        let shape = self.key.as_ref().map_or(Shape::Plain, |format| format.shape);
+        let ((key, value), place) = (topic.formats(shape), format!("the topic {}", topic.name()));
+        let (key, value) = (require(&mut builder, key.or(self.key.clone()), &place), require(&mut builder, value.or(self.value.clone()), &place));
+        let topic = TopicDescription { name: topic.name().to_owned(), internal: false, partitions: None, shape: key.shape };
+        let sink = Sink::new(&mut builder, self.node, topic);
+        self.out.attach(move |cx, k, v| sink.send(cx, &|topic, out| key.append(topic, &k, out), &|topic, out| value.append(topic, &v, out), true));
+    }
+
+    /// Sends the records through the topic `APP-NAME-repartition`, so that each is in the partition
+    /// of its key. Operators do this by themselves; call it to share one topic between several.
+    /// Records with a null key are dropped, unless a left or outer join follows.
+    pub fn repartition(&self, name: &str) -> Stream<K, V> {
+        self.through(name, None)
+    }
+
+    /// As [`repartition`](Self::repartition), with a number of partitions, and so of tasks.
+    pub fn repartition_into(&self, name: &str, partitions: i32) -> Stream<K, V> {
+        if partitions < 1 {
+            self.app.builder().refuse(format!("the repartition {name} needs at least 1 partition, not {partitions}"));
+        }
+        self.through(name, Some(partitions))
+    }
+
+    /// Repartitions if the key has changed.
+    pub(super) fn partitioned(&self, name: &str) -> Stream<K, V> {
+        if self.rekeyed { self.through(name, None) } else { self.clone() }
+    }
+
+    fn through(&self, name: &str, partitions: Option<i32>) -> Stream<K, V> {
+        let mut builder = self.app.builder();
+        let place = format!("the repartition {name}");
+        let (key, value) = (require(&mut builder, self.key.clone(), &place), require(&mut builder, self.value.clone(), &place));
+        let Repartition { sink, input, node, .. } = Repartition::new(&mut builder, self.node, &repartition_name(name), key.shape, partitions);
+        let null_keys = builder.nodes[node].keeps_null_keys.clone();
+        drop(builder);
+        let read = Stream { value: Some(value.clone()), ..self.app.read(input, key.clone(), value.clone(), None, |value| value) };
+        self.out.attach(move |cx, k, v| {
+            sink.send(cx, &|topic, out| key.append(topic, &k, out), &|topic, out| value.append(topic, &v, out), null_keys.is_set())
+        });
+        read
+    }
+}

@@ -1,0 +1,270 @@
+//! Operators that hold records back: a table's changes, and a stream's records until they are in order.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::outlet::Outlet;
+use super::rows::Rows;
+use super::stream::Stream;
+use super::table::{Change, Demand, Table};
+use crate::buffer::Span;
+use crate::codec::Data;
+use crate::context::{BURST, Cx, Flow};
+use crate::description::{Register, StoreKind};
+use crate::error::StreamsError;
+use crate::format::Windowed;
+use crate::layout::{INDEX, between, leading_time, malformed, prefixed};
+use crate::plan::Waiting;
+use crate::stores::{self, Buffered, Cursor, buffered_key};
+use crate::time::millis;
+
+/// The limits of a suppression. Its rows are in a store like any others, so it needs none.
+#[doc(alias = "BufferConfig")]
+#[derive(Clone, Copy, Debug)]
+pub struct Buffer {
+    rows: i64,
+    bytes: i64,
+    emits_early: bool,
+    idle_ms: Option<i64>,
+}
+
+impl Buffer {
+    pub const fn unbounded() -> Buffer {
+        Buffer { rows: i64::MAX, bytes: i64::MAX, emits_early: false, idle_ms: None }
+    }
+
+    /// With more keys than this in one task, the application stops.
+    pub fn max_records(self, records: u64) -> Buffer {
+        Buffer { rows: records.try_into().unwrap_or(i64::MAX), ..self }
+    }
+
+    /// With more bytes than this in one task, the application stops.
+    pub fn max_bytes(self, bytes: u64) -> Buffer {
+        Buffer { bytes: bytes.try_into().unwrap_or(i64::MAX), ..self }
+    }
+
+    /// Makes a full buffer emit its oldest rows instead of stopping the application.
+    pub const fn emit_early_when_full(self) -> Buffer {
+        Buffer { emits_early: true, ..self }
+    }
+
+    /// Once the task has had no records and no lag for this long, lets the buffer's time follow the
+    /// clock until it is empty. Windows have [their own](crate::TimeWindows::close_after_idle).
+    pub const fn release_after_idle(self, idle: Duration) -> Buffer {
+        Buffer { idle_ms: Some(millis(idle)), ..self }
+    }
+}
+
+struct Suppression<K, V> {
+    rows: Rows<K, V>,
+    buffer: Buffer,
+    time: Register,
+    wait_ms: i64,
+    /// What Java's wait is shorter by. It emits a sliding window or a session while still open.
+    early_ms: i64,
+    is_final: bool,
+    out: Outlet<K, Change<V>>,
+}
+
+impl<K: Data, V: Data> Suppression<K, V> {
+    fn hold(self: &Arc<Self>, cx: &mut Cx, key: &K, change: &Change<V>, since: i64) -> Flow {
+        let store = self.rows.store;
+        let Some(key) = self.rows.key_bytes(key)? else { return cx.drop_null() };
+        cx.state.raise(self.time, cx.record.timestamp);
+        let (old, new) = (self.rows.value_bytes(change.old.as_ref())?, self.rows.value_bytes(change.new.as_ref())?);
+        let was = cx.get(store, &buffered_key(&key))?;
+        let held = was.as_deref().map(Buffered::parse).transpose()?;
+        let (prior, time) = held.as_ref().map_or((old.as_deref(), since), |held| (held.prior, held.time));
+        let row = Buffered { record: cx.record.clone(), prior, old: old.as_deref(), new: new.as_deref(), time };
+        stores::account(cx, store, &key, held.as_ref(), Some(&row))?;
+        cx.write(store, &buffered_key(&key), was.clone(), Some(row.stored()))?;
+        self.release(cx)
+    }
+
+    fn is_over(&self, cx: &mut Cx) -> Flow<bool> {
+        if (self.buffer.rows, self.buffer.bytes) == (i64::MAX, i64::MAX) {
+            return Ok(false);
+        }
+        let (rows, bytes) = stores::buffered_totals(cx, self.rows.store)?;
+        Ok(rows > self.buffer.rows || bytes > self.buffer.bytes)
+    }
+
+    /// Emits the rows that are due, and the oldest while the buffer is too full.
+    fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
+        let (store, oldest) = (self.rows.store, cx.description.stores[self.rows.store].oldest);
+        let due = cx.state.register(self.time) - self.wait_ms + if cx.settings.compat { self.early_ms } else { 0 };
+        if cx.state.register(oldest) > due && !self.is_over(cx)? {
+            return Ok(());
+        }
+        let mut cursor = Cursor::new(store, between(&[INDEX], cx.state.register(oldest), i64::MAX), false);
+        for _ in 0..BURST {
+            let Some((index, _)) = cursor.next(cx)? else {
+                cx.state.set(oldest, i64::MAX);
+                return Ok(());
+            };
+            let (time, key) = (leading_time(&index)?, &index[9..]);
+            cx.state.set(oldest, time);
+            if time > due && !self.is_over(cx)? {
+                return Ok(());
+            } else if time > due && !self.buffer.emits_early {
+                let name = &cx.description.stores[store].name;
+                let full = format!("the suppression buffer {name} is over its limit; raise the limit, or let it emit early");
+                return Err(cx.stop(StreamsError::State(full)).into());
+            }
+            let was = cx.get(store, &buffered_key(key))?.ok_or_else(malformed)?;
+            let row = Buffered::parse(&was)?;
+            stores::account(cx, store, key, Some(&row), None)?;
+            cx.write(store, &buffered_key(key), Some(was.clone()), None)?;
+            // Java's old value is one that it never forwarded, if the row changed twice.
+            let old = if cx.settings.compat { row.old } else { row.prior };
+            if row.new.is_some() || !self.is_final {
+                cx.release(row.record, key, row.new, |cx| {
+                    let change = Change { new: self.rows.read_value(row.new)?, old: self.rows.read_value(old)?, latest: true };
+                    self.out.emit(cx, self.rows.read_key(key)?, change)
+                })?;
+            }
+        }
+        let this = self.clone();
+        cx.defer(false, move |cx| this.release(cx));
+        Ok(())
+    }
+
+    fn advance(self: &Arc<Self>, cx: &mut Cx, by_ms: i64) -> Flow {
+        if stores::buffered_totals(cx, self.rows.store)?.0 == 0 {
+            return Ok(());
+        }
+        let newest = cx.page(self.rows.store, &prefixed(vec![INDEX]), true, 1)?.pop().ok_or_else(malformed)?;
+        let all_due = leading_time(&newest.0)?.saturating_add(self.wait_ms);
+        cx.state.raise(self.time, cx.state.register(self.time).saturating_add(by_ms).min(all_due));
+        self.release(cx)
+    }
+}
+
+impl<K: Data, V: Data> Table<K, V> {
+    /// Holds back each key's changes until stream time is `wait` past the first of them, and then
+    /// emits the last. The store is `NAME-store`.
+    #[doc(alias = "untilTimeLimit")]
+    pub fn suppress(&self, name: &str, wait: Duration, buffer: Buffer) -> Table<K, V> {
+        self.suppression(name, buffer, (millis(wait), 0), None)
+    }
+
+    fn suppression(&self, name: &str, buffer: Buffer, (wait_ms, early_ms): (i64, i64), end: Option<fn(&K) -> i64>) -> Table<K, V> {
+        (self.demand)(Demand::Old);
+        let changes = self.changes.keyed_child();
+        let mut builder = self.changes.app.builder();
+        if self.versioned {
+            builder.refuse(format!("{name} cannot suppress a versioned table; materialize it without versions first"));
+        }
+        let formats = (self.changes.key.clone(), self.value.clone());
+        let rows = Rows::internal(&mut builder, changes.node, &format!("{name}-store"), StoreKind::Suppression, formats);
+        let time = builder.durable(name, "suppression", -1);
+        let this = Arc::new(Suppression { rows, buffer, time, wait_ms, early_ms, is_final: end.is_some(), out: changes.out.clone() });
+        let (idle, rows, parent) = (this.clone(), this.rows.clone(), self.lookup.clone());
+        builder.waiting.push((changes.node, Waiting { idle_ms: buffer.idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
+        self.changes.out.attach(move |cx, key, change| this.hold(cx, &key, &change, end.map_or(cx.record.timestamp, |end| end(&key))));
+        let lookup = move |cx: &mut Cx, key: &K, time| {
+            let Some(bytes) = rows.key_bytes(key)? else { return Ok(None) };
+            let Some(held) = cx.get(rows.store, &buffered_key(&bytes))? else { return parent(cx, key, time) };
+            Ok(rows.read_value(Buffered::parse(&held)?.prior)?.map(|prior| (prior, -1)))
+        };
+        let holders = [&self.holders[..], &[changes.node]].concat();
+        Table { changes, lookup: Arc::new(lookup), holders, ..self.clone() }
+    }
+}
+
+impl<K: Data, V: Data> Table<Windowed<K>, V> {
+    /// Holds back each window's changes until it closes, and then emits the last. Directly after an
+    /// aggregation, [`when_closed`](crate::WindowedTable::when_closed) does that without a store.
+    #[doc(alias = "untilWindowCloses")]
+    pub fn suppress_until_closed(&self, name: &str, buffer: Buffer) -> Table<Windowed<K>, V> {
+        if buffer.emits_early || buffer.idle_ms.is_some() {
+            self.changes.app.builder().refuse(format!("{name} emits only final results, so its buffer cannot release a row early"));
+        } else if self.grace_ms.is_none() {
+            self.changes.app.builder().refuse(format!("{name} does not know when windows close, because no aggregation in windows feeds it"));
+        }
+        let (grace_ms, end_is_outside) = self.grace_ms.unwrap_or_default();
+        let early_ms = i64::from(!end_is_outside);
+        self.suppression(name, buffer, (grace_ms + early_ms, early_ms), Some(|window| window.end))
+    }
+}
+
+/// Java's `RocksDBTimeOrderedKeyValueBuffer`. A key is `00 timestamp:8 key sequence:4`.
+struct Sorter<K, V> {
+    rows: Rows<K, V>,
+    time: Register,
+    sequence: Register,
+    grace_ms: i64,
+    out: Outlet<K, V>,
+}
+
+impl<K: Data, V: Data> Sorter<K, V> {
+    fn hold(self: &Arc<Self>, cx: &mut Cx, key: K, value: V) -> Flow {
+        let (timestamp, store) = (cx.record.timestamp, self.rows.store);
+        let due = cx.state.raise(self.time, timestamp) - self.grace_ms;
+        let Some((bytes, new)) = self.rows.key_bytes(&key)?.zip(self.rows.value_bytes(Some(&value))?).filter(|_| timestamp >= due) else {
+            return self.out.emit(cx, key, value);
+        };
+        let row = loop {
+            let sequence = cx.state.raise(self.sequence, cx.state.register(self.sequence) + 1) as i32 & i32::MAX;
+            let row = [&[0], &timestamp.to_be_bytes()[..], &bytes, &sequence.to_be_bytes()].concat();
+            if cx.get(store, &row)?.is_none() {
+                break row;
+            }
+        };
+        let held = Buffered { record: cx.record.clone(), prior: None, old: None, new: Some(&new), time: 0 };
+        cx.write(store, &row, None, Some(held.stored()))?;
+        cx.state.lower(cx.description.stores[store].oldest, timestamp);
+        self.release(cx)
+    }
+
+    fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
+        let oldest = cx.description.stores[self.rows.store].oldest;
+        let (first, due) = (cx.state.register(oldest).max(0), cx.state.register(self.time) - self.grace_ms);
+        if first > due {
+            return Ok(());
+        }
+        cx.state.set(oldest, due.saturating_add(1));
+        let at = |time: i64| [&[0], &time.to_be_bytes()[..]].concat();
+        self.release_span(cx, Span { from: at(first), to: prefixed(at(due)).to })
+    }
+
+    fn release_span(self: &Arc<Self>, cx: &mut Cx, span: Span) -> Flow {
+        let (page, rest) = stores::burst(cx, self.rows.store, span)?;
+        for (row, stored) in page {
+            let (held, key) = (Buffered::parse(&stored)?, row.get(9..row.len().saturating_sub(4)).ok_or_else(malformed)?);
+            cx.write(self.rows.store, &row, Some(stored.clone()), None)?;
+            cx.release(held.record, key, held.new, |cx| {
+                self.out.emit(cx, self.rows.read_key(key)?, self.rows.read_value(held.new)?.ok_or_else(malformed)?)
+            })?;
+        }
+        if let Some(rest) = rest {
+            let this = self.clone();
+            cx.defer(false, move |cx| this.release_span(cx, rest));
+        }
+        Ok(())
+    }
+}
+
+impl<K: Data, V: Data> Stream<K, V> {
+    /// Holds each record until stream time is `grace` past it, and emits them by their timestamps.
+    /// Before a join with a versioned table, it gives the table's late rows time to come. A record
+    /// that is later than that, or has a null key or value, passes at once. The store is `NAME-Buffer`.
+    #[doc(alias = "withGracePeriod")]
+    pub fn in_order(&self, name: &str, grace: Duration) -> Stream<K, V> {
+        let input = self.partitioned(name);
+        let sorted = Stream { value: input.value.clone(), ..input.keyed_child() };
+        let mut builder = self.app.builder();
+        let formats = (input.key.clone(), input.value.clone());
+        let this = Arc::new(Sorter {
+            rows: Rows::internal(&mut builder, sorted.node, &format!("{name}-Buffer"), StoreKind::KeyValue, formats),
+            time: builder.durable(name, "order", -1),
+            sequence: builder.durable(name, "order sequence", 0),
+            grace_ms: millis(grace),
+            out: sorted.out.clone(),
+        });
+        let started = this.clone();
+        builder.waiting.push((sorted.node, Waiting { idle_ms: None, advance: Box::new(move |cx, _| started.release(cx)) }));
+        input.out.attach(move |cx, key, value| this.hold(cx, key, value));
+        sorted
+    }
+}

@@ -1,0 +1,329 @@
+//! Tables: their sources, their stores, and the operators that keep their keys.
+
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::outlet::Outlet;
+use super::rows::Rows;
+use super::stream::Stream;
+use crate::byte_store::Blob;
+use crate::codec::Data;
+use crate::context::{Cx, Flow};
+use crate::description::{Changelog, StoreKind};
+use crate::error::BoxError;
+use crate::format::{Format, Shape};
+use crate::layout::TimedKey;
+use crate::record::RecordContext;
+use crate::stores;
+use crate::topic::{Store, Topic};
+use crate::topology::{Flag, Topology};
+
+#[derive(Clone)]
+pub(super) struct Change<V> {
+    pub new: Option<V>,
+    /// Known only if an operator has asked for old values.
+    pub old: Option<V>,
+    /// False for a version that is older than the row's latest.
+    pub latest: bool,
+}
+
+/// What an operator asks of the table before it, while the topology is built.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Demand {
+    /// Old values, if a store has them anyway.
+    OldIfStored,
+    Old,
+    Lookup,
+}
+
+/// Finds the value and timestamp of a key. A versioned table answers for the given time.
+pub(super) type Lookup<K, V> = Arc<dyn Fn(&mut Cx, &K, i64) -> Flow<Option<(V, i64)>> + Send + Sync>;
+pub(super) const LATEST: i64 = i64::MAX;
+
+/// The latest value of each key. A null value deletes the row.
+#[doc(alias = "KTable")]
+#[derive(Clone)]
+pub struct Table<K, V> {
+    pub(super) changes: Stream<K, Change<V>>,
+    pub(super) value: Option<Format<V>>,
+    pub(super) lookup: Lookup<K, V>,
+    /// Returns whether the changes will have old values.
+    pub(super) demand: Rc<dyn Fn(Demand) -> bool>,
+    /// The operators whose stores a look-up reads.
+    pub(super) holders: Vec<usize>,
+    pub(super) versioned: bool,
+    /// How long after its end a window above this table closes, and whether that end is outside it.
+    pub(super) grace_ms: Option<(i64, bool)>,
+}
+
+impl<K, V> fmt::Debug for Table<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Table").finish_non_exhaustive()
+    }
+}
+
+pub(super) fn present<V: Data>(value: V) -> Option<V> {
+    Some(value).filter(|value| !value.is_null())
+}
+
+/// A key-value store with the table that it feeds.
+pub(super) struct TableStore<K, V> {
+    pub rows: Rows<K, V>,
+    pub out: Outlet<K, Change<V>>,
+    pub sends_old: Flag,
+    used: Flag,
+}
+
+impl<K: Data, V: Data> TableStore<K, V> {
+    /// Adds the store of the operator whose stream is `changes`.
+    pub(super) fn new(changes: Stream<K, Change<V>>, mut store: Store<K, V>, kind: StoreKind) -> (Arc<Self>, Table<K, V>) {
+        let app = changes.app.share();
+        let mut builder = app.builder();
+        store.key = store.key.or(changes.key.clone());
+        let (key, value) = (store.key.clone(), store.value.clone());
+        let history_ms = store.options.history_ms.unwrap_or(0);
+        let rows = Rows::new(&mut builder, changes.node, store, kind, history_ms);
+        let used = Flag::new(true);
+        let this = Arc::new(TableStore { rows, out: changes.out.clone(), sends_old: Flag::default(), used: used.clone() });
+        let (spec, flushed, looked_up, sends_old) = (&mut builder.stores[this.rows.store], this.clone(), this.rows.clone(), this.sends_old.clone());
+        spec.used = used.clone();
+        spec.hooks.forward = Some(Box::new(move |cx, key, old, new| {
+            let TableStore { rows, out, sends_old, .. } = &*flushed;
+            let (old, new) = (rows.read(old.filter(|_| sends_old.is_set()))?, rows.read(new)?);
+            let timestamp = new.as_ref().map_or(cx.record.timestamp, |row| row.1);
+            let change = Change { new: new.map(|row| row.0), old: old.map(|row| row.0), latest: true };
+            cx.at(timestamp, |cx| out.emit(cx, rows.read_key(key)?, change))
+        }));
+        let versioned = kind == StoreKind::Versioned;
+        let lookup = move |cx: &mut Cx, key: &K, time| {
+            let Some(key) = looked_up.key_bytes(key)? else { return Ok(None) };
+            let stored = if versioned { stores::version(cx, looked_up.store, &key, time)? } else { cx.get(looked_up.store, &key)? };
+            looked_up.read(stored.as_deref())
+        };
+        let demand = move |demand| {
+            if demand != Demand::OldIfStored {
+                used.set();
+            }
+            if demand != Demand::Lookup && used.is_set() {
+                sends_old.set();
+            }
+            sends_old.is_set()
+        };
+        let (holders, changes) = (vec![changes.node], Stream { key, rekeyed: false, ..changes });
+        (this, Table { changes, value, lookup: Arc::new(lookup), demand: Rc::new(demand), holders, versioned, grace_ms: None })
+    }
+
+    /// Writes the row that an aggregation has computed, and forwards it.
+    pub(super) fn update(&self, cx: &mut Cx, key: K, bytes: &[u8], was: Option<Blob>, change: Change<V>) -> Flow {
+        let stored = self.rows.stored(cx.record.timestamp, change.new.as_ref())?;
+        if cx.write(self.rows.store, bytes, was, stored)? { self.out.emit(cx, key, change) } else { Ok(()) }
+    }
+
+    fn put(&self, cx: &mut Cx, key: K, new: Option<V>, versioned: bool) -> Flow {
+        let (rows, store) = (&self.rows, self.rows.store);
+        if !self.used.is_set() {
+            return if key.is_null() { cx.drop_null() } else { self.out.emit(cx, key, Change { new, old: None, latest: true }) };
+        }
+        let Some(bytes) = rows.key_bytes(&key)? else { return cx.drop_null() };
+        let was = if versioned { stores::version(cx, store, &bytes, LATEST)? } else { cx.get(store, &bytes)? };
+        let old = rows.read(was.as_deref().filter(|_| self.sends_old.is_set()))?.map(|row| row.0);
+        if !versioned {
+            return self.update(cx, key, &bytes, was, Change { new, old, latest: true });
+        }
+        let (time, stored) = (cx.record.timestamp, rows.stored(cx.record.timestamp, new.as_ref())?);
+        let latest = stores::put_version(cx, store, &bytes, time, stored.clone())?;
+        // Java also logs a version that it refuses, and a restore after compaction may then take it.
+        if latest.is_some() || cx.settings.compat {
+            cx.log(store, &TimedKey { key: &bytes, time, extra: 0 }.row(), stored.as_deref())?;
+        }
+        let Some(latest) = latest else {
+            cx.drop_late(store);
+            return Ok(());
+        };
+        self.out.emit(cx, key, Change { new, old, latest })
+    }
+}
+
+impl<K: Data, V: Clone + 'static> Stream<K, V> {
+    /// The table of a stream that is in the partitions of its keys, and its store.
+    pub(super) fn stored<W: Data>(&self, mut store: Store<K, W>, row: fn(V) -> Option<W>) -> (Table<K, W>, Rows<K, W>) {
+        let versioned = store.options.history_ms.is_some();
+        let if_needed = std::mem::take(&mut store.options.if_needed) && !versioned;
+        let (this, table) = TableStore::new(self.keyed_child(), store, if versioned { StoreKind::Versioned } else { StoreKind::KeyValue });
+        if if_needed {
+            this.used.clear();
+        }
+        let rows = this.rows.clone();
+        self.out.attach(move |cx, key, value| this.put(cx, key, row(value).and_then(present), versioned));
+        (table, rows)
+    }
+
+    fn with_formats_of<W>(&self, store: &Store<K, W>) -> Stream<K, V> {
+        Stream { key: store.key.clone().or(self.key.clone()), ..self.clone() }
+    }
+}
+
+impl<K: Data, V: Data> Stream<K, V> {
+    /// The table that has the last value of each key.
+    #[doc(alias = "toTable")]
+    pub fn to_table(&self, store: impl Into<Store<K, V>>) -> Table<K, V> {
+        let mut store = store.into();
+        store.value = store.value.or(self.value.clone());
+        Stream { value: store.value.clone(), ..self.with_formats_of(&store) }.partitioned(&store.name).stored(store, Some).0
+    }
+}
+
+impl<K: Data, V: Data> Stream<K, Option<V>> {
+    /// As [`to_table`](Self::to_table), where `None` deletes the row. It undoes [`Table::changes`].
+    pub fn changes_to_table(&self, store: impl Into<Store<K, V>>) -> Table<K, V> {
+        let mut store = store.into();
+        let value = store.value.clone().map(Format::nullable).or(self.value.clone());
+        store.value = store.value.or(self.value.clone().map(Format::required));
+        Stream { value, ..self.with_formats_of(&store) }.partitioned(&store.name).stored(store, |value| value).0
+    }
+}
+
+impl Topology {
+    /// Reads a topic as a table. It gets the store `TOPIC-store` only if an operator needs its rows.
+    pub fn table<K: Data, V: Data>(&self, topic: Topic<K, V>) -> Table<K, V> {
+        let store = Store::named(format!("{}-store", topic.name())).if_needed();
+        self.table_in(topic, store)
+    }
+
+    /// Reads a topic as a table that is kept in this store, where queries can find it.
+    pub fn table_in<K: Data, V: Data>(&self, topic: Topic<K, V>, store: impl Into<Store<K, V>>) -> Table<K, V> {
+        self.read_table(topic, store.into(), false).0
+    }
+
+    pub(super) fn read_table<K: Data, V: Data>(&self, topic: Topic<K, V>, mut store: Store<K, V>, global: bool) -> (Table<K, V>, Rows<K, V>) {
+        let (name, by_content) = (topic.name().to_owned(), topic.extractor.is_some());
+        let (key, value) = topic.formats(Shape::Plain);
+        let reuses_source = std::mem::take(&mut store.options.source_as_changelog);
+        store.value = store.value.or(value.clone());
+        let (table, rows) = self.source(topic, global, Some, |_| None).stored(store, |value| value);
+        let mut builder = self.builder();
+        if reuses_source && by_content {
+            builder.refuse(format!("{name} has its timestamps in its content, so it cannot serve as a changelog"));
+        }
+        let spec = &mut builder.stores[rows.store];
+        if global {
+            (spec.description.changelog, spec.description.cached) = (Changelog::None, false);
+        } else if reuses_source && let Some((key, value)) = key.zip(value) {
+            spec.description.changelog = Changelog::Source(name.clone());
+            let rows = rows.clone();
+            // The store may have other formats, and must not get what the table has skipped.
+            spec.hooks.read_source = Some(Box::new(move |key_bytes, value_bytes| {
+                let (Some(key), value) = (key.decode(&name, Some(key_bytes))?, value.decode(&name, value_bytes)?) else { return Ok(None) };
+                Ok(rows.key_bytes(&key)?.zip(Some(rows.value_bytes(value.as_ref())?)))
+            }));
+        }
+        (table, rows)
+    }
+}
+
+impl<K: Data, V: Data> Table<K, V> {
+    /// Sets the format in which later operators store and repartition the keys.
+    pub fn key_format(&self, format: Format<K>) -> Table<K, V> {
+        Table { changes: self.changes.key_format(format), ..self.clone() }
+    }
+
+    /// Sets the format in which later operators store and repartition the values.
+    pub fn value_format(&self, format: Format<V>) -> Table<K, V> {
+        Table { value: Some(format), ..self.clone() }
+    }
+
+    /// Each change of the table. `None` is a deletion.
+    #[doc(alias = "toStream")]
+    pub fn changes(&self) -> Stream<K, Option<V>> {
+        Stream { value: self.value.clone().map(Format::nullable), ..self.changes.map(|change| change.new) }
+    }
+
+    /// Writes each change to a topic, and a tombstone for each deletion.
+    pub fn to(&self, topic: Topic<K, V>) {
+        let mut nullable = Topic::named(topic.name());
+        (nullable.key, nullable.value, nullable.shape) = (topic.key, topic.value.map(Format::nullable), topic.shape);
+        self.changes().to(nullable);
+    }
+
+    /// Keeps the table in a store, where queries can find it.
+    pub fn materialize(&self, store: impl Into<Store<K, V>>) -> Table<K, V> {
+        let mut store = store.into();
+        store.value = store.value.or(self.value.clone());
+        Table { grace_ms: self.grace_ms, ..self.changes.stored(store, |change| change.new).0 }
+    }
+
+    /// Keeps the rows that match. A row that stops matching is deleted.
+    pub fn filter(&self, keep: impl Fn(&V) -> bool + Send + Sync + 'static) -> Table<K, V> {
+        self.filter_with_context(move |_, value, _| Ok(keep(value)))
+    }
+
+    pub fn filter_with_key(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Table<K, V> {
+        self.filter_with_context(move |key, value, _| Ok(keep(key, value)))
+    }
+
+    pub fn filter_with_context(&self, keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static) -> Table<K, V> {
+        let view = move |key: &K, value: V, record: &RecordContext| Ok(keep(key, &value, record)?.then_some(value));
+        let table = self.view(Arc::new(view), !self.versioned);
+        (table.demand)(Demand::OldIfStored);
+        Table { value: self.value.clone(), ..table }
+    }
+
+    /// Changes each value. The closure also runs for old values and for look-ups, so it must give
+    /// the same result each time.
+    #[doc(alias = "mapValues")]
+    pub fn map<W: Data>(&self, map: impl Fn(V) -> W + Send + Sync + 'static) -> Table<K, W> {
+        self.map_with_context(move |_, value, _| Ok(map(value)))
+    }
+
+    pub fn map_with_key<W: Data>(&self, map: impl Fn(&K, V) -> W + Send + Sync + 'static) -> Table<K, W> {
+        self.map_with_context(move |key, value, _| Ok(map(key, value)))
+    }
+
+    pub fn try_map<W: Data, E: Into<BoxError>>(&self, map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static) -> Table<K, W> {
+        self.map_with_context(move |_, value, _| map(value).map_err(Into::into))
+    }
+
+    /// As [`try_map`](Self::try_map), with the record's context. An old value gets the context of
+    /// the change, and a look-up that of the other side with the row's timestamp. To keep what the
+    /// context said, follow it with [`materialize`](Self::materialize).
+    #[doc(alias = "transformValues")]
+    pub fn map_with_context<W: Data>(&self, map: impl Fn(&K, V, &RecordContext) -> Result<W, BoxError> + Send + Sync + 'static) -> Table<K, W> {
+        self.view(Arc::new(move |key, value, record| map(key, value, record).map(present)), false)
+    }
+
+    /// A table without a store, whose rows are computed from this one's.
+    fn view<W: Data>(&self, compute: View<K, V, W>, drops_needless_tombstones: bool) -> Table<K, W> {
+        let (sends_old, parent, parent_demand) = (Flag::default(), self.lookup.clone(), self.demand.clone());
+        let (has_old, on_lookup) = (sends_old.clone(), compute.clone());
+        let changes = self.changes.feed(self.changes.keyed_child(), move |cx, key, change, out| {
+            let compute = |value: Option<V>| value.map_or(Ok(None), |value| compute(&key, value, &cx.record));
+            let (new, old) = (compute(change.new)?, compute(change.old.filter(|_| has_old.is_set()))?);
+            if drops_needless_tombstones && has_old.is_set() && new.is_none() && old.is_none() {
+                return Ok(());
+            }
+            out.emit(cx, key, Change { new, old, latest: change.latest })
+        });
+        let lookup = move |cx: &mut Cx, key: &K, time| {
+            let Some((value, timestamp)) = parent(cx, key, time)? else { return Ok(None) };
+            Ok(cx.at(timestamp, |cx| on_lookup(key, value, &cx.record))?.map(|value| (value, timestamp)))
+        };
+        let demand = move |demand| {
+            if parent_demand(demand) && demand != Demand::Lookup {
+                sends_old.set();
+            }
+            sends_old.is_set()
+        };
+        let Table { versioned, grace_ms, .. } = *self;
+        Table { changes, value: None, lookup: Arc::new(lookup), demand: Rc::new(demand), holders: self.holders.clone(), versioned, grace_ms }
+    }
+
+    /// Prepares the table for a join that looks into it.
+    pub(super) fn for_lookup(&self) -> Lookup<K, V> {
+        (self.demand)(Demand::Lookup);
+        self.changes.app.builder().uncache(self.changes.node);
+        self.lookup.clone()
+    }
+}
+
+type View<K, V, W> = Arc<dyn Fn(&K, V, &RecordContext) -> Flow<Option<W>> + Send + Sync>;

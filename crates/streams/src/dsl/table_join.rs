@@ -1,0 +1,111 @@
+//! Joins of two tables by their keys.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::outlet::Outlet;
+use super::stream::Stream;
+use super::table::{Change, Demand, LATEST, Lookup, Table, present};
+use crate::codec::Data;
+use crate::context::{Cx, Flow};
+use crate::topology::Flag;
+
+/// Returns `None` if these sides give no row.
+type Join<V, W, R> = Arc<dyn Fn(Option<&V>, Option<&W>) -> Option<R> + Send + Sync>;
+
+impl<K: Data, V: Data> Table<K, V> {
+    /// Has a row for each key that both tables have. If one table is made from the other's rows, the
+    /// join keeps copies of both, in the stores `NAME-left-store` and `NAME-right-store`.
+    pub fn join<W: Data, R: Data>(&self, name: &str, other: &Table<K, W>, join: impl Fn(&V, &W) -> R + Send + Sync + 'static) -> Table<K, R> {
+        self.join_tables(name, other, [false, false], Arc::new(move |left, right| present(join(left?, right?))))
+    }
+
+    /// As [`join`](Self::join), with a row for each key of this table.
+    #[doc(alias = "leftJoin")]
+    pub fn left_join<W: Data, R: Data>(
+        &self,
+        name: &str,
+        other: &Table<K, W>,
+        join: impl Fn(&V, Option<&W>) -> R + Send + Sync + 'static,
+    ) -> Table<K, R> {
+        self.join_tables(name, other, [true, false], Arc::new(move |left, right| present(join(left?, right))))
+    }
+
+    /// As [`join`](Self::join), with a row for each key of either table.
+    #[doc(alias = "outerJoin")]
+    pub fn outer_join<W: Data, R: Data>(
+        &self,
+        name: &str,
+        other: &Table<K, W>,
+        join: impl Fn(Option<&V>, Option<&W>) -> R + Send + Sync + 'static,
+    ) -> Table<K, R> {
+        let join = move |left: Option<&V>, right: Option<&W>| (left.is_some() || right.is_some()).then(|| join(left, right)).and_then(present);
+        self.join_tables(name, other, [true, true], Arc::new(join))
+    }
+
+    /// `alone` says for each side whether its row gives a result without the other's.
+    fn join_tables<W: Data, R: Data>(&self, name: &str, other: &Table<K, W>, alone: [bool; 2], join: Join<V, W, R>) -> Table<K, R> {
+        // One record would change both sides, and each would see the other's new row too early.
+        let feeds = |holders: &[usize], node| {
+            let above = self.changes.app.builder().ancestors(node, false);
+            holders.iter().any(|holder| above.contains(holder))
+        };
+        let (left, right) = if feeds(&self.holders, other.changes.node) || feeds(&other.holders, self.changes.node) {
+            (self.materialize(format!("{name}-left-store")), other.materialize(format!("{name}-right-store")))
+        } else {
+            (self.clone(), other.clone())
+        };
+        if alone[0] {
+            (left.demand)(Demand::Old);
+        }
+        if alone[1] {
+            (right.demand)(Demand::Old);
+        }
+        let (left_rows, right_rows, sends_old) = (left.for_lookup(), right.for_lookup(), Flag::default());
+        let mut builder = left.changes.app.builder();
+        builder.copartition(left.changes.node, right.changes.node);
+        let node = builder.node(&[left.changes.node, right.changes.node]);
+        let key = left.changes.key.clone().or(right.changes.key.clone());
+        let changes = Stream { app: left.changes.app.share(), node, out: Outlet::new(), key, value: None, rekeyed: false };
+        let (forwards, backwards) = (join.clone(), join.clone());
+        left.changes.out.attach(side(right_rows.clone(), alone[0], sends_old.clone(), changes.out.clone(), forwards));
+        let backwards = Arc::new(move |right: Option<&W>, left: Option<&V>| backwards(left, right));
+        right.changes.out.attach(side(left_rows.clone(), alone[1], sends_old.clone(), changes.out.clone(), backwards));
+        let lookup = move |cx: &mut Cx, key: &K, _| {
+            let ((left, left_time), (right, right_time)) = (left_rows(cx, key, LATEST)?.unzip(), right_rows(cx, key, LATEST)?.unzip());
+            Ok(join(left.as_ref(), right.as_ref()).zip(left_time.max(right_time)))
+        };
+        let demands = [left.demand.clone(), right.demand.clone()];
+        let demand = move |demand| {
+            if demand != Demand::Lookup {
+                demands.iter().for_each(|side| _ = side(Demand::Old));
+                sends_old.set();
+            }
+            true
+        };
+        let (holders, grace_ms) = ([&left.holders[..], &right.holders].concat(), left.grace_ms.max(right.grace_ms));
+        Table { changes, value: None, lookup: Arc::new(lookup), demand: Rc::new(demand), holders, versioned: false, grace_ms }
+    }
+}
+
+/// The operator for the changes of one side.
+fn side<K: Data, V: Data, W: Data, R: Data>(
+    others: Lookup<K, W>,
+    alone: bool,
+    sends_old: Flag,
+    out: Outlet<K, Change<R>>,
+    join: Join<V, W, R>,
+) -> impl Fn(&mut Cx, K, Change<V>) -> Flow + Send + Sync {
+    move |cx, key, change| {
+        if !change.latest {
+            return Ok(());
+        }
+        let (other, timestamp) = others(cx, &key, LATEST)?.unzip();
+        if other.is_none() && (!alone || change.new.is_none() && change.old.is_none()) {
+            return Ok(());
+        }
+        let new = join(change.new.as_ref(), other.as_ref());
+        let old = if sends_old.is_set() { join(change.old.as_ref(), other.as_ref()) } else { None };
+        cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| out.emit(cx, key, Change { new, old, latest: true }))
+    }
+}

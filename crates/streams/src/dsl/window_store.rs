@@ -1,0 +1,216 @@
+//! What all aggregations in windows share: their store, their time, and their final results. The
+//! rules of tumbling and hopping windows and of sessions are here too.
+
+use std::sync::Arc;
+
+use super::aggregate::Aggregator;
+use super::outlet::Outlet;
+use super::rows::Rows;
+use super::table::{Change, present};
+use crate::buffer::Span;
+use crate::byte_store::Blob;
+use crate::codec::Data;
+use crate::context::{Cx, Flow};
+use crate::description::Register;
+use crate::format::Windowed;
+use crate::layout::{INDEX, TimedKey, between, unstamped};
+use crate::stores::{self, Cursor};
+use crate::topology::Flag;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Hopping { size: i64, advance: i64 },
+    Sliding { size: i64 },
+    Sessions { gap: i64 },
+}
+
+pub(super) type Merge<K, A> = Box<dyn Fn(&K, &mut A, A) -> Flow + Send + Sync>;
+
+pub(super) struct Windows<K, V, A> {
+    pub kind: Kind,
+    /// For sessions it includes the gap.
+    pub grace: i64,
+    pub rows: Rows<K, A>,
+    pub aggregator: Aggregator<K, V, A>,
+    pub time: Register,
+    /// The close time up to which final results have been emitted, or -1.
+    pub emitted: Register,
+    pub updates: Outlet<Windowed<K>, Change<A>>,
+    pub finals: Outlet<Windowed<K>, Change<A>>,
+    pub sends_old: Flag,
+    pub sends_finals: Flag,
+}
+
+/// The record that is being added.
+pub(super) struct Arrival<'a, K, V> {
+    pub key: &'a K,
+    pub bytes: &'a [u8],
+    pub value: &'a V,
+    pub timestamp: i64,
+    /// Windows that end before this are closed.
+    pub close: i64,
+}
+
+impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
+    pub(super) fn close_time(&self, cx: &Cx) -> i64 {
+        // Offsets that Java has committed lack the operator's time.
+        let emitted = Some(cx.state.register(self.emitted)).filter(|emitted| *emitted >= 0);
+        (cx.state.register(self.time) - self.grace).max(emitted.unwrap_or(i64::MIN))
+    }
+
+    pub(super) fn window<B>(&self, key: K, row: &TimedKey<B>) -> Windowed<K> {
+        match self.kind {
+            Kind::Hopping { size, .. } | Kind::Sliding { size } => Windowed::new(key, row.time, row.time.saturating_add(size)),
+            Kind::Sessions { .. } => Windowed::new(key, row.extra, row.time),
+        }
+    }
+
+    /// The timestamp of a window's result. That of a session is its end.
+    pub(super) fn timestamp<B>(&self, row: &TimedKey<B>, stored: i64) -> i64 {
+        if matches!(self.kind, Kind::Sessions { .. }) { row.time } else { stored }
+    }
+
+    /// Writes a window, which had the row `was`, and forwards the change.
+    pub(super) fn put(&self, cx: &mut Cx, key: &K, row: TimedKey<&[u8]>, was: Option<Blob>, change: Change<A>, timestamp: i64) -> Flow {
+        let stored = self.rows.stored(timestamp, change.new.as_ref())?;
+        if !stores::write_timed(cx, self.rows.store, &row, was, stored)? {
+            return Ok(());
+        }
+        cx.at(self.timestamp(&row, timestamp), |cx| self.updates.emit(cx, self.window(key.clone(), &row), change))
+    }
+
+    /// Adds the record to `base`, which is the window's own row unless the window is new.
+    pub(super) fn add(&self, cx: &mut Cx, record: &Arrival<'_, K, V>, start: i64, was: Option<Blob>, base: Option<(A, i64)>) -> Flow {
+        let (sum, timestamp) = base.unzip();
+        let compat = cx.settings.compat;
+        let old = if self.sends_old.is_set() { self.aggregator.old(sum.as_ref().filter(|_| compat || was.is_some()), compat) } else { None };
+        let change = Change { new: present((self.aggregator.add)(record.key, sum, record.value)?), old, latest: true };
+        let row = TimedKey { key: record.bytes, time: start, extra: 0 };
+        self.put(cx, record.key, row, was, change, record.timestamp.max(timestamp.unwrap_or(0)))
+    }
+
+    /// Returns false if all the record's windows are closed.
+    pub(super) fn add_to_hopping(&self, cx: &mut Cx, record: &Arrival<'_, K, V>, size: i64, advance: i64) -> Flow<bool> {
+        let earliest = record.timestamp.max(record.close).saturating_sub(size).saturating_add(advance).max(0);
+        let (first, mut taken) = (earliest - earliest % advance, false);
+        for start in std::iter::successors(Some(first), |start| start.checked_add(advance)).take_while(|start| *start <= record.timestamp) {
+            let was = cx.get(self.rows.store, &TimedKey { key: record.bytes, time: start, extra: 0 }.row())?;
+            let base = self.rows.read(was.as_deref())?;
+            self.add(cx, record, start, was, base)?;
+            taken = true;
+        }
+        Ok(taken)
+    }
+
+    /// Returns false if the session that the record would be part of is closed.
+    pub(super) fn add_to_session(&self, cx: &mut Cx, record: &Arrival<'_, K, V>, gap: i64, merge: &Merge<K, A>) -> Flow<bool> {
+        let (store, time, compat) = (self.rows.store, record.timestamp, cx.settings.compat);
+        // A session whose final result is out must not come again as part of another.
+        let first_end = (time - gap).max(if compat { 0 } else { cx.state.register(self.emitted) });
+        let mut cursor = Cursor::new(store, stores::timed_rows(cx, store, record.bytes, first_end, i64::MAX), false);
+        let (mut start, mut end, mut sum, mut merged) = (time, time, self.aggregator.initial.clone(), Vec::new());
+        while let Some((row, stored)) = cursor.next(cx)? {
+            let row = TimedKey::parse(&row)?;
+            if row.extra > time.saturating_add(gap) {
+                // Sessions overlap only where Java has let one expire too early.
+                if compat { continue } else { break }
+            }
+            let Some((part, _)) = self.rows.read(Some(&stored))? else { continue };
+            let old = self.sends_old.is_set().then(|| part.clone());
+            match &mut sum {
+                Some(sum) => merge(record.key, sum, part)?,
+                None => sum = Some(part),
+            }
+            (start, end) = (start.min(row.extra), end.max(row.time));
+            merged.push((TimedKey { key: record.bytes, time: row.time, extra: row.extra }, stored, old));
+        }
+        if end < record.close {
+            return Ok(false);
+        }
+        let (was, old) = if (start, end) == (time, time) { merged.pop().map(|(_, was, old)| (was, old)).unzip() } else { (None, None) };
+        // Java forwards the results of sessions without the record's headers.
+        let headers = cx.record.headers.take();
+        for (row, stored, old) in merged {
+            self.put(cx, record.key, row, Some(stored), Change { new: None, old, latest: true }, time)?;
+        }
+        let new = present((self.aggregator.add)(record.key, sum, record.value)?);
+        let change = Change { new, old: old.flatten().filter(|_| !compat), latest: true };
+        self.put(cx, record.key, TimedKey { key: record.bytes, time: end, extra: start }, was, change, time)?;
+        cx.record.headers = headers;
+        Ok(true)
+    }
+
+    /// The largest time in the key of a window that is closed at `close`.
+    pub(super) fn last_closed(&self, close: i64) -> i64 {
+        match self.kind {
+            Kind::Hopping { size, .. } => close - size,
+            Kind::Sliding { size } => close - size - 1,
+            Kind::Sessions { .. } => close - 1,
+        }
+    }
+
+    /// Emits the final results that are due, and only then lets windows expire.
+    pub(super) fn close(self: &Arc<Self>, cx: &mut Cx) -> Flow {
+        let (close, emitted) = (self.close_time(cx), cx.state.register(self.emitted));
+        let (first, last) = (if emitted < 0 { 0 } else { self.last_closed(emitted) + 1 }, self.last_closed(close));
+        let has_starts = match self.kind {
+            Kind::Hopping { advance, .. } => (first - 1).div_euclid(advance) < last.div_euclid(advance),
+            _ => first <= last,
+        };
+        if self.sends_finals.is_set() && has_starts {
+            cx.state.raise(self.emitted, close);
+            let first = if cx.settings.compat { first.max(stores::expired(cx, self.rows.store).saturating_add(1)) } else { first };
+            self.emit_finals(cx, between(&[INDEX], first, last))?;
+        }
+        Ok(stores::expire(cx, self.rows.store)?)
+    }
+
+    fn emit_finals(self: &Arc<Self>, cx: &mut Cx, span: Span) -> Flow {
+        let (page, rest) = stores::burst(cx, self.rows.store, span)?;
+        for (index, _) in page {
+            let row = TimedKey::parse(&index)?;
+            let Some(stored) = cx.get(self.rows.store, &row.row())? else { continue };
+            let (timestamp, bytes) = unstamped(&stored)?;
+            cx.release(cx.record_at(self.timestamp(&row, timestamp)), &row.key, Some(bytes), |cx| {
+                let change = Change { new: self.rows.read_value(Some(bytes))?, old: None, latest: true };
+                self.finals.emit(cx, self.window(self.rows.read_key(&row.key)?, &row), change)
+            })?;
+        }
+        if let Some(rest) = rest {
+            let this = self.clone();
+            cx.defer(true, move |cx| this.emit_finals(cx, rest));
+        }
+        Ok(())
+    }
+
+    /// Lets the clock move the time, but no further than the last open window needs.
+    pub(super) fn advance(self: &Arc<Self>, cx: &mut Cx, by_ms: i64) -> Flow {
+        let newest = cx.state.register(cx.description.stores[self.rows.store].time);
+        if by_ms == 0 || newest < 0 {
+            return Ok(());
+        }
+        let all_closed = newest.saturating_add(self.grace - self.last_closed(0));
+        cx.state.raise(self.time, cx.state.register(self.time).saturating_add(by_ms).min(all_closed));
+        self.close(cx)
+    }
+
+    /// Finds a window for a join. If `closed`, it must have had its final result.
+    pub(super) fn look_up(&self, cx: &mut Cx, window: &Windowed<K>, closed: bool) -> Flow<Option<(A, i64)>> {
+        let Some(key) = self.rows.key_bytes(&window.key)? else { return Ok(None) };
+        let (time, extra) = if matches!(self.kind, Kind::Sessions { .. }) { (window.end, window.start) } else { (window.start, 0) };
+        if time <= stores::expired(cx, self.rows.store) || closed && time > self.last_closed(cx.state.register(self.emitted)) {
+            return Ok(None);
+        }
+        let row = TimedKey { key, time, extra };
+        let stored = cx.get(self.rows.store, &row.row())?;
+        Ok(self.rows.read(stored.as_deref())?.map(|(sum, timestamp)| (sum, self.timestamp(&row, timestamp))))
+    }
+
+    /// Forwards a change that the cache has held.
+    pub(super) fn forward(&self, cx: &mut Cx, row: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) -> Flow {
+        let row = TimedKey::parse(row)?;
+        let (old, (new, timestamp)) = (self.rows.read(old.filter(|_| self.sends_old.is_set()))?, self.rows.read(new)?.unzip());
+        let (key, change) = (self.window(self.rows.read_key(&row.key)?, &row), Change { new, old: old.map(|row| row.0), latest: true });
+        cx.at(self.timestamp(&row, timestamp.unwrap_or(cx.record.timestamp)), |cx| self.updates.emit(cx, key, change))
+    }
+}

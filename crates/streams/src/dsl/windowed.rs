@@ -1,0 +1,325 @@
+//! The kinds of windows, and the aggregations in them.
+
+use std::ops::Deref;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::aggregate::{Aggregator, GroupedStream, infallible};
+use super::rows::Rows;
+use super::stream::Stream;
+use super::table::{Change, Demand, Table};
+use super::window_store::{Arrival, Kind, Merge, Windows};
+use crate::codec::Data;
+use crate::description::StoreKind;
+use crate::error::BoxError;
+use crate::format::{Shape, Windowed};
+use crate::plan::Waiting;
+use crate::time::millis;
+use crate::topic::{Store, Topic};
+use crate::topology::Flag;
+
+/// One record is in at most so many hopping windows.
+const MOST_WINDOWS: i64 = 100_000;
+
+#[derive(Clone, Copy, Debug)]
+struct Rules {
+    kind: Kind,
+    grace_ms: i64,
+    idle_ms: Option<i64>,
+}
+
+/// Windows of a fixed size: [`Tumbling`], [`Hopping`] or [`Sliding`].
+#[derive(Clone, Copy, Debug)]
+pub struct TimeWindows(Rules);
+
+/// Windows that follow each other without a gap, counted from 1970.
+#[derive(Debug)]
+pub enum Tumbling {}
+
+impl Tumbling {
+    pub const fn of(size: Duration) -> TimeWindows {
+        Hopping::of(size, size)
+    }
+}
+
+/// Windows that overlap: a new one starts every `advance`.
+#[derive(Debug)]
+pub enum Hopping {}
+
+impl Hopping {
+    pub const fn of(size: Duration, advance: Duration) -> TimeWindows {
+        TimeWindows(Rules { kind: Kind::Hopping { size: millis(size), advance: millis(advance) }, grace_ms: 0, idle_ms: None })
+    }
+}
+
+/// One window for each set of records that are at most `size` apart.
+#[doc(alias = "SlidingWindows")]
+#[derive(Debug)]
+pub enum Sliding {}
+
+impl Sliding {
+    pub const fn of(size: Duration) -> TimeWindows {
+        TimeWindows(Rules { kind: Kind::Sliding { size: millis(size) }, grace_ms: 0, idle_ms: None })
+    }
+}
+
+impl TimeWindows {
+    /// Keeps a window open until stream time is this far past its end. The default is 0.
+    pub const fn grace(self, grace: Duration) -> TimeWindows {
+        TimeWindows(Rules { grace_ms: millis(grace), ..self.0 })
+    }
+
+    /// Once the task has had no records and no lag for this long, lets stream time follow the
+    /// clock until the last window has closed. Records for such a window are then late.
+    pub const fn close_after_idle(self, idle: Duration) -> TimeWindows {
+        TimeWindows(Rules { idle_ms: Some(millis(idle)), ..self.0 })
+    }
+}
+
+/// Windows of activity: a session lasts while the records of its key are at most a gap apart.
+#[doc(alias = "SessionWindows")]
+#[derive(Clone, Copy, Debug)]
+pub struct Sessions(Rules);
+
+impl Sessions {
+    pub const fn with_gap(gap: Duration) -> Sessions {
+        Sessions(Rules { kind: Kind::Sessions { gap: millis(gap) }, grace_ms: 0, idle_ms: None })
+    }
+
+    /// Keeps a session open until stream time is this far past its end and the gap. The default is 0.
+    pub const fn grace(self, grace: Duration) -> Sessions {
+        Sessions(Rules { grace_ms: millis(grace), ..self.0 })
+    }
+
+    /// See [`TimeWindows::close_after_idle`].
+    pub const fn close_after_idle(self, idle: Duration) -> Sessions {
+        Sessions(Rules { idle_ms: Some(millis(idle)), ..self.0 })
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Pending<K, V> {
+    grouped: GroupedStream<K, V>,
+    rules: Rules,
+    late: Option<Topic<K, V>>,
+}
+
+/// A stream whose records are about to be aggregated by key and window.
+#[doc(alias = "TimeWindowedKStream")]
+#[derive(Clone, Debug)]
+#[must_use = "windows do nothing until they are aggregated"]
+pub struct WindowedStream<K, V>(Pending<K, V>);
+
+/// A stream whose records are about to be aggregated by key and session.
+#[doc(alias = "SessionWindowedKStream")]
+#[derive(Clone, Debug)]
+#[must_use = "sessions do nothing until they are aggregated"]
+pub struct SessionStream<K, V>(Pending<K, V>);
+
+/// The results of an aggregation in windows: a [`Table`] that changes with each record.
+#[derive(Clone)]
+pub struct WindowedTable<K, V> {
+    updates: Table<Windowed<K>, V>,
+    finals: Table<Windowed<K>, V>,
+    sends_finals: Flag,
+}
+
+impl<K, V> Deref for WindowedTable<K, V> {
+    type Target = Table<Windowed<K>, V>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.updates
+    }
+}
+
+impl<K: Data, V: Data> WindowedTable<K, V> {
+    /// The table with one result for each window, which comes when the window closes.
+    #[doc(alias = "onWindowClose", alias = "emitStrategy")]
+    pub fn when_closed(&self) -> Table<Windowed<K>, V> {
+        self.sends_finals.set();
+        self.finals.clone()
+    }
+}
+
+impl<K: Data, V: Data> GroupedStream<K, V> {
+    #[doc(alias = "windowedBy")]
+    pub fn window(&self, windows: TimeWindows) -> WindowedStream<K, V> {
+        WindowedStream(Pending { grouped: self.clone(), rules: windows.0, late: None })
+    }
+
+    pub fn sessions(&self, sessions: Sessions) -> SessionStream<K, V> {
+        SessionStream(Pending { grouped: self.clone(), rules: sessions.0, late: None })
+    }
+}
+
+impl<K: Data, V: Data> WindowedStream<K, V> {
+    /// Writes each record that no window takes to this topic.
+    pub fn late_to(&self, topic: Topic<K, V>) -> WindowedStream<K, V> {
+        WindowedStream(Pending { late: Some(topic), ..self.0.clone() })
+    }
+
+    pub fn count(&self, store: impl Into<Store<K, i64>>) -> WindowedTable<K, i64> {
+        self.fold(store, 0, |count, _| *count += 1)
+    }
+
+    pub fn reduce(&self, store: impl Into<Store<K, V>>, add: impl Fn(&mut V, &V) + Send + Sync + 'static) -> WindowedTable<K, V> {
+        self.0.aggregate(self.0.grouped.with_value_format(store.into()), Aggregator::reduce(add), None)
+    }
+
+    /// Starts each window with `initial`, and adds each value to it.
+    #[doc(alias = "aggregate")]
+    pub fn fold<A: Data>(&self, store: impl Into<Store<K, A>>, initial: A, add: impl Fn(&mut A, &V) + Send + Sync + 'static) -> WindowedTable<K, A> {
+        self.try_fold(store, initial, infallible(add))
+    }
+
+    pub fn try_fold<A: Data>(
+        &self,
+        store: impl Into<Store<K, A>>,
+        initial: A,
+        add: impl Fn(&K, &mut A, &V) -> Result<(), BoxError> + Send + Sync + 'static,
+    ) -> WindowedTable<K, A> {
+        self.0.aggregate(store.into(), Aggregator::fold(initial, add), None)
+    }
+}
+
+impl<K: Data, V: Data> SessionStream<K, V> {
+    /// Writes each record that no session takes to this topic.
+    pub fn late_to(&self, topic: Topic<K, V>) -> SessionStream<K, V> {
+        SessionStream(Pending { late: Some(topic), ..self.0.clone() })
+    }
+
+    pub fn count(&self, store: impl Into<Store<K, i64>>) -> WindowedTable<K, i64> {
+        self.fold(store, 0, |count, _| *count += 1, |count, other| *count += other)
+    }
+
+    /// `add` also merges sessions.
+    pub fn reduce(&self, store: impl Into<Store<K, V>>, add: impl Fn(&mut V, &V) + Send + Sync + 'static) -> WindowedTable<K, V> {
+        let add = Arc::new(add);
+        let merge = infallible({
+            let add = add.clone();
+            move |sum: &mut V, other: &V| add(sum, other)
+        });
+        let aggregator = Aggregator::reduce(move |sum, value| add(sum, value));
+        self.0.aggregate(self.0.grouped.with_value_format(store.into()), aggregator, Some(Box::new(move |key, sum, other| merge(key, sum, &other))))
+    }
+
+    /// For each record, starts with `initial`, merges into it each session that the record touches,
+    /// oldest first, and adds the value. The merged sessions are deleted from the table.
+    #[doc(alias = "aggregate")]
+    pub fn fold<A: Data>(
+        &self,
+        store: impl Into<Store<K, A>>,
+        initial: A,
+        add: impl Fn(&mut A, &V) + Send + Sync + 'static,
+        merge: impl Fn(&mut A, A) + Send + Sync + 'static,
+    ) -> WindowedTable<K, A> {
+        self.try_fold(store, initial, infallible(add), move |_, sum, other| {
+            merge(sum, other);
+            Ok(())
+        })
+    }
+
+    pub fn try_fold<A: Data>(
+        &self,
+        store: impl Into<Store<K, A>>,
+        initial: A,
+        add: impl Fn(&K, &mut A, &V) -> Result<(), BoxError> + Send + Sync + 'static,
+        merge: impl Fn(&K, &mut A, A) -> Result<(), BoxError> + Send + Sync + 'static,
+    ) -> WindowedTable<K, A> {
+        self.0.aggregate(store.into(), Aggregator::fold(initial, add), Some(Box::new(merge)))
+    }
+}
+
+impl Kind {
+    fn problem(self) -> Option<String> {
+        match self {
+            Kind::Hopping { size: 0, .. } | Kind::Sliding { size: 0 } => Some("a size of at least 1 ms".into()),
+            Kind::Hopping { size, advance } if advance == 0 || advance > size => Some("an advance from 1 ms up to their size".into()),
+            Kind::Hopping { size, advance } if size / advance > MOST_WINDOWS => {
+                Some(format!("a longer advance, because a record can be in at most {MOST_WINDOWS} of them"))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl<K: Data, V: Data> Pending<K, V> {
+    fn aggregate<A: Data>(&self, mut store: Store<K, A>, aggregator: Aggregator<K, V, A>, merge: Option<Merge<K, A>>) -> WindowedTable<K, A> {
+        let (input, name, Rules { kind, grace_ms, idle_ms }) = (self.grouped.input(&store), store.name.clone(), self.rules);
+        let (store_kind, shape, grace, retention, slack_ms) = match kind {
+            Kind::Hopping { size, .. } => (StoreKind::Windows { size_ms: size }, Shape::Time(size), grace_ms, size + grace_ms, 0),
+            Kind::Sliding { size } => (StoreKind::Windows { size_ms: size }, Shape::Time(size), grace_ms, 2 * size + grace_ms, 2),
+            Kind::Sessions { gap } => (StoreKind::Sessions, Shape::Session, gap + grace_ms, gap + grace_ms, 1),
+        };
+        let updates: Stream<Windowed<K>, Change<A>> = input.child();
+        let (finals, late) = (updates.child(), Stream { value: input.value.clone(), ..input.keyed_child() });
+        self.late.iter().for_each(|topic| late.to(topic.clone()));
+        store.key = store.key.or(input.key.clone());
+        let value = store.value.clone();
+
+        let mut builder = input.app.builder();
+        kind.problem().into_iter().for_each(|need| builder.refuse(format!("the windows of {name} need {need}")));
+        let this = Arc::new(Windows {
+            kind,
+            grace,
+            rows: Rows::new(&mut builder, updates.node, store, store_kind, retention),
+            aggregator,
+            time: builder.durable(&name, "time", -1),
+            emitted: builder.named(name.clone(), -1),
+            updates: updates.out.clone(),
+            finals: finals.out.clone(),
+            sends_old: Flag::default(),
+            sends_finals: Flag::default(),
+        });
+        let (flushed, idle, spec) = (this.clone(), this.clone(), &mut builder.stores[this.rows.store]);
+        spec.description.slack_ms = slack_ms;
+        spec.hooks.forward = Some(Box::new(move |cx, row, old, new| flushed.forward(cx, row, old, new)));
+        builder.waiting.push((updates.node, Waiting { idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
+        drop(builder);
+
+        let holder = updates.node;
+        let table = |changes: Stream<Windowed<K>, Change<A>>, closed: bool| {
+            let (windows, sends_old) = (this.clone(), this.sends_old.clone());
+            Table {
+                changes: Stream { key: Some(this.rows.key.clone().shaped(shape)), rekeyed: false, ..changes },
+                value: value.clone(),
+                lookup: Arc::new(move |cx, window, _| windows.look_up(cx, window, closed)),
+                demand: Rc::new(move |demand| {
+                    if demand != Demand::Lookup {
+                        sends_old.set();
+                    }
+                    true
+                }),
+                holders: vec![holder],
+                versioned: false,
+                grace_ms: Some((grace, matches!(kind, Kind::Hopping { .. }))),
+            }
+        };
+        let result = WindowedTable { updates: table(updates, false), finals: table(finals, true), sends_finals: this.sends_finals.clone() };
+        let late = late.out;
+        input.out.attach(move |cx, key, value| {
+            // Only Java's sliding windows drop null values.
+            let Some(bytes) = this.rows.key_bytes(&key)?.filter(|_| !(matches!(kind, Kind::Sliding { .. }) && value.is_null())) else {
+                return cx.drop_null();
+            };
+            let timestamp = cx.record.timestamp;
+            cx.state.raise(this.time, timestamp);
+            let record = Arrival { key: &key, bytes: &bytes, value: &value, timestamp, close: this.close_time(cx) };
+            let taken = match (kind, &merge) {
+                (Kind::Hopping { size, advance }, _) => this.add_to_hopping(cx, &record, size, advance)?,
+                (Kind::Sessions { gap }, Some(merge)) => this.add_to_session(cx, &record, gap, merge)?,
+                (Kind::Sliding { size }, _) if timestamp.saturating_add(size) >= record.close => this.add_to_sliding(cx, &record, size).map(|()| true)?,
+                _ => false,
+            };
+            if !taken {
+                cx.drop_late(this.rows.store);
+                late.emit(cx, key, value)?;
+            }
+            // Java does not look for final results after a sliding window's early or late record.
+            let skips = cx.settings.compat && matches!(kind, Kind::Sliding { size } if timestamp < size || !taken);
+            if skips { Ok(()) } else { this.close(cx) }
+        });
+        result
+    }
+}

@@ -1,0 +1,370 @@
+//! Joins of two streams within a span of time, as `KStreamKStreamJoin` does them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::outlet::Outlet;
+use super::rows::Rows;
+use super::stream::Stream;
+use crate::byte_store::Blob;
+use crate::codec::Data;
+use crate::context::{BURST, Cx, Flow};
+use crate::description::{Register, StoreKind};
+use crate::layout::{Fields, TimedKey, between, leading_time, malformed, put_sized, stamped, unstamped};
+use crate::plan::Waiting;
+use crate::stores::{self, Cursor, unmatched_key};
+use crate::time::millis;
+
+/// How far apart the records of two streams may be and still match.
+#[doc(alias = "JoinWindows")]
+#[derive(Clone, Debug)]
+pub struct Within {
+    before_ms: i64,
+    after_ms: i64,
+    grace_ms: i64,
+    eager: bool,
+    idle_ms: Option<i64>,
+    store_names: Option<[String; 3]>,
+}
+
+impl Within {
+    /// The other stream's record may be this much earlier or later.
+    pub const fn of(difference: Duration) -> Within {
+        Within::between(difference, difference)
+    }
+
+    /// The other stream's record may be up to `before` earlier and `after` later than this stream's.
+    pub const fn between(before: Duration, after: Duration) -> Within {
+        Within { before_ms: millis(before), after_ms: millis(after), grace_ms: 0, eager: false, idle_ms: None, store_names: None }
+    }
+
+    /// Keeps records this much longer, for partners that come out of order. The default is 0.
+    pub fn grace(self, grace: Duration) -> Within {
+        Within { grace_ms: millis(grace), ..self }
+    }
+
+    /// Makes a left or outer join emit a record without a partner at once, and again with each
+    /// partner that follows. This is the rule of Java's old `JoinWindows.of`.
+    pub fn eager(self) -> Within {
+        Within { eager: true, ..self }
+    }
+
+    /// Once the task has had no records and no lag for this long, lets stream time follow the clock
+    /// until every record without a partner is out.
+    pub fn close_after_idle(self, idle: Duration) -> Within {
+        Within { idle_ms: Some(millis(idle)), ..self }
+    }
+
+    /// Names the stores of the two sides and of the records without a partner, as when they are
+    /// taken over from a Java application that has not named its join.
+    pub fn store_names(self, left: &str, right: &str, unmatched: &str) -> Within {
+        Within { store_names: Some([left, right, unmatched].map(str::to_owned)), ..self }
+    }
+}
+
+struct Side<K, V> {
+    rows: Rows<K, V>,
+    is_left: bool,
+    /// A record of this side gives a result without a partner.
+    alone: bool,
+    /// How much later its partner may be.
+    ahead_ms: i64,
+    sequence: Register,
+    /// No unmatched record of this side is older.
+    oldest: Register,
+}
+
+type Joiner<V, W, R> = Box<dyn Fn(Option<&V>, Option<&W>) -> Option<R> + Send + Sync>;
+
+struct Join<K, V, W, R> {
+    left: Side<K, V>,
+    right: Side<K, W>,
+    join: Joiner<V, W, R>,
+    grace_ms: i64,
+    unmatched: Option<usize>,
+    time: Register,
+    /// Java's `minTime`, which may hold results back long after they are due.
+    java_oldest: Register,
+    out: Outlet<K, R>,
+}
+
+impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
+    fn arrive<A: Data, B: Data>(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        (this, other): (&Side<K, A>, &Side<K, B>),
+        key: K,
+        value: A,
+        join: impl Fn(&A, Option<&B>) -> Option<R>,
+    ) -> Flow {
+        let timestamp = cx.record.timestamp;
+        let time = cx.state.raise(self.time, timestamp);
+        let emit = |cx: &mut Cx, partner: Option<&B>| join(&value, partner).map_or(Ok(()), |result| self.out.emit(cx, key.clone(), result));
+        let (bytes, stored) = (this.rows.key_bytes(&key)?, this.rows.stored(timestamp, Some(&value))?);
+        // Java looks for records that are due only if this one has a key and a value.
+        if !cx.settings.compat {
+            self.release(cx)?;
+        }
+        match (&bytes, &stored) {
+            (None, Some(_)) if this.alone => emit(cx, None)?,
+            (None, _) | (_, None) => cx.drop_null()?,
+            (Some(bytes), Some(stored)) => {
+                if cx.settings.compat && timestamp == time {
+                    self.release_as_java(cx, this.ahead_ms)?;
+                }
+                let last = timestamp.saturating_add(this.ahead_ms);
+                // A registry may give the same key another schema id in the other side's changelog.
+                let theirs = &other.rows.key_bytes(&key)?.unwrap_or_default();
+                let span = stores::timed_rows(cx, other.rows.store, theirs, timestamp - other.ahead_ms, last);
+                let (mut partners, mut matched) = (Cursor::new(other.rows.store, span, false), false);
+                while let Some((_, partner)) = partners.next(cx)? {
+                    let Some((partner, at)) = other.rows.read(Some(&partner))? else { continue };
+                    matched = true;
+                    self.forget(cx, &unmatched_key(other.is_left, at, theirs))?;
+                    cx.at(timestamp.max(at), |cx| emit(cx, Some(&partner)))?;
+                }
+                match self.unmatched.filter(|_| last >= time) {
+                    _ if matched || !this.alone => {}
+                    None => emit(cx, None)?,
+                    Some(store) => {
+                        remember(cx, store, &unmatched_key(this.is_left, timestamp, bytes), this.is_left, unstamped(stored)?.1)?;
+                        cx.state.lower(this.oldest, timestamp);
+                        cx.state.lower(self.java_oldest, timestamp);
+                    }
+                }
+            }
+        }
+        let Some(bytes) = bytes else { return Ok(()) };
+        // Java commits no sequence number, so the next one may be in use.
+        let row = loop {
+            let sequence = cx.state.raise(this.sequence, cx.state.register(this.sequence) + 1) & i64::from(i32::MAX);
+            let row = TimedKey { key: &bytes[..], time: timestamp, extra: sequence };
+            if timestamp > cx.state.register(cx.description.stores[this.rows.store].time) || cx.get(this.rows.store, &row.row())?.is_none() {
+                break row;
+            }
+        };
+        stores::write_timed(cx, this.rows.store, &row, None, stored)?;
+        Ok(stores::expire(cx, this.rows.store)?)
+    }
+
+    fn forget(&self, cx: &mut Cx, key: &[u8]) -> Flow {
+        if let Some(store) = self.unmatched
+            && let Some(was) = cx.get(store, key)?
+        {
+            cx.write(store, key, Some(was), None)?;
+        }
+        Ok(())
+    }
+
+    /// Emits the records of one key, timestamp and side without a partner.
+    fn emit_alone(&self, cx: &mut Cx, key: &[u8], list: &[u8]) -> Flow {
+        for value in read_list(list)? {
+            let (is_left, bytes, value) = (key[0] == 1, &key[9..], value.get(1..).ok_or_else(malformed)?);
+            cx.release(cx.record_at(leading_time(key)?), bytes, Some(value), |cx| {
+                let (key, result) = if is_left {
+                    (self.left.rows.read_key(bytes)?, (self.join)(self.left.rows.read_value(Some(value))?.as_ref(), None))
+                } else {
+                    (self.right.rows.read_key(bytes)?, (self.join)(None, self.right.rows.read_value(Some(value))?.as_ref()))
+                };
+                result.map_or(Ok(()), |result| self.out.emit(cx, key, result))
+            })?;
+        }
+        self.forget(cx, key)
+    }
+
+    /// The largest timestamp that is due, for the right and the left side.
+    fn due(&self, cx: &Cx) -> [i64; 2] {
+        [self.right.ahead_ms, self.left.ahead_ms].map(|ahead_ms| cx.state.register(self.time) - ahead_ms - self.grace_ms - 1)
+    }
+
+    /// Emits the records whose partners can no longer come.
+    fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
+        let Some(store) = self.unmatched else { return Ok(()) };
+        let (due, oldest) = (self.due(cx), [self.right.oldest, self.left.oldest]);
+        if (0..2).all(|side| cx.state.register(oldest[side]) > due[side]) {
+            return Ok(());
+        }
+        let spans = [0, 1].map(|side| (cx.state.register(oldest[side]), due[side]));
+        let mut records = Unmatched::new(cx, store, spans)?;
+        for _ in 0..BURST {
+            let Some((key, list)) = records.next(cx)? else {
+                (0..2).for_each(|side| _ = cx.state.raise(oldest[side], due[side] + 1));
+                return Ok(());
+            };
+            cx.state.set(oldest[usize::from(key[0])], leading_time(&key)?);
+            self.emit_alone(cx, &key, &list)?;
+        }
+        let this = self.clone();
+        cx.defer(false, move |cx| this.release(cx));
+        Ok(())
+    }
+
+    /// Java reads on until both sides have a record that is not due, which in a left join is to the
+    /// end. It then waits until the last record that it has read is due.
+    fn release_as_java(&self, cx: &mut Cx, ahead_ms: i64) -> Flow {
+        let Some(store) = self.unmatched else { return Ok(()) };
+        if cx.state.register(self.java_oldest).wrapping_add(ahead_ms + self.grace_ms) >= cx.state.register(self.time) {
+            return Ok(());
+        }
+        cx.state.set(self.java_oldest, i64::MAX);
+        let (due, mut open, mut records) = (self.due(cx), [false; 2], Unmatched::new(cx, store, [(0, i64::MAX); 2])?);
+        while let Some((key, list)) = records.next(cx)? {
+            let (side, timestamp) = (usize::from(key[0]), leading_time(&key)?);
+            cx.state.set(self.java_oldest, timestamp);
+            if open == [true; 2] {
+                break;
+            } else if timestamp <= due[side] {
+                self.emit_alone(cx, &key, &list)?;
+                continue;
+            }
+            open[side] = true;
+            if open == [true; 2] && read_list(&list)?.len() > 1 {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn advance(self: &Arc<Self>, cx: &mut Cx, by_ms: i64) -> Flow {
+        let newest = [self.left.rows.store, self.right.rows.store].map(|store| cx.state.register(cx.description.stores[store].time));
+        let newest = newest[0].max(newest[1]);
+        if newest < 0 || by_ms == 0 && cx.settings.compat {
+            return Ok(());
+        }
+        let all_due = newest.saturating_add(self.left.ahead_ms.max(self.right.ahead_ms) + self.grace_ms + 1);
+        cx.state.raise(self.time, cx.state.register(self.time).saturating_add(by_ms).min(all_due));
+        self.release(cx)
+    }
+}
+
+/// The unmatched records of both sides by their timestamps, the right side's first.
+struct Unmatched([(Cursor, Option<(Blob, Blob)>); 2]);
+
+impl Unmatched {
+    fn new(cx: &mut Cx, store: usize, spans: [(i64, i64); 2]) -> Flow<Unmatched> {
+        let mut start = |side: u8| -> Flow<_> {
+            let (first, last) = spans[usize::from(side)];
+            let mut cursor = Cursor::new(store, between(&[side], first, last), false);
+            let head = cursor.next(cx)?;
+            Ok((cursor, head))
+        };
+        Ok(Unmatched([start(0)?, start(1)?]))
+    }
+
+    fn next(&mut self, cx: &mut Cx) -> Flow<Option<(Blob, Blob)>> {
+        let side = match (&self.0[0].1, &self.0[1].1) {
+            (Some((right, _)), Some((left, _))) => usize::from(left[1..9] < right[1..9]),
+            (right, _) => usize::from(right.is_none()),
+        };
+        let (cursor, head) = &mut self.0[side];
+        Ok(std::mem::replace(head, cursor.next(cx)?))
+    }
+}
+
+/// The mark of Java's `ListSerializer` for entries that each have a length.
+const SIZED_ENTRIES: u8 = 1;
+
+fn read_list(stored: &[u8]) -> Flow<Vec<&[u8]>> {
+    let mut fields = Fields(unstamped(stored)?.1);
+    let [SIZED_ENTRIES] = fields.array()? else { return Err(malformed().into()) };
+    (0..fields.i32()?).map(|_| Ok(fields.sized()?.ok_or_else(malformed)?)).collect()
+}
+
+/// Appends a value to the list of its key, timestamp and side.
+fn remember(cx: &mut Cx, store: usize, key: &[u8], is_left: bool, value: &[u8]) -> Flow {
+    let was = cx.get(store, key)?;
+    let (mut values, value) = (was.as_deref().map(read_list).transpose()?.unwrap_or_default(), [&[u8::from(is_left)], value].concat());
+    values.push(&value);
+    let mut list = [&[SIZED_ENTRIES], &(values.len() as i32).to_be_bytes()[..]].concat();
+    values.into_iter().for_each(|value| put_sized(&mut list, Some(value)));
+    cx.write(store, key, was, Some(stamped(cx.record.timestamp, &list)))?;
+    Ok(())
+}
+
+impl<K: Data, V: Data> Stream<K, V> {
+    /// Joins each record with each of the other stream's that has its key and is near it in time.
+    /// The names of the join's stores and repartition topics start with `name`.
+    pub fn join_within<W: Data, R: Clone + 'static>(
+        &self,
+        name: &str,
+        other: &Stream<K, W>,
+        within: Within,
+        join: impl Fn(&V, &W) -> R + Send + Sync + 'static,
+    ) -> Stream<K, R> {
+        self.join_streams(name, other, within, [false, false], Box::new(move |left, right| Some(join(left?, right?))))
+    }
+
+    /// As [`join_within`](Self::join_within). A record of this stream that finds no partner comes
+    /// alone, once stream time is past its window and the grace.
+    pub fn left_join_within<W: Data, R: Clone + 'static>(
+        &self,
+        name: &str,
+        other: &Stream<K, W>,
+        within: Within,
+        join: impl Fn(&V, Option<&W>) -> R + Send + Sync + 'static,
+    ) -> Stream<K, R> {
+        self.join_streams(name, other, within, [true, false], Box::new(move |left, right| Some(join(left?, right))))
+    }
+
+    /// As [`left_join_within`](Self::left_join_within), for the records of both streams.
+    pub fn outer_join_within<W: Data, R: Clone + 'static>(
+        &self,
+        name: &str,
+        other: &Stream<K, W>,
+        within: Within,
+        join: impl Fn(Option<&V>, Option<&W>) -> R + Send + Sync + 'static,
+    ) -> Stream<K, R> {
+        self.join_streams(name, other, within, [true, true], Box::new(move |left, right| Some(join(left, right))))
+    }
+
+    fn join_streams<W: Data, R: Clone + 'static>(
+        &self,
+        name: &str,
+        other: &Stream<K, W>,
+        within: Within,
+        alone: [bool; 2],
+        join: Joiner<V, W, R>,
+    ) -> Stream<K, R> {
+        let Within { before_ms, after_ms, grace_ms, eager, idle_ms, store_names } = within;
+        let key = self.key.clone().or(other.key.clone());
+        let left = Stream { key: key.clone(), ..self.clone() }.partitioned(&format!("{name}-left"));
+        let right = Stream { key: key.clone(), ..other.clone() }.partitioned(&format!("{name}-right"));
+        let [left_name, right_name, unmatched_name] = store_names.unwrap_or_else(|| {
+            let outer = |is_outer| if is_outer { "outer-" } else { "" };
+            let kind = if alone[1] { "outer" } else { "left" };
+            [format!("{}this", outer(alone[1])), format!("{}other", outer(alone[0])), format!("{kind}-shared")].map(|part| format!("{name}-{part}-join-store"))
+        });
+        let mut builder = self.app.builder();
+        builder.copartition(left.node, right.node);
+        let node = builder.node(&[left.node, right.node]);
+        if alone[0] {
+            builder.keep_null_keys(node);
+        }
+        let joined = Stream { app: self.app.share(), node, out: Outlet::new(), key: key.clone(), value: None, rekeyed: false };
+        let left_rows = Rows::internal(&mut builder, node, &left_name, StoreKind::JoinWindows, (key.clone(), left.value.clone()));
+        let right_rows = Rows::internal(&mut builder, node, &right_name, StoreKind::JoinWindows, (key, right.value.clone()));
+        for store in [left_rows.store, right_rows.store] {
+            let description = &mut builder.stores[store].description;
+            (description.retention_ms, description.slack_ms) = (before_ms + after_ms + grace_ms, 1);
+        }
+        let mut registers = |name: &str| (builder.durable(name, "sequence", 0), builder.volatile(0));
+        let ((left_sequence, left_oldest), (right_sequence, right_oldest)) = (registers(&left_name), registers(&right_name));
+        let this = Arc::new(Join {
+            left: Side { rows: left_rows, is_left: true, alone: alone[0], ahead_ms: after_ms, sequence: left_sequence, oldest: left_oldest },
+            right: Side { rows: right_rows, is_left: false, alone: alone[1], ahead_ms: before_ms, sequence: right_sequence, oldest: right_oldest },
+            join,
+            grace_ms,
+            unmatched: (alone[0] && !eager).then(|| builder.store(node, &unmatched_name, StoreKind::Unmatched, 0)),
+            time: builder.durable(&left_name, "time", -1),
+            java_oldest: builder.volatile(i64::MAX),
+            out: joined.out.clone(),
+        });
+        let (idle, on_left) = (this.clone(), this.clone());
+        builder.waiting.push((node, Waiting { idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
+        left.out.attach(move |cx, key, value| {
+            on_left.arrive(cx, (&on_left.left, &on_left.right), key, value, |left, right| (on_left.join)(Some(left), right))
+        });
+        right.out.attach(move |cx, key, value| this.arrive(cx, (&this.right, &this.left), key, value, |right, left| (this.join)(left, Some(right))));
+        joined
+    }
+}

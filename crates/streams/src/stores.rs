@@ -1,0 +1,271 @@
+//! The rules of each kind of store, on bytes: indexes, expiry, versions, and the restore.
+
+use std::collections::VecDeque;
+
+use ottla_wire::protocol::batch::RecordHeader;
+
+use crate::buffer::Span;
+use crate::byte_store::Blob;
+use crate::context::{BURST, Cx};
+use crate::description::StoreKind;
+use crate::error::StreamsError;
+use crate::layout::{Fields, INDEX, ROW, TimedKey, between, malformed, put_sized, rows_of, sortable, stamped, unstamped};
+use crate::record::{RecordContext, headers};
+
+type Result<T> = std::result::Result<T, StreamsError>;
+
+/// Walks a span while the store may be written. It reads ahead, at first little.
+pub(crate) struct Cursor {
+    store: usize,
+    rest: Option<Span>,
+    reverse: bool,
+    page: VecDeque<(Blob, Blob)>,
+    page_size: usize,
+}
+
+impl Cursor {
+    pub(crate) fn new(store: usize, span: Span, reverse: bool) -> Cursor {
+        Cursor { store, rest: Some(span), reverse, page: VecDeque::new(), page_size: 4 }
+    }
+
+    pub(crate) fn next(&mut self, cx: &mut Cx) -> Result<Option<(Blob, Blob)>> {
+        if self.page.is_empty()
+            && let Some(mut span) = self.rest.take()
+        {
+            self.page = cx.page(self.store, &span, self.reverse, self.page_size)?.into();
+            if let Some((last, _)) = self.page.get(self.page_size - 1) {
+                if self.reverse {
+                    span.to = Some(last.to_vec());
+                } else {
+                    span.pass(last);
+                }
+                self.rest = Some(span);
+                self.page_size = (self.page_size * 4).min(256);
+            }
+        }
+        Ok(self.page.pop_front())
+    }
+}
+
+/// Takes the entries for one step of a burst. Returns the rest of the span if there may be more.
+pub(crate) fn burst(cx: &mut Cx, store: usize, mut span: Span) -> Result<(Vec<(Blob, Blob)>, Option<Span>)> {
+    let page = cx.page(store, &span, false, BURST)?;
+    let Some((last, _)) = page.get(BURST - 1) else { return Ok((page, None)) };
+    span.pass(last);
+    Ok((page, Some(span)))
+}
+
+/// Rows with this time or an earlier one have expired, even if they are still there.
+pub(crate) fn expired(cx: &Cx, store: usize) -> i64 {
+    let description = &cx.description.stores[store];
+    let slack_ms = if cx.settings.compat && description.kind != StoreKind::Versioned { 0 } else { description.slack_ms };
+    cx.state.register(description.time).saturating_sub(description.retention_ms + slack_ms)
+}
+
+/// The live rows of one key, with a time from `first` to `last`.
+pub(crate) fn timed_rows(cx: &Cx, store: usize, key: &[u8], first: i64, last: i64) -> Span {
+    between(&rows_of(key), first.max(expired(cx, store).saturating_add(1)), last)
+}
+
+/// Moves the store's time, and keeps the index. Returns false if the row has expired already.
+fn admit(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, existed: Option<bool>, exists: bool) -> bool {
+    let (time, oldest) = (cx.description.stores[store].time, cx.description.stores[store].oldest);
+    cx.state.raise(time, key.time);
+    if key.time <= expired(cx, store) {
+        return false;
+    }
+    if existed != Some(exists) {
+        cx.state.put(store, &key.index(), exists.then(Blob::default), existed != Some(false));
+        cx.state.lower(oldest, key.time);
+    }
+    true
+}
+
+/// As `Cx::write`, for windows, sessions and the records of a join. Java logs and forwards a row
+/// that is too old to be stored.
+pub(crate) fn write_timed(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, old: Option<Blob>, new: Option<Blob>) -> Result<bool> {
+    if admit(cx, store, key, Some(old.is_some()), new.is_some()) {
+        cx.write(store, &key.row(), old, new)
+    } else {
+        cx.log(store, &key.row(), new.as_deref()).map(|()| true)
+    }
+}
+
+/// Deletes the rows that have expired. The changelog loses them by its own retention.
+pub(crate) fn expire(cx: &mut Cx, store: usize) -> Result<()> {
+    let (oldest, last) = (cx.description.stores[store].oldest, expired(cx, store));
+    let first = cx.state.register(oldest);
+    if first > last {
+        return Ok(());
+    }
+    cx.state.set(oldest, last.saturating_add(1));
+    expire_span(cx, store, between(&[INDEX], first, last))
+}
+
+fn expire_span(cx: &mut Cx, store: usize, span: Span) -> Result<()> {
+    // Final results that are still to come need their rows.
+    let (page, rest) = if cx.deferred.iter().any(|work| work.blocks_commit) { (Vec::new(), Some(span)) } else { burst(cx, store, span)? };
+    for (index, _) in page {
+        let key = TimedKey::parse(&index)?;
+        cx.state.put(store, &index, None, true);
+        if cx.description.stores[store].kind == StoreKind::Versioned {
+            // This version is the oldest that a look-up can need. Only one can be left before it.
+            let older = between(&rows_of(&key.key), 0, key.time - 1);
+            if let Some((row, _)) = cx.page(store, &older, true, 1)?.pop() {
+                cx.state.put(store, &row, None, true);
+            }
+            if cx.get(store, &key.row())?.is_some_and(|version| !version.is_empty()) {
+                continue;
+            }
+        }
+        cx.state.put(store, &key.row(), None, true);
+    }
+    if let Some(rest) = rest {
+        cx.defer(false, move |cx| Ok(expire_span(cx, store, rest)?));
+    }
+    Ok(())
+}
+
+/// The last version of a key up to `time`, with its timestamp. That of a deletion is empty.
+fn last_version(cx: &mut Cx, store: usize, key: &[u8], time: i64) -> Result<Option<(i64, Blob)>> {
+    let last = cx.page(store, &between(&rows_of(key), 0, time), true, 1)?.pop();
+    last.map(|(row, stored)| Ok((TimedKey::parse(&row)?.time, stored))).transpose()
+}
+
+/// A row of a versioned table as it was at `time`. Before the history only the latest row counts.
+pub(crate) fn version(cx: &mut Cx, store: usize, key: &[u8], time: i64) -> Result<Option<Blob>> {
+    let up_to = if time <= expired(cx, store) { i64::MAX } else { time };
+    Ok(last_version(cx, store, key, up_to)?.filter(|(since, stored)| *since <= time && !stored.is_empty()).map(|(_, stored)| stored))
+}
+
+/// Adds a version. Returns whether it is the latest, or `None` if it is older than the history.
+pub(crate) fn put_version(cx: &mut Cx, store: usize, key: &[u8], time: i64, stored: Option<Blob>) -> Result<Option<bool>> {
+    let row = TimedKey { key, time, extra: 0 };
+    if !admit(cx, store, &row, None, true) {
+        return Ok(None);
+    }
+    let latest = last_version(cx, store, key, i64::MAX)?.is_none_or(|(since, _)| since <= time);
+    cx.state.put(store, &row.row(), Some(stored.unwrap_or_default()), true);
+    expire(cx, store)?;
+    Ok(Some(latest))
+}
+
+/// A change that waits in a buffer: Java's `BufferValue`, and the time that its wait counts from.
+pub(crate) struct Buffered<'a> {
+    pub record: RecordContext,
+    /// The value that was forwarded last.
+    pub prior: Option<&'a [u8]>,
+    pub old: Option<&'a [u8]>,
+    pub new: Option<&'a [u8]>,
+    pub time: i64,
+}
+
+const OLD_IS_PRIOR: i32 = -2;
+/// The key of a suppression buffer's number of rows and bytes.
+const TOTALS: [u8; 1] = [2];
+
+impl<'a> Buffered<'a> {
+    pub(crate) fn parse(stored: &'a [u8]) -> Result<Buffered<'a>> {
+        let mut fields = Fields(unstamped(stored)?.1);
+        let (timestamp, offset) = (fields.i64()?, fields.i64()?);
+        let topic = String::from_utf8_lossy(fields.sized()?.ok_or_else(malformed)?).into();
+        let (partition, mut list) = (fields.i32()?, Vec::new());
+        for _ in 0..fields.i32()? {
+            let key = fields.sized()?.ok_or_else(malformed)?.to_vec().into();
+            list.push(RecordHeader { key, value: fields.sized()?.map(|value| value.to_vec().into()) });
+        }
+        let prior = fields.sized()?;
+        let old = if fields.0.starts_with(&OLD_IS_PRIOR.to_be_bytes()) { fields.sized().map(|_| prior)? } else { fields.sized()? };
+        let record = RecordContext { topic, partition, offset, timestamp, headers: headers(list) };
+        Ok(Buffered { record, prior, old, new: fields.sized()?, time: fields.i64()? })
+    }
+
+    pub(crate) fn stored(&self) -> Blob {
+        let RecordContext { topic, partition, offset, timestamp, .. } = &self.record;
+        let mut out = [*timestamp, *timestamp, *offset].map(i64::to_be_bytes).concat();
+        put_sized(&mut out, Some(topic.as_bytes()));
+        out.extend(partition.to_be_bytes());
+        out.extend((self.record.headers().len() as i32).to_be_bytes());
+        for header in self.record.headers() {
+            put_sized(&mut out, Some(&header.key));
+            put_sized(&mut out, header.value.as_deref());
+        }
+        put_sized(&mut out, self.prior);
+        if self.old.is_some() && self.old == self.prior {
+            out.extend(OLD_IS_PRIOR.to_be_bytes());
+        } else {
+            put_sized(&mut out, self.old);
+        }
+        put_sized(&mut out, self.new);
+        out.extend(self.time.to_be_bytes());
+        out.into()
+    }
+
+    /// Java's estimate, so that a limit in bytes means the same.
+    fn size_bytes(&self, key: &[u8]) -> i64 {
+        let values = [self.prior, self.old.filter(|_| self.old != self.prior), self.new].into_iter().flatten().map(<[u8]>::len);
+        let headers = self.record.headers().iter().map(|header| header.key.len() + header.value.as_ref().map_or(0, |value| value.len()));
+        (28 + key.len() + self.record.topic.len() + values.chain(headers).sum::<usize>()) as i64
+    }
+}
+
+pub(crate) fn buffered_key(key: &[u8]) -> Vec<u8> {
+    [&[ROW], key].concat()
+}
+
+/// The number of rows in a suppression buffer, and their bytes.
+pub(crate) fn buffered_totals(cx: &mut Cx, store: usize) -> Result<(i64, i64)> {
+    let Some(totals) = cx.get(store, &TOTALS)? else { return Ok((0, 0)) };
+    let mut fields = Fields(&totals);
+    Ok((fields.i64()?, fields.i64()?))
+}
+
+/// Keeps the index and the totals of a suppression buffer, when a row goes from `old` to `new`.
+pub(crate) fn account(cx: &mut Cx, store: usize, key: &[u8], old: Option<&Buffered<'_>>, new: Option<&Buffered<'_>>) -> Result<()> {
+    let (mut rows, mut bytes) = buffered_totals(cx, store)?;
+    let moves = old.map(|row| row.time) != new.map(|row| row.time);
+    for (row, sign) in [(old, -1), (new, 1)] {
+        let Some(row) = row else { continue };
+        (rows, bytes) = (rows + sign, bytes + sign * row.size_bytes(key));
+        if moves {
+            cx.state.put(store, &[&[INDEX], &sortable(row.time)[..], key].concat(), (sign > 0).then(Blob::default), sign < 0);
+            cx.state.lower(cx.description.stores[store].oldest, row.time);
+        }
+    }
+    cx.state.put(store, &TOTALS, Some([rows, bytes].map(i64::to_be_bytes).concat().into()), true);
+    Ok(())
+}
+
+/// The key of a record that has found no partner.
+pub(crate) fn unmatched_key(left: bool, timestamp: i64, key: &[u8]) -> Vec<u8> {
+    [&[u8::from(left)], &sortable(timestamp)[..], key].concat()
+}
+
+/// Applies a record of a changelog.
+pub(crate) fn restore(cx: &mut Cx, store: usize, key: &[u8], value: Option<&[u8]>, timestamp: i64) -> Result<()> {
+    let (kind, stored) = (cx.description.stores[store].kind, value.map(|value| stamped(timestamp, value)));
+    match kind {
+        StoreKind::KeyValue => drop(cx.state.put(store, key, stored, true)),
+        StoreKind::Versioned => drop(put_version(cx, store, key, timestamp, stored)?),
+        StoreKind::Windows { .. } | StoreKind::Sessions | StoreKind::JoinWindows => {
+            let key = TimedKey::from_logged(kind, key)?;
+            if admit(cx, store, &key, None, stored.is_some()) {
+                cx.state.put(store, &key.row(), stored, true);
+            }
+            expire(cx, store)?;
+        }
+        StoreKind::Unmatched => {
+            let mut fields = Fields(key);
+            let (timestamp, [left]) = (fields.i64()?, fields.array()?);
+            cx.state.put(store, &unmatched_key(left == 1, timestamp, fields.0), stored, true);
+        }
+        StoreKind::Suppression => {
+            let old = cx.get(store, &buffered_key(key))?;
+            let (before, after) = (old.as_deref().map(Buffered::parse).transpose()?, stored.as_deref().map(Buffered::parse).transpose()?);
+            account(cx, store, key, before.as_ref(), after.as_ref())?;
+            cx.state.put(store, &buffered_key(key), stored.clone(), old.is_some());
+        }
+    }
+    // During a restore, only expiry defers work.
+    cx.deferred.pop_front().map_or(Ok(()), |deferred| (deferred.work)(cx)).map_err(|error| StreamsError::State(error.to_string()))
+}

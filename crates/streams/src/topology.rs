@@ -1,0 +1,324 @@
+//! Collects operators, topics and stores, checks them, and cuts them into sub-topologies.
+
+use std::cell::{RefCell, RefMut};
+use std::collections::HashSet;
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ottla_client::producer::murmur2;
+use ottla_wire::common::topic_name;
+
+use crate::description::{
+    Changelog, Description, Register, RegisterDescription, StoreDescription, StoreKind, Subtopology, TopicDescription,
+};
+use crate::error::StreamsError;
+use crate::plan::{Entries, Plan, Source, StoreHooks, Timer, Waiting};
+
+/// A switch that an operator further down may turn on while the topology is built.
+#[derive(Clone, Default)]
+pub(crate) struct Flag(Arc<AtomicBool>);
+
+impl Flag {
+    pub(crate) fn new(on: bool) -> Flag {
+        Flag(Arc::new(on.into()))
+    }
+
+    pub(crate) fn set(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn clear(&self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// An operator.
+#[derive(Default)]
+pub(crate) struct Node {
+    /// The operators that hand it records.
+    parents: Vec<usize>,
+    /// The operators that write the repartition topic which this one reads.
+    pub writers: Vec<usize>,
+    /// Leads to the first operator of its sub-topology.
+    leader: usize,
+    /// A left or outer join further down has a use for null keys.
+    pub keeps_null_keys: Flag,
+    uncached: bool,
+}
+
+pub(crate) struct Input {
+    pub node: usize,
+    pub topic: TopicDescription,
+    pub global: bool,
+    pub source: Source,
+}
+
+pub(crate) struct StoreSpec {
+    pub node: usize,
+    pub description: StoreDescription,
+    pub used: Flag,
+    /// What is wrong if the store turns out to be used.
+    pub problem: Option<String>,
+    pub hooks: StoreHooks,
+}
+
+#[derive(Default)]
+pub(crate) struct Builder {
+    pub application_id: String,
+    pub nodes: Vec<Node>,
+    pub inputs: Vec<Input>,
+    pub sinks: Vec<(usize, TopicDescription)>,
+    pub stores: Vec<StoreSpec>,
+    pub timers: Vec<(usize, Timer)>,
+    pub waiting: Vec<(usize, Waiting)>,
+    pub async_queues: usize,
+    registers: Vec<RegisterDescription>,
+    copartitioned: Vec<[usize; 2]>,
+    problem: Option<String>,
+}
+
+/// The graph of an application's operators. A function that takes `&Topology` says what the
+/// application reads, computes and writes; it runs once, before the first record.
+#[doc(alias = "StreamsBuilder")]
+pub struct Topology(Rc<RefCell<Builder>>);
+
+/// The topics and stores of a topology. Its `Display` lists them by sub-topology.
+#[derive(Clone, Debug)]
+pub struct TopologyDescription(Arc<Description>);
+
+impl Topology {
+    /// Checks a topology without running it.
+    pub fn describe(application_id: &str, topology: impl FnOnce(&Topology)) -> Result<TopologyDescription, StreamsError> {
+        Ok(TopologyDescription(Topology::build(application_id, topology)?.description.clone()))
+    }
+
+    pub(crate) fn build(application_id: &str, topology: impl FnOnce(&Topology)) -> Result<Arc<Plan>, StreamsError> {
+        let app = Topology(Rc::new(RefCell::new(Builder { application_id: application_id.to_owned(), ..Builder::default() })));
+        topology(&app);
+        app.0.take().finish().map(Arc::new).map_err(StreamsError::Topology)
+    }
+
+    pub(crate) fn share(&self) -> Topology {
+        Topology(self.0.clone())
+    }
+
+    pub(crate) fn builder(&self) -> RefMut<'_, Builder> {
+        self.0.borrow_mut()
+    }
+}
+
+impl fmt::Debug for Topology {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Topology").finish_non_exhaustive()
+    }
+}
+
+impl Builder {
+    /// Notes why the topology cannot run. The first reason is reported.
+    pub(crate) fn refuse(&mut self, problem: String) {
+        self.problem.get_or_insert(problem);
+    }
+
+    pub(crate) fn node(&mut self, parents: &[usize]) -> usize {
+        let node = self.nodes.len();
+        self.nodes.push(Node { parents: parents.to_vec(), leader: node, ..Node::default() });
+        parents.iter().for_each(|parent| self.link(node, *parent));
+        node
+    }
+
+    /// Puts two operators into one sub-topology.
+    pub(crate) fn link(&mut self, a: usize, b: usize) {
+        let (a, b) = (self.leader(a), self.leader(b));
+        self.nodes[a.max(b)].leader = a.min(b);
+    }
+
+    /// Also demands that the topics above the two have the same number of partitions.
+    pub(crate) fn copartition(&mut self, a: usize, b: usize) {
+        self.link(a, b);
+        self.copartitioned.push([a, b]);
+    }
+
+    fn leader(&self, mut node: usize) -> usize {
+        while self.nodes[node].leader != node {
+            node = self.nodes[node].leader;
+        }
+        node
+    }
+
+    /// The operator and all that its records have passed, also before a repartition if `across`.
+    pub(crate) fn ancestors(&self, node: usize, across: bool) -> HashSet<usize> {
+        let (mut found, mut open) = (HashSet::new(), vec![node]);
+        while let Some(node) = open.pop() {
+            if found.insert(node) {
+                open.extend(self.nodes[node].parents.iter().chain(self.nodes[node].writers.iter().filter(|_| across)));
+            }
+        }
+        found
+    }
+
+    /// Turns off the caches above a table that a join looks into. With them the join would see a row
+    /// before its change, and its results would depend on the moment of each commit.
+    pub(crate) fn uncache(&mut self, node: usize) {
+        self.ancestors(node, false).into_iter().for_each(|node| self.nodes[node].uncached = true);
+    }
+
+    pub(crate) fn keep_null_keys(&mut self, node: usize) {
+        self.ancestors(node, true).into_iter().for_each(|node| self.nodes[node].keeps_null_keys.set());
+    }
+
+    pub(crate) fn internal_name(&self, name: &str) -> String {
+        format!("{}-{name}", self.application_id)
+    }
+
+    /// A number that a restart sets to `initial` again.
+    pub(crate) fn volatile(&mut self, initial: i64) -> Register {
+        self.registers.push(RegisterDescription { name: None, initial });
+        Register(self.registers.len() - 1)
+    }
+
+    /// A number that is committed with the offsets under exactly this name, as Java does it.
+    pub(crate) fn named(&mut self, name: String, initial: i64) -> Register {
+        self.registers.push(RegisterDescription { name: Some(name), initial });
+        Register(self.registers.len() - 1)
+    }
+
+    /// A committed number of our own. Its name is a hash, because brokers take only 4 KB of metadata.
+    pub(crate) fn durable(&mut self, owner: &str, role: &str, initial: i64) -> Register {
+        self.named(format!("@{:08x}", murmur2(format!("{owner}/{role}").as_bytes())), initial)
+    }
+
+    pub(crate) fn store(&mut self, node: usize, name: &str, kind: StoreKind, retention_ms: i64) -> usize {
+        let topic = self.internal_name(&format!("{name}-changelog"));
+        let description = StoreDescription {
+            name: name.to_owned(),
+            kind,
+            changelog: Changelog::Own(topic.clone()),
+            format_topic: topic,
+            cached: false,
+            retention_ms,
+            slack_ms: i64::from(kind == StoreKind::Versioned),
+            time: self.durable(name, "store", -1),
+            oldest: self.volatile(i64::MIN),
+        };
+        self.stores.push(StoreSpec { node, description, used: Flag::new(true), problem: None, hooks: StoreHooks::default() });
+        self.stores.len() - 1
+    }
+
+    /// The input for a topic. A user's topic may be read more than once.
+    pub(crate) fn input(&mut self, topic: TopicDescription, global: bool) -> usize {
+        if let Some(at) = self.inputs.iter().position(|input| input.topic.name == topic.name) {
+            if topic.internal || self.inputs[at].topic.internal {
+                self.refuse(format!("two operators repartition through {}; give them different names", topic.name));
+            } else if global || self.inputs[at].global {
+                self.refuse(format!("{} fills a global table, so nothing else can read it", topic.name));
+            }
+            return at;
+        }
+        let node = self.node(&[]);
+        self.inputs.push(Input { node, topic, global, source: Source::default() });
+        self.inputs.len() - 1
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.problem.clone().map_or(Ok(()), Err)?;
+        if self.inputs.is_empty() {
+            return Err("it reads no topic".into());
+        }
+        let stores = || self.stores.iter().filter(|store| store.used.is_set());
+        let mut names = HashSet::new();
+        for store in stores() {
+            let name = &store.description.name;
+            store.problem.clone().map_or(Ok(()), Err)?;
+            if !names.insert(name) {
+                return Err(format!("two stores are named {name:?}; give them different names"));
+            }
+            if self.inputs.iter().all(|input| self.leader(input.node) != self.leader(store.node)) {
+                return Err(format!("no processor uses the store {name:?}; pass it to process"));
+            }
+        }
+        let topics = self.inputs.iter().map(|input| &input.topic.name).chain(self.sinks.iter().map(|(_, topic)| &topic.name));
+        topics.chain(stores().map(|store| &store.description.format_topic)).try_for_each(|name| topic_name::validate(name))
+    }
+
+    fn finish(self) -> Result<Plan, String> {
+        self.check()?;
+        let mut leaders: Vec<_> = self.inputs.iter().map(|input| self.leader(input.node)).collect();
+        leaders.sort_unstable();
+        leaders.dedup();
+        let ids: Vec<_> = (0..self.nodes.len()).map(|node| leaders.binary_search(&self.leader(node)).unwrap_or(0)).collect();
+        let mut subtopologies = vec![Subtopology::default(); leaders.len()];
+        for [a, b] in &self.copartitioned {
+            let above = &self.ancestors(*a, false) | &self.ancestors(*b, false);
+            let inputs = self.inputs.iter().filter(|input| ids[input.node] == ids[*a]).enumerate();
+            let mut group: Vec<_> = inputs.filter(|(_, input)| above.contains(&input.node)).map(|(at, _)| at).collect();
+            let groups = &mut subtopologies[ids[*a]].copartitioned;
+            let overlapping: Vec<_> = groups.extract_if(.., |other| other.iter().any(|input| group.contains(input))).flatten().collect();
+            group.extend(overlapping);
+            group.sort_unstable();
+            group.dedup();
+            groups.extend(Some(group).filter(|group| group.len() > 1));
+        }
+        let mut entries: Vec<_> = leaders.iter().map(|_| Entries::default()).collect();
+        for Input { node, topic, global, source } in self.inputs {
+            subtopologies[ids[node]].global = global;
+            subtopologies[ids[node]].inputs.push(topic);
+            entries[ids[node]].sources.push(source);
+        }
+        self.timers.into_iter().for_each(|(node, timer)| entries[ids[node]].timers.push(timer));
+        self.waiting.into_iter().for_each(|(node, waiting)| entries[ids[node]].waiting.push(waiting));
+        self.sinks.iter().enumerate().for_each(|(at, (node, _))| subtopologies[ids[*node]].sinks.push(at));
+        let (mut stores, mut hooks) = (Vec::new(), Vec::new());
+        for (at, mut store) in self.stores.into_iter().enumerate() {
+            subtopologies[ids[store.node]].stores.extend(store.used.is_set().then_some(at));
+            store.description.cached &= !self.nodes[store.node].uncached;
+            stores.push(store.description);
+            hooks.push(store.hooks);
+        }
+        let sinks = self.sinks.into_iter().map(|(_, topic)| topic).collect();
+        let description = Description { application_id: self.application_id, subtopologies, sinks, stores, registers: self.registers };
+        Ok(Plan { description: Arc::new(description), entries, stores: hooks })
+    }
+}
+
+impl TopologyDescription {
+    /// The topics that the application reads and does not create.
+    pub fn source_topics(&self) -> Vec<&str> {
+        let inputs = self.0.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs);
+        distinct(inputs.filter(|topic| !topic.internal).map(|topic| &*topic.name))
+    }
+
+    /// The topics that the application writes and does not create.
+    pub fn sink_topics(&self) -> Vec<&str> {
+        distinct(self.0.sinks.iter().filter(|topic| !topic.internal).map(|topic| &*topic.name))
+    }
+
+    /// The repartition topics and changelogs.
+    pub fn internal_topics(&self) -> Vec<&str> {
+        let changelogs = self.used().filter(|store| matches!(store.changelog, Changelog::Own(_))).map(|store| &*store.format_topic);
+        distinct(self.0.sinks.iter().filter(|topic| topic.internal).map(|topic| &*topic.name).chain(changelogs))
+    }
+
+    pub fn stores(&self) -> Vec<&str> {
+        distinct(self.used().map(|store| &*store.name))
+    }
+
+    fn used(&self) -> impl Iterator<Item = &StoreDescription> {
+        self.0.subtopologies.iter().flat_map(|subtopology| &subtopology.stores).map(|store| &self.0.stores[*store])
+    }
+}
+
+fn distinct<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    names.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+}
+
+impl fmt::Display for TopologyDescription {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
