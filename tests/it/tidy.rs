@@ -43,7 +43,7 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("connector-salesforce", &["connect-api", "connector-http", "security", "wire"]),
     ("connector-search", &["connect-api", "connector-http"]),
     ("connector-sqlite", &["connect-api", "connector-jdbc", "wire"]),
-    ("streams", &["client", "wire"]),
+    ("streams", &["client", "serdes", "wire"]),
     ("sql-language", &["wire"]),
     ("sql-functions", &["connect-api", "security", "sql-language", "wire"]),
     ("sql-formats", &["connect-api", "connect-converters", "schema", "serdes", "sql-language", "wire"]),

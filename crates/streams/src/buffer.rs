@@ -52,7 +52,11 @@ impl Buffer {
         if let Some(ordered) = &mut self.ordered
             && mattered != slot.matters()
         {
-            if mattered { ordered.remove(&slot.key) } else { ordered.insert(slot.key.clone(), at) };
+            if mattered {
+                ordered.remove(&slot.key)
+            } else {
+                ordered.insert(slot.key.clone(), at)
+            };
         }
         previous
     }
@@ -203,7 +207,8 @@ impl State {
             slots.iter().enumerate().filter(|(_, slot)| slot.matters()).map(|(at, slot)| (slot.key.clone(), at)).collect()
         });
         let mut range = ordered.range::<[u8], _>(bounds(&span.from, span.to.as_deref()));
-        let mut written = std::iter::from_fn(|| if reverse { range.next_back() } else { range.next() }).map(|(_, at)| &slots[*at]).peekable();
+        let mut written =
+            std::iter::from_fn(|| if reverse { range.next_back() } else { range.next() }).map(|(_, at)| &slots[*at]).peekable();
         let entry = |slot: &Slot| Some((slot.key.clone(), slot.value.clone()?));
         self.committed.scan(store, &span.from, span.to.as_deref(), reverse, &mut |key, value| {
             let mut replaced = false;

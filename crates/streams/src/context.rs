@@ -306,7 +306,8 @@ impl Cx {
                 ("partition", partition.to_string()),
                 ("offset", offset.to_string()),
             ];
-            let added = fields.map(|(name, text)| RecordHeader { key: format!("__streams.errors.{name}").into(), value: Some(text.into()) });
+            let added =
+                fields.map(|(name, text)| RecordHeader { key: format!("__streams.errors.{name}").into(), value: Some(text.into()) });
             let all = self.record.headers().iter().cloned().chain(added).collect();
             let to = (Destination::DeadLetters, Placement::ByKey { ignored: 0, otherwise: self.partition });
             self.outputs.push(to, key, value, if timestamp < 0 { self.now_ms } else { timestamp }, headers(all));

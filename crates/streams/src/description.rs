@@ -63,7 +63,9 @@ pub(crate) enum StoreKind {
     KeyValue,
     /// Keeps the versions of each key for `retention_ms`.
     Versioned,
-    Windows { size_ms: i64 },
+    Windows {
+        size_ms: i64,
+    },
     Sessions,
     /// One side of a join of two streams.
     JoinWindows,
@@ -128,7 +130,9 @@ impl Description {
     /// those of the topics that are not internal.
     pub(crate) fn partition_counts(&self, external: impl Fn(&str) -> usize) -> Result<HashMap<String, usize>, StreamsError> {
         let topics = || self.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs).chain(&self.sinks);
-        let fixed = |topic: &TopicDescription| if topic.internal { topic.partitions.map(|count| count as usize) } else { Some(external(&topic.name)) };
+        let fixed = |topic: &TopicDescription| {
+            if topic.internal { topic.partitions.map(|count| count as usize) } else { Some(external(&topic.name)) }
+        };
         let mut counts: HashMap<_, _> = topics().filter_map(|topic| Some((topic.name.clone(), fixed(topic)?))).collect();
         // A repartition topic comes after the topics that its writer reads.
         for (at, topic) in self.sinks.iter().enumerate().filter(|(_, topic)| fixed(topic).is_none()) {
@@ -143,7 +147,9 @@ impl Description {
                 if members().filter_map(fixed).any(|other| other != count) {
                     let list: Vec<_> = members().filter_map(|topic| Some(format!("{} has {}", topic.name, fixed(topic)?))).collect();
                     let list = list.join(", ");
-                    return Err(StreamsError::Topology(format!("joined topics need the same number of partitions, but {list}; repartition one")));
+                    return Err(StreamsError::Topology(format!(
+                        "joined topics need the same number of partitions, but {list}; repartition one"
+                    )));
                 }
                 counts.extend(members().map(|topic| (topic.name.clone(), count)));
             }

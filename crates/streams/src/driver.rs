@@ -323,7 +323,8 @@ impl TestDriver {
     fn decode<K: Data, V: Data>(&self, topic: &Topic<K, V>, from: usize) -> Vec<(K, Option<V>, i64)> {
         let ((keys, values), name) = (self.formats(topic), topic.name());
         let decode = |record: &RawRecord| {
-            let key = or_panic(keys.decode(name, record.key.as_deref())).ok_or_else(|| format!("{name} has a null key; read it as an Option"));
+            let key =
+                or_panic(keys.decode(name, record.key.as_deref())).ok_or_else(|| format!("{name} has a null key; read it as an Option"));
             (or_panic(key), or_panic(values.decode(name, record.value.as_deref())), record.timestamp)
         };
         self.records(name)[from..].iter().map(decode).collect()
@@ -341,7 +342,8 @@ impl TestDriver {
     }
 
     fn new_task(&self, subtopology: usize, partition: i32, store: &Arc<MemoryStore>) -> Task {
-        let mut task = Task::new(self.plan.clone(), subtopology, partition, Arc::new(self.settings.clone()), store.clone(), Some(self.global.clone()));
+        let mut task =
+            Task::new(self.plan.clone(), subtopology, partition, Arc::new(self.settings.clone()), store.clone(), Some(self.global.clone()));
         for (input, topic) in self.plan.description.subtopologies[subtopology].inputs.iter().enumerate() {
             task.set_lag(input, Some(0));
             task.set_partitions(input, self.partitions_in(&topic.name));
@@ -514,7 +516,9 @@ impl TestDriver {
         for &at in &changed {
             let slot = &mut self.slots[at];
             for offset in slot.task.offsets() {
-                slot.queues[offset.input].iter().for_each(|queue| self.queues[*queue].committed = Some((offset.offset, offset.metadata.clone())));
+                slot.queues[offset.input]
+                    .iter()
+                    .for_each(|queue| self.queues[*queue].committed = Some((offset.offset, offset.metadata.clone())));
             }
             slot.store.apply(slot.task.take_writes());
         }

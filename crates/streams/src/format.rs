@@ -77,7 +77,11 @@ impl<T: 'static> Format<T> {
     }
 
     /// The same bytes for another type. Windowed keys are still partitioned by the key alone.
-    pub fn map<U: 'static>(self, into: impl Fn(T) -> U + Send + Sync + 'static, from: impl Fn(&U) -> T + Send + Sync + 'static) -> Format<U> {
+    pub fn map<U: 'static>(
+        self,
+        into: impl Fn(T) -> U + Send + Sync + 'static,
+        from: impl Fn(&U) -> T + Send + Sync + 'static,
+    ) -> Format<U> {
         let Format { write, read, shape } = self;
         let write = move |topic: &str, value: &U, out: &mut Vec<u8>| write(topic, &from(value), out);
         Format { shape, ..Format::with_nulls(write, move |topic, bytes| Ok(read(topic, bytes)?.map(&into))) }
@@ -86,7 +90,8 @@ impl<T: 'static> Format<T> {
     /// The same bytes, with `None` for null.
     pub fn nullable(self) -> Format<Option<T>> {
         let Format { write, read, shape } = self;
-        let write = move |topic: &str, value: &Option<T>, out: &mut Vec<u8>| value.as_ref().map_or(Ok(false), |value| write(topic, value, out));
+        let write =
+            move |topic: &str, value: &Option<T>, out: &mut Vec<u8>| value.as_ref().map_or(Ok(false), |value| write(topic, value, out));
         Format { shape, ..Format::with_nulls(write, move |topic, bytes| read(topic, bytes).map(Some)) }
     }
 

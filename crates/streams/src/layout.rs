@@ -16,7 +16,9 @@ pub(crate) const INDEX: u8 = 1;
 pub(crate) struct Fields<'a>(pub &'a [u8]);
 
 pub(crate) fn malformed() -> StreamsError {
-    StreamsError::State("the bytes of a store or an internal topic do not fit its operator; if the topology has changed, reset the application".into())
+    StreamsError::State(
+        "the bytes of a store or an internal topic do not fit its operator; if the topology has changed, reset the application".into(),
+    )
 }
 
 impl<'a> Fields<'a> {
@@ -146,7 +148,8 @@ impl TimedKey {
 impl<'a> TimedKey<&'a [u8]> {
     pub(crate) fn from_logged(kind: StoreKind, logged: &'a [u8]) -> Result<Self, StreamsError> {
         let mut fields = Fields(logged);
-        let extra = if kind == StoreKind::Sessions { i64::from_be_bytes(fields.last()?) } else { i32::from_be_bytes(fields.last()?).into() };
+        let extra =
+            if kind == StoreKind::Sessions { i64::from_be_bytes(fields.last()?) } else { i32::from_be_bytes(fields.last()?).into() };
         let time = i64::from_be_bytes(fields.last()?);
         Ok(TimedKey { key: fields.0, time, extra })
     }

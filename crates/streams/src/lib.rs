@@ -1,1 +1,76 @@
-//! Kafka Streams as a Rust library.
+//! Kafka Streams as a Rust library. Programs use this crate as `ottla::streams`, and
+//! `docs/streams.md` is its manual.
+//!
+//! | To | Use |
+//! |---|---|
+//! | name a topic, and give its types bytes | [`Topic`], [`Json`], [`Codec`], [`Format`] |
+//! | read topics | [`Topology`] |
+//! | filter, map, join | [`Stream`], [`Table`], [`GlobalTable`] |
+//! | count and add up | [`GroupedStream`], [`GroupedTable`], [`Tumbling`], [`Sessions`] |
+//! | write an operator with stores and timers | [`Stream::process`] |
+//! | test | [`TestDriver`] |
+//!
+//! # Inside
+//! The operators in `dsl/` are closures that `topology` gathers into a `plan`, which all tasks
+//! share. A `task` has the state of one partition: its `context`, with the write `buffer` over a
+//! `byte_store`. The runtime and the test `driver` both drive tasks.
+//!
+//! Invariant: a task is synchronous, and gets the clock from its owner. Invariant: a record that
+//! fails leaves nothing behind. Invariant: an operator's state is in a store with a changelog, or in
+//! a register that is committed with the offsets.
+
+// What programs write.
+mod codec;
+mod driver;
+mod dsl;
+mod error;
+mod format;
+mod query;
+mod registry;
+mod time;
+mod topic;
+mod topology;
+
+// What runs it.
+mod background;
+mod buffer;
+mod byte_store;
+mod context;
+mod description;
+mod layout;
+mod offset_metadata;
+mod plan;
+mod record;
+mod settings;
+mod stores;
+mod task;
+
+pub use bytes::Bytes;
+pub use ottla_wire::protocol::batch::RecordHeader;
+
+pub use self::codec::{Codec, Data, Json};
+pub use self::driver::{RawRecord, TestDriver};
+pub use self::dsl::aggregate::{Either, GroupedStream, GroupedTable};
+pub use self::dsl::lookup_join::GlobalTable;
+pub use self::dsl::process::{KeyValueStore, Processed, ProcessorContext, Stores, WindowStore};
+pub use self::dsl::stream::Stream;
+pub use self::dsl::suppress::Buffer;
+pub use self::dsl::table::Table;
+pub use self::dsl::windowed::{Hopping, SessionStream, Sessions, Sliding, TimeWindows, Tumbling, WindowedStream, WindowedTable};
+pub use self::dsl::within::Within;
+pub use self::error::{BoxError, Stage, StreamsError, Unavailable};
+pub use self::format::{Format, Windowed};
+pub use self::query::{Entries, Entry, StoreReader};
+pub use self::record::RecordContext;
+pub use self::settings::{Counters, Failure, Response};
+pub use self::time::TimeUnits;
+pub use self::topic::{Store, Topic};
+pub use self::topology::{Topology, TopologyDescription};
+
+/// What most applications need: `use ottla::streams::prelude::*`.
+pub mod prelude {
+    pub use crate::{
+        BoxError, Buffer, Codec, Either, Format, Hopping, Json, Response, Sessions, Sliding, Stage, Store, Stream, StreamsError, Table,
+        TestDriver, TimeUnits, Topic, Topology, Tumbling, Windowed, Within,
+    };
+}

@@ -48,7 +48,8 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         parts: impl FnOnce(usize) -> Result<Vec<(i32, Arc<dyn ByteStore>)>, StreamsError>,
     ) -> Result<Self, StreamsError> {
         let name = &store.name;
-        let (at, subtopology) = description.store(name).ok_or_else(|| StreamsError::State(format!("the topology has no store {name:?}")))?;
+        let (at, subtopology) =
+            description.store(name).ok_or_else(|| StreamsError::State(format!("the topology has no store {name:?}")))?;
         let (Some(key), Some(value)) = (store.key.or_else(K::format), store.value.or_else(V::format)) else {
             return Err(StreamsError::State(format!("a query of {name} needs the store's formats: give them with Store::named")));
         };
@@ -158,8 +159,11 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                 if time <= expired || !(first..=last).contains(&start) {
                     return Ok(None);
                 }
-                Ok(reader.decode(partition, &key, &stored)?.map(|Entry { key, value, timestamp, .. }| {
-                    Entry { key: Windowed { key, start, end }, value, timestamp: size_ms.map_or(end, |_| timestamp), partition }
+                Ok(reader.decode(partition, &key, &stored)?.map(|Entry { key, value, timestamp, .. }| Entry {
+                    key: Windowed { key, start, end },
+                    value,
+                    timestamp: size_ms.map_or(end, |_| timestamp),
+                    partition,
                 }))
             };
             all.push(scan(part, self.store, span.clone()).filter_map(move |row| row.and_then(&read).transpose()));

@@ -71,7 +71,10 @@ pub(crate) enum Placement {
     Exact(i32),
     /// By murmur2 of the key without its last `ignored` bytes, which hold a window. A null key goes
     /// to `otherwise`, modulo the number of partitions.
-    ByKey { ignored: usize, otherwise: i32 },
+    ByKey {
+        ignored: usize,
+        otherwise: i32,
+    },
 }
 
 /// A record that a task has written.

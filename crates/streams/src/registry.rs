@@ -23,7 +23,9 @@ impl<T: 'static> Format<T> {
             out.extend(written.bytes);
             Ok(true)
         };
-        Format::with_nulls(write, move |topic, bytes| wait(deserializer.deserialize(topic, &[], bytes)).map_err(Unavailable::new)?.map_err(classify))
+        Format::with_nulls(write, move |topic, bytes| {
+            wait(deserializer.deserialize(topic, &[], bytes)).map_err(Unavailable::new)?.map_err(classify)
+        })
     }
 }
 

@@ -82,7 +82,13 @@ impl<K: Data, V: Data> Topic<Windowed<K>, V> {
 
 impl<K, V> Clone for Topic<K, V> {
     fn clone(&self) -> Self {
-        Topic { name: self.name.clone(), key: self.key.clone(), value: self.value.clone(), shape: self.shape, extractor: self.extractor.clone() }
+        Topic {
+            name: self.name.clone(),
+            key: self.key.clone(),
+            value: self.value.clone(),
+            shape: self.shape,
+            extractor: self.extractor.clone(),
+        }
     }
 }
 

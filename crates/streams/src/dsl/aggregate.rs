@@ -123,7 +123,12 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
 
     /// Starts each key with `initial`, and adds each value to it. Null keys and values are dropped.
     #[doc(alias = "aggregate")]
-    pub fn fold<A: Data>(&self, store: impl Into<Store<K, A>>, initial: A, add: impl Fn(&mut A, &V) + Send + Sync + 'static) -> Table<K, A> {
+    pub fn fold<A: Data>(
+        &self,
+        store: impl Into<Store<K, A>>,
+        initial: A,
+        add: impl Fn(&mut A, &V) + Send + Sync + 'static,
+    ) -> Table<K, A> {
         self.try_fold(store, initial, infallible(add))
     }
 
@@ -261,7 +266,8 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
         let place = format!("the repartition {name}");
         let key = require(&mut builder, self.changes.key.clone().or(store_key), &place);
         let value = Arc::new(require(&mut builder, self.value.clone(), &place));
-        let Repartition { sink, topic, input, node } = Repartition::new(&mut builder, self.changes.node, &repartition_name(name), key.shape, None);
+        let Repartition { sink, topic, input, node } =
+            Repartition::new(&mut builder, self.changes.node, &repartition_name(name), key.shape, None);
         let read = Stream { node, out: Outlet::new(), key: Some(key.clone()), rekeyed: false, ..self.changes.clone() };
         let (key_format, value_format, out) = (key.clone(), value.clone(), read.out.clone());
         builder.inputs[input].source.readers.push(Box::new(move |cx, key, value| {

@@ -55,7 +55,8 @@ impl<'a> Subscription<'a> {
 
     /// Sends Java's `SubscriptionResponseWrapper`.
     fn answer(&self, cx: &mut Cx, answers: &Sink, row: Option<&[u8]>) {
-        let bytes = [&[if self.hash.is_some() { 0 } else { NO_HASH }], self.hash.as_slice().as_flattened(), row.unwrap_or_default()].concat();
+        let bytes =
+            [&[if self.hash.is_some() { 0 } else { NO_HASH }], self.hash.as_slice().as_flattened(), row.unwrap_or_default()].concat();
         answers.send_bytes(cx, self.partition, Some(self.key), Some(&bytes));
     }
 }
@@ -233,15 +234,18 @@ impl<K: Data, V: Data> Table<K, V> {
         let (left_rows, right_rows, place) = (self.for_lookup(), other.for_lookup(), format!("the join {name}"));
         let (left, right, app) = (self.changes.node, other.changes.node, &self.changes.app);
         let mut builder = app.builder();
-        let (left_key, left_value) = (require(&mut builder, self.changes.key.clone(), &place), require(&mut builder, self.value.clone(), &place));
-        let (right_key, right_value) = (require(&mut builder, other.changes.key.clone(), &place), require(&mut builder, other.value.clone(), &place));
+        let (left_key, left_value) =
+            (require(&mut builder, self.changes.key.clone(), &place), require(&mut builder, self.value.clone(), &place));
+        let (right_key, right_value) =
+            (require(&mut builder, other.changes.key.clone(), &place), require(&mut builder, other.value.clone(), &place));
         let subscriptions = Repartition::new(&mut builder, left, &format!("{name}-subscription-registration-topic"), right_key.shape, None);
         let answers = Repartition::new(&mut builder, right, &format!("{name}-subscription-response-topic"), left_key.shape, None);
         builder.nodes[answers.node].writers.push(subscriptions.node);
         builder.copartition(subscriptions.node, right);
         builder.copartition(answers.node, left);
         let store = builder.store(subscriptions.node, &format!("{name}-subscription-store"), StoreKind::KeyValue, 0);
-        let results = Stream { app: app.share(), node: answers.node, out: Outlet::new(), key: Some(left_key.clone()), value: None, rekeyed: false };
+        let results =
+            Stream { app: app.share(), node: answers.node, out: Outlet::new(), key: Some(left_key.clone()), value: None, rekeyed: false };
         let (hash_topic, out) = (format!("{}-vh", subscriptions.topic), results.out.clone());
         let this = Arc::new(Join {
             is_left,
@@ -260,7 +264,10 @@ impl<K: Data, V: Data> Table<K, V> {
             out,
         });
         let [on_subscription, on_answer, on_left] = [(); 3].map(|()| this.clone());
-        builder.inputs[this.subscriptions.input].source.readers.push(Box::new(move |cx, key, value| on_subscription.subscribed(cx, key, value)));
+        builder.inputs[this.subscriptions.input]
+            .source
+            .readers
+            .push(Box::new(move |cx, key, value| on_subscription.subscribed(cx, key, value)));
         builder.inputs[this.answers.input].source.readers.push(Box::new(move |cx, key, value| on_answer.answered(cx, key, value)));
         drop(builder);
         self.changes.out.attach(move |cx, key, change| on_left.left_changed(cx, &key, &change));
@@ -274,7 +281,10 @@ fn murmur3(bytes: &[u8]) -> [u8; 16] {
     const C1: u64 = 0x87c3_7b91_1142_53d5;
     const C2: u64 = 0x4cf5_ad43_2745_937f;
     let mix = |block: u128| {
-        ((block as u64).wrapping_mul(C1).rotate_left(31).wrapping_mul(C2), ((block >> 64) as u64).wrapping_mul(C2).rotate_left(33).wrapping_mul(C1))
+        (
+            (block as u64).wrapping_mul(C1).rotate_left(31).wrapping_mul(C2),
+            ((block >> 64) as u64).wrapping_mul(C2).rotate_left(33).wrapping_mul(C1),
+        )
     };
     let (mut h1, mut h2) = (104_729_u64, 104_729_u64);
     let (blocks, tail) = bytes.as_chunks::<16>();

@@ -177,7 +177,12 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
 
 impl<K: Data, V: Data> WindowStore<K, V> {
     /// The starts and values of the key's windows that start in the range, oldest first.
-    pub fn fetch<A, B>(&self, cx: &mut ProcessorContext<'_, A, B>, key: &K, starts: impl RangeBounds<i64>) -> Result<Vec<(i64, V)>, BoxError> {
+    pub fn fetch<A, B>(
+        &self,
+        cx: &mut ProcessorContext<'_, A, B>,
+        key: &K,
+        starts: impl RangeBounds<i64>,
+    ) -> Result<Vec<(i64, V)>, BoxError> {
         let (rows, (first, last), mut found) = (&self.0.rows, inclusive(&starts), Vec::new());
         let cx = cx.open(rows.store)?;
         let mut cursor = Cursor::new(rows.store, stores::timed_rows(cx, rows.store, &self.0.key(key)?, first, last), false);

@@ -16,7 +16,11 @@ use crate::topology::Builder;
 pub(crate) fn resolve<T: Data>(given: Option<Format<T>>, problem: &mut Option<String>, place: &str) -> Format<T> {
     given.or_else(T::format).unwrap_or_else(|| {
         let name = std::any::type_name::<T>();
-        let cure = if name.contains("Windowed<") { "use Topic::windowed, Topic::sessions or key_format" } else { "use key_format or value_format" };
+        let cure = if name.contains("Windowed<") {
+            "use Topic::windowed, Topic::sessions or key_format"
+        } else {
+            "use key_format or value_format"
+        };
         problem.get_or_insert_with(|| format!("{place} needs a format for {name}; {cure}"));
         Format::new(|_, _, _| Err("no format".into()), |_, _| Err("no format".into()))
     })

@@ -66,7 +66,8 @@ impl Topology {
         let mut builder = self.builder();
         let ((key, value), place) = (topic.formats(Shape::Plain), format!("the topic {}", topic.name()));
         let (key, value) = (require(&mut builder, key, &place), require(&mut builder, value, &place));
-        let input = builder.input(TopicDescription { name: topic.name().to_owned(), internal: false, partitions: None, shape: key.shape }, global);
+        let input =
+            builder.input(TopicDescription { name: topic.name().to_owned(), internal: false, partitions: None, shape: key.shape }, global);
         drop(builder);
         let stream = self.read(input, key, value.clone(), topic.extractor, present);
         Stream { value: format(value), ..stream }
@@ -82,7 +83,8 @@ impl Topology {
     ) -> Stream<K, W> {
         let mut builder = self.builder();
         let input = &mut builder.inputs[input];
-        let stream = Stream { app: self.share(), node: input.node, out: Outlet::new(), key: Some(key.clone()), value: None, rekeyed: false };
+        let stream =
+            Stream { app: self.share(), node: input.node, out: Outlet::new(), key: Some(key.clone()), value: None, rekeyed: false };
         let (out, by_content) = (stream.out.clone(), extractor.is_some());
         let decode = Arc::new(move |record: &RecordContext, key_bytes: Option<&[u8]>, value_bytes: Option<&[u8]>| -> Flow<_> {
             let (key, value) = (key.decode(&record.topic, key_bytes)?, value.decode(&record.topic, value_bytes)?);
@@ -153,7 +155,10 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         self.filter_with_context(move |_, value, _| keep(value).map_err(Into::into))
     }
 
-    pub fn filter_with_context(&self, keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static) -> Stream<K, V> {
+    pub fn filter_with_context(
+        &self,
+        keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static,
+    ) -> Stream<K, V> {
         let child = Stream { value: self.value.clone(), ..self.keyed_child() };
         self.feed(child, move |cx, key, value, out| if keep(&key, &value, &cx.record)? { out.emit(cx, key, value) } else { Ok(()) })
     }
@@ -284,10 +289,13 @@ impl<K: Data, V: Data> Stream<K, V> {
         let mut builder = self.app.builder();
         let shape = self.key.as_ref().map_or(Shape::Plain, |format| format.shape);
         let ((key, value), place) = (topic.formats(shape), format!("the topic {}", topic.name()));
-        let (key, value) = (require(&mut builder, key.or(self.key.clone()), &place), require(&mut builder, value.or(self.value.clone()), &place));
+        let (key, value) =
+            (require(&mut builder, key.or(self.key.clone()), &place), require(&mut builder, value.or(self.value.clone()), &place));
         let topic = TopicDescription { name: topic.name().to_owned(), internal: false, partitions: None, shape: key.shape };
         let sink = Sink::new(&mut builder, self.node, topic);
-        self.out.attach(move |cx, k, v| sink.send(cx, &|topic, out| key.append(topic, &k, out), &|topic, out| value.append(topic, &v, out), true));
+        self.out.attach(move |cx, k, v| {
+            sink.send(cx, &|topic, out| key.append(topic, &k, out), &|topic, out| value.append(topic, &v, out), true)
+        });
     }
 
     /// Sends the records through the topic `APP-NAME-repartition`, so that each is in the partition
@@ -314,7 +322,8 @@ impl<K: Data, V: Data> Stream<K, V> {
         let mut builder = self.app.builder();
         let place = format!("the repartition {name}");
         let (key, value) = (require(&mut builder, self.key.clone(), &place), require(&mut builder, self.value.clone(), &place));
-        let Repartition { sink, input, node, .. } = Repartition::new(&mut builder, self.node, &repartition_name(name), key.shape, partitions);
+        let Repartition { sink, input, node, .. } =
+            Repartition::new(&mut builder, self.node, &repartition_name(name), key.shape, partitions);
         let null_keys = builder.nodes[node].keeps_null_keys.clone();
         drop(builder);
         let read = Stream { value: Some(value.clone()), ..self.app.read(input, key.clone(), value.clone(), None, |value| value) };

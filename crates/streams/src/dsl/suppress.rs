@@ -160,7 +160,9 @@ impl<K: Data, V: Data> Table<K, V> {
         let time = builder.durable(name, "suppression", -1);
         let this = Arc::new(Suppression { rows, buffer, time, wait_ms, early_ms, is_final: end.is_some(), out: changes.out.clone() });
         let (idle, rows, parent) = (this.clone(), this.rows.clone(), self.lookup.clone());
-        builder.waiting.push((changes.node, Waiting { idle_ms: buffer.idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
+        builder
+            .waiting
+            .push((changes.node, Waiting { idle_ms: buffer.idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
         self.changes.out.attach(move |cx, key, change| this.hold(cx, &key, &change, end.map_or(cx.record.timestamp, |end| end(&key))));
         let lookup = move |cx: &mut Cx, key: &K, time| {
             let Some(bytes) = rows.key_bytes(key)? else { return Ok(None) };
@@ -180,7 +182,10 @@ impl<K: Data, V: Data> Table<Windowed<K>, V> {
         if buffer.emits_early || buffer.idle_ms.is_some() {
             self.changes.app.builder().refuse(format!("{name} emits only final results, so its buffer cannot release a row early"));
         } else if self.grace_ms.is_none() {
-            self.changes.app.builder().refuse(format!("{name} does not know when windows close, because no aggregation in windows feeds it"));
+            self.changes
+                .app
+                .builder()
+                .refuse(format!("{name} does not know when windows close, because no aggregation in windows feeds it"));
         }
         let (grace_ms, end_is_outside) = self.grace_ms.unwrap_or_default();
         let early_ms = i64::from(!end_is_outside);

@@ -86,7 +86,8 @@ impl<K: Data, V: Data> TableStore<K, V> {
         let rows = Rows::new(&mut builder, changes.node, store, kind, history_ms);
         let used = Flag::new(true);
         let this = Arc::new(TableStore { rows, out: changes.out.clone(), sends_old: Flag::default(), used: used.clone() });
-        let (spec, flushed, looked_up, sends_old) = (&mut builder.stores[this.rows.store], this.clone(), this.rows.clone(), this.sends_old.clone());
+        let (spec, flushed, looked_up, sends_old) =
+            (&mut builder.stores[this.rows.store], this.clone(), this.rows.clone(), this.sends_old.clone());
         spec.used = used.clone();
         spec.hooks.forward = Some(Box::new(move |cx, key, old, new| {
             let TableStore { rows, out, sends_old, .. } = &*flushed;
@@ -196,7 +197,12 @@ impl Topology {
         self.read_table(topic, store.into(), false).0
     }
 
-    pub(super) fn read_table<K: Data, V: Data>(&self, topic: Topic<K, V>, mut store: Store<K, V>, global: bool) -> (Table<K, V>, Rows<K, V>) {
+    pub(super) fn read_table<K: Data, V: Data>(
+        &self,
+        topic: Topic<K, V>,
+        mut store: Store<K, V>,
+        global: bool,
+    ) -> (Table<K, V>, Rows<K, V>) {
         let (name, by_content) = (topic.name().to_owned(), topic.extractor.is_some());
         let (key, value) = topic.formats(Shape::Plain);
         let reuses_source = std::mem::take(&mut store.options.source_as_changelog);
@@ -262,7 +268,10 @@ impl<K: Data, V: Data> Table<K, V> {
         self.filter_with_context(move |key, value, _| Ok(keep(key, value)))
     }
 
-    pub fn filter_with_context(&self, keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static) -> Table<K, V> {
+    pub fn filter_with_context(
+        &self,
+        keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static,
+    ) -> Table<K, V> {
         let view = move |key: &K, value: V, record: &RecordContext| Ok(keep(key, &value, record)?.then_some(value));
         let table = self.view(Arc::new(view), !self.versioned);
         (table.demand)(Demand::OldIfStored);
@@ -288,7 +297,10 @@ impl<K: Data, V: Data> Table<K, V> {
     /// the change, and a look-up that of the other side with the row's timestamp. To keep what the
     /// context said, follow it with [`materialize`](Self::materialize).
     #[doc(alias = "transformValues")]
-    pub fn map_with_context<W: Data>(&self, map: impl Fn(&K, V, &RecordContext) -> Result<W, BoxError> + Send + Sync + 'static) -> Table<K, W> {
+    pub fn map_with_context<W: Data>(
+        &self,
+        map: impl Fn(&K, V, &RecordContext) -> Result<W, BoxError> + Send + Sync + 'static,
+    ) -> Table<K, W> {
         self.view(Arc::new(move |key, value, record| map(key, value, record).map(present)), false)
     }
 
@@ -315,7 +327,15 @@ impl<K: Data, V: Data> Table<K, V> {
             sends_old.is_set()
         };
         let Table { versioned, grace_ms, .. } = *self;
-        Table { changes, value: None, lookup: Arc::new(lookup), demand: Rc::new(demand), holders: self.holders.clone(), versioned, grace_ms }
+        Table {
+            changes,
+            value: None,
+            lookup: Arc::new(lookup),
+            demand: Rc::new(demand),
+            holders: self.holders.clone(),
+            versioned,
+            grace_ms,
+        }
     }
 
     /// Prepares the table for a join that looks into it.

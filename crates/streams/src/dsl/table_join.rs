@@ -16,7 +16,12 @@ type Join<V, W, R> = Arc<dyn Fn(Option<&V>, Option<&W>) -> Option<R> + Send + Sy
 impl<K: Data, V: Data> Table<K, V> {
     /// Has a row for each key that both tables have. If one table is made from the other's rows, the
     /// join keeps copies of both, in the stores `NAME-left-store` and `NAME-right-store`.
-    pub fn join<W: Data, R: Data>(&self, name: &str, other: &Table<K, W>, join: impl Fn(&V, &W) -> R + Send + Sync + 'static) -> Table<K, R> {
+    pub fn join<W: Data, R: Data>(
+        &self,
+        name: &str,
+        other: &Table<K, W>,
+        join: impl Fn(&V, &W) -> R + Send + Sync + 'static,
+    ) -> Table<K, R> {
         self.join_tables(name, other, [false, false], Arc::new(move |left, right| present(join(left?, right?))))
     }
 
@@ -39,7 +44,8 @@ impl<K: Data, V: Data> Table<K, V> {
         other: &Table<K, W>,
         join: impl Fn(Option<&V>, Option<&W>) -> R + Send + Sync + 'static,
     ) -> Table<K, R> {
-        let join = move |left: Option<&V>, right: Option<&W>| (left.is_some() || right.is_some()).then(|| join(left, right)).and_then(present);
+        let join =
+            move |left: Option<&V>, right: Option<&W>| (left.is_some() || right.is_some()).then(|| join(left, right)).and_then(present);
         self.join_tables(name, other, [true, true], Arc::new(join))
     }
 

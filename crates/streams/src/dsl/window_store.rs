@@ -83,7 +83,8 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
     pub(super) fn add(&self, cx: &mut Cx, record: &Arrival<'_, K, V>, start: i64, was: Option<Blob>, base: Option<(A, i64)>) -> Flow {
         let (sum, timestamp) = base.unzip();
         let compat = cx.settings.compat;
-        let old = if self.sends_old.is_set() { self.aggregator.old(sum.as_ref().filter(|_| compat || was.is_some()), compat) } else { None };
+        let old =
+            if self.sends_old.is_set() { self.aggregator.old(sum.as_ref().filter(|_| compat || was.is_some()), compat) } else { None };
         let change = Change { new: present((self.aggregator.add)(record.key, sum, record.value)?), old, latest: true };
         let row = TimedKey { key: record.bytes, time: start, extra: 0 };
         self.put(cx, record.key, row, was, change, record.timestamp.max(timestamp.unwrap_or(0)))

@@ -169,7 +169,12 @@ impl<K: Data, V: Data> WindowedStream<K, V> {
 
     /// Starts each window with `initial`, and adds each value to it.
     #[doc(alias = "aggregate")]
-    pub fn fold<A: Data>(&self, store: impl Into<Store<K, A>>, initial: A, add: impl Fn(&mut A, &V) + Send + Sync + 'static) -> WindowedTable<K, A> {
+    pub fn fold<A: Data>(
+        &self,
+        store: impl Into<Store<K, A>>,
+        initial: A,
+        add: impl Fn(&mut A, &V) + Send + Sync + 'static,
+    ) -> WindowedTable<K, A> {
         self.try_fold(store, initial, infallible(add))
     }
 
@@ -201,7 +206,11 @@ impl<K: Data, V: Data> SessionStream<K, V> {
             move |sum: &mut V, other: &V| add(sum, other)
         });
         let aggregator = Aggregator::reduce(move |sum, value| add(sum, value));
-        self.0.aggregate(self.0.grouped.with_value_format(store.into()), aggregator, Some(Box::new(move |key, sum, other| merge(key, sum, &other))))
+        self.0.aggregate(
+            self.0.grouped.with_value_format(store.into()),
+            aggregator,
+            Some(Box::new(move |key, sum, other| merge(key, sum, &other))),
+        )
     }
 
     /// For each record, starts with `initial`, merges into it each session that the record touches,
@@ -245,7 +254,12 @@ impl Kind {
 }
 
 impl<K: Data, V: Data> Pending<K, V> {
-    fn aggregate<A: Data>(&self, mut store: Store<K, A>, aggregator: Aggregator<K, V, A>, merge: Option<Merge<K, A>>) -> WindowedTable<K, A> {
+    fn aggregate<A: Data>(
+        &self,
+        mut store: Store<K, A>,
+        aggregator: Aggregator<K, V, A>,
+        merge: Option<Merge<K, A>>,
+    ) -> WindowedTable<K, A> {
         let (input, name, Rules { kind, grace_ms, idle_ms }) = (self.grouped.input(&store), store.name.clone(), self.rules);
         let (store_kind, shape, grace, retention, slack_ms) = match kind {
             Kind::Hopping { size, .. } => (StoreKind::Windows { size_ms: size }, Shape::Time(size), grace_ms, size + grace_ms, 0),
@@ -309,7 +323,9 @@ impl<K: Data, V: Data> Pending<K, V> {
             let taken = match (kind, &merge) {
                 (Kind::Hopping { size, advance }, _) => this.add_to_hopping(cx, &record, size, advance)?,
                 (Kind::Sessions { gap }, Some(merge)) => this.add_to_session(cx, &record, gap, merge)?,
-                (Kind::Sliding { size }, _) if timestamp.saturating_add(size) >= record.close => this.add_to_sliding(cx, &record, size).map(|()| true)?,
+                (Kind::Sliding { size }, _) if timestamp.saturating_add(size) >= record.close => {
+                    this.add_to_sliding(cx, &record, size).map(|()| true)?
+                }
                 _ => false,
             };
             if !taken {

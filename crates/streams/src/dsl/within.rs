@@ -139,7 +139,8 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         let row = loop {
             let sequence = cx.state.raise(this.sequence, cx.state.register(this.sequence) + 1) & i64::from(i32::MAX);
             let row = TimedKey { key: &bytes[..], time: timestamp, extra: sequence };
-            if timestamp > cx.state.register(cx.description.stores[this.rows.store].time) || cx.get(this.rows.store, &row.row())?.is_none() {
+            if timestamp > cx.state.register(cx.description.stores[this.rows.store].time) || cx.get(this.rows.store, &row.row())?.is_none()
+            {
                 break row;
             }
         };
@@ -332,7 +333,8 @@ impl<K: Data, V: Data> Stream<K, V> {
         let [left_name, right_name, unmatched_name] = store_names.unwrap_or_else(|| {
             let outer = |is_outer| if is_outer { "outer-" } else { "" };
             let kind = if alone[1] { "outer" } else { "left" };
-            [format!("{}this", outer(alone[1])), format!("{}other", outer(alone[0])), format!("{kind}-shared")].map(|part| format!("{name}-{part}-join-store"))
+            [format!("{}this", outer(alone[1])), format!("{}other", outer(alone[0])), format!("{kind}-shared")]
+                .map(|part| format!("{name}-{part}-join-store"))
         });
         let mut builder = self.app.builder();
         builder.copartition(left.node, right.node);
@@ -350,8 +352,22 @@ impl<K: Data, V: Data> Stream<K, V> {
         let mut registers = |name: &str| (builder.durable(name, "sequence", 0), builder.volatile(0));
         let ((left_sequence, left_oldest), (right_sequence, right_oldest)) = (registers(&left_name), registers(&right_name));
         let this = Arc::new(Join {
-            left: Side { rows: left_rows, is_left: true, alone: alone[0], ahead_ms: after_ms, sequence: left_sequence, oldest: left_oldest },
-            right: Side { rows: right_rows, is_left: false, alone: alone[1], ahead_ms: before_ms, sequence: right_sequence, oldest: right_oldest },
+            left: Side {
+                rows: left_rows,
+                is_left: true,
+                alone: alone[0],
+                ahead_ms: after_ms,
+                sequence: left_sequence,
+                oldest: left_oldest,
+            },
+            right: Side {
+                rows: right_rows,
+                is_left: false,
+                alone: alone[1],
+                ahead_ms: before_ms,
+                sequence: right_sequence,
+                oldest: right_oldest,
+            },
             join,
             grace_ms,
             unmatched: (alone[0] && !eager).then(|| builder.store(node, &unmatched_name, StoreKind::Unmatched, 0)),
@@ -364,7 +380,9 @@ impl<K: Data, V: Data> Stream<K, V> {
         left.out.attach(move |cx, key, value| {
             on_left.arrive(cx, (&on_left.left, &on_left.right), key, value, |left, right| (on_left.join)(Some(left), right))
         });
-        right.out.attach(move |cx, key, value| this.arrive(cx, (&this.right, &this.left), key, value, |right, left| (this.join)(left, Some(right))));
+        right.out.attach(move |cx, key, value| {
+            this.arrive(cx, (&this.right, &this.left), key, value, |right, left| (this.join)(left, Some(right)))
+        });
         joined
     }
 }
