@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_sql::{Incident, PersistentQuery, ProcessingLog};
 use ottla_streams::{RawRecord, TestDriver};
-use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::clock::SystemClock;
 
 use crate::records::Raw;
 

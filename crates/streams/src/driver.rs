@@ -1,5 +1,7 @@
 //! Runs a topology in a test, without brokers, threads or files.
 
+mod upgrade;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,0 +1,35 @@
+//! Lets a test change its topology, as a new release of an application does.
+
+use std::collections::HashMap;
+
+use super::{Queue, TestDriver};
+use crate::error::StreamsError;
+use crate::topology::Topology;
+
+impl TestDriver {
+    /// Commits, and goes on with another topology. Its stores are restored from the changelogs of
+    /// their names, and it reads each topic from where the old one has stopped.
+    pub fn upgrade(&mut self, topology: impl FnOnce(&Topology)) -> Result<(), StreamsError> {
+        self.commit()?;
+        let plan = Topology::build(&self.plan.description.application_id, topology)?;
+        let places: Vec<_> = self.queues.iter().map(|queue| self.place_of(queue)).collect();
+        let mut old: HashMap<_, _> = places.into_iter().zip(self.queues.drain(..)).collect();
+        self.plan = plan;
+        self.slots.clear();
+        self.topics.values_mut().for_each(|log| log.queues = None);
+        self.guarded(|driver| {
+            for at in 0..driver.queues.len() {
+                if let Some(Queue { records, committed, .. }) = old.remove(&driver.place_of(&driver.queues[at])) {
+                    (driver.queues[at].records, driver.queues[at].committed) = (records, committed);
+                }
+            }
+            driver.restart()
+        })
+    }
+
+    /// The topic and the partition of a queue.
+    fn place_of(&self, queue: &Queue) -> (String, i32) {
+        let slot = &self.slots[queue.task];
+        (self.plan.description.subtopologies[slot.subtopology].inputs[queue.input].name.clone(), slot.partition)
+    }
+}
