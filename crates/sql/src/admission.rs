@@ -1,0 +1,204 @@
+//! What only the server that takes a statement does: it asks the registry and the cluster, and checks its own switches.
+
+use ottla_sql_formats::{FormatSpec, Inferred, Part, SchemaRegistry, Wrapping, infer, schema_of, subject};
+use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind, Statement, TableElement};
+use ottla_sql_language::{Column, Namespace, SqlError, SqlResult};
+
+use crate::command::{Facts, SchemaFacts};
+use crate::plan::{Effects, Plan, Registration};
+use crate::command::{Command, VERSION};
+use crate::source::Source;
+use crate::statements::change::{Change, Situation};
+use crate::statements::create::{required_topic, stated_columns, stated_format};
+use crate::statements::upgrade::lost;
+use crate::statements::with_clause::{WithClause, of_part};
+use crate::statements::{command_id, decide};
+use crate::switches;
+use crate::topic_settings::{self, Wanted};
+use crate::topics::{Topics, existing};
+use crate::wording::{commas, refuse};
+
+const PARTS: [Part; 2] = [Part::Key, Part::Value];
+
+/// The registered schemas of the key and the value, where the statement takes its columns from them or names them.
+type Schemas = [Option<Inferred>; 2];
+
+/// Checks a statement. `situation` has the text as it was given, and no facts yet.
+pub(crate) fn admit(statement: &Statement, situation: Situation<'_>, topics: &dyn Topics) -> SqlResult<(Plan, Change)> {
+    switches::check_statement(statement, situation.settings, situation.catalog)?;
+    let schemas = look_up(statement, situation)?;
+    let facts = facts(statement, &schemas)?;
+    let change = decide(statement, Situation { facts: &facts, ..situation })?;
+    let (effects, completed) = effects(statement, &change, &schemas, situation, topics).map_err(|error| error.at(change.place))?;
+    let command = Command {
+        id: command_id(statement),
+        statement: completed.map_or_else(|| situation.statement.to_owned(), |completed| format!("{completed};")),
+        version: VERSION,
+        text: situation.statement.to_owned(),
+        overrides: situation.overrides.clone(),
+        settings: situation.settings.kept(),
+        facts,
+    };
+    let (warnings, registry) = (change.warnings.clone(), situation.registry.clone());
+    Ok((Plan { command, warnings, is_needless: change.is_needless, effects, registry, place: change.place }, change))
+}
+
+fn registry<'a>(situation: Situation<'a>, topic: &str, spec: &FormatSpec) -> SqlResult<&'a dyn SchemaRegistry> {
+    let missing = || SqlError::new(format!("Cannot create topic '{topic}' with format {} without configuring 'ksql.schema.registry.url'", spec.format));
+    situation.registry.as_deref().ok_or_else(missing)
+}
+
+fn part_of(source: &Source, part: Part) -> (&FormatSpec, Vec<Column>) {
+    match part {
+        Part::Key => (&source.key_format, source.schema.key().cloned().collect()),
+        _ => (&source.value_format, source.schema.value().cloned().collect()),
+    }
+}
+
+fn look_up(statement: &Statement, situation: Situation<'_>) -> SqlResult<Schemas> {
+    let mut schemas = Schemas::default();
+    match statement {
+        Statement::CreateSource(create) if create.or_replace || !situation.catalog.metastore.sources.contains_key(&create.name.name) => {
+            for (part, schema) in PARTS.into_iter().zip(&mut schemas) {
+                *schema = columns_from_registry(create, part, situation).map_err(|error| error.at(create.name.place))?;
+            }
+        }
+        Statement::CreateAsSelect(create) if PARTS.iter().any(|part| create.properties.get(&of_part(*part, "SCHEMA_ID")).is_some()) => {
+            let Some(sink) = decide(statement, situation)?.put else { return Ok(schemas) };
+            let with = WithClause::of_create(&create.properties, false)?;
+            for (part, schema) in PARTS.into_iter().zip(&mut schemas) {
+                let place = with.place(&of_part(part, "SCHEMA_ID"));
+                *schema = named_schema(&sink, part, with.topic()?, situation).map_err(|error| error.at(place))?;
+            }
+        }
+        _ => {}
+    }
+    Ok(schemas)
+}
+
+fn columns_from_registry(create: &CreateSource, part: Part, situation: Situation<'_>) -> SqlResult<Option<Inferred>> {
+    let with = WithClause::of_create(&create.properties, true)?;
+    let (topic, spec) = (required_topic(create, with)?, stated_format(create, with, part, situation.settings)?);
+    let namespace = if part == Part::Key { Namespace::Key } else { Namespace::Value };
+    let is_stated = stated_columns(create).columns.iter().any(|column| column.namespace == namespace);
+    if is_stated && spec.schema_id().is_some() {
+        let name = of_part(part, "SCHEMA_ID");
+        return refuse(with.place(&name), format!("Table elements and {name} cannot both exist for create statement."));
+    }
+    if is_stated || !spec.format.uses_registry() {
+        return Ok(None);
+    }
+    let spec = spec.with_wrapping(with.wraps()?.filter(|_| part == Part::Value).map(Wrapping::of));
+    let inferred = infer(registry(situation, topic, &spec)?, Some(topic), part, &spec)?;
+    if with.schema_name(part)?.is_none() {
+        inferred.require_one_definition(part)?;
+    }
+    Ok(Some(inferred))
+}
+
+/// The schema by whose id a query is to write, which must begin with the query's columns.
+fn named_schema(sink: &Source, part: Part, topic: Option<&str>, situation: Situation<'_>) -> SqlResult<Option<Inferred>> {
+    let (spec, columns) = part_of(sink, part);
+    if spec.schema_id().is_none() {
+        return Ok(None);
+    }
+    let inferred = infer(registry(situation, &sink.topic, spec)?, topic, part, spec)?;
+    let lost = commas(lost(columns.iter(), inferred.columns.iter()));
+    if !lost.is_empty() {
+        let (part, registered) = (part.name(), commas(&inferred.columns));
+        return Err(SqlError::new(format!("The following {part} columns are changed, missing or reordered: [{lost}]. Schema from schema registry is [{registered}]")));
+    }
+    Ok(Some(inferred))
+}
+
+fn facts(statement: &Statement, schemas: &Schemas) -> SqlResult<Facts> {
+    let with = match statement {
+        Statement::CreateSource(create) => WithClause::of_create(&create.properties, true)?,
+        Statement::CreateAsSelect(create) => WithClause::of_create(&create.properties, false)?,
+        _ => return Ok(Facts::default()),
+    };
+    let of = |part: Part, schema: &Option<Inferred>| -> SqlResult<Option<SchemaFacts>> {
+        let Some(schema) = schema else { return Ok(None) };
+        let takes_name = with.has(&of_part(part, "SCHEMA_ID")) && with.schema_name(part)?.is_none();
+        let columns = schema.columns.iter().map(|column| (column.name.to_string(), column.sql_type.to_string())).collect();
+        Ok(Some(SchemaFacts { columns, full_name: schema.name.clone().filter(|_| takes_name) }))
+    };
+    Ok(Facts { key: of(Part::Key, &schemas[0])?, value: of(Part::Value, &schemas[1])? })
+}
+
+/// Returns what the statement does outside, and the statement with all that was filled in.
+fn effects(statement: &Statement, change: &Change, schemas: &Schemas, situation: Situation<'_>, topics: &dyn Topics) -> SqlResult<(Effects, Option<Statement>)> {
+    let mut effects = Effects::default();
+    if let Some(query) = change.started.as_ref().filter(|query| query.sink.is_some()) {
+        query.sources.iter().try_for_each(|source| existing(topics, &source.topic).map(drop))?;
+        change.copartitioned.iter().try_for_each(|pair| pair.check(topics))?;
+        query.sink.iter().try_for_each(|sink| switches::check_writable(&sink.topic, "Cannot write to", situation.settings))?;
+    }
+    let mut completed = statement.clone();
+    match (&mut completed, &change.put, &change.dropped) {
+        (Statement::CreateSource(create), Some(source), _) => {
+            let wanted = Wanted::of(WithClause::of_create(&create.properties, true)?, source, None)?;
+            effects.new_topic = topic_settings::for_declared(create, wanted, topics)?;
+            effects.registrations = registrations(source, schemas, situation)?;
+            complete(create, source);
+        }
+        (Statement::CreateAsSelect(create), Some(source), _) => {
+            let wanted = Wanted::of(WithClause::of_create(&create.properties, false)?, source, create.query.window.as_ref())?;
+            let origin = change.started.as_ref().map_or(&source.topic, |query| &query.sources[0].topic);
+            effects.new_topic = topic_settings::for_derived(&mut create.properties, wanted, origin, situation.settings, topics)?;
+            effects.registrations = registrations(source, schemas, situation)?;
+        }
+        (Statement::InsertInto(_), ..) => {
+            change.started.iter().flat_map(|query| &query.sink).try_for_each(|sink| existing(topics, &sink.topic).map(drop))?;
+            return Ok((effects, None));
+        }
+        (Statement::DropSource { delete_topic: true, .. }, _, Some(source)) => {
+            switches::check_writable(&source.topic, "Cannot delete", situation.settings)?;
+            let parts = PARTS.into_iter().filter(|part| part_of(source, *part).0.format.uses_registry()).collect();
+            effects.deletion = Some((source.topic.clone(), parts));
+            return Ok((effects, None));
+        }
+        _ => return Ok((effects, None)),
+    }
+    Ok((effects, Some(completed)))
+}
+
+/// A query registers the schemas that it writes. A source on a topic only registers those that are missing.
+fn registrations(source: &Source, schemas: &Schemas, situation: Situation<'_>) -> SqlResult<Vec<Registration>> {
+    let mut registrations = Vec::new();
+    for (part, inferred) in PARTS.into_iter().zip(schemas) {
+        let (spec, columns) = part_of(source, part);
+        if !spec.format.uses_registry() {
+            continue;
+        }
+        let subject = subject(&source.topic, part);
+        let latest = registry(situation, &source.topic, spec)?.latest(&subject);
+        let is_new_subject = latest.map_err(|error| SqlError::new(format!("Could not get latest schema for subject {subject}: {error}")))?.is_none();
+        let schema = match inferred {
+            Some(inferred) if spec.schema_id().is_some() => Some(inferred.stored.schema.clone()),
+            _ if source.is_derived || is_new_subject => schema_of(spec, &columns).map_err(|error| error.prefixed("Could not register schema for topic: "))?,
+            _ => None,
+        };
+        registrations.extend(schema.map(|schema| Registration { topic: source.topic.clone(), part, schema, id: spec.schema_id(), is_new_subject }));
+    }
+    Ok(registrations)
+}
+
+/// Writes the inferred columns and the default formats into the statement.
+fn complete(create: &mut CreateSource, source: &Source) {
+    let element = |column: &Column| {
+        let constraint = match &column.namespace {
+            Namespace::Key => Some(if source.kind == SourceKind::Table { Constraint::PrimaryKey } else { Constraint::Key }),
+            Namespace::Value => None,
+            Namespace::Headers(key) => Some(key.clone().map_or(Constraint::Headers, Constraint::Header)),
+        };
+        TableElement { name: Identifier::new(column.name.clone()), sql_type: column.sql_type.clone(), constraint }
+    };
+    create.elements = source.schema.columns.iter().map(element).collect();
+    if create.properties.get("FORMAT").is_none() {
+        for part in PARTS {
+            create.properties.set(&of_part(part, "FORMAT"), part_of(source, part).0.format.name());
+        }
+    }
+    create.properties.set("CLEANUP_POLICY", topic_settings::cleanup_policy(source));
+}

@@ -1,0 +1,112 @@
+//! Checks the ON clauses, and orders their sides so that each join adds one source on the right.
+
+use ottla_sql_language::ast::{ComparisonOperator, Expr, ExprKind, Join, JoinKind, Within};
+use ottla_sql_language::{Place, SqlResult, quoted};
+
+use super::scope::{Aliased, Extras, Scope};
+use crate::source::WindowType;
+use crate::wording::refuse;
+
+/// The join of all earlier sources with the next one. Its expressions are qualified.
+pub(crate) struct JoinInfo {
+    pub(crate) kind: JoinKind,
+    pub(crate) within: Option<Within>,
+    /// The earlier source that the condition names, as a position in the scope.
+    pub(crate) left_source: usize,
+    pub(crate) left: Expr,
+    pub(crate) right: Expr,
+    /// Whether the text has the new source's expression first.
+    pub(crate) flipped: bool,
+    pub(crate) place: Place,
+    pub(crate) condition: Place,
+}
+
+impl JoinInfo {
+    /// Two things that belong to the left and the right side, in the order of the text.
+    pub(crate) fn as_written<T>(&self, left: T, right: T) -> (T, T) {
+        if self.flipped { (right, left) } else { (left, right) }
+    }
+
+    pub(crate) fn condition_text(&self) -> String {
+        let (first, second) = self.as_written(&self.left, &self.right);
+        format!("{first} = {second}")
+    }
+}
+
+/// Checks the join that adds the source at position `added` of the scope.
+pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<JoinInfo> {
+    let on = scope.qualify(&join.on)?;
+    let is_equality = |side: &Expr| matches!(side.kind, ExprKind::Comparison { operator: ComparisonOperator::Equal, .. });
+    let (first, second) = match &on.kind {
+        ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right } => (&**left, &**right),
+        ExprKind::Comparison { .. } => return refuse(on.place, "Only equality join criteria is supported."),
+        ExprKind::Logical { left, right, .. } if is_equality(left) && is_equality(right) => {
+            return refuse(on.place, format!("Invalid join condition: joins on multiple conditions are not yet supported. Got {on}."));
+        }
+        _ => return refuse(on.place, format!("Unsupported join expression: {on}")),
+    };
+    scope.check(&on, "JOIN ON", Extras::default())?;
+    let (first_source, second_source) = (only_source(first, &on, scope)?, only_source(second, &on, scope)?);
+    let alias = |index: usize| quoted(&scope.sources[index].alias);
+    if first_source == second_source {
+        let name = alias(first_source);
+        let rule = "Each side of the join must reference exactly one source and not the same source.";
+        return refuse(on.place, format!("{rule} Left side references {name} and right references {name}"));
+    }
+    if first_source.max(second_source) > added {
+        let later = alias(first_source.max(second_source));
+        return refuse(on.place, format!("A join criteria can only reference sources that are joined by then, and {later} is joined later."));
+    }
+    check_windows(&scope.sources[first_source], &scope.sources[second_source], on.place)?;
+    if first_source != added && second_source != added {
+        let (expected, right, left) = (alias(added), alias(second_source), alias(first_source));
+        return refuse(
+            on.place,
+            format!(
+                "A join criteria is expected to reference the source ({expected}) in the FROM clause, \
+                 instead the right source references {right} and the left source references {left}"
+            ),
+        );
+    }
+    let flipped = first_source == added;
+    let (left, right) = if flipped { (second.clone(), first.clone()) } else { (first.clone(), second.clone()) };
+    let left_source = first_source.min(second_source);
+    Ok(JoinInfo { kind: join.kind, within: join.within, left_source, left, right, flipped, place: join.at.0, condition: on.place })
+}
+
+fn only_source(side: &Expr, on: &Expr, scope: &Scope) -> SqlResult<usize> {
+    let mut sources = side.walk().filter_map(|node| match &node.kind {
+        ExprKind::Column { source: Some(alias), .. } => scope.position(alias),
+        _ => None,
+    });
+    match sources.next() {
+        Some(first) if sources.all(|other| other == first) => Ok(first),
+        _ => refuse(
+            side.place,
+            format!(
+                "Invalid comparison expression '{side}' in join '{on}'. \
+                 Each side of the join comparision must contain references from exactly one source."
+            ),
+        ),
+    }
+}
+
+fn check_windows(left: &Aliased, right: &Aliased, place: Place) -> SqlResult<()> {
+    match (left.source.window.map(|window| window.kind), right.source.window.map(|window| window.kind)) {
+        (None, None) => Ok(()),
+        (Some(a), Some(b)) if (a == WindowType::Session) == (b == WindowType::Session) => Ok(()),
+        (Some(a), Some(b)) => refuse(
+            place,
+            format!(
+                "Incompatible windowed sources.\nLeft source: {a}\nRight source: {b}\n\
+                 Session windowed sources can only be joined to other session windowed sources, and may still not result in expected \
+                 behaviour as session bounds must be an exact match for the join to work\n\
+                 Hopping and tumbling windowed sources can only be joined to other hopping and tumbling windowed sources"
+            ),
+        ),
+        (a, b) => {
+            let line = |side: &Aliased, kind: Option<WindowType>| format!("{} is {} windowed", quoted(&side.alias), kind.map_or("not", WindowType::name));
+            refuse(place, format!("Can not join windowed source to non-windowed source.\n{}\n{}", line(left, a), line(right, b)))
+        }
+    }
+}

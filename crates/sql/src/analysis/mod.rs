@@ -1,0 +1,190 @@
+//! Resolves the names of a query, and refuses clauses that cannot stand together.
+
+pub(crate) mod joins;
+pub(crate) mod scope;
+
+use ottla_sql_functions::{FunctionKind, function};
+use ottla_sql_language::ast::{Emit, Expr, ExprKind, Query, SelectItem, SourceKind, Window};
+use ottla_sql_language::{Name, Place, SqlResult, is_system_column};
+
+use self::joins::JoinInfo;
+use self::scope::{Extras, Scope, column_name};
+use crate::aliases::{Aliases, joined};
+use crate::metastore::Metastore;
+use crate::wording::{commas, placed, refuse};
+
+/// What a query is planned for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Persistent,
+    Push,
+    Pull,
+    /// The shell's answer from all that the topics hold now.
+    OneOff,
+}
+
+impl Purpose {
+    pub(crate) fn ends(self) -> bool {
+        matches!(self, Purpose::Pull | Purpose::OneOff)
+    }
+}
+
+/// An entry of SELECT.
+pub(crate) enum Item {
+    /// The columns of the source at this position of the scope, or of all.
+    All(Option<usize>, Place),
+    Fields(Expr),
+    Single(Expr, Name),
+}
+
+/// A query whose columns all exist. Every expression is qualified.
+pub(crate) struct Analysis {
+    pub(crate) scope: Scope,
+    pub(crate) joins: Vec<JoinInfo>,
+    pub(crate) items: Vec<Item>,
+    pub(crate) filter: Option<Expr>,
+    pub(crate) group_by: Vec<Expr>,
+    pub(crate) partition_by: Vec<Expr>,
+    pub(crate) having: Option<Expr>,
+    pub(crate) window: Option<Window>,
+    pub(crate) is_final: bool,
+    /// Whether it has GROUP BY or calls an aggregate function; without GROUP BY all rows are one group.
+    pub(crate) is_aggregation: bool,
+    pub(crate) place: Place,
+}
+
+impl Analysis {
+    pub(crate) fn of(query: &Query, purpose: Purpose, metastore: &Metastore) -> SqlResult<Analysis> {
+        let is_persistent = purpose == Purpose::Persistent;
+        let scope = Scope::of(query, metastore)?;
+        let items = items(query, &scope)?;
+        let qualified = |expressions: &[Expr]| expressions.iter().map(|expression| scope.qualify(expression)).collect::<SqlResult<Vec<_>>>();
+        let mut analysis = Analysis {
+            filter: qualified(query.filter.as_slice())?.pop(),
+            group_by: qualified(&query.group_by)?,
+            partition_by: qualified(&query.partition_by)?,
+            having: qualified(query.having.as_slice())?.pop(),
+            joins: query.joins.iter().enumerate().map(|(index, join)| joins::analyze(join, index + 1, &scope)).collect::<SqlResult<_>>()?,
+            window: query.window.clone(),
+            is_final: query.emit == Some(Emit::Final),
+            is_aggregation: !query.group_by.is_empty(),
+            place: query.at.0,
+            items,
+            scope,
+        };
+        let calls_aggregate = analysis.singles().any(|(expression, _)| expression.walk().any(|node| is_call_of(node, FunctionKind::Aggregate)));
+        analysis.is_aggregation |= calls_aggregate;
+        for (expression, alias) in analysis.singles() {
+            check_alias(expression, alias, is_persistent)?;
+            analysis.check_table_functions(expression, None)?;
+        }
+        analysis.check_columns()?;
+        if purpose != Purpose::OneOff {
+            analysis.check_value_formats()?;
+        }
+        if is_persistent && analysis.scope.sources.iter().any(|aliased| aliased.source.kind == SourceKind::Table && aliased.source.window.is_some()) {
+            return refuse(query.from.source.place, "KSQL does not support persistent queries on windowed tables.");
+        }
+        Ok(analysis)
+    }
+
+    pub(crate) fn singles(&self) -> impl Iterator<Item = (&Expr, &Name)> {
+        self.items.iter().filter_map(|item| if let Item::Single(expression, alias) = item { Some((expression, alias)) } else { None })
+    }
+
+    fn check_columns(&self) -> SqlResult<()> {
+        let extras = Extras { window_bounds: self.window.is_some(), synthetic_key: false };
+        for (clause, expressions) in
+            [("WHERE", self.filter.as_slice()), ("GROUP BY", &self.group_by), ("PARTITION BY", &self.partition_by), ("HAVING", self.having.as_slice())]
+        {
+            expressions.iter().try_for_each(|expression| self.scope.check(expression, clause, extras))?;
+        }
+        self.items.iter().try_for_each(|item| match item {
+            Item::Single(expression, _) | Item::Fields(expression) => {
+                self.scope.check(expression, "SELECT", Extras { synthetic_key: self.group_by.is_empty(), ..extras })
+            }
+            Item::All(..) => Ok(()),
+        })
+    }
+
+    fn check_table_functions(&self, expression: &Expr, mut outer: Option<Name>) -> SqlResult<()> {
+        let place = expression.place;
+        match &expression.kind {
+            ExprKind::Case { .. } if !self.is_aggregation && expression.walk().any(|node| is_call_of(node, FunctionKind::Table)) => {
+                return refuse(place, format!("Table functions cannot be used in CASE: {expression}"));
+            }
+            ExprKind::Call { name, .. } if is_call_of(expression, FunctionKind::Table) => {
+                if let Some(outer) = outer {
+                    return refuse(place, format!("Table functions cannot be nested: `{outer}`(`{name}`())"));
+                }
+                if self.is_aggregation {
+                    return refuse(place, "Table functions cannot be used with aggregations.");
+                }
+                if self.scope.first().source.kind == SourceKind::Table {
+                    return refuse(place, "Table source is not supported with table functions");
+                }
+                outer = Some(name.clone());
+            }
+            _ => {}
+        }
+        expression.children().into_iter().try_for_each(|child| self.check_table_functions(child, outer.clone()))
+    }
+
+    /// Internal topics have the value format of their source, and KAFKA cannot hold a whole row.
+    fn check_value_formats(&self) -> SqlResult<()> {
+        let names = commas(self.scope.sources.iter().filter(|aliased| aliased.source.has_kafka_value()).map(|aliased| &aliased.alias));
+        let clause = match () {
+            () if names.is_empty() => return Ok(()),
+            () if self.scope.is_join() => "JOIN",
+            () if self.is_aggregation => "GROUP BY",
+            () => return Ok(()),
+        };
+        refuse(
+            self.place,
+            format!(
+                "Source(s) {names} are using the 'KAFKA' value format. This format does not yet support {clause}.\n\
+                 Copy the rows into another format first: CREATE STREAM copy WITH (VALUE_FORMAT='JSON') AS SELECT * FROM …;"
+            ),
+        )
+    }
+}
+
+pub(crate) fn is_call_of(expression: &Expr, kind: FunctionKind) -> bool {
+    matches!(&expression.kind, ExprKind::Call { name, .. } if function(name).is_some_and(|function| function.kind == kind))
+}
+
+fn items(query: &Query, scope: &Scope) -> SqlResult<Vec<Item>> {
+    let mut aliases = Aliases::avoiding(scope.sources.iter().flat_map(|aliased| &aliased.source.schema.columns));
+    let mut item = |item: &SelectItem| match item {
+        SelectItem::All { source: None, at } => Ok(Item::All(None, at.0)),
+        SelectItem::All { source: Some(source), at } => match scope.position(&source.name) {
+            Some(position) => Ok(Item::All(Some(position), at.0)),
+            None => Err(placed(source.place, format!("'{}' is not a valid stream/table name or alias.", source.name))),
+        },
+        SelectItem::StructAll { base } => Ok(Item::Fields(scope.qualify(base)?)),
+        SelectItem::Single { expression, alias } => {
+            let expression = scope.qualify(expression)?;
+            let alias = match (alias, &expression.kind) {
+                (Some(alias), _) => alias.name.clone(),
+                (None, ExprKind::Column { source: Some(source), name }) if scope.is_shared(name) => joined(source, name),
+                (None, ExprKind::Column { name, .. }) => name.clone(),
+                (None, _) => aliases.of(&expression),
+            };
+            Ok(Item::Single(expression, alias))
+        }
+    };
+    query.select.iter().map(&mut item).collect()
+}
+
+fn check_alias(expression: &Expr, alias: &str, is_persistent: bool) -> SqlResult<()> {
+    let reserved = alias.to_ascii_uppercase();
+    if !is_system_column(&reserved) {
+        Ok(())
+    } else if !column_name(expression).is_some_and(|name| name.eq_ignore_ascii_case(alias)) {
+        refuse(expression.place, format!("`{reserved}` is a reserved column name. You cannot use it as an alias for a column."))
+    } else if is_persistent {
+        refuse(expression.place, format!("Reserved column name in select: `{reserved}`. Please remove or alias the column."))
+    } else {
+        Ok(())
+    }
+}

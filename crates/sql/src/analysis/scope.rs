@@ -1,0 +1,186 @@
+//! The sources of a query, and which of them each column belongs to.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use ottla_sql_language::ast::{Expr, ExprKind, Query};
+use ottla_sql_language::{Name, SqlError, SqlResult, is_pseudo_column, is_window_bound};
+
+use crate::aliases::{SYNTHETIC_KEY, joined};
+use crate::metastore::Metastore;
+use crate::source::Source;
+use crate::wording::{placed, refuse, series};
+
+/// The most sources of one query. Plans are walked by recursion, and each join is a few levels.
+pub const MAX_SOURCES: usize = 32;
+
+/// A source under the name that the query gives it.
+#[derive(Clone)]
+pub(crate) struct Aliased {
+    pub(crate) alias: Name,
+    pub(crate) source: Arc<Source>,
+    columns: HashSet<Name>,
+}
+
+impl Aliased {
+    fn has(&self, column: &str) -> bool {
+        is_pseudo_column(column) || (self.source.window.is_some() && is_window_bound(column)) || self.columns.contains(column)
+    }
+}
+
+/// The sources in the order of the text. The first is that of FROM.
+pub(crate) struct Scope {
+    pub(crate) sources: Vec<Aliased>,
+}
+
+impl Scope {
+    pub(crate) fn of(query: &Query, metastore: &Metastore) -> SqlResult<Scope> {
+        let mut sources: Vec<Aliased> = Vec::new();
+        for relation in std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation)) {
+            let (name, place) = (&relation.source.name, relation.source.place);
+            let Some(source) = metastore.sources.get(name) else {
+                return refuse(place, format!("{name} does not exist.{}", metastore.did_you_mean(name, None)));
+            };
+            if sources.len() == MAX_SOURCES {
+                return refuse(place, format!("A query can join at most {MAX_SOURCES} sources. Split it into two queries."));
+            }
+            if sources.iter().any(|earlier| earlier.source.name == *name) {
+                return match sources.len() {
+                    1 => refuse(place, format!("Can not join '{name}' to '{name}': self joins are not yet supported.")),
+                    _ => refuse(place, format!("N-way joins do not support multiple occurrences of the same source. Source: '{name}'.")),
+                };
+            }
+            let alias = relation.alias.name.clone();
+            if sources.iter().any(|earlier| earlier.alias == alias) {
+                return refuse(relation.alias.place, format!("Two sources have the alias '{alias}'. Give each its own."));
+            }
+            let columns = source.schema.columns.iter().map(|column| column.name.clone()).collect();
+            sources.push(Aliased { alias, source: source.clone(), columns });
+        }
+        let scope = Scope { sources };
+        scope.check_joined_names(query)?;
+        Ok(scope)
+    }
+
+    /// `A.B_C` and `A_B.C` would be one column inside a join.
+    fn check_joined_names(&self, query: &Query) -> SqlResult<()> {
+        let mut seen = HashMap::new();
+        for aliased in self.sources.iter().filter(|_| self.is_join()) {
+            for column in &aliased.source.schema.columns {
+                if let Some(other) = seen.insert(joined(&aliased.alias, &column.name), &aliased.alias) {
+                    let name = joined(&aliased.alias, &column.name);
+                    let message = format!("A column of {other} and one of {} would both be called {name}. Give one of them another alias.", aliased.alias);
+                    return refuse(query.from.alias.place, message);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_join(&self) -> bool {
+        self.sources.len() > 1
+    }
+
+    pub(crate) fn first(&self) -> &Aliased {
+        &self.sources[0]
+    }
+
+    pub(crate) fn position(&self, alias: &str) -> Option<usize> {
+        self.sources.iter().position(|aliased| &*aliased.alias == alias)
+    }
+
+    /// Whether a result needs the source's name to tell this column from another.
+    pub(crate) fn is_shared(&self, column: &str) -> bool {
+        self.is_join() && (is_pseudo_column(column) || self.sources.iter().filter(|aliased| aliased.columns.contains(column)).count() > 1)
+    }
+
+    /// Gives each column its source. A column that no source has stays as it is, for [`Scope::check`].
+    pub(crate) fn qualify(&self, expression: &Expr) -> SqlResult<Expr> {
+        self.check_lambdas(expression, &mut Vec::new())?;
+        expression.rewrite(&mut |node| {
+            let ExprKind::Column { source: None, name } = &node.kind else { return Ok(None) };
+            let mut owners: Vec<_> = self.sources.iter().filter(|aliased| aliased.has(name)).map(|aliased| &aliased.alias).collect();
+            if owners.len() > 1 {
+                owners.sort();
+                let choices = series(owners.iter().map(|owner| format!("{owner}.{name}")), "or");
+                let error = placed(node.place, format!("Column '{name}' is ambiguous. Could be {choices}."));
+                return Err(error.prefixed("Exception while preparing statement: "));
+            }
+            Ok(owners.pop().map(|owner| Expr::new(ExprKind::Column { source: Some(owner.clone()), name: name.clone() }, node.place)))
+        })
+    }
+
+    fn check_lambdas<'a>(&self, expression: &'a Expr, outer: &mut Vec<&'a Name>) -> SqlResult<()> {
+        let depth = outer.len();
+        if let ExprKind::Lambda { parameters, .. } = &expression.kind {
+            for parameter in parameters {
+                if self.sources.iter().any(|aliased| aliased.columns.contains(parameter)) {
+                    return refuse(expression.place, format!("Lambda function argument can't be a column name: {parameter}"));
+                }
+                if outer[..depth].contains(&parameter) {
+                    return refuse(expression.place, "Reusing lambda arguments in nested lambda is not allowed");
+                }
+                outer.push(parameter);
+            }
+        }
+        expression.children().into_iter().try_for_each(|child| self.check_lambdas(child, outer))?;
+        outer.truncate(depth);
+        Ok(())
+    }
+
+    /// Refuses a column that does not exist in a qualified expression.
+    pub(crate) fn check(&self, expression: &Expr, clause: &str, extras: Extras) -> SqlResult<()> {
+        for node in expression.walk() {
+            let ExprKind::Column { source, name } = &node.kind else { continue };
+            let is_bound = extras.window_bounds && is_window_bound(name);
+            let exists = match source {
+                Some(alias) => self.position(alias).is_some_and(|index| is_bound || self.sources[index].has(name)),
+                None => is_bound || (extras.synthetic_key && self.is_join() && name.starts_with(SYNTHETIC_KEY)),
+            };
+            if !exists {
+                return Err(unresolved(node, clause));
+            }
+        }
+        Ok(())
+    }
+
+    /// Names each column as the rows of the query do: by its own name, and in a join with its source's before it.
+    pub(crate) fn flatten(&self, expression: &Expr) -> SqlResult<Expr> {
+        if !self.is_join() {
+            return without_sources(expression);
+        }
+        expression.rewrite(&mut |node| {
+            let ExprKind::Column { source: Some(source), name } = &node.kind else { return Ok(None) };
+            // Where the source has no windows, the bound is that of the aggregation.
+            let is_own = self.position(source).is_some_and(|index| self.sources[index].has(name));
+            Ok(Some(Expr::new(ExprKind::Column { source: None, name: if is_own { joined(source, name) } else { name.clone() } }, node.place)))
+        })
+    }
+}
+
+/// Columns that a clause can use although no source has them.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Extras {
+    pub(crate) window_bounds: bool,
+    pub(crate) synthetic_key: bool,
+}
+
+pub(crate) fn without_sources(expression: &Expr) -> SqlResult<Expr> {
+    expression.rewrite(&mut |node| match &node.kind {
+        ExprKind::Column { source: Some(_), name } => Ok(Some(Expr::new(ExprKind::Column { source: None, name: name.clone() }, node.place))),
+        _ => Ok(None),
+    })
+}
+
+/// The name, if the expression is nothing but a column.
+pub(crate) fn column_name(expression: &Expr) -> Option<&Name> {
+    if let ExprKind::Column { name, .. } = &expression.kind { Some(name) } else { None }
+}
+
+fn unresolved(column: &Expr, clause: &str) -> SqlError {
+    let mut message = format!("{clause} column '{column}' cannot be resolved.");
+    if clause == "PARTITION BY" {
+        message += &format!(" '{column}' must be a column in the source schema since PARTITION BY is applied on the input.");
+    }
+    placed(column.place, message)
+}

@@ -1,0 +1,42 @@
+//! The streams, tables and types that exist, and which of them were made from which.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_sql_language::ast::SourceKind;
+use ottla_sql_language::{Name, SqlType};
+
+use crate::source::Source;
+use crate::wording::series;
+
+#[derive(Clone, Default)]
+pub(crate) struct Metastore {
+    pub(crate) sources: BTreeMap<Name, Arc<Source>>,
+    pub(crate) types: BTreeMap<Name, SqlType>,
+    /// The sources that the query of each `CREATE … AS SELECT` reads. They outlast the query.
+    pub(crate) origins: BTreeMap<Name, BTreeSet<Name>>,
+}
+
+impl Metastore {
+    /// The sources that were made from this one.
+    pub(crate) fn dependents(&self, name: &str) -> Vec<Name> {
+        self.origins.iter().filter(|(_, origins)| origins.contains(name)).map(|(dependent, _)| dependent.clone()).collect()
+    }
+
+    /// A line about the sources whose names differ from `name` only in case, or nothing.
+    pub(crate) fn did_you_mean(&self, name: &str, kind: Option<SourceKind>) -> String {
+        const QUOTE: &str = "Hint: wrap the source name in double quotes to make it case-sensitive.";
+        let upper = name.to_uppercase();
+        let alike: Vec<_> =
+            self.sources.values().filter(|source| source.name.to_uppercase() == upper && kind.is_none_or(|kind| kind == source.kind)).collect();
+        match alike[..] {
+            [] => String::new(),
+            [only] if only.name.chars().any(char::is_lowercase) => format!("\nDid you mean \"{}\"? {QUOTE}", only.name),
+            [only] => format!("\nDid you mean {}? Hint: try removing double quotes from the source name.", only.name),
+            _ => {
+                let names = series(alike.iter().map(|source| format!("\"{}\" ({})", source.name, source.kind.keyword())), "or");
+                format!("\nDid you mean {}? {QUOTE}", if alike.len() > 2 { names.replace(") or \"", "), or \"") } else { names })
+            }
+        }
+    }
+}

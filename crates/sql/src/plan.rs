@@ -1,0 +1,93 @@
+//! A checked statement, and what it does outside the engine: to topics and to subjects.
+
+use ottla_sql_formats::{Part, SchemaText, subject};
+use ottla_sql_language::{Place, SqlError, SqlResult};
+
+use crate::command::Command;
+use crate::planner::context::Registry;
+use crate::topics::{NewTopic, Topics};
+
+pub struct Plan {
+    pub command: Command,
+    pub warnings: Vec<String>,
+    pub(crate) is_needless: bool,
+    pub(crate) effects: Effects,
+    pub(crate) registry: Registry,
+    pub(crate) place: Place,
+}
+
+#[derive(Default)]
+pub(crate) struct Effects {
+    pub(crate) new_topic: Option<NewTopic>,
+    pub(crate) registrations: Vec<Registration>,
+    /// A topic, and which of its subjects go with it.
+    pub(crate) deletion: Option<(String, Vec<Part>)>,
+}
+
+pub(crate) struct Registration {
+    pub(crate) topic: String,
+    pub(crate) part: Part,
+    pub(crate) schema: SchemaText,
+    /// The id that the statement has named.
+    pub(crate) id: Option<i32>,
+    pub(crate) is_new_subject: bool,
+}
+
+impl Plan {
+    /// True for IF NOT EXISTS of something that exists: there is nothing to perform or store, and `warnings` says so.
+    pub fn is_empty(&self) -> bool {
+        self.is_needless
+    }
+
+    /// Creates the topic and registers the schemas. If one step fails, it deletes the topic and the subjects that it has made.
+    pub fn perform(&self, topics: &dyn Topics) -> SqlResult<()> {
+        self.create_topic(topics)?;
+        // A new version of a subject cannot be taken back, so those come last, and among them the key, which seldom changes.
+        let mut registrations: Vec<_> = self.effects.registrations.iter().collect();
+        registrations.sort_by_key(|each| (!each.is_new_subject, each.part == Part::Key));
+        let outcome = registrations.iter().try_for_each(|each| self.register(each));
+        if outcome.is_err() {
+            self.take_back(topics);
+        }
+        outcome.map_err(|error| error.at(self.place))
+    }
+
+    /// Deletes the topic and the subjects that [`Plan::perform`] has made, for a command that could not be stored.
+    pub fn take_back(&self, topics: &dyn Topics) {
+        let subjects = self.effects.registrations.iter().filter(|each| each.is_new_subject).map(|each| subject(&each.topic, each.part));
+        let deletions = subjects.filter_map(|subject| Some(self.registry.as_ref()?.delete_subject(&subject, false).map_err(|error| error.to_string())));
+        for error in deletions.chain(self.effects.new_topic.iter().map(|topic| topics.delete(&topic.name))).filter_map(Result::err) {
+            tracing::warn!("Could not take back what the refused statement {} has made: {error}", self.command.id);
+        }
+    }
+
+    /// Deletes what `DELETE TOPIC` names. Call it after the command is applied and its queries have stopped.
+    pub fn clean_up(&self, topics: &dyn Topics) -> SqlResult<()> {
+        self.delete_topic(topics)?;
+        let (Some((topic, parts)), Some(registry)) = (&self.effects.deletion, &self.registry) else { return Ok(()) };
+        let failed = |error| SqlError::new(format!("Could not clean up the schema registry for topic: {topic}: {error}"));
+        parts.iter().try_for_each(|part| registry.delete_subject(&subject(topic, *part), false).map_err(failed))
+    }
+
+    pub(crate) fn create_topic(&self, topics: &dyn Topics) -> SqlResult<()> {
+        self.effects.new_topic.iter().try_for_each(|topic| topics.create(topic)).map_err(|error| SqlError::new(error).at(self.place))
+    }
+
+    pub(crate) fn delete_topic(&self, topics: &dyn Topics) -> SqlResult<()> {
+        let Some((topic, _)) = &self.effects.deletion else { return Ok(()) };
+        topics.delete(topic).map_err(|error| SqlError::new(format!("Could not delete the corresponding kafka topic: {topic}: {error}")))
+    }
+
+    fn register(&self, registration: &Registration) -> SqlResult<()> {
+        let Registration { topic, part, schema, .. } = registration;
+        let (Some(registry), subject) = (&self.registry, subject(topic, *part)) else { return Ok(()) };
+        let id = registry.register(&subject, schema).map_err(|error| SqlError::new(format!("Could not register schema for topic: {topic}: {error}")))?;
+        match registration.id {
+            Some(stated) if stated != id => Err(SqlError::new(format!(
+                "Schema id registered is {id} which is different from provided {}_SCHEMA_ID {stated}.\nTopic: {topic}\nSubject: {subject}",
+                part.name().to_uppercase()
+            ))),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! What planning a query needs, and the steps that every kind of query has.
+
+use std::sync::Arc;
+
+use ottla_sql_formats::{Format, FormatSpec, MemoryRegistry, Part, SchemaRegistry, Serde, property};
+use ottla_sql_functions::{Compiler, TimestampFormat, parse_partial_timestamp};
+use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
+use ottla_sql_language::{Column, LogicalSchema, Name, Quoting, ROWTIME, SqlError, SqlResult, SqlType, Value, is_window_bound, quoted};
+
+use crate::aliases::Aliases;
+use crate::analysis::Purpose;
+use crate::analysis::scope::column_name;
+use crate::properties::Settings;
+use crate::source::{KeyFormat, QueryTopic, Source, TimestampColumn, in_value};
+use crate::step::{Channel, KeyPart, Op, Reading, Step, Term, TimeColumn};
+use crate::wording::refuse;
+
+pub(crate) type Registry = Option<Arc<dyn SchemaRegistry>>;
+
+/// A grace period that no record's time exceeds, and that can still be added to one.
+pub(crate) const ENDLESS: i64 = i64::MAX / 4;
+
+pub(crate) struct Context<'a> {
+    pub(crate) settings: &'a Settings,
+    pub(crate) purpose: Purpose,
+    registry: Registry,
+    /// Takes the schemas of internal topics. A query that leaves no topic behind leaves no subject either.
+    internal_registry: Registry,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn new(settings: &'a Settings, purpose: Purpose, registry: &Registry) -> Context<'a> {
+        let internal_registry = if purpose == Purpose::Persistent { registry.clone() } else { Some(Arc::new(MemoryRegistry::default()) as _) };
+        Context { settings, purpose, registry: registry.clone(), internal_registry }
+    }
+
+    pub(crate) fn compiler(&self, schema: &LogicalSchema) -> Compiler<'a> {
+        let compiler = Compiler::new(schema, &self.settings.functions);
+        if self.purpose == Purpose::Pull { compiler.for_pull_query() } else { compiler }
+    }
+
+    /// The layout of an internal topic or a store for the keys and rows of `schema`.
+    pub(crate) fn internal(&self, name: &str, schema: &LogicalSchema, key: &KeyFormat, value: &FormatSpec) -> SqlResult<Channel> {
+        let own = |spec: &FormatSpec| FormatSpec { is_strict: false, ..spec.clone().without(property::SCHEMA_ID) };
+        let (key_format, value_format) = (own(&key.spec), own(value).with_wrapping(None));
+        let layout = QueryTopic { name: name.to_owned(), schema: schema.clone(), key_format, window: key.window, value_format };
+        if self.purpose == Purpose::OneOff {
+            // Nobody sees these bytes, so they take the format that holds the most.
+            return channel(QueryTopic { value_format: FormatSpec::new(Format::Json), ..layout }, &self.internal_registry);
+        }
+        channel(layout, &self.internal_registry)
+    }
+
+    /// Reads a source, and keeps a table's rows. `name` is ksqlDB's for the place in the query.
+    pub(crate) fn read(&self, name: &str, source: &Arc<Source>, is_joined: bool) -> SqlResult<Step> {
+        let is_table = source.kind == SourceKind::Table;
+        let from_beginning = self.purpose.ends() || (is_table && is_joined) || self.settings.starts_at_beginning().unwrap_or(is_table);
+        let time = source.timestamp.as_ref().map(|column| time_column(&source.schema, column)).transpose()?;
+        let reading = Reading { source: source.clone(), channel: channel(source.layout(), &self.registry)?, time, from_beginning };
+        let (op, schema) = (Op::Read(Arc::new(reading)), source.query_schema());
+        Ok(Step { name: format!("{name}.Source"), op, inputs: Vec::new(), schema, kind: source.kind, key: source.key() })
+    }
+
+    /// Keeps the rows of a table in the store `name`, unless they can be computed from one. A stream stays as it is.
+    pub(crate) fn materialize(&self, step: Step, name: &str) -> SqlResult<Step> {
+        if step.kind == SourceKind::Stream || step.store().is_some() {
+            return Ok(step);
+        }
+        let mut format = value_format(&step);
+        if format.format == Format::Kafka {
+            format = FormatSpec::new(Format::Json);
+        }
+        let (store, schema) = (self.internal(name, &step.schema, &step.key, &format)?, step.schema.clone());
+        Ok(step.then(name, Op::Materialize(store), schema))
+    }
+
+    /// Sends rows whose key has changed through the topic `name`.
+    pub(crate) fn repartition(&self, step: Step, name: &str) -> SqlResult<Step> {
+        if !step.is_rekeyed() {
+            return Ok(step);
+        }
+        let (topic, schema) = (self.internal(name, &step.schema, &step.key, &value_format(&step))?, step.schema.clone());
+        Ok(step.then(name, Op::Repartition(topic), schema))
+    }
+
+    /// Checks that a WHERE or HAVING is a condition over `schema`, and returns it with the times beside ROWTIME and the bounds read.
+    pub(crate) fn condition(&self, expression: &Expr, clause: &str, schema: &LogicalSchema) -> SqlResult<Expr> {
+        let rewritten = read_times(expression)?;
+        let in_clause = |mut error: SqlError| {
+            error.message = format!("Error in {clause} expression: {}\nStatement: {expression}", error.message);
+            error.at(expression.place)
+        };
+        match self.compiler(schema).type_of(&rewritten).map_err(in_clause)? {
+            Some(SqlType::Boolean) => Ok(rewritten),
+            other => {
+                let actual = other.map_or("NULL".to_owned(), |actual| actual.to_sql(Quoting::Never));
+                refuse(expression.place, format!("Type error in {clause} expression: Should evaluate to boolean but is {expression} ({actual}) instead."))
+            }
+        }
+    }
+
+    pub(crate) fn filter(&self, step: Step, name: &str, condition: &Expr) -> SqlResult<Step> {
+        let (term, schema) = (term(&self.compiler(&step.schema), condition, "Predicate")?, step.schema.clone());
+        Ok(step.then(name, Op::Filter(term), schema))
+    }
+
+    /// Computes new rows, and calls the key's columns `key`.
+    pub(crate) fn project(&self, step: Step, name: &str, key: Vec<Column>, selects: &[(Name, Expr)]) -> SqlResult<Step> {
+        let compiler = self.compiler(&step.schema);
+        let (mut columns, mut terms) = (key, Vec::new());
+        for (alias, expression) in selects {
+            columns.push(Column::value(alias.clone(), type_of(&compiler, expression)?));
+            terms.push((alias.clone(), term(&compiler, expression, "Select")?));
+        }
+        Ok(step.then(name, Op::Project(terms), LogicalSchema::new(columns)))
+    }
+
+    /// Gives the rows the key `by` in the format `format`, or none if `by` is empty.
+    pub(crate) fn rekey(&self, step: Step, name: &str, by: &[Expr], format: &KeyFormat) -> SqlResult<Step> {
+        let compiler = self.compiler(&step.schema);
+        let key = key_columns(&compiler, &step.schema, by)?;
+        let row: Vec<_> = step.schema.value().cloned().collect();
+        let mut columns = [&key[..], &row[..]].concat();
+        let mut parts = Vec::new();
+        for (expression, column) in by.iter().zip(&key) {
+            let term = term(&compiler, expression, "SelectKey")?;
+            let from_key = term.code.columns().iter().map(|&index| Some((index, step.schema.find_key(&row[index].name)?.0))).collect();
+            let is_new_column = column_name(expression).is_none();
+            columns.extend(is_new_column.then(|| in_value(column)));
+            parts.push(KeyPart { term, is_new_column, from_key });
+        }
+        Ok(Step { key: format.for_key(&key), ..step.then(name, Op::Rekey(parts), LogicalSchema::new(columns)) })
+    }
+}
+
+pub(crate) fn channel(layout: QueryTopic, registry: &Registry) -> SqlResult<Channel> {
+    let key = Serde::new(&layout.key_format, Part::Key, &layout.schema.key().cloned().collect::<Vec<_>>(), registry.clone())?;
+    let value = Serde::new(&layout.value_format, Part::Value, &layout.schema.value().cloned().collect::<Vec<_>>(), registry.clone())?;
+    Ok(Channel { layout: Arc::new(layout), key, value })
+}
+
+/// The value format of a step's internal topics: that of its leftmost source.
+pub(crate) fn value_format(step: &Step) -> FormatSpec {
+    step.readings().next().map_or_else(|| FormatSpec::new(Format::Json), |reading| reading.source.value_format.clone())
+}
+
+pub(crate) fn term(compiler: &Compiler<'_>, expression: &Expr, role: &str) -> SqlResult<Term> {
+    Ok(Term { code: compiler.compile(expression, role).map_err(|error| error.at(expression.place))?, expression: Arc::new(expression.clone()) })
+}
+
+/// The type of an expression that becomes a column.
+pub(crate) fn type_of(compiler: &Compiler<'_>, expression: &Expr) -> SqlResult<SqlType> {
+    match compiler.type_of(expression).map_err(|error| error.at(expression.place))? {
+        Some(sql_type) => Ok(sql_type),
+        None => refuse(expression.place, "Can't infer a type of null. Please explicitly cast it to a required type, e.g. CAST(null AS VARCHAR)."),
+    }
+}
+
+/// The columns of a key that is computed from rows of `schema`.
+pub(crate) fn key_columns(compiler: &Compiler<'_>, schema: &LogicalSchema, by: &[Expr]) -> SqlResult<Vec<Column>> {
+    let mut aliases = Aliases::avoiding(&schema.columns);
+    let mut column = |expression: &Expr| {
+        Ok(Column::key(column_name(expression).cloned().unwrap_or_else(|| aliases.of(expression)), type_of(compiler, expression)?))
+    };
+    by.iter().map(&mut column).collect()
+}
+
+/// Whether `by` is anything but the one column that the key has.
+pub(crate) fn changes_key(key: &[Column], by: &[Expr]) -> bool {
+    !matches!((key, by), ([column], [expression]) if column_name(expression) == Some(&column.name))
+}
+
+pub(crate) const WINDOWED_REPARTITION: &str =
+    "Implicit repartitioning of windowed sources is not supported. See https://github.com/confluentinc/ksql/issues/4385.";
+
+/// Checks the properties TIMESTAMP and TIMESTAMP_FORMAT.
+pub(crate) fn time_column(schema: &LogicalSchema, timestamp: &TimestampColumn) -> SqlResult<TimeColumn> {
+    let name = &timestamp.column;
+    let found = schema.find_key(name).map(|found| (true, found)).or(schema.find_value(name).map(|found| (false, found)));
+    let Some((in_key, (index, column))) = found else {
+        return Err(SqlError::new(format!("The TIMESTAMP column set in the WITH clause does not exist in the schema: '{name}'")));
+    };
+    let problem = match (&column.sql_type, &timestamp.format) {
+        (SqlType::BigInt | SqlType::Timestamp, None) => return Ok(TimeColumn { in_key, index, format: None }),
+        (SqlType::String, Some(pattern)) => match TimestampFormat::new(pattern) {
+            Ok(format) => return Ok(TimeColumn { in_key, index, format: Some(format) }),
+            Err(failure) => format!("Invalid datetime format for config:TIMESTAMP_FORMAT, reason:{failure}"),
+        },
+        (SqlType::String, None) => "A String timestamp field has been specified without also specifying the timestamp_format".to_owned(),
+        (_, Some(_)) => "'TIMESTAMP_FORMAT' set in the WITH clause can only be used when the timestamp column is of type STRING.".to_owned(),
+        (_, None) => format!("Timestamp column, {}, should be LONG(INT64), TIMESTAMP, or a String with a timestamp_format specified.", quoted(name)),
+    };
+    Err(SqlError::new(problem))
+}
+
+/// Turns the text in `ROWTIME > '2020-01'` into milliseconds.
+fn read_times(condition: &Expr) -> SqlResult<Expr> {
+    let is_time = |side: &Expr| column_name(side).is_some_and(|name| &**name == ROWTIME || is_window_bound(name));
+    condition.rewrite(&mut |node| {
+        let compares_time = match &node.kind {
+            ExprKind::Comparison { left, right, .. } => is_time(left) || is_time(right),
+            ExprKind::Between { value, .. } => is_time(value),
+            _ => false,
+        };
+        if !compares_time {
+            return Ok(None);
+        }
+        let mut node = node.clone();
+        for side in node.children_mut() {
+            if let ExprKind::Literal(Value::String(text)) = &side.kind {
+                let time = parse_partial_timestamp(text).map_err(|failure| SqlError::new(failure.to_string()).at(side.place))?;
+                side.kind = ExprKind::Literal(Value::BigInt(time));
+            }
+        }
+        Ok(Some(node))
+    })
+}

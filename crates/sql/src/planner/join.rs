@@ -1,0 +1,212 @@
+//! The steps of a query's joins, from left to right.
+
+use std::sync::Arc;
+
+use ottla_sql_language::ast::{JoinKind, SourceKind};
+use ottla_sql_language::{Column, Name, Place, SqlResult, quoted};
+
+use super::context::{Context, ENDLESS, WINDOWED_REPARTITION, term, value_format};
+use super::join_keys::{JoinKey, KeyedJoin, Keying, decide, prefixed};
+use crate::analysis::joins::JoinInfo;
+use crate::analysis::scope::Aliased;
+use crate::analysis::{Analysis, Purpose};
+use crate::source::in_value;
+use crate::step::{How, Joining, Op, Step};
+use crate::topics::{Topics, existing};
+use crate::wording::refuse;
+
+/// Two sources whose topics must have equally many partitions.
+pub(crate) struct Copartitioned {
+    /// Aliases and topics.
+    sides: [(Name, String); 2],
+    place: Place,
+}
+
+impl Copartitioned {
+    pub(crate) fn check(&self, topics: &dyn Topics) -> SqlResult<()> {
+        let [(left, left_topic), (right, right_topic)] = &self.sides;
+        let (left, right, a, b) = (quoted(left), quoted(right), existing(topics, left_topic)?.partitions, existing(topics, right_topic)?.partitions);
+        if a == b {
+            return Ok(());
+        }
+        refuse(
+            self.place,
+            format!(
+                "Can't join {left} with {right} since the number of partitions don't match. {left} partitions = {a}; {right} partitions = {b}. \
+                 Please repartition either one so that the number of partitions match."
+            ),
+        )
+    }
+}
+
+pub(crate) struct Joined {
+    pub(crate) step: Step,
+    /// The key of the last join.
+    pub(crate) key: JoinKey,
+    pub(crate) copartitioned: Vec<Copartitioned>,
+    pub(crate) warnings: Vec<String>,
+}
+
+pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Joined> {
+    let keyed = decide(analysis, context)?;
+    let sources = &analysis.scope.sources;
+    let prefix = |index: usize| "L_".repeat(keyed.len() - 1 - index);
+    let step = side(context, &sources[0], &format!("{}Left", prefix(0)), keyed[0].sides[0].as_ref(), analysis.joins[0].condition)?;
+    let mut joined = Joined { step, key: JoinKey::Synthetic, copartitioned: Vec::new(), warnings: Vec::new() };
+    for (index, (info, keyed)) in analysis.joins.iter().zip(&keyed).enumerate() {
+        let prefix = prefix(index);
+        let left = if index == 0 { joined.step } else { rekey(context, joined.step, &format!("{prefix}Left"), keyed.sides[0].as_ref(), info.condition)? };
+        let right = side(context, &sources[index + 1], &format!("{prefix}Right"), keyed.sides[1].as_ref(), info.condition)?;
+        if !matches!(keyed.key, JoinKey::Foreign) {
+            let sides = [0, index + 1].map(|position| (sources[position].alias.clone(), sources[position].source.topic.clone()));
+            joined.copartitioned.push(Copartitioned { sides, place: info.place });
+        }
+        if info.within.is_some_and(|within| within.grace.is_none()) && context.purpose != Purpose::OneOff {
+            joined.warnings.push(without_grace(info.kind));
+        }
+        let site = Site { analysis, context, info, keyed, name: format!("{prefix}Join"), index };
+        joined.step = site.join(left, right)?;
+        joined.key = keyed.key.clone();
+    }
+    joined.warnings.dedup();
+    Ok(joined)
+}
+
+fn without_grace(kind: JoinKind) -> String {
+    let effect = match kind {
+        JoinKind::Inner => "keeps its rows for 24 hours",
+        _ => "gives a row with NULLs at once, and a second row when the match arrives",
+    };
+    format!(
+        "DEPRECATION NOTICE: Stream-stream joins statements without a GRACE PERIOD will not be accepted in a future ksqlDB version.\n\
+         Such a join {effect}. Say how late a row may be, as in WITHIN 1 HOUR GRACE PERIOD 15 MINUTES."
+    )
+}
+
+/// Reads a source, keys it for its join, and puts its alias before its columns.
+fn side(context: &Context<'_>, aliased: &Aliased, name: &str, keying: Option<&Keying>, place: Place) -> SqlResult<Step> {
+    let step = context.read(&format!("KafkaTopic_{name}"), &aliased.source, true)?;
+    let step = context.materialize(rekey(context, step, name, keying, place)?, &format!("KafkaTopic_{name}-Reduce"))?;
+    let schema = prefixed(aliased, &step.schema);
+    Ok(step.then(format!("PrependAlias{name}"), Op::Rename, schema))
+}
+
+fn rekey(context: &Context<'_>, step: Step, side: &str, keying: Option<&Keying>, place: Place) -> SqlResult<Step> {
+    let Some(keying) = keying else { return Ok(step) };
+    let format = keying.format.clone().unwrap_or_else(|| step.key.clone());
+    if !keying.changes_key && !keying.is_forced && format == step.key {
+        return Ok(step);
+    }
+    let is_table = step.kind == SourceKind::Table;
+    if is_table && keying.changes_key {
+        let advice = match &step.key_columns()[..] {
+            [only] => format!("make sure that the criteria uses the TABLE's key column {} instead of [{}]", only.name, keying.by),
+            _ => "joins on tables with multiple columns is not yet supported.".to_owned(),
+        };
+        return refuse(place, format!("Cannot repartition a TABLE source. If this is a join, {advice}"));
+    }
+    if step.key.window.is_some() && (keying.changes_key || !keying.is_forced) {
+        return refuse(place, WINDOWED_REPARTITION);
+    }
+    if step.key.window.is_some() && is_table {
+        return refuse(
+            place,
+            format!(
+                "{WINDOWED_REPARTITION} As a result, ksqlDB does not support joins on windowed sources with Schema-Registry-enabled key formats \
+                 (AVRO, JSON_SR, PROTOBUF) at this time. Please repartition your sources to use a different key format before performing the join."
+            ),
+        );
+    }
+    let name = format!("{side}SourceKeyed");
+    let mut step = context.rekey(step, &name, std::slice::from_ref(&keying.by), &format)?;
+    if is_table {
+        step = context.materialize(context.repartition(step, &format!("{name}-SelectKey"))?, &format!("{name}-Materialize"))?;
+    }
+    Ok(step)
+}
+
+/// One join of a query.
+struct Site<'a> {
+    analysis: &'a Analysis,
+    context: &'a Context<'a>,
+    info: &'a JoinInfo,
+    keyed: &'a KeyedJoin,
+    name: String,
+    index: usize,
+}
+
+impl Site<'_> {
+    fn join(&self, mut left: Step, mut right: Step) -> SqlResult<Step> {
+        let (context, info, name) = (self.context, self.info, &self.name);
+        let is_foreign = matches!(self.keyed.key, JoinKey::Foreign);
+        if !is_foreign {
+            self.check_keys(&left, &right)?;
+        }
+        self.check_clauses(left.kind, right.kind, is_foreign)?;
+        let (key, kind) = (left.key.clone(), left.kind);
+        let kind_of_join = if info.kind == JoinKind::Right { JoinKind::Left } else { info.kind };
+        if info.kind == JoinKind::Right {
+            std::mem::swap(&mut left, &mut right);
+        }
+        let mut columns: Vec<Column> = self.keyed.columns.iter().chain(left.schema.value()).chain(right.schema.value()).cloned().collect();
+        let appends_key = !columns[self.keyed.columns.len()..].iter().any(|column| column.name == self.keyed.columns[0].name);
+        columns.extend(appends_key.then(|| in_value(&self.keyed.columns[0])));
+        let schema = columns.into_iter().collect();
+        let how = match info.within {
+            Some(within) => {
+                (left, right) = (context.repartition(left, &format!("{name}-left"))?, context.repartition(right, &format!("{name}-right"))?);
+                let this = if info.kind == JoinKind::Outer { "OUTERTHIS" } else { "JOINTHIS" };
+                let other = if info.kind == JoinKind::Inner { "JOINOTHER" } else { "OUTEROTHER" };
+                let store = |role: &str, number: usize, side: &Step| {
+                    context.internal(&format!("KSTREAM-{role}-{number:010}-store"), &side.schema, &key, &value_format(side))
+                };
+                let stores = Box::new([store(this, 2 * self.index, &left)?, store(other, 2 * self.index + 1, &right)?]);
+                let grace = if context.purpose == Purpose::OneOff { Some(ENDLESS) } else { within.grace.map(|grace| grace.millis()) };
+                How::Streams { before: within.before.millis(), after: within.after.millis(), grace, stores }
+            }
+            None if kind == SourceKind::Stream => {
+                left = context.repartition(left, name)?;
+                How::StreamTable
+            }
+            None if is_foreign => How::ForeignKey {
+                key: term(&context.compiler(&left.schema), &self.analysis.scope.flatten(&info.left)?, "Left Join Expression")?,
+                result: context.internal(name, &schema, &key, &value_format(&left))?,
+            },
+            None => How::Tables,
+        };
+        let op = Op::Join(Arc::new(Joining { kind: kind_of_join, how, appends_key }));
+        Ok(Step { name: name.clone(), op, inputs: vec![left, right], schema, kind, key })
+    }
+
+    fn check_keys(&self, left: &Step, right: &Step) -> SqlResult<()> {
+        let place = self.info.condition;
+        match (&left.key_columns()[..], &right.key_columns()[..]) {
+            ([a], [b]) if a.sql_type != b.sql_type => refuse(place, format!("Invalid join. Key types differ: {} vs {}", a.sql_type, b.sql_type)),
+            ([_], [_]) if left.key.spec == right.key.spec => Ok(()),
+            ([_], [_]) => refuse(place, format!("Key format mismatch in join. left: {}, right: {}", left.key.spec.format, right.key.spec.format)),
+            _ => refuse(place, "Multi-key joins not supported"),
+        }
+    }
+
+    fn check_clauses(&self, left: SourceKind, right: SourceKind, is_foreign: bool) -> SqlResult<()> {
+        let is_right = self.info.kind == JoinKind::Right;
+        let problem = match (left, right, self.info.within.is_some()) {
+            (_, SourceKind::Stream, false) => {
+                "Stream-Stream joins must have a WITHIN clause specified. None was provided. \
+                 Say how far apart two rows may be, as in JOIN … WITHIN 1 HOUR GRACE PERIOD 15 MINUTES ON …"
+            }
+            (SourceKind::Stream, SourceKind::Table, true) => {
+                "A window definition was provided for a Stream-Table join. These joins are not windowed. \
+                 Please drop the window definition (ie. the WITHIN clause) and try to execute your join again."
+            }
+            (SourceKind::Table, _, true) => {
+                "A window definition was provided for a Table-Table join. These joins are not windowed. \
+                 Please drop the window definition (i.e. the WITHIN clause) and try to execute your Table-Table join again."
+            }
+            (SourceKind::Stream, SourceKind::Table, false) if is_right => "Invalid join type encountered: RIGHT [OUTER] JOIN",
+            _ if is_foreign && is_right => "RIGHT OUTER JOIN on a foreign key is not supported",
+            _ => return Ok(()),
+        };
+        refuse(self.info.place, problem)
+    }
+}

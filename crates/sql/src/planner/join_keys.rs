@@ -1,0 +1,209 @@
+//! Decides for each join what its key is, and which sides must get a new key or key format first.
+
+use ottla_sql_formats::{Format, FormatSpec};
+use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, SourceKind};
+use ottla_sql_language::{Column, LogicalSchema, SqlResult, SqlType};
+
+use super::context::{Context, changes_key, type_of};
+use crate::aliases::{Aliases, SYNTHETIC_KEY, joined};
+use crate::analysis::joins::JoinInfo;
+use crate::analysis::scope::{Aliased, column_name, without_sources};
+use crate::analysis::{Analysis, Item};
+use crate::source::KeyFormat;
+use crate::wording::refuse;
+
+/// How one side gets the key of its join.
+pub(crate) struct Keying {
+    /// Over the side's own columns.
+    pub(crate) by: Expr,
+    pub(crate) changes_key: bool,
+    /// The format that the join needs, if the side must be written anew for it.
+    pub(crate) format: Option<KeyFormat>,
+    /// The id of a registered schema is part of a key's bytes, so equal keys meet only after both sides are written with one schema.
+    pub(crate) is_forced: bool,
+}
+
+#[derive(Clone)]
+pub(crate) enum JoinKey {
+    /// One of these columns of the sources, which are all equal. They are qualified.
+    Columns(Vec<Expr>),
+    /// No column of a source holds the key.
+    Synthetic,
+    /// The key of the left table.
+    Foreign,
+}
+
+pub(crate) struct KeyedJoin {
+    pub(crate) key: JoinKey,
+    pub(crate) columns: Vec<Column>,
+    /// Left and right. `None` leaves a side as it is.
+    pub(crate) sides: [Option<Keying>; 2],
+    /// The qualified expressions whose values equal the key.
+    equal: Vec<Expr>,
+}
+
+/// One entry for each join of the analysis.
+pub(crate) fn decide(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Vec<KeyedJoin>> {
+    let mut keys = Keys { analysis, context, joins: Vec::new() };
+    for info in &analysis.joins {
+        let join = keys.next(info)?;
+        keys.joins.push(join);
+    }
+    keys.resolve_formats(analysis.joins.len() - 1);
+    Ok(keys.joins)
+}
+
+pub(crate) fn prefixed(aliased: &Aliased, schema: &LogicalSchema) -> LogicalSchema {
+    schema.columns.iter().map(|column| Column { name: joined(&aliased.alias, &column.name), ..column.clone() }).collect()
+}
+
+struct Keys<'a> {
+    analysis: &'a Analysis,
+    context: &'a Context<'a>,
+    joins: Vec<KeyedJoin>,
+}
+
+impl Keys<'_> {
+    fn next(&self, info: &JoinInfo) -> SqlResult<KeyedJoin> {
+        let scope = &self.analysis.scope;
+        let (first, right, previous) = (scope.first(), &scope.sources[self.joins.len() + 1], self.joins.last());
+        let is_foreign = self.verify(info, right)?;
+        let own_key = |aliased: &Aliased| aliased.source.schema.key().cloned().collect::<Vec<_>>();
+        let keying = |key: &[Column], by: Expr| Keying { changes_key: changes_key(key, std::slice::from_ref(&by)), by, format: None, is_forced: false };
+        let right_side = keying(&own_key(right), without_sources(&info.right)?);
+        let pair = vec![info.left.clone(), info.right.clone()];
+        if is_foreign {
+            let has_struct = right.source.schema.key().any(|column| matches!(column.sql_type, SqlType::Struct(_)));
+            let sides = [None, Some(right_side).filter(|_| has_struct && right.source.key_format.format.uses_registry())];
+            let columns = prefixed(first, &first.source.schema).key().cloned().collect();
+            return Ok(KeyedJoin { key: JoinKey::Foreign, columns, sides, equal: Vec::new() });
+        }
+        let continues = previous.filter(|previous| previous.equal.contains(&info.left));
+        let left_side = match previous {
+            None => Some(keying(&own_key(first), without_sources(&info.left)?)),
+            Some(_) if continues.is_some() => None,
+            Some(previous) => Some(keying(&previous.columns, scope.flatten(&info.left)?)),
+        };
+        let mut equal = continues.map(|previous| previous.equal.clone()).unwrap_or_default();
+        equal.extend(pair.into_iter().skip(usize::from(continues.is_some())));
+        if info.kind == JoinKind::Outer {
+            equal.clear();
+        }
+        let viable: Vec<_> = equal.iter().filter(|expression| column_name(expression).is_some()).cloned().collect();
+        let chosen = viable.iter().find(|column| self.is_selected(column)).or(viable.first());
+        let (name, key) = match chosen.map(|column| &column.kind) {
+            Some(ExprKind::Column { source: Some(source), name }) => (joined(source, name), JoinKey::Columns(viable.clone())),
+            _ => {
+                let columns = scope.sources[..self.joins.len() + 2].iter().flat_map(|aliased| &aliased.source.schema.columns);
+                (Aliases::avoiding(columns).with_stem(SYNTHETIC_KEY), JoinKey::Synthetic)
+            }
+        };
+        let columns = vec![Column::key(name, self.type_in(&scope.sources[info.left_source], &info.left)?)];
+        Ok(KeyedJoin { key, columns, sides: [left_side, Some(right_side)], equal })
+    }
+
+    fn is_selected(&self, column: &Expr) -> bool {
+        let ExprKind::Column { source: Some(source), .. } = &column.kind else { return false };
+        self.analysis.items.iter().any(|item| match item {
+            Item::All(position, _) => position.is_none() || *position == self.analysis.scope.position(source),
+            Item::Single(expression, _) => expression == column,
+            Item::Fields(_) => false,
+        })
+    }
+
+    fn type_in(&self, aliased: &Aliased, expression: &Expr) -> SqlResult<SqlType> {
+        type_of(&self.context.compiler(&aliased.source.query_schema()), &without_sources(expression)?)
+    }
+
+    /// Refuses a join that Streams cannot do, and returns whether it goes by a foreign key.
+    fn verify(&self, info: &JoinInfo, right: &Aliased) -> SqlResult<bool> {
+        let sources = &self.analysis.scope.sources;
+        let left = &sources[info.left_source];
+        let left_is_table = sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table);
+        let is_key = |aliased: &Aliased, side: &Expr| !changes_key(&aliased.source.schema.key().cloned().collect::<Vec<_>>(), std::slice::from_ref(side));
+        let refuse_kind = |problem: &str| {
+            let kind = match info.kind {
+                JoinKind::Inner => "[INNER] JOIN",
+                JoinKind::Left => "LEFT [OUTER] JOIN",
+                JoinKind::Right => "RIGHT [OUTER] JOIN",
+                JoinKind::Outer => "[FULL] OUTER JOIN",
+            };
+            refuse(info.place, format!("Invalid join {problem}. Got {} {kind} {}.", left.source.name, right.source.name))
+        };
+        let refuse_condition = |problem: &str| refuse(info.condition, format!("Invalid join condition: {problem}. Got {}.", info.condition_text()));
+        match (left_is_table, right.source.kind) {
+            (false, SourceKind::Stream) => return Ok(false),
+            (false, SourceKind::Table) if info.kind == JoinKind::Outer => return refuse_kind("type: full-outer join not supported for stream-table join"),
+            (false, SourceKind::Table) if is_key(right, &info.right) => return Ok(false),
+            (false, SourceKind::Table) => return refuse_condition("stream-table joins require to join on the table's primary key"),
+            (true, SourceKind::Stream) => return refuse_kind("order: table-stream joins are not supported; only stream-table joins"),
+            (true, SourceKind::Table) => {}
+        }
+        if !is_key(right, &info.right) {
+            return refuse_condition("table-table joins require to join on the primary key of the right input table");
+        }
+        // After a join by foreign key the rows have the first table's key, so the second's key is a foreign one.
+        let follows_foreign = info.left_source == 1 && self.joins.first().is_some_and(|join| matches!(join.key, JoinKey::Foreign));
+        let is_foreign = follows_foreign || !is_key(left, &info.left);
+        if is_foreign && info.kind == JoinKind::Outer {
+            return refuse_kind("type: full-outer join not supported for foreign-key table-table join");
+        }
+        if is_foreign && !self.joins.is_empty() {
+            return refuse_condition("foreign-key table-table joins are not supported as part of n-way joins");
+        }
+        let (left_type, right_type) = (self.type_in(left, &info.left)?, self.type_in(right, &info.right)?);
+        if left_type != right_type {
+            let (first, second) = info.as_written(format!("{}{{{left_type}}}", info.left), format!("{}{{{right_type}}}", info.right));
+            return refuse(info.condition, format!("Invalid join condition: types don't match. Got {first} = {second}."));
+        }
+        if is_foreign && right.source.window.is_some() {
+            return refuse(info.place, "Foreign-key table-table joins are not supported on windowed tables.");
+        }
+        Ok(is_foreign)
+    }
+
+    /// The join before `join`, if that is its `side`; else the side is a source.
+    fn upstream(join: usize, side: usize) -> Option<usize> {
+        join.checked_sub(1).filter(|_| side == 0)
+    }
+
+    fn source_format(&self, join: usize, side: usize) -> KeyFormat {
+        self.analysis.scope.sources[join + side].source.key()
+    }
+
+    /// The format of the leftmost side that could do without a repartition.
+    fn preferred(&self, join: usize) -> Option<KeyFormat> {
+        let mut sides = (0..2).filter(|&side| !self.joins[join].sides[side].as_ref().is_some_and(|keying| keying.changes_key));
+        sides.find_map(|side| match Self::upstream(join, side) {
+            Some(upstream) => self.preferred(upstream),
+            None => Some(self.source_format(join, side)),
+        })
+    }
+
+    fn resolve_formats(&mut self, join: usize) {
+        let format = self.preferred(join).unwrap_or_else(|| {
+            let mut formats = self.analysis.scope.sources[..join + 2].iter().map(|aliased| aliased.source.key());
+            let default = || KeyFormat { spec: FormatSpec::new(self.context.settings.key_format()), window: None };
+            formats.find(|format| format.spec.format != Format::None).unwrap_or_else(default)
+        });
+        self.set_format(join, &format);
+    }
+
+    fn set_format(&mut self, join: usize, format: &KeyFormat) {
+        for side in 0..2 {
+            let upstream = Self::upstream(join, side);
+            let own = upstream.map_or_else(|| Some(self.source_format(join, side)), |upstream| self.preferred(upstream));
+            let mut is_rewritten = false;
+            if let Some(keying) = &mut self.joins[join].sides[side] {
+                keying.is_forced = format.spec.format.uses_registry();
+                is_rewritten = keying.changes_key || keying.is_forced || own.is_some_and(|own| own != *format);
+                keying.format = is_rewritten.then(|| format.clone());
+            }
+            match upstream {
+                Some(upstream) if is_rewritten => self.resolve_formats(upstream),
+                Some(upstream) => self.set_format(upstream, format),
+                None => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Turns an analysed query into steps: joins, WHERE, PARTITION BY, table functions, and then an aggregation or a projection.
+
+pub(crate) mod aggregation;
+pub(crate) mod context;
+mod join;
+mod join_keys;
+pub(crate) mod projection;
+
+use ottla_sql_functions::FunctionKind;
+use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
+use ottla_sql_language::{Column, LogicalSchema, Name, SqlError, SqlResult, Value, quoted};
+
+use self::context::{Context, WINDOWED_REPARTITION, changes_key};
+pub(crate) use self::join::Copartitioned;
+use self::join_keys::JoinKey;
+use self::projection::{NO_VALUE, Select, check_distinct, fit_literals, missing_join_key, missing_keys, star, star_of_source, take_key};
+use crate::analysis::scope::column_name;
+use crate::analysis::{Analysis, is_call_of};
+use crate::properties::SUPPRESS;
+use crate::step::{Op, Step};
+use crate::wording::{commas, placed, plural, refuse};
+
+/// What a persistent query writes.
+#[derive(Clone, Copy)]
+pub(crate) struct Target<'a> {
+    pub(crate) name: &'a Name,
+    /// The columns of the stream that `INSERT INTO` names.
+    pub(crate) existing: Option<&'a LogicalSchema>,
+}
+
+pub(crate) struct Planned {
+    pub(crate) step: Step,
+    pub(crate) copartitioned: Vec<Copartitioned>,
+    pub(crate) warnings: Vec<String>,
+    /// For each column of a query without a target, the position of the key's column that it repeats.
+    pub(crate) repeats_key: Vec<Option<usize>>,
+}
+
+pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Target<'_>>) -> SqlResult<Planned> {
+    let scope = &analysis.scope;
+    let (mut step, join_key, copartitioned, warnings) = if scope.is_join() {
+        let joined = join::plan(analysis, context)?;
+        (joined.step, Some(joined.key), joined.copartitioned, joined.warnings)
+    } else {
+        (context.materialize(context.read("KsqlTopic", &scope.first().source, false)?, "KsqlTopic-Reduce")?, None, Vec::new(), Vec::new())
+    };
+    let synthetic = step.schema.key().filter(|_| matches!(join_key, Some(JoinKey::Synthetic))).map(|column| column.name.clone());
+    let mut all: Vec<Name> = synthetic.chain((0..scope.sources.len()).flat_map(|position| star_of_source(analysis, position))).collect();
+    if let Some(filter) = &analysis.filter {
+        let condition = context.condition(&scope.flatten(filter)?, "WHERE", &step.schema)?;
+        step = context.filter(step, "WhereFilter", &condition)?;
+    }
+    let partition_by = analysis.partition_by.iter().map(|expression| scope.flatten(expression)).collect::<SqlResult<Vec<_>>>()?;
+    if !partition_by.is_empty() {
+        step = partition(step, &partition_by, context)?;
+        all = star(&step.schema);
+    }
+    let mut selects = projection::selects(analysis, &all, &context.compiler(&step.schema))?;
+    check_synthetic_keys(&selects, &step.schema, analysis)?;
+
+    let key_names: Vec<_> = step.schema.key().map(|column| column.name.clone()).collect();
+    let repeats_key;
+    if analysis.is_aggregation {
+        let groups = analysis.group_by.iter().map(|group| scope.flatten(group)).collect::<SqlResult<Vec<_>>>()?;
+        repeats_key = selects.iter().map(|(_, expression)| groups.iter().position(|group| group == expression)).collect();
+        step = aggregation::plan(step, &selects, analysis, context, target.map(|target| target.name))?;
+    } else {
+        if let Some(window) = &analysis.window {
+            return Err(placed(window.at.0, "WINDOW clause requires a GROUP BY clause."));
+        }
+        if let Some(having) = &analysis.having {
+            return refuse(having.place, "HAVING requires a GROUP BY clause. Use WHERE to filter rows.");
+        }
+        for (_, expression) in &mut selects {
+            if let Some((_, name)) = partition_by.iter().zip(&key_names).find(|(by, _)| *by == expression) {
+                *expression = Expr { place: expression.place, ..Expr::column(name.clone()) };
+            }
+        }
+        repeats_key = selects.iter().map(|(_, expression)| key_names.iter().position(|name| Some(name) == column_name(expression))).collect();
+        step = project(explode(step, &mut selects, context)?, selects, analysis, context, target, join_key)?;
+    }
+    if analysis.is_final && !context.settings.is_on(SUPPRESS) {
+        return refuse(analysis.place, format!("Suppression is currently disabled. You can enable it by setting {} to true", SUPPRESS.name));
+    }
+    if analysis.is_final && analysis.window.is_none() {
+        return refuse(analysis.place, "EMIT FINAL is only supported for windowed aggregations.");
+    }
+    Ok(Planned { step, copartitioned, warnings, repeats_key })
+}
+
+/// The analysis lets every name pass that a join's own key might get.
+fn check_synthetic_keys(selects: &[Select], schema: &LogicalSchema, analysis: &Analysis) -> SqlResult<()> {
+    let mut columns = selects.iter().filter(|_| analysis.scope.is_join()).flat_map(|(_, expression)| expression.walk());
+    let is_unknown = |name: &Name| name.starts_with(crate::aliases::SYNTHETIC_KEY) && schema.find(name).is_none();
+    columns.find(|node| column_name(node).is_some_and(is_unknown)).map_or(Ok(()), |node| Err(placed(node.place, format!("Column '{node}' cannot be resolved."))))
+}
+
+fn partition(step: Step, by: &[Expr], context: &Context<'_>) -> SqlResult<Step> {
+    let place = by[0].place;
+    let has_null = by.iter().any(|expression| expression.kind == ExprKind::Literal(Value::Null));
+    if has_null && by.len() > 1 {
+        return refuse(place, "Cannot PARTITION BY multiple columns including NULL");
+    }
+    if !changes_key(&step.key_columns(), by) {
+        return Ok(step);
+    }
+    if step.kind == SourceKind::Table {
+        let advice = match &step.key_columns()[..] {
+            [only] => format!("make sure that the criteria uses the TABLE's key column {} instead of [{}]", only.name, commas(by)),
+            _ => "joins on tables with multiple columns is not yet supported.".to_owned(),
+        };
+        return refuse(place, format!("Cannot repartition a TABLE source. If this is a join, {advice}"));
+    }
+    if step.key.window.is_some() {
+        return refuse(place, WINDOWED_REPARTITION);
+    }
+    let format = step.key.clone();
+    context.rekey(step, "PartitionBy", if has_null { &[] } else { by }, &format)
+}
+
+/// Adds a column for each call of a table function, and puts it in the call's place.
+fn explode(step: Step, selects: &mut [Select], context: &Context<'_>) -> SqlResult<Step> {
+    let compiler = context.compiler(&step.schema);
+    let (mut schema, mut functions) = (step.schema.clone(), Vec::new());
+    for (_, expression) in selects {
+        *expression = expression.rewrite(&mut |node| {
+            if !is_call_of(node, FunctionKind::Table) {
+                return Ok(None);
+            }
+            let function = compiler.table_function(node).map_err(|error| error.at(node.place))?;
+            let column = Column::value(format!("KSQL_SYNTH_{}", functions.len()), function.sql_type().clone());
+            let replacement = Expr { place: node.place, ..Expr::column(column.name.clone()) };
+            schema.columns.push(column);
+            functions.push(function);
+            Ok(Some(replacement))
+        })?;
+    }
+    Ok(if functions.is_empty() { step } else { step.then("FlatMap", Op::Explode(functions), schema) })
+}
+
+fn project(
+    step: Step,
+    mut selects: Vec<Select>,
+    analysis: &Analysis,
+    context: &Context<'_>,
+    target: Option<Target<'_>>,
+    join_key: Option<JoinKey>,
+) -> SqlResult<Step> {
+    let (key, missing) = if target.is_some() { take_key(&mut selects, &step.schema)? } else { (step.key_columns(), Vec::new()) };
+    if let Some(existing) = target.and_then(|target| target.existing) {
+        fit_literals(&mut selects, existing, &context.compiler(&step.schema))?;
+    }
+    let own_key: Vec<_> = step.schema.key().map(|column| Expr::column(column.name.clone())).collect();
+    let step = context.project(step, "Project", key, &selects)?;
+    check_distinct(&step.schema, target.is_some() && missing.is_empty(), analysis.place)?;
+    if selects.is_empty() {
+        return refuse(analysis.place, NO_VALUE);
+    }
+    match target {
+        Some(target) if !missing.is_empty() => Err(missing_key(target.name, &missing, &own_key, analysis, join_key).at(analysis.place)),
+        _ => context.materialize(step, "Project-Last"),
+    }
+}
+
+fn missing_key(sink: &str, missing: &[Name], key: &[Expr], analysis: &Analysis, join_key: Option<JoinKey>) -> SqlError {
+    match join_key {
+        _ if !analysis.partition_by.is_empty() => missing_keys(sink, "partitioning expression", &analysis.partition_by),
+        None => missing_keys(sink, "key column", key),
+        Some(JoinKey::Columns(viable)) => missing_join_key(sink, &viable, false),
+        Some(JoinKey::Synthetic) => missing_join_key(sink, key, true),
+        Some(JoinKey::Foreign) => {
+            let (table, ending) = (&analysis.scope.first().alias, plural(missing.len()));
+            let names = commas(missing.iter().map(|name| quoted(name.get(table.len() + 1..).unwrap_or(name))));
+            SqlError::new(format!(
+                "Primary key column{ending} missing in projection. For foreign-key table-table joins, the projection must include all \
+                 primary key columns from the left input table ({}). Missing column{ending}: {names}.",
+                quoted(table)
+            ))
+        }
+    }
+}

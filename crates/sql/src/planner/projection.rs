@@ -1,0 +1,158 @@
+//! Turns the entries of SELECT into named expressions, and checks that a result has its key.
+
+use std::collections::HashSet;
+
+use ottla_sql_functions::Compiler;
+use ottla_sql_language::ast::{Expr, ExprKind};
+use ottla_sql_language::{Column, LogicalSchema, Name, Namespace, Place, SqlError, SqlResult, SqlType, Value, is_pseudo_column, is_window_bound, quoted};
+
+use crate::aliases::joined;
+use crate::analysis::scope::column_name;
+use crate::analysis::{Analysis, Item};
+use crate::wording::{commas, plural, refuse, series};
+
+/// An alias and an expression over the columns of a step.
+pub(crate) type Select = (Name, Expr);
+
+pub(crate) const NO_VALUE: &str = "The projection contains no value columns.";
+
+pub(crate) const KEY_ADVICE: &str = "Each key column must only be in the projection once. If you intended to copy the key into the value, \
+                                     then consider using the AS_VALUE function to indicate which key reference should be copied.";
+
+pub(crate) fn as_it_is(column: &Column) -> Select {
+    (column.name.clone(), Expr::column(column.name.clone()))
+}
+
+/// What `*` stands for: the key, the window's bounds, and then the other columns.
+pub(crate) fn star(schema: &LogicalSchema) -> Vec<Name> {
+    let bounds = schema.value().filter(|column| is_window_bound(&column.name));
+    let others = schema.value().filter(|column| !is_window_bound(&column.name) && !is_pseudo_column(&column.name) && schema.find_key(&column.name).is_none());
+    schema.key().chain(bounds).chain(others).map(|column| column.name.clone()).collect()
+}
+
+/// What `alias.*` stands for, for the source at `position`.
+pub(crate) fn star_of_source(analysis: &Analysis, position: usize) -> Vec<Name> {
+    let aliased = &analysis.scope.sources[position];
+    let names = star(&aliased.source.query_schema());
+    if analysis.scope.is_join() { names.iter().map(|name| joined(&aliased.alias, name)).collect() } else { names }
+}
+
+/// Resolves the entries of SELECT. `all` is what `*` stands for.
+pub(crate) fn selects(analysis: &Analysis, all: &[Name], compiler: &Compiler<'_>) -> SqlResult<Vec<Select>> {
+    let mut selects = Vec::new();
+    for item in &analysis.items {
+        match item {
+            Item::Single(expression, alias) => selects.push((alias.clone(), analysis.scope.flatten(expression)?)),
+            Item::All(position, place) => {
+                let names = position.filter(|_| analysis.scope.is_join()).map_or_else(|| all.to_vec(), |position| star_of_source(analysis, position));
+                selects.extend(names.into_iter().map(|name| (name.clone(), Expr { place: *place, ..Expr::column(name) })));
+            }
+            Item::Fields(base) => {
+                let base = analysis.scope.flatten(base)?;
+                let Some(SqlType::Struct(fields)) = compiler.type_of(&base)? else {
+                    let what = match &base.kind {
+                        ExprKind::Column { name, .. } => format!("Column {}", quoted(name)),
+                        ExprKind::Dereference { field, .. } => format!("Field {field}"),
+                        _ => base.to_string(),
+                    };
+                    return refuse(base.place, format!("{what} is not a STRUCT type."));
+                };
+                let field = |name: &Name| Expr::new(ExprKind::Dereference { base: Box::new(base.clone()), field: name.clone() }, base.place);
+                selects.extend(fields.iter().map(|each| (each.name.clone(), field(&each.name))));
+            }
+        }
+    }
+    Ok(selects)
+}
+
+/// Takes the key's columns and the window's bounds out of a persistent query's `selects`.
+/// Returns the key with its aliases, and the names of its columns that are not selected.
+pub(crate) fn take_key(selects: &mut Vec<Select>, schema: &LogicalSchema) -> SqlResult<(Vec<Column>, Vec<Name>)> {
+    let (mut key, mut missing) = (Vec::new(), Vec::new());
+    for column in schema.key() {
+        let mut uses: Vec<_> = selects.extract_if(.., |(_, expression)| column_name(expression) == Some(&column.name)).collect();
+        uses.sort_by(|a, b| a.0.cmp(&b.0));
+        if let Some((_, last)) = uses.last().filter(|(last, _)| *last != uses[0].0) {
+            let (name, aliases) = (quoted(&column.name), series(uses.iter().map(|(alias, _)| alias), "and"));
+            return refuse(last.place, format!("The projection contains a key column ({name}) more than once, aliased as: {aliases}.\n{KEY_ADVICE}"));
+        }
+        if uses.is_empty() {
+            missing.push(column.name.clone());
+            key.push(column.clone());
+        }
+        key.extend(uses.into_iter().map(|(name, _)| Column { name, ..column.clone() }));
+    }
+    selects.retain(|(alias, expression)| !is_window_bound(alias) || column_name(expression) != Some(alias));
+    Ok((key, missing))
+}
+
+/// Makes each number that `INSERT INTO` selects for a DECIMAL column such a decimal, if it fits.
+pub(crate) fn fit_literals(selects: &mut [Select], target: &LogicalSchema, compiler: &Compiler<'_>) -> SqlResult<()> {
+    for ((_, expression), column) in selects.iter_mut().zip(target.value()) {
+        let digits = |text: String| SqlType::decimal(text.trim_start_matches('-').len() as i64, 0).ok();
+        let own = match &expression.kind {
+            ExprKind::Literal(Value::Integer(number)) => digits(number.to_string()),
+            ExprKind::Literal(Value::BigInt(number)) => digits(number.to_string()),
+            ExprKind::Literal(Value::Decimal(_)) => compiler.type_of(expression)?,
+            ExprKind::Literal(Value::Double(number)) => {
+                let text = format!("{:?}", number.abs());
+                let plain = text.split_once('.').filter(|_| !text.contains('e'));
+                plain.and_then(|(whole, fraction)| SqlType::decimal((whole.len() + fraction.len()) as i64, fraction.len() as i64).ok())
+            }
+            _ => None,
+        };
+        if own.is_some_and(|own| fits(&own, &column.sql_type)) {
+            *expression = Expr::new(ExprKind::Cast { value: Box::new(expression.clone()), to: column.sql_type.clone() }, expression.place);
+        }
+    }
+    Ok(())
+}
+
+/// Whether every value of `from` is one of `to`.
+pub(crate) fn fits(from: &SqlType, to: &SqlType) -> bool {
+    match (from, to) {
+        (SqlType::Decimal { precision, scale }, SqlType::Decimal { precision: most, scale: finest }) => scale <= finest && precision - scale <= most - finest,
+        _ => from == to,
+    }
+}
+
+/// Refuses two columns of one name. Only the rows of a query that is not persistent may repeat the key.
+pub(crate) fn check_distinct(schema: &LogicalSchema, is_persistent: bool, place: Place) -> SqlResult<()> {
+    let mut seen = HashSet::new();
+    if let Some(column) = schema.columns.iter().find(|column| !seen.insert((&column.name, &column.namespace))) {
+        let part = if column.namespace == Namespace::Key { "key" } else { "value" };
+        return refuse(place, format!("Duplicate {part} columns found in schema: {column}"));
+    }
+    let clashes = commas(schema.key().filter(|column| is_persistent && seen.contains(&(&column.name, &Namespace::Value))).map(|column| quoted(&column.name)));
+    if clashes.is_empty() { Ok(()) } else { refuse(place, format!("Value columns clash with key columns: {clashes}")) }
+}
+
+/// The error of a query that must select all of `required`, each of which is a `what`.
+pub(crate) fn missing_keys(sink: &str, what: &str, required: &[Expr]) -> SqlError {
+    let ending = plural(required.len());
+    SqlError::new(format!(
+        "Key{ending} missing from projection (ie, SELECT). \nThe query used to build {} must include the {what}{ending} {} in its projection (eg, SELECT {}...).",
+        quoted(sink),
+        series(required, "and"),
+        commas(required)
+    ))
+}
+
+/// The error of a join that must select one of `viable`.
+pub(crate) fn missing_join_key(sink: &str, viable: &[Expr], is_synthetic: bool) -> SqlError {
+    let first = commas(viable.first());
+    let mut message = format!(
+        "Key missing from projection (ie, SELECT). {}\nThe query used to build {} must include the join expression{} {} in its projection (eg, SELECT {first}...).",
+        if is_synthetic { "See https://cnfl.io/2LV7ouS." } else { "" },
+        quoted(sink),
+        plural(viable.len()),
+        series(viable, "or")
+    );
+    if is_synthetic {
+        message += &format!(
+            "\n{first} was added as a synthetic key column because the join criteria did not match any source column. \
+             This expression must be included in the projection and may be aliased. "
+        );
+    }
+    SqlError::new(message)
+}

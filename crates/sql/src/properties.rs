@@ -1,0 +1,212 @@
+//! The properties of a server and of a session.
+
+use std::collections::BTreeMap;
+
+use ottla_sql_formats::Format;
+use ottla_sql_language::{SqlError, SqlResult};
+
+/// Properties by name, as `SET` or a server's file gives them.
+pub type Properties = BTreeMap<String, String>;
+
+const STREAMS_PREFIX: &str = "ksql.streams.";
+const FUNCTIONS_PREFIX: &str = "ksql.functions.";
+pub(crate) const OFFSET_RESET: &str = "auto.offset.reset";
+
+/// ksqlDB's defaults, where they differ from the library's.
+const STREAMS_DEFAULTS: [(&str, &str); 3] =
+    [("commit.interval.ms", "2000"), ("processing.guarantee", "at_least_once"), ("statestore.cache.max.bytes", "10000000")];
+
+#[derive(Clone, Copy, PartialEq)]
+enum Kind {
+    Flag,
+    Text,
+    Format,
+    Count,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Reach {
+    /// Only the server's file can set it.
+    Server,
+    /// It decides whether or how a statement is taken now.
+    Request,
+    /// It shapes a source or a persistent query, so the command keeps its value.
+    Plan,
+}
+
+/// A property of the engine.
+#[derive(Clone, Copy)]
+pub(crate) struct Property {
+    pub(crate) name: &'static str,
+    default: Option<&'static str>,
+    kind: Kind,
+    reach: Reach,
+}
+
+macro_rules! properties {
+    ($($constant:ident: $name:literal, $default:expr, $kind:ident, $reach:ident;)*) => {
+        $(pub(crate) const $constant: Property = Property { name: $name, default: $default, kind: Kind::$kind, reach: Reach::$reach };)*
+        const ALL: &[Property] = &[$($constant),*];
+    };
+}
+
+properties! {
+    OR_REPLACE: "ksql.create.or.replace.enabled", Some("true"), Flag, Request;
+    INHERIT_REPLICAS: "ksql.create.topic.inherit.source.replicas.enabled", Some("true"), Flag, Request;
+    FAIL_ON_PRODUCTION: "ksql.fail.on.production.error", Some("true"), Flag, Plan;
+    FAIL_ON_UNREADABLE: "ksql.fail.on.deserialization.error", Some("false"), Flag, Plan;
+    HEADERS: "ksql.headers.columns.enabled", Some("true"), Flag, Request;
+    INSERT_VALUES: "ksql.insert.into.values.enabled", Some("true"), Flag, Server;
+    LAMBDAS: "ksql.lambdas.enabled", Some("true"), Flag, Request;
+    NESTED_ERRORS: "ksql.nested.error.set.null", Some("true"), Flag, Plan;
+    TOPIC_PREFIX: "ksql.output.topic.name.prefix", Some(""), Text, Plan;
+    KEY_FORMAT: "ksql.persistence.default.format.key", Some("KAFKA"), Format, Plan;
+    VALUE_FORMAT: "ksql.persistence.default.format.value", None, Format, Plan;
+    WRAP_SINGLES: "ksql.persistence.wrap.single.values", None, Flag, Plan;
+    PERSISTENT_PREFIX: "ksql.persistent.prefix", Some("query_"), Text, Server;
+    PULL_QUERIES: "ksql.pull.queries.enable", Some("true"), Flag, Server;
+    QUERY_LIMIT: "ksql.query.persistent.active.limit", Some("2147483647"), Count, Server;
+    PULL_LIMIT: "ksql.query.pull.limit.clause.enabled", Some("true"), Flag, Request;
+    RANGE_SCANS: "ksql.query.pull.range.scan.enabled", Some("true"), Flag, Request;
+    STREAM_PULLS: "ksql.query.pull.stream.enabled", Some("true"), Flag, Request;
+    TABLE_SCANS: "ksql.query.pull.table.scan.enabled", Some("true"), Flag, Request;
+    SCALABLE_PUSH: "ksql.query.push.v2.enabled", Some("false"), Flag, Request;
+    READ_ONLY_TOPICS: "ksql.readonly.topics", Some(SYSTEM_TOPICS), Text, Server;
+    SERVICE_ID: "ksql.service.id", Some("default_"), Text, Server;
+    SOURCE_TABLES: "ksql.source.table.materialization.enabled", Some("true"), Flag, Server;
+    SUPPRESS: "ksql.suppress.enabled", Some("true"), Flag, Plan;
+    THROW_ON_TIMESTAMP: "ksql.timestamp.throw.on.invalid", Some("false"), Flag, Plan;
+}
+
+const SYSTEM_TOPICS: &str = "_confluent.*,__confluent.*,_schemas,__consumer_offsets,__transaction_state,__share_group_state,\
+                             connect-configs,connect-offsets,connect-status,connect-statuses";
+
+/// The engine's own properties with their defaults, for `SHOW PROPERTIES`.
+pub fn default_properties() -> Vec<(&'static str, Option<&'static str>)> {
+    ALL.iter().map(|property| (property.name, property.default)).collect()
+}
+
+/// Refuses a property that a session may not set, or a value that it cannot have.
+pub fn check_property(name: &str, value: &str) -> SqlResult<()> {
+    if let Some(property) = find(name) {
+        if property.reach == Reach::Server {
+            return Err(SqlError::new(format!("Cannot override property '{name}': it belongs in the server's properties.")));
+        }
+        return property.check(value);
+    }
+    if name.starts_with(FUNCTIONS_PREFIX) {
+        return ottla_sql_functions::Settings::from_properties([(name, value)]).map(drop);
+    }
+    match streams_name(name) {
+        Some(name) => crate::streams_properties::check(name, value),
+        None => Err(SqlError::new(format!("Not recognizable as ksql, streams, consumer, or producer property: '{name}'"))),
+    }
+}
+
+fn find(name: &str) -> Option<&'static Property> {
+    ALL.iter().find(|property| property.name == name)
+}
+
+/// The name by which Streams knows a property of a session, which may leave out the prefix.
+fn streams_name(name: &str) -> Option<&str> {
+    let name = name.strip_prefix(STREAMS_PREFIX).or(Some(name).filter(|name| !name.starts_with("ksql.")))?;
+    Some(match name {
+        "consumer.auto.offset.reset" => OFFSET_RESET,
+        "cache.max.bytes.buffering" => "statestore.cache.max.bytes",
+        other => other,
+    })
+}
+
+impl Property {
+    fn check(&self, value: &str) -> SqlResult<()> {
+        let expected = match self.kind {
+            Kind::Flag if flag(value).is_none() => "Expected value to be either true or false",
+            Kind::Count if value.trim().parse::<u32>().is_err() => "Not a number of type INT",
+            Kind::Format => return Format::from_name(value.trim()).map(drop),
+            _ => return Ok(()),
+        };
+        Err(SqlError::new(format!("Invalid value {value} for configuration {}: {expected}", self.name)))
+    }
+}
+
+pub(crate) fn flag(text: &str) -> Option<bool> {
+    [("true", true), ("false", false)].into_iter().find(|(word, _)| text.trim().eq_ignore_ascii_case(word)).map(|(_, value)| value)
+}
+
+/// The properties that hold for one statement.
+#[derive(Clone, Default)]
+pub(crate) struct Settings {
+    own: Properties,
+    streams: Properties,
+    pub(crate) functions: ottla_sql_functions::Settings,
+}
+
+impl Settings {
+    /// Takes the engine's properties from a server's, which also has those of its listeners and clients.
+    pub(crate) fn of_server(properties: &Properties) -> SqlResult<Settings> {
+        let streams = STREAMS_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let is_ours = |name: &str| name.starts_with("ksql.") || streams_name(name).is_some_and(crate::streams_properties::is_known);
+        Settings { streams, ..Settings::default() }.with(properties.iter().filter(|(name, _)| is_ours(name)))
+    }
+
+    /// Lays a session's properties over these.
+    pub(crate) fn in_session(&self, session: &Properties) -> SqlResult<Settings> {
+        self.clone().with(session.iter().filter(|(name, _)| find(name).is_none_or(|property| property.reach != Reach::Server)))
+    }
+
+    /// The settings of a replay: what the command has kept, and from this server only what does not shape a plan.
+    pub(crate) fn in_replay(&self, kept: &Properties, overrides: &Properties) -> SqlResult<Settings> {
+        let overrides = overrides.iter().filter(|(name, _)| streams_name(name).is_some());
+        Settings { streams: self.streams.clone(), ..Settings::default() }.with(overrides.chain(kept))
+    }
+
+    /// What a command keeps, defaults included, so that neither another server's file nor a later release changes its meaning.
+    pub(crate) fn kept(&self) -> Properties {
+        let shaping = ALL.iter().filter(|property| property.reach == Reach::Plan).chain([&SERVICE_ID, &PERSISTENT_PREFIX]);
+        let shaping = shaping.filter_map(|property| Some((property.name.to_owned(), self.text(*property)?.to_owned())));
+        shaping.chain(self.own.iter().filter(|(name, _)| name.starts_with(FUNCTIONS_PREFIX)).map(|(name, value)| (name.clone(), value.clone()))).collect()
+    }
+
+    fn with<'a>(mut self, properties: impl Iterator<Item = (&'a String, &'a String)>) -> SqlResult<Settings> {
+        for (name, value) in properties {
+            if let Some(name) = streams_name(name) {
+                self.streams.insert(name.to_owned(), value.clone());
+            } else if find(name).is_some() || name.starts_with(FUNCTIONS_PREFIX) {
+                find(name).map_or(Ok(()), |property| property.check(value))?;
+                self.own.insert(name.clone(), value.clone());
+            }
+        }
+        self.functions = ottla_sql_functions::Settings::from_properties(self.own.iter().map(|(name, value)| (name.as_str(), value.as_str())))?;
+        Ok(self)
+    }
+
+    pub(crate) fn text(&self, property: Property) -> Option<&str> {
+        self.own.get(property.name).map(|value| value.trim()).or(property.default)
+    }
+
+    pub(crate) fn flag(&self, property: Property) -> Option<bool> {
+        self.text(property).and_then(flag)
+    }
+
+    pub(crate) fn is_on(&self, property: Property) -> bool {
+        self.flag(property) == Some(true)
+    }
+
+    pub(crate) fn format(&self, property: Property) -> Option<Format> {
+        Format::from_name(self.text(property)?).ok()
+    }
+
+    /// The format of a key whose source has none.
+    pub(crate) fn key_format(&self) -> Format {
+        self.format(KEY_FORMAT).unwrap_or(Format::Kafka)
+    }
+
+    pub(crate) fn streams(&self) -> &Properties {
+        &self.streams
+    }
+
+    /// Whether streams are read from their start. `None` leaves it to the kind of source.
+    pub(crate) fn starts_at_beginning(&self) -> Option<bool> {
+        self.streams.get(OFFSET_RESET).map(|reset| reset.trim().eq_ignore_ascii_case("earliest"))
+    }
+}

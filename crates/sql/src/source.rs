@@ -1,0 +1,124 @@
+//! Streams and tables, and how the records of a topic are laid out.
+
+use std::fmt;
+
+use ottla_sql_formats::{Format, FormatSpec};
+use ottla_sql_language::ast::SourceKind;
+use ottla_sql_language::{Column, LogicalSchema, Name, Namespace, PSEUDO_COLUMNS, SqlType, WINDOWEND, WINDOWSTART};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WindowType {
+    Tumbling,
+    Hopping,
+    Session,
+}
+
+impl WindowType {
+    pub fn name(self) -> &'static str {
+        match self {
+            WindowType::Tumbling => "TUMBLING",
+            WindowType::Hopping => "HOPPING",
+            WindowType::Session => "SESSION",
+        }
+    }
+}
+
+impl fmt::Display for WindowType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// The windows in the keys of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WindowInfo {
+    pub kind: WindowType,
+    /// `None` for sessions, whose keys hold both bounds.
+    pub size_ms: Option<i64>,
+}
+
+/// The column that gives a record its time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimestampColumn {
+    pub column: Name,
+    /// The pattern of a column of the type STRING.
+    pub format: Option<String>,
+}
+
+/// A stream or table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    pub name: Name,
+    pub kind: SourceKind,
+    pub schema: LogicalSchema,
+    pub topic: String,
+    pub key_format: FormatSpec,
+    pub window: Option<WindowInfo>,
+    pub value_format: FormatSpec,
+    pub timestamp: Option<TimestampColumn>,
+    /// The statement that made it, and those that altered it.
+    pub statement: String,
+    /// Made by `CREATE SOURCE …`, and so read-only.
+    pub is_source: bool,
+    /// Made by `CREATE … AS SELECT`.
+    pub is_derived: bool,
+}
+
+impl Source {
+    pub(crate) fn has_kafka_value(&self) -> bool {
+        self.value_format.format == Format::Kafka
+    }
+
+    pub(crate) fn key(&self) -> KeyFormat {
+        KeyFormat { spec: self.key_format.clone(), window: self.window }
+    }
+
+    /// The key, and a row that has all that a query can name: values, headers, pseudo-columns, key and window, in this order.
+    pub(crate) fn query_schema(&self) -> LogicalSchema {
+        let schema = &self.schema;
+        let pseudo = PSEUDO_COLUMNS.into_iter().map(|(name, sql_type)| Column::value(name, sql_type));
+        let row = schema.value().chain(schema.headers()).map(in_value).chain(pseudo).chain(schema.key().map(in_value));
+        schema.key().cloned().chain(row).chain(self.window.iter().flat_map(|_| window_bounds())).collect()
+    }
+
+    pub(crate) fn layout(&self) -> QueryTopic {
+        let (key_format, value_format) = (self.key_format.clone(), self.value_format.clone());
+        QueryTopic { name: self.topic.clone(), schema: self.schema.clone(), key_format, window: self.window, value_format }
+    }
+}
+
+/// A topic that a query reads or writes: a source, a sink, a repartition topic or a changelog.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueryTopic {
+    pub name: String,
+    pub schema: LogicalSchema,
+    pub key_format: FormatSpec,
+    pub window: Option<WindowInfo>,
+    pub value_format: FormatSpec,
+}
+
+/// All that decides the bytes of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KeyFormat {
+    pub(crate) spec: FormatSpec,
+    pub(crate) window: Option<WindowInfo>,
+}
+
+impl KeyFormat {
+    /// The format for a new key with these columns: this one if it can hold them, else JSON.
+    pub(crate) fn for_key(&self, key: &[Column]) -> KeyFormat {
+        let format = self.spec.format;
+        let fits = (key.len() < 2 || format.supports_several_columns()) && key.iter().all(|column| format.supports_key_type(&column.sql_type));
+        let spec = if fits { self.spec.clone() } else { FormatSpec::new(Format::Json) };
+        let wrapping = spec.format.key_wrapping(key.len());
+        KeyFormat { spec: spec.with_wrapping(wrapping), window: self.window }
+    }
+}
+
+pub(crate) fn in_value(column: &Column) -> Column {
+    Column { namespace: Namespace::Value, ..column.clone() }
+}
+
+pub(crate) fn window_bounds() -> [Column; 2] {
+    [WINDOWSTART, WINDOWEND].map(|name| Column::value(name, SqlType::BigInt))
+}

@@ -1,0 +1,96 @@
+//! What a statement does to the catalog, once it is known that it may.
+
+use std::sync::Arc;
+
+use ottla_sql_language::{Name, Place, SqlType};
+
+use crate::catalog::Catalog;
+use crate::command::Facts;
+use crate::persistent::PersistentQuery;
+use crate::planner::context::Registry;
+use crate::properties::{Properties, Settings};
+use crate::source::Source;
+
+/// All from which a statement's change follows. None of it does any I/O.
+#[derive(Clone, Copy)]
+pub(crate) struct Situation<'a> {
+    pub(crate) catalog: &'a Catalog,
+    pub(crate) settings: &'a Settings,
+    pub(crate) overrides: &'a Properties,
+    pub(crate) facts: &'a Facts,
+    pub(crate) registry: &'a Registry,
+    /// The statement as descriptions show it.
+    pub(crate) statement: &'a str,
+}
+
+#[derive(Default)]
+pub(crate) struct Change {
+    pub(crate) message: String,
+    pub(crate) warnings: Vec<String>,
+    /// `IF NOT EXISTS` has found that it does.
+    pub(crate) is_needless: bool,
+    /// A source to add, or to put in the place of the one with its name.
+    pub(crate) put: Option<Arc<Source>>,
+    pub(crate) dropped: Option<Arc<Source>>,
+    /// A type to add, or without a definition to drop.
+    pub(crate) custom_type: Option<(Name, Option<SqlType>)>,
+    pub(crate) started: Option<Arc<PersistentQuery>>,
+    pub(crate) takes_number: bool,
+    pub(crate) terminated: Vec<Arc<PersistentQuery>>,
+    pub(crate) paused: Vec<Arc<PersistentQuery>>,
+    pub(crate) resumed: Vec<Arc<PersistentQuery>>,
+    /// Pairs of sources, by their aliases, whose topics must have equally many partitions.
+    pub(crate) copartitioned: Vec<crate::planner::Copartitioned>,
+    /// The name that the statement is about.
+    pub(crate) place: Place,
+}
+
+/// What a command has done, and what the server must now do to its running queries.
+#[derive(Clone, Default)]
+pub struct Applied {
+    /// Such as `Stream created` or `Created query with ID CSAS_A_0`.
+    pub message: String,
+    pub warnings: Vec<String>,
+    /// A query to start. If one with its id runs, this one replaces it and keeps its state.
+    pub started: Option<Arc<PersistentQuery>>,
+    /// Queries to stop for good, with their groups, state and internal topics.
+    pub terminated: Vec<Arc<PersistentQuery>>,
+    pub paused: Vec<Arc<PersistentQuery>>,
+    pub resumed: Vec<Arc<PersistentQuery>>,
+}
+
+impl Change {
+    pub(crate) fn saying(message: impl Into<String>) -> Change {
+        Change { message: message.into(), ..Change::default() }
+    }
+
+    pub(crate) fn commit(self, catalog: &mut Catalog) -> Applied {
+        let metastore = &mut catalog.metastore;
+        if let Some(source) = self.put {
+            if let Some(query) = self.started.as_ref().filter(|query| query.sink.is_some()) {
+                metastore.origins.insert(source.name.clone(), query.sources.iter().map(|origin| origin.name.clone()).collect());
+            }
+            metastore.sources.insert(source.name.clone(), source);
+        }
+        if let Some(source) = self.dropped {
+            metastore.sources.remove(&source.name);
+            metastore.origins.remove(&source.name);
+        }
+        match self.custom_type {
+            Some((name, Some(sql_type))) => drop(metastore.types.insert(name, sql_type)),
+            Some((name, None)) => drop(metastore.types.remove(&name)),
+            None => {}
+        }
+        catalog.next_number += u64::from(self.takes_number);
+        catalog.queries.extend(self.started.iter().map(|query| (query.id.clone(), query.clone())));
+        for query in &self.terminated {
+            catalog.queries.shift_remove(&query.id);
+        }
+        for query in self.terminated.iter().chain(&self.resumed) {
+            catalog.paused.remove(&query.id);
+        }
+        catalog.paused.extend(self.paused.iter().map(|query| query.id.clone()));
+        let Change { message, warnings, started, terminated, paused, resumed, .. } = self;
+        Applied { message, warnings, started, terminated, paused, resumed }
+    }
+}

@@ -1,0 +1,170 @@
+//! `CREATE STREAM` and `CREATE TABLE` on a topic.
+
+use std::sync::Arc;
+
+use ottla_sql_formats::{FormatSpec, Part, property};
+use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind};
+use ottla_sql_language::{Column, LogicalSchema, Namespace, NoTypes, SqlError, SqlResult, is_system_column, parse_type, quoted};
+
+use super::change::{Change, Situation};
+use super::upgrade;
+use super::with_clause::{WithClause, of_part};
+use crate::analysis::Purpose;
+use crate::command::{Facts, SchemaFacts};
+use crate::persistent::{Identity, PersistentQuery};
+use crate::planner::context::{Context, channel, time_column};
+use crate::properties::{KEY_FORMAT, Settings, VALUE_FORMAT, WRAP_SINGLES};
+use crate::source::Source;
+use crate::wording::{noun, refuse, title};
+
+pub(crate) fn decide(create: &CreateSource, situation: Situation<'_>) -> SqlResult<Change> {
+    if let Some(needless) = check_name(&create.name, create.kind, create.or_replace, create.if_not_exists, situation)? {
+        return Ok(needless);
+    }
+    if create.or_replace && create.is_source {
+        return Err(read_only(&create.name, create.kind));
+    }
+    let source = Arc::new(source(create, situation).map_err(|error| error.at(create.name.place))?);
+    let mut change = Change { place: create.name.place, put: Some(source.clone()), ..Change::saying(format!("{} created", title(create.kind))) };
+    if let Some(old) = situation.catalog.metastore.sources.get(&source.name) {
+        upgrade::check_source(old, &source)?;
+        if let Some(maker) = situation.catalog.maker(&source.name) {
+            let message = format!("Cannot replace {} without a query, because {} writes it. Use CREATE OR REPLACE … AS SELECT.", source.name, maker.id);
+            return refuse(create.name.place, message);
+        }
+    }
+    if create.is_source && create.kind == SourceKind::Table {
+        let context = Context::new(situation.settings, Purpose::Persistent, situation.registry);
+        let step = context.materialize(context.read("KsqlTopic", &source, true)?, "KsqlTopic-Reduce")?;
+        let selects: Vec<_> = source.schema.value().chain(source.schema.headers()).map(crate::planner::projection::as_it_is).collect();
+        let step = context.project(step, "Project", source.schema.key().cloned().collect(), &selects)?;
+        let id = format!("CST_{}_{}", source.name.to_uppercase(), situation.catalog.next_number);
+        change.message = format!("Created query with ID {id}");
+        let identity = Identity { id, statement: situation.statement, overrides: situation.overrides, is_insert: false };
+        change.started = Some(Arc::new(PersistentQuery::new(identity, situation.settings, step, None)?));
+        change.takes_number = true;
+    }
+    Ok(change)
+}
+
+/// Refuses a name that is taken. Returns the whole change if `IF NOT EXISTS` finds it taken.
+pub(crate) fn check_name(name: &Identifier, kind: SourceKind, or_replace: bool, if_not_exists: bool, situation: Situation<'_>) -> SqlResult<Option<Change>> {
+    let Some(old) = situation.catalog.metastore.sources.get(&name.name) else { return Ok(None) };
+    let taken = format!("A {} with the same name already exists", noun(old.kind));
+    match (or_replace, if_not_exists) {
+        (true, _) if old.is_source => Err(read_only(name, kind)),
+        (true, _) => Ok(None),
+        (false, true) => {
+            let message = format!("Cannot add {} {}: {taken}.", noun(kind), quoted(&name.name));
+            Ok(Some(Change { is_needless: true, warnings: vec![message.clone()], ..Change::saying(message) }))
+        }
+        (false, false) => refuse(name.place, format!("Cannot add {} '{}': {taken}", noun(kind), name.name)),
+    }
+}
+
+fn read_only(name: &Identifier, kind: SourceKind) -> SqlError {
+    SqlError::new(format!("Cannot add {0} '{1}': CREATE OR REPLACE is not supported on source {0}s.", noun(kind), name.name)).at(name.place)
+}
+
+/// The format of `part` by the statement and the defaults, before the registry is asked.
+pub(crate) fn stated_format(create: &CreateSource, with: WithClause<'_>, part: Part, settings: &Settings) -> SqlResult<FormatSpec> {
+    let default = if part == Part::Key { KEY_FORMAT } else { VALUE_FORMAT };
+    let Some(format) = with.format(part)?.or(settings.format(default)) else {
+        let (name, config) = (of_part(part, "FORMAT"), default.name);
+        let message = format!("Statement is missing the '{name}' property from the WITH clause. Either provide one or set a default via the '{config}' config.");
+        return refuse(create.name.place, message);
+    };
+    with.spec(part, FormatSpec::new(format), &create.name.name)
+}
+
+pub(crate) fn required_topic<'a>(create: &CreateSource, with: WithClause<'a>) -> SqlResult<&'a str> {
+    with.topic()?.ok_or_else(|| SqlError::new("Missing required property \"KAFKA_TOPIC\" which has no default value.").at(create.name.place))
+}
+
+/// The columns that the statement lists.
+pub(crate) fn stated_columns(create: &CreateSource) -> LogicalSchema {
+    let columns = create.elements.iter().map(|element| {
+        let namespace = match &element.constraint {
+            Some(Constraint::Key | Constraint::PrimaryKey) => Namespace::Key,
+            Some(Constraint::Headers) => Namespace::Headers(None),
+            Some(Constraint::Header(key)) => Namespace::Headers(Some(key.clone())),
+            None => Namespace::Value,
+        };
+        Column { name: element.name.name.clone(), sql_type: element.sql_type.clone(), namespace }
+    });
+    columns.collect()
+}
+
+/// Gives a format the name of the schema that the statement has named by its id.
+pub(crate) fn with_registered_name(spec: FormatSpec, facts: Option<&SchemaFacts>) -> FormatSpec {
+    match facts.and_then(|facts| facts.full_name.as_deref()) {
+        Some(name) => spec.with(property::FULL_SCHEMA_NAME, name),
+        None => spec,
+    }
+}
+
+fn columns(create: &CreateSource, facts: &Facts) -> SqlResult<LogicalSchema> {
+    let stated = stated_columns(create);
+    if facts.key.is_none() && facts.value.is_none() {
+        return Ok(stated);
+    }
+    let mut columns: Vec<_> = stated.headers().cloned().collect();
+    for (namespace, inferred) in [(Namespace::Key, &facts.key), (Namespace::Value, &facts.value)] {
+        columns.extend(stated.columns.iter().filter(|column| column.namespace == namespace).cloned());
+        for (name, sql_type) in inferred.iter().flat_map(|inferred| &inferred.columns) {
+            if columns.iter().any(|column| *column.name == **name) {
+                return Err(SqlError::new(format!("Duplicate column names: {}", quoted(name))));
+            }
+            columns.push(Column { name: name.as_str().into(), sql_type: parse_type(sql_type, &NoTypes)?, namespace: namespace.clone() });
+        }
+    }
+    Ok(LogicalSchema::new(columns))
+}
+
+fn source(create: &CreateSource, situation: Situation<'_>) -> SqlResult<Source> {
+    let (settings, facts) = (situation.settings, situation.facts);
+    let with = WithClause::of_create(&create.properties, true)?;
+    let (topic, window, timestamp) = (required_topic(create, with)?, with.window()?, with.timestamp()?);
+    let key_format = with_registered_name(stated_format(create, with, Part::Key, settings)?, facts.key.as_ref());
+    let value_format = with_registered_name(stated_format(create, with, Part::Value, settings)?, facts.value.as_ref());
+    let schema = columns(create, facts)?;
+    if schema.columns.is_empty() {
+        return Err(SqlError::new("No columns supplied. The statement does not define any columns, and its format has no schema to take them from."));
+    }
+    if let Some(column) = schema.columns.iter().find(|column| is_system_column(&column.name)) {
+        let place = create.elements.iter().find(|element| element.name.name == column.name).map(|element| element.name.place);
+        return refuse(place.unwrap_or_default(), format!("'{}' is a reserved column name. You cannot use it as a name for a column.", column.name));
+    }
+    let (keys, values) = (schema.key().count(), schema.value().count());
+    if keys == 0 && create.kind == SourceKind::Table {
+        let mut message = "Tables require a PRIMARY KEY. Please define the PRIMARY KEY.".to_owned();
+        if facts.value.is_some() {
+            message += "\nUse a partial schema to define the primary key and still load the value columns from the Schema Registry, for example:";
+            message += &format!("\n\tCREATE TABLE {} (ID INT PRIMARY KEY) WITH (...);", create.name.name);
+        }
+        return Err(SqlError::new(message));
+    }
+    if let Some(timestamp) = &timestamp {
+        time_column(&schema, timestamp).map_err(|error| error.at(with.place("TIMESTAMP")))?;
+    }
+    let key_wrapping = key_format.format.key_wrapping(keys);
+    let value_wrapping = value_format.format.value_wrapping(values, with.wraps()?, settings.flag(WRAP_SINGLES));
+    let source = Source {
+        name: create.name.name.clone(),
+        kind: create.kind,
+        schema,
+        topic: topic.to_owned(),
+        key_format: key_format.with_wrapping(key_wrapping),
+        window,
+        value_format: value_format.with_wrapping(value_wrapping.map_err(|error| error.at(with.place("WRAP_SINGLE_VALUE")))?),
+        timestamp,
+        statement: situation.statement.to_owned(),
+        is_source: create.is_source,
+        is_derived: false,
+    };
+    channel(source.layout(), situation.registry)?;
+    if keys == 0 && window.is_some() {
+        return refuse(with.place("WINDOW_TYPE"), "Windowed sources require a key column.");
+    }
+    Ok(source)
+}

@@ -1,0 +1,173 @@
+//! `CREATE … AS SELECT` and `INSERT INTO … SELECT`.
+
+use std::sync::Arc;
+
+use ottla_sql_formats::{Format, FormatSpec, Part};
+use ottla_sql_language::ast::{CreateAsSelect, ExprKind, InsertInto, Query, SourceKind};
+use ottla_sql_language::{Column, LogicalSchema, SqlError, SqlResult, Value, quoted};
+
+use super::change::{Change, Situation};
+use super::create::{check_name, with_registered_name};
+use super::upgrade;
+use super::with_clause::WithClause;
+use crate::analysis::{Analysis, Purpose};
+use crate::persistent::{Identity, PersistentQuery, Sink};
+use crate::planner::context::{Context, channel, time_column};
+use crate::planner::projection::fits;
+use crate::planner::{self, Planned, Target};
+use crate::properties::{TOPIC_PREFIX, WRAP_SINGLES};
+use crate::source::Source;
+use crate::step::Step;
+use crate::wording::{commas, placed, refuse};
+
+const RESERVED_IDS: [&str; 4] = ["INSERTQUERY_", "CTAS_", "CSAS_", "CST_"];
+
+pub(crate) fn create(create: &CreateAsSelect, situation: Situation<'_>) -> SqlResult<Change> {
+    let (name, catalog) = (&create.name.name, situation.catalog);
+    if let Some(needless) = check_name(&create.name, create.kind, create.or_replace, create.if_not_exists, situation)? {
+        return Ok(needless);
+    }
+    let with = WithClause::of_create(&create.properties, false)?;
+    let planned = plan(&create.query, Target { name, existing: None }, &format!("CREATE {} AS SELECT", create.kind.keyword()), situation)?;
+    if planned.step.kind != create.kind {
+        let actual = planned.step.kind.keyword();
+        let message = format!("Invalid result type. Your SELECT query produces a {actual}. Please use CREATE {actual} AS SELECT statement instead.");
+        return refuse(create.name.place, message);
+    }
+    let source = Arc::new(sink(create, with, &planned.step, situation)?);
+    let time = source.timestamp.as_ref().map(|column| time_column(&source.schema, column)).transpose();
+    let time = time.map_err(|error| error.at(with.place("TIMESTAMP")))?;
+    let sink = Sink { source: source.clone(), channel: channel(source.layout(), situation.registry)?, time };
+
+    let writers: Vec<_> = catalog.writers(name).collect();
+    if writers.iter().any(|writer| writer.is_insert) {
+        let ids = commas(writers.iter().map(|writer| &writer.id));
+        return refuse(create.name.place, format!("REPLACE for sink {} is not supported because there are multiple queries writing into it: [{ids}]", quoted(name)));
+    }
+    if let Some(old) = catalog.metastore.sources.get(name) {
+        upgrade::check_source(old, &source)?;
+    }
+    if let Some(old) = writers.first() {
+        upgrade::check_query(&old.step, &planned.step)?;
+    }
+    let prefix = if create.kind == SourceKind::Table { "CTAS" } else { "CSAS" };
+    let id = writers.first().map_or_else(|| format!("{prefix}_{}_{}", name.to_uppercase(), catalog.next_number), |old| old.id.clone());
+    let change = start(id, false, planned, sink, situation)?;
+    Ok(Change { put: Some(source), takes_number: writers.is_empty(), place: create.name.place, ..change })
+}
+
+pub(crate) fn insert(insert: &InsertInto, situation: Situation<'_>) -> SqlResult<Change> {
+    let (name, place) = (&insert.target.name, insert.target.place);
+    let metastore = &situation.catalog.metastore;
+    let Some(target) = metastore.sources.get(name) else {
+        let mut error = placed(place, format!("Source {} does not exist.", quoted(name)));
+        error.message += &metastore.did_you_mean(name, None);
+        return Err(error);
+    };
+    if target.kind == SourceKind::Table {
+        return refuse(place, format!("INSERT INTO can only be used to insert into a stream. {name} is a table."));
+    }
+    if target.schema.headers().next().is_some() {
+        return refuse(place, format!("Cannot insert into {name} because it has header columns"));
+    }
+    if target.is_source {
+        return refuse(place, format!("Cannot insert into read-only stream: {name}"));
+    }
+    let planned = plan(&insert.query, Target { name, existing: Some(&target.schema) }, "INSERT INTO", situation)?;
+    let step = &planned.step;
+    if step.kind == SourceKind::Table {
+        return refuse(place, format!("Incompatible data sink and query result. Data sink ({name}) type is KSTREAM but select query result is KTABLE."));
+    }
+    if !is_compatible(&step.schema, &target.schema) {
+        return refuse(place, format!("Incompatible schema between results and sink.\nResult schema is {}\nSink schema is {}", step.schema, target.schema));
+    }
+    if step.key.window != target.window {
+        return refuse(place, format!("Into can't change windowing: the keys of {name} and those of the result must have the same windows."));
+    }
+    let layout = target.layout();
+    let sink = Sink { source: target.clone(), channel: channel(layout, situation.registry)?, time: None };
+    let own_id = own_id(insert, situation)?;
+    let takes_number = own_id.is_none();
+    let id = own_id.unwrap_or_else(|| format!("INSERTQUERY_{}", situation.catalog.next_number));
+    Ok(Change { takes_number, place, ..start(id, true, planned, sink, situation)? })
+}
+
+fn plan(query: &Query, target: Target<'_>, statement: &str, situation: Situation<'_>) -> SqlResult<Planned> {
+    if query.limit.is_some() {
+        return refuse(query.at.0, format!("{statement} statements don't support LIMIT clause."));
+    }
+    let analysis = Analysis::of(query, Purpose::Persistent, &situation.catalog.metastore)?;
+    if target.existing.is_none() && analysis.scope.sources.iter().any(|aliased| aliased.source.name == *target.name) {
+        return refuse(query.from.source.place, format!("Source name '{}' should not be referenced itself.", target.name));
+    }
+    planner::plan(&analysis, &Context::new(situation.settings, Purpose::Persistent, situation.registry), Some(target))
+}
+
+fn start(id: String, is_insert: bool, planned: Planned, sink: Sink, situation: Situation<'_>) -> SqlResult<Change> {
+    let message = format!("Created query with ID {id}");
+    let identity = Identity { id, statement: situation.statement, overrides: situation.overrides, is_insert };
+    let query = PersistentQuery::new(identity, situation.settings, planned.step, Some(sink))?;
+    Ok(Change { started: Some(Arc::new(query)), warnings: planned.warnings, copartitioned: planned.copartitioned, ..Change::saying(message) })
+}
+
+/// The stream or table that a query makes. Unless the statement says otherwise it has the formats of its first source.
+fn sink(create: &CreateAsSelect, with: WithClause<'_>, step: &Step, situation: Situation<'_>) -> SqlResult<Source> {
+    let (name, settings, schema) = (&create.name.name, situation.settings, &step.schema);
+    let first = situation.catalog.metastore.sources.get(&create.query.from.source.name).ok_or_else(|| SqlError::new("The query has no source."))?;
+    let (keys, values) = (schema.key().count(), schema.value().count());
+    let drops_key = create.query.partition_by.iter().any(|by| by.kind == ExprKind::Literal(Value::Null));
+    let key_format = match with.format(Part::Key)? {
+        Some(stated) if drops_key && stated != Format::None => {
+            return refuse(with.place(&with.format_property(Part::Key)), "Key format specified for stream without key columns.");
+        }
+        Some(stated) => stated,
+        None if drops_key => Format::None,
+        None if first.key_format.format == Format::None && keys > 0 => settings.key_format(),
+        None => first.key_format.format,
+    };
+    let spec = |part: Part, format: Format, origin: &FormatSpec| {
+        let mut spec = FormatSpec::new(format);
+        spec.properties = origin.properties.clone();
+        spec.properties.retain(|property, _| origin.format == format && format.inherits(property));
+        with.spec(part, spec, name)
+    };
+    let key = with_registered_name(spec(Part::Key, key_format, &first.key_format)?, situation.facts.key.as_ref());
+    let value_format = with.format(Part::Value)?.unwrap_or(first.value_format.format);
+    let value = with_registered_name(spec(Part::Value, value_format, &first.value_format)?, situation.facts.value.as_ref());
+    let wrapping = value_format.value_wrapping(values, with.wraps()?, settings.flag(WRAP_SINGLES));
+    Ok(Source {
+        name: name.clone(),
+        kind: create.kind,
+        schema: schema.clone(),
+        topic: with.topic()?.map_or_else(|| format!("{}{name}", settings.text(TOPIC_PREFIX).unwrap_or_default()), str::to_owned),
+        key_format: key.with_wrapping(key_format.key_wrapping(keys)),
+        window: step.key.window,
+        value_format: value.with_wrapping(wrapping.map_err(|error| error.at(with.place("WRAP_SINGLE_VALUE")))?),
+        timestamp: with.timestamp()?,
+        statement: situation.statement.to_owned(),
+        is_source: false,
+        is_derived: true,
+    })
+}
+
+/// Whether the result has the target's columns, in its order, with types that fit.
+fn is_compatible(result: &LogicalSchema, target: &LogicalSchema) -> bool {
+    let alike = |(from, to): (&Column, &Column)| from.name == to.name && from.namespace == to.namespace && fits(&from.sql_type, &to.sql_type);
+    result.columns.len() == target.columns.len() && result.key().chain(result.value()).zip(target.key().chain(target.value())).all(alike)
+}
+
+/// The id that `WITH (QUERY_ID=…)` gives.
+fn own_id(insert: &InsertInto, situation: Situation<'_>) -> SqlResult<Option<String>> {
+    let with = WithClause::allowing(&insert.properties, |name| name == "QUERY_ID")?;
+    let Some(id) = with.text("QUERY_ID")?.map(str::to_uppercase) else { return Ok(None) };
+    let problem = if RESERVED_IDS.iter().any(|prefix| id.starts_with(prefix)) {
+        format!("Query IDs must not start with a reserved query ID prefix ({}). Got '{id}'.", commas(RESERVED_IDS))
+    } else if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
+        format!("Query IDs may contain only alphanumeric characters and '_'. Got: '{id}'")
+    } else if situation.catalog.query(&id).is_some() {
+        format!("Query ID '{id}' already exists.")
+    } else {
+        return Ok(Some(id));
+    };
+    refuse(with.place("QUERY_ID"), problem)
+}

@@ -1,0 +1,108 @@
+//! What `CREATE OR REPLACE` may change: nothing that gives records or state that exist already another meaning.
+
+use ottla_sql_formats::{Format, FormatSpec};
+use ottla_sql_language::{Column, SqlError, SqlResult, quoted};
+
+use crate::source::Source;
+use crate::step::{Aggregation, Channel, How, Op, Step};
+use crate::wording::commas;
+
+/// A source may only get more columns at the end of its value.
+pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
+    let topic = |source: &Source| {
+        let window = source.window.map(|window| format!(" in {} windows of {} ms", window.kind, window.size_ms.unwrap_or(0))).unwrap_or_default();
+        format!("{} (key {}{window}, value {})", source.topic, format_text(&source.key_format), format_text(&source.value_format))
+    };
+    let time = |source: &Source| source.timestamp.as_ref().map_or("none".to_owned(), |time| commas([&*time.column].into_iter().chain(time.format.as_deref())));
+    let issue = |what: &str, old: &str, new_text: &str| format!("DataSource '{}' has {what} = {old} which is not upgradeable to {new_text}", quoted(&new.name));
+    let pairs = [("type", format!("K{}", old.kind.keyword()), format!("K{}", new.kind.keyword())), ("topic", topic(old), topic(new)), ("timestampColumn", time(old), time(new))];
+    let mut issues: Vec<_> = pairs.iter().filter(|(_, old, new)| old != new).map(|(what, old, new)| issue(what, old, new)).collect();
+
+    let keys = lost(old.schema.key(), new.schema.key());
+    let others = [lost(old.schema.value(), new.schema.value()), lost(old.schema.headers(), new.schema.headers())].concat();
+    let reason = if !keys.is_empty() || old.schema.key().count() != new.schema.key().count() {
+        Some(format!("Key columns must be identical. The following key columns are changed, missing or reordered: [{}]", commas(keys)))
+    } else {
+        (!others.is_empty()).then(|| format!("The following columns are changed, missing or reordered: [{}]", commas(others)))
+    };
+    issues.extend(reason.map(|reason| format!("{}. ({reason})", issue("schema", &old.schema.to_string(), &new.schema.to_string()))));
+    if issues.is_empty() { Ok(()) } else { Err(SqlError::new(format!("Cannot upgrade data source: {}", issues.join("\n\tAND ")))) }
+}
+
+/// The columns of `old` that `new` does not have in the same position.
+pub(crate) fn lost<'a>(old: impl Iterator<Item = &'a Column>, mut new: impl Iterator<Item = &'a Column>) -> Vec<&'a Column> {
+    old.filter(|column| new.next() != Some(*column)).collect()
+}
+
+fn format_text(spec: &FormatSpec) -> String {
+    let properties = spec.properties.iter().map(|(name, value)| format!(" {name}={value}"));
+    properties.chain(spec.wrapping.map(|wrapping| format!(" {}", wrapping.name()))).fold(spec.format.to_string(), |text, more| text + &more)
+}
+
+/// A query may change its filters and projections. Its sources, keys and state stay as they are.
+pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
+    let (old, new) = (fixed(old), fixed(new));
+    let unsupported = match &old.op {
+        Op::Join(joining) => Some(match joining.how {
+            How::Streams { .. } => "StreamStreamJoin",
+            How::StreamTable => "StreamTableJoin",
+            How::Tables => "TableTableJoin",
+            How::ForeignKey { .. } => "ForeignKeyTableTableJoin",
+        }),
+        Op::Aggregate(aggregation) if aggregation.window.is_some() => Some("StreamWindowedAggregate"),
+        Op::Aggregate(_) if old.inputs[0].store().is_some() => Some("TableAggregate"),
+        _ => None,
+    };
+    if let Some(step) = unsupported {
+        return Err(SqlError::new(format!("Upgrades not yet supported for {step}")));
+    }
+    let must_match = |step: &str, what: &str, old: String, new: String| match old == new {
+        true => Ok(()),
+        false => Err(SqlError::new(format!("Query is not upgradeable. Plan step of type {step} must have matching {what}. Values differ: [{old}] vs. [{new}]"))),
+    };
+    match (&old.op, &new.op) {
+        (Op::Read(a), Op::Read(b)) => {
+            let step = format!("{}Source", crate::wording::title(a.source.kind));
+            must_match(&step, "topicName", a.source.topic.clone(), b.source.topic.clone())?;
+            let formats = |source: &Source| commas([format_text(&source.key_format), format_text(&source.value_format)]);
+            must_match(&step, "formats", formats(&a.source), formats(&b.source))?;
+            must_match(&step, "timestampColumn", format!("{:?}", a.source.timestamp), format!("{:?}", b.source.timestamp))?;
+        }
+        (Op::Rekey(a), Op::Rekey(b)) => {
+            let [a, b] = [a, b].map(|parts| commas(parts.iter().map(|part| &part.term.expression)));
+            must_match("StreamSelectKey", "keyExpressions", a, b)?;
+        }
+        (Op::Materialize(a), Op::Materialize(b)) => {
+            // A format without names would read an old row's pseudo-columns as the columns that were added to the source since.
+            if matches!(a.layout.value_format.format, Format::Delimited | Format::ProtobufNoSr) {
+                must_match("TableSource", "columns", row_text(a), row_text(b))?;
+            }
+        }
+        (Op::Repartition(a), Op::Repartition(b)) => must_match("Repartition", "columns", row_text(a), row_text(b))?,
+        (Op::Aggregate(a), Op::Aggregate(b)) if b.window.is_none() => {
+            let kept = |each: &Aggregation| commas(each.store.layout.schema.value().take(each.kept.len()));
+            let calls = |each: &Aggregation| commas(each.calls.iter().map(|(call, _)| call));
+            let by = |each: &Aggregation| commas(each.by.iter().map(|term| &term.expression));
+            must_match("StreamAggregate", "columns not part of aggregate", kept(a), kept(b))?;
+            must_match("StreamAggregate", "aggregate functions", calls(a), calls(b))?;
+            must_match("StreamGroupBy", "group by clause", by(a), by(b))?;
+            must_match("StreamAggregate", "internal format", row_text(&a.store), row_text(&b.store))?;
+        }
+        (Op::Read(_), Op::Join(_)) => return Err(SqlError::new("Query is not upgradeable. Cannot change a non-join source into a join source.")),
+        _ => must_match(old.op.title(), "class", old.op.title().to_owned(), new.op.title().to_owned() + if new.key.window.is_some() { " in windows" } else { "" })?,
+    }
+    old.inputs.iter().zip(&new.inputs).try_for_each(|(old, new)| check_query(old, new))
+}
+
+/// The last step that an upgrade cannot change. The store of a join's result goes with its join.
+fn fixed(step: &Step) -> &Step {
+    let step = step.origin();
+    match step.inputs.first().map(Step::origin) {
+        Some(join) if matches!((&step.op, &join.op), (Op::Materialize(_), Op::Join(_))) => join,
+        _ => step,
+    }
+}
+
+fn row_text(channel: &Channel) -> String {
+    commas(channel.layout.schema.value())
+}

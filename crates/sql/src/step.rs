@@ -1,0 +1,188 @@
+//! The steps of a checked query, with their expressions compiled and their internal topics named.
+
+use std::sync::Arc;
+
+use ottla_sql_formats::Serde;
+use ottla_sql_functions::{Aggregate, Compiled, TableFunction, TimestampFormat};
+use ottla_sql_language::ast::{Expr, JoinKind, SourceKind};
+use ottla_sql_language::{Column, LogicalSchema, Name};
+
+use crate::source::{KeyFormat, QueryTopic, Source};
+
+/// A step gives keys with the key columns of `schema`, and rows with its value columns.
+/// Expressions see only the row, so a row repeats the key's columns until the last projection.
+#[derive(Clone)]
+pub(crate) struct Step {
+    /// ksqlDB's name, which the processing log and the internal topics show.
+    pub(crate) name: String,
+    pub(crate) op: Op,
+    /// None for a source, two for a join, else one.
+    pub(crate) inputs: Vec<Step>,
+    pub(crate) schema: LogicalSchema,
+    pub(crate) kind: SourceKind,
+    pub(crate) key: KeyFormat,
+}
+
+#[derive(Clone)]
+pub(crate) enum Op {
+    Read(Arc<Reading>),
+    Filter(Term),
+    /// Makes a new key. The row gets each part of it that is not one of its columns already.
+    Rekey(Vec<KeyPart>),
+    /// Sends each row to the partition of its key.
+    Repartition(Channel),
+    /// Keeps the last row of each key in a store.
+    Materialize(Channel),
+    /// Only changes the names of the columns.
+    Rename,
+    /// Adds a column for each table function.
+    Explode(Vec<TableFunction>),
+    Project(Vec<(Name, Term)>),
+    Aggregate(Arc<Aggregation>),
+    Join(Arc<Joining>),
+}
+
+impl Op {
+    /// What EXPLAIN calls it.
+    pub(crate) fn title(&self) -> &'static str {
+        match self {
+            Op::Read(_) => "SOURCE",
+            Op::Filter(_) => "FILTER",
+            Op::Rekey(_) => "REKEY",
+            Op::Repartition(_) => "REPARTITION",
+            Op::Materialize(_) => "STORE",
+            Op::Rename | Op::Project(_) => "PROJECT",
+            Op::Explode(_) => "FLAT_MAP",
+            Op::Aggregate(_) => "AGGREGATE",
+            Op::Join(_) => "JOIN",
+        }
+    }
+}
+
+/// An expression with its code.
+#[derive(Clone)]
+pub(crate) struct Term {
+    pub(crate) expression: Arc<Expr>,
+    pub(crate) code: Compiled,
+}
+
+#[derive(Clone)]
+pub(crate) struct KeyPart {
+    pub(crate) term: Term,
+    pub(crate) is_new_column: bool,
+    /// For each column that the expression reads, its positions in the row and in the old key, if all are in that key.
+    /// Such a part can be computed for a record without a value.
+    pub(crate) from_key: Option<Vec<(usize, usize)>>,
+}
+
+/// A topic or a store, with the readers and writers of its records.
+#[derive(Clone)]
+pub(crate) struct Channel {
+    /// An internal one is named without the application's id and without `-repartition` or `-changelog`.
+    pub(crate) layout: Arc<QueryTopic>,
+    pub(crate) key: Serde,
+    pub(crate) value: Serde,
+}
+
+pub(crate) struct Reading {
+    pub(crate) source: Arc<Source>,
+    pub(crate) channel: Channel,
+    pub(crate) time: Option<TimeColumn>,
+    pub(crate) from_beginning: bool,
+}
+
+/// Where a record's time stands.
+#[derive(Clone)]
+pub(crate) struct TimeColumn {
+    pub(crate) in_key: bool,
+    pub(crate) index: usize,
+    pub(crate) format: Option<TimestampFormat>,
+}
+
+/// Its rows have the columns `kept`, the results of `calls`, and in a window its bounds.
+pub(crate) struct Aggregation {
+    /// Empty if the rows have the group's key already.
+    pub(crate) by: Vec<Term>,
+    pub(crate) repartition: Option<Channel>,
+    /// Its rows have the columns `kept`, and the states of `calls`.
+    pub(crate) store: Channel,
+    /// The positions of the input's columns that are used outside the calls.
+    pub(crate) kept: Vec<usize>,
+    pub(crate) calls: Vec<(Expr, Aggregate)>,
+    pub(crate) window: Option<Windowing>,
+}
+
+/// All lengths are in milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Windowing {
+    /// The gap, for sessions.
+    pub(crate) size: i64,
+    /// `None` for sessions.
+    pub(crate) advance: Option<i64>,
+    pub(crate) grace: i64,
+    pub(crate) retention: Option<i64>,
+    pub(crate) is_final: bool,
+}
+
+/// Its rows have the columns of the first input, then those of the second, then perhaps the key.
+pub(crate) struct Joining {
+    /// Never RIGHT, which is LEFT with the inputs swapped.
+    pub(crate) kind: JoinKind,
+    pub(crate) how: How,
+    pub(crate) appends_key: bool,
+}
+
+pub(crate) enum How {
+    Streams { before: i64, after: i64, grace: Option<i64>, stores: Box<[Channel; 2]> },
+    StreamTable,
+    Tables,
+    ForeignKey { key: Term, result: Channel },
+}
+
+impl Step {
+    /// A step on this one that changes neither kind nor format.
+    pub(crate) fn then(self, name: impl Into<String>, op: Op, schema: LogicalSchema) -> Step {
+        Step { name: name.into(), op, schema, kind: self.kind, key: self.key.clone(), inputs: vec![self] }
+    }
+
+    /// This step and all before it, with the leftmost source first and this step last.
+    pub(crate) fn walk(&self) -> Vec<&Step> {
+        let mut steps: Vec<_> = self.inputs.iter().flat_map(Step::walk).collect();
+        steps.push(self);
+        steps
+    }
+
+    pub(crate) fn readings(&self) -> impl Iterator<Item = &Arc<Reading>> {
+        self.walk().into_iter().filter_map(|step| if let Op::Read(reading) = &step.op { Some(reading) } else { None })
+    }
+
+    pub(crate) fn key_columns(&self) -> Vec<Column> {
+        self.schema.key().cloned().collect()
+    }
+
+    pub(crate) fn width(&self) -> usize {
+        self.schema.value().count()
+    }
+
+    /// The last step before which the rows are only filtered or computed one by one.
+    pub(crate) fn origin(&self) -> &Step {
+        match self.op {
+            Op::Filter(_) | Op::Rename | Op::Explode(_) | Op::Project(_) => self.inputs[0].origin(),
+            _ => self,
+        }
+    }
+
+    /// Whether a row may be in another partition than that of its key.
+    pub(crate) fn is_rekeyed(&self) -> bool {
+        matches!(self.origin().op, Op::Rekey(_))
+    }
+
+    /// The store from which this step's rows can be computed.
+    pub(crate) fn store(&self) -> Option<&Channel> {
+        match &self.origin().op {
+            Op::Materialize(store) => Some(store),
+            Op::Aggregate(aggregation) => Some(&aggregation.store),
+            _ => None,
+        }
+    }
+}

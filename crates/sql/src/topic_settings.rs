@@ -1,0 +1,112 @@
+//! The partitions, replicas and configs of the topic of a new stream or table.
+
+use ottla_sql_language::ast::{CreateSource, Properties, SourceKind, Statement, Window};
+use ottla_sql_language::{Place, SqlError, SqlResult};
+
+use crate::properties::{INHERIT_REPLICAS, Settings};
+use crate::source::Source;
+use crate::statements::with_clause::WithClause;
+use crate::topics::{NewTopic, TopicInfo, Topics, existing};
+use crate::wording::refuse;
+
+const WEEK_MS: i64 = 604_800_000;
+
+/// What a statement says about its topic.
+pub(crate) struct Wanted<'a> {
+    source: &'a Source,
+    partitions: Option<i32>,
+    replicas: Option<i16>,
+    retention_ms: Option<i64>,
+    /// The RETENTION of a window, which the topic must at least have.
+    least_retention_ms: Option<i64>,
+    place: Place,
+}
+
+pub(crate) fn cleanup_policy(source: &Source) -> &'static str {
+    match source.kind {
+        SourceKind::Stream => "delete",
+        SourceKind::Table if source.window.is_some() => "compact,delete",
+        SourceKind::Table => "compact",
+    }
+}
+
+impl<'a> Wanted<'a> {
+    pub(crate) fn of(with: WithClause<'_>, source: &'a Source, window: Option<&Window>) -> SqlResult<Wanted<'a>> {
+        let (place, retention_ms) = (with.place("KAFKA_TOPIC"), with.number("RETENTION_MS", -1)?);
+        if retention_ms.is_some() && cleanup_policy(source) == "compact" {
+            let message = "Invalid config variable in the WITH clause: RETENTION_MS. Non-windowed tables do not support retention.";
+            return refuse(with.place("RETENTION_MS"), message);
+        }
+        crate::topics::check_name(&source.topic).map_err(|problem| SqlError::new(format!("{problem} Name another with KAFKA_TOPIC.")).at(place))?;
+        let least_retention_ms = window.and_then(|window| window.retention).map(|retention| retention.millis());
+        let replicas = with.number("REPLICAS", -1)?.filter(|replicas| *replicas != -1);
+        Ok(Wanted { source, partitions: with.number("PARTITIONS", 1)?, replicas, retention_ms, least_retention_ms, place })
+    }
+
+    fn check_against(&self, actual: TopicInfo) -> SqlResult<()> {
+        let (partitions, replicas) = (self.partitions.unwrap_or(actual.partitions), self.replicas.unwrap_or(actual.replicas));
+        let retention = self.retention_ms.zip(actual.retention_ms);
+        if partitions == actual.partitions && replicas <= actual.replicas && retention.is_none_or(|(wanted, actual)| wanted == actual) {
+            return Ok(());
+        }
+        let (aspect, detail) = retention.map_or(("", String::new()), |(wanted, actual)| ("/retention", format!(", and {wanted} retention (topic has {actual})")));
+        refuse(
+            self.place,
+            format!(
+                "A Kafka topic with the name '{}' already exists, with different partition/replica{aspect} configuration than required. \
+                 KSQL expects {partitions} partitions (topic has {}), {replicas} replication factor (topic has {}){detail}.",
+                self.source.topic, actual.partitions, actual.replicas
+            ),
+        )
+    }
+
+    fn new_topic(&self, partitions: i32) -> NewTopic {
+        let policy = cleanup_policy(self.source);
+        let mut configs = vec![("cleanup.policy".to_owned(), policy.to_owned())];
+        configs.extend(self.retention_ms.filter(|_| policy != "compact").map(|retention| ("retention.ms".to_owned(), retention.to_string())));
+        NewTopic { name: self.source.topic.clone(), partitions, replicas: self.replicas, configs }
+    }
+}
+
+/// The topic to create for a statement without a query, if it is missing.
+pub(crate) fn for_declared(create: &CreateSource, mut wanted: Wanted<'_>, topics: &dyn Topics) -> SqlResult<Option<NewTopic>> {
+    match (topics.describe(&wanted.source.topic).map_err(SqlError::new)?, wanted.partitions) {
+        (Some(actual), _) => wanted.check_against(actual).map(|()| None),
+        (None, Some(partitions)) => {
+            wanted.retention_ms.get_or_insert(WEEK_MS);
+            Ok(Some(wanted.new_topic(partitions)))
+        }
+        (None, None) => {
+            let mut example = create.clone();
+            example.properties.set("PARTITIONS", 2);
+            refuse(
+                wanted.place,
+                format!(
+                    "Topic '{}' does not exist. If you want to create a new topic for the stream/table please re-run the statement providing the \
+                     required 'PARTITIONS' configuration in the WITH clause (and optionally 'REPLICAS'). For example: {};",
+                    wanted.source.topic,
+                    Statement::CreateSource(example)
+                ),
+            )
+        }
+    }
+}
+
+/// The topic to create for a query, if it is missing. What the statement leaves open comes from the topic `origin`, and goes into `properties`.
+pub(crate) fn for_derived(properties: &mut Properties, mut wanted: Wanted<'_>, origin: &str, settings: &Settings, topics: &dyn Topics) -> SqlResult<Option<NewTopic>> {
+    let actual = topics.describe(&wanted.source.topic).map_err(SqlError::new)?;
+    actual.map_or(Ok(()), |actual| wanted.check_against(actual))?;
+    let model = actual.map_or_else(|| existing(topics, origin), Ok)?;
+    let partitions = wanted.partitions.unwrap_or(model.partitions);
+    wanted.replicas = wanted.replicas.or(Some(model.replicas).filter(|_| settings.is_on(INHERIT_REPLICAS)));
+    let retention = wanted.retention_ms.or(model.retention_ms).unwrap_or(WEEK_MS);
+    // -1 keeps records for ever, which is more than any window asks for.
+    let retention = if retention < 0 || actual.is_some() { retention } else { retention.max(wanted.least_retention_ms.unwrap_or(0)) };
+    wanted.retention_ms = Some(retention);
+    properties.set("CLEANUP_POLICY", cleanup_policy(wanted.source));
+    properties.set("KAFKA_TOPIC", wanted.source.topic.as_str());
+    properties.set("PARTITIONS", partitions);
+    properties.set("REPLICAS", i32::from(wanted.replicas.unwrap_or(-1)));
+    properties.set("RETENTION_MS", retention);
+    Ok(actual.is_none().then(|| wanted.new_topic(partitions)))
+}
