@@ -1,10 +1,13 @@
 //! A checked statement, and what it does outside the engine: to topics and to subjects.
 
+use std::sync::Arc;
+
 use ottla_sql_formats::{Part, SchemaText, subject};
 use ottla_sql_language::{Place, SqlError, SqlResult};
 
 use crate::command::Command;
 use crate::planner::context::Registry;
+use crate::rehearsal::Rehearsed;
 use crate::topics::{NewTopic, Topics};
 
 pub struct Plan {
@@ -76,6 +79,15 @@ impl Plan {
     pub(crate) fn delete_topic(&self, topics: &dyn Topics) -> SqlResult<()> {
         let Some((topic, _)) = &self.effects.deletion else { return Ok(()) };
         topics.delete(topic).map_err(|error| SqlError::new(format!("Could not delete the corresponding kafka topic: {topic}: {error}")))
+    }
+
+    /// The registry as it would be after this plan.
+    pub(crate) fn rehearsed_registry(&self) -> Registry {
+        // A schema that is named by its id may have references, which only the real registry resolves.
+        let own = self.effects.registrations.iter().filter(|each| each.id.is_none());
+        let registered = own.map(|each| (subject(&each.topic, each.part), Some(each.schema.clone())));
+        let deleted = self.effects.deletion.iter().flat_map(|(topic, parts)| parts.iter().map(|part| (subject(topic, *part), None)));
+        Some(Arc::new(Rehearsed { real: self.registry.clone()?, changed: registered.chain(deleted).collect() }))
     }
 
     fn register(&self, registration: &Registration) -> SqlResult<()> {

@@ -201,8 +201,14 @@ impl Settings {
         self.format(KEY_FORMAT).unwrap_or(Format::Kafka)
     }
 
-    pub(crate) fn streams(&self) -> &Properties {
-        &self.streams
+    /// The properties of a query's application. A record that cannot be read is skipped, unless a property says otherwise.
+    pub(crate) fn for_streams(&self, reads_from_beginning: bool) -> Properties {
+        let mut properties = self.streams.clone();
+        for (handler, switch) in [("deserialization.exception.handler", FAIL_ON_UNREADABLE), ("production.exception.handler", FAIL_ON_PRODUCTION)] {
+            properties.entry(handler.to_owned()).or_insert_with(|| if self.is_on(switch) { "fail" } else { "resume" }.to_owned());
+        }
+        properties.insert(OFFSET_RESET.to_owned(), if reads_from_beginning { "earliest" } else { "latest" }.to_owned());
+        properties
     }
 
     /// Whether streams are read from their start. `None` leaves it to the kind of source.

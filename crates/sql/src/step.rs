@@ -84,11 +84,19 @@ pub(crate) struct Channel {
     pub(crate) value: Serde,
 }
 
+#[derive(Clone)]
 pub(crate) struct Reading {
     pub(crate) source: Arc<Source>,
     pub(crate) channel: Channel,
     pub(crate) time: Option<TimeColumn>,
     pub(crate) from_beginning: bool,
+}
+
+/// Where a persistent query writes.
+pub(crate) struct Sink {
+    pub(crate) source: Arc<Source>,
+    pub(crate) channel: Channel,
+    pub(crate) time: Option<TimeColumn>,
 }
 
 /// Where a record's time stands.
@@ -128,6 +136,7 @@ pub(crate) struct Windowing {
 pub(crate) struct Joining {
     /// Never RIGHT, which is LEFT with the inputs swapped.
     pub(crate) kind: JoinKind,
+    pub(crate) is_swapped: bool,
     pub(crate) how: How,
     pub(crate) appends_key: bool,
 }
@@ -154,6 +163,32 @@ impl Step {
 
     pub(crate) fn readings(&self) -> impl Iterator<Item = &Arc<Reading>> {
         self.walk().into_iter().filter_map(|step| if let Op::Read(reading) = &step.op { Some(reading) } else { None })
+    }
+
+    /// The sources in the order of the text.
+    pub(crate) fn sources(&self) -> Vec<Arc<Source>> {
+        let mut inputs: Vec<_> = self.inputs.iter().collect();
+        match &self.op {
+            Op::Read(reading) => return vec![reading.source.clone()],
+            Op::Join(joining) if joining.is_swapped => inputs.reverse(),
+            _ => {}
+        }
+        inputs.into_iter().flat_map(Step::sources).collect()
+    }
+
+    pub(crate) fn reads_from_beginning(&self, topic: &str) -> bool {
+        self.readings().any(|reading| reading.source.topic == topic && reading.from_beginning)
+    }
+
+    /// The same steps on only what is written from now on. A table is then a stream of its changes.
+    pub(crate) fn as_latest_changes(&self) -> Step {
+        let op = match &self.op {
+            Op::Materialize(_) => return self.inputs[0].as_latest_changes(),
+            Op::Read(reading) => Op::Read(Arc::new(Reading { from_beginning: false, ..Reading::clone(reading) })),
+            other => other.clone(),
+        };
+        let inputs = self.inputs.iter().map(Step::as_latest_changes).collect();
+        Step { name: self.name.clone(), op, inputs, schema: self.schema.clone(), kind: SourceKind::Stream, key: self.key.clone() }
     }
 
     pub(crate) fn key_columns(&self) -> Vec<Column> {

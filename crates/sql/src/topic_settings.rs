@@ -2,6 +2,7 @@
 
 use ottla_sql_language::ast::{CreateSource, Properties, SourceKind, Statement, Window};
 use ottla_sql_language::{Place, SqlError, SqlResult};
+use ottla_wire::common::topic_name;
 
 use crate::properties::{INHERIT_REPLICAS, Settings};
 use crate::source::Source;
@@ -37,7 +38,7 @@ impl<'a> Wanted<'a> {
             let message = "Invalid config variable in the WITH clause: RETENTION_MS. Non-windowed tables do not support retention.";
             return refuse(with.place("RETENTION_MS"), message);
         }
-        crate::topics::check_name(&source.topic).map_err(|problem| SqlError::new(format!("{problem} Name another with KAFKA_TOPIC.")).at(place))?;
+        topic_name::validate(&source.topic).map_err(|problem| SqlError::new(format!("{problem}. Name another with KAFKA_TOPIC.")).at(place))?;
         let least_retention_ms = window.and_then(|window| window.retention).map(|retention| retention.millis());
         let replicas = with.number("REPLICAS", -1)?.filter(|replicas| *replicas != -1);
         Ok(Wanted { source, partitions: with.number("PARTITIONS", 1)?, replicas, retention_ms, least_retention_ms, place })

@@ -141,7 +141,7 @@ pub(crate) fn channel(layout: QueryTopic, registry: &Registry) -> SqlResult<Chan
 
 /// The value format of a step's internal topics: that of its leftmost source.
 pub(crate) fn value_format(step: &Step) -> FormatSpec {
-    step.readings().next().map_or_else(|| FormatSpec::new(Format::Json), |reading| reading.source.value_format.clone())
+    step.sources().first().map_or_else(|| FormatSpec::new(Format::Json), |source| source.value_format.clone())
 }
 
 pub(crate) fn term(compiler: &Compiler<'_>, expression: &Expr, role: &str) -> SqlResult<Term> {

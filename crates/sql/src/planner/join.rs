@@ -174,7 +174,7 @@ impl Site<'_> {
             },
             None => How::Tables,
         };
-        let op = Op::Join(Arc::new(Joining { kind: kind_of_join, how, appends_key }));
+        let op = Op::Join(Arc::new(Joining { kind: kind_of_join, is_swapped: info.kind == JoinKind::Right, how, appends_key }));
         Ok(Step { name: name.clone(), op, inputs: vec![left, right], schema, kind, key })
     }
 

@@ -8,7 +8,7 @@ pub(crate) mod projection;
 
 use ottla_sql_functions::FunctionKind;
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
-use ottla_sql_language::{Column, LogicalSchema, Name, SqlError, SqlResult, Value, quoted};
+use ottla_sql_language::{Column, LogicalSchema, Name, SqlError, SqlResult, Value, WINDOWEND, WINDOWSTART, quoted};
 
 use self::context::{Context, WINDOWED_REPARTITION, changes_key};
 pub(crate) use self::join::Copartitioned;
@@ -32,8 +32,24 @@ pub(crate) struct Planned {
     pub(crate) step: Step,
     pub(crate) copartitioned: Vec<Copartitioned>,
     pub(crate) warnings: Vec<String>,
-    /// For each column of a query without a target, the position of the key's column that it repeats.
-    pub(crate) repeats_key: Vec<Option<usize>>,
+    /// For each column of a query without a target, what it repeats of the key.
+    pub(crate) repeats_key: Vec<Option<KeyField>>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum KeyField {
+    Column(usize),
+    Start,
+    End,
+}
+
+fn key_fields(selects: &[Select], key: &[Expr]) -> Vec<Option<KeyField>> {
+    let field = |(_, expression): &Select| match column_name(expression).map(|name| &**name) {
+        Some(WINDOWSTART) => Some(KeyField::Start),
+        Some(WINDOWEND) => Some(KeyField::End),
+        _ => key.iter().position(|part| part == expression).map(KeyField::Column),
+    };
+    selects.iter().map(field).collect()
 }
 
 pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Target<'_>>) -> SqlResult<Planned> {
@@ -62,7 +78,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Ta
     let repeats_key;
     if analysis.is_aggregation {
         let groups = analysis.group_by.iter().map(|group| scope.flatten(group)).collect::<SqlResult<Vec<_>>>()?;
-        repeats_key = selects.iter().map(|(_, expression)| groups.iter().position(|group| group == expression)).collect();
+        repeats_key = key_fields(&selects, &groups);
         step = aggregation::plan(step, &selects, analysis, context, target.map(|target| target.name))?;
     } else {
         if let Some(window) = &analysis.window {
@@ -76,7 +92,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Ta
                 *expression = Expr { place: expression.place, ..Expr::column(name.clone()) };
             }
         }
-        repeats_key = selects.iter().map(|(_, expression)| key_names.iter().position(|name| Some(name) == column_name(expression))).collect();
+        repeats_key = key_fields(&selects, &key_names.into_iter().map(Expr::column).collect::<Vec<_>>());
         step = project(explode(step, &mut selects, context)?, selects, analysis, context, target, join_key)?;
     }
     if analysis.is_final && !context.settings.is_on(SUPPRESS) {

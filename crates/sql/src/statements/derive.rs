@@ -11,13 +11,13 @@ use super::create::{check_name, with_registered_name};
 use super::upgrade;
 use super::with_clause::WithClause;
 use crate::analysis::{Analysis, Purpose};
-use crate::persistent::{Identity, PersistentQuery, Sink};
+use crate::persistent::{Identity, PersistentQuery};
 use crate::planner::context::{Context, channel, time_column};
 use crate::planner::projection::fits;
 use crate::planner::{self, Planned, Target};
 use crate::properties::{TOPIC_PREFIX, WRAP_SINGLES};
 use crate::source::Source;
-use crate::step::Step;
+use crate::step::{Sink, Step};
 use crate::wording::{commas, placed, refuse};
 
 const RESERVED_IDS: [&str; 4] = ["INSERTQUERY_", "CTAS_", "CSAS_", "CST_"];

@@ -1,0 +1,187 @@
+//! The entry to everything: statements in, plans and queries out.
+
+use std::sync::Arc;
+
+use ottla_sql_formats::SchemaRegistry;
+use ottla_sql_language::ast::{Identifier, InsertValues, Query, SourceKind, Statement};
+use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, TypeRegistry, parse_statement};
+
+use crate::admission::admit;
+use crate::analysis::{Analysis, Purpose};
+use crate::catalog::Catalog;
+use crate::command::{Command, Facts, VERSION};
+use crate::explain::Explanation;
+use crate::insert::{Inserter, NewRecord};
+use crate::persistent::PersistentQuery;
+use crate::plan::Plan;
+use crate::planner::context::Registry;
+use crate::properties::{Properties, Settings};
+use crate::pull::{self, PullQuery};
+use crate::source::Source;
+use crate::statements::change::{Applied, Change, Situation};
+use crate::statements::decide;
+use crate::switches;
+use crate::topics::{Sandbox, Topics};
+use crate::transient::{Surroundings, TransientQuery};
+
+/// Streams, tables, types and persistent queries. A clone is cheap and independent.
+#[derive(Clone)]
+pub struct Engine {
+    catalog: Arc<Catalog>,
+    settings: Arc<Settings>,
+    registry: Registry,
+}
+
+pub enum Select {
+    /// EMIT CHANGES or FINAL, or a pull query on a stream.
+    Transient(TransientQuery),
+    /// A pull query on a table.
+    Pull(PullQuery),
+}
+
+impl TypeRegistry for Engine {
+    fn resolve(&self, name: &str) -> Option<SqlType> {
+        self.catalog.metastore.types.get(name).cloned()
+    }
+}
+
+impl Engine {
+    /// `properties` are the server's; the engine takes those that it knows, `ksql.service.id` among them.
+    pub fn new(properties: &Properties, registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Engine> {
+        Ok(Engine { catalog: Arc::default(), settings: Arc::new(Settings::of_server(properties)?), registry })
+    }
+
+    /// Parses one statement with this engine's types.
+    pub fn parse(&self, text: &str) -> SqlResult<Statement> {
+        parse_statement(text, self)
+    }
+
+    /// Checks a CREATE, ALTER, DROP (of sources and types), INSERT INTO … SELECT, TERMINATE, PAUSE or RESUME, and changes nothing.
+    /// `text` is the statement after the substitution of variables, and `statement` its tree.
+    pub fn plan(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<Plan> {
+        self.admit(statement, text, session, topics).map(|(plan, _)| plan)
+    }
+
+    fn admit(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<(Plan, Change)> {
+        let (settings, facts) = (self.settings.in_session(session)?, Facts::default());
+        let situation = Situation { catalog: &self.catalog, settings: &settings, overrides: session, facts: &facts, registry: &self.registry, statement: text };
+        admit(statement, situation, topics)
+    }
+
+    /// Carries out a command without any I/O. The same commands in the same order give the same engine.
+    /// A command that another has made wrong since it was planned is refused, and changes nothing.
+    pub fn apply(&mut self, command: &Command) -> SqlResult<Applied> {
+        if command.version > VERSION {
+            return Err(SqlError::new(format!("The command {} was written by a later release of ottla. Upgrade this server.", command.id)));
+        }
+        let settings = self.settings.in_replay(&command.settings, &command.overrides)?;
+        let Command { overrides, facts, statement, text, .. } = command;
+        let situation = Situation { catalog: &self.catalog, settings: &settings, overrides, facts, registry: &self.registry, statement };
+        let change = decide(&self.parse(text)?, situation)?;
+        Ok(change.commit(Arc::make_mut(&mut self.catalog)))
+    }
+
+    /// Plans, performs, applies and cleans up.
+    pub fn execute(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<Applied> {
+        let plan = self.plan(statement, text, session, topics)?;
+        plan.perform(topics)?;
+        let applied = self.apply(&plan.command).inspect_err(|_| plan.take_back(topics))?;
+        plan.clean_up(topics)?;
+        Ok(applied)
+    }
+
+    /// Plans and applies, and registers no schema: with a clone of the engine and a `Sandbox`, it checks a whole request first.
+    pub fn rehearse(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &Sandbox<'_>) -> SqlResult<Applied> {
+        let plan = self.plan(statement, text, session, topics)?;
+        plan.create_topic(topics)?;
+        plan.delete_topic(topics)?;
+        self.registry = plan.rehearsed_registry();
+        self.apply(&plan.command)
+    }
+
+    /// The record of an `INSERT … VALUES`. `now` is its timestamp unless it gives ROWTIME.
+    pub fn insert_values(&self, insert: &InsertValues, session: &Properties, now: i64) -> SqlResult<NewRecord> {
+        let settings = self.settings.in_session(session)?;
+        Inserter::new(&insert.target, &self.catalog.metastore, &settings, &self.registry)?.values(insert, &settings, now)
+    }
+
+    /// Writes many rows to one source, as `/inserts-stream` does.
+    pub fn inserter(&self, target: &Identifier, session: &Properties) -> SqlResult<Inserter> {
+        Inserter::new(target, &self.catalog.metastore, &self.settings.in_session(session)?, &self.registry)
+    }
+
+    /// Checks a SELECT.
+    pub fn select(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<Select> {
+        let settings = self.settings.in_session(session)?;
+        let purpose = if query.is_pull() { Purpose::Pull } else { Purpose::Push };
+        switches::check_query(query, &settings)?;
+        let analysis = Analysis::of(query, purpose, &self.catalog.metastore)?;
+        if query.is_pull() {
+            pull::rules::check(query, &analysis, &settings)?;
+            if analysis.scope.first().source.kind == SourceKind::Table {
+                return PullQuery::new(query, &analysis, &self.catalog, &settings).map(Select::Pull);
+            }
+        }
+        let around = Surroundings { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics };
+        TransientQuery::new(query, &analysis, purpose, around).map(Select::Transient)
+    }
+
+    /// A SELECT without EMIT for the shell without a server: joins, groups and windows are allowed, any table can be read, and no row is late.
+    pub fn one_off(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<TransientQuery> {
+        let settings = self.settings.in_session(session)?;
+        switches::check_query(query, &settings)?;
+        let analysis = Analysis::of(query, Purpose::OneOff, &self.catalog.metastore)?;
+        TransientQuery::new(query, &analysis, Purpose::OneOff, Surroundings { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics })
+    }
+
+    /// What `EXPLAIN statement` shows.
+    pub fn explain(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<Explanation> {
+        match statement {
+            Statement::Query(query) => Ok(match self.select(query, session, topics)? {
+                Select::Transient(query) => query.explain(),
+                Select::Pull(query) => query.explain(),
+            }),
+            Statement::CreateAsSelect(_) | Statement::InsertInto(_) => {
+                let (_, change) = self.admit(statement, text, session, topics)?;
+                change.started.map(|query| query.explain()).ok_or_else(|| SqlError::new(change.message))
+            }
+            _ => Err(SqlError::new("The provided statement does not run a ksql query")),
+        }
+    }
+
+    pub fn source(&self, name: &str) -> Option<&Arc<Source>> {
+        self.catalog.metastore.sources.get(name)
+    }
+
+    /// A line about the sources whose names differ from `name` only in case, or nothing.
+    pub fn did_you_mean(&self, name: &str) -> String {
+        self.catalog.metastore.did_you_mean(name, None)
+    }
+
+    /// In the order of their names.
+    pub fn sources(&self) -> impl Iterator<Item = &Arc<Source>> {
+        self.catalog.metastore.sources.values()
+    }
+
+    /// The sources that were made from this one, and so forbid its DROP.
+    pub fn dependents(&self, name: &str) -> Vec<Name> {
+        self.catalog.metastore.dependents(name)
+    }
+
+    pub fn types(&self) -> impl Iterator<Item = (&Name, &SqlType)> {
+        self.catalog.metastore.types.iter()
+    }
+
+    pub fn query(&self, id: &str) -> Option<&Arc<PersistentQuery>> {
+        self.catalog.query(id)
+    }
+
+    /// In the order of their creation.
+    pub fn queries(&self) -> impl Iterator<Item = &Arc<PersistentQuery>> {
+        self.catalog.queries.values()
+    }
+
+    pub fn is_paused(&self, id: &str) -> bool {
+        self.catalog.paused.contains(id)
+    }
+}

@@ -1,0 +1,42 @@
+//! What EXPLAIN shows of a query.
+
+use std::sync::Arc;
+
+use ottla_sql_language::{LogicalSchema, Name, Quoting};
+
+use crate::source::{Source, WindowInfo};
+use crate::step::{Op, Step};
+
+pub struct Explanation {
+    pub schema: LogicalSchema,
+    pub window: Option<WindowInfo>,
+    pub sources: Vec<Name>,
+    pub sink: Option<Arc<Source>>,
+    /// The steps from the last to the sources, each indented under the one that it feeds.
+    pub execution_plan: String,
+}
+
+impl Explanation {
+    pub(crate) fn of(query: &str, step: &Step, sink: Option<&Arc<Source>>) -> Explanation {
+        let mut execution_plan = String::new();
+        if let Some(sink) = sink {
+            execution_plan += &line(0, "SINK", &sink.schema, query, &sink.name);
+        }
+        describe(step, query, usize::from(sink.is_some()), &mut execution_plan);
+        let sources = step.readings().map(|reading| reading.source.name.clone()).collect();
+        Explanation { schema: step.schema.clone(), window: step.key.window, sources, sink: sink.cloned(), execution_plan }
+    }
+}
+
+fn describe(step: &Step, query: &str, mut depth: usize, text: &mut String) {
+    // ksqlDB has no steps for these, and tools read its plans.
+    if !matches!(step.op, Op::Repartition(_) | Op::Materialize(_)) {
+        *text += &line(depth, step.op.title(), &step.schema, query, &step.name);
+        depth += 1;
+    }
+    step.inputs.iter().for_each(|input| describe(input, query, depth, text));
+}
+
+fn line(depth: usize, title: &str, schema: &LogicalSchema, query: &str, step: &str) -> String {
+    format!("{} > [ {title} ] | Schema: {} | Logger: {query}.{step}\n", "\t\t".repeat(depth), schema.to_sql(Quoting::IfNeeded))
+}

@@ -1,0 +1,113 @@
+//! A query that runs until it is terminated, as an application of Streams.
+
+use std::sync::Arc;
+
+use ottla_sql_language::{SqlError, SqlResult};
+use ottla_streams::Topology;
+use ottla_wire::common::topic_name;
+
+use crate::explain::Explanation;
+use crate::processing_log::{Logger, ProcessingLog};
+use crate::properties::{PERSISTENT_PREFIX, Properties, SERVICE_ID, Settings, THROW_ON_TIMESTAMP};
+use crate::run::Builder;
+use crate::source::{QueryTopic, Source};
+use crate::step::{Channel, How, Op, Sink, Step};
+
+pub struct PersistentQuery {
+    pub id: String,
+    /// `_confluent-ksql-SERVICEquery_ID`.
+    pub application_id: String,
+    pub statement: String,
+    pub sources: Vec<Arc<Source>>,
+    /// `None` for the query that keeps a SOURCE TABLE.
+    pub sink: Option<Arc<Source>>,
+    /// What the session had set.
+    pub overrides: Properties,
+    /// Made by `INSERT INTO`.
+    pub is_insert: bool,
+    pub(crate) step: Step,
+    output: Option<Sink>,
+    streams: Properties,
+    stops_without_time: bool,
+}
+
+pub(crate) struct Identity<'a> {
+    pub(crate) id: String,
+    pub(crate) statement: &'a str,
+    pub(crate) overrides: &'a Properties,
+    pub(crate) is_insert: bool,
+}
+
+impl PersistentQuery {
+    pub(crate) fn new(identity: Identity<'_>, settings: &Settings, step: Step, output: Option<Sink>) -> SqlResult<PersistentQuery> {
+        let [service, prefix] = [SERVICE_ID, PERSISTENT_PREFIX].map(|property| settings.text(property).unwrap_or_default());
+        let legal: String = identity.id.chars().map(|letter| if letter.is_ascii_alphanumeric() || "._-".contains(letter) { letter } else { '_' }).collect();
+        let query = PersistentQuery {
+            application_id: format!("_confluent-ksql-{service}{prefix}{legal}"),
+            id: identity.id,
+            statement: identity.statement.to_owned(),
+            sources: step.sources(),
+            sink: output.as_ref().map(|output| output.source.clone()),
+            overrides: identity.overrides.clone(),
+            is_insert: identity.is_insert,
+            streams: settings.for_streams(step.readings().all(|reading| reading.from_beginning)),
+            stops_without_time: settings.is_on(THROW_ON_TIMESTAMP),
+            step,
+            output,
+        };
+        // The longest name is that of a foreign-key join's subscriptions.
+        let longest = |topic: &QueryTopic| format!("{}-subscription-registration", topic.name);
+        let problem = query.internal_topics().iter().find_map(|topic| topic_name::validate(&longest(topic)).err());
+        problem.map_or(Ok(query), |problem| Err(SqlError::new(format!("The query cannot name its internal topics. Choose a shorter name. {problem}"))))
+    }
+
+    /// Adds the query's operators to `app`, as the closure of `Streams::new` or `TestDriver::new` does.
+    pub fn build(&self, app: &Topology, log: &ProcessingLog) {
+        let builder = Builder { app, log: Logger::new(&self.id, log), stops_without_time: self.stops_without_time, is_persistent: true, is_one_off: false };
+        builder.persistent(&self.step, self.output.as_ref());
+    }
+
+    /// The properties of Streams for its application, without prefix: ksqlDB's defaults, then the server's, then the session's.
+    pub fn streams_properties(&self) -> Properties {
+        self.streams.clone()
+    }
+
+    /// Where the query starts in a topic for which its group has no offset.
+    pub fn from_beginning(&self, topic: &str) -> bool {
+        self.step.reads_from_beginning(topic)
+    }
+
+    /// The sink, and the repartition topics and changelogs that hold rows.
+    pub fn topics(&self) -> Vec<QueryTopic> {
+        self.sink.iter().map(|sink| sink.layout()).chain(self.internal_topics()).collect()
+    }
+
+    pub fn explain(&self) -> Explanation {
+        Explanation::of(&self.id, &self.step, self.sink.as_ref())
+    }
+
+    pub(crate) fn topic_of(&self, channel: &Channel, ending: &str) -> QueryTopic {
+        QueryTopic { name: format!("{}-{}-{ending}", self.application_id, channel.layout.name), ..QueryTopic::clone(&channel.layout) }
+    }
+
+    fn internal_topics(&self) -> Vec<QueryTopic> {
+        let mut topics = Vec::new();
+        for step in self.step.walk() {
+            match &step.op {
+                Op::Repartition(topic) => topics.push(self.topic_of(topic, "repartition")),
+                Op::Materialize(store) => topics.push(self.topic_of(store, "changelog")),
+                Op::Aggregate(aggregation) => {
+                    topics.extend(aggregation.repartition.iter().map(|topic| self.topic_of(topic, "repartition")));
+                    topics.push(QueryTopic { window: step.key.window, ..self.topic_of(&aggregation.store, "changelog") });
+                }
+                Op::Join(joining) => {
+                    if let How::Streams { stores, .. } = &joining.how {
+                        topics.extend(stores.iter().map(|store| self.topic_of(store, "changelog")));
+                    }
+                }
+                _ => {}
+            }
+        }
+        topics
+    }
+}

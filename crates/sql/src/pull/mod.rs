@@ -1,0 +1,184 @@
+//! A pull query on a table: a look-up in the store of the query that makes the table, and then that query's last steps.
+
+mod access;
+pub(crate) mod rules;
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use ottla_sql_formats::Format;
+use ottla_sql_language::ast::Query;
+use ottla_sql_language::{Column, LogicalSchema, Name, Row, SqlError, SqlResult, Value, is_window_bound, quoted};
+use ottla_streams::{Entry, Store, StoreReader, StreamsError};
+
+use self::access::{Access, Finder};
+use crate::analysis::{Analysis, Item, Purpose};
+use crate::catalog::Catalog;
+use crate::explain::Explanation;
+use crate::persistent::PersistentQuery;
+use crate::planner::context::{Context, term, type_of};
+use crate::planner::projection::{as_it_is, check_distinct, selects};
+use crate::processing_log::{Logger, ProcessingLog};
+use crate::properties::Settings;
+use crate::run::records::{self, Key, Values};
+use crate::run::rows;
+use crate::source::{Source, window_bounds};
+use crate::step::{Channel, Op, Step, Term};
+use crate::wording::{PULL_HELP, refuse};
+
+/// The rows of a pull query. The caller counts them for LIMIT.
+pub type PullRows = Box<dyn Iterator<Item = Result<Row, StreamsError>> + Send>;
+
+/// It can be run any number of times, for as long as `query` is the engine's query of that id. A clone is cheap.
+#[derive(Clone)]
+pub struct PullQuery {
+    pub schema: LogicalSchema,
+    pub query: Arc<PersistentQuery>,
+    pub store: String,
+    pub limit: Option<u32>,
+    lookup: Arc<Lookup>,
+}
+
+struct Lookup {
+    query: Arc<PersistentQuery>,
+    source: Arc<Source>,
+    store: Channel,
+    access: Access,
+    key_bytes: Option<Vec<Vec<u8>>>,
+    filter: Option<Term>,
+    selects: Vec<(Name, Term)>,
+}
+
+impl PullQuery {
+    pub(crate) fn new(statement: &Query, analysis: &Analysis, catalog: &Catalog, settings: &Settings) -> SqlResult<PullQuery> {
+        let source = &analysis.scope.first().source;
+        let context = Context::new(settings, Purpose::Pull, &None);
+        let input = source.query_schema();
+        let compiler = context.compiler(&input);
+        let condition = analysis.filter.as_ref().map(|filter| context.condition(&analysis.scope.flatten(filter)?, "WHERE", &input)).transpose()?;
+        let mut access = Finder { source, context: &context, place: analysis.place }.access(condition.as_ref())?;
+        let filter = condition.map(|condition| term(&compiler, &condition, "Predicate")).transpose()?;
+
+        let (schema, selected) = match analysis.items.iter().find_map(|item| if let Item::All(_, place) = item { Some(*place) } else { None }) {
+            Some(place) if analysis.items.len() > 1 => {
+                return refuse(place, "Pull queries only support wildcards in the projects if they are the only expression");
+            }
+            Some(_) => {
+                let bounds = source.window.iter().flat_map(|_| window_bounds()).map(|bound| Column::key(bound.name, bound.sql_type));
+                let schema = &source.schema;
+                let schema: LogicalSchema = schema.key().cloned().chain(bounds).chain(schema.value().chain(schema.headers()).cloned()).collect();
+                let selected = schema.columns.iter().map(as_it_is).collect();
+                (schema, selected)
+            }
+            None => {
+                let selected = selects(analysis, &[], &compiler)?;
+                let column = |(alias, expression): &(Name, _)| {
+                    let is_key = is_window_bound(alias) || source.schema.find_key(alias).is_some();
+                    let sql_type = type_of(&compiler, expression)?;
+                    Ok(if is_key { Column::key(alias.clone(), sql_type) } else { Column::value(alias.clone(), sql_type) })
+                };
+                (selected.iter().map(column).collect::<SqlResult<_>>()?, selected)
+            }
+        };
+        check_distinct(&schema, false, analysis.place)?;
+        let selects = selected.iter().map(|(alias, expression)| Ok((alias.clone(), term(&compiler, expression, "Select")?))).collect::<SqlResult<_>>()?;
+
+        let Some((query, store)) = catalog.maker(&source.name).and_then(|query| Some((query, query.step.store()?))) else {
+            let (name, advice) = (&source.name, "To derive a queryable table, you can do");
+            let problem = format!("The {} table isn't queryable. {advice} 'CREATE TABLE QUERYABLE_{name} AS SELECT * FROM {name}'.", quoted(name));
+            return refuse(statement.from.source.place, problem + PULL_HELP);
+        };
+        // Only KAFKA writes a string as its own bytes, and only for ASCII is their order that of SQL's comparison.
+        let is_plain = |bound: &Bound<Value>| !matches!(bound, Bound::Included(Value::String(text)) if !text.is_ascii());
+        if matches!(&access, Access::Range(from, to) if store.layout.key_format.format != Format::Kafka || !is_plain(from) || !is_plain(to)) {
+            access = Access::Scan;
+        }
+        let key_bytes = key_bytes(&access, query, store)?;
+        let lookup = Lookup { query: query.clone(), source: source.clone(), store: store.clone(), access, key_bytes, filter, selects };
+        let limit = statement.limit.and_then(|limit| limit.try_into().ok());
+        Ok(PullQuery { schema, query: query.clone(), store: store.layout.name.clone(), limit, lookup: Arc::new(lookup) })
+    }
+
+    /// The keys' bytes, which murmur2 maps to partitions, or `None` if a row may be in any partition.
+    pub fn keys(&self) -> Option<&[Vec<u8>]> {
+        self.lookup.key_bytes.as_deref()
+    }
+
+    /// The store with its formats, for `Streams::store` or `TestDriver::store`.
+    pub fn typed_store(&self) -> Store<Key, Values> {
+        records::store(&self.lookup.store, None)
+    }
+
+    /// The rows in the partitions that `reader` has.
+    pub fn rows(&self, reader: StoreReader<Key, Values>, log: &ProcessingLog) -> PullRows {
+        let (lookup, log) = (self.lookup.clone(), Logger::new("pull", log));
+        let entries: Entries = match &lookup.access {
+            Access::Keys(keys) => {
+                let lookup = lookup.clone();
+                Box::new((0..keys.len()).flat_map(move |index| lookup.entries(&reader, index)))
+            }
+            _ => lookup.entries(&reader, 0),
+        };
+        Box::new(entries.filter_map(move |entry| entry.map(|(key, row, timestamp)| lookup.row(key, row, timestamp, &log)).transpose()))
+    }
+
+    pub fn explain(&self) -> Explanation {
+        let access = match &self.lookup.access {
+            Access::Keys(keys) => format!("KEY_LOOKUP ] | Keys: {}", keys.len()),
+            Access::Range(..) => "RANGE_SCAN ]".to_owned(),
+            Access::Scan => "TABLE_SCAN ]".to_owned(),
+        };
+        let execution_plan = format!(" > [ {access} | Store: {} | Query: {}\n", self.store, self.query.id);
+        let source = &self.lookup.source;
+        Explanation { schema: self.schema.clone(), window: source.window, sources: vec![source.name.clone()], sink: None, execution_plan }
+    }
+}
+
+/// A store that is fed straight from a topic has each key where its producer has put it, by any partitioner and with any schema's id.
+fn key_bytes(access: &Access, query: &PersistentQuery, store: &Channel) -> SqlResult<Option<Vec<Vec<u8>>>> {
+    fn is_placed_by_us(step: &Step) -> bool {
+        match &step.op {
+            Op::Repartition(_) => true,
+            Op::Aggregate(aggregation) if aggregation.repartition.is_some() => true,
+            _ => step.inputs.first().is_some_and(is_placed_by_us),
+        }
+    }
+    let (Access::Keys(keys), true) = (access, is_placed_by_us(&query.step)) else { return Ok(None) };
+    let topic = query.topic_of(store, "changelog").name;
+    let bytes = |key: &Row| store.key.to_bytes(&topic, key).map(Option::unwrap_or_default).map_err(|error| SqlError::new(error.message));
+    keys.iter().map(|(key, _)| bytes(key)).collect::<SqlResult<_>>().map(Some)
+}
+
+/// Keys, stored rows and timestamps.
+type Entries = Box<dyn Iterator<Item = Result<(Key, Row, i64), StreamsError>> + Send>;
+
+impl Lookup {
+    /// The entries of the key at `index`, or of the scan.
+    fn entries(&self, reader: &StoreReader<Key, Values>, index: usize) -> Entries {
+        let key = |columns: &[Value]| Key { columns: columns.to_vec(), window: None };
+        let plain = |entry: Entry<Key, Values>| (entry.key, entry.value.0, entry.timestamp);
+        let entries = match (&self.access, self.source.window) {
+            (Access::Keys(keys), None) => return Box::new(reader.entry(&key(&keys[index].0)).map(|entry| entry.map(plain)).transpose().into_iter()),
+            (Access::Range(from, to), None) => {
+                let [from, to] = [from, to].map(|bound| bound.as_ref().map(|value| key(std::slice::from_ref(value))));
+                reader.range((from, to)).map(|entries| Box::new(entries.map(move |entry| entry.map(plain))) as Entries)
+            }
+            (_, None) => reader.all().map(|entries| Box::new(entries.map(move |entry| entry.map(plain))) as Entries),
+            (access, Some(_)) => {
+                let windows = match access {
+                    Access::Keys(keys) => reader.windows(&key(&keys[index].0), keys[index].1.0..=keys[index].1.1),
+                    _ => reader.all_windows(..),
+                };
+                windows.map(|entries| Box::new(entries.map(|entry| entry.map(|entry| (Key::from(entry.key), entry.value.0, entry.timestamp)))) as Entries)
+            }
+        };
+        entries.unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))
+    }
+
+    fn row(&self, key: Key, stored: Row, timestamp: i64, log: &Logger) -> Option<Row> {
+        let mut row = rows::since_store(&self.query.step, &key, stored, log)?;
+        row.extend([Value::BigInt(timestamp), Value::Null, Value::Null]);
+        key.append_to(&mut row);
+        self.filter.as_ref().is_none_or(|filter| rows::holds(filter, &row, log)).then(|| rows::project(&self.selects, &row, log))
+    }
+}

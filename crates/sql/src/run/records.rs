@@ -1,0 +1,97 @@
+//! Keys and rows as Streams carries them, and their formats.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_sql_formats::{RecordError, Serde};
+use ottla_sql_language::{Row, Value};
+use ottla_streams::{BoxError, Data, Format, Store, Unavailable, Windowed};
+
+use crate::processing_log::{IncidentKind, Logger, row_text};
+use crate::step::Channel;
+
+/// The columns of a key, and its window's start and end.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Key {
+    pub(crate) columns: Row,
+    pub(crate) window: Option<(i64, i64)>,
+}
+
+/// The columns of a row.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Values(pub(crate) Row);
+
+impl Data for Key {}
+
+impl Data for Values {}
+
+impl From<Windowed<Key>> for Key {
+    fn from(windowed: Windowed<Key>) -> Key {
+        Key { columns: windowed.key.columns, window: Some((windowed.start, windowed.end)) }
+    }
+}
+
+impl Key {
+    pub(crate) fn of(columns: Row) -> Key {
+        Key { columns, window: None }
+    }
+
+    pub(crate) fn append_to(&self, row: &mut Row) {
+        row.extend_from_slice(&self.columns);
+        row.extend(self.window.iter().flat_map(|(start, end)| [Value::BigInt(*start), Value::BigInt(*end)]));
+    }
+}
+
+pub(crate) fn duration(millis: i64) -> Duration {
+    Duration::from_millis(millis.unsigned_abs())
+}
+
+/// A record that is itself at fault is logged and may be skipped. Any other error must not cost a record.
+fn failure(error: RecordError, report: impl FnOnce(&RecordError)) -> BoxError {
+    if !error.is_skippable() {
+        return Box::new(Unavailable::new(error));
+    }
+    report(&error);
+    Box::new(error)
+}
+
+fn format<T: 'static>(serde: Serde, is_key: bool, log: Option<&Logger>, wrap: fn(Row) -> T, row_of: fn(&T) -> &[Value]) -> Format<T> {
+    let (writer, write_log, log) = (serde.clone(), log.cloned(), log.cloned());
+    let write = move |topic: &str, value: &T, out: &mut Vec<u8>| {
+        writer.write(topic, row_of(value), out).map_err(|error| {
+            let kind = IncidentKind::Serialization { topic: topic.to_owned(), is_key };
+            failure(error, |error| write_log.iter().for_each(|log| log.report(kind.clone(), error, row_text(row_of(value)))))
+        })
+    };
+    let read = move |topic: &str, bytes: Option<&[u8]>| {
+        let Some(bytes) = bytes else { return Ok(None) };
+        serde.read(topic, bytes).map(|row| row.map(wrap)).map_err(|error| {
+            let kind = IncidentKind::Deserialization { topic: topic.to_owned(), is_key };
+            failure(error, |error| log.iter().for_each(|log| log.report(kind.clone(), error, STANDARD.encode(bytes))))
+        })
+    };
+    Format::with_nulls(write, read)
+}
+
+/// The format of a channel's keys, with their windows if it has any.
+pub(crate) fn key_format(channel: &Channel, log: Option<&Logger>) -> Format<Key> {
+    let plain = format(channel.key.clone(), true, log, Key::of, |key| &key.columns);
+    let Some(window) = channel.layout.window else { return plain };
+    let windowed = match window.size_ms {
+        Some(size) => plain.windowed(duration(size)),
+        None => plain.sessions(),
+    };
+    windowed.map(Key::from, |key| {
+        let (start, end) = key.window.unwrap_or_default();
+        Windowed::new(Key::of(key.columns.clone()), start, end)
+    })
+}
+
+pub(crate) fn value_format(serde: &Serde, log: Option<&Logger>) -> Format<Values> {
+    format(serde.clone(), false, log, Values, |values| &values.0)
+}
+
+pub(crate) fn store(channel: &Channel, log: Option<&Logger>) -> Store<Key, Values> {
+    Store::named(channel.layout.name.clone()).key_format(key_format(channel, log)).value_format(value_format(&channel.value, log))
+}

@@ -1,0 +1,159 @@
+//! What each step does to one row. An expression that fails gives NULL, and the processing log hears of it.
+
+use ottla_sql_functions::TableFunction;
+use ottla_sql_language::{Name, Namespace, Row, Value};
+use ottla_streams::RecordContext;
+
+use super::records::Key;
+use crate::processing_log::Logger;
+use crate::source::Source;
+use crate::step::{Aggregation, KeyPart, Op, Step, Term, TimeColumn};
+
+/// Adds to a record's value what else a query can name: headers, pseudo-columns, key and window.
+pub(crate) struct Widening {
+    /// For each column of headers, whether it is used, and the one key that it shows.
+    headers: Vec<(bool, Option<Name>)>,
+    width: usize,
+}
+
+impl Widening {
+    pub(crate) fn new(source: &Source, used: &[bool]) -> Widening {
+        let headers = source.schema.headers().zip(&used[source.schema.value().count()..]);
+        let key_of = |namespace: &Namespace| if let Namespace::Headers(key) = namespace { key.clone() } else { None };
+        Widening { headers: headers.map(|(column, used)| (*used, key_of(&column.namespace))).collect(), width: used.len() }
+    }
+
+    pub(crate) fn apply(&self, key: Option<&Key>, row: &mut Row, record: &RecordContext) {
+        row.reserve_exact(self.width.saturating_sub(row.len()));
+        row.extend(self.headers.iter().map(|(is_used, key)| match key {
+            _ if !is_used => Value::Null,
+            Some(key) => record.headers().iter().rfind(|header| *header.key == **key).and_then(|header| header.value.clone()).into(),
+            None => Value::array(record.headers().iter().map(|header| Value::structure([Value::from(&*header.key), header.value.clone().into()]))),
+        }));
+        row.extend([Value::BigInt(record.timestamp()), Value::Integer(record.partition()), Value::BigInt(record.offset())]);
+        if let Some(key) = key {
+            key.append_to(row);
+        }
+        row.resize(self.width, Value::Null);
+    }
+}
+
+pub(crate) fn holds(condition: &Term, row: &[Value], log: &Logger) -> bool {
+    condition.code.holds(row, &mut |failure| log.failed(format_args!("Error evaluating predicate {}: {failure}", condition.expression), row))
+}
+
+pub(crate) fn project(selects: &[(Name, Term)], row: &[Value], log: &Logger) -> Row {
+    let column = |(index, (name, term)): (usize, &(Name, Term))| {
+        let expression = &term.expression;
+        term.code.evaluate(row, &mut |failure| log.failed(format_args!("Error computing expression {expression} for column {name} with index {index}: {failure}"), row))
+    };
+    selects.iter().enumerate().map(column).collect()
+}
+
+/// The new key of a record, or none if there are no parts. `width` is that of the rows before.
+pub(crate) fn rekey(parts: &[KeyPart], old: Option<&Key>, row: Option<&mut Row>, width: usize, log: &Logger) -> Option<Key> {
+    let evaluate = |part: &KeyPart, row: &[Value]| {
+        part.term.code.evaluate(row, &mut |failure| log.failed(format_args!("Error computing new key from expression {}: {failure}", part.term.expression), row))
+    };
+    let without_row = |part: &KeyPart| {
+        let Some((positions, old)) = part.from_key.as_ref().zip(old) else { return Value::Null };
+        let mut row = vec![Value::Null; width];
+        for &(in_row, in_key) in positions {
+            row[in_row] = old.columns.get(in_key).cloned().unwrap_or_default();
+        }
+        evaluate(part, &row)
+    };
+    let columns: Row = parts.iter().map(|part| row.as_deref().map_or_else(|| without_row(part), |row| evaluate(part, row))).collect();
+    if let Some(row) = row {
+        row.extend(parts.iter().zip(&columns).filter(|(part, _)| part.is_new_column).map(|(_, value)| value.clone()));
+    }
+    (!parts.is_empty()).then(|| Key { columns, window: old.and_then(|old| old.window) })
+}
+
+/// One row for each value of the longest list. A shorter list is filled with NULL.
+pub(crate) fn explode(functions: &[TableFunction], row: &[Value], log: &Logger) -> Vec<Row> {
+    let apply = |function: &TableFunction| function.apply(row, &mut |failure| log.failed(format_args!("Failed to invoke a table function: {failure}"), row));
+    let lists: Vec<_> = functions.iter().map(apply).collect();
+    let longest = lists.iter().map(Vec::len).max().unwrap_or(0);
+    (0..longest).map(|index| row.iter().cloned().chain(lists.iter().map(|list| list.get(index).cloned().unwrap_or_default())).collect()).collect()
+}
+
+/// The key of a row's group. A row with NULL in it belongs to none.
+pub(crate) fn group(by: &[Term], row: &[Value], log: &Logger) -> Option<Key> {
+    const EXCLUDED: &str = "The source row will be excluded from the table.";
+    let column = |(index, term): (usize, &Term)| {
+        let mut has_failed = false;
+        let value = term.code.evaluate(row, &mut |failure| {
+            has_failed = true;
+            log.failed(format_args!("Error calculating group-by column with index {index}. {EXCLUDED}: {failure}"), row);
+        });
+        if value.is_null() && !has_failed {
+            log.failed(format_args!("Group-by column with index {index} resolved to null. {EXCLUDED}"), row);
+        }
+        (!value.is_null()).then_some(value)
+    };
+    by.iter().enumerate().map(column).collect::<Option<_>>().map(Key::of)
+}
+
+impl Aggregation {
+    pub(crate) fn empty_state(&self) -> Row {
+        self.kept.iter().map(|_| Value::Null).chain(self.calls.iter().map(|(_, call)| call.init())).collect()
+    }
+
+    /// Adds a row to the state of its group, or takes it out.
+    pub(crate) fn update(&self, state: &mut [Value], row: &[Value], adds: bool, log: &Logger) {
+        let (kept, states) = state.split_at_mut(self.kept.len().min(state.len()));
+        for (slot, &index) in kept.iter_mut().zip(&self.kept) {
+            *slot = row[index].clone();
+        }
+        for (state, (expression, call)) in states.iter_mut().zip(&self.calls) {
+            let report = &mut |failure| log.failed(format_args!("Error computing {expression}: {failure}"), row);
+            if adds { call.add(state, row, report) } else { call.undo(state, row, report) }
+        }
+    }
+
+    /// Joins the state of a later session to `state`.
+    pub(crate) fn merge(&self, state: &mut [Value], other: &[Value], log: &Logger) {
+        for (index, (slot, value)) in state.iter_mut().zip(other).enumerate() {
+            match index.checked_sub(self.kept.len()).and_then(|index| self.calls.get(index)) {
+                Some((expression, call)) => call.merge(slot, value, &mut |failure| log.failed(format_args!("Error merging {expression}: {failure}"), other)),
+                None if slot.is_null() => *slot = value.clone(),
+                None => {}
+            }
+        }
+    }
+
+    /// Turns a group's state into its row.
+    pub(crate) fn result(&self, mut state: Row, window: Option<(i64, i64)>) -> Row {
+        for (slot, (_, call)) in state.iter_mut().skip(self.kept.len()).zip(&self.calls) {
+            *slot = call.result(slot);
+        }
+        state.extend(window.iter().flat_map(|(start, end)| [Value::BigInt(*start), Value::BigInt(*end)]));
+        state
+    }
+}
+
+/// The row that `step` gives for one that its store holds, unless a filter drops it.
+pub(crate) fn since_store(step: &Step, key: &Key, stored: Row, log: &Logger) -> Option<Row> {
+    let before = |stored| since_store(&step.inputs[0], key, stored, log);
+    match &step.op {
+        Op::Aggregate(aggregation) => Some(aggregation.result(stored, key.window)),
+        Op::Filter(condition) => before(stored).filter(|row| holds(condition, row, log)),
+        Op::Project(selects) => before(stored).map(|row| project(selects, &row, log)),
+        Op::Rename => before(stored),
+        _ => Some(stored),
+    }
+}
+
+impl TimeColumn {
+    /// The time in a record, or why it has none.
+    pub(crate) fn read(&self, key: Option<&Key>, row: &[Value]) -> Result<i64, String> {
+        let columns = if self.in_key { key.map_or(&[][..], |key| &key.columns) } else { row };
+        let time = match (columns.get(self.index), &self.format) {
+            (Some(Value::BigInt(time) | Value::Timestamp(time)), _) => *time,
+            (Some(Value::String(text)), Some(format)) => format.parse(text).map_err(|failure| failure.to_string())?,
+            _ => return Err("the timestamp column is NULL".to_owned()),
+        };
+        if time < 0 { Err(format!("the timestamp {time} is before 1970")) } else { Ok(time) }
+    }
+}

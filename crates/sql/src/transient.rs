@@ -1,0 +1,149 @@
+//! A query whose rows go to its caller: a push query, a pull query on a stream, or a question from the shell.
+
+use std::sync::Arc;
+
+use indexmap::IndexMap;
+use ottla_sql_language::ast::{Emit, Query, SourceKind};
+use ottla_sql_language::{LogicalSchema, ROWOFFSET, ROWPARTITION, Row, SqlResult, Value};
+use ottla_streams::Topology;
+
+use crate::analysis::scope::column_name;
+use crate::analysis::{Analysis, Purpose};
+use crate::catalog::Catalog;
+use crate::explain::Explanation;
+use crate::planner::context::{Context, Registry};
+use crate::planner::{self, KeyField};
+use crate::processing_log::{Logger, ProcessingLog};
+use crate::properties::{Properties, SCALABLE_PUSH, Settings, THROW_ON_TIMESTAMP};
+use crate::run::Builder;
+use crate::run::records::Key;
+use crate::source::Source;
+use crate::step::Step;
+use crate::topics::{Topics, existing};
+
+/// A topology without group, changelog or sink.
+#[derive(Clone)]
+pub struct TransientQuery {
+    /// The columns of each row, as the header shows them.
+    pub schema: LogicalSchema,
+    pub sources: Vec<Arc<Source>>,
+    pub kind: SourceKind,
+    /// The caller counts the rows.
+    pub limit: Option<u32>,
+    /// Whether it reads from the start to the ends that the topics have now, and stops.
+    pub ends: bool,
+    /// Whether ksqlDB would run it as a scalable push query.
+    pub is_scalable: bool,
+    pub warnings: Vec<String>,
+    step: Arc<Step>,
+    repeats_key: Arc<[Option<KeyField>]>,
+    streams: Properties,
+    stops_without_time: bool,
+    is_one_off: bool,
+}
+
+/// A tombstone has the key's columns and NULL in all others. `key` and `window` tell the rows of a table apart.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutputRow {
+    pub columns: Row,
+    pub tombstone: bool,
+    pub key: Row,
+    pub window: Option<(i64, i64)>,
+}
+
+/// What a transient query is planned against.
+#[derive(Clone, Copy)]
+pub(crate) struct Surroundings<'a> {
+    pub(crate) catalog: &'a Catalog,
+    pub(crate) settings: &'a Settings,
+    pub(crate) registry: &'a Registry,
+    pub(crate) topics: &'a dyn Topics,
+}
+
+impl TransientQuery {
+    pub(crate) fn new(query: &Query, analysis: &Analysis, purpose: Purpose, around: Surroundings<'_>) -> SqlResult<TransientQuery> {
+        let settings = around.settings;
+        let planned = planner::plan(analysis, &Context::new(settings, purpose, around.registry), None)?;
+        let (step, sources) = (&planned.step, planned.step.sources());
+        sources.iter().try_for_each(|source| existing(around.topics, &source.topic).map(drop)).map_err(|error| error.at(query.from.source.place))?;
+        planned.copartitioned.iter().try_for_each(|pair| pair.check(around.topics))?;
+        let is_scalable = purpose == Purpose::Push && is_scalable(query, analysis, around);
+        // A scalable push query shows what is written from now on, also to a table.
+        let step = if is_scalable { step.as_latest_changes() } else { step.clone() };
+        Ok(TransientQuery {
+            schema: step.schema.value().cloned().collect(),
+            sources,
+            kind: planned.step.kind,
+            limit: query.limit.and_then(|limit| limit.try_into().ok()),
+            ends: purpose.ends(),
+            is_scalable,
+            warnings: planned.warnings,
+            repeats_key: planned.repeats_key.into(),
+            streams: settings.for_streams(step.readings().all(|reading| reading.from_beginning)),
+            stops_without_time: settings.is_on(THROW_ON_TIMESTAMP),
+            is_one_off: purpose == Purpose::OneOff,
+            step: Arc::new(step),
+        })
+    }
+
+    /// Adds the query's operators to `app`. `rows` gets each result on a thread of the application.
+    pub fn build(&self, app: &Topology, log: &ProcessingLog, rows: Arc<dyn Fn(OutputRow) + Send + Sync>) {
+        let log = Logger::new("transient", log);
+        let builder = Builder { app, log, stops_without_time: self.stops_without_time, is_persistent: false, is_one_off: self.is_one_off };
+        let (repeats_key, is_table) = (self.repeats_key.clone(), self.kind == SourceKind::Table);
+        builder.transient(&self.step, move |key, row| {
+            let Key { columns: key, window } = key.unwrap_or_default();
+            match row {
+                Some(columns) => rows(OutputRow { columns, tombstone: false, key, window }),
+                None if is_table => {
+                    let field = |field: &Option<KeyField>| match field {
+                        Some(KeyField::Column(index)) => key.get(*index).cloned().unwrap_or_default(),
+                        Some(KeyField::Start) => window.map(|(start, _)| start).into(),
+                        Some(KeyField::End) => window.map(|(_, end)| end).into(),
+                        None => Value::Null,
+                    };
+                    rows(OutputRow { columns: repeats_key.iter().map(field).collect(), tombstone: true, key, window });
+                }
+                None => {}
+            }
+        });
+    }
+
+    /// Where to start in a topic: tables start at the beginning, streams at the end, unless `auto.offset.reset` says otherwise.
+    /// A table that is joined always starts at the beginning.
+    pub fn from_beginning(&self, topic: &str) -> bool {
+        self.step.reads_from_beginning(topic)
+    }
+
+    pub fn streams_properties(&self) -> Properties {
+        self.streams.clone()
+    }
+
+    pub fn explain(&self) -> Explanation {
+        Explanation { schema: self.schema.clone(), ..Explanation::of("transient", &self.step, None) }
+    }
+}
+
+fn is_scalable(query: &Query, analysis: &Analysis, around: Surroundings<'_>) -> bool {
+    let mut columns = analysis.singles().map(|(expression, _)| expression).chain(&analysis.filter).flat_map(|each| each.walk()).filter_map(column_name);
+    around.settings.is_on(SCALABLE_PUSH)
+        && query.emit == Some(Emit::Changes)
+        && !(analysis.scope.is_join() || analysis.is_aggregation || !analysis.partition_by.is_empty())
+        && around.settings.starts_at_beginning() != Some(true)
+        && around.catalog.writers(&query.from.source.name).count() == 1
+        && !columns.any(|name| matches!(&**name, ROWPARTITION | ROWOFFSET))
+}
+
+/// Keeps the last row of each key of a one-off query whose `kind` is a table, in the order in which the keys first came.
+#[derive(Default)]
+pub struct FinalRows(IndexMap<Key, Option<Row>>);
+
+impl FinalRows {
+    pub fn add(&mut self, row: OutputRow) {
+        self.0.insert(Key { columns: row.key, window: row.window }, (!row.tombstone).then_some(row.columns));
+    }
+
+    pub fn into_rows(self) -> Vec<Row> {
+        self.0.into_values().flatten().collect()
+    }
+}
