@@ -1,0 +1,63 @@
+//! Pull queries on the stores of running queries.
+
+use proptest::prelude::*;
+
+use super::rig::Rig;
+
+const EVENTS: &str = "CREATE STREAM e (id STRING KEY, k STRING, n INT) WITH (KAFKA_TOPIC='e', PARTITIONS=1, KEY_FORMAT='KAFKA', VALUE_FORMAT='DELIMITED');";
+
+#[test]
+fn a_pull_query_applies_having_and_the_projection_and_names_its_keys() {
+    let rig = Rig::with(&format!("{EVENTS} CREATE TABLE o AS SELECT k, SUM(n) * 10 AS n FROM e GROUP BY k HAVING SUM(n) > 1;"));
+    let mut run = rig.start_on("O", 3);
+    run.send("e _=a,1@5 _=b,2@6 _=c,3@7");
+    let pull = rig.pull("SELECT k, n, ROWTIME FROM o WHERE k IN ('a', 'b', 'b', 'z')");
+    assert_eq!(pull.keys().unwrap(), [b"a", b"b", b"z"]);
+    assert_eq!(run.pull(&pull), ["['b', 20, 6]"]);
+    run.send("e _=a,1@8");
+    assert_eq!(run.pull(&pull), ["['a', 20, 8]", "['b', 20, 6]"]);
+    assert!(rig.pull("SELECT * FROM o WHERE n > 20").keys().is_none());
+}
+
+#[test]
+fn a_key_that_another_producer_has_placed_is_sought_in_every_partition() {
+    let rig = Rig::with("CREATE SOURCE TABLE t (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, FORMAT='DELIMITED');");
+    let (mut run, pull) = (rig.start("T"), rig.pull("SELECT * FROM t WHERE id = 'a'"));
+    run.send("t a=1 b=2");
+    assert_eq!((pull.keys(), run.pull(&pull)), (None, vec!["['a', 1]".to_owned()]));
+}
+
+#[test]
+fn a_condition_with_very_many_alternatives_is_a_scan() {
+    let rig = Rig::with(&format!("{EVENTS} CREATE TABLE o AS SELECT k, SUM(n) n FROM e GROUP BY k;"));
+    let condition = vec!["(k = 'a' OR k = 'b')"; 40].join(" AND ");
+    assert!(rig.pull(&format!("SELECT * FROM o WHERE {condition}")).explain().execution_plan.contains("TABLE_SCAN"));
+}
+
+fn condition(windowed: bool) -> impl Strategy<Value = String> {
+    let operator = || prop::sample::select(&["=", "<", "<=", ">", ">=", "<>"][..]);
+    let key = || prop::sample::select(&["'a'", "'b'", "'bb'", "'é'", "''"][..]);
+    let number = prop::sample::select(if windowed { &["n", "WINDOWSTART", "WINDOWEND"][..] } else { &["n"] });
+    let leaf = prop_oneof![
+        (operator(), key()).prop_map(|(operator, key)| format!("k {operator} {key}")),
+        (operator(), key()).prop_map(|(operator, key)| format!("{key} {operator} k")),
+        (key(), key()).prop_map(|(a, b)| format!("k IN ({a}, {b})")),
+        (number, operator(), 0..4).prop_map(|(column, operator, tens)| format!("{tens}0 {operator} {column}")),
+    ];
+    leaf.prop_recursive(2, 4, 2, |inner| (inner.clone(), prop::sample::select(&["AND", "AND", "OR"][..]), inner).prop_map(|(a, word, b)| format!("({a} {word} {b})")))
+}
+
+#[test]
+fn a_look_up_finds_what_a_scan_finds() {
+    for window in ["", "WINDOW HOPPING (SIZE 20 MILLISECONDS, ADVANCE BY 10 MILLISECONDS)", "WINDOW SESSION (5 MILLISECONDS)"] {
+        let rig = Rig::with(&format!("{EVENTS} CREATE TABLE o AS SELECT k, SUM(n) n FROM e {window} GROUP BY k;"));
+        let mut run = rig.start_on("O", 2);
+        run.send("e _=a,10@0 _=b,20@10 _=a,10@20 _=bb,30@20 _=é,5@30 _=b,1@30");
+        let mut runner = proptest::test_runner::TestRunner::deterministic();
+        for _ in 0..150 {
+            let condition = proptest::strategy::ValueTree::current(&condition(!window.is_empty()).new_tree(&mut runner).unwrap());
+            let [found, scanned] = [condition.clone(), format!("NOT (NOT ({condition}))")].map(|each| run.pull(&rig.pull(&format!("SELECT * FROM o WHERE {each}"))));
+            assert_eq!(found, scanned, "{window} {condition}");
+        }
+    }
+}

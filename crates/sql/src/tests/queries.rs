@@ -1,0 +1,95 @@
+//! What persistent, push and one-off queries make of records.
+
+use super::rig::Rig;
+use crate::IncidentKind;
+
+const SOURCES: &str = "CREATE STREAM s (k STRING KEY, a INT, b STRING) WITH (KAFKA_TOPIC='s', PARTITIONS=1, FORMAT='DELIMITED');
+                       CREATE STREAM r (k STRING KEY, w INT) WITH (KAFKA_TOPIC='r', PARTITIONS=1, FORMAT='DELIMITED');
+                       CREATE TABLE t (id STRING PRIMARY KEY, c BIGINT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='DELIMITED');";
+
+#[test]
+fn a_bad_record_is_skipped_a_failing_expression_is_null_and_the_log_hears_of_both() {
+    let mut run = Rig::with(&format!("{SOURCES} CREATE STREAM o AS SELECT k, b, 6 / a AS q FROM s;")).start("O");
+    assert_eq!(run.send("s k=2,x k=two,y k=0,z"), ["k=x,3", "k=z,"]);
+    let incidents = run.incidents();
+    assert_eq!(incidents[0].kind, IncidentKind::Deserialization { topic: "s".into(), is_key: false });
+    assert_eq!((incidents.len(), &*incidents[1].logger, run.driver.counters().unreadable), (2, "CSAS_O_0.Project", 1));
+    assert!(incidents[1].message.starts_with("Error computing expression (6 / A) for column Q"), "{incidents:?}");
+}
+
+#[test]
+fn a_table_with_a_timestamp_column_obeys_tombstones_and_skips_rows_without_a_time() {
+    let rig = Rig::with(
+        "CREATE TABLE t (id STRING PRIMARY KEY, at BIGINT, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='DELIMITED', TIMESTAMP='at');
+         CREATE TABLE o AS SELECT id, ROWTIME AS seen FROM t;",
+    );
+    assert_eq!(rig.start("O").send("t a=70,1@5 a=,2@6 a=null@7"), ["a=70", "a=null"]);
+}
+
+#[test]
+fn rows_meet_in_a_join_after_a_new_key_on_several_partitions() {
+    let rig = Rig::with(&format!("{SOURCES} CREATE TABLE o AS SELECT id, SUM(a * c) total FROM s JOIN t ON b = id GROUP BY id;"));
+    let mut run = rig.start_on("O", 5);
+    run.send("t x=10 y=100");
+    assert_eq!(run.send("s p=1,x q=2,y r=3,x s=4,z"), ["x=10", "y=200", "x=40"]);
+}
+
+#[test]
+fn count_takes_the_rows_of_an_outer_join_that_have_no_left_side() {
+    let select = "SELECT w, COUNT(*) n FROM s FULL JOIN r WITHIN 1 SECOND ON s.k = r.k GROUP BY w";
+    assert_eq!(Rig::with(&format!("{SOURCES} CREATE TABLE o AS {select};")).start("O").send("r k=7"), ["7=1"]);
+}
+
+#[test]
+fn a_join_can_be_aggregated_in_windows_with_their_bounds() {
+    let select = "SELECT k, WINDOWEND AS until, SUM(c) n FROM s JOIN t ON k = id WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k";
+    let mut run = Rig::with(&format!("{SOURCES} CREATE TABLE o AS {select};")).start("O");
+    run.send("t k=4");
+    assert_eq!(run.send("s k=1,x@1500"), ["k[1000]=2000,4"]);
+}
+
+#[test]
+fn the_right_key_of_a_foreign_key_join_is_no_key_for_the_next_join() {
+    let table = |name: &str| format!("CREATE TABLE {name} (id STRING PRIMARY KEY, f STRING) WITH (KAFKA_TOPIC='{name}', PARTITIONS=1, FORMAT='JSON');");
+    let mut rig = Rig::with(&["a", "b", "c"].map(table).concat());
+    rig.refuses("CREATE TABLE o AS SELECT * FROM a JOIN b ON a.f = b.id JOIN c ON b.id = c.id;", "not supported as part of n-way joins");
+    rig.run("CREATE TABLE o AS SELECT * FROM a JOIN b ON a.f = b.id JOIN c ON a.id = c.id;");
+}
+
+#[test]
+fn a_push_query_shows_a_deleted_row_with_its_key_under_any_alias() {
+    let rows = Rig::with(SOURCES).push("SELECT c, id AS who FROM t WHERE c > 1 EMIT CHANGES", &["t a=1 a=2 a=0 a=null"]);
+    assert_eq!(rows, ["[2, 'a']", "deleted [null, 'a']"]);
+}
+
+#[test]
+fn a_one_off_query_gives_final_rows_and_joins_a_table_as_it_is_now() {
+    let rig = Rig::with(SOURCES);
+    assert_eq!(rig.one_off("SELECT * FROM t", &["t a=1 b=2 a=3 b=null"]), ["['a', 3]"]);
+    assert_eq!(rig.one_off("SELECT COUNT(*), AVG(a) FROM s", &["s k=1,x j=2,y"]), ["[2, 1.5]"]);
+    assert_eq!(rig.one_off("SELECT k, c FROM s JOIN t ON k = id", &["s k=1,x@5", "t k=9@100"]), ["['k', 9]"]);
+}
+
+#[test]
+fn a_one_off_outer_join_gives_the_rows_that_stay_unmatched_and_no_others() {
+    let records = ["s k=1,x@5 j=2,y@900000000 i=3,z@6", "r k=7@8 h=8@9"];
+    let mut rows = Rig::with(SOURCES).one_off("SELECT a, w FROM s FULL JOIN r WITHIN 1 SECOND ON s.k = r.k", &records);
+    rows.sort();
+    assert_eq!(rows, ["[1, 7]", "[2, null]", "[3, null]", "[null, 8]"]);
+}
+
+#[test]
+fn a_query_over_the_most_sources_is_planned_and_runs_and_one_more_is_refused() {
+    let tables: String =
+        (0..crate::MAX_SOURCES).map(|n| format!("CREATE TABLE t{n} (id STRING PRIMARY KEY, c INT) WITH (KAFKA_TOPIC='t{n}', PARTITIONS=1, FORMAT='DELIMITED');")).collect();
+    let create = |count: usize| {
+        let joins: String = (0..count).map(|n| format!(" LEFT JOIN t{n} ON s.k = t{n}.id")).collect();
+        format!("CREATE STREAM o AS SELECT k, a, t30.c FROM s{joins};")
+    };
+    let mut rig = Rig::with(&format!("{SOURCES} {tables}"));
+    rig.refuses(&create(crate::MAX_SOURCES), "at most 32 sources");
+    rig.run(&create(crate::MAX_SOURCES - 1));
+    let mut run = rig.start("O");
+    run.send("t30 k=9");
+    assert_eq!(run.send("s k=1,x"), ["k=1,9"]);
+}

@@ -1,0 +1,60 @@
+//! What users of ksqlDB have reported as surprises. Windows have the size 10 and the grace period 5.
+
+use super::rig::Rig;
+
+const EVENTS: &str = "CREATE STREAM e (k STRING KEY, v INT) WITH (KAFKA_TOPIC='e', PARTITIONS=1, FORMAT='DELIMITED');";
+const WINDOW: &str = "WINDOW TUMBLING (SIZE 10 MILLISECONDS, GRACE PERIOD 5 MILLISECONDS)";
+
+#[test]
+fn a_final_result_waits_for_a_later_record_and_is_not_lost_to_a_jump() {
+    let rig = Rig::with(&format!("{EVENTS} CREATE TABLE o AS SELECT k, COUNT(*) n FROM e {WINDOW} GROUP BY k EMIT FINAL;"));
+    let mut run = rig.start("O");
+    assert!(run.send("e k=1@1 k=1@2").is_empty());
+    assert_eq!(run.send("e j=1@15"), ["k[0]=2"]);
+    assert_eq!(run.send("e j=1@1000"), ["j[10]=1"]);
+}
+
+#[test]
+fn one_wrong_clock_makes_later_rows_late_but_not_for_a_one_off_query() {
+    let select = format!("SELECT k, COUNT(*) n FROM e {WINDOW} GROUP BY k");
+    let (rig, records) = (Rig::with(&format!("{EVENTS} CREATE TABLE o AS {select};")), "e k=1@1 j=1@1000000 k=1@2 k=1@12");
+    let mut run = rig.start("O");
+    assert_eq!(run.send(records), ["k[0]=1", "j[1000000]=1"]);
+    assert_eq!(run.driver.counters().late, 2);
+    assert_eq!(rig.one_off(&select, &[records]), ["['k', 2]", "['j', 1]", "['k', 1]"]);
+}
+
+#[test]
+fn a_left_join_without_grace_warns_and_gives_null_before_the_match() {
+    let other = "CREATE STREAM r (k STRING KEY, w INT) WITH (KAFKA_TOPIC='r', PARTITIONS=1, FORMAT='DELIMITED');";
+    for (grace, expected) in [("", &["a=1,", "a=1,2"][..]), ("GRACE PERIOD 5 MILLISECONDS", &["a=1,2"])] {
+        let mut rig = Rig::with(&format!("{EVENTS} {other}"));
+        let applied = rig.execute(&format!("CREATE STREAM o AS SELECT e.k, v, w FROM e LEFT JOIN r WITHIN 10 MILLISECONDS {grace} ON e.k = r.k;")).unwrap();
+        assert_eq!(applied.warnings.iter().any(|warning| warning.contains("a second row when the match arrives")), grace.is_empty());
+        let mut run = rig.start("O");
+        assert_eq!([run.send("e a=1@0"), run.send("r a=2@2")].concat(), expected);
+    }
+}
+
+#[test]
+fn a_foreign_key_that_becomes_null_lets_go_of_its_row() {
+    let tables = "CREATE TABLE orders (id STRING PRIMARY KEY, buyer STRING, n INT) WITH (KAFKA_TOPIC='orders', PARTITIONS=1, FORMAT='DELIMITED');
+                  CREATE TABLE users (uid STRING PRIMARY KEY, name STRING) WITH (KAFKA_TOPIC='users', PARTITIONS=3, FORMAT='DELIMITED');";
+    for (kind, expected) in [("LEFT", "o=2,"), ("INNER", "o=null")] {
+        let rig = Rig::with(&format!("{tables} CREATE TABLE o AS SELECT id, n, name FROM orders {kind} JOIN users ON buyer = uid;"));
+        let mut run = rig.start("O");
+        run.send("users u=ada");
+        assert_eq!(run.send("orders o=u,1"), ["o=1,ada"]);
+        assert_eq!(run.send("orders o=,2"), [expected]);
+        assert!(run.send("users u=grace").is_empty());
+    }
+}
+
+#[test]
+fn a_sum_does_not_dip_while_a_row_changes() {
+    let rig = Rig::with(
+        "CREATE TABLE t (id STRING PRIMARY KEY, g STRING, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='DELIMITED');
+         CREATE TABLE o AS SELECT g, SUM(n) total FROM t GROUP BY g;",
+    );
+    assert_eq!(rig.start("O").send("t p=g,5 q=g,3 p=g,7 q=h,3"), ["g=5", "g=8", "g=10", "g=7", "h=3"]);
+}

@@ -1,0 +1,151 @@
+//! What statements do to the catalog, to topics and to subjects.
+
+use ottla_sql_formats::SchemaRegistry;
+
+use super::rig::Rig;
+use crate::{Command, Engine, Properties, Sandbox, Topics, check_property};
+
+const S: &str = "CREATE STREAM s (k STRING KEY, a INT, b STRING) WITH (KAFKA_TOPIC='s', PARTITIONS=2, VALUE_FORMAT='AVRO');
+                 CREATE TABLE t (id STRING PRIMARY KEY, c INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, VALUE_FORMAT='JSON');";
+
+#[test]
+fn a_wrong_statement_is_refused_at_its_word_and_changes_nothing() {
+    let mut rig = Rig::with(S);
+    let state = |rig: &Rig| (rig.topics.all(), rig.registry.subjects("").unwrap(), rig.engine.sources().count(), rig.engine.queries().count());
+    let before = state(&rig);
+    for (statement, word, reason) in [
+        ("CREATE STREAM o AS SELECT k, nope FROM s;", "nope", "SELECT column 'NOPE' cannot be resolved"),
+        ("CREATE STREAM o AS SELECT * FROM nowhere;", "nowhere", "NOWHERE does not exist"),
+        ("CREATE STREAM o AS SELECT * FROM s WHERE a + 1;", "a + 1", "Should evaluate to boolean"),
+        ("CREATE STREAM o WITH (COLOUR='red') AS SELECT * FROM s;", "COLOUR", "Invalid config variable(s) in the WITH clause: COLOUR"),
+        ("CREATE STREAM o WITH (PARTITIONS=0) AS SELECT * FROM s;", "PARTITIONS", "at least 1"),
+        ("CREATE STREAM o WITH (KAFKA_TOPIC='no way') AS SELECT * FROM s;", "KAFKA_TOPIC", "no way"),
+        ("CREATE STREAM o WITH (KAFKA_TOPIC='t', PARTITIONS=2) AS SELECT * FROM s;", "KAFKA_TOPIC", "KSQL expects 2 partitions (topic has 3)"),
+        ("CREATE STREAM o WITH (KAFKA_TOPIC='_schemas') AS SELECT * FROM s;", "o", "read-only topic"),
+        ("CREATE STREAM o AS SELECT k, c FROM s JOIN t ON k = id;", "JOIN", "`S` partitions = 2; `T` partitions = 3"),
+        ("CREATE STREAM o AS SELECT k, a FROM s HAVING a > 1;", "a > 1", "HAVING requires a GROUP BY"),
+        ("CREATE TABLE o AS SELECT k, b, SUM(a) FROM s GROUP BY k;", "b", "not part of GROUP BY: B"),
+        ("CREATE TABLE o AS SELECT k, SUM(a) FROM s WINDOW HOPPING (SIZE 9 DAYS, ADVANCE BY 1 SECOND) GROUP BY k;", "", "the limit is 100000"),
+        ("CREATE TABLE o AS SELECT k, SUM(a) FROM s WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 2 HOURS) GROUP BY k;", "", "retention period"),
+        ("CREATE STREAM o (k ARRAY<INT> KEY, v INT) WITH (KAFKA_TOPIC='o', PARTITIONS=1, VALUE_FORMAT='AVRO');", "o", "does not support type 'ARRAY'"),
+        ("CREATE STREAM o (v INT) WITH (KAFKA_TOPIC='o', VALUE_FORMAT='AVRO');", "KAFKA_TOPIC", "Topic 'o' does not exist"),
+        ("CREATE STREAM o (v STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', TIMESTAMP_FORMAT='yyyy');", "TIMESTAMP_FORMAT", "needs TIMESTAMP"),
+        ("INSERT INTO s SELECT * FROM s LIMIT 1;", "", "LIMIT"),
+        ("DROP TABLE s;", "s", "Incompatible data source type"),
+        ("TERMINATE ghost;", "ghost", "Unknown queryId"),
+    ] {
+        let error = rig.execute(statement).err().unwrap_or_else(|| panic!("{statement} was taken"));
+        assert!(error.message.contains(reason), "{statement}: {error}");
+        let place = error.place.unwrap_or_else(|| panic!("{statement}: no place"));
+        assert!(statement[place.start as usize..].starts_with(word), "{statement}: at {place}");
+        assert_eq!(state(&rig), before, "{statement}");
+    }
+}
+
+#[test]
+fn a_schema_that_the_registry_refuses_leaves_no_topic_and_no_subject() {
+    let mut rig = Rig::with(S);
+    rig.registry.register("O-value", &rig.registry.latest("s-value").unwrap().unwrap().schema).unwrap();
+    rig.refuse_schemas("O-value");
+    let error = rig.execute("CREATE STREAM o WITH (KEY_FORMAT='AVRO') AS SELECT k, b FROM s;").err().unwrap();
+    assert!(error.message.contains("Could not register schema"), "{error}");
+    assert_eq!((rig.topics.describe("O"), rig.registry.latest("O-key")), (Ok(None), Ok(None)));
+    assert!(rig.engine.source("O").is_none());
+}
+
+#[test]
+fn a_replay_needs_no_cluster_and_ignores_the_other_servers_defaults() {
+    let mut rig = Rig::with(S);
+    rig.session.insert("ksql.persistence.default.format.value".into(), "AVRO".into());
+    rig.run(
+        "CREATE TYPE pair AS STRUCT<x INT, y INT>; CREATE STREAM again WITH (KAFKA_TOPIC='s');
+         CREATE TABLE sums AS SELECT b, SUM(a) n, CAST(NULL AS pair) p FROM again GROUP BY b; TERMINATE CTAS_SUMS_0; DROP TABLE sums;
+         CREATE TABLE sums WITH (KAFKA_TOPIC='other') AS SELECT b, MAX(a) n FROM again GROUP BY b; PAUSE ALL;",
+    );
+    let others = [("ksql.persistence.default.format.key", "JSON"), ("ksql.output.topic.name.prefix", "x"), ("ksql.persistence.wrap.single.values", "false")];
+    let mut replayed = Engine::new(&others.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(), None).unwrap();
+    for command in &rig.commands {
+        replayed.apply(&serde_json::from_str(&serde_json::to_string(command).unwrap()).unwrap()).unwrap();
+    }
+    assert!(replayed.sources().eq(rig.engine.sources()));
+    assert_eq!(replayed.query("CTAS_SUMS_1").unwrap().topics(), rig.engine.query("CTAS_SUMS_1").unwrap().topics());
+    assert!(replayed.is_paused("CTAS_SUMS_1"));
+}
+
+/// A release that fails this test cannot go on with the state of an earlier one.
+#[test]
+fn a_stored_command_keeps_its_names_and_bytes() {
+    let command = |text: &str| -> Command {
+        let settings = r#"{"ksql.service.id": "shop_", "ksql.persistent.prefix": "query_", "ksql.persistence.default.format.key": "KAFKA"}"#;
+        serde_json::from_str(&format!(r#"{{"id": "", "statement": "", "version": 1, "text": "{text}", "overrides": {{}}, "settings": {settings}}}"#)).unwrap()
+    };
+    let mut rig = Rig::with("");
+    rig.engine.apply(&command("CREATE STREAM e (k STRING KEY, g STRING, n INT) WITH (KAFKA_TOPIC='e', VALUE_FORMAT='JSON');")).unwrap();
+    rig.engine.apply(&command("CREATE TABLE o AS SELECT g, AS_VALUE(g) h, COUNT(*) c, AVG(n) FROM e GROUP BY g;")).unwrap();
+    let mut run = rig.start("O");
+    assert_eq!(run.send(r#"e k={"g":"x","n":4}"#), [r#"x={"H":"x","C":1,"KSQL_COL_0":4.0}"#]);
+    let internal = |name: &str| format!("_confluent-ksql-shop_query_CTAS_O_0-Aggregate-{name}");
+    assert_eq!(run.read(&internal("GroupBy-repartition")), [r#"x={"G":"x","N":4}"#]);
+    let state = r#"x={"G":"x","KSQL_AGG_VARIABLE_0":1,"KSQL_AGG_VARIABLE_1":{"SUM":4,"COUNT":1}}"#;
+    assert_eq!(run.read(&internal("Aggregate-Materialize-changelog")), [state]);
+
+    let later = Command { version: 2, ..command("DROP TABLE o;") };
+    assert!(rig.engine.apply(&later).err().unwrap().message.contains("later release"));
+}
+
+#[test]
+fn a_rehearsal_sees_its_own_topics_and_schemas_and_leaves_none() {
+    let rig = Rig::with(S);
+    let (mut engine, sandbox) = (rig.engine.clone(), Sandbox::over(&rig.topics));
+    for text in ["CREATE STREAM o AS SELECT k, a FROM s;", "CREATE STREAM p WITH (KAFKA_TOPIC='O', VALUE_FORMAT='AVRO');", "DROP TABLE t DELETE TOPIC;"] {
+        engine.rehearse(&engine.parse(text).unwrap(), text, &Properties::new(), &sandbox).unwrap();
+    }
+    assert_eq!(engine.source("P").unwrap().schema.to_string(), "`A` INTEGER");
+    assert_eq!((rig.topics.all().len(), rig.registry.subjects("").unwrap(), rig.engine.sources().count()), (2, vec!["s-value".to_owned()], 2));
+}
+
+#[test]
+fn a_source_is_dropped_only_when_nothing_uses_it() {
+    let mut rig = Rig::with(&format!("{S} CREATE STREAM o AS SELECT * FROM s; INSERT INTO o WITH (QUERY_ID='more') SELECT * FROM s;"));
+    rig.refuses("DROP STREAM o;", "The following queries write into this source: [MORE]");
+    rig.run("TERMINATE more; CREATE STREAM twin WITH (KAFKA_TOPIC='O', VALUE_FORMAT='AVRO');");
+    rig.refuses("DROP STREAM s;", "read from this source: [O]");
+    rig.refuses("DROP STREAM o DELETE TOPIC;", "Found other data sources (TWIN)");
+    rig.run("DROP STREAM twin;");
+    assert!(rig.topics.describe("O").unwrap().is_some());
+    assert_eq!(rig.execute("DROP STREAM o DELETE TOPIC;").unwrap().terminated[0].id, "CSAS_O_0");
+    assert_eq!((rig.topics.describe("O"), rig.registry.latest("O-value")), (Ok(None), Ok(None)));
+    rig.run("DROP STREAM s; DROP STREAM IF EXISTS s;");
+}
+
+#[test]
+fn an_upgrade_may_change_filters_and_add_columns_but_not_state() {
+    let mut rig = Rig::with(&format!("{S} CREATE TABLE o AS SELECT b, SUM(a) n FROM s GROUP BY b;"));
+    let replace = |select: &str| format!("CREATE OR REPLACE TABLE o AS SELECT {select};");
+    let upgraded = rig.execute(&replace("b, SUM(a) n, SUM(a) * 2 twice FROM s WHERE a > 0 GROUP BY b HAVING SUM(a) > 1")).unwrap();
+    assert_eq!(upgraded.started.unwrap().id, "CTAS_O_0");
+    rig.refuses(&replace("b, SUM(a) n FROM s GROUP BY b"), "missing or reordered: [`TWICE` INTEGER]");
+    rig.refuses(&replace("b, MAX(a) n, 2 twice FROM s GROUP BY b"), "matching aggregate functions");
+    rig.refuses(&replace("k b, SUM(a) n, 2 twice FROM s GROUP BY k"), "matching group by clause");
+    rig.refuses(&replace("id b, c n, 2 twice FROM t"), "Cannot upgrade");
+    rig.refuses("CREATE OR REPLACE STREAM s (k STRING KEY, a BIGINT, b STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO');", "[`A` INTEGER]");
+    let windowed = "TABLE w AS SELECT k, SUM(a) n FROM s WINDOW SESSION (1 SECOND) GROUP BY k;";
+    rig.run(&format!("CREATE {windowed}"));
+    rig.refuses(&format!("CREATE OR REPLACE {windowed}"), "Upgrades not yet supported for StreamWindowedAggregate");
+}
+
+#[test]
+fn a_property_is_obeyed_or_refused_by_name() {
+    for (name, value) in [("auto.offset.reset", "earliest"), ("ksql.streams.commit.interval.ms", "10"), ("ksql.functions.collect_list.limit", "3")] {
+        check_property(name, value).unwrap();
+    }
+    for (name, value) in [("auto.offset.reset", "soon"), ("ksql.service.id", "x"), ("ksql.lambdas.enabled", "maybe"), ("ksql.colour", "red"), ("colour", "red")] {
+        assert!(check_property(name, value).unwrap_err().message.contains(name), "{name}");
+    }
+    for name in ["bootstrap.servers", "ksql.streams.state.dir", "application.id", "producer.sasl.jaas.config"] {
+        assert!(check_property(name, "elsewhere").is_err(), "{name}");
+    }
+    let mut rig = Rig::with(S);
+    rig.session.insert("ksql.lambdas.enabled".into(), "false".into());
+    rig.refuses("CREATE STREAM o AS SELECT k, TRANSFORM(ARRAY[a], x => x) FROM s;", "Lambdas are not enabled");
+}
