@@ -4,9 +4,9 @@ use ottla_sql_formats::{FormatSpec, Inferred, Part, SchemaRegistry, Wrapping, in
 use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind, Statement, TableElement};
 use ottla_sql_language::{Column, Namespace, SqlError, SqlResult};
 
+use crate::command::{Command, VERSION};
 use crate::command::{Facts, SchemaFacts};
 use crate::plan::{Effects, Plan, Registration};
-use crate::command::{Command, VERSION};
 use crate::source::Source;
 use crate::statements::change::{Change, Situation};
 use crate::statements::create::{required_topic, stated_columns, stated_format};
@@ -44,7 +44,9 @@ pub(crate) fn admit(statement: &Statement, situation: Situation<'_>, topics: &dy
 }
 
 fn registry<'a>(situation: Situation<'a>, topic: &str, spec: &FormatSpec) -> SqlResult<&'a dyn SchemaRegistry> {
-    let missing = || SqlError::new(format!("Cannot create topic '{topic}' with format {} without configuring 'ksql.schema.registry.url'", spec.format));
+    let missing = || {
+        SqlError::new(format!("Cannot create topic '{topic}' with format {} without configuring 'ksql.schema.registry.url'", spec.format))
+    };
     situation.registry.as_deref().ok_or_else(missing)
 }
 
@@ -106,7 +108,9 @@ fn named_schema(sink: &Source, part: Part, topic: Option<&str>, situation: Situa
     let lost = commas(lost(columns.iter(), inferred.columns.iter()));
     if !lost.is_empty() {
         let (part, registered) = (part.name(), commas(&inferred.columns));
-        return Err(SqlError::new(format!("The following {part} columns are changed, missing or reordered: [{lost}]. Schema from schema registry is [{registered}]")));
+        return Err(SqlError::new(format!(
+            "The following {part} columns are changed, missing or reordered: [{lost}]. Schema from schema registry is [{registered}]"
+        )));
     }
     Ok(Some(inferred))
 }
@@ -127,7 +131,13 @@ fn facts(statement: &Statement, schemas: &Schemas) -> SqlResult<Facts> {
 }
 
 /// Returns what the statement does outside, and the statement with all that was filled in.
-fn effects(statement: &Statement, change: &Change, schemas: &Schemas, situation: Situation<'_>, topics: &dyn Topics) -> SqlResult<(Effects, Option<Statement>)> {
+fn effects(
+    statement: &Statement,
+    change: &Change,
+    schemas: &Schemas,
+    situation: Situation<'_>,
+    topics: &dyn Topics,
+) -> SqlResult<(Effects, Option<Statement>)> {
     let mut effects = Effects::default();
     if let Some(query) = change.started.as_ref().filter(|query| query.sink.is_some()) {
         query.sources.iter().try_for_each(|source| existing(topics, &source.topic).map(drop))?;
@@ -173,13 +183,22 @@ fn registrations(source: &Source, schemas: &Schemas, situation: Situation<'_>) -
         }
         let subject = subject(&source.topic, part);
         let latest = registry(situation, &source.topic, spec)?.latest(&subject);
-        let is_new_subject = latest.map_err(|error| SqlError::new(format!("Could not get latest schema for subject {subject}: {error}")))?.is_none();
+        let is_new_subject =
+            latest.map_err(|error| SqlError::new(format!("Could not get latest schema for subject {subject}: {error}")))?.is_none();
         let schema = match inferred {
             Some(inferred) if spec.schema_id().is_some() => Some(inferred.stored.schema.clone()),
-            _ if source.is_derived || is_new_subject => schema_of(spec, &columns).map_err(|error| error.prefixed("Could not register schema for topic: "))?,
+            _ if source.is_derived || is_new_subject => {
+                schema_of(spec, &columns).map_err(|error| error.prefixed("Could not register schema for topic: "))?
+            }
             _ => None,
         };
-        registrations.extend(schema.map(|schema| Registration { topic: source.topic.clone(), part, schema, id: spec.schema_id(), is_new_subject }));
+        registrations.extend(schema.map(|schema| Registration {
+            topic: source.topic.clone(),
+            part,
+            schema,
+            id: spec.schema_id(),
+            is_new_subject,
+        }));
     }
     Ok(registrations)
 }

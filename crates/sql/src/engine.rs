@@ -64,7 +64,14 @@ impl Engine {
 
     fn admit(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<(Plan, Change)> {
         let (settings, facts) = (self.settings.in_session(session)?, Facts::default());
-        let situation = Situation { catalog: &self.catalog, settings: &settings, overrides: session, facts: &facts, registry: &self.registry, statement: text };
+        let situation = Situation {
+            catalog: &self.catalog,
+            settings: &settings,
+            overrides: session,
+            facts: &facts,
+            registry: &self.registry,
+            statement: text,
+        };
         admit(statement, situation, topics)
     }
 
@@ -131,7 +138,12 @@ impl Engine {
         let settings = self.settings.in_session(session)?;
         switches::check_query(query, &settings)?;
         let analysis = Analysis::of(query, Purpose::OneOff, &self.catalog.metastore)?;
-        TransientQuery::new(query, &analysis, Purpose::OneOff, Surroundings { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics })
+        TransientQuery::new(
+            query,
+            &analysis,
+            Purpose::OneOff,
+            Surroundings { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics },
+        )
     }
 
     /// What `EXPLAIN statement` shows.

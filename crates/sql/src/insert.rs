@@ -39,7 +39,10 @@ impl Inserter {
             return refuse(place, format!("The server has disabled INSERT INTO ... VALUES functionality. {advice}"));
         }
         let Some(source) = metastore.sources.get(name) else {
-            return refuse(place, format!("Cannot insert values into an unknown stream/table: {}{}", quoted(name), metastore.did_you_mean(name, None)));
+            return refuse(
+                place,
+                format!("Cannot insert values into an unknown stream/table: {}{}", quoted(name), metastore.did_you_mean(name, None)),
+            );
         };
         if source.window.is_some() {
             return refuse(place, "Cannot insert values into windowed stream/table!");
@@ -66,7 +69,9 @@ impl Inserter {
             return Err(SqlError::new(format!("Invalid timestamp: {timestamp}. Timestamp should always be non-negative or null.")));
         }
         let topic = self.source.topic.clone();
-        let bytes = |serde: &Serde, row, part| serde.to_bytes(&topic, row).map_err(|error| SqlError::new(format!("Could not serialize {part}: {error}")));
+        let bytes = |serde: &Serde, row, part| {
+            serde.to_bytes(&topic, row).map_err(|error| SqlError::new(format!("Could not serialize {part}: {error}")))
+        };
         let (key, value) = (bytes(&self.key, key, "key")?, bytes(&self.value, value, "value")?);
         Ok(NewRecord { topic, key, value, timestamp })
     }
@@ -94,7 +99,9 @@ impl Inserter {
             if !seen.insert(name) {
                 return refuse(*place, format!("Column {} is named twice.", quoted(name)));
             }
-            let resolve = |to| resolve_constant(expression, name, to, "insert value", &settings.functions).map_err(|error| error.at(expression.place));
+            let resolve = |to| {
+                resolve_constant(expression, name, to, "insert value", &settings.functions).map_err(|error| error.at(expression.place))
+            };
             match schema.find_key(name).or(schema.find_value(name)) {
                 Some((index, column)) if column.namespace == Namespace::Key => key[index] = resolve(&column.sql_type)?,
                 Some((index, column)) => value[index] = resolve(&column.sql_type)?,

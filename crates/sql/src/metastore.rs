@@ -27,8 +27,11 @@ impl Metastore {
     pub(crate) fn did_you_mean(&self, name: &str, kind: Option<SourceKind>) -> String {
         const QUOTE: &str = "Hint: wrap the source name in double quotes to make it case-sensitive.";
         let upper = name.to_uppercase();
-        let alike: Vec<_> =
-            self.sources.values().filter(|source| source.name.to_uppercase() == upper && kind.is_none_or(|kind| kind == source.kind)).collect();
+        let alike: Vec<_> = self
+            .sources
+            .values()
+            .filter(|source| source.name.to_uppercase() == upper && kind.is_none_or(|kind| kind == source.kind))
+            .collect();
         match alike[..] {
             [] => String::new(),
             [only] if only.name.chars().any(char::is_lowercase) => format!("\nDid you mean \"{}\"? {QUOTE}", only.name),

@@ -41,7 +41,9 @@ pub(crate) struct Identity<'a> {
 impl PersistentQuery {
     pub(crate) fn new(identity: Identity<'_>, settings: &Settings, step: Step, output: Option<Sink>) -> SqlResult<PersistentQuery> {
         let [service, prefix] = [SERVICE_ID, PERSISTENT_PREFIX].map(|property| settings.text(property).unwrap_or_default());
-        let legal: String = identity.id.chars().map(|letter| if letter.is_ascii_alphanumeric() || "._-".contains(letter) { letter } else { '_' }).collect();
+        let legal: String =
+            identity.id.chars().map(|letter| if letter.is_ascii_alphanumeric() || "._-".contains(letter) { letter } else { '_' }).collect();
+        let streams = settings.for_streams(step.readings().all(|reading| reading.from_beginning));
         let query = PersistentQuery {
             application_id: format!("_confluent-ksql-{service}{prefix}{legal}"),
             id: identity.id,
@@ -50,7 +52,7 @@ impl PersistentQuery {
             sink: output.as_ref().map(|output| output.source.clone()),
             overrides: identity.overrides.clone(),
             is_insert: identity.is_insert,
-            streams: settings.for_streams(step.readings().all(|reading| reading.from_beginning)),
+            streams,
             stops_without_time: settings.is_on(THROW_ON_TIMESTAMP),
             step,
             output,
@@ -58,12 +60,21 @@ impl PersistentQuery {
         // The longest name is that of a foreign-key join's subscriptions.
         let longest = |topic: &QueryTopic| format!("{}-subscription-registration", topic.name);
         let problem = query.internal_topics().iter().find_map(|topic| topic_name::validate(&longest(topic)).err());
-        problem.map_or(Ok(query), |problem| Err(SqlError::new(format!("The query cannot name its internal topics. Choose a shorter name. {problem}"))))
+        problem.map_or(Ok(query), |problem| {
+            Err(SqlError::new(format!("The query cannot name its internal topics. Choose a shorter name. {problem}")))
+        })
     }
 
     /// Adds the query's operators to `app`, as the closure of `Streams::new` or `TestDriver::new` does.
     pub fn build(&self, app: &Topology, log: &ProcessingLog) {
-        let builder = Builder { app, log: Logger::new(&self.id, log), stops_without_time: self.stops_without_time, is_persistent: true, is_one_off: false };
+        let builder = Builder {
+            app,
+            log: Logger::new(&self.id, log),
+            stops_without_time: self.stops_without_time,
+            is_persistent: true,
+            is_one_off: false,
+            is_changelog: false,
+        };
         builder.persistent(&self.step, self.output.as_ref());
     }
 

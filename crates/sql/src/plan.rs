@@ -58,7 +58,8 @@ impl Plan {
     /// Deletes the topic and the subjects that [`Plan::perform`] has made, for a command that could not be stored.
     pub fn take_back(&self, topics: &dyn Topics) {
         let subjects = self.effects.registrations.iter().filter(|each| each.is_new_subject).map(|each| subject(&each.topic, each.part));
-        let deletions = subjects.filter_map(|subject| Some(self.registry.as_ref()?.delete_subject(&subject, false).map_err(|error| error.to_string())));
+        let deletions =
+            subjects.filter_map(|subject| Some(self.registry.as_ref()?.delete_subject(&subject, false).map_err(|error| error.to_string())));
         for error in deletions.chain(self.effects.new_topic.iter().map(|topic| topics.delete(&topic.name))).filter_map(Result::err) {
             tracing::warn!("Could not take back what the refused statement {} has made: {error}", self.command.id);
         }
@@ -93,7 +94,9 @@ impl Plan {
     fn register(&self, registration: &Registration) -> SqlResult<()> {
         let Registration { topic, part, schema, .. } = registration;
         let (Some(registry), subject) = (&self.registry, subject(topic, *part)) else { return Ok(()) };
-        let id = registry.register(&subject, schema).map_err(|error| SqlError::new(format!("Could not register schema for topic: {topic}: {error}")))?;
+        let id = registry
+            .register(&subject, schema)
+            .map_err(|error| SqlError::new(format!("Could not register schema for topic: {topic}: {error}")))?;
         match registration.id {
             Some(stated) if stated != id => Err(SqlError::new(format!(
                 "Schema id registered is {id} which is different from provided {}_SCHEMA_ID {stated}.\nTopic: {topic}\nSubject: {subject}",

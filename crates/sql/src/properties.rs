@@ -164,19 +164,25 @@ impl Settings {
     pub(crate) fn kept(&self) -> Properties {
         let shaping = ALL.iter().filter(|property| property.reach == Reach::Plan).chain([&SERVICE_ID, &PERSISTENT_PREFIX]);
         let shaping = shaping.filter_map(|property| Some((property.name.to_owned(), self.text(*property)?.to_owned())));
-        shaping.chain(self.own.iter().filter(|(name, _)| name.starts_with(FUNCTIONS_PREFIX)).map(|(name, value)| (name.clone(), value.clone()))).collect()
+        shaping
+            .chain(
+                self.own.iter().filter(|(name, _)| name.starts_with(FUNCTIONS_PREFIX)).map(|(name, value)| (name.clone(), value.clone())),
+            )
+            .collect()
     }
 
     fn with<'a>(mut self, properties: impl Iterator<Item = (&'a String, &'a String)>) -> SqlResult<Settings> {
         for (name, value) in properties {
             if let Some(name) = streams_name(name) {
-                self.streams.insert(name.to_owned(), value.clone());
+                let is_word = crate::streams_properties::is_known(name);
+                self.streams.insert(name.to_owned(), if is_word { value.trim().to_ascii_lowercase() } else { value.clone() });
             } else if find(name).is_some() || name.starts_with(FUNCTIONS_PREFIX) {
                 find(name).map_or(Ok(()), |property| property.check(value))?;
                 self.own.insert(name.clone(), value.clone());
             }
         }
-        self.functions = ottla_sql_functions::Settings::from_properties(self.own.iter().map(|(name, value)| (name.as_str(), value.as_str())))?;
+        self.functions =
+            ottla_sql_functions::Settings::from_properties(self.own.iter().map(|(name, value)| (name.as_str(), value.as_str())))?;
         Ok(self)
     }
 
@@ -204,7 +210,9 @@ impl Settings {
     /// The properties of a query's application. A record that cannot be read is skipped, unless a property says otherwise.
     pub(crate) fn for_streams(&self, reads_from_beginning: bool) -> Properties {
         let mut properties = self.streams.clone();
-        for (handler, switch) in [("deserialization.exception.handler", FAIL_ON_UNREADABLE), ("production.exception.handler", FAIL_ON_PRODUCTION)] {
+        for (handler, switch) in
+            [("deserialization.exception.handler", FAIL_ON_UNREADABLE), ("production.exception.handler", FAIL_ON_PRODUCTION)]
+        {
             properties.entry(handler.to_owned()).or_insert_with(|| if self.is_on(switch) { "fail" } else { "resume" }.to_owned());
         }
         properties.insert(OFFSET_RESET.to_owned(), if reads_from_beginning { "earliest" } else { "latest" }.to_owned());

@@ -108,7 +108,8 @@ impl KeyFormat {
     /// The format for a new key with these columns: this one if it can hold them, else JSON.
     pub(crate) fn for_key(&self, key: &[Column]) -> KeyFormat {
         let format = self.spec.format;
-        let fits = (key.len() < 2 || format.supports_several_columns()) && key.iter().all(|column| format.supports_key_type(&column.sql_type));
+        let fits =
+            (key.len() < 2 || format.supports_several_columns()) && key.iter().all(|column| format.supports_key_type(&column.sql_type));
         let spec = if fits { self.spec.clone() } else { FormatSpec::new(Format::Json) };
         let wrapping = spec.format.key_wrapping(key.len());
         KeyFormat { spec: spec.with_wrapping(wrapping), window: self.window }

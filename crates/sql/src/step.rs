@@ -145,7 +145,7 @@ pub(crate) enum How {
     Streams { before: i64, after: i64, grace: Option<i64>, stores: Box<[Channel; 2]> },
     StreamTable,
     Tables,
-    ForeignKey { key: Term, result: Channel },
+    ForeignKey(Term),
 }
 
 impl Step {
@@ -161,8 +161,9 @@ impl Step {
         steps
     }
 
-    pub(crate) fn readings(&self) -> impl Iterator<Item = &Arc<Reading>> {
-        self.walk().into_iter().filter_map(|step| if let Op::Read(reading) = &step.op { Some(reading) } else { None })
+    pub(crate) fn readings(&self) -> std::vec::IntoIter<&Arc<Reading>> {
+        let readings = self.walk().into_iter().filter_map(|step| if let Op::Read(reading) = &step.op { Some(reading) } else { None });
+        readings.collect::<Vec<_>>().into_iter()
     }
 
     /// The sources in the order of the text.

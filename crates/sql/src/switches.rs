@@ -15,9 +15,13 @@ pub(crate) fn check_statement(statement: &Statement, settings: &Settings, catalo
             if create.is_source && !settings.is_on(SOURCE_TABLES) {
                 return refuse(create.name.place, "Cannot execute command because source table materialization is disabled.");
             }
-            let header = create.elements.iter().find(|element| matches!(element.constraint, Some(Constraint::Headers | Constraint::Header(_))));
+            let header =
+                create.elements.iter().find(|element| matches!(element.constraint, Some(Constraint::Headers | Constraint::Header(_))));
             if let Some(header) = header.filter(|_| !settings.is_on(HEADERS)) {
-                return refuse(header.name.place, format!("Cannot create a source with header columns, because {} is false.", HEADERS.name));
+                return refuse(
+                    header.name.place,
+                    format!("Cannot create a source with header columns, because {} is false.", HEADERS.name),
+                );
             }
             (Some((&create.name, create.kind)).filter(|_| create.or_replace), None)
         }
@@ -30,7 +34,10 @@ pub(crate) fn check_statement(statement: &Statement, settings: &Settings, catalo
     };
     if let Some((name, kind)) = replaced.filter(|(name, _)| exists(&name.name) && !settings.is_on(OR_REPLACE)) {
         let (noun, switch) = (noun(kind), OR_REPLACE.name);
-        return refuse(name.place, format!("Cannot add {noun} '{}': A {noun} with the same name already exists, and {switch} is false.", name.name));
+        return refuse(
+            name.place,
+            format!("Cannot add {noun} '{}': A {noun} with the same name already exists, and {switch} is false.", name.name),
+        );
     }
     let Some((query, is_new)) = query else { return Ok(()) };
     let (count, limit) = (catalog.queries.len(), settings.text(QUERY_LIMIT).and_then(|limit| limit.parse().ok()).unwrap_or(usize::MAX));
@@ -53,7 +60,13 @@ pub(crate) fn check_query(query: &Query, settings: &Settings) -> SqlResult<()> {
         SelectItem::Single { expression, .. } | SelectItem::StructAll { base: expression } => Some(expression),
         SelectItem::All { .. } => None,
     });
-    let clauses = query.filter.iter().chain(&query.group_by).chain(&query.partition_by).chain(&query.having).chain(query.joins.iter().map(|join| &join.on));
+    let clauses = query
+        .filter
+        .iter()
+        .chain(&query.group_by)
+        .chain(&query.partition_by)
+        .chain(&query.having)
+        .chain(query.joins.iter().map(|join| &join.on));
     let lambda = selected.chain(clauses).flat_map(Expr::walk).find(|node| matches!(node.kind, ExprKind::Lambda { .. }));
     lambda.map_or(Ok(()), |lambda| refuse(lambda.place, "Lambdas are not enabled at this time."))
 }

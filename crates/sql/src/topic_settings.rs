@@ -38,7 +38,8 @@ impl<'a> Wanted<'a> {
             let message = "Invalid config variable in the WITH clause: RETENTION_MS. Non-windowed tables do not support retention.";
             return refuse(with.place("RETENTION_MS"), message);
         }
-        topic_name::validate(&source.topic).map_err(|problem| SqlError::new(format!("{problem}. Name another with KAFKA_TOPIC.")).at(place))?;
+        topic_name::validate(&source.topic)
+            .map_err(|problem| SqlError::new(format!("{problem}. Name another with KAFKA_TOPIC.")).at(place))?;
         let least_retention_ms = window.and_then(|window| window.retention).map(|retention| retention.millis());
         let replicas = with.number("REPLICAS", -1)?.filter(|replicas| *replicas != -1);
         Ok(Wanted { source, partitions: with.number("PARTITIONS", 1)?, replicas, retention_ms, least_retention_ms, place })
@@ -50,7 +51,8 @@ impl<'a> Wanted<'a> {
         if partitions == actual.partitions && replicas <= actual.replicas && retention.is_none_or(|(wanted, actual)| wanted == actual) {
             return Ok(());
         }
-        let (aspect, detail) = retention.map_or(("", String::new()), |(wanted, actual)| ("/retention", format!(", and {wanted} retention (topic has {actual})")));
+        let (aspect, detail) = retention
+            .map_or(("", String::new()), |(wanted, actual)| ("/retention", format!(", and {wanted} retention (topic has {actual})")));
         refuse(
             self.place,
             format!(
@@ -64,7 +66,8 @@ impl<'a> Wanted<'a> {
     fn new_topic(&self, partitions: i32) -> NewTopic {
         let policy = cleanup_policy(self.source);
         let mut configs = vec![("cleanup.policy".to_owned(), policy.to_owned())];
-        configs.extend(self.retention_ms.filter(|_| policy != "compact").map(|retention| ("retention.ms".to_owned(), retention.to_string())));
+        configs
+            .extend(self.retention_ms.filter(|_| policy != "compact").map(|retention| ("retention.ms".to_owned(), retention.to_string())));
         NewTopic { name: self.source.topic.clone(), partitions, replicas: self.replicas, configs }
     }
 }
@@ -94,7 +97,13 @@ pub(crate) fn for_declared(create: &CreateSource, mut wanted: Wanted<'_>, topics
 }
 
 /// The topic to create for a query, if it is missing. What the statement leaves open comes from the topic `origin`, and goes into `properties`.
-pub(crate) fn for_derived(properties: &mut Properties, mut wanted: Wanted<'_>, origin: &str, settings: &Settings, topics: &dyn Topics) -> SqlResult<Option<NewTopic>> {
+pub(crate) fn for_derived(
+    properties: &mut Properties,
+    mut wanted: Wanted<'_>,
+    origin: &str,
+    settings: &Settings,
+    topics: &dyn Topics,
+) -> SqlResult<Option<NewTopic>> {
     let actual = topics.describe(&wanted.source.topic).map_err(SqlError::new)?;
     actual.map_or(Ok(()), |actual| wanted.check_against(actual))?;
     let model = actual.map_or_else(|| existing(topics, origin), Ok)?;

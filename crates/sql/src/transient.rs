@@ -65,11 +65,15 @@ impl TransientQuery {
         let settings = around.settings;
         let planned = planner::plan(analysis, &Context::new(settings, purpose, around.registry), None)?;
         let (step, sources) = (&planned.step, planned.step.sources());
-        sources.iter().try_for_each(|source| existing(around.topics, &source.topic).map(drop)).map_err(|error| error.at(query.from.source.place))?;
+        sources
+            .iter()
+            .try_for_each(|source| existing(around.topics, &source.topic).map(drop))
+            .map_err(|error| error.at(query.from.source.place))?;
         planned.copartitioned.iter().try_for_each(|pair| pair.check(around.topics))?;
         let is_scalable = purpose == Purpose::Push && is_scalable(query, analysis, around);
         // A scalable push query shows what is written from now on, also to a table.
         let step = if is_scalable { step.as_latest_changes() } else { step.clone() };
+        let streams = settings.for_streams(step.readings().all(|reading| reading.from_beginning));
         Ok(TransientQuery {
             schema: step.schema.value().cloned().collect(),
             sources,
@@ -79,7 +83,7 @@ impl TransientQuery {
             is_scalable,
             warnings: planned.warnings,
             repeats_key: planned.repeats_key.into(),
-            streams: settings.for_streams(step.readings().all(|reading| reading.from_beginning)),
+            streams,
             stops_without_time: settings.is_on(THROW_ON_TIMESTAMP),
             is_one_off: purpose == Purpose::OneOff,
             step: Arc::new(step),
@@ -89,7 +93,14 @@ impl TransientQuery {
     /// Adds the query's operators to `app`. `rows` gets each result on a thread of the application.
     pub fn build(&self, app: &Topology, log: &ProcessingLog, rows: Arc<dyn Fn(OutputRow) + Send + Sync>) {
         let log = Logger::new("transient", log);
-        let builder = Builder { app, log, stops_without_time: self.stops_without_time, is_persistent: false, is_one_off: self.is_one_off };
+        let builder = Builder {
+            app,
+            log,
+            stops_without_time: self.stops_without_time,
+            is_persistent: false,
+            is_one_off: self.is_one_off,
+            is_changelog: self.is_scalable && self.kind == SourceKind::Table,
+        };
         let (repeats_key, is_table) = (self.repeats_key.clone(), self.kind == SourceKind::Table);
         builder.transient(&self.step, move |key, row| {
             let Key { columns: key, window } = key.unwrap_or_default();
@@ -125,7 +136,8 @@ impl TransientQuery {
 }
 
 fn is_scalable(query: &Query, analysis: &Analysis, around: Surroundings<'_>) -> bool {
-    let mut columns = analysis.singles().map(|(expression, _)| expression).chain(&analysis.filter).flat_map(|each| each.walk()).filter_map(column_name);
+    let mut columns =
+        analysis.singles().map(|(expression, _)| expression).chain(&analysis.filter).flat_map(|each| each.walk()).filter_map(column_name);
     around.settings.is_on(SCALABLE_PUSH)
         && query.emit == Some(Emit::Changes)
         && !(analysis.scope.is_join() || analysis.is_aggregation || !analysis.partition_by.is_empty())

@@ -55,7 +55,10 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
     }
     if first_source.max(second_source) > added {
         let later = alias(first_source.max(second_source));
-        return refuse(on.place, format!("A join criteria can only reference sources that are joined by then, and {later} is joined later."));
+        return refuse(
+            on.place,
+            format!("A join criteria can only reference sources that are joined by then, and {later} is joined later."),
+        );
     }
     check_windows(&scope.sources[first_source], &scope.sources[second_source], on.place)?;
     if first_source != added && second_source != added {
@@ -105,7 +108,9 @@ fn check_windows(left: &Aliased, right: &Aliased, place: Place) -> SqlResult<()>
             ),
         ),
         (a, b) => {
-            let line = |side: &Aliased, kind: Option<WindowType>| format!("{} is {} windowed", quoted(&side.alias), kind.map_or("not", WindowType::name));
+            let line = |side: &Aliased, kind: Option<WindowType>| {
+                format!("{} is {} windowed", quoted(&side.alias), kind.map_or("not", WindowType::name))
+            };
             refuse(place, format!("Can not join windowed source to non-windowed source.\n{}\n{}", line(left, a), line(right, b)))
         }
     }

@@ -58,7 +58,8 @@ impl Analysis {
         let is_persistent = purpose == Purpose::Persistent;
         let scope = Scope::of(query, metastore)?;
         let items = items(query, &scope)?;
-        let qualified = |expressions: &[Expr]| expressions.iter().map(|expression| scope.qualify(expression)).collect::<SqlResult<Vec<_>>>();
+        let qualified =
+            |expressions: &[Expr]| expressions.iter().map(|expression| scope.qualify(expression)).collect::<SqlResult<Vec<_>>>();
         let mut analysis = Analysis {
             filter: qualified(query.filter.as_slice())?.pop(),
             group_by: qualified(&query.group_by)?,
@@ -72,7 +73,8 @@ impl Analysis {
             items,
             scope,
         };
-        let calls_aggregate = analysis.singles().any(|(expression, _)| expression.walk().any(|node| is_call_of(node, FunctionKind::Aggregate)));
+        let calls_aggregate =
+            analysis.singles().any(|(expression, _)| expression.walk().any(|node| is_call_of(node, FunctionKind::Aggregate)));
         analysis.is_aggregation |= calls_aggregate;
         for (expression, alias) in analysis.singles() {
             check_alias(expression, alias, is_persistent)?;
@@ -82,7 +84,9 @@ impl Analysis {
         if purpose != Purpose::OneOff {
             analysis.check_value_formats()?;
         }
-        if is_persistent && analysis.scope.sources.iter().any(|aliased| aliased.source.kind == SourceKind::Table && aliased.source.window.is_some()) {
+        if is_persistent
+            && analysis.scope.sources.iter().any(|aliased| aliased.source.kind == SourceKind::Table && aliased.source.window.is_some())
+        {
             return refuse(query.from.source.place, "KSQL does not support persistent queries on windowed tables.");
         }
         Ok(analysis)
@@ -94,9 +98,12 @@ impl Analysis {
 
     fn check_columns(&self) -> SqlResult<()> {
         let extras = Extras { window_bounds: self.window.is_some(), synthetic_key: false };
-        for (clause, expressions) in
-            [("WHERE", self.filter.as_slice()), ("GROUP BY", &self.group_by), ("PARTITION BY", &self.partition_by), ("HAVING", self.having.as_slice())]
-        {
+        for (clause, expressions) in [
+            ("WHERE", self.filter.as_slice()),
+            ("GROUP BY", &self.group_by),
+            ("PARTITION BY", &self.partition_by),
+            ("HAVING", self.having.as_slice()),
+        ] {
             expressions.iter().try_for_each(|expression| self.scope.check(expression, clause, extras))?;
         }
         self.items.iter().try_for_each(|item| match item {

@@ -69,7 +69,10 @@ impl Scope {
             for column in &aliased.source.schema.columns {
                 if let Some(other) = seen.insert(joined(&aliased.alias, &column.name), &aliased.alias) {
                     let name = joined(&aliased.alias, &column.name);
-                    let message = format!("A column of {other} and one of {} would both be called {name}. Give one of them another alias.", aliased.alias);
+                    let message = format!(
+                        "A column of {other} and one of {} would both be called {name}. Give one of them another alias.",
+                        aliased.alias
+                    );
                     return refuse(query.from.alias.place, message);
                 }
             }
@@ -153,7 +156,10 @@ impl Scope {
             let ExprKind::Column { source: Some(source), name } = &node.kind else { return Ok(None) };
             // Where the source has no windows, the bound is that of the aggregation.
             let is_own = self.position(source).is_some_and(|index| self.sources[index].has(name));
-            Ok(Some(Expr::new(ExprKind::Column { source: None, name: if is_own { joined(source, name) } else { name.clone() } }, node.place)))
+            Ok(Some(Expr::new(
+                ExprKind::Column { source: None, name: if is_own { joined(source, name) } else { name.clone() } },
+                node.place,
+            )))
         })
     }
 }
@@ -167,7 +173,9 @@ pub(crate) struct Extras {
 
 pub(crate) fn without_sources(expression: &Expr) -> SqlResult<Expr> {
     expression.rewrite(&mut |node| match &node.kind {
-        ExprKind::Column { source: Some(_), name } => Ok(Some(Expr::new(ExprKind::Column { source: None, name: name.clone() }, node.place))),
+        ExprKind::Column { source: Some(_), name } => {
+            Ok(Some(Expr::new(ExprKind::Column { source: None, name: name.clone() }, node.place)))
+        }
         _ => Ok(None),
     })
 }

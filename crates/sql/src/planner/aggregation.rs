@@ -56,7 +56,8 @@ pub(crate) fn plan(input: Step, selects: &[Select], analysis: &Analysis, context
     if let Some(having) = having {
         step = context.filter(step, "Aggregate.HavingFilter", &uses.with_results(&having)?)?;
     }
-    let values = values.iter().map(|(alias, expression)| Ok((alias.clone(), uses.with_results(expression)?))).collect::<SqlResult<Vec<_>>>()?;
+    let values =
+        values.iter().map(|(alias, expression)| Ok((alias.clone(), uses.with_results(expression)?))).collect::<SqlResult<Vec<_>>>()?;
     let step = context.project(step, "Aggregate.Project", key, &values)?;
     check_distinct(&step.schema, sink.is_some(), analysis.place)?;
     Ok(step)
@@ -71,7 +72,9 @@ impl Uses<'_> {
             }
         }
         for group in self.groups {
-            if let Some(Expr { kind: ExprKind::Call { name, .. }, place }) = group.walk().find(|node| is_call_of(node, FunctionKind::Aggregate)) {
+            if let Some(Expr { kind: ExprKind::Call { name, .. }, place }) =
+                group.walk().find(|node| is_call_of(node, FunctionKind::Aggregate))
+            {
                 return refuse(*place, format!("GROUP BY does not support aggregate functions: {name} is an aggregate function."));
             }
             self.visit(group, None, false)?;
@@ -82,11 +85,17 @@ impl Uses<'_> {
         }
         if let Some(first) = ungrouped_selects.first() {
             let advice = "Either add the column(s) to the GROUP BY or remove them from the SELECT.";
-            return refuse(first.place, format!("Non-aggregate SELECT expression(s) not part of GROUP BY: {}\n{advice}", commas(&ungrouped_selects)));
+            return refuse(
+                first.place,
+                format!("Non-aggregate SELECT expression(s) not part of GROUP BY: {}\n{advice}", commas(&ungrouped_selects)),
+            );
         }
         if let Some(first) = ungrouped_having.first() {
             let advice = "Consider switching the HAVING clause to a WHERE clause before the GROUP BY.";
-            return refuse(first.place, format!("Non-aggregate HAVING expression not part of GROUP BY: {}\n{advice}", commas(&ungrouped_having)));
+            return refuse(
+                first.place,
+                format!("Non-aggregate HAVING expression not part of GROUP BY: {}\n{advice}", commas(&ungrouped_having)),
+            );
         }
         Ok(())
     }
@@ -97,7 +106,8 @@ impl Uses<'_> {
         match &expression.kind {
             ExprKind::Column { name, .. } if self.is_windowed && is_window_bound(name) => {
                 if call.is_some() || !allows_bounds {
-                    let rule = "can only be used in the SELECT clause of windowed aggregations and can not be passed to aggregate functions.";
+                    let rule =
+                        "can only be used in the SELECT clause of windowed aggregations and can not be passed to aggregate functions.";
                     return refuse(expression.place, format!("Window bounds column {name} {rule}"));
                 }
             }
@@ -154,7 +164,10 @@ fn output_key(input: &Step, groups: &[Expr], selects: &[Select], uses: &Uses<'_>
             [(alias, _)] => column.name = alias.clone(),
             several => {
                 let aliases = series(several.iter().map(|(alias, _)| quoted(alias)), "and");
-                return refuse(several[1].1.place, format!("The projection contains a key column more than once: {aliases}.\n{KEY_ADVICE}"));
+                return refuse(
+                    several[1].1.place,
+                    format!("The projection contains a key column more than once: {aliases}.\n{KEY_ADVICE}"),
+                );
             }
         }
     }
@@ -168,7 +181,10 @@ fn check_groups_are_selected(groups: &[Expr], selects: &[Select], uses: &Uses<'_
             _ => call.to_string(),
         };
         let calls = commas(uses.calls.iter().map(text));
-        return refuse(analysis.place, format!("CREATE TABLE AS SELECT statement does not support aggregate function [{calls}] without a GROUP BY clause."));
+        return refuse(
+            analysis.place,
+            format!("CREATE TABLE AS SELECT statement does not support aggregate function [{calls}] without a GROUP BY clause."),
+        );
     }
     let missing: Vec<_> = groups.iter().filter(|group| !selects.iter().any(|(_, expression)| expression == *group)).cloned().collect();
     if missing.is_empty() { Ok(()) } else { Err(missing_keys(sink, "grouping expression", &missing).at(missing[0].place)) }
@@ -204,26 +220,33 @@ fn aggregate(input: Step, uses: &Uses<'_>, analysis: &Analysis, context: &Contex
     let calls = uses.calls.iter().map(compile).collect::<SqlResult<Vec<_>>>()?;
     let one_way: Vec<_> = calls.iter().filter(|(_, aggregate)| is_table && !aggregate.can_undo()).map(|(call, _)| call).collect();
     if let Some(first) = one_way.first() {
-        let names: IndexSet<_> = one_way.iter().filter_map(|call| if let ExprKind::Call { name, .. } = &call.kind { Some(name) } else { None }).collect();
+        let names: IndexSet<_> =
+            one_way.iter().filter_map(|call| if let ExprKind::Call { name, .. } = &call.kind { Some(name) } else { None }).collect();
         let (ending, names) = (plural(names.len()), series(&names, "and"));
-        return refuse(first.place, format!("The aggregation function{ending} {names} cannot be applied to a table source, only to a stream source."));
+        return refuse(
+            first.place,
+            format!("The aggregation function{ending} {names} cannot be applied to a table source, only to a stream source."),
+        );
     }
 
     let values = value_format(&input);
     let grouped = key.iter().chain(input.schema.value()).cloned().collect();
-    let repartition = (regroups || input.is_rekeyed()).then(|| context.internal("Aggregate-GroupBy", &grouped, &format, &values)).transpose()?;
+    let repartition =
+        (regroups || input.is_rekeyed()).then(|| context.internal("Aggregate-GroupBy", &grouped, &format, &values)).transpose()?;
     let kept: Vec<_> = uses.kept.iter().filter_map(|name| input.schema.find_value(name)).collect();
     let start = || key.iter().chain(kept.iter().map(|(_, column)| *column)).cloned();
     let states = calls.iter().enumerate().map(|(index, (_, aggregate))| Column::value(result_name(index), aggregate.state_type().clone()));
-    let store = context.internal("Aggregate-Aggregate-Materialize", &start().chain(states).collect(), &format, &values).map_err(|error| {
-        let advice = "One of the functions used in the statement has an intermediate type that the value format can not handle. \
+    let store =
+        context.internal("Aggregate-Aggregate-Materialize", &start().chain(states).collect(), &format, &values).map_err(|error| {
+            let advice = "One of the functions used in the statement has an intermediate type that the value format can not handle. \
                       Please remove the function or change the format.\n";
-        if error.message.starts_with("Value format") { error.prefixed(advice) } else { error }
-    })?;
+            if error.message.starts_with("Value format") { error.prefixed(advice) } else { error }
+        })?;
 
     let window = analysis.window.as_ref().map(|window| windowing(window, analysis.is_final, context.purpose)).transpose()?;
     format.window = analysis.window.as_ref().map(window_info);
-    let results = calls.iter().enumerate().map(|(index, (_, aggregate))| Column::value(result_name(index), aggregate.result_type().clone()));
+    let results =
+        calls.iter().enumerate().map(|(index, (_, aggregate))| Column::value(result_name(index), aggregate.result_type().clone()));
     let schema: LogicalSchema = start().chain(results).chain(window.iter().flat_map(|_| window_bounds())).collect();
     let aggregation = Aggregation { by, repartition, store, kept: kept.iter().map(|(index, _)| *index).collect(), calls, window };
     Ok(Step { kind: SourceKind::Table, key: format, ..input.then("Aggregate.Aggregate", Op::Aggregate(Arc::new(aggregation)), schema) })
@@ -250,7 +273,9 @@ fn windowing(window: &Window, is_final: bool, purpose: Purpose) -> SqlResult<Win
         (None, _) if size <= 0 => "Gap time (inactivityGapMs) cannot be zero or negative.".to_owned(),
         _ if size.max(grace).max(retention.unwrap_or(0)) > ENDLESS => format!("The lengths of a window must be at most {ENDLESS} ms."),
         (Some(advance), _) if advance <= 0 || advance > size => {
-            format!("Window advancement interval should be more than zero and less than window duration which is {size} ms, but given advancement interval is: {advance} ms")
+            format!(
+                "Window advancement interval should be more than zero and less than window duration which is {size} ms, but given advancement interval is: {advance} ms"
+            )
         }
         (Some(advance), _) if size / advance > MAX_WINDOWS_PER_ROW => {
             format!("Each row would fall into {} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Advance by more.", size / advance)

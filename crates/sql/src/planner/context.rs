@@ -18,7 +18,7 @@ use crate::wording::refuse;
 pub(crate) type Registry = Option<Arc<dyn SchemaRegistry>>;
 
 /// A grace period that no record's time exceeds, and that can still be added to one.
-pub(crate) const ENDLESS: i64 = i64::MAX / 4;
+pub(crate) const ENDLESS: i64 = 1 << 55;
 
 pub(crate) struct Context<'a> {
     pub(crate) settings: &'a Settings,
@@ -30,7 +30,8 @@ pub(crate) struct Context<'a> {
 
 impl<'a> Context<'a> {
     pub(crate) fn new(settings: &'a Settings, purpose: Purpose, registry: &Registry) -> Context<'a> {
-        let internal_registry = if purpose == Purpose::Persistent { registry.clone() } else { Some(Arc::new(MemoryRegistry::default()) as _) };
+        let internal_registry =
+            if purpose == Purpose::Persistent { registry.clone() } else { Some(Arc::new(MemoryRegistry::default()) as _) };
         Context { settings, purpose, registry: registry.clone(), internal_registry }
     }
 
@@ -94,7 +95,10 @@ impl<'a> Context<'a> {
             Some(SqlType::Boolean) => Ok(rewritten),
             other => {
                 let actual = other.map_or("NULL".to_owned(), |actual| actual.to_sql(Quoting::Never));
-                refuse(expression.place, format!("Type error in {clause} expression: Should evaluate to boolean but is {expression} ({actual}) instead."))
+                refuse(
+                    expression.place,
+                    format!("Type error in {clause} expression: Should evaluate to boolean but is {expression} ({actual}) instead."),
+                )
             }
         }
     }
@@ -145,14 +149,20 @@ pub(crate) fn value_format(step: &Step) -> FormatSpec {
 }
 
 pub(crate) fn term(compiler: &Compiler<'_>, expression: &Expr, role: &str) -> SqlResult<Term> {
-    Ok(Term { code: compiler.compile(expression, role).map_err(|error| error.at(expression.place))?, expression: Arc::new(expression.clone()) })
+    Ok(Term {
+        code: compiler.compile(expression, role).map_err(|error| error.at(expression.place))?,
+        expression: Arc::new(expression.clone()),
+    })
 }
 
 /// The type of an expression that becomes a column.
 pub(crate) fn type_of(compiler: &Compiler<'_>, expression: &Expr) -> SqlResult<SqlType> {
     match compiler.type_of(expression).map_err(|error| error.at(expression.place))? {
         Some(sql_type) => Ok(sql_type),
-        None => refuse(expression.place, "Can't infer a type of null. Please explicitly cast it to a required type, e.g. CAST(null AS VARCHAR)."),
+        None => refuse(
+            expression.place,
+            "Can't infer a type of null. Please explicitly cast it to a required type, e.g. CAST(null AS VARCHAR).",
+        ),
     }
 }
 
@@ -187,8 +197,12 @@ pub(crate) fn time_column(schema: &LogicalSchema, timestamp: &TimestampColumn) -
             Err(failure) => format!("Invalid datetime format for config:TIMESTAMP_FORMAT, reason:{failure}"),
         },
         (SqlType::String, None) => "A String timestamp field has been specified without also specifying the timestamp_format".to_owned(),
-        (_, Some(_)) => "'TIMESTAMP_FORMAT' set in the WITH clause can only be used when the timestamp column is of type STRING.".to_owned(),
-        (_, None) => format!("Timestamp column, {}, should be LONG(INT64), TIMESTAMP, or a String with a timestamp_format specified.", quoted(name)),
+        (_, Some(_)) => {
+            "'TIMESTAMP_FORMAT' set in the WITH clause can only be used when the timestamp column is of type STRING.".to_owned()
+        }
+        (_, None) => {
+            format!("Timestamp column, {}, should be LONG(INT64), TIMESTAMP, or a String with a timestamp_format specified.", quoted(name))
+        }
     };
     Err(SqlError::new(problem))
 }

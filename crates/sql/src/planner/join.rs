@@ -25,7 +25,8 @@ pub(crate) struct Copartitioned {
 impl Copartitioned {
     pub(crate) fn check(&self, topics: &dyn Topics) -> SqlResult<()> {
         let [(left, left_topic), (right, right_topic)] = &self.sides;
-        let (left, right, a, b) = (quoted(left), quoted(right), existing(topics, left_topic)?.partitions, existing(topics, right_topic)?.partitions);
+        let (left, right, a, b) =
+            (quoted(left), quoted(right), existing(topics, left_topic)?.partitions, existing(topics, right_topic)?.partitions);
         if a == b {
             return Ok(());
         }
@@ -55,7 +56,11 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
     let mut joined = Joined { step, key: JoinKey::Synthetic, copartitioned: Vec::new(), warnings: Vec::new() };
     for (index, (info, keyed)) in analysis.joins.iter().zip(&keyed).enumerate() {
         let prefix = prefix(index);
-        let left = if index == 0 { joined.step } else { rekey(context, joined.step, &format!("{prefix}Left"), keyed.sides[0].as_ref(), info.condition)? };
+        let left = if index == 0 {
+            joined.step
+        } else {
+            rekey(context, joined.step, &format!("{prefix}Left"), keyed.sides[0].as_ref(), info.condition)?
+        };
         let right = side(context, &sources[index + 1], &format!("{prefix}Right"), keyed.sides[1].as_ref(), info.condition)?;
         if !matches!(keyed.key, JoinKey::Foreign) {
             let sides = [0, index + 1].map(|position| (sources[position].alias.clone(), sources[position].source.topic.clone()));
@@ -154,7 +159,8 @@ impl Site<'_> {
         let schema = columns.into_iter().collect();
         let how = match info.within {
             Some(within) => {
-                (left, right) = (context.repartition(left, &format!("{name}-left"))?, context.repartition(right, &format!("{name}-right"))?);
+                (left, right) =
+                    (context.repartition(left, &format!("{name}-left"))?, context.repartition(right, &format!("{name}-right"))?);
                 let this = if info.kind == JoinKind::Outer { "OUTERTHIS" } else { "JOINTHIS" };
                 let other = if info.kind == JoinKind::Inner { "JOINOTHER" } else { "OUTEROTHER" };
                 let store = |role: &str, number: usize, side: &Step| {
@@ -162,16 +168,18 @@ impl Site<'_> {
                 };
                 let stores = Box::new([store(this, 2 * self.index, &left)?, store(other, 2 * self.index + 1, &right)?]);
                 let grace = if context.purpose == Purpose::OneOff { Some(ENDLESS) } else { within.grace.map(|grace| grace.millis()) };
+                if [within.before, within.after].iter().chain(&within.grace).any(|length| length.millis() > ENDLESS) {
+                    return refuse(info.place, format!("The lengths of WITHIN must be at most {ENDLESS} ms."));
+                }
                 How::Streams { before: within.before.millis(), after: within.after.millis(), grace, stores }
             }
             None if kind == SourceKind::Stream => {
                 left = context.repartition(left, name)?;
                 How::StreamTable
             }
-            None if is_foreign => How::ForeignKey {
-                key: term(&context.compiler(&left.schema), &self.analysis.scope.flatten(&info.left)?, "Left Join Expression")?,
-                result: context.internal(name, &schema, &key, &value_format(&left))?,
-            },
+            None if is_foreign => {
+                How::ForeignKey(term(&context.compiler(&left.schema), &self.analysis.scope.flatten(&info.left)?, "Left Join Expression")?)
+            }
             None => How::Tables,
         };
         let op = Op::Join(Arc::new(Joining { kind: kind_of_join, is_swapped: info.kind == JoinKind::Right, how, appends_key }));
@@ -181,9 +189,13 @@ impl Site<'_> {
     fn check_keys(&self, left: &Step, right: &Step) -> SqlResult<()> {
         let place = self.info.condition;
         match (&left.key_columns()[..], &right.key_columns()[..]) {
-            ([a], [b]) if a.sql_type != b.sql_type => refuse(place, format!("Invalid join. Key types differ: {} vs {}", a.sql_type, b.sql_type)),
+            ([a], [b]) if a.sql_type != b.sql_type => {
+                refuse(place, format!("Invalid join. Key types differ: {} vs {}", a.sql_type, b.sql_type))
+            }
             ([_], [_]) if left.key.spec == right.key.spec => Ok(()),
-            ([_], [_]) => refuse(place, format!("Key format mismatch in join. left: {}, right: {}", left.key.spec.format, right.key.spec.format)),
+            ([_], [_]) => {
+                refuse(place, format!("Key format mismatch in join. left: {}, right: {}", left.key.spec.format, right.key.spec.format))
+            }
             _ => refuse(place, "Multi-key joins not supported"),
         }
     }

@@ -69,7 +69,12 @@ impl Keys<'_> {
         let (first, right, previous) = (scope.first(), &scope.sources[self.joins.len() + 1], self.joins.last());
         let is_foreign = self.verify(info, right)?;
         let own_key = |aliased: &Aliased| aliased.source.schema.key().cloned().collect::<Vec<_>>();
-        let keying = |key: &[Column], by: Expr| Keying { changes_key: changes_key(key, std::slice::from_ref(&by)), by, format: None, is_forced: false };
+        let keying = |key: &[Column], by: Expr| Keying {
+            changes_key: changes_key(key, std::slice::from_ref(&by)),
+            by,
+            format: None,
+            is_forced: false,
+        };
         let right_side = keying(&own_key(right), without_sources(&info.right)?);
         let pair = vec![info.left.clone(), info.right.clone()];
         if is_foreign {
@@ -120,7 +125,9 @@ impl Keys<'_> {
         let sources = &self.analysis.scope.sources;
         let left = &sources[info.left_source];
         let left_is_table = sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table);
-        let is_key = |aliased: &Aliased, side: &Expr| !changes_key(&aliased.source.schema.key().cloned().collect::<Vec<_>>(), std::slice::from_ref(side));
+        let is_key = |aliased: &Aliased, side: &Expr| {
+            !changes_key(&aliased.source.schema.key().cloned().collect::<Vec<_>>(), std::slice::from_ref(side))
+        };
         let refuse_kind = |problem: &str| {
             let kind = match info.kind {
                 JoinKind::Inner => "[INNER] JOIN",
@@ -130,10 +137,13 @@ impl Keys<'_> {
             };
             refuse(info.place, format!("Invalid join {problem}. Got {} {kind} {}.", left.source.name, right.source.name))
         };
-        let refuse_condition = |problem: &str| refuse(info.condition, format!("Invalid join condition: {problem}. Got {}.", info.condition_text()));
+        let refuse_condition =
+            |problem: &str| refuse(info.condition, format!("Invalid join condition: {problem}. Got {}.", info.condition_text()));
         match (left_is_table, right.source.kind) {
             (false, SourceKind::Stream) => return Ok(false),
-            (false, SourceKind::Table) if info.kind == JoinKind::Outer => return refuse_kind("type: full-outer join not supported for stream-table join"),
+            (false, SourceKind::Table) if info.kind == JoinKind::Outer => {
+                return refuse_kind("type: full-outer join not supported for stream-table join");
+            }
             (false, SourceKind::Table) if is_key(right, &info.right) => return Ok(false),
             (false, SourceKind::Table) => return refuse_condition("stream-table joins require to join on the table's primary key"),
             (true, SourceKind::Stream) => return refuse_kind("order: table-stream joins are not supported; only stream-table joins"),

@@ -96,7 +96,10 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Ta
         step = project(explode(step, &mut selects, context)?, selects, analysis, context, target, join_key)?;
     }
     if analysis.is_final && !context.settings.is_on(SUPPRESS) {
-        return refuse(analysis.place, format!("Suppression is currently disabled. You can enable it by setting {} to true", SUPPRESS.name));
+        return refuse(
+            analysis.place,
+            format!("Suppression is currently disabled. You can enable it by setting {} to true", SUPPRESS.name),
+        );
     }
     if analysis.is_final && analysis.window.is_none() {
         return refuse(analysis.place, "EMIT FINAL is only supported for windowed aggregations.");
@@ -108,7 +111,9 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Ta
 fn check_synthetic_keys(selects: &[Select], schema: &LogicalSchema, analysis: &Analysis) -> SqlResult<()> {
     let mut columns = selects.iter().filter(|_| analysis.scope.is_join()).flat_map(|(_, expression)| expression.walk());
     let is_unknown = |name: &Name| name.starts_with(crate::aliases::SYNTHETIC_KEY) && schema.find(name).is_none();
-    columns.find(|node| column_name(node).is_some_and(is_unknown)).map_or(Ok(()), |node| Err(placed(node.place, format!("Column '{node}' cannot be resolved."))))
+    columns
+        .find(|node| column_name(node).is_some_and(is_unknown))
+        .map_or(Ok(()), |node| Err(placed(node.place, format!("Column '{node}' cannot be resolved."))))
 }
 
 fn partition(step: Step, by: &[Expr], context: &Context<'_>) -> SqlResult<Step> {

@@ -4,7 +4,9 @@ use std::collections::HashSet;
 
 use ottla_sql_functions::Compiler;
 use ottla_sql_language::ast::{Expr, ExprKind};
-use ottla_sql_language::{Column, LogicalSchema, Name, Namespace, Place, SqlError, SqlResult, SqlType, Value, is_pseudo_column, is_window_bound, quoted};
+use ottla_sql_language::{
+    Column, LogicalSchema, Name, Namespace, Place, SqlError, SqlResult, SqlType, Value, is_pseudo_column, is_window_bound, quoted,
+};
 
 use crate::aliases::joined;
 use crate::analysis::scope::column_name;
@@ -26,7 +28,9 @@ pub(crate) fn as_it_is(column: &Column) -> Select {
 /// What `*` stands for: the key, the window's bounds, and then the other columns.
 pub(crate) fn star(schema: &LogicalSchema) -> Vec<Name> {
     let bounds = schema.value().filter(|column| is_window_bound(&column.name));
-    let others = schema.value().filter(|column| !is_window_bound(&column.name) && !is_pseudo_column(&column.name) && schema.find_key(&column.name).is_none());
+    let others = schema
+        .value()
+        .filter(|column| !is_window_bound(&column.name) && !is_pseudo_column(&column.name) && schema.find_key(&column.name).is_none());
     schema.key().chain(bounds).chain(others).map(|column| column.name.clone()).collect()
 }
 
@@ -44,7 +48,9 @@ pub(crate) fn selects(analysis: &Analysis, all: &[Name], compiler: &Compiler<'_>
         match item {
             Item::Single(expression, alias) => selects.push((alias.clone(), analysis.scope.flatten(expression)?)),
             Item::All(position, place) => {
-                let names = position.filter(|_| analysis.scope.is_join()).map_or_else(|| all.to_vec(), |position| star_of_source(analysis, position));
+                let names = position
+                    .filter(|_| analysis.scope.is_join())
+                    .map_or_else(|| all.to_vec(), |position| star_of_source(analysis, position));
                 selects.extend(names.into_iter().map(|name| (name.clone(), Expr { place: *place, ..Expr::column(name) })));
             }
             Item::Fields(base) => {
@@ -57,7 +63,8 @@ pub(crate) fn selects(analysis: &Analysis, all: &[Name], compiler: &Compiler<'_>
                     };
                     return refuse(base.place, format!("{what} is not a STRUCT type."));
                 };
-                let field = |name: &Name| Expr::new(ExprKind::Dereference { base: Box::new(base.clone()), field: name.clone() }, base.place);
+                let field =
+                    |name: &Name| Expr::new(ExprKind::Dereference { base: Box::new(base.clone()), field: name.clone() }, base.place);
                 selects.extend(fields.iter().map(|each| (each.name.clone(), field(&each.name))));
             }
         }
@@ -74,7 +81,10 @@ pub(crate) fn take_key(selects: &mut Vec<Select>, schema: &LogicalSchema) -> Sql
         uses.sort_by(|a, b| a.0.cmp(&b.0));
         if let Some((_, last)) = uses.last().filter(|(last, _)| *last != uses[0].0) {
             let (name, aliases) = (quoted(&column.name), series(uses.iter().map(|(alias, _)| alias), "and"));
-            return refuse(last.place, format!("The projection contains a key column ({name}) more than once, aliased as: {aliases}.\n{KEY_ADVICE}"));
+            return refuse(
+                last.place,
+                format!("The projection contains a key column ({name}) more than once, aliased as: {aliases}.\n{KEY_ADVICE}"),
+            );
         }
         if uses.is_empty() {
             missing.push(column.name.clone());
@@ -111,7 +121,9 @@ pub(crate) fn fit_literals(selects: &mut [Select], target: &LogicalSchema, compi
 /// Whether every value of `from` is one of `to`.
 pub(crate) fn fits(from: &SqlType, to: &SqlType) -> bool {
     match (from, to) {
-        (SqlType::Decimal { precision, scale }, SqlType::Decimal { precision: most, scale: finest }) => scale <= finest && precision - scale <= most - finest,
+        (SqlType::Decimal { precision, scale }, SqlType::Decimal { precision: most, scale: finest }) => {
+            scale <= finest && precision - scale <= most - finest
+        }
         _ => from == to,
     }
 }
@@ -123,7 +135,9 @@ pub(crate) fn check_distinct(schema: &LogicalSchema, is_persistent: bool, place:
         let part = if column.namespace == Namespace::Key { "key" } else { "value" };
         return refuse(place, format!("Duplicate {part} columns found in schema: {column}"));
     }
-    let clashes = commas(schema.key().filter(|column| is_persistent && seen.contains(&(&column.name, &Namespace::Value))).map(|column| quoted(&column.name)));
+    let clashes = commas(
+        schema.key().filter(|column| is_persistent && seen.contains(&(&column.name, &Namespace::Value))).map(|column| quoted(&column.name)),
+    );
     if clashes.is_empty() { Ok(()) } else { refuse(place, format!("Value columns clash with key columns: {clashes}")) }
 }
 

@@ -5,7 +5,9 @@ use std::ops::Bound;
 use indexmap::IndexMap;
 use ottla_sql_functions::{coerce, resolve_constant};
 use ottla_sql_language::ast::{ComparisonOperator, Expr, ExprKind, LogicalOperator};
-use ottla_sql_language::{Column, Place, Quoting, Row, SqlError, SqlResult, SqlType, Value, WINDOWSTART, is_window_bound, literal_text, quoted};
+use ottla_sql_language::{
+    Column, Place, Quoting, Row, SqlError, SqlResult, SqlType, Value, WINDOWSTART, is_window_bound, literal_text, quoted,
+};
 
 use crate::analysis::scope::column_name;
 use crate::planner::context::Context;
@@ -48,7 +50,9 @@ impl Finder<'_> {
     pub(crate) fn access(&self, condition: Option<&Expr>) -> SqlResult<Access> {
         let settings = self.context.settings;
         let Some(condition) = condition else { return self.scan_or(self.place, "Missing WHERE clause") };
-        let Some(alternatives) = alternatives(condition) else { return self.scan_or(condition.place, "The WHERE clause has too many alternatives") };
+        let Some(alternatives) = alternatives(condition) else {
+            return self.scan_or(condition.place, "The WHERE clause has too many alternatives");
+        };
         if let Some((place, problem)) = alternatives.iter().find_map(|conjunction| self.obstacle(conjunction)) {
             return self.scan_or(place, &problem);
         }
@@ -60,9 +64,13 @@ impl Finder<'_> {
                     let starts = keys.entry(key).or_insert((first, last));
                     *starts = (starts.0.min(first), starts.1.max(last));
                 }
-                Constraint::Range(operator, value) if alternatives.len() == 1 && self.source.window.is_none() && settings.is_on(RANGE_SCANS) => {
+                Constraint::Range(operator, value)
+                    if alternatives.len() == 1 && self.source.window.is_none() && settings.is_on(RANGE_SCANS) =>
+                {
                     return Ok(match operator {
-                        ComparisonOperator::LessThan | ComparisonOperator::LessThanOrEqual => Access::Range(Bound::Unbounded, Bound::Included(value)),
+                        ComparisonOperator::LessThan | ComparisonOperator::LessThanOrEqual => {
+                            Access::Range(Bound::Unbounded, Bound::Included(value))
+                        }
                         _ => Access::Range(Bound::Included(value), Bound::Unbounded),
                     });
                 }
@@ -72,9 +80,10 @@ impl Finder<'_> {
         match (needs_scan, settings.is_on(TABLE_SCANS)) {
             (false, _) => Ok(Access::Keys(keys.into_iter().collect())),
             (true, true) => Ok(Access::Scan),
-            (true, false) => {
-                refuse(condition.place, format!("Query requires table scan to be enabled. Table scans can be enabled by setting {}=true", TABLE_SCANS.name))
-            }
+            (true, false) => refuse(
+                condition.place,
+                format!("Query requires table scan to be enabled. Table scans can be enabled by setting {}=true", TABLE_SCANS.name),
+            ),
         }
     }
 
@@ -108,7 +117,8 @@ impl Finder<'_> {
                 (_, Some((name, operator, _))) => match schema.find_key(name) {
                     Some(_) if !is_ordering(operator) => format!("Bound on key columns '[{}]' must currently be '='", key_text()),
                     Some(_) if is_strict && seen.contains(&name) => {
-                        "A comparison condition on the key column cannot be combined with other comparisons such as an IN predicate".to_owned()
+                        "A comparison condition on the key column cannot be combined with other comparisons such as an IN predicate"
+                            .to_owned()
                     }
                     Some(_) => {
                         seen.extend((!seen.contains(&name)).then_some(name));
@@ -135,7 +145,13 @@ impl Finder<'_> {
         }
         (seen.len() < schema.key().count()).then(|| {
             let specified = commas(seen.iter().map(|name| quoted(name)));
-            (place, format!("Multi-column sources must specify every key in the WHERE clause. Specified: [{specified}] Expected: [{}]", key_text()))
+            (
+                place,
+                format!(
+                    "Multi-column sources must specify every key in the WHERE clause. Specified: [{specified}] Expected: [{}]",
+                    key_text()
+                ),
+            )
         })
     }
 
@@ -173,7 +189,9 @@ impl Finder<'_> {
     }
 
     fn narrow(&self, (first, last): Starts, name: &str, operator: ComparisonOperator, bound: &Expr) -> Starts {
-        let time = resolve_constant(bound, name, &SqlType::BigInt, "pull query", &self.context.settings.functions).ok().and_then(|time| time.as_i64());
+        let time = resolve_constant(bound, name, &SqlType::BigInt, "pull query", &self.context.settings.functions)
+            .ok()
+            .and_then(|time| time.as_i64());
         let size = if name == WINDOWSTART { Some(0) } else { self.source.window.and_then(|window| window.size_ms) };
         let Some(start) = time.zip(size).map(|(time, size)| time.saturating_sub(size)) else { return (first, last) };
         match operator {
@@ -217,9 +235,14 @@ fn alternatives(condition: &Expr) -> Option<Vec<Conjunction>> {
     };
     let size = |alternatives: &[Conjunction]| alternatives.iter().map(Vec::len).sum::<usize>();
     Some(match &condition.kind {
-        ExprKind::In { value, list } if column_name(value).is_some() => list.iter().map(|item| vec![compare(ComparisonOperator::Equal, value, item)]).collect(),
+        ExprKind::In { value, list } if column_name(value).is_some() => {
+            list.iter().map(|item| vec![compare(ComparisonOperator::Equal, value, item)]).collect()
+        }
         ExprKind::Between { value, min, max } => {
-            vec![vec![compare(ComparisonOperator::GreaterThanOrEqual, value, min), compare(ComparisonOperator::LessThanOrEqual, value, max)]]
+            vec![vec![
+                compare(ComparisonOperator::GreaterThanOrEqual, value, min),
+                compare(ComparisonOperator::LessThanOrEqual, value, max),
+            ]]
         }
         ExprKind::Logical { operator, left, right } => {
             let (mut left, right) = (alternatives(left)?, alternatives(right)?);

@@ -55,42 +55,50 @@ impl PullQuery {
         let context = Context::new(settings, Purpose::Pull, &None);
         let input = source.query_schema();
         let compiler = context.compiler(&input);
-        let condition = analysis.filter.as_ref().map(|filter| context.condition(&analysis.scope.flatten(filter)?, "WHERE", &input)).transpose()?;
+        let condition =
+            analysis.filter.as_ref().map(|filter| context.condition(&analysis.scope.flatten(filter)?, "WHERE", &input)).transpose()?;
         let mut access = Finder { source, context: &context, place: analysis.place }.access(condition.as_ref())?;
         let filter = condition.map(|condition| term(&compiler, &condition, "Predicate")).transpose()?;
 
-        let (schema, selected) = match analysis.items.iter().find_map(|item| if let Item::All(_, place) = item { Some(*place) } else { None }) {
-            Some(place) if analysis.items.len() > 1 => {
-                return refuse(place, "Pull queries only support wildcards in the projects if they are the only expression");
-            }
-            Some(_) => {
-                let bounds = source.window.iter().flat_map(|_| window_bounds()).map(|bound| Column::key(bound.name, bound.sql_type));
-                let schema = &source.schema;
-                let schema: LogicalSchema = schema.key().cloned().chain(bounds).chain(schema.value().chain(schema.headers()).cloned()).collect();
-                let selected = schema.columns.iter().map(as_it_is).collect();
-                (schema, selected)
-            }
-            None => {
-                let selected = selects(analysis, &[], &compiler)?;
-                let column = |(alias, expression): &(Name, _)| {
-                    let is_key = is_window_bound(alias) || source.schema.find_key(alias).is_some();
-                    let sql_type = type_of(&compiler, expression)?;
-                    Ok(if is_key { Column::key(alias.clone(), sql_type) } else { Column::value(alias.clone(), sql_type) })
-                };
-                (selected.iter().map(column).collect::<SqlResult<_>>()?, selected)
-            }
-        };
+        let (schema, selected) =
+            match analysis.items.iter().find_map(|item| if let Item::All(_, place) = item { Some(*place) } else { None }) {
+                Some(place) if analysis.items.len() > 1 => {
+                    return refuse(place, "Pull queries only support wildcards in the projects if they are the only expression");
+                }
+                Some(_) => {
+                    let bounds = source.window.iter().flat_map(|_| window_bounds()).map(|bound| Column::key(bound.name, bound.sql_type));
+                    let schema = &source.schema;
+                    let schema: LogicalSchema =
+                        schema.key().cloned().chain(bounds).chain(schema.value().chain(schema.headers()).cloned()).collect();
+                    let selected = schema.columns.iter().map(as_it_is).collect();
+                    (schema, selected)
+                }
+                None => {
+                    let selected = selects(analysis, &[], &compiler)?;
+                    let column = |(alias, expression): &(Name, _)| {
+                        let is_key = is_window_bound(alias) || source.schema.find_key(alias).is_some();
+                        let sql_type = type_of(&compiler, expression)?;
+                        Ok(if is_key { Column::key(alias.clone(), sql_type) } else { Column::value(alias.clone(), sql_type) })
+                    };
+                    (selected.iter().map(column).collect::<SqlResult<_>>()?, selected)
+                }
+            };
         check_distinct(&schema, false, analysis.place)?;
-        let selects = selected.iter().map(|(alias, expression)| Ok((alias.clone(), term(&compiler, expression, "Select")?))).collect::<SqlResult<_>>()?;
+        let selects = selected
+            .iter()
+            .map(|(alias, expression)| Ok((alias.clone(), term(&compiler, expression, "Select")?)))
+            .collect::<SqlResult<_>>()?;
 
         let Some((query, store)) = catalog.maker(&source.name).and_then(|query| Some((query, query.step.store()?))) else {
             let (name, advice) = (&source.name, "To derive a queryable table, you can do");
-            let problem = format!("The {} table isn't queryable. {advice} 'CREATE TABLE QUERYABLE_{name} AS SELECT * FROM {name}'.", quoted(name));
+            let problem =
+                format!("The {} table isn't queryable. {advice} 'CREATE TABLE QUERYABLE_{name} AS SELECT * FROM {name}'.", quoted(name));
             return refuse(statement.from.source.place, problem + PULL_HELP);
         };
         // Only KAFKA writes a string as its own bytes, and only for ASCII is their order that of SQL's comparison.
         let is_plain = |bound: &Bound<Value>| !matches!(bound, Bound::Included(Value::String(text)) if !text.is_ascii());
-        if matches!(&access, Access::Range(from, to) if store.layout.key_format.format != Format::Kafka || !is_plain(from) || !is_plain(to)) {
+        if matches!(&access, Access::Range(from, to) if store.layout.key_format.format != Format::Kafka || !is_plain(from) || !is_plain(to))
+        {
             access = Access::Scan;
         }
         let key_bytes = key_bytes(&access, query, store)?;
@@ -106,7 +114,7 @@ impl PullQuery {
 
     /// The store with its formats, for `Streams::store` or `TestDriver::store`.
     pub fn typed_store(&self) -> Store<Key, Values> {
-        records::store(&self.lookup.store, None)
+        records::store(&self.lookup.store)
     }
 
     /// The rows in the partitions that `reader` has.
@@ -158,7 +166,9 @@ impl Lookup {
         let key = |columns: &[Value]| Key { columns: columns.to_vec(), window: None };
         let plain = |entry: Entry<Key, Values>| (entry.key, entry.value.0, entry.timestamp);
         let entries = match (&self.access, self.source.window) {
-            (Access::Keys(keys), None) => return Box::new(reader.entry(&key(&keys[index].0)).map(|entry| entry.map(plain)).transpose().into_iter()),
+            (Access::Keys(keys), None) => {
+                return Box::new(reader.entry(&key(&keys[index].0)).map(|entry| entry.map(plain)).transpose().into_iter());
+            }
             (Access::Range(from, to), None) => {
                 let [from, to] = [from, to].map(|bound| bound.as_ref().map(|value| key(std::slice::from_ref(value))));
                 reader.range((from, to)).map(|entries| Box::new(entries.map(move |entry| entry.map(plain))) as Entries)
@@ -169,7 +179,9 @@ impl Lookup {
                     Access::Keys(keys) => reader.windows(&key(&keys[index].0), keys[index].1.0..=keys[index].1.1),
                     _ => reader.all_windows(..),
                 };
-                windows.map(|entries| Box::new(entries.map(|entry| entry.map(|entry| (Key::from(entry.key), entry.value.0, entry.timestamp)))) as Entries)
+                windows.map(|entries| {
+                    Box::new(entries.map(|entry| entry.map(|entry| (Key::from(entry.key), entry.value.0, entry.timestamp)))) as Entries
+                })
             }
         };
         entries.unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))

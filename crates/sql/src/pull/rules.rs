@@ -22,7 +22,8 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
         return refuse_with_help(place, format!("Pull queries don't support {clause} clauses."));
     }
     if query.limit.is_some() && !settings.is_on(PULL_LIMIT) {
-        let problem = format!("LIMIT clause in pull queries is currently disabled. You can enable them by setting {}=true.", PULL_LIMIT.name);
+        let problem =
+            format!("LIMIT clause in pull queries is currently disabled. You can enable them by setting {}=true.", PULL_LIMIT.name);
         return refuse_with_help(analysis.place, problem);
     }
     let selected: Vec<_> = analysis.singles().map(|(expression, _)| expression).collect();
@@ -31,11 +32,17 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
         let unknown: Vec<_> = expressions.into_iter().flat_map(Expr::walk).filter(is_unknown).collect();
         if let Some(first) = unknown.first() {
             let names = commas(unknown.iter().copied().filter_map(column_name).map(|name| quoted(name)));
-            return refuse_with_help(first.place, format!("Pull queries don't support the following columns in {clause} clauses: {names}\n"));
+            return refuse_with_help(
+                first.place,
+                format!("Pull queries don't support the following columns in {clause} clauses: {names}\n"),
+            );
         }
     }
     if !settings.is_on(PULL_QUERIES) {
-        return refuse(analysis.place, format!("Pull queries are disabled.{PULL_HELP}\nPlease set {}=true to enable this feature.\n", PULL_QUERIES.name));
+        return refuse(
+            analysis.place,
+            format!("Pull queries are disabled.{PULL_HELP}\nPlease set {}=true to enable this feature.\n", PULL_QUERIES.name),
+        );
     }
     if analysis.scope.first().source.kind == SourceKind::Stream && !settings.is_on(STREAM_PULLS) {
         return refuse(

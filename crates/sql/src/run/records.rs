@@ -92,6 +92,14 @@ pub(crate) fn value_format(serde: &Serde, log: Option<&Logger>) -> Format<Values
     format(serde.clone(), false, log, Values, |values| &values.0)
 }
 
-pub(crate) fn store(channel: &Channel, log: Option<&Logger>) -> Store<Key, Values> {
-    Store::named(channel.layout.name.clone()).key_format(key_format(channel, log)).value_format(value_format(&channel.value, log))
+/// A store as a query reads it.
+pub(crate) fn store(channel: &Channel) -> Store<Key, Values> {
+    Store::named(channel.layout.name.clone()).key_format(key_format(channel, None)).value_format(value_format(&channel.value, None))
+}
+
+/// A store as an operator fills it, which drops the rows without a key.
+pub(crate) fn nullable_store(channel: &Channel, log: &Logger) -> Store<Option<Key>, Values> {
+    Store::named(channel.layout.name.clone())
+        .key_format(key_format(channel, Some(log)).nullable())
+        .value_format(value_format(&channel.value, Some(log)))
 }

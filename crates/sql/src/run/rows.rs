@@ -25,10 +25,19 @@ impl Widening {
 
     pub(crate) fn apply(&self, key: Option<&Key>, row: &mut Row, record: &RecordContext) {
         row.reserve_exact(self.width.saturating_sub(row.len()));
-        row.extend(self.headers.iter().map(|(is_used, key)| match key {
-            _ if !is_used => Value::Null,
-            Some(key) => record.headers().iter().rfind(|header| *header.key == **key).and_then(|header| header.value.clone()).into(),
-            None => Value::array(record.headers().iter().map(|header| Value::structure([Value::from(&*header.key), header.value.clone().into()]))),
+        row.extend(self.headers.iter().map(|(is_used, key)| {
+            match key {
+                _ if !is_used => Value::Null,
+                Some(key) => {
+                    record.headers().iter().rfind(|header| *header.key == *key.as_bytes()).and_then(|header| header.value.clone()).into()
+                }
+                None => Value::array(
+                    record
+                        .headers()
+                        .iter()
+                        .map(|header| Value::structure([Value::from(&*String::from_utf8_lossy(&header.key)), header.value.clone().into()])),
+                ),
+            }
         }));
         row.extend([Value::BigInt(record.timestamp()), Value::Integer(record.partition()), Value::BigInt(record.offset())]);
         if let Some(key) = key {
@@ -39,13 +48,17 @@ impl Widening {
 }
 
 pub(crate) fn holds(condition: &Term, row: &[Value], log: &Logger) -> bool {
-    condition.code.holds(row, &mut |failure| log.failed(format_args!("Error evaluating predicate {}: {failure}", condition.expression), row))
+    condition
+        .code
+        .holds(row, &mut |failure| log.failed(format_args!("Error evaluating predicate {}: {failure}", condition.expression), row))
 }
 
 pub(crate) fn project(selects: &[(Name, Term)], row: &[Value], log: &Logger) -> Row {
     let column = |(index, (name, term)): (usize, &(Name, Term))| {
         let expression = &term.expression;
-        term.code.evaluate(row, &mut |failure| log.failed(format_args!("Error computing expression {expression} for column {name} with index {index}: {failure}"), row))
+        term.code.evaluate(row, &mut |failure| {
+            log.failed(format_args!("Error computing expression {expression} for column {name} with index {index}: {failure}"), row)
+        })
     };
     selects.iter().enumerate().map(column).collect()
 }
@@ -53,7 +66,9 @@ pub(crate) fn project(selects: &[(Name, Term)], row: &[Value], log: &Logger) -> 
 /// The new key of a record, or none if there are no parts. `width` is that of the rows before.
 pub(crate) fn rekey(parts: &[KeyPart], old: Option<&Key>, row: Option<&mut Row>, width: usize, log: &Logger) -> Option<Key> {
     let evaluate = |part: &KeyPart, row: &[Value]| {
-        part.term.code.evaluate(row, &mut |failure| log.failed(format_args!("Error computing new key from expression {}: {failure}", part.term.expression), row))
+        part.term.code.evaluate(row, &mut |failure| {
+            log.failed(format_args!("Error computing new key from expression {}: {failure}", part.term.expression), row)
+        })
     };
     let without_row = |part: &KeyPart| {
         let Some((positions, old)) = part.from_key.as_ref().zip(old) else { return Value::Null };
@@ -72,10 +87,14 @@ pub(crate) fn rekey(parts: &[KeyPart], old: Option<&Key>, row: Option<&mut Row>,
 
 /// One row for each value of the longest list. A shorter list is filled with NULL.
 pub(crate) fn explode(functions: &[TableFunction], row: &[Value], log: &Logger) -> Vec<Row> {
-    let apply = |function: &TableFunction| function.apply(row, &mut |failure| log.failed(format_args!("Failed to invoke a table function: {failure}"), row));
+    let apply = |function: &TableFunction| {
+        function.apply(row, &mut |failure| log.failed(format_args!("Failed to invoke a table function: {failure}"), row))
+    };
     let lists: Vec<_> = functions.iter().map(apply).collect();
     let longest = lists.iter().map(Vec::len).max().unwrap_or(0);
-    (0..longest).map(|index| row.iter().cloned().chain(lists.iter().map(|list| list.get(index).cloned().unwrap_or_default())).collect()).collect()
+    (0..longest)
+        .map(|index| row.iter().cloned().chain(lists.iter().map(|list| list.get(index).cloned().unwrap_or_default())).collect())
+        .collect()
 }
 
 /// The key of a row's group. A row with NULL in it belongs to none.
@@ -116,7 +135,9 @@ impl Aggregation {
     pub(crate) fn merge(&self, state: &mut [Value], other: &[Value], log: &Logger) {
         for (index, (slot, value)) in state.iter_mut().zip(other).enumerate() {
             match index.checked_sub(self.kept.len()).and_then(|index| self.calls.get(index)) {
-                Some((expression, call)) => call.merge(slot, value, &mut |failure| log.failed(format_args!("Error merging {expression}: {failure}"), other)),
+                Some((expression, call)) => {
+                    call.merge(slot, value, &mut |failure| log.failed(format_args!("Error merging {expression}: {failure}"), other))
+                }
                 None if slot.is_null() => *slot = value.clone(),
                 None => {}
             }

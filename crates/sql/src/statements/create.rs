@@ -25,11 +25,15 @@ pub(crate) fn decide(create: &CreateSource, situation: Situation<'_>) -> SqlResu
         return Err(read_only(&create.name, create.kind));
     }
     let source = Arc::new(source(create, situation).map_err(|error| error.at(create.name.place))?);
-    let mut change = Change { place: create.name.place, put: Some(source.clone()), ..Change::saying(format!("{} created", title(create.kind))) };
+    let mut change =
+        Change { place: create.name.place, put: Some(source.clone()), ..Change::saying(format!("{} created", title(create.kind))) };
     if let Some(old) = situation.catalog.metastore.sources.get(&source.name) {
         upgrade::check_source(old, &source)?;
         if let Some(maker) = situation.catalog.maker(&source.name) {
-            let message = format!("Cannot replace {} without a query, because {} writes it. Use CREATE OR REPLACE … AS SELECT.", source.name, maker.id);
+            let message = format!(
+                "Cannot replace {} without a query, because {} writes it. Use CREATE OR REPLACE … AS SELECT.",
+                source.name, maker.id
+            );
             return refuse(create.name.place, message);
         }
     }
@@ -48,7 +52,13 @@ pub(crate) fn decide(create: &CreateSource, situation: Situation<'_>) -> SqlResu
 }
 
 /// Refuses a name that is taken. Returns the whole change if `IF NOT EXISTS` finds it taken.
-pub(crate) fn check_name(name: &Identifier, kind: SourceKind, or_replace: bool, if_not_exists: bool, situation: Situation<'_>) -> SqlResult<Option<Change>> {
+pub(crate) fn check_name(
+    name: &Identifier,
+    kind: SourceKind,
+    or_replace: bool,
+    if_not_exists: bool,
+    situation: Situation<'_>,
+) -> SqlResult<Option<Change>> {
     let Some(old) = situation.catalog.metastore.sources.get(&name.name) else { return Ok(None) };
     let taken = format!("A {} with the same name already exists", noun(old.kind));
     match (or_replace, if_not_exists) {
@@ -71,14 +81,17 @@ pub(crate) fn stated_format(create: &CreateSource, with: WithClause<'_>, part: P
     let default = if part == Part::Key { KEY_FORMAT } else { VALUE_FORMAT };
     let Some(format) = with.format(part)?.or(settings.format(default)) else {
         let (name, config) = (of_part(part, "FORMAT"), default.name);
-        let message = format!("Statement is missing the '{name}' property from the WITH clause. Either provide one or set a default via the '{config}' config.");
+        let message = format!(
+            "Statement is missing the '{name}' property from the WITH clause. Either provide one or set a default via the '{config}' config."
+        );
         return refuse(create.name.place, message);
     };
     with.spec(part, FormatSpec::new(format), &create.name.name)
 }
 
 pub(crate) fn required_topic<'a>(create: &CreateSource, with: WithClause<'a>) -> SqlResult<&'a str> {
-    with.topic()?.ok_or_else(|| SqlError::new("Missing required property \"KAFKA_TOPIC\" which has no default value.").at(create.name.place))
+    with.topic()?
+        .ok_or_else(|| SqlError::new("Missing required property \"KAFKA_TOPIC\" which has no default value.").at(create.name.place))
 }
 
 /// The columns that the statement lists.
@@ -129,17 +142,23 @@ fn source(create: &CreateSource, situation: Situation<'_>) -> SqlResult<Source> 
     let value_format = with_registered_name(stated_format(create, with, Part::Value, settings)?, facts.value.as_ref());
     let schema = columns(create, facts)?;
     if schema.columns.is_empty() {
-        return Err(SqlError::new("No columns supplied. The statement does not define any columns, and its format has no schema to take them from."));
+        return Err(SqlError::new(
+            "No columns supplied. The statement does not define any columns, and its format has no schema to take them from.",
+        ));
     }
     if let Some(column) = schema.columns.iter().find(|column| is_system_column(&column.name)) {
         let place = create.elements.iter().find(|element| element.name.name == column.name).map(|element| element.name.place);
-        return refuse(place.unwrap_or_default(), format!("'{}' is a reserved column name. You cannot use it as a name for a column.", column.name));
+        return refuse(
+            place.unwrap_or_default(),
+            format!("'{}' is a reserved column name. You cannot use it as a name for a column.", column.name),
+        );
     }
     let (keys, values) = (schema.key().count(), schema.value().count());
     if keys == 0 && create.kind == SourceKind::Table {
         let mut message = "Tables require a PRIMARY KEY. Please define the PRIMARY KEY.".to_owned();
         if facts.value.is_some() {
-            message += "\nUse a partial schema to define the primary key and still load the value columns from the Schema Registry, for example:";
+            message +=
+                "\nUse a partial schema to define the primary key and still load the value columns from the Schema Registry, for example:";
             message += &format!("\n\tCREATE TABLE {} (ID INT PRIMARY KEY) WITH (...);", create.name.name);
         }
         return Err(SqlError::new(message));

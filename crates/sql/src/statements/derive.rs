@@ -31,7 +31,8 @@ pub(crate) fn create(create: &CreateAsSelect, situation: Situation<'_>) -> SqlRe
     let planned = plan(&create.query, Target { name, existing: None }, &format!("CREATE {} AS SELECT", create.kind.keyword()), situation)?;
     if planned.step.kind != create.kind {
         let actual = planned.step.kind.keyword();
-        let message = format!("Invalid result type. Your SELECT query produces a {actual}. Please use CREATE {actual} AS SELECT statement instead.");
+        let message =
+            format!("Invalid result type. Your SELECT query produces a {actual}. Please use CREATE {actual} AS SELECT statement instead.");
         return refuse(create.name.place, message);
     }
     let source = Arc::new(sink(create, with, &planned.step, situation)?);
@@ -42,7 +43,10 @@ pub(crate) fn create(create: &CreateAsSelect, situation: Situation<'_>) -> SqlRe
     let writers: Vec<_> = catalog.writers(name).collect();
     if writers.iter().any(|writer| writer.is_insert) {
         let ids = commas(writers.iter().map(|writer| &writer.id));
-        return refuse(create.name.place, format!("REPLACE for sink {} is not supported because there are multiple queries writing into it: [{ids}]", quoted(name)));
+        return refuse(
+            create.name.place,
+            format!("REPLACE for sink {} is not supported because there are multiple queries writing into it: [{ids}]", quoted(name)),
+        );
     }
     if let Some(old) = catalog.metastore.sources.get(name) {
         upgrade::check_source(old, &source)?;
@@ -76,13 +80,22 @@ pub(crate) fn insert(insert: &InsertInto, situation: Situation<'_>) -> SqlResult
     let planned = plan(&insert.query, Target { name, existing: Some(&target.schema) }, "INSERT INTO", situation)?;
     let step = &planned.step;
     if step.kind == SourceKind::Table {
-        return refuse(place, format!("Incompatible data sink and query result. Data sink ({name}) type is KSTREAM but select query result is KTABLE."));
+        return refuse(
+            place,
+            format!("Incompatible data sink and query result. Data sink ({name}) type is KSTREAM but select query result is KTABLE."),
+        );
     }
     if !is_compatible(&step.schema, &target.schema) {
-        return refuse(place, format!("Incompatible schema between results and sink.\nResult schema is {}\nSink schema is {}", step.schema, target.schema));
+        return refuse(
+            place,
+            format!("Incompatible schema between results and sink.\nResult schema is {}\nSink schema is {}", step.schema, target.schema),
+        );
     }
     if step.key.window != target.window {
-        return refuse(place, format!("Into can't change windowing: the keys of {name} and those of the result must have the same windows."));
+        return refuse(
+            place,
+            format!("Into can't change windowing: the keys of {name} and those of the result must have the same windows."),
+        );
     }
     let layout = target.layout();
     let sink = Sink { source: target.clone(), channel: channel(layout, situation.registry)?, time: None };
@@ -107,13 +120,19 @@ fn start(id: String, is_insert: bool, planned: Planned, sink: Sink, situation: S
     let message = format!("Created query with ID {id}");
     let identity = Identity { id, statement: situation.statement, overrides: situation.overrides, is_insert };
     let query = PersistentQuery::new(identity, situation.settings, planned.step, Some(sink))?;
-    Ok(Change { started: Some(Arc::new(query)), warnings: planned.warnings, copartitioned: planned.copartitioned, ..Change::saying(message) })
+    Ok(Change {
+        started: Some(Arc::new(query)),
+        warnings: planned.warnings,
+        copartitioned: planned.copartitioned,
+        ..Change::saying(message)
+    })
 }
 
 /// The stream or table that a query makes. Unless the statement says otherwise it has the formats of its first source.
 fn sink(create: &CreateAsSelect, with: WithClause<'_>, step: &Step, situation: Situation<'_>) -> SqlResult<Source> {
     let (name, settings, schema) = (&create.name.name, situation.settings, &step.schema);
-    let first = situation.catalog.metastore.sources.get(&create.query.from.source.name).ok_or_else(|| SqlError::new("The query has no source."))?;
+    let first =
+        situation.catalog.metastore.sources.get(&create.query.from.source.name).ok_or_else(|| SqlError::new("The query has no source."))?;
     let (keys, values) = (schema.key().count(), schema.value().count());
     let drops_key = create.query.partition_by.iter().any(|by| by.kind == ExprKind::Literal(Value::Null));
     let key_format = match with.format(Part::Key)? {
@@ -152,7 +171,8 @@ fn sink(create: &CreateAsSelect, with: WithClause<'_>, step: &Step, situation: S
 
 /// Whether the result has the target's columns, in its order, with types that fit.
 fn is_compatible(result: &LogicalSchema, target: &LogicalSchema) -> bool {
-    let alike = |(from, to): (&Column, &Column)| from.name == to.name && from.namespace == to.namespace && fits(&from.sql_type, &to.sql_type);
+    let alike =
+        |(from, to): (&Column, &Column)| from.name == to.name && from.namespace == to.namespace && fits(&from.sql_type, &to.sql_type);
     result.columns.len() == target.columns.len() && result.key().chain(result.value()).zip(target.key().chain(target.value())).all(alike)
 }
 

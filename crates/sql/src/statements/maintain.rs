@@ -12,7 +12,13 @@ use crate::planner::context::channel;
 use crate::source::Source;
 use crate::wording::{commas, noun, refuse, title};
 
-pub(crate) fn drop_source(kind: SourceKind, name: &Identifier, if_exists: bool, delete_topic: bool, catalog: &Catalog) -> SqlResult<Change> {
+pub(crate) fn drop_source(
+    kind: SourceKind,
+    name: &Identifier,
+    if_exists: bool,
+    delete_topic: bool,
+    catalog: &Catalog,
+) -> SqlResult<Change> {
     let (metastore, place, name) = (&catalog.metastore, name.place, &name.name);
     let source = match metastore.sources.get(name) {
         Some(source) => source,
@@ -25,7 +31,8 @@ pub(crate) fn drop_source(kind: SourceKind, name: &Identifier, if_exists: bool, 
     if delete_topic && source.is_source {
         return refuse(place, format!("Cannot delete topic for read-only source: {name}"));
     }
-    let sharing = commas(metastore.sources.values().filter(|other| other.topic == source.topic && other.name != *name).map(|other| &other.name));
+    let sharing =
+        commas(metastore.sources.values().filter(|other| other.topic == source.topic && other.name != *name).map(|other| &other.name));
     if delete_topic && !sharing.is_empty() {
         return refuse(place, format!("Refusing to delete topic. Found other data sources ({sharing}) using topic {}", source.topic));
     }
@@ -51,7 +58,12 @@ pub(crate) fn drop_source(kind: SourceKind, name: &Identifier, if_exists: bool, 
         return refuse(place, format!("Cannot drop {name}.\n{uses}\nYou need to drop them before dropping {name}."));
     }
     let message = format!("Source {} (topic: {}) was dropped.", quoted(name), source.topic);
-    Ok(Change { dropped: Some(source.clone()), terminated: catalog.maker(name).cloned().into_iter().collect(), place, ..Change::saying(message) })
+    Ok(Change {
+        dropped: Some(source.clone()),
+        terminated: catalog.maker(name).cloned().into_iter().collect(),
+        place,
+        ..Change::saying(message)
+    })
 }
 
 pub(crate) fn alter(kind: SourceKind, name: &Identifier, add: &[(Identifier, SqlType)], situation: Situation<'_>) -> SqlResult<Change> {
@@ -63,7 +75,10 @@ pub(crate) fn alter(kind: SourceKind, name: &Identifier, add: &[(Identifier, Sql
         return refuse(place, format!("Cannot alter {0} '{name}': ALTER operations are not supported on source {0}s.", noun(kind)));
     }
     if old.kind != kind {
-        return refuse(place, format!("Incompatible data source type is {}, but statement was ALTER {}", old.kind.keyword(), kind.keyword()));
+        return refuse(
+            place,
+            format!("Incompatible data source type is {}, but statement was ALTER {}", old.kind.keyword(), kind.keyword()),
+        );
     }
     if old.is_derived {
         return refuse(place, "ALTER command is not supported for CREATE ... AS statements.");
@@ -71,7 +86,10 @@ pub(crate) fn alter(kind: SourceKind, name: &Identifier, add: &[(Identifier, Sql
     let mut source = Source { statement: format!("{}\n{}", old.statement, situation.statement), ..Source::clone(old) };
     for (column, sql_type) in add {
         if source.schema.find(&column.name).is_some() {
-            return refuse(column.place, format!("Cannot add column {} to schema. A column with the same name already exists.", quoted(&column.name)));
+            return refuse(
+                column.place,
+                format!("Cannot add column {} to schema. A column with the same name already exists.", quoted(&column.name)),
+            );
         }
         if is_system_column(&column.name) {
             return refuse(column.place, format!("'{}' is a reserved column name. You cannot use it as a name for a column.", column.name));

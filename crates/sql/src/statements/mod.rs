@@ -20,7 +20,9 @@ pub(crate) fn decide(statement: &Statement, situation: Situation<'_>) -> SqlResu
         Statement::CreateSource(source) => create::decide(source, situation).map_err(|error| error.at(source.name.place)),
         Statement::CreateAsSelect(create) => derive::create(create, situation).map_err(|error| error.at(create.name.place)),
         Statement::InsertInto(insert) => derive::insert(insert, situation).map_err(|error| error.at(insert.target.place)),
-        Statement::DropSource { kind, name, if_exists, delete_topic } => maintain::drop_source(*kind, name, *if_exists, *delete_topic, catalog),
+        Statement::DropSource { kind, name, if_exists, delete_topic } => {
+            maintain::drop_source(*kind, name, *if_exists, *delete_topic, catalog)
+        }
         Statement::AlterSource { kind, name, add } => maintain::alter(*kind, name, add, situation),
         Statement::CreateType { name, sql_type, if_not_exists } => maintain::create_type(name, sql_type, *if_not_exists, catalog),
         Statement::DropType { name, if_exists } => maintain::drop_type(name, *if_exists, catalog),

@@ -10,12 +10,21 @@ use crate::wording::commas;
 /// A source may only get more columns at the end of its value.
 pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
     let topic = |source: &Source| {
-        let window = source.window.map(|window| format!(" in {} windows of {} ms", window.kind, window.size_ms.unwrap_or(0))).unwrap_or_default();
+        let window =
+            source.window.map(|window| format!(" in {} windows of {} ms", window.kind, window.size_ms.unwrap_or(0))).unwrap_or_default();
         format!("{} (key {}{window}, value {})", source.topic, format_text(&source.key_format), format_text(&source.value_format))
     };
-    let time = |source: &Source| source.timestamp.as_ref().map_or("none".to_owned(), |time| commas([&*time.column].into_iter().chain(time.format.as_deref())));
-    let issue = |what: &str, old: &str, new_text: &str| format!("DataSource '{}' has {what} = {old} which is not upgradeable to {new_text}", quoted(&new.name));
-    let pairs = [("type", format!("K{}", old.kind.keyword()), format!("K{}", new.kind.keyword())), ("topic", topic(old), topic(new)), ("timestampColumn", time(old), time(new))];
+    let time = |source: &Source| {
+        source.timestamp.as_ref().map_or("none".to_owned(), |time| commas([&*time.column].into_iter().chain(time.format.as_deref())))
+    };
+    let issue = |what: &str, old: &str, new_text: &str| {
+        format!("DataSource '{}' has {what} = {old} which is not upgradeable to {new_text}", quoted(&new.name))
+    };
+    let pairs = [
+        ("type", format!("K{}", old.kind.keyword()), format!("K{}", new.kind.keyword())),
+        ("topic", topic(old), topic(new)),
+        ("timestampColumn", time(old), time(new)),
+    ];
     let mut issues: Vec<_> = pairs.iter().filter(|(_, old, new)| old != new).map(|(what, old, new)| issue(what, old, new)).collect();
 
     let keys = lost(old.schema.key(), new.schema.key());
@@ -47,7 +56,7 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
             How::Streams { .. } => "StreamStreamJoin",
             How::StreamTable => "StreamTableJoin",
             How::Tables => "TableTableJoin",
-            How::ForeignKey { .. } => "ForeignKeyTableTableJoin",
+            How::ForeignKey(_) => "ForeignKeyTableTableJoin",
         }),
         Op::Aggregate(aggregation) if aggregation.window.is_some() => Some("StreamWindowedAggregate"),
         Op::Aggregate(_) if old.inputs[0].store().is_some() => Some("TableAggregate"),
@@ -58,7 +67,9 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
     }
     let must_match = |step: &str, what: &str, old: String, new: String| match old == new {
         true => Ok(()),
-        false => Err(SqlError::new(format!("Query is not upgradeable. Plan step of type {step} must have matching {what}. Values differ: [{old}] vs. [{new}]"))),
+        false => Err(SqlError::new(format!(
+            "Query is not upgradeable. Plan step of type {step} must have matching {what}. Values differ: [{old}] vs. [{new}]"
+        ))),
     };
     match (&old.op, &new.op) {
         (Op::Read(a), Op::Read(b)) => {
@@ -88,8 +99,15 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
             must_match("StreamGroupBy", "group by clause", by(a), by(b))?;
             must_match("StreamAggregate", "internal format", row_text(&a.store), row_text(&b.store))?;
         }
-        (Op::Read(_), Op::Join(_)) => return Err(SqlError::new("Query is not upgradeable. Cannot change a non-join source into a join source.")),
-        _ => must_match(old.op.title(), "class", old.op.title().to_owned(), new.op.title().to_owned() + if new.key.window.is_some() { " in windows" } else { "" })?,
+        (Op::Read(_), Op::Join(_)) => {
+            return Err(SqlError::new("Query is not upgradeable. Cannot change a non-join source into a join source."));
+        }
+        _ => must_match(
+            old.op.title(),
+            "class",
+            old.op.title().to_owned(),
+            new.op.title().to_owned() + if new.key.window.is_some() { " in windows" } else { "" },
+        )?,
     }
     old.inputs.iter().zip(&new.inputs).try_for_each(|(old, new)| check_query(old, new))
 }

@@ -50,7 +50,8 @@ impl<'a> WithClause<'a> {
         let with = WithClause::allowing(properties, |name| COMMON.contains(&name) || (is_declared && DECLARED.contains(&name)))?;
         if let Some(other) = ["KEY_FORMAT", "VALUE_FORMAT"].into_iter().find(|other| with.has(other) && with.has("FORMAT")) {
             let advice = "Either use just 'FORMAT', or use 'KEY_FORMAT' and 'VALUE_FORMAT'.";
-            let message = format!("Cannot supply both '{other}' and 'FORMAT' properties, as 'FORMAT' sets both key and value formats. {advice}");
+            let message =
+                format!("Cannot supply both '{other}' and 'FORMAT' properties, as 'FORMAT' sets both key and value formats. {advice}");
             return refuse(with.place(other), message);
         }
         if with.has("VALUE_AVRO_SCHEMA_FULL_NAME") && with.has("VALUE_SCHEMA_FULL_NAME") {
@@ -73,7 +74,10 @@ impl<'a> WithClause<'a> {
     pub(crate) fn allowing(properties: &'a Properties, is_known: impl Fn(&str) -> bool) -> SqlResult<WithClause<'a>> {
         let unknown: Vec<_> = properties.0.iter().filter(|property| !is_known(&property.name)).collect();
         match unknown.first() {
-            Some(first) => refuse(first.at.0, format!("Invalid config variable(s) in the WITH clause: {}", commas(unknown.iter().map(|each| &each.name)))),
+            Some(first) => refuse(
+                first.at.0,
+                format!("Invalid config variable(s) in the WITH clause: {}", commas(unknown.iter().map(|each| &each.name))),
+            ),
             None => Ok(WithClause(properties)),
         }
     }
@@ -96,7 +100,9 @@ impl<'a> WithClause<'a> {
     }
 
     pub(crate) fn text(self, name: &str) -> SqlResult<Option<&'a str>> {
-        let text = |property: &'a Property| property.value.as_str().map(str::trim).ok_or_else(|| self.invalid(name, "Expected value to be a string"));
+        let text = |property: &'a Property| {
+            property.value.as_str().map(str::trim).ok_or_else(|| self.invalid(name, "Expected value to be a string"))
+        };
         self.get(name).map(text).transpose()
     }
 
@@ -113,7 +119,9 @@ impl<'a> WithClause<'a> {
     pub(crate) fn wraps(self) -> SqlResult<Option<bool>> {
         const NAME: &str = "WRAP_SINGLE_VALUE";
         let read = |value: &Value| value.as_bool().or_else(|| flag(value.as_str()?));
-        self.get(NAME).map(|property| read(&property.value).ok_or_else(|| self.invalid(NAME, "Expected value to be either true or false"))).transpose()
+        self.get(NAME)
+            .map(|property| read(&property.value).ok_or_else(|| self.invalid(NAME, "Expected value to be either true or false")))
+            .transpose()
     }
 
     pub(crate) fn topic(self) -> SqlResult<Option<&'a str>> {
@@ -166,7 +174,10 @@ impl<'a> WithClause<'a> {
         let id_name = of_part(part, "SCHEMA_ID");
         if let Some(id) = self.number::<i32>(&id_name, 0)? {
             if !format.uses_registry() {
-                let message = format!("{} should support schema inference when {id_name} is provided. Current format is {format}.", of_part(part, "FORMAT"));
+                let message = format!(
+                    "{} should support schema inference when {id_name} is provided. Current format is {format}.",
+                    of_part(part, "FORMAT")
+                );
                 return refuse(self.place(&id_name), message);
             }
             spec = spec.with(property::SCHEMA_ID, id.to_string());
@@ -178,11 +189,16 @@ impl<'a> WithClause<'a> {
     pub(crate) fn timestamp(self) -> SqlResult<Option<TimestampColumn>> {
         let format = self.text("TIMESTAMP_FORMAT")?.map(str::to_owned);
         if let Some(Err(failure)) = format.as_deref().map(TimestampFormat::new) {
-            return refuse(self.place("TIMESTAMP_FORMAT"), format!("Invalid datetime format for config:TIMESTAMP_FORMAT, reason:{failure}"));
+            return refuse(
+                self.place("TIMESTAMP_FORMAT"),
+                format!("Invalid datetime format for config:TIMESTAMP_FORMAT, reason:{failure}"),
+            );
         }
         let Some(text) = self.text("TIMESTAMP")? else {
             return match format {
-                Some(_) => refuse(self.place("TIMESTAMP_FORMAT"), "TIMESTAMP_FORMAT needs TIMESTAMP, which names the column that has this format."),
+                Some(_) => {
+                    refuse(self.place("TIMESTAMP_FORMAT"), "TIMESTAMP_FORMAT needs TIMESTAMP, which names the column that has this format.")
+                }
                 None => Ok(None),
             };
         };
@@ -192,15 +208,24 @@ impl<'a> WithClause<'a> {
 
     pub(crate) fn window(self) -> SqlResult<Option<WindowInfo>> {
         let kind = |text: &str| {
-            let found = [WindowType::Session, WindowType::Hopping, WindowType::Tumbling].into_iter().find(|kind| kind.name().eq_ignore_ascii_case(text));
+            let found = [WindowType::Session, WindowType::Hopping, WindowType::Tumbling]
+                .into_iter()
+                .find(|kind| kind.name().eq_ignore_ascii_case(text));
             found.ok_or_else(|| self.invalid("WINDOW_TYPE", "String must be one of: SESSION, HOPPING, TUMBLING, null"))
         };
         let size = |text: &str| {
-            duration(text).map_err(|reason| self.invalid("WINDOW_SIZE", format!("Invalid duration: '{text}'. {reason}\nExample valid value: '10 SECONDS'")))
+            duration(text).map_err(|reason| {
+                self.invalid("WINDOW_SIZE", format!("Invalid duration: '{text}'. {reason}\nExample valid value: '10 SECONDS'"))
+            })
         };
         match (self.text("WINDOW_TYPE")?.map(kind).transpose()?, self.text("WINDOW_SIZE")?.map(size).transpose()?) {
-            (Some(WindowType::Session), Some(_)) => refuse(self.place("WINDOW_SIZE"), "'WINDOW_SIZE' should not be set for SESSION windows."),
-            (None, Some(_)) => refuse(self.place("WINDOW_SIZE"), "'WINDOW_SIZE' should not be set for SESSION windows. It needs a WINDOW_TYPE of HOPPING or TUMBLING."),
+            (Some(WindowType::Session), Some(_)) => {
+                refuse(self.place("WINDOW_SIZE"), "'WINDOW_SIZE' should not be set for SESSION windows.")
+            }
+            (None, Some(_)) => refuse(
+                self.place("WINDOW_SIZE"),
+                "'WINDOW_SIZE' should not be set for SESSION windows. It needs a WINDOW_TYPE of HOPPING or TUMBLING.",
+            ),
             (Some(kind), None) if kind != WindowType::Session => refuse(
                 self.place("WINDOW_TYPE"),
                 format!("{kind} windows require 'WINDOW_SIZE' to be provided in the WITH clause. For example: 'WINDOW_SIZE'='10 SECONDS'"),

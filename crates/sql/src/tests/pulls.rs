@@ -4,7 +4,8 @@ use proptest::prelude::*;
 
 use super::rig::Rig;
 
-const EVENTS: &str = "CREATE STREAM e (id STRING KEY, k STRING, n INT) WITH (KAFKA_TOPIC='e', PARTITIONS=1, KEY_FORMAT='KAFKA', VALUE_FORMAT='DELIMITED');";
+const EVENTS: &str =
+    "CREATE STREAM e (id STRING KEY, k STRING, n INT) WITH (KAFKA_TOPIC='e', PARTITIONS=1, KEY_FORMAT='KAFKA', VALUE_FORMAT='DELIMITED');";
 
 #[test]
 fn a_pull_query_applies_having_and_the_projection_and_names_its_keys() {
@@ -44,7 +45,9 @@ fn condition(windowed: bool) -> impl Strategy<Value = String> {
         (key(), key()).prop_map(|(a, b)| format!("k IN ({a}, {b})")),
         (number, operator(), 0..4).prop_map(|(column, operator, tens)| format!("{tens}0 {operator} {column}")),
     ];
-    leaf.prop_recursive(2, 4, 2, |inner| (inner.clone(), prop::sample::select(&["AND", "AND", "OR"][..]), inner).prop_map(|(a, word, b)| format!("({a} {word} {b})")))
+    leaf.prop_recursive(2, 4, 2, |inner| {
+        (inner.clone(), prop::sample::select(&["AND", "AND", "OR"][..]), inner).prop_map(|(a, word, b)| format!("({a} {word} {b})"))
+    })
 }
 
 #[test]
@@ -56,7 +59,8 @@ fn a_look_up_finds_what_a_scan_finds() {
         let mut runner = proptest::test_runner::TestRunner::deterministic();
         for _ in 0..150 {
             let condition = proptest::strategy::ValueTree::current(&condition(!window.is_empty()).new_tree(&mut runner).unwrap());
-            let [found, scanned] = [condition.clone(), format!("NOT (NOT ({condition}))")].map(|each| run.pull(&rig.pull(&format!("SELECT * FROM o WHERE {each}"))));
+            let [found, scanned] = [condition.clone(), format!("NOT (NOT ({condition}))")]
+                .map(|each| run.pull(&rig.pull(&format!("SELECT * FROM o WHERE {each}"))));
             assert_eq!(found, scanned, "{window} {condition}");
         }
     }

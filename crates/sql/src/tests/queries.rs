@@ -1,5 +1,8 @@
 //! What persistent, push and one-off queries make of records.
 
+use ottla_sql_language::ast::Statement;
+use ottla_streams::RawRecord;
+
 use super::rig::Rig;
 use crate::IncidentKind;
 
@@ -50,7 +53,9 @@ fn a_join_can_be_aggregated_in_windows_with_their_bounds() {
 
 #[test]
 fn the_right_key_of_a_foreign_key_join_is_no_key_for_the_next_join() {
-    let table = |name: &str| format!("CREATE TABLE {name} (id STRING PRIMARY KEY, f STRING) WITH (KAFKA_TOPIC='{name}', PARTITIONS=1, FORMAT='JSON');");
+    let table = |name: &str| {
+        format!("CREATE TABLE {name} (id STRING PRIMARY KEY, f STRING) WITH (KAFKA_TOPIC='{name}', PARTITIONS=1, FORMAT='JSON');")
+    };
     let mut rig = Rig::with(&["a", "b", "c"].map(table).concat());
     rig.refuses("CREATE TABLE o AS SELECT * FROM a JOIN b ON a.f = b.id JOIN c ON b.id = c.id;", "not supported as part of n-way joins");
     rig.run("CREATE TABLE o AS SELECT * FROM a JOIN b ON a.f = b.id JOIN c ON a.id = c.id;");
@@ -67,7 +72,7 @@ fn a_one_off_query_gives_final_rows_and_joins_a_table_as_it_is_now() {
     let rig = Rig::with(SOURCES);
     assert_eq!(rig.one_off("SELECT * FROM t", &["t a=1 b=2 a=3 b=null"]), ["['a', 3]"]);
     assert_eq!(rig.one_off("SELECT COUNT(*), AVG(a) FROM s", &["s k=1,x j=2,y"]), ["[2, 1.5]"]);
-    assert_eq!(rig.one_off("SELECT k, c FROM s JOIN t ON k = id", &["s k=1,x@5", "t k=9@100"]), ["['k', 9]"]);
+    assert_eq!(rig.one_off("SELECT k, c FROM s JOIN t ON k = id", &["t k=9@100", "s k=1,x@5"]), ["['k', 9]"]);
 }
 
 #[test]
@@ -80,8 +85,9 @@ fn a_one_off_outer_join_gives_the_rows_that_stay_unmatched_and_no_others() {
 
 #[test]
 fn a_query_over_the_most_sources_is_planned_and_runs_and_one_more_is_refused() {
-    let tables: String =
-        (0..crate::MAX_SOURCES).map(|n| format!("CREATE TABLE t{n} (id STRING PRIMARY KEY, c INT) WITH (KAFKA_TOPIC='t{n}', PARTITIONS=1, FORMAT='DELIMITED');")).collect();
+    let tables: String = (0..crate::MAX_SOURCES)
+        .map(|n| format!("CREATE TABLE t{n} (id STRING PRIMARY KEY, c INT) WITH (KAFKA_TOPIC='t{n}', PARTITIONS=1, FORMAT='DELIMITED');"))
+        .collect();
     let create = |count: usize| {
         let joins: String = (0..count).map(|n| format!(" LEFT JOIN t{n} ON s.k = t{n}.id")).collect();
         format!("CREATE STREAM o AS SELECT k, a, t30.c FROM s{joins};")
@@ -92,4 +98,20 @@ fn a_query_over_the_most_sources_is_planned_and_runs_and_one_more_is_refused() {
     let mut run = rig.start("O");
     run.send("t30 k=9");
     assert_eq!(run.send("s k=1,x"), ["k=1,9"]);
+}
+
+#[test]
+fn no_record_is_skipped_while_the_registry_is_down() {
+    let rig = Rig::with(
+        "CREATE STREAM s (a INT) WITH (KAFKA_TOPIC='s', PARTITIONS=1, VALUE_FORMAT='AVRO');
+         CREATE STREAM o WITH (VALUE_FORMAT='DELIMITED') AS SELECT a FROM s;",
+    );
+    let Ok(Statement::InsertValues(insert)) = rig.engine.parse("INSERT INTO s VALUES (7);") else { panic!("no INSERT") };
+    let record = rig.engine.insert_values(&insert, &rig.session, 0).unwrap();
+    let mut run = rig.start("O");
+    *rig.registry.is_down.lock().unwrap() = true;
+    assert!(run.driver.pipe("s", RawRecord::new(None, record.value.map(Into::into), 0)).is_err());
+    *rig.registry.is_down.lock().unwrap() = false;
+    run.driver.crash_and_restore();
+    assert_eq!((run.read("O"), run.incidents()), (vec!["null=7".to_owned()], vec![]));
 }

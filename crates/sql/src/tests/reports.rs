@@ -29,7 +29,9 @@ fn a_left_join_without_grace_warns_and_gives_null_before_the_match() {
     let other = "CREATE STREAM r (k STRING KEY, w INT) WITH (KAFKA_TOPIC='r', PARTITIONS=1, FORMAT='DELIMITED');";
     for (grace, expected) in [("", &["a=1,", "a=1,2"][..]), ("GRACE PERIOD 5 MILLISECONDS", &["a=1,2"])] {
         let mut rig = Rig::with(&format!("{EVENTS} {other}"));
-        let applied = rig.execute(&format!("CREATE STREAM o AS SELECT e.k, v, w FROM e LEFT JOIN r WITHIN 10 MILLISECONDS {grace} ON e.k = r.k;")).unwrap();
+        let applied = rig
+            .execute(&format!("CREATE STREAM o AS SELECT e.k, v, w FROM e LEFT JOIN r WITHIN 10 MILLISECONDS {grace} ON e.k = r.k;"))
+            .unwrap();
         assert_eq!(applied.warnings.iter().any(|warning| warning.contains("a second row when the match arrives")), grace.is_empty());
         let mut run = rig.start("O");
         assert_eq!([run.send("e a=1@0"), run.send("r a=2@2")].concat(), expected);
@@ -38,7 +40,8 @@ fn a_left_join_without_grace_warns_and_gives_null_before_the_match() {
 
 #[test]
 fn a_foreign_key_that_becomes_null_lets_go_of_its_row() {
-    let tables = "CREATE TABLE orders (id STRING PRIMARY KEY, buyer STRING, n INT) WITH (KAFKA_TOPIC='orders', PARTITIONS=1, FORMAT='DELIMITED');
+    let tables =
+        "CREATE TABLE orders (id STRING PRIMARY KEY, buyer STRING, n INT) WITH (KAFKA_TOPIC='orders', PARTITIONS=1, FORMAT='DELIMITED');
                   CREATE TABLE users (uid STRING PRIMARY KEY, name STRING) WITH (KAFKA_TOPIC='users', PARTITIONS=3, FORMAT='DELIMITED');";
     for (kind, expected) in [("LEFT", "o=2,"), ("INNER", "o=null")] {
         let rig = Rig::with(&format!("{tables} CREATE TABLE o AS SELECT id, n, name FROM orders {kind} JOIN users ON buyer = uid;"));

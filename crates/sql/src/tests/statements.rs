@@ -11,7 +11,8 @@ const S: &str = "CREATE STREAM s (k STRING KEY, a INT, b STRING) WITH (KAFKA_TOP
 #[test]
 fn a_wrong_statement_is_refused_at_its_word_and_changes_nothing() {
     let mut rig = Rig::with(S);
-    let state = |rig: &Rig| (rig.topics.all(), rig.registry.subjects("").unwrap(), rig.engine.sources().count(), rig.engine.queries().count());
+    let state =
+        |rig: &Rig| (rig.topics.all(), rig.registry.subjects("").unwrap(), rig.engine.sources().count(), rig.engine.queries().count());
     let before = state(&rig);
     for (statement, word, reason) in [
         ("CREATE STREAM o AS SELECT k, nope FROM s;", "nope", "SELECT column 'NOPE' cannot be resolved"),
@@ -20,16 +21,32 @@ fn a_wrong_statement_is_refused_at_its_word_and_changes_nothing() {
         ("CREATE STREAM o WITH (COLOUR='red') AS SELECT * FROM s;", "COLOUR", "Invalid config variable(s) in the WITH clause: COLOUR"),
         ("CREATE STREAM o WITH (PARTITIONS=0) AS SELECT * FROM s;", "PARTITIONS", "at least 1"),
         ("CREATE STREAM o WITH (KAFKA_TOPIC='no way') AS SELECT * FROM s;", "KAFKA_TOPIC", "no way"),
-        ("CREATE STREAM o WITH (KAFKA_TOPIC='t', PARTITIONS=2) AS SELECT * FROM s;", "KAFKA_TOPIC", "KSQL expects 2 partitions (topic has 3)"),
+        (
+            "CREATE STREAM o WITH (KAFKA_TOPIC='t', PARTITIONS=2) AS SELECT * FROM s;",
+            "KAFKA_TOPIC",
+            "KSQL expects 2 partitions (topic has 3)",
+        ),
         ("CREATE STREAM o WITH (KAFKA_TOPIC='_schemas') AS SELECT * FROM s;", "o", "read-only topic"),
         ("CREATE STREAM o AS SELECT k, c FROM s JOIN t ON k = id;", "JOIN", "`S` partitions = 2; `T` partitions = 3"),
         ("CREATE STREAM o AS SELECT k, a FROM s HAVING a > 1;", "a > 1", "HAVING requires a GROUP BY"),
         ("CREATE TABLE o AS SELECT k, b, SUM(a) FROM s GROUP BY k;", "b", "not part of GROUP BY: B"),
-        ("CREATE TABLE o AS SELECT k, SUM(a) FROM s WINDOW HOPPING (SIZE 9 DAYS, ADVANCE BY 1 SECOND) GROUP BY k;", "", "the limit is 100000"),
+        (
+            "CREATE TABLE o AS SELECT k, SUM(a) FROM s WINDOW HOPPING (SIZE 9 DAYS, ADVANCE BY 1 SECOND) GROUP BY k;",
+            "",
+            "the limit is 100000",
+        ),
         ("CREATE TABLE o AS SELECT k, SUM(a) FROM s WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 2 HOURS) GROUP BY k;", "", "retention period"),
-        ("CREATE STREAM o (k ARRAY<INT> KEY, v INT) WITH (KAFKA_TOPIC='o', PARTITIONS=1, VALUE_FORMAT='AVRO');", "o", "does not support type 'ARRAY'"),
+        (
+            "CREATE STREAM o (k ARRAY<INT> KEY, v INT) WITH (KAFKA_TOPIC='o', PARTITIONS=1, VALUE_FORMAT='AVRO');",
+            "o",
+            "does not support type 'ARRAY'",
+        ),
         ("CREATE STREAM o (v INT) WITH (KAFKA_TOPIC='o', VALUE_FORMAT='AVRO');", "KAFKA_TOPIC", "Topic 'o' does not exist"),
-        ("CREATE STREAM o (v STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', TIMESTAMP_FORMAT='yyyy');", "TIMESTAMP_FORMAT", "needs TIMESTAMP"),
+        (
+            "CREATE STREAM o (v STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', TIMESTAMP_FORMAT='yyyy');",
+            "TIMESTAMP_FORMAT",
+            "needs TIMESTAMP",
+        ),
         ("INSERT INTO s SELECT * FROM s LIMIT 1;", "", "LIMIT"),
         ("DROP TABLE s;", "s", "Incompatible data source type"),
         ("TERMINATE ghost;", "ghost", "Unknown queryId"),
@@ -62,7 +79,11 @@ fn a_replay_needs_no_cluster_and_ignores_the_other_servers_defaults() {
          CREATE TABLE sums AS SELECT b, SUM(a) n, CAST(NULL AS pair) p FROM again GROUP BY b; TERMINATE CTAS_SUMS_0; DROP TABLE sums;
          CREATE TABLE sums WITH (KAFKA_TOPIC='other') AS SELECT b, MAX(a) n FROM again GROUP BY b; PAUSE ALL;",
     );
-    let others = [("ksql.persistence.default.format.key", "JSON"), ("ksql.output.topic.name.prefix", "x"), ("ksql.persistence.wrap.single.values", "false")];
+    let others = [
+        ("ksql.persistence.default.format.key", "JSON"),
+        ("ksql.output.topic.name.prefix", "x"),
+        ("ksql.persistence.wrap.single.values", "false"),
+    ];
     let mut replayed = Engine::new(&others.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(), None).unwrap();
     for command in &rig.commands {
         replayed.apply(&serde_json::from_str(&serde_json::to_string(command).unwrap()).unwrap()).unwrap();
@@ -76,8 +97,12 @@ fn a_replay_needs_no_cluster_and_ignores_the_other_servers_defaults() {
 #[test]
 fn a_stored_command_keeps_its_names_and_bytes() {
     let command = |text: &str| -> Command {
-        let settings = r#"{"ksql.service.id": "shop_", "ksql.persistent.prefix": "query_", "ksql.persistence.default.format.key": "KAFKA"}"#;
-        serde_json::from_str(&format!(r#"{{"id": "", "statement": "", "version": 1, "text": "{text}", "overrides": {{}}, "settings": {settings}}}"#)).unwrap()
+        let settings =
+            r#"{"ksql.service.id": "shop_", "ksql.persistent.prefix": "query_", "ksql.persistence.default.format.key": "KAFKA"}"#;
+        serde_json::from_str(&format!(
+            r#"{{"id": "", "statement": "", "version": 1, "text": "{text}", "overrides": {{}}, "settings": {settings}}}"#
+        ))
+        .unwrap()
     };
     let mut rig = Rig::with("");
     rig.engine.apply(&command("CREATE STREAM e (k STRING KEY, g STRING, n INT) WITH (KAFKA_TOPIC='e', VALUE_FORMAT='JSON');")).unwrap();
@@ -97,11 +122,18 @@ fn a_stored_command_keeps_its_names_and_bytes() {
 fn a_rehearsal_sees_its_own_topics_and_schemas_and_leaves_none() {
     let rig = Rig::with(S);
     let (mut engine, sandbox) = (rig.engine.clone(), Sandbox::over(&rig.topics));
-    for text in ["CREATE STREAM o AS SELECT k, a FROM s;", "CREATE STREAM p WITH (KAFKA_TOPIC='O', VALUE_FORMAT='AVRO');", "DROP TABLE t DELETE TOPIC;"] {
+    for text in [
+        "CREATE STREAM o AS SELECT k, a FROM s;",
+        "CREATE STREAM p WITH (KAFKA_TOPIC='O', VALUE_FORMAT='AVRO');",
+        "DROP TABLE t DELETE TOPIC;",
+    ] {
         engine.rehearse(&engine.parse(text).unwrap(), text, &Properties::new(), &sandbox).unwrap();
     }
     assert_eq!(engine.source("P").unwrap().schema.to_string(), "`A` INTEGER");
-    assert_eq!((rig.topics.all().len(), rig.registry.subjects("").unwrap(), rig.engine.sources().count()), (2, vec!["s-value".to_owned()], 2));
+    assert_eq!(
+        (rig.topics.all().len(), rig.registry.subjects("").unwrap(), rig.engine.sources().count()),
+        (2, vec!["s-value".to_owned()], 2)
+    );
 }
 
 #[test]
@@ -128,7 +160,10 @@ fn an_upgrade_may_change_filters_and_add_columns_but_not_state() {
     rig.refuses(&replace("b, MAX(a) n, 2 twice FROM s GROUP BY b"), "matching aggregate functions");
     rig.refuses(&replace("k b, SUM(a) n, 2 twice FROM s GROUP BY k"), "matching group by clause");
     rig.refuses(&replace("id b, c n, 2 twice FROM t"), "Cannot upgrade");
-    rig.refuses("CREATE OR REPLACE STREAM s (k STRING KEY, a BIGINT, b STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO');", "[`A` INTEGER]");
+    rig.refuses(
+        "CREATE OR REPLACE STREAM s (k STRING KEY, a BIGINT, b STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO');",
+        "[`A` INTEGER]",
+    );
     let windowed = "TABLE w AS SELECT k, SUM(a) n FROM s WINDOW SESSION (1 SECOND) GROUP BY k;";
     rig.run(&format!("CREATE {windowed}"));
     rig.refuses(&format!("CREATE OR REPLACE {windowed}"), "Upgrades not yet supported for StreamWindowedAggregate");
@@ -136,10 +171,18 @@ fn an_upgrade_may_change_filters_and_add_columns_but_not_state() {
 
 #[test]
 fn a_property_is_obeyed_or_refused_by_name() {
-    for (name, value) in [("auto.offset.reset", "earliest"), ("ksql.streams.commit.interval.ms", "10"), ("ksql.functions.collect_list.limit", "3")] {
+    for (name, value) in
+        [("auto.offset.reset", "earliest"), ("ksql.streams.commit.interval.ms", "10"), ("ksql.functions.collect_list.limit", "3")]
+    {
         check_property(name, value).unwrap();
     }
-    for (name, value) in [("auto.offset.reset", "soon"), ("ksql.service.id", "x"), ("ksql.lambdas.enabled", "maybe"), ("ksql.colour", "red"), ("colour", "red")] {
+    for (name, value) in [
+        ("auto.offset.reset", "soon"),
+        ("ksql.service.id", "x"),
+        ("ksql.lambdas.enabled", "maybe"),
+        ("ksql.colour", "red"),
+        ("colour", "red"),
+    ] {
         assert!(check_property(name, value).unwrap_err().message.contains(name), "{name}");
     }
     for name in ["bootstrap.servers", "ksql.streams.state.dir", "application.id", "producer.sasl.jaas.config"] {

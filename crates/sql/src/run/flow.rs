@@ -1,0 +1,41 @@
+//! The three forms in which rows pass from step to step.
+
+use ottla_streams::{Stream, Table, Windowed};
+
+use super::records::{self, Key, Values};
+use crate::processing_log::Logger;
+use crate::step::Channel;
+
+/// A record of a stream may lack its key, its value or both.
+pub(crate) type Rows = Stream<Option<Key>, Option<Values>>;
+
+pub(crate) enum Flow {
+    Stream(Rows),
+    Table(Table<Option<Key>, Values>),
+    /// The results of an aggregation in windows.
+    Windows(Table<Windowed<Option<Key>>, Values>),
+}
+
+impl Flow {
+    /// The records of a stream, or the changes of a table.
+    pub(crate) fn into_stream(self) -> Rows {
+        match self {
+            Flow::Stream(stream) => stream,
+            Flow::Table(table) => table.changes(),
+            Flow::Windows(table) => {
+                table.changes().key_by_with_key(|Windowed { key, start, end, .. }, _| key.map(|key| Windowed::new(key, start, end).into()))
+            }
+        }
+    }
+}
+
+/// Gives a stream the formats of `channel`.
+pub(crate) fn formatted(stream: &Rows, channel: &Channel, log: &Logger) -> Rows {
+    stream
+        .key_format(records::key_format(channel, Some(log)).nullable())
+        .value_format(records::value_format(&channel.value, Some(log)).nullable())
+}
+
+pub(crate) fn through(stream: &Rows, topic: &Channel, log: &Logger) -> Rows {
+    formatted(stream, topic, log).repartition(&topic.layout.name)
+}

@@ -1,0 +1,83 @@
+//! The operators of a join.
+
+use ottla_sql_language::Value;
+use ottla_sql_language::ast::JoinKind;
+use ottla_streams::Within;
+
+use super::flow::{Flow, formatted};
+use super::records::{Key, Values, duration};
+use crate::processing_log::Logger;
+use crate::step::{How, Joining, Step};
+
+const DAY_MS: i64 = 86_400_000;
+
+/// The numbers of columns of the two sides.
+#[derive(Clone, Copy)]
+struct Widths(usize, usize);
+
+impl Widths {
+    fn join(self, left: Option<&Values>, right: Option<&Values>) -> Values {
+        let mut row = Vec::with_capacity(self.0 + self.1 + 1);
+        for (side, end) in [(left, self.0), (right, self.0 + self.1)] {
+            row.extend_from_slice(side.map_or(&[], |side| &side.0));
+            row.resize(end, Value::Null);
+        }
+        Values(row)
+    }
+}
+
+pub(super) fn add(step: &Step, joining: &Joining, left: Flow, right: Flow, log: Logger) -> Flow {
+    let (name, widths) = (&step.name, Widths(step.inputs[0].width(), step.inputs[1].width()));
+    let is_inner = joining.kind == JoinKind::Inner;
+    let joined = match (&joining.how, left, right) {
+        (How::ForeignKey(key), Flow::Table(left), Flow::Table(right)) => {
+            let key = key.clone();
+            let foreign_key = move |row: &Values| {
+                let report = &mut |failure| {
+                    log.failed(format_args!("Error calculating left join expression: `{}`: {failure}", key.expression), &row.0)
+                };
+                Some(key.code.evaluate(&row.0, report)).filter(|value| !value.is_null()).map(|value| Some(Key::of(vec![value])))
+            };
+            Flow::Table(match is_inner {
+                true => left.join_by(name, &right, foreign_key, move |a, b| widths.join(Some(a), Some(b))),
+                false => left.left_join_by(name, &right, foreign_key, move |a, b| widths.join(Some(a), b)),
+            })
+        }
+        (How::Streams { before, after, grace, stores }, left, right) => {
+            let (left, right) = (formatted(&left.into_stream(), &stores[0], &log), formatted(&right.into_stream(), &stores[1], &log));
+            let within = Within::between(duration(*before), duration(*after));
+            let within = within.store_names(&stores[0].layout.name, &stores[1].layout.name, &format!("{name}-unmatched-store"));
+            let within = match grace {
+                Some(grace) => within.grace(duration(*grace)),
+                None => within.grace(duration(DAY_MS.saturating_sub(before.saturating_mul(2)).max(0))).eager(),
+            };
+            let join = move |a: Option<&Option<Values>>, b: Option<&Option<Values>>| {
+                Some(widths.join(a.and_then(Option::as_ref), b.and_then(Option::as_ref)))
+            };
+            Flow::Stream(match joining.kind {
+                JoinKind::Inner => left.join_within(name, &right, within, move |a, b| join(Some(a), Some(b))),
+                JoinKind::Outer => left.outer_join_within(name, &right, within, join),
+                _ => left.left_join_within(name, &right, within, move |a, b| join(Some(a), b)),
+            })
+        }
+        (_, Flow::Table(left), Flow::Table(right)) => Flow::Table(match joining.kind {
+            JoinKind::Inner => left.join(name, &right, move |a, b| widths.join(Some(a), Some(b))),
+            JoinKind::Outer => left.outer_join(name, &right, move |a, b| widths.join(a, b)),
+            _ => left.left_join(name, &right, move |a, b| widths.join(Some(a), b)),
+        }),
+        (_, left, Flow::Table(right)) => Flow::Stream(match is_inner {
+            true => left.into_stream().join(name, &right, move |a, b| Some(widths.join(a.as_ref(), Some(b)))),
+            false => left.into_stream().left_join(name, &right, move |a, b| Some(widths.join(a.as_ref(), b))),
+        }),
+        (_, _, Flow::Stream(_) | Flow::Windows(_)) => unreachable!("the planner gives every join with a stream on its right a WITHIN"),
+    };
+    let append = |key: &Option<Key>, mut row: Values| {
+        row.0.push(key.as_ref().and_then(|key| key.columns.first()).cloned().unwrap_or_default());
+        row
+    };
+    match joined {
+        Flow::Stream(stream) if joining.appends_key => Flow::Stream(stream.map_with_key(move |key, row| row.map(|row| append(key, row)))),
+        Flow::Table(table) if joining.appends_key => Flow::Table(table.map_with_key(append)),
+        other => other,
+    }
+}

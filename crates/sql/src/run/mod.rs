@@ -1,0 +1,137 @@
+//! Turns a query's steps into operators of Streams. Every check has been made by then, so nothing here fails.
+
+mod aggregate;
+mod flow;
+mod join;
+mod read;
+pub(crate) mod records;
+pub(crate) mod rows;
+
+use std::sync::Arc;
+
+use ottla_sql_language::ast::SourceKind;
+use ottla_sql_language::{Name, Row};
+use ottla_streams::{Topic, Topology};
+
+use self::flow::{Flow, Rows, through};
+use self::records::{Key, Values};
+use crate::processing_log::Logger;
+use crate::step::{How, KeyPart, Op, Sink, Step, Term};
+
+pub(crate) struct Builder<'a> {
+    pub(crate) app: &'a Topology,
+    pub(crate) log: Logger,
+    /// Whether a record without a time stops the query.
+    pub(crate) stops_without_time: bool,
+    pub(crate) is_persistent: bool,
+    pub(crate) is_one_off: bool,
+    /// Whether its stream is the changes of a table.
+    pub(crate) is_changelog: bool,
+}
+
+impl Builder<'_> {
+    pub(crate) fn persistent(&self, step: &Step, sink: Option<&Sink>) {
+        let mut stream = self.flow(step, vec![true; step.width()], false).into_stream();
+        let Some(sink) = sink else { return };
+        let log = self.log.of_step(&sink.source.name);
+        if let Some(time) = sink.time.clone() {
+            let log = log.clone();
+            stream = stream.transform(move |cx, key, row| {
+                let timestamp = row.as_ref().map_or(Ok(cx.stream_time().max(0)), |row| time.read(key.as_ref(), &row.0));
+                match timestamp {
+                    Ok(timestamp) => cx.forward_at(key, row, timestamp),
+                    Err(cause) => {
+                        log.failed(format_args!("Error writing row with extracted timestamp: {cause}"), &row.unwrap_or_default().0)
+                    }
+                }
+                Ok(())
+            });
+        }
+        let (key, value) = (records::key_format(&sink.channel, Some(&log)), records::value_format(&sink.channel.value, Some(&log)));
+        stream.to(Topic::with(sink.source.topic.clone(), key.nullable(), value.nullable()));
+    }
+
+    pub(crate) fn transient(&self, step: &Step, take: impl Fn(Option<Key>, Option<Row>) + Send + Sync + 'static) {
+        self.flow(step, vec![true; step.width()], false).into_stream().for_each(move |key, row, _| take(key, row.map(|row| row.0)));
+    }
+
+    /// Adds `step` and all before it. `used` says which of its columns a later step reads; the others may be NULL.
+    /// `is_looked_up` holds for the table that a stream is joined with.
+    fn flow(&self, step: &Step, mut used: Vec<bool>, is_looked_up: bool) -> Flow {
+        let log = self.log.of_step(&step.name);
+        let input = |used: Vec<bool>| self.flow(&step.inputs[0], used, is_looked_up);
+        let width = step.inputs.first().map_or(0, Step::width);
+        match &step.op {
+            Op::Read(reading) => Flow::Stream(read::stream(self, reading, &used, is_looked_up, &log)),
+            Op::Rename => input(used),
+            Op::Filter(condition) => filter(input(with(used, [condition.code.columns()])), condition.clone(), self.is_changelog, log),
+            Op::Project(selects) => {
+                let used = with(vec![false; width], selects.iter().map(|(_, term)| term.code.columns()));
+                project(input(used), selects.as_slice().into(), log)
+            }
+            Op::Rekey(parts) => {
+                used.truncate(width);
+                let stream = input(with(used, parts.iter().map(|part| part.term.code.columns()))).into_stream();
+                Flow::Stream(rekey(&stream, parts.clone(), width, log))
+            }
+            Op::Explode(functions) => {
+                used.truncate(width);
+                let (stream, functions) =
+                    (input(with(used, functions.iter().map(|function| function.columns()))).into_stream(), functions.clone());
+                let explode = move |row: Option<Values>| row.map_or_else(Vec::new, |row| rows::explode(&functions, &row.0, &log));
+                Flow::Stream(stream.flat_map(move |row| explode(row).into_iter().map(|row| Some(Values(row)))))
+            }
+            Op::Repartition(topic) => Flow::Stream(through(&input(used).into_stream(), topic, &log)),
+            Op::Materialize(channel) => {
+                // An upgraded query may select a column of a row that was stored before.
+                let flow = input(if self.is_persistent { vec![true; width] } else { used });
+                let store = records::nullable_store(channel, &log);
+                Flow::Table(match flow {
+                    Flow::Table(table) => table.materialize(store),
+                    other => other.into_stream().changes_to_table(store),
+                })
+            }
+            Op::Aggregate(aggregation) => aggregate::add(input(vec![true; width]), aggregation, log),
+            Op::Join(joining) => {
+                let (left, right) = used.split_at(width);
+                let foreign_key = if let How::ForeignKey(key) = &joining.how { key.code.columns() } else { &[] };
+                let is_looked_up = step.kind == SourceKind::Stream && step.inputs[1].kind == SourceKind::Table;
+                let left = self.flow(&step.inputs[0], with(left.to_vec(), [foreign_key]), false);
+                join::add(step, joining, left, self.flow(&step.inputs[1], right[..step.inputs[1].width()].to_vec(), is_looked_up), log)
+            }
+        }
+    }
+}
+
+fn with<'a>(mut used: Vec<bool>, more: impl IntoIterator<Item = &'a [usize]>) -> Vec<bool> {
+    more.into_iter().flatten().for_each(|&index| used[index] = true);
+    used
+}
+
+/// In a stream of a table's changes a row that does not match is a deletion, and every deletion passes.
+fn filter(flow: Flow, condition: Term, is_changelog: bool, log: Logger) -> Flow {
+    let holds = move |row: &Values| rows::holds(&condition, &row.0, &log);
+    match flow {
+        Flow::Stream(stream) if is_changelog => Flow::Stream(stream.map(move |row| row.filter(&holds))),
+        Flow::Stream(stream) => Flow::Stream(stream.filter(move |row| row.as_ref().is_some_and(&holds))),
+        Flow::Table(table) => Flow::Table(table.filter(holds)),
+        Flow::Windows(table) => Flow::Windows(table.filter(holds)),
+    }
+}
+
+fn project(flow: Flow, selects: Arc<[(Name, Term)]>, log: Logger) -> Flow {
+    let compute = move |row: Values| Values(rows::project(&selects, &row.0, &log));
+    match flow {
+        Flow::Stream(stream) => Flow::Stream(stream.map(move |row| row.map(&compute))),
+        Flow::Table(table) => Flow::Table(table.map(compute)),
+        Flow::Windows(table) => Flow::Windows(table.map(compute)),
+    }
+}
+
+fn rekey(stream: &Rows, parts: Vec<KeyPart>, width: usize, log: Logger) -> Rows {
+    stream.transform(move |cx, old, mut row| {
+        let key = rows::rekey(&parts, old.as_ref(), row.as_mut().map(|row| &mut row.0), width, &log);
+        cx.forward(key, row);
+        Ok(())
+    })
+}
