@@ -3,6 +3,9 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use ottla_sql_language::Value;
+use ottla_sql_language::ast::Expr;
+
 /// Hears of each record that cannot be read or written and each expression that fails.
 pub type ProcessingLog = Arc<dyn Fn(Incident) + Send + Sync>;
 
@@ -45,11 +48,11 @@ impl Logger {
     }
 
     #[cold]
-    pub(crate) fn failed(&self, message: impl Display, row: &[ottla_sql_language::Value]) {
+    pub(crate) fn failed(&self, message: impl Display, row: &[Value]) {
         self.report(IncidentKind::Processing, message, row_text(row));
     }
 }
 
-pub(crate) fn row_text(row: &[ottla_sql_language::Value]) -> String {
-    format!("[{}]", crate::wording::commas(row.iter().map(ottla_sql_language::literal_text)))
+pub(crate) fn row_text(row: &[Value]) -> String {
+    format!("[{}]", crate::wording::commas(row.iter().cloned().map(Expr::literal)))
 }

@@ -23,7 +23,7 @@ fn a_bad_record_is_skipped_a_failing_expression_is_null_and_the_log_hears_of_bot
 #[test]
 fn a_table_with_a_timestamp_column_obeys_tombstones_and_skips_rows_without_a_time() {
     let rig = Rig::with(
-        "CREATE TABLE t (id STRING PRIMARY KEY, at BIGINT, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='DELIMITED', TIMESTAMP='at');
+        "CREATE TABLE t (id STRING PRIMARY KEY, ts BIGINT, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='DELIMITED', TIMESTAMP='ts');
          CREATE TABLE o AS SELECT id, ROWTIME AS seen FROM t;",
     );
     assert_eq!(rig.start("O").send("t a=70,1@5 a=,2@6 a=null@7"), ["a=70", "a=null"]);
