@@ -308,3 +308,58 @@ impl ByteStore for Lease {
         self.read(|state| state.scan(store, from, to, reverse, visit))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::byte_store::MemoryStore;
+    use crate::description::{Changelog, Register, StoreDescription, StoreKind};
+    use crate::runtime::directory::Directory;
+
+    fn description() -> Arc<Description> {
+        let store = StoreDescription {
+            name: "rows".to_owned(),
+            kind: StoreKind::KeyValue,
+            changelog: Changelog::None,
+            format_topic: String::new(),
+            cached: false,
+            retention_ms: 0,
+            slack_ms: 0,
+            time: Register(0),
+            oldest: Register(0),
+        };
+        Arc::new(Description { stores: vec![store], ..Description::default() })
+    }
+
+    fn rows(store: &dyn ByteStore, from: u8, reverse: bool, limit: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let mut rows = Vec::new();
+        let scanned = store.scan(0, &[from], Some(&[from + 5]), reverse, &mut |key, value| {
+            rows.push((key.to_vec(), value.to_vec()));
+            rows.len() < limit
+        });
+        scanned.map(|()| rows).expect("readable")
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+        #[test]
+        fn memory_over_a_file_reads_as_one_map(steps in vec((btree_map(0..8_u8, proptest::option::of(any::<u8>()), 0..5), 0..4, 0..4_u8, 1..6_usize), 0..10)) {
+            let root = tempfile::tempdir()?;
+            let claim = Directory::lock(root.path(), "app")?.claim("0_0").expect("free");
+            let (state, model) = (TaskState::open(description(), claim, 1 << 20, false)?, MemoryStore::default());
+            for (changes, chance, from, limit) in steps {
+                let writes = || vec![StoreWrites { store: 0, writes: changes.iter().map(|(key, value)| ([*key].into(), value.map(|it| [it].into()))).collect() }];
+                state.set_memory_bytes(if chance == 0 { 0 } else { 1 << 20 });
+                state.apply(writes(), [])?;
+                model.apply(writes());
+                prop_assert_eq!(state.get(0, &[from])?, model.get(0, &[from])?);
+                for reverse in [false, true] {
+                    prop_assert_eq!(rows(&state, from, reverse, limit), rows(&model, from, reverse, limit));
+                }
+            }
+        }
+    }
+}
