@@ -8,6 +8,7 @@
 //! | filter, map, join | [`Stream`], [`Table`], [`GlobalTable`] |
 //! | count and add up | [`GroupedStream`], [`GroupedTable`], [`Tumbling`], [`Sessions`] |
 //! | write an operator with stores and timers | [`Stream::process`] |
+//! | run, and query stores | [`Streams`], [`RunningStreams`] |
 //! | test | [`TestDriver`] |
 //!
 //! # Inside
@@ -41,6 +42,7 @@ mod layout;
 mod offset_metadata;
 mod plan;
 mod record;
+mod runtime;
 mod settings;
 mod stores;
 mod task;
@@ -62,6 +64,7 @@ pub use self::error::{BoxError, Stage, StreamsError, Unavailable};
 pub use self::format::{Format, Windowed};
 pub use self::query::{Entries, Entry, StoreReader};
 pub use self::record::RecordContext;
+pub use self::runtime::{Endpoint, InputStatus, OffsetReset, Owner, RunningStreams, Streams, StreamsPool, StreamsState, TaskId, TaskRole, TaskStatus};
 pub use self::settings::{Counters, Failure, Response};
 pub use self::time::TimeUnits;
 pub use self::topic::{Store, Topic};
@@ -70,7 +73,7 @@ pub use self::topology::{Topology, TopologyDescription};
 /// What most applications need: `use ottla::streams::prelude::*`.
 pub mod prelude {
     pub use crate::{
-        BoxError, Buffer, Codec, Either, Format, Hopping, Json, Response, Sessions, Sliding, Stage, Store, Stream, StreamsError, Table,
+        BoxError, Buffer, Codec, Either, Format, Hopping, Json, Response, Sessions, Sliding, Stage, Store, Stream, Streams, StreamsError, Table,
         TestDriver, TimeUnits, Topic, Topology, Tumbling, Windowed, Within,
     };
 }

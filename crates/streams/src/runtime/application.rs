@@ -98,13 +98,13 @@ impl Application {
         &self.plan.description
     }
 
-    /// Returns the topics that tasks read: inputs, and in a group changelogs too.
-    pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
+    /// Returns the topics of the global tables, or the inputs and changelogs of the other tasks.
+    pub(super) fn topics(&self, global: bool) -> impl Iterator<Item = &str> {
         let (description, is_grouped) = (self.description(), self.mode == Mode::Grouped);
-        description.subtopologies.iter().flat_map(move |subtopology| {
+        description.subtopologies.iter().filter(move |it| it.global == global).flat_map(move |subtopology| {
             let inputs = subtopology.inputs.iter().filter(move |input| is_grouped || !input.internal).map(|input| input.name.as_str());
             inputs.chain(subtopology.stores.iter().filter_map(move |store| match &description.stores[*store].changelog {
-                Changelog::Own(topic) if is_grouped && !subtopology.global => Some(topic.as_str()),
+                Changelog::Own(topic) if is_grouped && !global => Some(topic.as_str()),
                 _ => None,
             }))
         })

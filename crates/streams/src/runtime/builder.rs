@@ -172,6 +172,9 @@ impl Streams {
         if members == 0 {
             return Err(StreamsError::Topology("it reads no topic".to_owned()));
         }
+        if has_global && workers > 0 {
+            config.memory_bytes /= 2;
+        }
         let directory = Directory::lock(&config.state_dir, if mode == Mode::Grouped { &id } else { WITHOUT_GROUP });
         let directory = directory.map_err(|error| unusable(&config.state_dir, &error))?;
         let pool = match pool {
@@ -248,7 +251,7 @@ async fn configure_group(admin: &Admin, group: &str, configs: &Properties) -> Re
     let resource = ConfigResource::new(ConfigResourceType::Group, group);
     let keys: Vec<String> = configs.keys().cloned().collect();
     let are_set = async || {
-        let described = admin.describe_configs(std::slice::from_ref(&resource), Some(&keys), false).await;
+        let described = admin.describe_configs(std::slice::from_ref(&resource), Some(&keys), false, false).await;
         let entries: Vec<_> = described.into_values().flatten().flatten().collect();
         configs.iter().all(|(key, value)| entries.iter().any(|entry| entry.name == *key && entry.value.as_ref() == Some(value)))
     };

@@ -11,7 +11,7 @@ use std::time::Duration;
 use ottla_client::consumer::OffsetReset;
 use ottla_client::internal::{is_property_of, properties};
 use ottla_client::{ClientConfig, ClientKind};
-use ottla_wire::common::address::{Brackets, split_host_port};
+use ottla_wire::internal::address::{Brackets, split_host_port};
 use ottla_wire::common::inert::line;
 use ottla_wire::common::suggest;
 

@@ -198,7 +198,7 @@ impl Member {
             }
             let (queued, has_worked) = (self.works.local_offset, work.process(self.app.clock.now_ms())?);
             self.works.send_if_due(id).await?;
-            is_busy |= has_worked || queued != self.works.local_offset || self.commit_if_due().await?;
+            is_busy |= has_worked || queued != self.works.local_offset;
             if has_worked {
                 self.commit_if_due().await?;
                 self.works.seat.iter().for_each(|seat| seat.state().seen_at = Instant::now());
@@ -238,8 +238,8 @@ impl Member {
 
     async fn commit_if_due(&mut self) -> Result<bool, StreamsError> {
         let config = &self.app.config;
-        let is_full = || self.works.all.values().map(|work| work.task.written_bytes()).sum::<usize>() > config.memory_bytes / 4 / config.threads;
-        let is_due = self.works.need_commit() && (self.committed_at.is_none_or(|at| at.elapsed() >= self.commit_interval()) || is_full());
+        let is_full = self.works.all.values().map(|work| work.task.written_bytes()).sum::<usize>() > config.memory_bytes / 4 / config.threads;
+        let is_due = self.works.need_commit() && (self.committed_at.is_none_or(|at| at.elapsed() >= self.commit_interval()) || is_full);
         if is_due {
             self.commit().await?;
         }
@@ -259,7 +259,7 @@ impl Member {
     async fn follow_assignment(&mut self) -> Result<bool, StreamsError> {
         let Some(seat) = self.works.seat.clone() else {
             if self.target.is_none() {
-                opening::topics(&self.app, true).await?;
+                opening::topics(&self.app, self.is_global, true).await?;
                 self.retarget(opening::all_tasks(&self.app, self.is_global)?);
             }
             return Ok(false);
@@ -306,7 +306,7 @@ impl Member {
         let mut tasks = target.clone();
         [&mut tasks.active, &mut tasks.standby].into_iter().for_each(|ids| ids.retain(|id| !all.contains_key(id)));
         let are_new = self.works.seat.is_none() && self.target.is_some();
-        let opening = Opening { app: Arc::clone(app), seat: self.works.seat.clone(), tasks, memory_bytes, are_new };
+        let opening = Opening { app: Arc::clone(app), seat: self.works.seat.clone(), is_global: self.is_global, tasks, memory_bytes, are_new };
         self.opening = Some(Job::start(&self.works.wake, opening.open()));
         (self.target, self.has_news) = (Some(target), true);
     }
@@ -424,7 +424,7 @@ impl Member {
         }
         let standbys = self.works.all.values().filter(|work| work.role == TaskRole::Standby);
         let followed: Vec<_> = standbys.flat_map(|work| &work.logs).filter(|log| log.is_source).map(|log| log.partition.clone()).collect();
-        let had_spare_group = self.has_spare_group;
+        let (had_spare_group, is_global) = (self.has_spare_group, self.is_global);
         // What fails here is tried again next time.
         let chores = async move {
             if !consumed.is_empty()
@@ -432,7 +432,7 @@ impl Member {
             {
                 tracing::warn!(application = app.id, "cannot delete the processed records of {partition}, which keeps growing: {error}");
             }
-            drop(opening::topics(&app, false).await);
+            drop(opening::topics(&app, is_global, false).await);
             let has_spare_group = had_spare_group && !topology_change::finish(&app).await.unwrap_or(false);
             let Some(seat) = seat else { return Findings { committed: Offsets::new(), has_spare_group } };
             Findings { committed: offsets::committed(&app, &seat, &followed).await.unwrap_or_default(), has_spare_group }

@@ -284,7 +284,7 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn on_error(&mut self, error: ClientError) {
-        let topics: Vec<&str> = self.app.topics().collect();
+        let topics: Vec<&str> = self.app.topics(false).collect();
         self.app.fail(failed(format!("the group cannot use the topics {}", topics.join(", ")), &error));
     }
 

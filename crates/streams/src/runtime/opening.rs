@@ -35,8 +35,8 @@ type Metadata = BTreeMap<String, Arc<TopicMetadata>>;
 type Listed = BTreeMap<TopicPartition, i64>;
 
 /// Returns the metadata of the topics that tasks read, and notes their numbers of partitions.
-pub(super) async fn topics(app: &Application, must_be_fresh: bool) -> Result<Metadata, StreamsError> {
-    let names: Vec<String> = app.topics().collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect();
+pub(super) async fn topics(app: &Application, global: bool, must_be_fresh: bool) -> Result<Metadata, StreamsError> {
+    let names: Vec<String> = app.topics(global).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect();
     if must_be_fresh {
         // A failure shows again below.
         drop(app.cluster.refresh(Topics::Named(&names), AutoCreate::Never).await);
@@ -45,17 +45,13 @@ pub(super) async fn topics(app: &Application, must_be_fresh: bool) -> Result<Met
     let mut topics = Metadata::new();
     for (name, topic) in found {
         let topic = topic.map_err(|error| match error.code() {
-            Some(ErrorCode::UnknownTopicOrPartition) if app.mode != Mode::Grouped || is_global(app, &name) => missing(&name),
+            Some(ErrorCode::UnknownTopicOrPartition) if app.mode != Mode::Grouped || global => missing(&name),
             _ => failed(format_args!("cannot read the topic {name}"), &error),
         })?;
         app.status().partitions.insert(name.clone(), topic.partitions.len());
         topics.insert(name, topic);
     }
     Ok(topics)
-}
-
-fn is_global(app: &Application, topic: &str) -> bool {
-    app.description().subtopologies.iter().any(|it| it.global && it.inputs.iter().any(|input| input.name == topic))
 }
 
 fn missing(topic: &str) -> StreamsError {
@@ -87,6 +83,7 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
 pub(super) struct Opening {
     pub(super) app: Arc<Application>,
     pub(super) seat: Option<Arc<Seat>>,
+    pub(super) is_global: bool,
     pub(super) tasks: Tasks,
     /// Each task's share of `statestore.memory.max.bytes`.
     pub(super) memory_bytes: usize,
@@ -98,7 +95,7 @@ impl Opening {
     /// Returns the tasks, which have not begun to read.
     pub(super) async fn open(self) -> Result<Vec<Work>, StreamsError> {
         let app = &self.app;
-        let topics = topics(app, self.seat.is_some()).await?;
+        let topics = topics(app, self.is_global, self.seat.is_some()).await?;
         let mut works = Vec::new();
         for (ids, role) in [(&self.tasks.active, TaskRole::Restoring), (&self.tasks.standby, TaskRole::Standby)] {
             for id in ids {
@@ -157,8 +154,7 @@ impl Opening {
     }
 
     fn isolation(&self) -> IsolationLevel {
-        let is_global = self.tasks.active.iter().any(|id| self.app.description().subtopologies[id.subtopology].global);
-        let config = if is_global { &self.app.config.global } else { &self.app.config.input };
+        let config = if self.is_global { &self.app.config.global } else { &self.app.config.input };
         if config.string("isolation.level") == Some("read_committed") { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted }
     }
 

@@ -67,7 +67,7 @@ pub(super) async fn make_room(app: &Application, is_sure: bool) -> Result<(), St
         return Err(StreamsError::Cluster(format!(
             "The group {group} has a member with another topology ({} at {}). If that is another program, choose another application \
              id. If it is an older version, stop all its instances first; a killed one leaves when its session ends.",
-            other.client_id, other.client_host
+            other.client_id, other.host
         )));
     }
     for member in own {
@@ -106,7 +106,7 @@ pub(super) async fn finish(app: &Application) -> Result<bool, ClientError> {
         return Ok(true);
     }
     let own = offsets_of(&app.admin, &app.id).await?;
-    if spare.keys().any(|partition| !own.contains_key(partition) && app.topics().any(|topic| topic == partition.topic)) {
+    if spare.keys().any(|partition| !own.contains_key(partition) && app.topics(false).any(|topic| topic == partition.topic)) {
         return Ok(false);
     }
     delete(&app.admin, &spare_group(app)).await.map(|()| true)

@@ -142,8 +142,9 @@ impl Writer {
                 let commit = async {
                     self.begin()?;
                     self.producer.send_offsets_to_transaction(offsets, &seat.member()).await?;
+                    self.producer.commit_transaction().await?;
                     self.is_in_transaction = false;
-                    self.producer.commit_transaction().await
+                    Ok(())
                 };
                 commit.await
             }
@@ -179,7 +180,7 @@ impl Writer {
         let topic = self.topics.get(*tag as usize).map_or("a topic", |(_, name)| name);
         if error.is(ErrorCode::MessageTooLarge) && self.app.config.producer.string("compression.type") == Some("none") {
             let key = ["max.message.bytes".to_owned()];
-            let described = self.app.admin.describe_configs(&[ConfigResource::topic(topic)], Some(&key), false).await;
+            let described = self.app.admin.describe_configs(&[ConfigResource::topic(topic)], Some(&key), false, false).await;
             let limit = described.into_values().flatten().flatten().find(|entry| entry.name == key[0]).and_then(|it| it.value?.parse().ok());
             if limit.is_some_and(|limit| self.app.status().size_limits.insert(topic.to_owned(), limit) != Some(limit)) {
                 return Err(StreamsError::Unavailable(format!("{topic} has refused a record as too large")));
