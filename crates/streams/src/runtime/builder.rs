@@ -57,7 +57,15 @@ impl Streams {
     pub fn new(id: impl Into<String>, topology: impl FnOnce(&Topology)) -> Streams {
         let id = id.into();
         let plan = Topology::build(&id, topology);
-        Streams { id, plan, properties: Properties::new(), handlers: Vec::new(), offset_resets: BTreeMap::new(), mode: Mode::Grouped, pool: None }
+        Streams {
+            id,
+            plan,
+            properties: Properties::new(),
+            handlers: Vec::new(),
+            offset_resets: BTreeMap::new(),
+            mode: Mode::Grouped,
+            pool: None,
+        }
     }
 
     /// Sets `bootstrap.servers`.
@@ -230,10 +238,12 @@ impl Streams {
 
     /// Returns the properties with those of the pool.
     fn given(&self) -> Result<Properties, StreamsError> {
-        topic_name::validate(&self.id).map_err(|cause| StreamsError::Config(format!("the application id must fit a topic's name: {cause}")))?;
+        topic_name::validate(&self.id)
+            .map_err(|cause| StreamsError::Config(format!("the application id must fit a topic's name: {cause}")))?;
         let Some(pool) = &self.pool else { return Ok(self.properties.clone()) };
         for (key, value) in &self.properties {
-            let is_shared = key.starts_with("admin.") || (is_property_of(ClientKind::Admin, key) && !["client.id", "retries"].contains(&&**key));
+            let is_shared =
+                key.starts_with("admin.") || (is_property_of(ClientKind::Admin, key) && !["client.id", "retries"].contains(&&**key));
             if is_shared && pool.properties.get(key) != Some(value) {
                 return Err(StreamsError::Config(format!("{key} belongs to the connections that the pool shares: set it there")));
             }
@@ -258,7 +268,8 @@ async fn configure_group(admin: &Admin, group: &str, configs: &Properties) -> Re
     if configs.is_empty() || are_set().await {
         return Ok(());
     }
-    let set = |(name, value): (&String, &String)| AlterConfigOp { name: name.clone(), type_: AlterConfigOpType::Set, value: Some(value.clone()) };
+    let set =
+        |(name, value): (&String, &String)| AlterConfigOp { name: name.clone(), type_: AlterConfigOpType::Set, value: Some(value.clone()) };
     let changes = BTreeMap::from([(resource.clone(), configs.iter().map(set).collect())]);
     let altered: Result<(), _> = admin.incremental_alter_configs(&changes, false).await.into_values().collect();
     altered.map_err(|error| failed(format_args!("cannot set {} for the group {group}", keys.join(", ")), &error))?;

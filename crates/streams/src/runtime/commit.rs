@@ -78,7 +78,8 @@ impl Works {
             for output in work.task.outputs().iter() {
                 let Some((subtopology, input, topic)) = Works::local_reader(app, output.destination) else { continue };
                 let (key, value) = (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
-                let record = Record { offset: self.local_offset, timestamp: output.timestamp, key, value, headers: output.headers.to_vec() };
+                let record =
+                    Record { offset: self.local_offset, timestamp: output.timestamp, key, value, headers: output.headers.to_vec() };
                 self.local_offset += 1;
                 local.push((TaskId::new(subtopology, output.partition(partitions.get(topic).copied().unwrap_or(1))), input, record));
             }
@@ -126,7 +127,8 @@ impl Works {
         let (mut offsets, metadata) = (Offsets::new(), self.app.cluster.metadata());
         for work in ids.iter().filter_map(|id| self.all.get(id)) {
             // Offsets and checkpoints name their topics, which must still be the same.
-            let used = work.inputs.iter().map(|it| (&it.partition, it.topic_id)).chain(work.logs.iter().map(|it| (&it.partition, it.topic_id)));
+            let used =
+                work.inputs.iter().map(|it| (&it.partition, it.topic_id)).chain(work.logs.iter().map(|it| (&it.partition, it.topic_id)));
             for (partition, topic_id) in used {
                 if metadata.topic(&partition.topic).is_some_and(|topic| topic.id != topic_id) {
                     return Err(StreamsError::Unavailable(format!("the topic {} was deleted and created again", partition.topic)));
@@ -134,7 +136,11 @@ impl Works {
             }
             for offset in work.task.offsets() {
                 let partition = work.inputs.iter().find(|input| input.index == offset.input).map(|input| input.partition.clone());
-                offsets.extend(partition.zip(Some(OffsetAndMetadata { offset: offset.offset, leader_epoch: None, metadata: offset.metadata })));
+                offsets.extend(partition.zip(Some(OffsetAndMetadata {
+                    offset: offset.offset,
+                    leader_epoch: None,
+                    metadata: offset.metadata,
+                })));
             }
         }
         if let Some(writer) = &mut self.writer {
@@ -143,7 +149,8 @@ impl Works {
         let now_ms = self.app.clock.now_ms();
         for work in self.all.values_mut().filter(|work| ids.contains(&work.id)) {
             let sources = work.logs.iter().filter(|log| log.is_source);
-            let mut checkpoints: Vec<_> = sources.filter_map(|log| Some(log.checkpoint(offsets.get(&log.partition)?.offset, now_ms))).collect();
+            let mut checkpoints: Vec<_> =
+                sources.filter_map(|log| Some(log.checkpoint(offsets.get(&log.partition)?.offset, now_ms))).collect();
             for (store, delivery) in std::mem::take(&mut work.logged) {
                 // Without an offset the old checkpoint stays, and a restore only repeats some records.
                 let offset = delivery.wait().await.map_err(|error| failed("cannot write to a changelog", &error))?.offset;

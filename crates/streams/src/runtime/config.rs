@@ -11,9 +11,9 @@ use std::time::Duration;
 use ottla_client::consumer::OffsetReset;
 use ottla_client::internal::{is_property_of, properties};
 use ottla_client::{ClientConfig, ClientKind};
-use ottla_wire::internal::address::{Brackets, split_host_port};
 use ottla_wire::common::inert::line;
 use ottla_wire::common::suggest;
+use ottla_wire::internal::address::{Brackets, split_host_port};
 
 use super::directory::default_root;
 use super::status::Endpoint;
@@ -59,7 +59,10 @@ const FIXED: &[(&str, &str)] = &[
 
 /// Why properties of Java's Streams and clients are refused, and how their names begin.
 const REFUSED: &[(&str, &[&str])] = &[
-    ("the type of a topic chooses its bytes", &["default.key.serde", "default.value.serde", "default.list.", "window.size.ms", "windowed."]),
+    (
+        "the type of a topic chooses its bytes",
+        &["default.key.serde", "default.value.serde", "default.list.", "window.size.ms", "windowed."],
+    ),
     ("give a topic its timestamps with Topic::timestamps", &["default.timestamp.extractor"]),
     ("state is in redb, and statestore.memory.max.bytes limits its memory", &["rocksdb.", "default.dsl.store", "dsl.store."]),
     ("it derives from the application's id", &["group.id", "transactional.id"]),
@@ -248,7 +251,8 @@ impl Config {
 
         let isolation = if exactly_once { "read_committed" } else { "read_uncommitted" };
         let defaults = [("auto.offset.reset", "earliest"), ("fetch.max.wait.ms", "5000"), ("isolation.level", isolation)];
-        let consumer = |prefix, fixed: &[(&str, &str)]| clients.build(ClientKind::Consumer, given, &["consumer.", prefix], &defaults, fixed);
+        let consumer =
+            |prefix, fixed: &[(&str, &str)]| clients.build(ClientKind::Consumer, given, &["consumer.", prefix], &defaults, fixed);
         // The runtime finds every position itself, so the readers must never move one.
         let no_reset = ("auto.offset.reset", "none");
         let (input, global) = (consumer("main.consumer.", &[no_reset])?, consumer("global.consumer.", &[no_reset])?);
@@ -318,7 +322,8 @@ mod tests {
 
     #[test]
     fn a_longer_prefix_wins() {
-        let config = config("fetch.min.bytes=2\nconsumer.fetch.min.bytes=3\nrestore.consumer.fetch.min.bytes=4\nlinger.ms=7").expect("valid");
+        let config =
+            config("fetch.min.bytes=2\nconsumer.fetch.min.bytes=3\nrestore.consumer.fetch.min.bytes=4\nlinger.ms=7").expect("valid");
         assert_eq!([&config.input, &config.restore].map(|reader| reader.int("fetch.min.bytes")), [3, 4]);
         assert_eq!(config.producer.long("linger.ms"), 7);
     }

@@ -151,9 +151,11 @@ impl RunningStreams {
     /// Returns the sub-topology of a store, and its number of partitions.
     fn partitions(&self, store: &str) -> Result<(usize, usize), StreamsError> {
         let description = self.0.description();
-        let (_, subtopology) = description.store(store).ok_or_else(|| StreamsError::State(format!("the topology has no store {store:?}")))?;
+        let (_, subtopology) =
+            description.store(store).ok_or_else(|| StreamsError::State(format!("the topology has no store {store:?}")))?;
         let known = &self.0.status().partitions;
-        let counts: Option<Vec<usize>> = description.subtopologies[subtopology].inputs.iter().map(|it| known.get(&it.name).copied()).collect();
+        let counts: Option<Vec<usize>> =
+            description.subtopologies[subtopology].inputs.iter().map(|it| known.get(&it.name).copied()).collect();
         let count = counts.and_then(|counts| counts.into_iter().max()).filter(|count| *count > 0);
         Ok((subtopology, count.ok_or_else(|| StreamsError::Unavailable(format!("the store {store} has not been assigned yet")))?))
     }

@@ -20,13 +20,13 @@ use super::application::{Application, MemberStatus, Mode};
 use super::commit::Works;
 use super::fault::of_reader;
 use super::membership::{self, Seat, Tasks};
+use super::offsets;
 use super::opening::{self, Opening};
 use super::state::SYNC_INTERVAL;
 use super::status::{TaskId, TaskRole};
 use super::topology_change::{self, Offsets};
 use super::work::{Input, Work};
 use super::writer::Writer;
-use super::offsets;
 use crate::error::StreamsError;
 use crate::settings::Counters;
 
@@ -220,7 +220,9 @@ impl Member {
     fn next_turn(&self) -> Instant {
         let (now, now_ms) = (Instant::now(), self.app.clock.now_ms());
         let running = self.works.all.values().filter(|work| work.is_running() && (self.is_global || self.app.may_process()));
-        let waits = running.filter_map(|work| work.task.deadline()).map(|at| Duration::from_millis(at.saturating_sub(now_ms).max(1).unsigned_abs()));
+        let waits = running
+            .filter_map(|work| work.task.deadline())
+            .map(|at| Duration::from_millis(at.saturating_sub(now_ms).max(1).unsigned_abs()));
         let wait = waits.chain([self.chores_interval()]).min().unwrap_or_default();
         let commit = self.committed_at.filter(|_| self.works.need_commit()).map(|at| at + self.commit_interval());
         commit.into_iter().chain(Some(self.chores_at).filter(|at| *at > now)).fold(now + wait, Instant::min)
@@ -238,7 +240,8 @@ impl Member {
 
     async fn commit_if_due(&mut self) -> Result<bool, StreamsError> {
         let config = &self.app.config;
-        let is_full = self.works.all.values().map(|work| work.task.written_bytes()).sum::<usize>() > config.memory_bytes / 4 / config.threads;
+        let is_full =
+            self.works.all.values().map(|work| work.task.written_bytes()).sum::<usize>() > config.memory_bytes / 4 / config.threads;
         let is_due = self.works.need_commit() && (self.committed_at.is_none_or(|at| at.elapsed() >= self.commit_interval()) || is_full);
         if is_due {
             self.commit().await?;
@@ -290,7 +293,13 @@ impl Member {
                 self.works.writer = Some(Writer::start(&self.app, self.works.thread).await?);
             }
             let list = |ids: &std::collections::BTreeSet<TaskId>| ids.iter().map(TaskId::to_string).collect::<Vec<_>>().join(" ");
-            tracing::info!(application = self.app.id, thread = self.works.thread, active = list(&tasks.active), standby = list(&tasks.standby), "assigned");
+            tracing::info!(
+                application = self.app.id,
+                thread = self.works.thread,
+                active = list(&tasks.active),
+                standby = list(&tasks.standby),
+                "assigned"
+            );
             self.retarget(tasks);
         }
         Ok(true)
@@ -306,7 +315,8 @@ impl Member {
         let mut tasks = target.clone();
         [&mut tasks.active, &mut tasks.standby].into_iter().for_each(|ids| ids.retain(|id| !all.contains_key(id)));
         let are_new = self.works.seat.is_none() && self.target.is_some();
-        let opening = Opening { app: Arc::clone(app), seat: self.works.seat.clone(), is_global: self.is_global, tasks, memory_bytes, are_new };
+        let opening =
+            Opening { app: Arc::clone(app), seat: self.works.seat.clone(), is_global: self.is_global, tasks, memory_bytes, are_new };
         self.opening = Some(Job::start(&self.works.wake, opening.open()));
         (self.target, self.has_news) = (Some(target), true);
     }
@@ -384,7 +394,9 @@ impl Member {
     /// Acts on inputs that have been read as far as they went at the start.
     fn note_ends(&mut self, is_busy: bool) {
         let has_all = self.target.is_some() && self.opening.is_none();
-        if !has_all || !self.works.all.values().all(|work| work.role == TaskRole::Standby || work.is_running() && work.has_reached_first_ends()) {
+        if !has_all
+            || !self.works.all.values().all(|work| work.role == TaskRole::Standby || work.is_running() && work.has_reached_first_ends())
+        {
             return;
         }
         if self.is_global {

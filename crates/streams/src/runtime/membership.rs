@@ -24,9 +24,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::application::Application;
-use super::topology_change;
 use super::fault::failed;
 use super::status::TaskId;
+use super::topology_change;
 use crate::error::StreamsError;
 
 const MISSING_SOURCE_TOPICS: i8 = 1;
@@ -211,7 +211,8 @@ impl HeartbeatProtocol for Membership {
             request.rebalance_timeout_ms = i32::try_from(config.max_poll_interval.as_millis()).unwrap_or(i32::MAX);
             request.process_id = Some(self.app.directory.process_id.to_string());
             request.rack_id = config.input.string("client.rack").filter(|rack| !rack.trim().is_empty()).map(str::to_owned);
-            request.user_endpoint = config.server.as_ref().map(|it| Endpoint { host: it.host.clone(), port: it.port, ..Default::default() });
+            request.user_endpoint =
+                config.server.as_ref().map(|it| Endpoint { host: it.host.clone(), port: it.port, ..Default::default() });
             request.endpoint_information_epoch = -1;
         }
         request
@@ -333,7 +334,8 @@ impl Membership {
 
     /// Ends the application for a problem that does not go away by itself.
     fn heed_status(&mut self, response: &StreamsGroupHeartbeatResponse, interval: Duration) {
-        let Some(status) = response.status.iter().flatten().filter(|it| it.status_code != ASSIGNMENT_DELAYED).max_by_key(|it| it.status_code)
+        let Some(status) =
+            response.status.iter().flatten().filter(|it| it.status_code != ASSIGNMENT_DELAYED).max_by_key(|it| it.status_code)
         else {
             self.problem = None;
             return self.warned.clear();

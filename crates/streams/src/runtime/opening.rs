@@ -20,12 +20,12 @@ use ottla_client::{ErrorCode, TopicPartition};
 use super::application::{Application, Mode};
 use super::fault::failed;
 use super::membership::{Seat, Tasks};
+use super::offsets;
 use super::restore::{Log, logs_of};
 use super::state::TaskState;
 use super::status::{TaskId, TaskRole};
 use super::topology_change::{self, Offsets};
 use super::work::{Input, Work};
-use super::offsets;
 use crate::byte_store::ByteStore;
 use crate::description::Changelog;
 use crate::error::StreamsError;
@@ -111,7 +111,8 @@ impl Opening {
         if let Some(seat) = &self.seat {
             committed = offsets::committed(app, seat, &inputs).await?;
             if committed.len() < inputs.len() {
-                spare = topology_change::spare_offsets(app).await.map_err(|error| failed("cannot read the spare group's offsets", &error))?;
+                spare =
+                    topology_change::spare_offsets(app).await.map_err(|error| failed("cannot read the spare group's offsets", &error))?;
             }
         }
         let logs = works.iter().flat_map(|work| &work.logs).map(|log| log.partition.clone());
@@ -155,7 +156,11 @@ impl Opening {
 
     fn isolation(&self) -> IsolationLevel {
         let config = if self.is_global { &self.app.config.global } else { &self.app.config.input };
-        if config.string("isolation.level") == Some("read_committed") { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted }
+        if config.string("isolation.level") == Some("read_committed") {
+            IsolationLevel::ReadCommitted
+        } else {
+            IsolationLevel::ReadUncommitted
+        }
     }
 
     /// Returns a task with its state and its partitions, but without offsets.
@@ -226,7 +231,8 @@ impl Opening {
             own => own.copied().unwrap_or(app.config.offset_reset),
         };
         let problem = known.map(|it| format!("the committed offset {} of {partition} is outside its offsets {first} to {end}", it.offset));
-        let listed = async |spec| offsets::list(app, [(partition.clone(), spec)], self.isolation()).await.map(|it| offset_in(&it, partition));
+        let listed =
+            async |spec| offsets::list(app, [(partition.clone(), spec)], self.isolation()).await.map(|it| offset_in(&it, partition));
         let offset = match policy {
             OffsetReset::Earliest => first,
             OffsetReset::Latest if self.seat.is_none() => end,
@@ -259,7 +265,8 @@ impl Opening {
         let subtopology = &app.description().subtopologies[id.subtopology];
         let is_unlogged = |store: &usize| !subtopology.global && app.description().stores[*store].changelog == Changelog::None;
         if misfit.is_some() || subtopology.stores.iter().any(is_unlogged) {
-            misfit.inspect(|what| tracing::warn!(application = app.id, task = %id, "discarding the local state, which does not fit {what}"));
+            misfit
+                .inspect(|what| tracing::warn!(application = app.id, task = %id, "discarding the local state, which does not fit {what}"));
             state.clear()?;
             checkpoints.clear();
         }

@@ -65,7 +65,12 @@ impl StreamsPool {
 }
 
 impl Pool {
-    pub(super) async fn connect(properties: Properties, clients: ClientConfigs, name: &str, threads: usize) -> Result<Arc<Pool>, StreamsError> {
+    pub(super) async fn connect(
+        properties: Properties,
+        clients: ClientConfigs,
+        name: &str,
+        threads: usize,
+    ) -> Result<Arc<Pool>, StreamsError> {
         config::check_names(&properties, &mut Settings::default())?;
         let (admin, name) = (clients.build(ClientKind::Admin, &properties, &["admin."], &[], &[])?, name.to_owned());
         let threads = threads.max(1);

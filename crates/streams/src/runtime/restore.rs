@@ -58,7 +58,17 @@ pub(super) fn logs_of(description: &Description, id: TaskId) -> Vec<Log> {
             let partition = TopicPartition::new(topic, id.partition);
             let sorter = (!is_source && described.kind == StoreKind::KeyValue).then(Sorter::default);
             let name = partition.to_string();
-            logs.push(Log { name, partition, topic_id: Uuid::ZERO, stores: Vec::new(), is_source, position: 0, end: 0, sorter, ahead: None });
+            logs.push(Log {
+                name,
+                partition,
+                topic_id: Uuid::ZERO,
+                stores: Vec::new(),
+                is_source,
+                position: 0,
+                end: 0,
+                sorter,
+                ahead: None,
+            });
             logs.len() - 1
         });
         logs[at].stores.push(store);

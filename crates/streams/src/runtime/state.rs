@@ -60,9 +60,11 @@ pub(super) struct TaskState {
 impl TaskState {
     /// Opens the task's file, if there is one that can be read.
     pub(super) fn open(description: Arc<Description>, claim: Claim, memory_bytes: usize, is_kept: bool) -> Result<TaskState, StreamsError> {
-        let disk = Disk { file: None, checkpoints: Checkpoints::new(), memory_bytes, recent_bytes: 0, unsynced: 0, synced_at: Instant::now() };
+        let disk =
+            Disk { file: None, checkpoints: Checkpoints::new(), memory_bytes, recent_bytes: 0, unsynced: 0, synced_at: Instant::now() };
         let rows = RwLock::new(description.stores.iter().map(|_| Rows::default()).collect());
-        let state = TaskState { description, rows, disk: Mutex::new(disk), terms: AtomicU64::new(0), is_kept, path: claim.path(), _claim: claim };
+        let state =
+            TaskState { description, rows, disk: Mutex::new(disk), terms: AtomicU64::new(0), is_kept, path: claim.path(), _claim: claim };
         if !state.path.is_file() {
             return Ok(state);
         }
@@ -137,7 +139,11 @@ impl TaskState {
     }
 
     /// Adds committed writes, and the checkpoints that they lead to.
-    pub(super) fn apply(&self, all: Vec<StoreWrites>, checkpoints: impl IntoIterator<Item = (String, Checkpoint)>) -> Result<(), StreamsError> {
+    pub(super) fn apply(
+        &self,
+        all: Vec<StoreWrites>,
+        checkpoints: impl IntoIterator<Item = (String, Checkpoint)>,
+    ) -> Result<(), StreamsError> {
         let mut disk = self.disk();
         let mut rows = self.rows_mut();
         for StoreWrites { store, writes } in all {

@@ -9,7 +9,9 @@ use std::ops::Bound;
 use std::path::Path;
 
 use ottla_wire::common::uuid::Uuid;
-use redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction};
+use redb::{
+    Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction,
+};
 
 use super::sorter::Visit;
 

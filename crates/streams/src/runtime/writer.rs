@@ -88,7 +88,14 @@ impl Writer {
                 }
                 let topic = &self.topics[tag].1;
                 let Output { key, value, headers, timestamp, .. } = output;
-                let record = ProducerRecord { topic, partition: Some(output.partition(partitions)), timestamp: Some(timestamp), key, value, headers };
+                let record = ProducerRecord {
+                    topic,
+                    partition: Some(output.partition(partitions)),
+                    timestamp: Some(timestamp),
+                    key,
+                    value,
+                    headers,
+                };
                 if let Err(error) = self.producer.check_size(&record).and_then(|()| check_limit(&record, limit)) {
                     if !matches!(output.destination, Destination::Sink(_)) {
                         return Err(failed(format_args!("cannot write to {topic}"), &error));
@@ -181,7 +188,8 @@ impl Writer {
         if error.is(ErrorCode::MessageTooLarge) && self.app.config.producer.string("compression.type") == Some("none") {
             let key = ["max.message.bytes".to_owned()];
             let described = self.app.admin.describe_configs(&[ConfigResource::topic(topic)], Some(&key), false, false).await;
-            let limit = described.into_values().flatten().flatten().find(|entry| entry.name == key[0]).and_then(|it| it.value?.parse().ok());
+            let limit =
+                described.into_values().flatten().flatten().find(|entry| entry.name == key[0]).and_then(|it| it.value?.parse().ok());
             if limit.is_some_and(|limit| self.app.status().size_limits.insert(topic.to_owned(), limit) != Some(limit)) {
                 return Err(StreamsError::Unavailable(format!("{topic} has refused a record as too large")));
             }
