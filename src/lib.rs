@@ -129,6 +129,8 @@ pub use ottla_security as security;
 #[doc(inline)]
 pub use ottla_serdes as serdes;
 #[doc(inline)]
+pub use ottla_streams as streams;
+#[doc(inline)]
 pub use ottla_tools as tools;
 pub use ottla_wire::{common, protocol};
 

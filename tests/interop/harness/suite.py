@@ -58,6 +58,7 @@ class Options:
     rounds: int = 2
     first: str = "apache"
     kills: int = 3
+    seeds: int = 300
 
 
 def made_once(function: Function) -> Function:
@@ -84,6 +85,7 @@ class Suite:
         self.bin = os.path.abspath(options.bin)
         self.only, self.names = re.compile(options.only), options.names
         self.rounds, self.first, self.kills = options.rounds, options.first, options.kills
+        self.seeds = options.seeds
         self.cache = os.path.expanduser(os.environ.get("INTEROP_CACHE", "~/.cache/ottla-interop"))
         os.makedirs(self.cache, exist_ok=True)
         if options.work:

@@ -30,6 +30,10 @@ impl<K: Clone, V: Clone> Outlet<K, V> {
         Outlet(Arc::new(Operators { growing: Mutex::default(), complete: OnceLock::new() }))
     }
 
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     pub(crate) fn attach(&self, operator: impl Fn(&mut Cx, K, V) -> Flow + Send + Sync + 'static) {
         self.0.growing.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(operator));
     }

@@ -246,12 +246,14 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         (self.feed(yes, move |cx, key, value, out| if matches(&value) { out } else { &rest }.emit(cx, key, value)), no)
     }
 
-    /// The records of both streams. It keeps this stream's formats.
+    /// The records of both streams. It keeps this stream's formats. A stream that is merged with
+    /// itself gives each record once, as in Java.
     pub fn merge(&self, other: &Stream<K, V>) -> Stream<K, V> {
         let node = self.app.builder().node(&[self.node, other.node]);
         let merged = Stream { node, out: Outlet::new(), rekeyed: self.rekeyed || other.rekeyed, ..self.clone() };
         let pass = |cx: &mut Cx, key, value, out: &Outlet<K, V>| out.emit(cx, key, value);
-        other.feed(self.feed(merged, pass), pass)
+        let merged = self.feed(merged, pass);
+        if self.out.is(&other.out) { merged } else { other.feed(merged, pass) }
     }
 
     /// Changes each value by a future, with up to `limit` of them under way in each task. Results

@@ -1,0 +1,53 @@
+//! Topologies on the test driver, through the public API alone.
+
+mod batch;
+mod failures;
+mod faults;
+mod operators;
+mod reports;
+
+use ottla_streams::prelude::*;
+
+const IN: Topic<String, i64> = Topic::new("in");
+const OTHER: Topic<String, i64> = Topic::new("other");
+const OUT: Topic<String, i64> = Topic::new("out");
+const TEXTS: Topic<String, String> = Topic::new("texts");
+const WINDOWS: Topic<Windowed<String>, i64> = Topic::new("windows");
+
+fn as_java(topology: impl FnOnce(&Topology)) -> TestDriver {
+    TestDriver::new(topology).property("emit.final.compat", "true")
+}
+
+/// Sends records that are written as `key@timestamp`, each with the value 1.
+fn send_all(test: &mut TestDriver, records: &str) {
+    for (key, timestamp) in records.split(' ').filter_map(|record| record.split_once('@')) {
+        test.send_at(IN, key, 1, timestamp.parse().unwrap());
+    }
+}
+
+/// The new records of `WINDOWS`, as `key[start,end]=value`.
+fn windows(test: &mut TestDriver) -> String {
+    let show = |(window, value, _): (Windowed<String>, Option<i64>, i64)| {
+        format!("{}[{},{}]={}", window.key, window.start, window.end, value.map_or("-".into(), |value| value.to_string()))
+    };
+    test.read(WINDOWS).into_iter().map(show).collect::<Vec<_>>().join(" ")
+}
+
+/// The new records of a topic, as `key=value`.
+fn rows<V: ottla_streams::Data + ToString>(test: &mut TestDriver, topic: Topic<String, V>) -> String {
+    let show = |(key, value, _): (String, Option<V>, i64)| format!("{key}={}", value.map_or("-".into(), |value| value.to_string()));
+    test.read(topic).into_iter().map(show).collect::<Vec<_>>().join(" ")
+}
+
+fn pair(left: Option<&i64>, right: Option<&i64>) -> String {
+    [left, right].map(|side| side.map_or("null".into(), i64::to_string)).join("+")
+}
+
+/// Windows of 10 ms with 5 ms of grace.
+fn tens() -> ottla_streams::TimeWindows {
+    Tumbling::of(10.millis()).grace(5.millis())
+}
+
+fn final_counts(app: &Topology) {
+    app.stream(IN).group_by_key().window(tens()).count("counts").when_closed().to(WINDOWS);
+}
