@@ -1,1 +1,45 @@
-//! The server of ottla's SQL.
+//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//!
+//! The server of ottla's SQL, with ksqlDB's REST interface.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `server`, `config`, `headless` | the start and the end, and the properties |
+//! | `rest`, `health`, `refusal`, `session` | routes, errors, and what a request sets |
+//! | `statements`, `describe`, `connectors`, `assertions`, `termination` | what `/ksql` does |
+//! | `select`, `pull`, `push`, `print`, `answer`, `json`, `inserts` | rows out and in |
+//! | `node`, `commands`, `ledger` | what requests share, the command topic, and what follows from it |
+//! | `persistent`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
+//!
+//! Invariant: only the reader of the command topic changes streams, tables and queries, so all servers of a service agree.
+
+mod answer;
+mod assertions;
+mod commands;
+mod config;
+mod connectors;
+mod describe;
+mod headless;
+mod health;
+mod inserts;
+mod json;
+mod kafka;
+mod ledger;
+mod leftovers;
+mod node;
+mod persistent;
+mod print;
+mod processing_log;
+mod pull;
+mod push;
+mod refusal;
+mod rest;
+mod select;
+mod server;
+mod session;
+mod statements;
+mod termination;
+mod transients;
+
+pub use config::{DEFAULT_PORT, JAVA_OPTIONS, VARIABLES};
+pub use server::{COMPANION, Server, StartError};

@@ -29,6 +29,11 @@ impl HttpRegistry {
         Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new() })
     }
 
+    /// Returns the asynchronous client that this registry calls.
+    pub fn client(&self) -> &Registry {
+        &self.registry
+    }
+
     pub fn from_url(url: &str) -> Result<HttpRegistry, RegistryError> {
         HttpRegistry::new([(URL.to_owned(), url.to_owned())].into())
     }

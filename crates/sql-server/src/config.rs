@@ -1,0 +1,288 @@
+//! The properties of a server, under ksqlDB's keys. Each does what it says, or is refused by name.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hyper::Uri;
+use hyper::header::HeaderValue;
+use ottla_security::internal::read_text;
+use ottla_security::tls::ClientTls;
+use ottla_service::http_server::{Limits, Options};
+use ottla_service::logins::Users;
+use ottla_service::rest_config::access;
+use ottla_service::rest_config::keys::Keys;
+use ottla_service::rest_config::listeners::{self, Endpoint};
+use ottla_sql::{Properties, default_properties};
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::{config_providers, inert, properties, suggest, topic_name};
+
+pub const DEFAULT_PORT: u16 = 8088;
+/// How the variables begin that set properties in a container.
+pub const VARIABLES: &str = "KSQL_";
+/// The variable in which ksqlDB's scripts take the options for Java.
+pub const JAVA_OPTIONS: &str = "KSQL_OPTS";
+
+pub(crate) const STREAMS: &str = "ksql.streams.";
+pub(crate) const REGISTRY: &str = "ksql.schema.registry.";
+pub(crate) const CONNECT_URL: &str = "ksql.connect.url";
+pub(crate) const CONNECT_USER: &str = "ksql.connect.basic.auth.user.info";
+pub(crate) const PUSH_LIMIT: &str = "ksql.max.concurrent.push.queries";
+pub(crate) const PULL_LIMIT: &str = "ksql.query.pull.max.concurrent.requests";
+
+const HIDDEN_TOPICS: &str = "_confluent.*,__confluent.*,_schemas,__consumer_offsets,__transaction_state,__share_group_state,\
+                             connect-configs,connect-offsets,connect-status,connect-statuses";
+
+/// Keys of common files for parts of ksqlDB that this server has always, or has no use for. They only earn a warning.
+const WITHOUT_EFFECT: [&str; 12] = [
+    "confluent.support.metrics.enable",
+    "heap.opts",
+    "jmx.opts",
+    "ksql.heartbeat.enable",
+    "ksql.lag.reporting.enable",
+    "ksql.query.pull.metrics.enabled",
+    "ksql.server.ui.enabled",
+    "ksql.udf.collect.metrics",
+    "ksql.udf.enable.security.manager",
+    "ksql.udfs.enabled",
+    "log4j.opts",
+    "opts",
+];
+
+/// What the server obeys while it runs.
+pub(crate) struct Config {
+    pub(crate) service_id: String,
+    /// As they were given, for `SHOW PROPERTIES`.
+    pub(crate) given: Properties,
+    pub(crate) engine: Properties,
+    /// Of Streams and its clients, without prefix.
+    pub(crate) streams: Properties,
+    pub(crate) registry: Properties,
+    pub(crate) connect: Option<Connect>,
+    pub(crate) processing_log: ProcessingLogConfig,
+    pub(crate) queries_file: Option<String>,
+    pub(crate) command_replicas: i16,
+    pub(crate) command_configs: Properties,
+    pub(crate) command_timeout: Duration,
+    pub(crate) insert_timeout: Duration,
+    pub(crate) assert_timeout: Duration,
+    pub(crate) forward_timeout: Duration,
+    pub(crate) first_retry: Duration,
+    pub(crate) longest_retry: Duration,
+    pub(crate) kept_errors: usize,
+    pub(crate) push_limit: usize,
+    pub(crate) pull_limit: usize,
+    pub(crate) substitutes_variables: bool,
+    pub(crate) denied_overrides: Vec<String>,
+    hidden_topics: Vec<Pattern>,
+}
+
+pub(crate) struct Connect {
+    /// Without a slash at the end.
+    pub(crate) url: String,
+    pub(crate) authorization: Option<HeaderValue>,
+    pub(crate) tls: Option<Arc<ClientTls>>,
+    pub(crate) timeout: Duration,
+}
+
+pub(crate) struct ProcessingLogConfig {
+    /// `None` if incidents only go to the server's log.
+    pub(crate) topic: Option<String>,
+    /// The partitions and replicas of the topic, if the server creates it.
+    pub(crate) creation: Option<(i32, i16)>,
+    /// The stream that a new service gets.
+    pub(crate) stream: Option<String>,
+    pub(crate) includes_rows: bool,
+}
+
+/// What only the start needs.
+pub(crate) struct Ports {
+    pub(crate) listeners: Vec<Endpoint>,
+    pub(crate) options: Options,
+    pub(crate) advertised: Option<Uri>,
+    pub(crate) host_name: Option<String>,
+}
+
+impl Config {
+    /// `users` may log in if the properties name no others.
+    pub(crate) fn read(mut given: Properties, users: Option<Users>, warnings: &mut Vec<String>) -> anyhow::Result<(Config, Ports)> {
+        let shown = given.clone();
+        warnings.extend(config_providers::resolve_strictly(&mut given, |_| true)?);
+        given.retain(|key, _| !key.starts_with("config.providers"));
+        let keys = &mut Keys(given);
+        let service_id = keys.0.get("ksql.service.id").map_or("default_", |id| id.trim()).to_owned();
+        topic_name::validate(&format!("{service_id}_command_topic")).map_err(|problem| anyhow!("ksql.service.id: {problem}"))?;
+        let shared_tls: Properties =
+            keys.0.iter().filter(|(key, _)| is_client_tls(key)).map(|(key, value)| (key.clone(), value.clone())).collect();
+        let protocol = [&format!("{STREAMS}security.protocol"), "security.protocol"].iter().find_map(|key| keys.0.get(*key));
+        let brokers_have_tls = protocol.is_some_and(|protocol| protocol.to_ascii_uppercase().contains("SSL"));
+        let ports = ports(keys, users, brokers_have_tls, warnings)?;
+        let hidden = keys.list("ksql.hidden.topics").unwrap_or_else(|| HIDDEN_TOPICS.split(',').map(str::to_owned).collect());
+        let mut config = Config {
+            given: shown,
+            registry: prefixed(REGISTRY, keys.take(&|key| key.strip_prefix(REGISTRY))),
+            connect: connect(keys)?,
+            processing_log: processing_log(keys, &service_id)?,
+            queries_file: keys.text("ksql.queries.file"),
+            command_replicas: keys.number("ksql.internal.topic.replicas")?.unwrap_or(3),
+            command_configs: keys.take(&|key| key.strip_prefix("ksql.internal.topic.").filter(|key| *key == "min.insync.replicas")),
+            command_timeout: keys.millis("ksql.server.command.response.timeout.ms", 15_000)?,
+            insert_timeout: keys.millis("ksql.insert.into.values.timeout.ms", 10_000)?,
+            assert_timeout: keys.millis("ksql.assert.topic.default.timeout.ms", 1_000)?,
+            forward_timeout: keys.millis("ksql.query.pull.forwarding.timeout.ms", 20_000)?,
+            first_retry: keys.millis("ksql.query.retry.backoff.initial.ms", 1_000)?,
+            longest_retry: keys.millis("ksql.query.retry.backoff.max.ms", 60_000)?,
+            kept_errors: keys.number("ksql.query.error.max.queue.size")?.unwrap_or(10),
+            push_limit: keys.number(PUSH_LIMIT)?.unwrap_or(100),
+            pull_limit: keys.number(PULL_LIMIT)?.unwrap_or(256),
+            substitutes_variables: keys.boolean("ksql.variable.substitution.enable")?.unwrap_or(true),
+            denied_overrides: keys.list("ksql.properties.overrides.denylist").unwrap_or_default(),
+            hidden_topics: hidden.iter().map(|it| Pattern::whole(it)).collect::<Result<_, _>>().context("ksql.hidden.topics")?,
+            engine: keys.take(&|key| is_of_engine(key).then_some(key)),
+            streams: if brokers_have_tls { shared_tls } else { Properties::new() },
+            service_id,
+        };
+        let idle = keys.take(&|key| WITHOUT_EFFECT.contains(&key).then_some(key));
+        if !idle.is_empty() {
+            warnings.push(format!("these properties have no effect: {}", idle.into_keys().collect::<Vec<_>>().join(", ")));
+        }
+        let own = keys.take(&|key| key.strip_prefix(STREAMS));
+        config.streams.extend(keys.take(&|key| (!key.starts_with("ksql.")).then_some(key)).into_iter().chain(own));
+        config.streams.retain(|_, value| !value.trim().is_empty());
+        config.streams.entry("bootstrap.servers".to_owned()).or_insert_with(|| "localhost:9092".to_owned());
+        if let Some(key) = ["application.id", "application.server"].iter().find(|key| config.streams.contains_key(**key)) {
+            bail!("{key} is not supported: the server derives it from ksql.service.id and ksql.advertised.listener");
+        }
+        if let Some((key, _)) = keys.0.iter().find(|(_, value)| !value.trim().is_empty()) {
+            let hint = suggest::closest(key, default_properties().into_iter().map(|(name, _)| name));
+            bail!("{} is not supported; {}", inert::line(key), hint.map_or("remove it".to_owned(), |near| format!("did you mean {near}?")));
+        }
+        config.engine.extend(prefixed(STREAMS, config.streams.clone()));
+        Ok((config, ports))
+    }
+
+    pub(crate) fn command_topic(&self) -> String {
+        format!("_confluent-ksql-{}_command_topic", self.service_id)
+    }
+
+    /// How the groups and internal topics of this service's persistent queries begin.
+    pub(crate) fn query_prefix(&self) -> String {
+        let kind = self.engine.get("ksql.persistent.prefix").map_or("query_", |prefix| prefix.trim());
+        format!("_confluent-ksql-{}{kind}", self.service_id)
+    }
+
+    pub(crate) fn hides(&self, topic: &str) -> bool {
+        self.hidden_topics.iter().any(|pattern| pattern.is_match(topic).unwrap_or(false))
+    }
+}
+
+pub(crate) fn prefixed(prefix: &str, properties: Properties) -> Properties {
+    properties.into_iter().map(|(key, value)| (format!("{prefix}{key}"), value)).collect()
+}
+
+fn is_of_engine(key: &str) -> bool {
+    key.starts_with("ksql.functions.") || default_properties().iter().any(|(name, _)| *name == key)
+}
+
+/// As in ksqlDB, the listeners and the clients of the brokers share such a key.
+fn is_client_tls(key: &str) -> bool {
+    key.starts_with("ssl.") && !key.starts_with("ssl.client.auth")
+}
+
+fn ports(keys: &mut Keys, users: Option<Users>, brokers_have_tls: bool, warnings: &mut Vec<String>) -> anyhow::Result<Ports> {
+    if brokers_have_tls && !keys.0.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https:")) {
+        keys.0.retain(|key, _| !is_client_tls(key));
+    }
+    const ADVERTISED: &str = "ksql.advertised.listener";
+    let advertised = keys.text(ADVERTISED).map(|text| {
+        let is_whole = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.port_u16().is_some() && !text.contains('@');
+        text.parse().ok().filter(is_whole).with_context(|| format!("{ADVERTISED} must be a URL such as http://sql-1:{DEFAULT_PORT}"))
+    });
+    let read_timeout = keys.number("ksql.idle.connection.timeout.seconds")?.map_or(Limits::default().read_timeout, Duration::from_secs);
+    Ok(Ports {
+        listeners: listeners::read(keys, "localhost", DEFAULT_PORT, warnings)?,
+        options: Options {
+            logins: access::logins(keys, users, "ksql", JAVA_OPTIONS)?,
+            cors: access::cors(keys)?,
+            limits: Limits { read_timeout, ..Limits::default() },
+        },
+        advertised: advertised.transpose()?,
+        host_name: keys.text("host.name"),
+    })
+}
+
+fn connect(keys: &mut Keys) -> anyhow::Result<Option<Connect>> {
+    const SOURCE: &str = "ksql.connect.basic.auth.credentials.source";
+    const FILE: &str = "ksql.connect.basic.auth.credentials.file";
+    let url = if keys.0.contains_key(CONNECT_URL) { keys.text(CONNECT_URL) } else { Some("http://localhost:8083".to_owned()) };
+    let user = match keys.text(SOURCE).map(|source| source.to_ascii_uppercase()).as_deref() {
+        None | Some("NONE") => keys.text(CONNECT_USER),
+        Some("FILE") => {
+            let file = keys.text(FILE).with_context(|| format!("{SOURCE} is FILE, but {FILE} names none"))?;
+            let entries = properties::parse(&read_text(Path::new(&file)).map_err(anyhow::Error::msg)?)?;
+            let both = entries.get("username").zip(entries.get("password"));
+            Some(both.map(|(user, password)| format!("{user}:{password}")).with_context(|| format!("{file} needs username and password"))?)
+        }
+        Some(other) => bail!("{SOURCE} is {other:?}; it takes NONE or FILE"),
+    };
+    let tls = keys.take(&|key| key.strip_prefix("ksql.connect.").filter(|key| key.starts_with("ssl.")));
+    let tls = (!tls.is_empty()).then(|| ClientTls::new(&tls.into_iter().collect())).transpose().context("in ksql.connect.ssl.*")?;
+    let timeout = keys.millis("ksql.connect.request.timeout.ms", 30_000)?;
+    let Some(url) = url else { return Ok(None) };
+    if url.contains('@') || !url.parse().is_ok_and(|url: Uri| matches!(url.scheme_str(), Some("http" | "https"))) {
+        bail!("{CONNECT_URL} must be a URL such as http://localhost:8083; a login belongs in {CONNECT_USER}");
+    }
+    let authorization = user.map(|user| HeaderValue::try_from(format!("Basic {}", STANDARD.encode(user)))).transpose()?;
+    Ok(Some(Connect { url: url.trim_end_matches('/').to_owned(), authorization, tls: tls.map(Arc::new), timeout }))
+}
+
+fn processing_log(keys: &mut Keys, service_id: &str) -> anyhow::Result<ProcessingLogConfig> {
+    let key = |name: &str| format!("ksql.logging.processing.{name}");
+    let size = (keys.number(&key("topic.partitions"))?.unwrap_or(1), keys.number(&key("topic.replication.factor"))?.unwrap_or(1));
+    let creation = keys.boolean(&key("topic.auto.create"))?.unwrap_or(false).then_some(size);
+    let stream = keys.text(&key("stream.name")).unwrap_or_else(|| "KSQL_PROCESSING_LOG".to_owned());
+    let stream = keys.boolean(&key("stream.auto.create"))?.unwrap_or(false).then_some(stream);
+    let usual = (creation.is_some() || stream.is_some()).then(|| format!("{service_id}ksql_processing_log"));
+    let topic = keys.text(&key("topic.name")).or(usual);
+    Ok(ProcessingLogConfig { topic, creation, stream, includes_rows: keys.boolean(&key("rows.include"))?.unwrap_or(false) })
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_wire::common::errors::one_line;
+
+    use super::*;
+
+    fn read(text: &str) -> Result<(Config, Ports), String> {
+        Config::read(properties::parse(text).unwrap(), None, &mut Vec::new()).map_err(|error| one_line(&error))
+    }
+
+    #[test]
+    fn a_server_stays_on_localhost_unless_it_is_told() {
+        assert_eq!(read("").unwrap().1.listeners[0].url(), "http://localhost:8088");
+    }
+
+    #[test]
+    fn a_key_with_the_prefix_of_streams_wins_and_tls_reaches_the_brokers() {
+        let (config, _) = read("security.protocol=SSL\nssl.truststore.location=a\nlinger.ms=1\nksql.streams.linger.ms=2").unwrap();
+        assert_eq!((&*config.streams["linger.ms"], &*config.streams["ssl.truststore.location"]), ("2", "a"));
+    }
+
+    #[test]
+    fn what_is_not_obeyed_is_refused_by_name() {
+        for (text, named) in [
+            ("ksql.extension.dir=/a", "ksql.extension.dir"),
+            ("ksql.service.ID=a", "did you mean ksql.service.id?"),
+            ("ksql.service.id=a b", "ksql.service.id"),
+            ("ksql.advertised.listener=a:1", "ksql.advertised.listener"),
+            ("ksql.connect.url=http://ann:hunter2@a:1", CONNECT_USER),
+            ("authentication.method=BASIC", "authentication.password.file"),
+        ] {
+            let error = read(text).err().expect(text);
+            assert!(error.contains(named) && !error.contains("hunter2"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! The statements about connectors, which Connect's REST API carries out.
+
+use bytes::Bytes;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use hyper::{Method, Request, StatusCode};
+use ottla_service::http_client::{HttpClient, Limits};
+use ottla_sql_language::ast::{ConnectorKind, Properties};
+use ottla_sql_language::{literal_text, names_a_secret};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Map, Value, json};
+
+use crate::config::{CONNECT_URL, Connect};
+use crate::refusal::{BAD_STATEMENT, Refusal, Result, SERVER_ERROR};
+
+pub(crate) struct Connectors(Option<(Connect, HttpClient)>);
+
+fn path(name: &str, below: &str) -> String {
+    format!("/connectors/{}{below}", utf8_percent_encode(name, NON_ALPHANUMERIC))
+}
+
+fn kind_name(kind: ConnectorKind) -> &'static str {
+    if kind == ConnectorKind::Source { "source" } else { "sink" }
+}
+
+pub(crate) fn warning(message: String) -> Value {
+    json!({ "@type": "warning_entity", "message": message })
+}
+
+impl Connectors {
+    pub(crate) fn new(connect: Option<Connect>) -> Connectors {
+        Connectors(connect.map(|connect| {
+            let client = HttpClient::new(connect.tls.clone(), Limits { response_timeout: connect.timeout, ..Default::default() });
+            (connect, client)
+        }))
+    }
+
+    /// The body of the response, or `None` for the status 404. `doing` begins the message of an error.
+    async fn call(&self, method: Method, path: &str, body: Option<Value>, doing: &str) -> Result<Option<Value>> {
+        let Some((connect, client)) = &self.0 else {
+            return Err(Refusal::new(
+                BAD_STATEMENT,
+                format!("{doing}: this server knows no Connect. Add `--with connect`, or set {CONNECT_URL}."),
+            ));
+        };
+        let failed =
+            |error: &dyn std::fmt::Display| Refusal::new(SERVER_ERROR, format!("{doing}: {}: {error}. Check {CONNECT_URL}.", connect.url));
+        let request = Request::builder().method(method).uri(format!("{}{path}", connect.url));
+        let request = request.header(ACCEPT, "application/json").header(CONTENT_TYPE, "application/json");
+        let mut request = request.body(body.map_or_else(Bytes::new, |body| body.to_string().into())).map_err(|error| failed(&error))?;
+        request.headers_mut().extend(connect.authorization.clone().map(|value| (AUTHORIZATION, value)));
+        let response = client.send(request).await.map_err(|error| failed(&error))?;
+        let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        match response.status() {
+            StatusCode::NO_CONTENT => Ok(Some(body)),
+            status if status.is_success() && !body.is_null() => Ok(Some(body)),
+            StatusCode::NOT_FOUND if body["message"].is_string() => Ok(None),
+            status @ (StatusCode::BAD_REQUEST | StatusCode::CONFLICT) => {
+                Err(Refusal::of_status(status, format!("{doing}: {}", body["message"].as_str().unwrap_or(status.as_str()))))
+            }
+            status => Err(failed(&format!("it answers {status}: {}", body["message"].as_str().unwrap_or("this is not Connect's JSON")))),
+        }
+    }
+
+    async fn get(&self, path: &str, doing: &str) -> Result<Value> {
+        self.call(Method::GET, path, None, doing).await?.ok_or_else(|| Refusal::new(BAD_STATEMENT, format!("{doing}: it does not exist.")))
+    }
+
+    pub(crate) async fn create(&self, kind: ConnectorKind, name: &str, config: &Properties, if_not_exists: bool) -> Result<Value> {
+        const DOING: &str = "Failed to create connector";
+        if self.call(Method::GET, &path(name, ""), None, DOING).await?.is_some() {
+            let message = format!("Connector {name} already exists");
+            return if if_not_exists { Ok(warning(message)) } else { Err(Refusal::of_status(StatusCode::CONFLICT, message)) };
+        }
+        let given = config.0.iter().filter(|entry| !entry.value.is_null());
+        let config: Map<_, _> = given.map(|entry| (entry.name.clone(), literal_text(&entry.value).into())).collect();
+        let class = config.get("connector.class").and_then(Value::as_str).unwrap_or_default();
+        let plugins = self.get("/connector-plugins", DOING).await?;
+        let plugin = plugins.as_array().into_iter().flatten().find(|plugin| plugin["class"] == class);
+        if let Some(actual) = plugin.and_then(|plugin| plugin["type"].as_str()).filter(|actual| *actual != kind_name(kind)) {
+            return Err(Refusal::new(
+                BAD_STATEMENT,
+                format!("{class} is a {actual} connector. Write CREATE {} CONNECTOR.", actual.to_uppercase()),
+            ));
+        }
+        let created = self.call(Method::POST, "/connectors", Some(json!({ "name": name, "config": config })), DOING).await?;
+        let mut info = created.ok_or_else(|| Refusal::new(SERVER_ERROR, format!("{DOING}: Connect answers 404.")))?;
+        let config = info.get_mut("config").and_then(Value::as_object_mut).into_iter().flatten();
+        // The URL of a database often holds its password.
+        config
+            .filter(|(key, _)| names_a_secret(key) || key.ends_with("url") || key.ends_with("uri"))
+            .for_each(|(_, value)| *value = "[hidden]".into());
+        Ok(json!({ "@type": "connector_info", "info": info }))
+    }
+
+    pub(crate) async fn drop(&self, name: &str, if_exists: bool) -> Result<Value> {
+        match self.call(Method::DELETE, &path(name, ""), None, "Failed to drop connector").await? {
+            Some(_) => Ok(json!({ "@type": "drop_connector", "connectorName": name })),
+            None if if_exists => Ok(warning(format!("Connector '{name}' does not exist."))),
+            None => Err(Refusal::new(BAD_STATEMENT, format!("Failed to drop connector: Connector {name} not found"))),
+        }
+    }
+
+    pub(crate) async fn list(&self, kind: Option<ConnectorKind>) -> Result<Value> {
+        let all = self.get("/connectors?expand=info&expand=status", "Failed to list connectors").await?;
+        let wanted = all.as_object().into_iter().flatten().filter(|(_, it)| kind.is_none_or(|kind| it["info"]["type"] == kind_name(kind)));
+        let listed = wanted.map(|(name, it)| {
+            json!({ "name": name, "type": it["info"]["type"], "className": it["info"]["config"]["connector.class"], "state": state(&it["status"]) })
+        });
+        Ok(json!({ "@type": "connector_list", "connectors": listed.collect::<Vec<_>>() }))
+    }
+
+    pub(crate) async fn plugins(&self) -> Result<Value> {
+        let all = self.get("/connector-plugins", "Failed to list connector plugins").await?;
+        let listed = all
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|it| json!({ "className": it["class"], "type": it["type"], "version": it["version"] }));
+        Ok(json!({ "@type": "connector_plugins_list", "connectorsPlugins": listed.collect::<Vec<_>>() }))
+    }
+
+    /// The entity without its `sources`.
+    pub(crate) async fn describe(&self, name: &str) -> Result<Value> {
+        let doing = format!("Failed to query the connector {name}");
+        let (status, info) = (self.get(&path(name, "/status"), &doing).await?, self.get(&path(name, ""), &doing).await?);
+        // A worker may have turned off the tracking of topics.
+        let topics =
+            self.get(&path(name, "/topics"), &doing).await.unwrap_or_default()[name]["topics"].as_array().cloned().unwrap_or_default();
+        Ok(
+            json!({ "@type": "connector_description", "connectorClass": info["config"]["connector.class"], "status": status, "topics": topics }),
+        )
+    }
+}
+
+/// Such as `RUNNING (1/2 tasks RUNNING)`.
+fn state(status: &Value) -> String {
+    let tasks = status["tasks"].as_array().map_or(&[][..], Vec::as_slice);
+    let running = tasks.iter().filter(|task| task["state"] == "RUNNING").count();
+    let state = status["connector"]["state"].as_str().unwrap_or("UNKNOWN");
+    let state = if state == "RUNNING" && running == 0 && !tasks.is_empty() { "WARNING" } else { state };
+    format!("{state} ({running}/{} tasks RUNNING)", tasks.len())
+}

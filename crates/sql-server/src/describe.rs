@@ -1,0 +1,324 @@
+//! What SHOW, DESCRIBE and EXPLAIN answer. Each function returns an entity without `statementText`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_client::admin::{ListGroupsFilter, OffsetSpec};
+use ottla_sql::{Engine, Explanation, PersistentQuery, Properties, Source, default_properties};
+use ottla_sql_functions::{Function, FunctionKind, function, functions, timestamp_text};
+use ottla_sql_language::ast::{Identifier, Listing, SourceKind};
+use ottla_sql_language::{SqlError, names_a_secret};
+use ottla_streams::{Counters, StreamsError};
+use serde_json::{Map, Value, json};
+
+use crate::config::STREAMS;
+use crate::json::{fields, schema_info};
+use crate::kafka::partitions_of;
+use crate::node::Node;
+use crate::persistent::Seen;
+use crate::refusal::{Refusal, Result, SERVER_ERROR};
+use crate::session::Session;
+use crate::transients::Transient;
+
+fn failed(error: impl std::fmt::Display) -> Refusal {
+    Refusal::new(SERVER_ERROR, format!("Failed to ask the brokers: {error}"))
+}
+
+fn refuse<T>(name: &Identifier, message: String) -> Result<T> {
+    Err(SqlError::new(message).at(name.place).into())
+}
+
+pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Result<Value> {
+    let engine = &node.view().engine;
+    Ok(match listing {
+        Listing::Properties => properties(node, &session.properties),
+        Listing::Topics { all, extended } => topics(node, all, extended).await?,
+        Listing::Sources { kind, extended: true } => all_sources(node, kind, true).await,
+        Listing::Sources { kind, extended: false } => {
+            let info = |source: &Arc<Source>| {
+                json!({
+                    "type": kind.keyword(), "name": &*source.name, "topic": source.topic, "keyFormat": source.key_format.format.name(),
+                    "valueFormat": source.value_format.format.name(), "isWindowed": source.window.is_some(),
+                })
+            };
+            let name = if kind == SourceKind::Stream { "streams" } else { "tables" };
+            json!({ "@type": name, name: engine.sources().filter(|source| source.kind == kind).map(info).collect::<Value>() })
+        }
+        Listing::Queries { extended: false } => {
+            let push = node.transients.running().into_iter().map(|it| summary(&it.id, &it.text, None, "RUNNING", "PUSH"));
+            json!({ "@type": "queries", "queries": engine.queries().map(|query| running_query(node, query)).chain(push).collect::<Value>() })
+        }
+        Listing::Queries { extended: true } => {
+            let push = node.transients.running().into_iter().filter_map(|transient| push_query(node, &transient));
+            json!({ "@type": "query_descriptions", "queryDescriptions": engine.queries().map(|it| persistent_query(node, it)).chain(push).collect::<Value>() })
+        }
+        Listing::Functions => {
+            let info = |function: &Function| json!({ "name": function.name, "type": kind_of(function), "category": function.category });
+            json!({ "@type": "function_names", "functions": functions().iter().map(|function| info(function)).collect::<Value>() })
+        }
+        Listing::Connectors(kind) => node.connectors.list(kind).await?,
+        Listing::ConnectorPlugins => node.connectors.plugins().await?,
+        Listing::Types => {
+            json!({ "@type": "type_list", "types": engine.types().map(|(name, it)| (name.to_string(), schema_info(it))).collect::<Map<_, _>>() })
+        }
+        Listing::Variables => {
+            json!({ "@type": "variables", "variables": session.variables.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect::<Value>() })
+        }
+    })
+}
+
+fn properties(node: &Node, overrides: &Properties) -> Value {
+    let long = |name: &str| if name.starts_with("ksql.") { name.to_owned() } else { format!("{STREAMS}{name}") };
+    let mut all: BTreeMap<_, _> = default_properties().into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    let defaults: Vec<_> =
+        all.keys().filter(|name| !node.config.given.contains_key(*name) && !overrides.contains_key(*name)).cloned().collect();
+    let given = node
+        .config
+        .given
+        .iter()
+        .map(|(name, value)| (if node.config.streams.contains_key(name) { long(name) } else { name.clone() }, value));
+    all.extend(given.chain(overrides.iter().map(|(name, value)| (long(name), value))).map(|(name, value)| (name, Some(value.as_str()))));
+    let property = |(name, value): (&String, &Option<&str>)| {
+        let is_secret = names_a_secret(name) || name.ends_with("command") || value.is_some_and(|value| value.contains('@'));
+        json!({ "name": name, "scope": "KSQL", "value": value.map(|value| if is_secret { "[hidden]" } else { value }), "editable": false, "level": null })
+    };
+    let overwritten: Value = overrides.keys().map(|name| long(name)).collect();
+    json!({ "@type": "properties", "properties": all.iter().map(property).collect::<Value>(), "overwrittenProperties": overwritten, "defaultProperties": defaults })
+}
+
+async fn topics(node: &Node, all: bool, extended: bool) -> Result<Value> {
+    let admin = &node.kafka.admin;
+    let listed = admin.list_topics().await.map_err(failed)?.into_iter();
+    let names: Vec<_> =
+        listed.filter(|topic| all || !(topic.is_internal || node.config.hides(&topic.name))).map(|topic| topic.name).collect();
+    let readers = if extended { readers(node).await? } else { BTreeMap::new() };
+    let info = |topic: ottla_client::admin::TopicDescription| {
+        let mut info = json!({ "name": topic.name, "replicaInfo": topic.partitions.iter().map(|it| it.replicas.len()).collect::<Value>() });
+        if extended {
+            let groups = readers.get(&topic.name);
+            info["consumerCount"] = groups.map_or(0, |groups| groups.values().sum::<usize>()).into();
+            info["consumerGroupCount"] = groups.map_or(0, BTreeMap::len).into();
+        }
+        info
+    };
+    let topics: Value = admin.describe_topics(&names).await.into_values().flatten().map(info).collect();
+    Ok(json!({ "@type": if extended { "kafka_topics_extended" } else { "kafka_topics" }, "topics": topics }))
+}
+
+/// For each topic, the number of each group's members that read it.
+async fn readers(node: &Node) -> Result<BTreeMap<String, BTreeMap<String, usize>>> {
+    let (admin, mut readers) = (&node.kafka.admin, BTreeMap::<String, BTreeMap<String, usize>>::new());
+    let groups = admin.list_groups(&ListGroupsFilter::default()).await.map_err(failed)?.groups;
+    let (streams, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|group| group.protocol == "streams");
+    let [streams, others] = [streams, others].map(|groups| groups.into_iter().map(|group| group.group_id).collect::<Vec<_>>());
+    let mut count =
+        |topic: &str, group: &str, members| *readers.entry(topic.to_owned()).or_default().entry(group.to_owned()).or_default() += members;
+    for group in admin.describe_consumer_groups(&others).await.into_values().flatten() {
+        for member in &group.members {
+            member
+                .assignment
+                .iter()
+                .map(|partition| &partition.topic)
+                .collect::<BTreeSet<_>>()
+                .into_iter()
+                .for_each(|topic| count(topic, &group.group_id, 1));
+        }
+    }
+    for group in admin.describe_streams_groups(&streams).await.into_values().flatten().filter(|group| !group.members.is_empty()) {
+        let subtopologies = group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+        subtopologies.flat_map(|it| &it.source_topics).for_each(|topic| count(topic, &group.group_id, group.members.len()));
+    }
+    Ok(readers)
+}
+
+fn summary(id: &str, text: &str, sink: Option<&Arc<Source>>, state: &str, kind: &str) -> Value {
+    json!({
+        "queryString": text, "sinks": sink.iter().map(|sink| &*sink.name).collect::<Value>(),
+        "sinkKafkaTopics": sink.iter().map(|sink| &*sink.topic).collect::<Value>(), "id": id, "statusCount": { state: 1 }, "queryType": kind, "state": state,
+    })
+}
+
+fn running_query(node: &Node, query: &PersistentQuery) -> Value {
+    summary(&query.id, &query.statement, query.sink.as_ref(), node.persistent.seen(&query.id).state(), "PERSISTENT")
+}
+
+pub(crate) fn find_source<'a>(engine: &'a Engine, name: &Identifier) -> Result<&'a Arc<Source>> {
+    let missing =
+        || refuse(name, format!("Could not find STREAM/TABLE '{}' in the Metastore{}", name.name, engine.did_you_mean(&name.name)));
+    engine.source(&name.name).map_or_else(missing, Ok)
+}
+
+pub(crate) async fn one_source(node: &Node, name: &Identifier, extended: bool) -> Result<Value> {
+    let (engine, mut warnings) = (&node.view().engine, Vec::new());
+    let description = source(node, engine, find_source(engine, name)?, extended, &mut warnings).await;
+    Ok(json!({ "@type": "sourceDescription", "sourceDescription": description, "warnings": warnings }))
+}
+
+pub(crate) async fn all_sources(node: &Node, kind: SourceKind, extended: bool) -> Value {
+    let (engine, mut warnings, mut all) = (&node.view().engine, Vec::new(), Vec::new());
+    for each in engine.sources().filter(|source| source.kind == kind).collect::<Vec<_>>() {
+        all.push(source(node, engine, each, extended, &mut warnings).await);
+    }
+    json!({ "@type": "source_descriptions", "sourceDescriptions": all, "warnings": warnings })
+}
+
+pub(crate) async fn connector(node: &Node, name: &str) -> Result<Value> {
+    let (mut entity, engine, mut sources) = (node.connectors.describe(name).await?, &node.view().engine, Vec::new());
+    let topics = entity["topics"].as_array().cloned().unwrap_or_default();
+    for each in engine.sources().filter(|source| topics.iter().any(|topic| *topic == source.topic)).collect::<Vec<_>>() {
+        sources.push(source(node, engine, each, false, &mut Vec::new()).await);
+    }
+    entity["sources"] = sources.into();
+    Ok(entity)
+}
+
+async fn source(node: &Node, engine: &Engine, source: &Source, extended: bool, warnings: &mut Vec<Value>) -> Value {
+    let readers: Vec<_> = engine.queries().filter(|query| query.sources.iter().any(|read| read.name == source.name)).collect();
+    let writers: Vec<_> = engine.queries().filter(|query| query.sink.as_ref().is_some_and(|sink| sink.name == source.name)).collect();
+    let (mut partitions, mut offsets, mut statistics, mut errors) = (Vec::new(), Vec::new(), String::new(), String::new());
+    if extended {
+        match node.kafka.describe(&source.topic).await {
+            Ok(Some(topic)) => partitions = topic.partitions,
+            Ok(None) => warnings.push(json!({ "message": format!("The topic {} does not exist any more.", source.topic) })),
+            Err(error) => warnings.push(json!({ "message": format!("Error from Kafka: {error}") })),
+        }
+        for query in writers.iter().chain(readers.iter().filter(|query| query.sink.is_none())) {
+            let seen = node.persistent.seen(&query.id);
+            statistics += &format!("{}: {}\n", query.id, progress(&seen));
+            errors += &format!("{}: {}\n", query.id, losses(&seen));
+            warnings.extend(
+                seen.streams.iter().flat_map(|it| it.tasks()).flat_map(|task| task.warnings).map(|message| json!({ "message": message })),
+            );
+            offsets.push(offset_summary(node, query).await);
+        }
+    }
+    let summaries = |queries: &[&Arc<PersistentQuery>]| queries.iter().map(|query| running_query(node, query)).collect::<Value>();
+    json!({
+        "name": &*source.name, "windowType": source.window.map(|window| window.kind.name().to_uppercase()),
+        "readQueries": summaries(&readers), "writeQueries": summaries(&writers), "fields": fields(&source.schema.columns),
+        "type": source.kind.keyword(), "timestamp": source.timestamp.as_ref().map_or("", |timestamp| &timestamp.column),
+        "statistics": statistics.trim_end(), "errorStats": errors.trim_end(), "extended": extended,
+        "keyFormat": source.key_format.format.name(), "valueFormat": source.value_format.format.name(), "topic": source.topic,
+        "partitions": partitions.len(), "replication": partitions.first().map_or(0, |partition| partition.replicas.len()),
+        "statement": source.statement, "queryOffsetSummaries": offsets,
+        "sourceConstraints": engine.dependents(&source.name).iter().map(|name| &**name).collect::<Value>(),
+        "clusterStatistics": [], "clusterErrorStats": [],
+    })
+}
+
+/// The time of the task that is furthest behind, because it keeps its windows open longest.
+fn stream_time(seen: &Seen) -> Option<i64> {
+    seen.streams.as_ref()?.tasks().iter().filter_map(|task| task.stream_time).min()
+}
+
+fn progress(seen: &Seen) -> String {
+    let (time, lag) =
+        (stream_time(seen).map_or("none".to_owned(), timestamp_text), seen.streams.as_ref().map_or(0, |streams| streams.lag()));
+    format!("state: {}, processed-records: {}, lag: {lag}, stream-time: {time}", seen.state(), seen.counters().processed)
+}
+
+/// The records that gave no result, by their reasons.
+pub(crate) fn dropped(counters: Counters) -> [(&'static str, u64); 5] {
+    let Counters { unreadable, late, nulls, failed, unwritten, .. } = counters;
+    [("unreadable", unreadable), ("late", late), ("null", nulls), ("failed", failed), ("unwritten", unwritten)]
+}
+
+fn losses(seen: &Seen) -> String {
+    let counts = dropped(seen.counters()).map(|(reason, count)| format!("{reason}-records: {count}")).join(", ");
+    counts + &seen.errors.back().map(|(time, error)| format!(", last-error: {} {error}", timestamp_text(*time))).unwrap_or_default()
+}
+
+async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
+    let (kafka, mut summaries) = (&node.kafka, Vec::new());
+    let committed = kafka.admin.list_group_offsets(&query.application_id, None, false).await.unwrap_or_default();
+    let topics: BTreeSet<&str> = query.sources.iter().map(|source| &*source.topic).chain(committed.keys().map(|it| &*it.topic)).collect();
+    for topic in topics {
+        let Ok(Some(described)) = kafka.describe(topic).await else { continue };
+        let partitions = partitions_of(&described);
+        let (starts, ends) = tokio::join!(kafka.offsets(&partitions, OffsetSpec::Earliest), kafka.offsets(&partitions, OffsetSpec::Latest));
+        let offsets = partitions.iter().filter_map(|partition| {
+            let consumed = committed.get(partition).and_then(|offset| Some(offset.as_ref().ok()?.as_ref()?.offset)).unwrap_or(0);
+            Some(json!({ "partition": partition.partition, "logStartOffset": starts.get(partition)?, "logEndOffset": ends.get(partition)?, "consumerOffset": consumed }))
+        });
+        summaries.push(json!({ "kafkaTopic": topic, "offsets": offsets.collect::<Value>() }));
+    }
+    json!({ "groupId": query.application_id, "topicSummaries": summaries })
+}
+
+/// ksqlDB's `QueryDescription` of a query that does not run.
+pub(crate) fn explanation(id: &str, text: &str, explanation: Explanation, overrides: &Properties, kind: &str) -> Value {
+    json!({
+        "id": id, "statementText": text, "windowType": explanation.window.map(|window| window.kind.name().to_uppercase()),
+        "fields": fields(&explanation.schema.columns), "sources": explanation.sources.iter().map(|name| &**name).collect::<Value>(),
+        "sinks": explanation.sink.iter().map(|sink| &*sink.name).collect::<Value>(), "topology": "", "executionPlan": explanation.execution_plan,
+        "overriddenProperties": overrides, "ksqlHostQueryStatus": {}, "queryType": kind, "queryErrors": [], "tasksMetadata": [], "state": null,
+    })
+}
+
+fn push_query(node: &Node, transient: &Transient) -> Option<Value> {
+    let mut description = explanation(&transient.id, &transient.text, transient.query.as_ref()?.explain(), &Properties::new(), "PUSH");
+    (description["state"], description["ksqlHostQueryStatus"]) = ("RUNNING".into(), json!({ &node.address: "RUNNING" }));
+    Some(description)
+}
+
+fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
+    let seen = node.persistent.seen(&query.id);
+    let error = |(time, error): &(i64, StreamsError)| {
+        let kind = if matches!(error, StreamsError::Unavailable(_) | StreamsError::State(_)) { "SYSTEM" } else { "USER" };
+        json!({ "timestamp": time, "errorMessage": error.to_string(), "type": kind })
+    };
+    let tasks = seen.streams.iter().flat_map(|streams| streams.tasks()).map(|task| {
+        let offsets = task.inputs.iter().map(|input| {
+            let partition = json!({ "topic": input.topic, "partition": task.id.partition });
+            json!({ "topicPartitionEntity": partition, "endOffset": input.end_offset, "committedOffset": input.offset })
+        });
+        json!({ "taskId": task.id.to_string(), "topicOffsets": offsets.collect::<Value>(), "timeCurrentIdlingStarted": null })
+    });
+    let mut description = explanation(&query.id, &query.statement, query.explain(), &query.overrides, "PERSISTENT");
+    for (name, value) in [
+        ("state", seen.state().into()),
+        ("ksqlHostQueryStatus", json!({ &node.address: seen.state() })),
+        ("queryErrors", seen.errors.iter().map(error).collect()),
+        ("tasksMetadata", tasks.collect()),
+        ("consumerGroupId", query.application_id.as_str().into()),
+        ("streamTime", stream_time(&seen).into()),
+        ("processedRecords", seen.counters().processed.into()),
+        ("droppedRecords", dropped(seen.counters()).into_iter().collect()),
+    ] {
+        description[name] = value;
+    }
+    description
+}
+
+pub(crate) fn query(node: &Node, id: &Identifier) -> Result<Value> {
+    let persistent = node.view().engine.query(&id.name).map(|query| persistent_query(node, query));
+    match persistent.or_else(|| push_query(node, &*node.transients.find(&id.name)?)) {
+        Some(description) => Ok(json!({ "@type": "queryDescription", "queryDescription": description })),
+        None => refuse(id, format!("Query with id:{} does not exist, use SHOW QUERIES to view the full set of queries.", id.name)),
+    }
+}
+
+fn kind_of(function: &Function) -> &'static str {
+    match function.kind {
+        FunctionKind::Scalar => "SCALAR",
+        FunctionKind::Aggregate => "AGGREGATE",
+        FunctionKind::Table => "TABLE",
+    }
+}
+
+pub(crate) fn one_function(name: &Identifier) -> Result<Value> {
+    let Some(function) = function(&name.name) else {
+        return refuse(name, format!("Can't find any functions with the name '{}'", name.name));
+    };
+    let variants = function.variants().into_iter().map(|variant| {
+        let arguments = variant
+            .parameters
+            .iter()
+            .map(|it| json!({ "name": it.name, "type": it.type_name, "description": "", "isVariadic": it.is_variadic }));
+        json!({ "arguments": arguments.collect::<Value>(), "returnType": variant.return_type, "description": "" })
+    });
+    Ok(json!({
+        "@type": "describe_function", "name": function.name, "description": function.description, "author": "", "version": "", "path": "internal",
+        "functions": variants.collect::<Value>(), "type": kind_of(function),
+    }))
+}

@@ -1,0 +1,204 @@
+//! Values and schemas in the JSON of the REST interface.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_sql_functions::{clock_text, coerce, date_text, timestamp_text};
+use ottla_sql_language::{Column, Namespace, Row, SqlType, Value, parse_expression};
+use ottla_wire::internal::java::number;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+pub(crate) fn write_string(out: &mut Vec<u8>, text: &str) {
+    // Writing to memory cannot fail.
+    let _ = serde_json::to_writer(out, text);
+}
+
+fn write_list<T>(out: &mut Vec<u8>, brackets: &[u8; 2], items: impl Iterator<Item = T>, mut write: impl FnMut(&mut Vec<u8>, T)) {
+    out.push(brackets[0]);
+    for (index, item) in items.enumerate() {
+        out.extend((index > 0).then_some(b','));
+        write(out, item);
+    }
+    out.push(brackets[1]);
+}
+
+pub(crate) fn write_row(out: &mut Vec<u8>, row: &[Value], columns: &[Column]) {
+    write_list(out, b"[]", row.iter().zip(columns), |out, (value, column)| write_value(out, value, &column.sql_type));
+}
+
+fn write_value(out: &mut Vec<u8>, value: &Value, sql_type: &SqlType) {
+    match (value, sql_type) {
+        (Value::Boolean(value), _) => _ = write!(out, "{value}"),
+        (Value::Integer(value), _) => _ = write!(out, "{value}"),
+        (Value::BigInt(value), _) => _ = write!(out, "{value}"),
+        (Value::Double(value), _) if value.is_finite() => out.extend(number::double(*value).bytes()),
+        (Value::Double(value), _) => write_string(out, &number::double(*value)),
+        (Value::Decimal(value), _) => out.extend(value.to_plain_string().bytes()),
+        (Value::String(text), _) => write_string(out, text),
+        (Value::Bytes(bytes), _) => write_string(out, &STANDARD.encode(bytes)),
+        (Value::Date(days), _) => write_string(out, &date_text(i64::from(*days))),
+        // As in Java, without milliseconds, and without seconds if they are 0.
+        (Value::Time(ms), _) => write_string(out, &clock_text(i64::from(*ms))[..if ms / 1000 % 60 == 0 { 5 } else { 8 }]),
+        (Value::Timestamp(ms), _) => write_string(out, &timestamp_text(*ms)),
+        (Value::Array(items), SqlType::Array(item)) => write_list(out, b"[]", items.iter(), |out, value| write_value(out, value, item)),
+        (Value::Map(entries), SqlType::Map(keys, values)) => write_list(out, b"{}", entries.iter(), |out, (key, value)| {
+            let start = out.len();
+            write_value(out, key, keys);
+            if out[start] != b'"' {
+                let text = out.split_off(start);
+                write_string(out, &String::from_utf8_lossy(&text));
+            }
+            out.push(b':');
+            write_value(out, value, values);
+        }),
+        (Value::Struct(values), SqlType::Struct(fields)) => {
+            write_list(out, b"{}", fields.iter().zip(values.iter()), |out, (field, value)| {
+                write_string(out, &field.name);
+                out.push(b':');
+                write_value(out, value, &field.sql_type);
+            })
+        }
+        _ => out.extend(b"null"),
+    }
+}
+
+/// The value that the JSON stands for, or `None` if it does not fit the type. `name_of` gives a field's name for a key.
+pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, name_of: fn(&str) -> String) -> Option<Value> {
+    let text = json.get();
+    if text == "null" {
+        return Some(Value::Null);
+    }
+    match sql_type {
+        SqlType::Boolean => text.parse().ok().map(Value::Boolean),
+        SqlType::Integer => text.parse().ok().map(Value::Integer),
+        SqlType::BigInt => text.parse().ok().map(Value::BigInt),
+        SqlType::Double if matches!(text, "\"NaN\"" | "\"Infinity\"" | "\"-Infinity\"") => {
+            text.trim_matches('"').parse().ok().map(Value::Double)
+        }
+        SqlType::Double => text.parse().ok().filter(|number: &f64| number.is_finite()).map(Value::Double),
+        SqlType::Decimal { precision, scale } => read_decimal(text.trim_matches('"'), *precision, *scale),
+        SqlType::String => serde_json::from_str::<String>(text).ok().map(Value::from),
+        SqlType::Bytes => STANDARD.decode(serde_json::from_str::<String>(text).ok()?).ok().map(|bytes| Value::Bytes(bytes.into())),
+        SqlType::Date | SqlType::Time | SqlType::Timestamp => {
+            coerce(&serde_json::from_str::<String>(text).ok()?.into(), &SqlType::String, sql_type)
+        }
+        SqlType::Array(item) => {
+            let items: Vec<&RawValue> = serde_json::from_str(text).ok()?;
+            items.into_iter().map(|value| read_value(value, item, name_of)).collect::<Option<_>>().map(Value::Array)
+        }
+        SqlType::Map(keys, values) => {
+            let read_key = |key: &str| {
+                let as_json = |json: String| read_value(&RawValue::from_string(json).ok()?, keys, name_of);
+                as_json(json!(key).to_string()).or_else(|| as_json(key.to_owned()))
+            };
+            let entries = serde_json::from_str::<InOrder<'_>>(text).ok()?.0.into_iter();
+            entries
+                .map(|(key, value)| Some((read_key(&key)?, read_value(value, values, name_of)?)))
+                .collect::<Option<Vec<_>>>()
+                .map(Value::map)
+        }
+        SqlType::Struct(fields) => {
+            let given = read_object(text, name_of)?;
+            let read = |name: &str, sql_type| given.get(name).map_or(Some(Value::Null), |value| read_value(value, sql_type, name_of));
+            fields.iter().map(|field| read(&field.name, &field.sql_type)).collect::<Option<_>>().map(Value::Struct)
+        }
+    }
+}
+
+/// The entries of an object in the order of its text.
+struct InOrder<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'a> serde::Deserialize<'a> for InOrder<'a> {
+    fn deserialize<D: serde::Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut entries: Vec<_> = BTreeMap::<String, &RawValue>::deserialize(deserializer)?.into_iter().collect();
+        entries.sort_by_key(|(_, value)| value.get().as_ptr());
+        Ok(InOrder(entries))
+    }
+}
+
+pub(crate) fn read_object(text: &str, name_of: fn(&str) -> String) -> Option<BTreeMap<String, &RawValue>> {
+    Some(serde_json::from_str::<InOrder<'_>>(text).ok()?.0.into_iter().map(|(key, value)| (name_of(&key), value)).collect())
+}
+
+fn read_decimal(text: &str, precision: u32, scale: u32) -> Option<Value> {
+    let number: ottla_sql_language::BigDecimal = Some(text).filter(|text| text.len() <= precision as usize + 32)?.parse().ok()?;
+    // The checks come first, because 1e999999999 would take long to scale.
+    let number = number.normalized();
+    let whole_digits = i128::from(number.digits()) - i128::from(number.fractional_digit_count());
+    let fits = number.fractional_digit_count() <= i64::from(scale)
+        && (whole_digits <= i128::from(precision - scale) || number == ottla_sql_language::BigDecimal::from(0));
+    fits.then(|| number.with_scale(i64::from(scale)).into())
+}
+
+/// A row as [`write_row`] has written it.
+pub(crate) fn read_row(values: &[&RawValue], columns: &[Column]) -> Option<Row> {
+    let values = Some(values).filter(|values| values.len() == columns.len())?;
+    values.iter().zip(columns).map(|(value, column)| read_value(value, &column.sql_type, str::to_owned)).collect()
+}
+
+/// The name that a key stands for by the rules of SQL: in upper case, unless it is in quotes.
+pub(crate) fn sql_name(key: &str) -> String {
+    use ottla_sql_language::ast::ExprKind;
+    match key.starts_with(['`', '"']).then(|| parse_expression(key)) {
+        Some(Ok(ottla_sql_language::ast::Expr { kind: ExprKind::Column { source: None, name }, .. })) => name.to_string(),
+        _ => key.to_uppercase(),
+    }
+}
+
+/// ksqlDB's `SchemaInfo`.
+pub(crate) fn schema_info(sql_type: &SqlType) -> serde_json::Value {
+    let mut info = json!({ "type": sql_type.base_name(), "fields": null, "memberSchema": null });
+    match sql_type {
+        SqlType::Decimal { precision, scale } => info["parameters"] = json!({ "precision": precision, "scale": scale }),
+        SqlType::Array(member) | SqlType::Map(_, member) => info["memberSchema"] = schema_info(member),
+        SqlType::Struct(fields) => {
+            info["fields"] = fields.iter().map(|field| json!({ "name": &*field.name, "schema": schema_info(&field.sql_type) })).collect()
+        }
+        _ => {}
+    }
+    info
+}
+
+/// A list of ksqlDB's `FieldInfo`.
+pub(crate) fn fields(columns: &[Column]) -> serde_json::Value {
+    let field = |column: &Column| {
+        let mut field = json!({ "name": &*column.name, "schema": schema_info(&column.sql_type) });
+        match &column.namespace {
+            Namespace::Key => field["type"] = "KEY".into(),
+            Namespace::Headers(key) => (field["type"], field["headerKey"]) = ("HEADER".into(), key.as_deref().into()),
+            Namespace::Value => {}
+        }
+        field
+    };
+    columns.iter().map(field).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_sql_language::{NoTypes, parse_schema, parse_type};
+
+    use super::*;
+
+    #[test]
+    fn a_row_of_every_type_reads_back() {
+        let schema =
+            "a BOOLEAN, b BIGINT, c ARRAY<DOUBLE>, d DECIMAL(30, 2), e BYTES, f DATE, g TIME, h TIMESTAMP, i MAP<INT, STRUCT<`x` STRING>>";
+        let text = r#"[true,9007199254740993,[1.0E10,"NaN",null],1234567890123456789012345678.10,"AAE=","2026-03-07","14:30","2026-03-07T14:30:00.001",{"2":{"x":"\n"},"1":null}]"#;
+        let (columns, mut out) = (parse_schema(schema, &NoTypes).unwrap().columns, Vec::new());
+        write_row(&mut out, &read_row(&serde_json::from_str::<Vec<_>>(text).unwrap(), &columns).unwrap(), &columns);
+        assert_eq!(String::from_utf8(out).unwrap(), text);
+    }
+
+    #[test]
+    fn a_value_that_would_change_is_refused() {
+        for (text, sql_type) in
+            [("1.5", "INT"), ("2147483648", "INT"), ("1", "STRING"), ("1.234", "DECIMAL(9, 2)"), ("1e999999999", "DECIMAL(9, 2)")]
+        {
+            let json = RawValue::from_string(text.to_owned()).unwrap();
+            assert_eq!(read_value(&json, &parse_type(sql_type, &NoTypes).unwrap(), sql_name), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The server's own clients of the brokers, and topics as the engine sees them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use ottla_client::admin::{self, ConfigResource, IsolationLevel, OffsetSpec, TopicDescription};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::internal::is_property_of;
+use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode, Producer, TopicPartition};
+use ottla_sql::{NewTopic, Properties, TopicInfo, Topics};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use tokio::runtime::Handle;
+use tokio::time::sleep;
+
+const CLIENT_ID: &str = "ottla-sql";
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Clone)]
+pub(crate) struct Kafka {
+    pub(crate) admin: Admin,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) cluster_id: String,
+    properties: Arc<Properties>,
+    runtime: Handle,
+}
+
+/// The config of a client: the properties without a prefix, then those with the client's, then `fixed`.
+fn client_config(kind: ClientKind, properties: &Properties, fixed: &[(&str, &str)]) -> anyhow::Result<ClientConfig> {
+    let prefix = match kind {
+        ClientKind::Producer => "producer.",
+        ClientKind::Consumer => "consumer.",
+        _ => "admin.",
+    };
+    let with = |prefix: &'static str| properties.iter().filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())));
+    let all: BTreeMap<_, _> =
+        with("").chain(with(prefix)).filter(|(key, _)| is_property_of(kind, key)).chain(fixed.iter().copied()).collect();
+    Ok(ClientConfig::builder(kind).file(all).build()?)
+}
+
+impl Kafka {
+    pub(crate) async fn connect(properties: &Properties) -> anyhow::Result<Kafka> {
+        let admin = Admin::new(
+            Cluster::connect(&client_config(ClientKind::Admin, properties, &[])?.with_call_timeout(CALL_TIMEOUT), CLIENT_ID).await?,
+        );
+        let cluster_id = admin.describe_cluster(false).await?.cluster_id.unwrap_or_default();
+        Ok(Kafka { admin, clock: SystemClock::shared(), cluster_id, properties: Arc::new(properties.clone()), runtime: Handle::current() })
+    }
+
+    pub(crate) fn cluster(&self) -> &Cluster {
+        self.admin.cluster()
+    }
+
+    /// A producer that creates no topic, and gives a record up after `timeout`, so that none arrives long after its error.
+    pub(crate) fn producer(&self, timeout: Duration) -> anyhow::Result<Producer> {
+        let timeout = timeout.as_millis().to_string();
+        let timeouts = ["delivery.timeout.ms", "request.timeout.ms", "max.block.ms"].map(|key| (key, timeout.as_str()));
+        let fixed = [&timeouts[..], &[("linger.ms", "0"), ("acks", "all"), ("enable.idempotence", "true")]].concat();
+        let config = client_config(ClientKind::Producer, &self.properties, &fixed)?;
+        Ok(Producer::start(&config, self.cluster().clone(), AutoCreate::Never, Arc::clone(&self.clock))?)
+    }
+
+    pub(crate) fn consumer_config(&self) -> anyhow::Result<ClientConfig> {
+        let fixed = [("allow.auto.create.topics", "false"), ("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")];
+        client_config(ClientKind::Consumer, &self.properties, &fixed)
+    }
+
+    /// Asks a broker, and not the cache.
+    pub(crate) async fn describe(&self, topic: &str) -> Result<Option<TopicDescription>, ClientError> {
+        match self.admin.describe_topics(&[topic.to_owned()]).await.remove(topic) {
+            Some(Err(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+            described => described.transpose(),
+        }
+    }
+
+    /// Creates a topic, and waits until a broker knows it.
+    pub(crate) async fn create(&self, topic: admin::NewTopic) -> Result<(), ClientError> {
+        let name = topic.name.clone();
+        self.admin.create_topics(&[topic], false).await.remove(&name).transpose()?;
+        self.cluster().forget_topic(&name);
+        self.await_existence(&name, true).await;
+        Ok(())
+    }
+
+    /// Deletes a topic if it exists.
+    pub(crate) async fn delete(&self, topic: &str) -> Result<(), ClientError> {
+        match self.admin.delete_topics(&[topic.to_owned()]).await.remove(topic) {
+            Some(Err(error)) if !error.is(ErrorCode::UnknownTopicOrPartition) => return Err(error),
+            _ => self.cluster().forget_topic(topic),
+        }
+        self.await_existence(topic, false).await;
+        Ok(())
+    }
+
+    /// Brokers learn of a change a moment after the controller.
+    async fn await_existence(&self, topic: &str, exists: bool) {
+        for pause in (0..10).map(|attempt| Duration::from_millis(5 << attempt)) {
+            if self.describe(topic).await.is_ok_and(|found| found.is_some() == exists) {
+                return;
+            }
+            sleep(pause).await;
+        }
+    }
+
+    /// The offsets of those partitions for which a broker has answered.
+    pub(crate) async fn offsets(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> BTreeMap<TopicPartition, i64> {
+        let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        let listed = self.admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
+        listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.ok()?.offset))).collect()
+    }
+
+    pub(crate) fn topics(&self) -> BlockingTopics {
+        BlockingTopics { kafka: self.clone(), created: Mutex::default() }
+    }
+
+    async fn info(&self, topic: &str) -> Result<Option<TopicInfo>, ClientError> {
+        let Some(described) = self.describe(topic).await? else { return Ok(None) };
+        let (resources, keys) = ([ConfigResource::topic(topic)], ["retention.ms".to_owned()]);
+        // A user may read a topic without the right to see its configs.
+        let configs = self.admin.describe_configs(&resources, Some(&keys), false, false).await.into_values().flatten().flatten();
+        let retention_ms = configs.filter(|entry| entry.name == keys[0]).find_map(|entry| entry.value?.parse().ok());
+        let replicas = described.partitions.first().map_or(0, |partition| partition.replicas.len());
+        Ok(Some(TopicInfo { partitions: described.partitions.len() as i32, replicas: replicas as i16, retention_ms }))
+    }
+}
+
+pub(crate) fn partitions_of(topic: &TopicDescription) -> Vec<TopicPartition> {
+    topic.partitions.iter().map(|partition| TopicPartition::new(topic.name.as_str(), partition.partition)).collect()
+}
+
+/// For threads that may block.
+pub(crate) struct BlockingTopics {
+    kafka: Kafka,
+    created: Mutex<Vec<String>>,
+}
+
+impl BlockingTopics {
+    /// The topics that were created through this value.
+    pub(crate) fn created(&self) -> Vec<String> {
+        self.created.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+impl Topics for BlockingTopics {
+    fn describe(&self, topic: &str) -> Result<Option<TopicInfo>, String> {
+        self.kafka.runtime.block_on(self.kafka.info(topic)).map_err(|error| format!("Failed to describe the Kafka topic {topic}: {error}"))
+    }
+
+    fn create(&self, NewTopic { name, partitions, replicas, configs }: &NewTopic) -> Result<(), String> {
+        let topic = admin::NewTopic {
+            name: name.clone(),
+            num_partitions: Some(*partitions),
+            replication_factor: *replicas,
+            configs: configs.iter().cloned().collect(),
+            ..Default::default()
+        };
+        self.kafka
+            .runtime
+            .block_on(self.kafka.create(topic))
+            .map_err(|error| format!("Failed to create the Kafka topic {name}: {error}"))?;
+        self.created.lock().unwrap_or_else(PoisonError::into_inner).push(name.clone());
+        Ok(())
+    }
+
+    fn delete(&self, topic: &str) -> Result<(), String> {
+        self.kafka.runtime.block_on(self.kafka.delete(topic)).map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,164 @@
+//! What follows from the records of the command topic. It does no I/O, so every server comes to the same result.
+//!
+//! Each entry says how many entries counted when it was planned, and counts only if that is still so. Of two servers that write
+//! at once, the later therefore loses, and plans again.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use ottla_sql::{Applied, Command, Engine, PersistentQuery};
+use serde::{Deserialize, Serialize};
+
+/// The format of the entries that this release writes.
+pub(crate) const FORMAT: u32 = 1;
+/// For how many of the last entries a writer can look up what became of its own.
+const REMEMBERED: usize = 1_000;
+
+/// The value of a record.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Entry {
+    /// The format. It also tells ottla's records from ksqlDB's.
+    pub(crate) ottla: u32,
+    /// How many entries counted when this one was planned.
+    pub(crate) follows: u64,
+    /// By this a writer knows its entry, even if it has heard nothing from the broker.
+    pub(crate) token: String,
+    #[serde(flatten)]
+    pub(crate) action: Action,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Action {
+    Command(Box<Command>),
+    /// Ends the service.
+    Terminate {},
+}
+
+/// What became of an entry.
+#[derive(Clone)]
+pub(crate) enum Fate {
+    Counted { offset: i64, applied: Applied },
+    Lost,
+}
+
+/// The status of the last command with some id.
+#[derive(Clone)]
+pub(crate) struct Status {
+    pub(crate) message: String,
+    pub(crate) query_id: Option<String>,
+}
+
+pub(crate) struct Ledger {
+    pub(crate) engine: Engine,
+    pub(crate) counted: u64,
+    pub(crate) statuses: BTreeMap<String, Status>,
+    /// The application ids of the queries that have ended for good.
+    pub(crate) retired: BTreeSet<String>,
+    pub(crate) is_terminated: bool,
+    fates: VecDeque<(String, Fate)>,
+}
+
+impl Ledger {
+    pub(crate) fn new(engine: Engine) -> Ledger {
+        Ledger { engine, counted: 0, statuses: BTreeMap::new(), retired: BTreeSet::new(), is_terminated: false, fates: VecDeque::new() }
+    }
+
+    /// Takes the next record. An error is a predicate for the topic, and means that no later record may be taken.
+    pub(crate) fn take(&mut self, offset: i64, value: &[u8]) -> Result<(), String> {
+        let entry = read(offset, value)?;
+        if entry.follows > self.counted {
+            return Err(format!("has lost statements before offset {offset}; restore it from a backup, or choose another ksql.service.id"));
+        }
+        let fate = match entry.action {
+            _ if entry.follows < self.counted || self.is_terminated => Fate::Lost,
+            Action::Command(command) => {
+                let refused = |error| format!("has a statement at offset {offset} that this server cannot carry out: {error}");
+                Fate::Counted { offset, applied: self.apply(&command).map_err(refused)? }
+            }
+            Action::Terminate {} => {
+                self.is_terminated = true;
+                self.retired.extend(self.engine.queries().map(|query| query.application_id.clone()));
+                Fate::Counted { offset, applied: Applied::default() }
+            }
+        };
+        self.counted += u64::from(matches!(fate, Fate::Counted { .. }));
+        if self.fates.len() == REMEMBERED {
+            self.fates.pop_front();
+        }
+        self.fates.push_back((entry.token, fate));
+        Ok(())
+    }
+
+    fn apply(&mut self, command: &Command) -> Result<Applied, String> {
+        let applied = self.engine.apply(command).map_err(|error| error.message)?;
+        self.retired.extend(applied.terminated.iter().map(|query| query.application_id.clone()));
+        let query_id = applied.started.as_ref().map(|query| query.id.clone());
+        self.statuses.insert(command.id.clone(), Status { message: applied.message.clone(), query_id });
+        Ok(applied)
+    }
+
+    pub(crate) fn fate(&self, token: &str) -> Option<Fate> {
+        self.fates.iter().find(|(known, _)| known == token).map(|(_, fate)| fate.clone())
+    }
+
+    /// The queries that should run, and for each whether it is paused.
+    pub(crate) fn wanted(&self) -> Vec<(Arc<PersistentQuery>, bool)> {
+        self.engine.queries().filter(|_| !self.is_terminated).map(|query| (Arc::clone(query), self.engine.is_paused(&query.id))).collect()
+    }
+}
+
+fn read(offset: i64, value: &[u8]) -> Result<Entry, String> {
+    let fields: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
+    match fields["ottla"].as_u64() {
+        Some(format) if format > u64::from(FORMAT) => {
+            Err(format!("has a record of a later release of ottla at offset {offset}; upgrade this server"))
+        }
+        Some(_) => serde_json::from_value(fields).map_err(|_| format!("has a damaged record at offset {offset}")),
+        None if fields["statement"].is_string() => Err(format!(
+            "has a statement of ksqlDB at offset {offset}, whose plans and state ottla cannot take over; choose another ksql.service.id, \
+             and run the statements again"
+        )),
+        None => Err(format!("has a record at offset {offset} that is no statement; choose another ksql.service.id")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_sql::{MemoryTopics, Properties};
+
+    use super::*;
+
+    fn entry(ledger: &Ledger, token: &str, text: &str) -> Vec<u8> {
+        let plan = ledger.engine.plan(&ledger.engine.parse(text).unwrap(), text, &Properties::new(), &MemoryTopics::default()).unwrap();
+        let action = Action::Command(Box::new(plan.command));
+        serde_json::to_vec(&Entry { ottla: FORMAT, follows: ledger.counted, token: token.to_owned(), action }).unwrap()
+    }
+
+    fn ledger() -> Ledger {
+        Ledger::new(Engine::new(&Properties::new(), None).unwrap())
+    }
+
+    #[test]
+    fn of_two_entries_that_were_planned_at_once_only_the_first_counts() {
+        let mut ledger = ledger();
+        let (first, second) = (entry(&ledger, "a", "CREATE TYPE A AS INT;"), entry(&ledger, "b", "CREATE TYPE B AS INT;"));
+        for (offset, value) in [&first, &second].into_iter().enumerate() {
+            ledger.take(offset as i64, value).unwrap();
+        }
+        assert!(matches!((ledger.fate("a"), ledger.fate("b")), (Some(Fate::Counted { offset: 0, .. }), Some(Fate::Lost))));
+        assert_eq!(ledger.engine.types().map(|(name, _)| &**name).collect::<Vec<_>>(), ["A"]);
+    }
+
+    #[test]
+    fn a_gap_and_a_record_of_another_program_stop_the_reader() {
+        let mut writer = ledger();
+        writer.take(0, &entry(&writer, "a", "CREATE TYPE A AS INT;")).unwrap();
+        let second = entry(&writer, "b", "CREATE TYPE B AS INT;");
+        for (value, problem) in
+            [(&second[..], "has lost"), (br#"{"statement":"x"}"#, "of ksqlDB"), (br#"{"ottla":2}"#, "later"), (b"", "no statement")]
+        {
+            assert!(ledger().take(1, value).unwrap_err().contains(problem));
+        }
+    }
+}

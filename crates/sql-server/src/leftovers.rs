@@ -1,0 +1,66 @@
+//! Deletes what a terminated query has left in the cluster: its internal topics, their subjects, and its group.
+//!
+//! Invariant: only the topics that the query's own group names are deleted, so a name that merely looks alike is safe.
+//! Invariant: the group goes last, so a server that finds it at its start can finish the work.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::ErrorCode;
+use ottla_sql_formats::{Part, SchemaRegistry, subject};
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use crate::kafka::Kafka;
+
+/// The pauses between attempts add up to a few minutes, which outlasts the session of a member that has died.
+const ATTEMPTS: u32 = 60;
+
+/// `declared` are the topics of the service's streams and tables, which stay whoever has made them.
+pub(crate) async fn remove(kafka: &Kafka, registry: Option<Arc<dyn SchemaRegistry>>, application: &str, declared: &BTreeSet<String>) {
+    let mut problem = String::new();
+    for attempt in 0..ATTEMPTS {
+        match try_to_remove(kafka, &registry, application, declared).await {
+            Ok(()) => return,
+            Err(error) => problem = error.to_string(),
+        }
+        sleep(Duration::from_millis(20 << attempt.min(8))).await;
+    }
+    warn!("Could not delete the group {application} with its topics: {problem}. The next start tries again");
+}
+
+async fn try_to_remove(
+    kafka: &Kafka,
+    registry: &Option<Arc<dyn SchemaRegistry>>,
+    application: &str,
+    declared: &BTreeSet<String>,
+) -> anyhow::Result<()> {
+    let groups = [application.to_owned()];
+    let group = match kafka.admin.describe_streams_groups(&groups).await.remove(application) {
+        Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => None,
+        described => described.transpose()?,
+    };
+    anyhow::ensure!(group.as_ref().is_none_or(|group| group.members.is_empty()), "another server still runs the query");
+    let subtopologies = group.and_then(|group| group.topology?.subtopologies).unwrap_or_default();
+    let internal = subtopologies.into_iter().flat_map(|it| it.state_changelog_topics.into_iter().chain(it.repartition_source_topics));
+    let prefix = format!("{application}-");
+    let topics: Vec<_> = internal.map(|topic| topic.name).filter(|name| name.starts_with(&prefix) && !declared.contains(name)).collect();
+    for topic in &topics {
+        kafka.delete(topic).await?;
+    }
+    if let Some(registry) = registry.clone().filter(|_| !topics.is_empty()) {
+        let subjects: Vec<_> = topics.iter().flat_map(|topic| [subject(topic, Part::Key), subject(topic, Part::Value)]).collect();
+        // The deletion is soft, because the id of a schema may also stand in the records of a sink.
+        let delete = move || {
+            registry.subjects(&prefix)?.iter().filter(|it| subjects.contains(it)).try_for_each(|it| registry.delete_subject(it, false))
+        };
+        tokio::task::spawn_blocking(delete).await??;
+    }
+    match kafka.admin.delete_groups(&groups).await.remove(application) {
+        Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => {}
+        Some(Err(error)) => return Err(error.into()),
+        _ => info!("Deleted the group {application} and its {} internal topics", topics.len()),
+    }
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! What the requests of one server share.
+
+use std::collections::HashMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+use ottla_client::Producer;
+use ottla_service::http_client::HttpClient;
+use ottla_sql::{Engine, Properties, PullQuery};
+use ottla_sql_formats::SchemaRegistry;
+use ottla_sql_language::LogicalSchema;
+use tokio::sync::{Semaphore, watch};
+
+use crate::commands::Commands;
+use crate::config::Config;
+use crate::connectors::Connectors;
+use crate::kafka::Kafka;
+use crate::ledger::Ledger;
+use crate::persistent::{Persistent, declared_topics};
+use crate::processing_log;
+use crate::refusal::{BAD_STATEMENT, Refusal};
+use crate::transients::Transients;
+
+const KEPT_PLANS: usize = 4_096;
+const LONGEST_KEPT_TEXT: usize = 1_024;
+
+pub(crate) struct Pull {
+    pub(crate) query: PullQuery,
+    pub(crate) schema: Arc<LogicalSchema>,
+    /// With its variables filled in.
+    pub(crate) text: String,
+    pub(crate) properties: Properties,
+}
+
+/// The streams, tables and queries between two commands.
+pub(crate) struct View {
+    pub(crate) engine: Engine,
+    /// The plans of pull queries, by the bodies of their requests.
+    plans: Mutex<HashMap<Box<[u8]>, Arc<Pull>>>,
+}
+
+impl View {
+    pub(crate) fn new(engine: Engine) -> Arc<View> {
+        Arc::new(View { engine, plans: Mutex::default() })
+    }
+
+    pub(crate) fn plan(&self, request: &[u8]) -> Option<Arc<Pull>> {
+        self.plans.lock().unwrap_or_else(PoisonError::into_inner).get(request).cloned()
+    }
+
+    pub(crate) fn keep(&self, request: &[u8], pull: &Arc<Pull>) {
+        if request.len() <= LONGEST_KEPT_TEXT && pull.text.len() <= LONGEST_KEPT_TEXT {
+            let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+            if plans.len() == KEPT_PLANS {
+                plans.clear();
+            }
+            plans.insert(request.into(), Arc::clone(pull));
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Counts {
+    pub(crate) pull_queries: AtomicU64,
+    pub(crate) forwarded: AtomicU64,
+    pub(crate) inserted_rows: AtomicU64,
+    pub(crate) refusals: AtomicU64,
+    pub(crate) processing_log: Arc<processing_log::Counts>,
+}
+
+pub(crate) struct Node {
+    pub(crate) config: Arc<Config>,
+    pub(crate) kafka: Kafka,
+    /// Writes the rows of clients.
+    pub(crate) producer: Producer,
+    pub(crate) registry: Option<Arc<dyn SchemaRegistry>>,
+    /// The same registry, for PRINT.
+    pub(crate) decoding: Option<ottla_serdes::internal::Registry>,
+    pub(crate) connectors: Connectors,
+    pub(crate) commands: Commands,
+    pub(crate) persistent: Arc<Persistent>,
+    pub(crate) transients: Transients,
+    pub(crate) view: RwLock<Arc<View>>,
+    /// Calls the other servers, which have the same scheme as this one.
+    pub(crate) peers: HttpClient,
+    pub(crate) scheme: &'static str,
+    /// The `HOST:PORT` at which they reach this one.
+    pub(crate) address: String,
+    /// One permit for each pull query that waits for another server, the disk or its client.
+    pub(crate) slow_pulls: Arc<Semaphore>,
+    pub(crate) counts: Counts,
+    pub(crate) stopping: watch::Sender<bool>,
+}
+
+impl Node {
+    pub(crate) fn view(&self) -> Arc<View> {
+        Arc::clone(&self.view.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// A view that has the source if any server has created it. Only a miss costs a request to a broker.
+    pub(crate) async fn view_with(&self, source: &str) -> Arc<View> {
+        if self.view().engine.source(source).is_none() {
+            let _ = self.commands.catch_up().await;
+        }
+        self.view()
+    }
+
+    /// Brings the view and the running queries into line with the ledger.
+    pub(crate) fn follow(&self, ledger: &Ledger) {
+        *self.view.write().unwrap_or_else(PoisonError::into_inner) = View::new(ledger.engine.clone());
+        self.persistent.reconcile(ledger.wanted(), &declared_topics(&ledger.engine));
+        for transient in self.transients.all() {
+            let mut sources = transient.query.iter().flat_map(|query| &query.sources);
+            if let Some(gone) = sources.find(|source| ledger.engine.source(&source.name).is_none()) {
+                transient.end(Err(Refusal::new(BAD_STATEMENT, format!("{} was dropped.", gone.name))));
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Pull queries on tables: looks up the rows that this server has, and asks the owners of the others.
+//!
+//! Invariant: a partition that cannot be read is an error, and never a reason for fewer rows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use hyper::Request;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use ottla_client::producer::partition_for_key;
+use ottla_sql::PullRows;
+use ottla_sql_language::Row;
+use ottla_streams::StreamsError;
+use serde_json::json;
+use serde_json::value::RawValue;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::task::JoinSet;
+
+use crate::answer::{Answer, DELIMITED, Event, WAITING};
+use crate::config::PULL_LIMIT;
+use crate::json::read_row;
+use crate::node::{Node, Pull};
+use crate::refusal::{NOT_READY, Refusal, Result, SERVER_ERROR, TOO_MANY_REQUESTS};
+
+/// The request property by which one server asks another for some partitions, and forbids it to ask further.
+pub(crate) const PARTITIONS: &str = "request.ksql.query.pull.partitions";
+
+/// A query for so many keys, or with so many rows, leaves the thread of its request.
+const QUICK: usize = 64;
+
+fn unavailable(cause: impl std::fmt::Display) -> Refusal {
+    Refusal::new(NOT_READY, format!("Unable to execute pull query: {cause}. Try again in a moment."))
+}
+
+fn refusal(error: StreamsError) -> Refusal {
+    if matches!(error, StreamsError::Unavailable(_)) { unavailable(error) } else { Refusal::new(SERVER_ERROR, error) }
+}
+
+fn permit(node: &Node) -> Result<OwnedSemaphorePermit> {
+    let busy =
+        |_| Refusal::new(TOO_MANY_REQUESTS, format!("Host is at concurrency limit for pull queries. Try again, or raise {PULL_LIMIT}."));
+    Arc::clone(&node.slow_pulls).try_acquire_owned().map_err(busy)
+}
+
+/// `only` are the partitions for which another server asks. `login` is the client's, with which this one asks others.
+pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, only: Option<Vec<i32>>, login: Option<&HeaderValue>) -> Result<Answer> {
+    let number = node.counts.pull_queries.fetch_add(1, Ordering::Relaxed);
+    let query = &pull.query;
+    let streams = node.persistent.streams(&query.query).ok_or_else(|| {
+        let error = node.persistent.seen(&query.query.id).errors.pop_back().map(|(_, error)| format!(": {error}"));
+        unavailable(format_args!("the query {} does not run{}", query.query.id, error.unwrap_or_default()))
+    })?;
+    let mut remote = BTreeMap::<String, Vec<i32>>::new();
+    let local = match only {
+        Some(partitions) => partitions,
+        None => {
+            let mut owners = streams.owners(&query.store).map_err(refusal)?;
+            if let Some(keys) = query.keys() {
+                let wanted: BTreeSet<_> = keys.iter().map(|key| partition_for_key(key, owners.len())).collect();
+                owners.retain(|owner| wanted.contains(&owner.partition));
+            }
+            for owner in owners.iter().filter(|owner| !owner.is_local) {
+                let active =
+                    owner.active.as_ref().ok_or_else(|| unavailable(format_args!("partition {} has no server now", owner.partition)))?;
+                remote.entry(active.to_string()).or_default().push(owner.partition);
+            }
+            owners.iter().filter(|owner| owner.is_local).map(|owner| owner.partition).collect()
+        }
+    };
+    let own = query.rows(streams.store_in(query.typed_store(), &local).map_err(refusal)?, &node.persistent.workshop.log);
+    let theirs = if remote.is_empty() { Vec::new() } else { ask_all(node, pull, remote, login).await? };
+    let mut rows: PullRows = Box::new(theirs.into_iter().map(Ok).chain(own).take(query.limit.map_or(usize::MAX, |limit| limit as usize)));
+    let (head, mut ready) = (Some((format!("query_{number}"), Arc::clone(&pull.schema))), Vec::new());
+    if query.keys().is_some_and(|keys| keys.len() <= QUICK) {
+        ready = rows.by_ref().take(QUICK).map(|row| row.map(Event::Row).map_err(refusal)).collect::<Result<_>>()?;
+        if ready.len() < QUICK {
+            ready.push(Event::End(None));
+            return Ok(Answer { head, ready, more: None });
+        }
+    }
+    let (permit, (events, more)) = (permit(node)?, mpsc::channel(WAITING));
+    tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        for row in rows {
+            match row {
+                Ok(row) => events.blocking_send(Event::Row(row))?,
+                Err(error) => return events.blocking_send(Event::Failed(refusal(error))),
+            }
+        }
+        events.blocking_send(Event::End(None))
+    });
+    Ok(Answer { head, ready, more: Some(more) })
+}
+
+async fn ask_all(node: &Node, pull: &Arc<Pull>, remote: BTreeMap<String, Vec<i32>>, login: Option<&HeaderValue>) -> Result<Vec<Row>> {
+    let _permit = permit(node)?;
+    let mut asking = JoinSet::new();
+    for (server, partitions) in remote {
+        node.counts.forwarded.fetch_add(1, Ordering::Relaxed);
+        let partitions = partitions.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+        let body = json!({ "sql": pull.text, "properties": pull.properties, "requestProperties": { PARTITIONS: partitions } });
+        let request = Request::post(format!("{}://{server}/query-stream", node.scheme))
+            .header(ACCEPT, DELIMITED)
+            .header(CONTENT_TYPE, "application/json");
+        let mut request = request.body(Bytes::from(body.to_string())).map_err(unavailable)?;
+        request.headers_mut().extend(login.map(|login| (AUTHORIZATION, login.clone())));
+        let (sending, pull) = (node.peers.send(request), Arc::clone(pull));
+        asking.spawn(async move {
+            let rows = sending.await.map_err(|error| error.message).and_then(|response| read_rows(response.body(), &pull));
+            rows.map_err(|cause| unavailable(format_args!("the server {server}, which has the partitions {partitions}: {cause}")))
+        });
+    }
+    let mut rows = Vec::new();
+    while let Some(answer) = asking.join_next().await {
+        rows.extend(answer.map_err(|error| Refusal::new(SERVER_ERROR, error))??);
+    }
+    Ok(rows)
+}
+
+/// Reads a line with the columns, and then a line for each row. An error can stand in the place of any.
+fn read_rows(body: &[u8], pull: &Pull) -> std::result::Result<Vec<Row>, String> {
+    let complaint = |line: &[u8]| {
+        let error: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
+        let message = error["message"].as_str().unwrap_or("its answer does not have the columns of this query");
+        message.trim_start_matches("Unable to execute pull query: ").split(". Try again").next().unwrap_or_default().to_owned()
+    };
+    let mut lines = body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+    let head = lines.next().unwrap_or_default();
+    let names = pull.schema.columns.iter().map(|column| &*column.name).collect::<serde_json::Value>();
+    if !serde_json::from_slice(head).is_ok_and(|head: serde_json::Value| head["columnNames"] == names) {
+        return Err(complaint(head));
+    }
+    let row = |line| read_row(&serde_json::from_slice::<Vec<&RawValue>>(line).ok()?, &pull.schema.columns);
+    lines.map(|line| row(line).ok_or_else(|| complaint(line))).collect()
+}

@@ -1,0 +1,95 @@
+//! ksqlDB's errors, and responses in JSON.
+
+use std::fmt::Display;
+
+use bytes::Bytes;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Response, StatusCode};
+use ottla_sql_language::{Place, SqlError, mask_secrets};
+use serde_json::{Value, json};
+
+pub(crate) const BAD_REQUEST: u32 = 40000;
+pub(crate) const BAD_STATEMENT: u32 = 40001;
+pub(crate) const WRONG_ROUTE: u32 = 40002;
+pub(crate) const TOO_MANY_PUSH_QUERIES: u32 = 40003;
+pub(crate) const FORBIDDEN: u32 = 40300;
+pub(crate) const NOT_FOUND: u32 = 40400;
+pub(crate) const ASSERTION_FAILED: u32 = 41700;
+pub(crate) const TOO_MANY_REQUESTS: u32 = 42900;
+pub(crate) const SERVER_ERROR: u32 = 50000;
+pub(crate) const BEHIND: u32 = 50301;
+pub(crate) const NOT_READY: u32 = 50302;
+pub(crate) const SHUTTING_DOWN: u32 = 50303;
+
+pub(crate) type Result<T> = std::result::Result<T, Refusal>;
+
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct Refusal {
+    /// The status of HTTP, and two more digits.
+    pub(crate) code: u32,
+    pub(crate) message: String,
+    /// The statement to blame, with its secrets masked.
+    statement: Option<String>,
+    pub(crate) place: Option<Place>,
+    /// The results of the statements before it.
+    pub(crate) entities: Vec<Value>,
+}
+
+impl Refusal {
+    pub(crate) fn new(code: u32, message: impl Display) -> Refusal {
+        Refusal { code, message: message.to_string(), statement: None, place: None, entities: Vec::new() }
+    }
+
+    pub(crate) fn of_status(status: StatusCode, message: impl Display) -> Refusal {
+        Refusal::new(u32::from(status.as_u16()) * 100, message)
+    }
+
+    /// Blames the statement, in which the place is counted.
+    pub(crate) fn about(mut self, text: &str) -> Refusal {
+        let masked = mask_secrets(text);
+        // Masking moves the words.
+        self.place = self.place.filter(|_| masked == text);
+        self.statement.get_or_insert(masked);
+        self
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        let Refusal { code, message, statement, place, entities } = self;
+        let Some(statement) = statement else { return json!({ "@type": "generic_error", "error_code": code, "message": message }) };
+        let mut error =
+            json!({ "@type": "statement_error", "error_code": code, "message": message, "statementText": statement, "entities": entities });
+        if let Some(Place { start, end, line, column }) = place {
+            error["place"] = json!({ "start": start, "end": end, "line": line, "column": column });
+        }
+        error
+    }
+
+    pub(crate) fn into_response(self) -> Response<Bytes> {
+        let mut response = json_response(&self.to_json());
+        let status = u16::try_from(self.code / 100).ok().and_then(|status| StatusCode::from_u16(status).ok());
+        *response.status_mut() = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        response
+    }
+}
+
+impl From<SqlError> for Refusal {
+    fn from(SqlError { message, place }: SqlError) -> Refusal {
+        Refusal { place, ..Refusal::new(BAD_STATEMENT, message) }
+    }
+}
+
+pub(crate) fn response(content_type: &'static str, body: impl Into<Bytes>) -> Response<Bytes> {
+    let mut response = Response::new(body.into());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+pub(crate) fn json_response(body: &Value) -> Response<Bytes> {
+    response("application/json", body.to_string())
+}
+
+/// Runs what may block, such as a call of the engine that asks brokers or the registry.
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(Refusal::new(SERVER_ERROR, "Internal Server Error")))
+}

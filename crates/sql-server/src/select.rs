@@ -1,0 +1,112 @@
+//! The routes for queries: `/query`, `/query-stream` and `/ws/query` differ only in how the answer goes out.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hyper::header::{AUTHORIZATION, HeaderValue};
+use hyper::{Request, Response};
+use ottla_service::websocket;
+use ottla_sql::Select;
+use ottla_sql_language::ast::{Query, SourceKind, Statement};
+use percent_encoding::percent_decode_str;
+
+use crate::answer::{Answer, Media, fail};
+use crate::node::{Node, Pull};
+use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result, blocking};
+use crate::session::{Arguments, Session, read_body, statements_of};
+use crate::{print, pull, push};
+
+pub(crate) async fn over_http(node: &Arc<Node>, request: &Request<Bytes>, is_older_route: bool) -> Result<Response<Bytes>> {
+    let (answer, ends_with_message) = start(node, request.body(), request.headers().get(AUTHORIZATION)).await?;
+    answer.into_response(Media::accepted(request.headers(), is_older_route), ends_with_message)
+}
+
+pub(crate) fn over_websocket(node: &Arc<Node>, request: &mut Request<Bytes>) -> Result<Response<Bytes>> {
+    let parameter = request.uri().query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("request="));
+    let parameter = parameter.ok_or_else(|| Refusal::new(BAD_REQUEST, "missing request parameter"))?;
+    let body: Vec<u8> = percent_decode_str(&parameter.replace('+', " ")).collect();
+    let (response, socket) =
+        websocket::accept(request).ok_or_else(|| Refusal::new(BAD_REQUEST, "This route needs a WebSocket; without one, use /query."))?;
+    let (node, login) = (Arc::clone(node), request.headers().get(AUTHORIZATION).cloned());
+    tokio::spawn(async move {
+        match start(&node, &body, login.as_ref()).await {
+            Ok((answer, _)) => answer.send_to(socket).await,
+            Err(refusal) => fail(&socket, refusal).await,
+        }
+    });
+    Ok(response)
+}
+
+/// The answer, and whether it will end with a final message.
+async fn start(node: &Arc<Node>, body: &[u8], login: Option<&HeaderValue>) -> Result<(Answer, bool)> {
+    if let Some(pull) = node.view().plan(body) {
+        return pull::run(node, &pull, None, login).await.map(|answer| (answer, false)).map_err(|refusal| refusal.about(&pull.text));
+    }
+    // Boxed, so that a query with a plan does not pay for the size of this future.
+    Box::pin(plan_and_start(node, body, login)).await
+}
+
+async fn plan_and_start(node: &Arc<Node>, body: &[u8], login: Option<&HeaderValue>) -> Result<(Answer, bool)> {
+    let arguments: Arguments = read_body(body)?;
+    let session = Session::of(&arguments, &node.config)?;
+    let script = arguments.sql.as_deref().unwrap_or_default();
+    let text = match &statements_of(script)?[..] {
+        [only] => only.text,
+        all => {
+            return Err(
+                Refusal::new(BAD_STATEMENT, format!("Expected exactly one KSQL statement; found {} instead", all.len())).about(script)
+            );
+        }
+    };
+    if let Some(offset) = arguments.command_sequence_number {
+        node.commands.await_offset(offset).await?;
+    }
+    let (text, statement) = session.prepare(text, &node.view().engine, &node.config)?;
+    let started = match statement {
+        Statement::Query(query) => select(node, body, &arguments, session, query, &text, login).await,
+        Statement::Print(print) => print::start(node, print, &text).await.map(|answer| (answer, false)),
+        _ => return Err(Refusal::new(BAD_STATEMENT, "Statement type not supported for this resource: send it to /ksql.").about(&text)),
+    };
+    started.map_err(|mut refusal| {
+        if refusal.code == BAD_STATEMENT && !refusal.message.contains("\nStatement: ") {
+            refusal.message += &format!("\nStatement: {text}");
+        }
+        refusal.about(&text)
+    })
+}
+
+async fn select(
+    node: &Arc<Node>,
+    body: &[u8],
+    arguments: &Arguments,
+    session: Session,
+    query: Box<Query>,
+    text: &str,
+    login: Option<&HeaderValue>,
+) -> Result<(Answer, bool)> {
+    for join in &query.joins {
+        node.view_with(&join.relation.source.name).await;
+    }
+    let view = node.view_with(&query.from.source.name).await;
+    let (topics, properties) = (node.kafka.topics(), session.properties);
+    let is_lookup = query.is_pull() && view.engine.source(&query.from.source.name).is_some_and(|source| source.kind == SourceKind::Table);
+    // Only a key in one of the registry's formats makes the plan of a look-up wait.
+    let is_quick = is_lookup
+        && text.len() < 4_096
+        && view.engine.source(&query.from.source.name).is_some_and(|it| !it.key_format.format.uses_registry());
+    let (engine, overrides) = (view.engine.clone(), properties.clone());
+    let plan = move || Ok(engine.select(&query, &overrides, &topics)?);
+    let query = match if is_quick { plan()? } else { blocking(plan).await? } {
+        Select::Transient(query) => return push::start(node, query, text).await.map(|answer| (answer, true)),
+        Select::Pull(query) => query,
+    };
+    let pull = Arc::new(Pull { schema: Arc::new(query.schema.clone()), query, text: text.to_owned(), properties });
+    let only = arguments.request_properties.as_ref().and_then(|properties| properties.get(pull::PARTITIONS)).map(|list| {
+        let numbers = list.as_str().and_then(|list| list.split(',').map(|number| number.parse().ok()).collect());
+        numbers.ok_or_else(|| Refusal::new(BAD_REQUEST, format!("{} must be numbers between commas.", pull::PARTITIONS)))
+    });
+    if only.is_none() {
+        view.keep(body, &pull);
+    }
+    pull::run(node, &pull, only.transpose()?, login).await.map(|answer| (answer, false))
+}

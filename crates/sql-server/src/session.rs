@@ -1,0 +1,154 @@
+//! The body of a request, and the properties and variables that hold for its statements.
+
+use std::collections::BTreeMap;
+
+use ottla_sql::{Properties, check_property};
+use ottla_sql_language::ast::Statement;
+use ottla_sql_language::{Grammar, Piece, Place, SqlError, TypeRegistry, Variables, split, substitute};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::config::{Config, STREAMS};
+use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result};
+
+const MAX_STATEMENTS: usize = 10_000;
+const MAX_VARIABLES_BYTES: usize = 16 << 20;
+
+/// Parts of the names that only the server may set: with them a request could reach other hosts or files, or read a secret.
+const OF_SERVER: [&str; 12] = [
+    "bootstrap.",
+    "security.",
+    "ssl.",
+    "sasl.",
+    "state.dir",
+    "application.",
+    "config.providers",
+    "command",
+    "proxy",
+    "oauth",
+    "aws.",
+    "classes",
+];
+
+/// The routes differ in what they call the statements and the properties, and each takes both names.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Arguments {
+    #[serde(alias = "ksql")]
+    pub(crate) sql: Option<String>,
+    #[serde(alias = "streamsProperties")]
+    pub(crate) properties: Option<BTreeMap<String, Value>>,
+    pub(crate) session_variables: Option<BTreeMap<String, Value>>,
+    pub(crate) request_properties: Option<BTreeMap<String, Value>>,
+    pub(crate) command_sequence_number: Option<i64>,
+    /// Of `/inserts-stream`.
+    pub(crate) target: Option<String>,
+}
+
+pub(crate) fn read_body<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+    serde_json::from_slice(body).map_err(|error| {
+        // The error's own text may repeat a secret.
+        let what = if error.is_data() { "a field is missing or has the wrong type" } else { "it is malformed" };
+        Refusal::new(BAD_REQUEST, format!("Invalid JSON in request: {what} at line {}, column {}", error.line(), error.column()))
+    })
+}
+
+fn texts(values: &Option<BTreeMap<String, Value>>) -> impl Iterator<Item = (&String, String)> {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    values.iter().flatten().filter(|(_, value)| !value.is_null()).map(move |(name, value)| (name, text(value)))
+}
+
+/// Why no request may set this property, if none may.
+pub(crate) fn is_denied(name: &str, config: &Config) -> Option<String> {
+    let short = name.strip_prefix(STREAMS).unwrap_or(name);
+    let is_listed = config.denied_overrides.iter().any(|denied| denied.strip_prefix(STREAMS).unwrap_or(denied) == short);
+    let is_of_server = !short.starts_with("ksql.") && OF_SERVER.iter().any(|part| short.contains(part));
+    (is_listed || is_of_server).then(|| format!("One or more properties overrides set locally are prohibited by the KSQL server: [{name}]"))
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Session {
+    pub(crate) properties: Properties,
+    pub(crate) variables: Variables,
+    /// The bytes of all values that DEFINE has given, of which each can repeat the ones before.
+    defined_bytes: usize,
+}
+
+impl Session {
+    pub(crate) fn of(arguments: &Arguments, config: &Config) -> Result<Session> {
+        let mut session = Session::default();
+        for (name, value) in texts(&arguments.properties) {
+            session.set(name, &value, config).map_err(|refusal| Refusal::new(BAD_REQUEST, refusal.message))?;
+        }
+        texts(&arguments.session_variables).for_each(|(name, value)| session.variables.define(name, value));
+        Ok(session)
+    }
+
+    fn set(&mut self, name: &str, value: &str, config: &Config) -> Result<()> {
+        if let Some(denial) = is_denied(name, config) {
+            return Err(Refusal::new(BAD_STATEMENT, denial));
+        }
+        check_property(name, value)?;
+        self.unset(name);
+        self.properties.insert(name.to_owned(), value.to_owned());
+        Ok(())
+    }
+
+    fn unset(&mut self, name: &str) {
+        let short = name.strip_prefix(STREAMS).unwrap_or(name);
+        self.properties.retain(|known, _| known.strip_prefix(STREAMS).unwrap_or(known) != short);
+    }
+
+    /// The text of a statement with its variables filled in, and its tree.
+    pub(crate) fn prepare(&self, text: &str, types: &dyn TypeRegistry, config: &Config) -> Result<(String, Statement)> {
+        let filled = if config.substitutes_variables { substitute(text, &self.variables) } else { Ok(text.to_owned()) };
+        let filled = filled.map_err(|error| Refusal::from(error).about(text))?;
+        let parsed = split(&filled).first().map(|piece| piece.parse(types, Grammar::Server));
+        let statement = parsed.unwrap_or_else(|| Err(SqlError::new("There is no statement.")));
+        statement.map_err(|error| Refusal::from(error).about(&filled)).map(|statement| (filled, statement))
+    }
+
+    /// Carries out SET, UNSET, DEFINE or UNDEFINE. Returns false for every other statement.
+    pub(crate) fn obey(&mut self, statement: &Statement, config: &Config) -> Result<bool> {
+        match statement {
+            Statement::Set { name, value } => self.set(name, value, config)?,
+            Statement::Unset { name } => self.unset(name),
+            Statement::Define { name, value } => {
+                self.defined_bytes += value.len();
+                if self.defined_bytes > MAX_VARIABLES_BYTES {
+                    return Err(Refusal::new(BAD_STATEMENT, format!("The variables of a request may have {MAX_VARIABLES_BYTES} bytes.")));
+                }
+                self.variables.define(name, value);
+            }
+            Statement::Undefine { name } => _ = self.variables.undefine(name),
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+}
+
+/// The statements of a script, if the syntax of all is right.
+pub(crate) fn statements_of(script: &str) -> Result<Vec<Piece<'_>>> {
+    let pieces: Vec<_> = split(script).into_iter().filter(|piece| !piece.text.is_empty()).collect();
+    if pieces.len() > MAX_STATEMENTS {
+        return Err(Refusal::new(
+            BAD_REQUEST,
+            format!("A request may have {MAX_STATEMENTS} statements, and this one has {}.", pieces.len()),
+        ));
+    }
+    // A variable may stand where the grammar takes none, as after LIMIT, so such a statement is checked when it is filled in.
+    for piece in pieces.iter().filter(|piece| !piece.text.contains("${")) {
+        piece.check_syntax(Grammar::Server).map_err(|error| {
+            let place = error.place.map(|place| within(piece.place, place));
+            Refusal::from(SqlError { place, ..error }).about(piece.text)
+        })?;
+    }
+    Ok(pieces)
+}
+
+/// Counts a place of the script from the start of its statement.
+fn within(statement: Place, Place { start, end, line, column }: Place) -> Place {
+    let column = if line == statement.line { column + 1 - statement.column } else { column };
+    Place { start: start - statement.start, end: end - statement.start, line: line + 1 - statement.line, column }
+}

@@ -1,0 +1,89 @@
+//! The push queries and PRINT statements that run on this server.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use ottla_sql::TransientQuery;
+use ottla_wire::common::random::Random;
+use tokio::sync::watch;
+
+use crate::config::PUSH_LIMIT;
+use crate::refusal::{Refusal, Result, TOO_MANY_PUSH_QUERIES};
+
+pub(crate) struct Transient {
+    pub(crate) id: String,
+    pub(crate) text: String,
+    /// `None` for PRINT.
+    pub(crate) query: Option<TransientQuery>,
+    /// Why it must end, once it must; `Ok` if a client has asked for it.
+    ending: watch::Sender<Option<Result<()>>>,
+    /// Whether it reads its topics, so that no later record escapes it.
+    is_running: watch::Sender<bool>,
+}
+
+impl Transient {
+    pub(crate) fn end(&self, why: Result<()>) {
+        self.ending.send_replace(Some(why));
+    }
+
+    pub(crate) async fn must_end(&self) -> Result<()> {
+        self.ending.subscribe().wait_for(Option::is_some).await.ok().and_then(|why| why.clone()).unwrap_or(Ok(()))
+    }
+
+    pub(crate) fn set_running(&self) {
+        self.is_running.send_replace(true);
+    }
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Transients(Arc<Mutex<BTreeMap<String, Arc<Transient>>>>);
+
+/// Keeps a query in the list.
+pub(crate) struct Seat {
+    pub(crate) transient: Arc<Transient>,
+    list: Transients,
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        self.list.lock().remove(&self.transient.id);
+    }
+}
+
+impl Transients {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Transient>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a query whose id begins with `kind`.
+    pub(crate) fn admit(&self, kind: &str, text: &str, query: Option<TransientQuery>, limit: usize) -> Result<Seat> {
+        let mut all = self.lock();
+        if all.len() >= limit {
+            let message = format!("Maximum number of push queries exceeded: this server runs {limit}. End one, or raise {PUSH_LIMIT}.");
+            return Err(Refusal::new(TOO_MANY_PUSH_QUERIES, message));
+        }
+        let id = format!("{kind}_{}", Random::from_entropy().next_u64() >> 1);
+        let transient = Arc::new(Transient {
+            id: id.clone(),
+            text: text.to_owned(),
+            query,
+            ending: Default::default(),
+            is_running: Default::default(),
+        });
+        all.insert(id, Arc::clone(&transient));
+        Ok(Seat { transient, list: self.clone() })
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Transient>> {
+        self.lock().values().cloned().collect()
+    }
+
+    pub(crate) fn running(&self) -> Vec<Arc<Transient>> {
+        self.lock().values().filter(|transient| *transient.is_running.borrow()).cloned().collect()
+    }
+
+    /// SQL turns an id into upper case, so the case plays no part.
+    pub(crate) fn find(&self, id: &str) -> Option<Arc<Transient>> {
+        self.lock().values().find(|transient| transient.id.eq_ignore_ascii_case(id)).cloned()
+    }
+}
