@@ -17,6 +17,7 @@ const COMPANIONS: &[Companion] = &[
         is_in_all: false,
         start: |surroundings| ottla_connect_cli::start_beside(surroundings, plugins()),
     },
+    ottla_sql_server::COMPANION,
 ];
 
 const SERVERS: [OwnCommand; 5] = [
