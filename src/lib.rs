@@ -4,6 +4,7 @@
 //! # For programs
 //! [`library`] (`docs/library.md`) is the guide, with examples. Programs use [`client`],
 //! [`protocol`], and [`broker::TemporaryBroker`] or [`broker::server::Server`] to embed a broker.
+//! [`streams`] (`docs/streams.md`) computes on topics.
 //!
 //! Every path that a release has made public keeps working, so the boundary is kept narrow:
 //! - A new item is private unless programs need it. If another crate of the workspace needs it, it
@@ -59,6 +60,7 @@
 //! | how metrics and the log get out | `broker/metrics/`, then `crates/service` |
 //! | how a schema gets its id | `crates/registry/src/rest/`, `rules/register.rs`, `writer.rs` |
 //! | when a connector's offsets are stored | `crates/connect-api/src/lib.rs`, then `crates/connect/src/worker/` |
+//! | what Streams does with a record | `crates/streams/src/task.rs`, then `dsl/` |
 //! | what a tool does | `crates/tools/src/lib.rs`, then the tool's own module |
 //! | what a short command means | `crates/tools/src/short/` |
 //! | why a copy has no duplicates | `crates/record-tools/src/relay/topic_sink.rs` |
@@ -80,6 +82,7 @@
 //! | `crates/connect` | not re-exported: the worker of Kafka Connect |
 //! | `crates/connect-transforms`, `crates/connect-converters` | not re-exported: what a record passes between a connector and a topic |
 //! | `crates/connect-api` | `connect` |
+//! | `crates/streams` | `streams` |
 //! | `crates/serdes` | `serdes` |
 //! | `crates/schema` | not re-exported: Avro, Protobuf and JSON Schema; pure |
 //! | `crates/cli` | none: it holds what commands share (arguments, session, connections, profiles, output) |
@@ -142,6 +145,10 @@ pub mod library {}
 #[cfg(any(doc, doctest))]
 #[doc = include_str!("../docs/serializers.md")]
 pub mod serializers {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/streams.md")]
+mod streams_guide {}
 
 pub mod connect;
 pub mod registry;

@@ -3,6 +3,7 @@
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.*;
+import java.lang.reflect.Field;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.*;
@@ -202,15 +203,31 @@ public class StreamsOracle {
     static final Properties properties = new Properties();
     static StreamsConfig config;
 
+    static Field field(Object of, String name) throws Exception {
+        Field field = of.getClass().getDeclaredField(name);
+        field.setAccessible(true);
+        return field;
+    }
+
+    /** The driver spends a third of its time on compiling each topic's name as a pattern, for each record. No case has patterns. */
+    @SuppressWarnings("unchecked")
+    static void skipPatterns(TopologyTestDriver driver) throws Exception {
+        Object builder = field(driver, "internalTopologyBuilder").get(driver);
+        field(builder, "fullSourceTopicNames").set(builder, List.of());
+        Field inputs = field(driver, "partitionsByInputTopic");
+        inputs.set(driver, new HashMap<>((Map<String, Object>) inputs.get(driver)) {
+            @Override public Set<Map.Entry<String, Object>> entrySet() { return Set.of(); }
+        });
+    }
+
     /** Returns the first difference, or null. */
     @SuppressWarnings("unchecked")
     static Map<String, Object> compare(JsonNode one) throws Exception {
         int at = 0;
         try (TopologyTestDriver driver = new TopologyTestDriver(build(one.get("operators")), properties, Instant.EPOCH)) {
             // The driver's own readers cannot return a record without a timestamp.
-            var field = TopologyTestDriver.class.getDeclaredField("outputRecordsByTopic");
-            field.setAccessible(true);
-            var outputs = (Map<String, Queue<ProducerRecord<byte[], byte[]>>>) field.get(driver);
+            var outputs = (Map<String, Queue<ProducerRecord<byte[], byte[]>>>) field(driver, "outputRecordsByTopic").get(driver);
+            skipPatterns(driver);
             Map<String, String> ourNames = new HashMap<>();
             for (; at < one.get("records").size(); at++) {
                 JsonNode input = one.get("records").get(at);
@@ -239,7 +256,7 @@ public class StreamsOracle {
     public static void main(String[] args) throws Exception {
         System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "off");
         properties.putAll(Map.of("application.id", "app", "bootstrap.servers", "unused.invalid:1", "state.dir", args[0],
-            "statestore.cache.max.bytes", 0, "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class,
+            "statestore.cache.max.bytes", 0, "max.task.idle.ms", -1, "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class,
             "dsl.store.suppliers.class", BuiltInDslStoreSuppliers.InMemoryDslStoreSuppliers.class));
         config = new StreamsConfig(properties);
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in), 1 << 16);

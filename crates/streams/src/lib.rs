@@ -64,7 +64,9 @@ pub use self::error::{BoxError, Stage, StreamsError, Unavailable};
 pub use self::format::{Format, Windowed};
 pub use self::query::{Entries, Entry, StoreReader};
 pub use self::record::RecordContext;
-pub use self::runtime::{Endpoint, InputStatus, OffsetReset, Owner, RunningStreams, Streams, StreamsPool, StreamsState, TaskId, TaskRole, TaskStatus};
+pub use self::runtime::{
+    Endpoint, InputStatus, OffsetReset, Owner, RunningStreams, Streams, StreamsPool, StreamsState, TaskId, TaskRole, TaskStatus,
+};
 pub use self::settings::{Counters, Failure, Response};
 pub use self::time::TimeUnits;
 pub use self::topic::{Store, Topic};
@@ -73,7 +75,7 @@ pub use self::topology::{Topology, TopologyDescription};
 /// What most applications need: `use ottla::streams::prelude::*`.
 pub mod prelude {
     pub use crate::{
-        BoxError, Buffer, Codec, Either, Format, Hopping, Json, Response, Sessions, Sliding, Stage, Store, Stream, Streams, StreamsError, Table,
-        TestDriver, TimeUnits, Topic, Topology, Tumbling, Windowed, Within,
+        BoxError, Buffer, Codec, Either, Format, Hopping, Json, Response, Sessions, Sliding, Stage, Store, Stream, Streams, StreamsError,
+        Table, TestDriver, TimeUnits, Topic, Topology, Tumbling, Windowed, Within,
     };
 }

@@ -437,12 +437,14 @@ impl Task {
 
     fn fire_timers(&mut self, plan: &Plan, by_clock: bool) -> Result<(), StreamsError> {
         let now = if by_clock { self.cx.now_ms } else { self.cx.stream_time };
-        for timer in plan.entries[self.subtopology].timers.iter().filter(|timer| timer.by_clock == by_clock) {
-            let next = self.cx.state.register(timer.next);
+        let timers = plan.entries[self.subtopology].timers.iter().filter(|timer| timer.by_clock == by_clock);
+        let mut due: Vec<_> = timers.map(|timer| (self.cx.state.register(timer.next), timer)).filter(|(next, _)| *next <= now).collect();
+        due.sort_by_key(|(next, _)| *next);
+        for (next, timer) in due {
             if next < 0 {
                 self.cx.state.set(timer.next, now.saturating_add(timer.interval_ms));
                 self.finish_step()?;
-            } else if next <= now {
+            } else {
                 // Missed turns are skipped.
                 self.cx.state.set(timer.next, (now - (now - next) % timer.interval_ms).saturating_add(timer.interval_ms));
                 self.step_without_record(now, |cx| (timer.fire)(cx, now))?;

@@ -71,8 +71,9 @@ pub(crate) fn generate(seed: u64) -> Case {
         let Ok(description) = Topology::describe("app", |app| operators::build(app, &operators)) else { continue };
         // Java joins two views of one table wrongly, and its driver has one stream time for all tasks.
         let has_copies = description.stores().iter().any(|store| store.ends_with("-left-store"));
-        let has_timer = operators.iter().any(|operator| operator.name == "process" && operator.flag);
-        if !has_copies && !(has_timer && description.to_string().contains("Sub-topology: 1")) {
+        // It fires timers that are due together in no defined order.
+        let timers = operators.iter().filter(|operator| operator.name == "process" && operator.flag).count();
+        if !has_copies && timers <= usize::from(!description.to_string().contains("Sub-topology: 1")) {
             break operators;
         }
     };

@@ -108,6 +108,21 @@ fn timers_skip_missed_turns_and_keep_their_turn_through_a_crash() {
 }
 
 #[test]
+fn the_timer_that_was_due_first_fires_first() {
+    let mut test = TestDriver::new(|app| {
+        let tick = |interval: u64| {
+            move |cx: &mut ottla_streams::ProcessorContext<'_, String, i64>, _: &(), time| {
+                cx.forward(interval.to_string(), time);
+                Ok(())
+            }
+        };
+        app.stream(IN).process("timed", &(), |_, (), _, _| Ok(())).every(7.millis(), tick(7)).every(8.millis(), tick(8)).to(OUT);
+    });
+    send_all(&mut test, "k@22 k@47");
+    assert_eq!(rows(&mut test, OUT), "7=22 8=22 8=47 7=47");
+}
+
+#[test]
 fn a_processors_window_store_expires() {
     let mut test = TestDriver::new(|app| {
         let seen = app.window_store::<String, bool>("seen", 10.millis());
