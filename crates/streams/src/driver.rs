@@ -229,6 +229,17 @@ impl TestDriver {
         or_panic(self.commit());
     }
 
+    /// Ends the input as `Streams::until_end` does, which releases what [`Within::until_end`](crate::Within::until_end) holds.
+    #[track_caller]
+    pub fn end_input(&mut self) {
+        or_panic(self.commit());
+        for turn in 0..self.plan.endings {
+            let end = |driver: &mut TestDriver, task: usize| driver.slots[task].task.end_input(turn).and_then(|()| driver.run(task));
+            or_panic(self.guarded(|driver| (0..driver.slots.len()).try_for_each(|task| end(driver, task))));
+            or_panic(self.commit());
+        }
+    }
+
     /// Commits, and processes what that brings forth, until nothing is left.
     pub fn commit(&mut self) -> Result<(), StreamsError> {
         self.guarded(|driver| {

@@ -45,6 +45,8 @@ pub(crate) struct Entries {
     pub sources: Vec<Source>,
     pub timers: Vec<Timer>,
     pub waiting: Vec<Waiting>,
+    /// The operators that hold rows until the input ends, each with its turn among all of the topology.
+    pub endings: Vec<(usize, TimeHook)>,
 }
 
 #[derive(Default)]
@@ -58,4 +60,6 @@ pub(crate) struct Plan {
     pub description: Arc<Description>,
     pub entries: Vec<Entries>,
     pub stores: Vec<StoreHooks>,
+    /// How many operators hold rows until the input ends.
+    pub endings: usize,
 }

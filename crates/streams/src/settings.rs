@@ -41,6 +41,8 @@ pub(crate) struct Settings {
     pub max_task_idle_ms: i64,
     /// Reproduces the faults of Java that docs/streams.md lists.
     pub compat: bool,
+    /// Java's stores in memory lose more final results than those in RocksDB, which are its default.
+    pub compat_in_memory: bool,
     /// False for an application that keeps no changelogs.
     pub logged: bool,
     pub dead_letter_topic: Option<String>,
@@ -56,6 +58,7 @@ impl Default for Settings {
             cache_bytes: 10 << 20,
             max_task_idle_ms: 0,
             compat: false,
+            compat_in_memory: false,
             logged: true,
             dead_letter_topic: None,
             on_deserialization_error: fail.clone(),
@@ -89,7 +92,10 @@ impl Settings {
             "max.task.idle.ms" => {
                 self.max_task_idle_ms = value.parse().ok().filter(|ms| *ms >= -1).ok_or_else(|| wrong("-1 or more"))?;
             }
-            "emit.final.compat" => self.compat = value.to_ascii_lowercase().parse().map_err(|_| wrong("true or false"))?,
+            "emit.final.compat" => {
+                self.compat_in_memory = value == "in_memory";
+                self.compat = self.compat_in_memory || value.to_ascii_lowercase().parse().map_err(|_| wrong("true, false or in_memory"))?;
+            }
             "errors.dead.letter.queue.topic.name" => self.dead_letter_topic = (!value.is_empty()).then(|| value.to_owned()),
             "deserialization.exception.handler" | "default.deserialization.exception.handler" => self.on_deserialization_error = handler()?,
             "processing.exception.handler" => self.on_processing_error = handler()?,

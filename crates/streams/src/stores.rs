@@ -58,7 +58,8 @@ pub(crate) fn burst(cx: &mut Cx, store: usize, mut span: Span) -> Result<(Vec<(B
 /// Rows with this time or an earlier one have expired, even if they are still there.
 pub(crate) fn expired(cx: &Cx, store: usize) -> i64 {
     let description = &cx.description.stores[store];
-    let slack_ms = if cx.settings.compat && description.kind != StoreKind::Versioned { 0 } else { description.slack_ms };
+    let is_kept = description.kind == StoreKind::Versioned || description.kind == StoreKind::Sessions && !cx.settings.compat_in_memory;
+    let slack_ms = if cx.settings.compat && !is_kept { 0 } else { description.slack_ms };
     cx.state.register(description.time).saturating_sub(description.retention_ms + slack_ms)
 }
 

@@ -386,6 +386,13 @@ impl Task {
         self.finish_step()
     }
 
+    /// Releases what the operator with this turn holds until the input ends. The turn before must have been processed to its end.
+    pub(crate) fn end_input(&mut self, turn: usize) -> Result<(), StreamsError> {
+        let plan = self.plan.clone();
+        let mut hooks = plan.entries[self.subtopology].endings.iter().filter(|(own, _)| *own == turn);
+        hooks.try_for_each(|(_, hook)| self.step_without_record(self.cx.stream_time, |cx| hook(cx, i64::MAX)))
+    }
+
     fn step_without_record(&mut self, timestamp: i64, work: impl FnOnce(&mut Cx) -> Flow) -> Result<(), StreamsError> {
         (self.cx.record, self.cx.source) = (RecordContext::of_timer(self.cx.partition, timestamp), (None, None));
         self.step(work)

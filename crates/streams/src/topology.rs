@@ -77,6 +77,7 @@ pub(crate) struct Builder {
     pub stores: Vec<StoreSpec>,
     pub timers: Vec<(usize, Timer)>,
     pub waiting: Vec<(usize, Waiting)>,
+    pub endings: Vec<(usize, crate::plan::TimeHook)>,
     pub async_queues: usize,
     registers: Vec<RegisterDescription>,
     copartitioned: Vec<[usize; 2]>,
@@ -271,6 +272,8 @@ impl Builder {
             entries[ids[node]].sources.push(source);
         }
         self.timers.into_iter().for_each(|(node, timer)| entries[ids[node]].timers.push(timer));
+        let endings = self.endings.len();
+        self.endings.into_iter().enumerate().for_each(|(turn, (node, hook))| entries[ids[node]].endings.push((turn, hook)));
         self.waiting.into_iter().for_each(|(node, waiting)| entries[ids[node]].waiting.push(waiting));
         self.sinks.iter().enumerate().for_each(|(at, (node, _))| subtopologies[ids[*node]].sinks.push(at));
         let (mut stores, mut hooks) = (Vec::new(), Vec::new());
@@ -282,7 +285,7 @@ impl Builder {
         }
         let sinks = self.sinks.into_iter().map(|(_, topic)| topic).collect();
         let description = Description { application_id: self.application_id, subtopologies, sinks, stores, registers: self.registers };
-        Ok(Plan { description: Arc::new(description), entries, stores: hooks })
+        Ok(Plan { description: Arc::new(description), entries, stores: hooks, endings })
     }
 }
 

@@ -31,7 +31,7 @@ fn main() -> Result<(), BoxError> {
 /// Returns for each input the records that it caused, topic by topic, one on a line.
 fn run(case: &Case) -> Result<Vec<String>, BoxError> {
     let mut driver = TestDriver::named("app", |app| operators::build(app, &case.operators))?;
-    driver.set("emit.final.compat", "true")?;
+    driver.set("emit.final.compat", "in_memory")?;
     let (mut seen, mut written) = (std::collections::HashMap::new(), Vec::new());
     for (topic, key, value, timestamp, has_header) in &case.records {
         let mut record = RawRecord::new(key.clone().map(Bytes::from), value.clone().map(Bytes::from), *timestamp);

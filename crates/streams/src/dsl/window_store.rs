@@ -160,7 +160,12 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         };
         if self.sends_finals.is_set() && has_starts {
             cx.state.raise(self.emitted, close);
-            let first = if cx.settings.compat { first.max(stores::expired(cx, self.rows.store).saturating_add(1)) } else { first };
+            let first = match (stores::expired(cx, self.rows.store), self.kind) {
+                (expired, _) if cx.settings.compat_in_memory => first.max(expired.saturating_add(1)),
+                (_, Kind::Sessions { .. }) => first,
+                (expired, _) if cx.settings.compat => first.max(expired),
+                _ => first,
+            };
             self.emit_finals(cx, between(&[INDEX], first, last))?;
         }
         Ok(stores::expire(cx, self.rows.store)?)

@@ -23,6 +23,7 @@ pub struct Within {
     after_ms: i64,
     grace_ms: i64,
     eager: bool,
+    until_end: bool,
     idle_ms: Option<i64>,
     store_names: Option<[String; 3]>,
 }
@@ -35,7 +36,15 @@ impl Within {
 
     /// The other stream's record may be up to `before` earlier and `after` later than this stream's.
     pub const fn between(before: Duration, after: Duration) -> Within {
-        Within { before_ms: millis(before), after_ms: millis(after), grace_ms: 0, eager: false, idle_ms: None, store_names: None }
+        Within {
+            before_ms: millis(before),
+            after_ms: millis(after),
+            grace_ms: 0,
+            eager: false,
+            until_end: false,
+            idle_ms: None,
+            store_names: None,
+        }
     }
 
     /// Keeps records this much longer, for partners that come out of order. The default is 0.
@@ -47,6 +56,12 @@ impl Within {
     /// partner that follows. This is the rule of Java's old `JoinWindows.of`.
     pub fn eager(self) -> Within {
         Within { eager: true, ..self }
+    }
+
+    /// Lets no record be late: the join keeps them all, and emits those without a partner only when
+    /// an application that runs `until_end` has read everything.
+    pub fn until_end(self) -> Within {
+        Within { until_end: true, ..self.grace(Duration::MAX) }
     }
 
     /// Once the task has had no records and no lag for this long, lets stream time follow the clock
@@ -81,6 +96,7 @@ struct Join<K, V, W, R> {
     right: Side<K, W>,
     join: Joiner<V, W, R>,
     grace_ms: i64,
+    until_end: bool,
     unmatched: Option<usize>,
     time: Register,
     /// Java's `minTime`, which may hold results back long after they are due.
@@ -123,7 +139,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                     self.forget(cx, &unmatched_key(other.is_left, at, theirs))?;
                     cx.at(timestamp.max(at), |cx| emit(cx, Some(&partner)))?;
                 }
-                match self.unmatched.filter(|_| last >= time) {
+                match self.unmatched.filter(|_| self.until_end || last >= time) {
                     _ if matched || !this.alone => {}
                     None => emit(cx, None)?,
                     Some(store) => {
@@ -326,7 +342,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         alone: [bool; 2],
         join: Joiner<V, W, R>,
     ) -> Stream<K, R> {
-        let Within { before_ms, after_ms, grace_ms, eager, idle_ms, store_names } = within;
+        let Within { before_ms, after_ms, grace_ms, eager, until_end, idle_ms, store_names } = within;
         let key = self.key.clone().or(other.key.clone());
         let left = Stream { key: key.clone(), ..self.clone() }.partitioned(&format!("{name}-left"));
         let right = Stream { key: key.clone(), ..other.clone() }.partitioned(&format!("{name}-right"));
@@ -370,12 +386,17 @@ impl<K: Data, V: Data> Stream<K, V> {
             },
             join,
             grace_ms,
+            until_end,
             unmatched: (alone[0] && !eager).then(|| builder.store(node, &unmatched_name, StoreKind::Unmatched, 0)),
             time: builder.durable(&left_name, "time", -1),
             java_oldest: builder.volatile(i64::MAX),
             out: joined.out.clone(),
         });
         let (idle, on_left) = (this.clone(), this.clone());
+        if until_end {
+            let ending = this.clone();
+            builder.endings.push((node, Box::new(move |cx, by_ms| ending.advance(cx, by_ms))));
+        }
         builder.waiting.push((node, Waiting { idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
         left.out.attach(move |cx, key, value| {
             on_left.arrive(cx, (&on_left.left, &on_left.right), key, value, |left, right| (on_left.join)(Some(left), right))

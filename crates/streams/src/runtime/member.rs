@@ -77,6 +77,8 @@ struct Member {
     /// Its place among the application's members.
     number: usize,
     is_global: bool,
+    /// How many operators have been told that the input has ended.
+    endings: usize,
     works: Works,
     /// The tasks that it has, or is opening.
     target: Option<Tasks>,
@@ -119,6 +121,7 @@ pub(super) async fn run(app: Arc<Application>, number: usize, is_global: bool) -
         chores_at: Instant::now(),
         purged_at: Instant::now(),
         failures: None,
+        endings: 0,
         counters: Counters::default(),
         has_news: false,
     };
@@ -212,8 +215,7 @@ impl Member {
             self.heed(findings)?;
             is_busy = true;
         }
-        self.note_ends(is_busy);
-        Ok(is_busy)
+        Ok(self.note_ends(is_busy)? || is_busy)
     }
 
     /// Returns when the clock alone gives the member something to do.
@@ -391,13 +393,13 @@ impl Member {
         Ok(())
     }
 
-    /// Acts on inputs that have been read as far as they went at the start.
-    fn note_ends(&mut self, is_busy: bool) {
+    /// Acts on inputs that have been read as far as they went at the start. Returns whether that has made more work.
+    fn note_ends(&mut self, is_busy: bool) -> Result<bool, StreamsError> {
         let has_all = self.target.is_some() && self.opening.is_none();
         if !has_all
             || !self.works.all.values().all(|work| work.role == TaskRole::Standby || work.is_running() && work.has_reached_first_ends())
         {
-            return;
+            return Ok(false);
         }
         if self.is_global {
             if self.app.awaits_global.swap(false, Ordering::SeqCst) {
@@ -406,10 +408,15 @@ impl Member {
             }
         } else if !is_busy && !self.works.need_commit() && self.app.may_process() {
             self.failures = None;
-            if self.app.mode == Mode::UntilEnd {
+            if self.app.mode == Mode::UntilEnd && self.endings < self.app.plan.endings {
+                self.works.all.values_mut().try_for_each(|work| work.task.end_input(self.endings))?;
+                self.endings += 1;
+                return Ok(true);
+            } else if self.app.mode == Mode::UntilEnd {
                 self.app.stop();
             }
         }
+        Ok(false)
     }
 
     fn start_chores(&mut self) -> Result<(), StreamsError> {

@@ -15,7 +15,7 @@ const TEXTS: Topic<String, String> = Topic::new("texts");
 const WINDOWS: Topic<Windowed<String>, i64> = Topic::new("windows");
 
 fn as_java(topology: impl FnOnce(&Topology)) -> TestDriver {
-    TestDriver::new(topology).property("emit.final.compat", "true")
+    TestDriver::new(topology).property("emit.final.compat", "in_memory")
 }
 
 /// Sends records that are written as `key@timestamp`, each with the value 1.
