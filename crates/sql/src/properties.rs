@@ -59,6 +59,7 @@ properties! {
     INSERT_VALUES: "ksql.insert.into.values.enabled", Some("true"), Flag, Server;
     LAMBDAS: "ksql.lambdas.enabled", Some("true"), Flag, Request;
     NESTED_ERRORS: "ksql.nested.error.set.null", Some("true"), Flag, Plan;
+    NEW_PLANNER: "ksql.new.query.planner.enabled", Some("false"), Flag, Plan;
     TOPIC_PREFIX: "ksql.output.topic.name.prefix", Some(""), Text, Plan;
     KEY_FORMAT: "ksql.persistence.default.format.key", Some("KAFKA"), Format, Plan;
     VALUE_FORMAT: "ksql.persistence.default.format.value", None, Format, Plan;

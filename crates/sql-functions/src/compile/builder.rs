@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use ottla_sql_language::ast::{ComparisonOperator, Expr, ExprKind, LogicalOperator};
-use ottla_sql_language::{Field, Name, SqlError, SqlResult, SqlType, Value, quoted};
+use ottla_sql_language::{Field, Name, SqlError, SqlResult, SqlType, Value};
 
 use super::common_type::unify;
 use super::node::{Node, type_text};
@@ -128,7 +128,7 @@ impl Builder<'_> {
 
     fn column<'e>(&mut self, expr: &'e Expr, name: &Name) -> SqlResult<Node<'e>> {
         let (index, sql_type) =
-            self.columns.get(name).cloned().ok_or_else(|| SqlError::new(format!("Unknown column {}.", quoted(name))))?;
+            self.columns.get(name).cloned().ok_or_else(|| SqlError::new(format!("Unknown column {name}.")))?;
         self.used.insert(index);
         Ok(Node::new(expr, sql_type, move |context| Ok(context.row.get(index).cloned().unwrap_or_default())))
     }

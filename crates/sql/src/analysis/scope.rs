@@ -138,7 +138,7 @@ impl Scope {
             let is_bound = extras.window_bounds && is_window_bound(name);
             let exists = match source {
                 Some(alias) => self.position(alias).is_some_and(|index| is_bound || self.sources[index].has(name)),
-                None => is_bound || (extras.synthetic_key && self.is_join() && name.starts_with(SYNTHETIC_KEY)),
+                None => (is_bound && !self.is_join()) || (extras.synthetic_key && self.is_join() && name.starts_with(SYNTHETIC_KEY)),
             };
             if !exists {
                 return Err(unresolved(node, clause));

@@ -34,6 +34,10 @@ struct Uses<'a> {
 pub(crate) fn plan(input: Step, selects: &[Select], analysis: &Analysis, context: &Context<'_>, sink: Option<&Name>) -> SqlResult<Step> {
     let scope = &analysis.scope;
     let mut groups = analysis.group_by.iter().map(|group| scope.flatten(group)).collect::<SqlResult<Vec<_>>>()?;
+    let mut seen = IndexSet::new();
+    if let Some(twice) = analysis.group_by.iter().find(|group| !seen.insert(*group)) {
+        return refuse(twice.place, format!("Duplicate GROUP BY expression: {twice}"));
+    }
     if groups.is_empty() {
         groups.push(Expr::literal(Value::Bytes(vec![1].into())));
     }
@@ -156,7 +160,8 @@ fn result_name(index: usize) -> String {
 fn output_key(input: &Step, groups: &[Expr], selects: &[Select], uses: &Uses<'_>, context: &Context<'_>) -> SqlResult<Vec<Column>> {
     let bounds = window_bounds().into_iter().filter(|_| uses.is_windowed && input.key.window.is_none());
     let compiler = context.compiler(&input.schema.columns.iter().cloned().chain(bounds).collect());
-    selects.iter().try_for_each(|(_, expression)| type_of(&compiler, expression).map(drop))?;
+    let columns = selects.iter().map(|(alias, expression)| Ok(Column::value(alias.clone(), type_of(&compiler, expression)?)));
+    check_distinct(&columns.collect::<SqlResult<_>>()?, false, selects.last().map(|(_, last)| last.place).unwrap_or_default())?;
     let mut key = key_columns(&compiler, &input.schema, groups)?;
     for (column, group) in key.iter_mut().zip(groups) {
         match &selects.iter().filter(|(_, expression)| expression == group).collect::<Vec<_>>()[..] {

@@ -55,6 +55,10 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
     let step = side(context, &sources[0], &format!("{}Left", prefix(0)), keyed[0].sides[0].as_ref(), analysis.joins[0].condition)?;
     let mut joined = Joined { step, key: JoinKey::Synthetic, copartitioned: Vec::new(), warnings: Vec::new() };
     for (index, (info, keyed)) in analysis.joins.iter().zip(&keyed).enumerate() {
+        if matches!(joined.key, JoinKey::Foreign) {
+            // The next join looks into the result, which cannot be computed from its key.
+            joined.step = context.materialize(joined.step, &format!("{}Join-Materialize", prefix(index - 1)))?;
+        }
         let prefix = prefix(index);
         let left = if index == 0 {
             joined.step
@@ -168,8 +172,8 @@ impl Site<'_> {
                 };
                 let stores = Box::new([store(this, 2 * self.index, &left)?, store(other, 2 * self.index + 1, &right)?]);
                 let grace = if context.purpose == Purpose::OneOff { Some(ENDLESS) } else { within.grace.map(|grace| grace.millis()) };
-                if [within.before, within.after].iter().chain(&within.grace).any(|length| length.millis() > ENDLESS) {
-                    return refuse(info.place, format!("The lengths of WITHIN must be at most {ENDLESS} ms."));
+                if [within.before, within.after].iter().chain(&within.grace).any(|length| length.millis() >= ENDLESS) {
+                    return refuse(info.place, format!("The lengths of WITHIN must be below {ENDLESS} ms."));
                 }
                 How::Streams { before: within.before.millis(), after: within.after.millis(), grace, stores }
             }

@@ -10,13 +10,14 @@ use ottla_sql_functions::FunctionKind;
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, SqlError, SqlResult, Value, WINDOWEND, WINDOWSTART, quoted};
 
-use self::context::{Context, WINDOWED_REPARTITION, changes_key};
+use self::context::{Context, WINDOWED_REPARTITION, changes_key, time_column};
 pub(crate) use self::join::Copartitioned;
 use self::join_keys::JoinKey;
 use self::projection::{NO_VALUE, Select, check_distinct, fit_literals, missing_join_key, missing_keys, star, star_of_source, take_key};
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, is_call_of};
-use crate::properties::SUPPRESS;
+use crate::properties::{NEW_PLANNER, SUPPRESS};
+use crate::source::TimestampColumn;
 use crate::step::{Op, Step};
 use crate::wording::{commas, placed, plural, refuse};
 
@@ -26,6 +27,7 @@ pub(crate) struct Target<'a> {
     pub(crate) name: &'a Name,
     /// The columns of the stream that `INSERT INTO` names.
     pub(crate) existing: Option<&'a LogicalSchema>,
+    pub(crate) timestamp: Option<&'a TimestampColumn>,
 }
 
 pub(crate) struct Planned {
@@ -160,13 +162,16 @@ fn explode(step: Step, selects: &mut [Select], context: &Context<'_>) -> SqlResu
 }
 
 fn project(
-    step: Step,
+    mut step: Step,
     mut selects: Vec<Select>,
     analysis: &Analysis,
     context: &Context<'_>,
     target: Option<Target<'_>>,
     join_key: Option<JoinKey>,
 ) -> SqlResult<Step> {
+    if target.is_some() && context.settings.is_on(NEW_PLANNER) {
+        step = key_as_selected(step, &selects, context)?;
+    }
     let (key, missing) = if target.is_some() { take_key(&mut selects, &step.schema)? } else { (step.key_columns(), Vec::new()) };
     if let Some(existing) = target.and_then(|target| target.existing) {
         fit_literals(&mut selects, existing, &context.compiler(&step.schema))?;
@@ -177,10 +182,26 @@ fn project(
     if selects.is_empty() {
         return refuse(analysis.place, NO_VALUE);
     }
+    target.and_then(|target| target.timestamp).map(|timestamp| time_column(&step.schema, timestamp)).transpose()?;
     match target {
         Some(target) if !missing.is_empty() => Err(missing_key(target.name, &missing, &own_key, analysis, join_key).at(analysis.place)),
         _ => context.materialize(step, "Project-Last"),
     }
+}
+
+/// The rule of ksqlDB's new planner: the key of a stream has those of its columns that are selected, in the order of SELECT.
+fn key_as_selected(step: Step, selects: &[Select], context: &Context<'_>) -> SqlResult<Step> {
+    let is_key = |expression: &&Expr| column_name(expression).is_some_and(|name| step.schema.find_key(name).is_some());
+    let key: Vec<_> =
+        selects.iter().map(|(_, expression)| expression).filter(is_key).cloned().collect::<indexmap::IndexSet<_>>().into_iter().collect();
+    if step.kind == SourceKind::Table
+        || step.key.window.is_some()
+        || key.iter().filter_map(column_name).eq(step.schema.key().map(|column| &column.name))
+    {
+        return Ok(step);
+    }
+    let format = step.key.clone();
+    context.rekey(step, "SelectKey", &key, &format)
 }
 
 fn missing_key(sink: &str, missing: &[Name], key: &[Expr], analysis: &Analysis, join_key: Option<JoinKey>) -> SqlError {

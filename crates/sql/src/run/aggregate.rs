@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_streams::{Hopping, Sessions};
 
 use super::flow::{Flow, through};
-use super::records::{self, Values, duration};
+use super::records::{self, Key, Values, duration};
 use super::rows;
 use crate::processing_log::Logger;
 use crate::step::Aggregation;
@@ -14,7 +14,7 @@ pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, log: Logger) -> F
     let (mut store, empty) = (records::nullable_store(&aggregation.store, &log), Values(aggregation.empty_state()));
     let update = |adds: bool| {
         let (aggregation, log) = (aggregation.clone(), log.clone());
-        move |state: &mut Values, row: &Values| aggregation.update(&mut state.0, &row.0, adds, &log)
+        move |_: &Option<Key>, state: &mut Values, row: &Values| aggregation.update(&mut state.0, &row.0, adds, &log)
     };
     let (this, group_log) = (aggregation.clone(), log.clone());
     let group = move |row: &Values| rows::group(&this.by, &row.0, &group_log);
@@ -25,7 +25,7 @@ pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, log: Logger) -> F
         (Flow::Table(table), Some(topic)) => {
             let groups = table.value_format(records::value_format(&topic.value, Some(&log))).group_by(group);
             let groups = groups.named(&topic.layout.name).key_format(records::key_format(topic, Some(&log)).nullable());
-            return Flow::Table(groups.fold(store, empty, update(true), update(false)).map(move |state| result(state, None)));
+            return Flow::Table(groups.try_fold(store, empty, update(true), update(false)).map(move |state| result(state, None)));
         }
         (input, _) if aggregation.by.is_empty() => input.into_stream(),
         (input, _) => input.into_stream().filter(Option::is_some).key_by(move |row| row.as_ref().and_then(&group)),
@@ -34,18 +34,20 @@ pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, log: Logger) -> F
         stream = through(&stream, topic, &log);
     }
     let (groups, update) = (stream.group_by_key(), update(true));
-    let add = move |state: &mut Values, row: &Option<Values>| row.iter().for_each(|row| update(state, row));
-    let Some(window) = aggregation.window else { return Flow::Table(groups.fold(store, empty, add).map(move |state| result(state, None))) };
+    let add = move |key: &Option<Key>, state: &mut Values, row: &Option<Values>| row.iter().try_for_each(|row| update(key, state, row));
+    let Some(window) = aggregation.window else {
+        return Flow::Table(groups.try_fold(store, empty, add).map(move |state| result(state, None)));
+    };
 
     if let Some(retention) = window.retention {
         store = store.retention(duration(retention));
     }
     let (size, grace, this) = (duration(window.size), duration(window.grace), aggregation.clone());
     let states = match window.advance {
-        Some(advance) => groups.window(Hopping::of(size, duration(advance)).grace(grace)).fold(store, empty, add),
+        Some(advance) => groups.window(Hopping::of(size, duration(advance)).grace(grace)).try_fold(store, empty, add),
         None => groups
             .sessions(Sessions::with_gap(size).grace(grace))
-            .fold(store, empty, add, move |state, other| this.merge(&mut state.0, &other.0, &log)),
+            .try_fold(store, empty, add, move |_, state, other| this.merge(&mut state.0, &other.0, &log)),
     };
     let states = if window.is_final { states.when_closed() } else { (*states).clone() };
     Flow::Windows(states.map_with_key(move |key, state| result(state, Some((key.start, key.end)))))

@@ -6,6 +6,7 @@ use ottla_streams::Within;
 
 use super::flow::{Flow, formatted};
 use super::records::{Key, Values, duration};
+use crate::planner::context::ENDLESS;
 use crate::processing_log::Logger;
 use crate::step::{How, Joining, Step};
 
@@ -47,8 +48,9 @@ pub(super) fn add(step: &Step, joining: &Joining, left: Flow, right: Flow, log: 
             let (left, right) = (formatted(&left.into_stream(), &stores[0], &log), formatted(&right.into_stream(), &stores[1], &log));
             let within = Within::between(duration(*before), duration(*after));
             let within = within.store_names(&stores[0].layout.name, &stores[1].layout.name, &format!("{name}-unmatched-store"));
-            let within = match grace {
-                Some(grace) => within.grace(duration(*grace)),
+            let within = match *grace {
+                Some(ENDLESS) => within.until_end(),
+                Some(grace) => within.grace(duration(grace)),
                 None => within.grace(duration(DAY_MS.saturating_sub(before.saturating_mul(2)).max(0))).eager(),
             };
             let join = move |a: Option<&Option<Values>>, b: Option<&Option<Values>>| {

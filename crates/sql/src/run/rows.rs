@@ -1,8 +1,9 @@
 //! What each step does to one row. An expression that fails gives NULL, and the processing log hears of it.
 
-use ottla_sql_functions::TableFunction;
+use ottla_sql_functions::{Failure, TableFunction};
+use ottla_sql_language::ast::Expr;
 use ottla_sql_language::{Name, Namespace, Row, Value};
-use ottla_streams::RecordContext;
+use ottla_streams::{BoxError, RecordContext};
 
 use super::records::Key;
 use crate::processing_log::Logger;
@@ -71,10 +72,10 @@ pub(crate) fn rekey(parts: &[KeyPart], old: Option<&Key>, row: Option<&mut Row>,
         })
     };
     let without_row = |part: &KeyPart| {
-        let Some((positions, old)) = part.from_key.as_ref().zip(old) else { return Value::Null };
+        let Some(positions) = &part.from_key else { return Value::Null };
         let mut row = vec![Value::Null; width];
         for &(in_row, in_key) in positions {
-            row[in_row] = old.columns.get(in_key).cloned().unwrap_or_default();
+            row[in_row] = old.and_then(|old| old.columns.get(in_key)).cloned().unwrap_or_default();
         }
         evaluate(part, &row)
     };
@@ -114,34 +115,45 @@ pub(crate) fn group(by: &[Term], row: &[Value], log: &Logger) -> Option<Key> {
     by.iter().enumerate().map(column).collect::<Option<_>>().map(Key::of)
 }
 
+/// Logs the failure of an aggregate call. One after which every later result would be wrong also stops the query.
+fn note(failure: Failure, call: &Expr, row: &[Value], log: &Logger, outcome: &mut Result<(), BoxError>) {
+    let message = format!("Error computing {call}: {failure}");
+    log.failed(&message, row);
+    if failure.is_fatal() {
+        *outcome = Err(message.into());
+    }
+}
+
 impl Aggregation {
     pub(crate) fn empty_state(&self) -> Row {
         self.kept.iter().map(|_| Value::Null).chain(self.calls.iter().map(|(_, call)| call.init())).collect()
     }
 
     /// Adds a row to the state of its group, or takes it out.
-    pub(crate) fn update(&self, state: &mut [Value], row: &[Value], adds: bool, log: &Logger) {
+    pub(crate) fn update(&self, state: &mut [Value], row: &[Value], adds: bool, log: &Logger) -> Result<(), BoxError> {
         let (kept, states) = state.split_at_mut(self.kept.len().min(state.len()));
         for (slot, &index) in kept.iter_mut().zip(&self.kept) {
             *slot = row[index].clone();
         }
+        let mut outcome = Ok(());
         for (state, (expression, call)) in states.iter_mut().zip(&self.calls) {
-            let report = &mut |failure| log.failed(format_args!("Error computing {expression}: {failure}"), row);
+            let report = &mut |failure| note(failure, expression, row, log, &mut outcome);
             if adds { call.add(state, row, report) } else { call.undo(state, row, report) }
         }
+        outcome
     }
 
     /// Joins the state of a later session to `state`.
-    pub(crate) fn merge(&self, state: &mut [Value], other: &[Value], log: &Logger) {
+    pub(crate) fn merge(&self, state: &mut [Value], other: &[Value], log: &Logger) -> Result<(), BoxError> {
+        let mut outcome = Ok(());
         for (index, (slot, value)) in state.iter_mut().zip(other).enumerate() {
             match index.checked_sub(self.kept.len()).and_then(|index| self.calls.get(index)) {
-                Some((expression, call)) => {
-                    call.merge(slot, value, &mut |failure| log.failed(format_args!("Error merging {expression}: {failure}"), other))
-                }
+                Some((expression, call)) => call.merge(slot, value, &mut |failure| note(failure, expression, other, log, &mut outcome)),
                 None if slot.is_null() => *slot = value.clone(),
                 None => {}
             }
         }
+        outcome
     }
 
     /// Turns a group's state into its row.

@@ -28,7 +28,12 @@ pub(crate) fn create(create: &CreateAsSelect, situation: Situation<'_>) -> SqlRe
         return Ok(needless);
     }
     let with = WithClause::of_create(&create.properties, false)?;
-    let planned = plan(&create.query, Target { name, existing: None }, &format!("CREATE {} AS SELECT", create.kind.keyword()), situation)?;
+    let planned = plan(
+        &create.query,
+        Target { name, existing: None, timestamp: with.timestamp()?.as_ref() },
+        &format!("CREATE {} AS SELECT", create.kind.keyword()),
+        situation,
+    )?;
     if planned.step.kind != create.kind {
         let actual = planned.step.kind.keyword();
         let message =
@@ -77,7 +82,7 @@ pub(crate) fn insert(insert: &InsertInto, situation: Situation<'_>) -> SqlResult
     if target.is_source {
         return refuse(place, format!("Cannot insert into read-only stream: {name}"));
     }
-    let planned = plan(&insert.query, Target { name, existing: Some(&target.schema) }, "INSERT INTO", situation)?;
+    let planned = plan(&insert.query, Target { name, existing: Some(&target.schema), timestamp: None }, "INSERT INTO", situation)?;
     let step = &planned.step;
     if step.kind == SourceKind::Table {
         return refuse(

@@ -45,7 +45,7 @@ fn count_takes_the_rows_of_an_outer_join_that_have_no_left_side() {
 
 #[test]
 fn a_join_can_be_aggregated_in_windows_with_their_bounds() {
-    let select = "SELECT k, WINDOWEND AS until, SUM(c) n FROM s JOIN t ON k = id WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k";
+    let select = "SELECT k, s.WINDOWEND AS until, SUM(c) n FROM s JOIN t ON k = id WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k";
     let mut run = Rig::with(&format!("{SOURCES} CREATE TABLE o AS {select};")).start("O");
     run.send("t k=4");
     assert_eq!(run.send("s k=1,x@1500"), ["k[1000]=2000,4"]);

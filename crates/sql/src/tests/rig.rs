@@ -143,6 +143,7 @@ fn rows(query: &TransientQuery, records: &[&str]) -> Vec<OutputRow> {
     let taken = rows.clone();
     let mut driver = TestDriver::new(|app| query.build(app, &log().1, Arc::new(move |row| taken.lock().unwrap().push(row))));
     records.iter().for_each(|records| pipe(&mut driver, records));
+    driver.end_input();
     rows.lock().unwrap().clone()
 }
 
