@@ -1,5 +1,7 @@
 //! What users of ksqlDB have reported as surprises. Windows have the size 10 and the grace period 5.
 
+use ottla_streams::RawRecord;
+
 use super::rig::Rig;
 
 const EVENTS: &str = "CREATE STREAM e (k STRING KEY, v INT) WITH (KAFKA_TOPIC='e', PARTITIONS=1, FORMAT='DELIMITED');";
@@ -60,4 +62,24 @@ fn a_sum_does_not_dip_while_a_row_changes() {
          CREATE TABLE o AS SELECT g, SUM(n) total FROM t GROUP BY g;",
     );
     assert_eq!(rig.start("O").send("t p=g,5 q=g,3 p=g,7 q=h,3"), ["g=5", "g=8", "g=10", "g=7", "h=3"]);
+}
+
+#[test]
+fn a_join_warns_of_a_table_that_another_partitioner_has_written() {
+    let rig = Rig::with(
+        "CREATE STREAM e (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='e', PARTITIONS=4, FORMAT='DELIMITED');
+         CREATE TABLE t (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=4, FORMAT='DELIMITED');
+         CREATE STREAM o AS SELECT v, n FROM e JOIN t ON v = id;",
+    );
+    let mut run = rig.start_on("O", 4);
+    run.send("t a=1");
+    assert_eq!((run.send("e k=a"), run.driver.warnings().len()), (vec!["a=1".to_owned()], 0));
+    let mut run = rig.start_on("O", 4);
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        let mut record = RawRecord::new(Some(key.into()), Some("1".into()), 0);
+        record.partition = Some(3);
+        run.driver.pipe("t", record).unwrap();
+    }
+    assert!(run.send("e k=a k=b k=c k=d k=e k=f").len() < 6);
+    assert!(run.driver.warnings().iter().any(|warning| warning.contains("partitioner=murmur2_random")), "{:?}", run.driver.warnings());
 }
