@@ -139,7 +139,8 @@ impl Case {
         self.statements.iter().find_map(|statement| {
             let words: Vec<_> = tokens(statement).filter(|token| !token.is_trivia()).collect();
             let mut calls = words.windows(2).filter(|pair| pair[1].is("("));
-            let name = calls.find_map(|pair| TEST_FUNCTIONS.iter().find(|name| name.eq_ignore_ascii_case(pair[0].text.trim_matches('`'))))?;
+            let name =
+                calls.find_map(|pair| TEST_FUNCTIONS.iter().find(|name| name.eq_ignore_ascii_case(pair[0].text.trim_matches('`'))))?;
             Some(format!("it calls {name}, a Java function of ksqlDB's own tests"))
         })
     }
@@ -154,8 +155,10 @@ fn topic(json: &Json) -> Result<CaseTopic, String> {
         }
         let mut schema = schema_text(&json[&field("Schema")], json.text(&field("Format"))?)?;
         let reference = |json: &Json| Ok((json.required("name")?.to_owned(), schema_text(&json["schema"], json.text("format")?)?));
-        let references: Vec<(String, SchemaText)> = json.list(&field("SchemaReferences"))?.iter().map(reference).collect::<Result<_, String>>()?;
-        schema.references = references.iter().map(|(name, _)| Reference { name: name.clone(), subject: name.clone(), version: 1 }).collect();
+        let references: Vec<(String, SchemaText)> =
+            json.list(&field("SchemaReferences"))?.iter().map(reference).collect::<Result<_, String>>()?;
+        schema.references =
+            references.iter().map(|(name, _)| Reference { name: name.clone(), subject: name.clone(), version: 1 }).collect();
         schemas.push(CaseSchema { part, id: json.number(&field("SchemaId"))?, schema, references });
     }
     let (partitions, replicas) = (json.number("partitions")?.unwrap_or(1), json.number("replicas")?.unwrap_or(1));

@@ -87,6 +87,9 @@ fn fits(expected: &Json, actual: &Value, depth: usize) -> bool {
         (Json::Boolean(expected), Value::Boolean(actual)) => expected == actual,
         (Json::Text(expected), Value::String(actual)) => expected == actual,
         (Json::Text(expected), Value::Bytes(actual)) => *expected == STANDARD.encode(actual),
+        (Json::Number(text), Value::Decimal(actual)) if text.parse::<i64>().is_ok() => {
+            actual.fractional_digit_count() <= 0 && expected.as_decimal().is_some_and(|expected| expected == **actual)
+        }
         (Json::Text(text) | Json::Number(text), Value::Decimal(actual)) => decimal::parse(text).is_some_and(|it| is_same(&it, actual)),
         (Json::Number(text), Value::Float64(actual)) => is_near(text, *actual),
         (Json::Number(text), Value::Float32(actual)) => text.parse() == Ok(*actual) || is_near(text, f64::from(*actual)),

@@ -82,7 +82,8 @@ fn collect(folder: &Path, options: &Options, seen: &mut HashSet<PathBuf>, files:
     if !seen.insert(folder.canonicalize().map_err(failed)?) {
         return Ok(());
     }
-    let mut entries = folder.read_dir().and_then(|entries| entries.map(|it| Ok(it?.path())).collect::<Result<Vec<_>, _>>()).map_err(failed)?;
+    let mut entries =
+        folder.read_dir().and_then(|entries| entries.map(|it| Ok(it?.path())).collect::<Result<Vec<_>, _>>()).map_err(failed)?;
     entries.retain(|entry| !entry.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")));
     entries.sort();
     for entry in entries {

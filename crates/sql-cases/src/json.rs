@@ -86,7 +86,8 @@ impl Json {
     }
 
     pub(crate) fn list(&self, name: &str) -> Result<&[Json], String> {
-        self.member(name, "a list", |json| if let Json::Array(items) = json { Some(&items[..]) } else { None }).map(Option::unwrap_or_default)
+        self.member(name, "a list", |json| if let Json::Array(items) = json { Some(&items[..]) } else { None })
+            .map(Option::unwrap_or_default)
     }
 
     pub(crate) fn texts(&self, name: &str) -> Result<Vec<&str>, String> {

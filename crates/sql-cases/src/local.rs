@@ -19,8 +19,8 @@ use crate::world::World;
 
 /// Why a case has ended early.
 enum Stop {
-    /// The last statement or a query has failed, as a case may expect.
-    Error(String),
+    /// The last statement or a query has failed, as a case may expect. These are the forms of its error.
+    Error(Vec<String>),
     /// The case fails whatever it expects.
     Failure(String),
 }
@@ -35,8 +35,10 @@ pub(crate) fn run(case: &Case) -> Result<(), String> {
     let expected = case.json.object("expectedException")?;
     let mut run = Run { case, world: World::of_case(case)?.0, queries: IndexMap::new(), written: BTreeMap::new(), incidents: Vec::new() };
     match (run.statements().and_then(|()| run.queries()), expected) {
-        (Err(Stop::Failure(reason)), _) | (Err(Stop::Error(reason)), None) => Err(reason),
-        (Err(Stop::Error(error)), Some(expected)) => check_error(expected, &error),
+        (Err(Stop::Failure(reason)), _) => Err(reason),
+        (Err(Stop::Error(forms)), None) => Err(forms.into_iter().next().unwrap_or_default()),
+        (Err(Stop::Error(forms)), Some(expected)) if forms.iter().any(|form| check_error(expected, form).is_ok()) => Ok(()),
+        (Err(Stop::Error(forms)), Some(expected)) => check_error(expected, forms.first().map_or("", String::as_str)),
         (Ok(()), Some(expected)) => Err(format!("Expected test to throw {expected}")),
         (Ok(()), None) => run.check().map_err(|reason| match run.incidents.first() {
             Some(incident) => format!("{reason}. The processing log begins: {incident}"),
@@ -69,26 +71,31 @@ impl Run<'_> {
         pieces.retain(|piece| !piece.text.is_empty());
         // ksqlDB's errors end in their statement, which for one of syntax is the whole script.
         for piece in &pieces {
-            piece.check_syntax(Grammar::Server).map_err(|error| Stop::Error(format!("{error}\nStatement: {script}")))?;
+            piece.check_syntax(Grammar::Server).map_err(|error| Stop::Error(vec![format!("{error}\nStatement: {script}")]))?;
         }
         for (number, piece) in (1..).zip(&pieces) {
             let statement = piece.parse(&self.world.engine, Grammar::Server);
-            if let Err(error) = statement.and_then(|statement| self.statement(&statement, piece.text)) {
-                let error = format!("{error}\nStatement: {}", piece.text);
-                return Err(if number == pieces.len() { Stop::Error(error) } else { format!("statement {number} failed: {error}").into() });
+            if let Err(error) = statement.clone().and_then(|statement| self.statement(statement, piece.text)) {
+                if number < pieces.len() {
+                    return Err(format!("statement {number} failed: {error}").into());
+                }
+                // Before ksqlDB plans a query, it replaces the statement by its own spelling.
+                let texts = [Some(piece.text.to_owned()), statement.ok().map(|statement| self.world.engine.spelled_out(&statement))];
+                return Err(Stop::Error(texts.iter().flatten().map(|text| format!("{error}\nStatement: {text}")).collect()));
             }
         }
         Ok(())
     }
 
-    fn statement(&mut self, statement: &Statement, text: &str) -> SqlResult<()> {
-        if let Statement::InsertValues(insert) = statement {
+    fn statement(&mut self, mut statement: Statement, text: &str) -> SqlResult<()> {
+        if let Statement::InsertValues(insert) = &statement {
             let record = self.world.engine.insert_values(insert, &self.case.properties, now())?;
             let raw = Raw { key: record.key, value: record.value, timestamp: record.timestamp, headers: Vec::new() };
             self.written.entry(record.topic).or_default().push(raw);
             return Ok(());
         }
-        let applied = self.world.execute(statement, text, &self.case.properties)?;
+        self.world.accept_existing_topic(&mut statement);
+        let applied = self.world.execute(&statement, text, &self.case.properties)?;
         self.queries.retain(|id, _| applied.terminated.iter().all(|query| query.id != *id));
         self.queries.extend(applied.started.map(|query| (query.id.clone(), query)));
         Ok(())
@@ -106,11 +113,12 @@ impl Run<'_> {
             let sources: IndexSet<&str> = query.sources.iter().map(|source| source.topic.as_str()).collect();
             let mut others: Vec<&str> = sources.iter().copied().filter(|topic| inputs.iter().all(|(own, _)| own != topic)).collect();
             sort_as_map(&mut others, |topic| *topic);
-            let earlier = others.into_iter().flat_map(|topic| self.written.get(topic).into_iter().flatten().map(move |raw| (topic, raw.clone())));
+            let earlier =
+                others.into_iter().flat_map(|topic| self.written.get(topic).into_iter().flatten().map(move |raw| (topic, raw.clone())));
             let records: Vec<_> = inputs.iter().filter(|(topic, _)| sources.contains(topic)).cloned().chain(earlier).collect();
-            let mut driver = Driver::start(query, true).map_err(Stop::Error)?;
+            let mut driver = Driver::start(query, true).map_err(|error| Stop::Error(vec![error]))?;
             for (topic, raw) in records {
-                for (topic, raw) in driver.pipe(topic, &raw).map_err(Stop::Error)? {
+                for (topic, raw) in driver.pipe(topic, &raw).map_err(|error| Stop::Error(vec![error]))? {
                     self.written.entry(topic).or_default().push(raw);
                 }
             }

@@ -90,7 +90,8 @@ fn check_topic(expected: &Json, topic: &KnownTopic<'_>, registry: &dyn SchemaReg
         let field = |rest: &str| format!("{}{rest}", part.name());
         let format = expected.object(&field("Format"))?.ok_or_else(|| format!("the field '{}' is missing", field("Format")))?;
         same(&field(" format"), format_named(format.required("format")?)?, actual.format)?;
-        let properties: BTreeMap<String, String> = format["properties"].members().map(|(key, value)| (key.clone(), value.plain())).collect();
+        let properties: BTreeMap<String, String> =
+            format["properties"].members().map(|(key, value)| (key.clone(), value.plain())).collect();
         same(&field(" properties"), &properties, &actual.properties)?;
         same_features(&field(" features"), format.texts("features")?, actual)?;
         let given = topic.given.iter().flat_map(|given| &given.schemas).find(|schema| schema.part == part);

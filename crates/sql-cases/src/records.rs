@@ -12,8 +12,8 @@ use ottla_serdes::internal::Framed;
 use ottla_sql::{Engine, QueryTopic, Source, WindowType};
 use ottla_sql_formats::internal::{Physical, fit, message_name, options_of, unregistered_schema};
 use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, SchemaType, StoredSchema, subject};
-use ottla_sql_language::{Column, SqlType};
-use ottla_wire::internal::java::number::{double, parse_double};
+use ottla_sql_language::{Column, SqlType, double_text};
+use ottla_wire::internal::java::number::parse_double;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::case::{Record, Window};
@@ -51,7 +51,8 @@ pub(crate) fn layout_of(engine: &Engine, topic: &str) -> Result<QueryTopic, Stri
 
 /// Takes the window from the end of a key.
 pub(crate) fn split_window<'a>(layout: &QueryTopic, key: &'a [u8]) -> Result<(&'a [u8], Option<Window>), String> {
-    let last = |bytes: &'a [u8]| bytes.split_last_chunk().map(|(rest, time)| (rest, i64::from_be_bytes(*time))).ok_or("the key has no window");
+    let last =
+        |bytes: &'a [u8]| bytes.split_last_chunk().map(|(rest, time)| (rest, i64::from_be_bytes(*time))).ok_or("the key has no window");
     let Some(window) = layout.window else { return Ok((key, None)) };
     let (rest, start) = last(key)?;
     let is_session = window.kind == WindowType::Session;
@@ -81,7 +82,12 @@ impl Codec<'_> {
             (_, Some(_), None) => return Err(format!("an input of '{}' needs a window", record.topic)),
             (_, None, Some(_)) => return Err(format!("an input of '{}' has a window, and its source has none", record.topic)),
         }
-        Ok(Raw { key, value: write(Part::Value, &record.value)?, timestamp: record.timestamp.unwrap_or(0), headers: record.headers.clone() })
+        Ok(Raw {
+            key,
+            value: write(Part::Value, &record.value)?,
+            timestamp: record.timestamp.unwrap_or(0),
+            headers: record.headers.clone(),
+        })
     }
 
     pub(crate) fn read(self, raw: &Raw) -> Result<Observed, String> {
@@ -137,7 +143,7 @@ impl Codec<'_> {
             (Format::Kafka, Some(SqlType::Integer)) => Value::Int32(i32::from_be_bytes(bytes.try_into().map_err(size)?)),
             (Format::Kafka, Some(SqlType::BigInt)) => Value::Int64(i64::from_be_bytes(bytes.try_into().map_err(size)?)),
             (Format::Kafka, Some(SqlType::Double)) => {
-                let digits = double(f64::from_be_bytes(bytes.try_into().map_err(size)?));
+                let digits = double_text(f64::from_be_bytes(bytes.try_into().map_err(size)?));
                 decimal::parse(&digits).map_or(Value::String(digits), Value::from)
             }
             (Format::Kafka | Format::Delimited, _) => String::from_utf8_lossy(bytes).into_owned().into(),

@@ -147,7 +147,8 @@ fn three_files_are_one_case_however_they_were_saved() {
         std::fs::write(folder.path().join(name), bytes).unwrap();
         folder.path().join(name)
     };
-    let script = "\u{feff}CREATE STREAM A (B INT) WITH (KAFKA_TOPIC='a', VALUE_FORMAT='JSON');\r\nCREATE STREAM C AS SELECT B + 1 AS D FROM A;";
+    let script =
+        "\u{feff}CREATE STREAM A (B INT) WITH (KAFKA_TOPIC='a', VALUE_FORMAT='JSON');\r\nCREATE STREAM C AS SELECT B + 1 AS D FROM A;";
     let statements = file("s.sql", &script.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
     let inputs = file("i.json", "\u{feff}{\"inputs\": [{\"topic\": \"a\", \"value\": {\"b\": 1}}]}".as_bytes());
     for (sum, passes) in [(2, true), (3, false)] {

@@ -4,16 +4,20 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
+use indexmap::IndexMap;
 use ottla_sql::{Applied, Engine, MemoryTopics, Properties, Source, Topics};
 use ottla_sql_formats::{MemoryRegistry, Part, SchemaRegistry, SchemaText, subject};
 use ottla_sql_language::ast::{CreateSource, Statement};
-use ottla_sql_language::{Grammar, SqlResult, split};
+use ottla_sql_language::{Grammar, SqlResult, Value, split};
+use ottla_wire::internal::java::hash::{bucket, capacity};
 
 use crate::case::Case;
 
 pub(crate) const SERVICE_ID: &str = "some.ksql.service.id";
 /// The partitions of a topic that only a statement or a record names.
 pub(crate) const DEFAULT_PARTITIONS: i32 = 4;
+/// Beyond the ids that cases give to their schemas.
+const FIRST_REFERENCE_ID: i32 = 1_000_001;
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
 /// Reads a file in any encoding in which people save one.
@@ -30,7 +34,7 @@ pub(crate) fn read_text(file: &Path) -> Result<String, String> {
 pub(crate) struct Preset {
     pub(crate) subject: String,
     pub(crate) schema: SchemaText,
-    pub(crate) id: Option<i32>,
+    pub(crate) id: i32,
 }
 
 pub(crate) struct World {
@@ -45,56 +49,53 @@ impl World {
     }
 
     pub(crate) fn over(registry: MemoryRegistry) -> Result<World, String> {
-        let properties = [("ksql.service.id", SERVICE_ID), ("auto.offset.reset", "earliest"), ("ksql.streams.statestore.cache.max.bytes", "0")];
+        let properties =
+            [("ksql.service.id", SERVICE_ID), ("auto.offset.reset", "earliest"), ("ksql.streams.statestore.cache.max.bytes", "0")];
         let (properties, registry) = (properties.map(|(key, value)| (key.to_owned(), value.to_owned())), Arc::new(registry));
         let engine = Engine::new(&properties.into(), Some(registry.clone())).map_err(|error| error.message)?;
         Ok(World { engine, topics: MemoryTopics::default(), registry })
     }
 
     /// Returns a world with the topics and the schemas of a case, and those schemas in the order of
-    /// their registration. The topic of a query's sink is left to its statement.
+    /// their registration.
     pub(crate) fn of_case(case: &Case) -> Result<(World, Vec<Preset>), String> {
-        let (world, mut presets) = (World::new()?, Vec::new());
+        let (world, mut references, mut schemas) = (World::new()?, IndexMap::new(), IndexMap::new());
         for topic in &case.topics {
             world.topics.insert(&topic.name, topic.partitions, topic.replicas);
             for given in &topic.schemas {
-                presets.extend(given.references.iter().map(|(name, schema)| Preset { subject: name.clone(), schema: schema.clone(), id: None }));
-                presets.push(Preset { subject: subject(&topic.name, given.part), schema: given.schema.clone(), id: given.id });
+                references.extend(given.references.iter().cloned());
+                schemas.insert((topic.name.clone(), given.part), (given.schema.clone(), given.id));
             }
         }
+        let named = || case.inputs.iter().chain(&case.outputs).map(|record| record.topic.as_str());
         let mut types = World::new()?;
         for piece in split(&case.statements.join("\n")) {
             // A statement that is wrong gets its error when its turn comes.
             match piece.parse(&types.engine, Grammar::Server) {
                 Ok(statement @ Statement::CreateType { .. }) => drop(types.execute(&statement, piece.text, &case.properties)),
-                Ok(Statement::CreateSource(create)) => {
-                    let is_named = |topic: &str| case.inputs.iter().chain(&case.outputs).any(|record| record.topic == topic);
-                    if !create.elements.is_empty() || topic_of(&create).is_some_and(is_named) {
-                        world.ensure_topic(&create, DEFAULT_PARTITIONS);
-                    }
-                    for preset in declared_schemas(&create, &case.properties) {
-                        if presets.iter().all(|known| known.subject != preset.subject) {
-                            presets.push(preset);
-                        }
+                Ok(Statement::CreateSource(create)) if !create.elements.is_empty() => {
+                    world.ensure_topic(&create, DEFAULT_PARTITIONS);
+                    for (place, schema) in declared_schemas(&create, &case.properties) {
+                        schemas.entry(place).or_insert((schema, None));
                     }
                 }
                 _ => {}
             }
         }
-        // A schema with an id comes as early as its references allow, so that no other takes the id.
-        presets.sort_by_key(|preset| preset.id.is_none() || !preset.schema.references.is_empty());
-        let mut taken = presets.iter().filter_map(|preset| preset.id).max().unwrap_or(0);
-        let has_late_ids = presets.iter().any(|preset| preset.id.is_some() && !preset.schema.references.is_empty());
-        for preset in &mut presets {
-            if has_late_ids && preset.id.is_none() {
-                taken = taken.saturating_add(1);
-                preset.id = Some(taken);
-            }
-            let registered = match preset.id {
-                Some(id) => world.registry.import(&preset.subject, &preset.schema, id),
-                None => world.registry.register(&preset.subject, &preset.schema),
-            };
-            registered.map_err(|error| format!("cannot register the schema of {}: {error}", preset.subject))?;
+        for topic in named().filter(|topic| world.topics.describe(topic) == Ok(None)) {
+            world.topics.insert(topic, DEFAULT_PARTITIONS, 1);
+        }
+        // Cases count on the ids that ksqlDB's runner gives: from 1, to the topics in the order of Java's
+        // `HashMap`, and to a key before its value.
+        let (buckets, mut presets) = (capacity(world.topics.all().len()), Vec::new());
+        schemas.sort_by_cached_key(|(topic, part), (_, id)| {
+            (id.is_none(), bucket(topic.as_str(), buckets), topic.clone(), *part == Part::Value)
+        });
+        let references = references.into_iter().zip(FIRST_REFERENCE_ID..).map(|((subject, schema), id)| (subject, schema, Some(id)));
+        let own = schemas.into_iter().map(|((topic, part), (schema, id))| (subject(&topic, part), schema, id));
+        for (subject, schema, id) in references.chain(own) {
+            let id = id.map_or_else(|| world.registry.register(&subject, &schema), |id| world.registry.import(&subject, &schema, id));
+            presets.push(Preset { id: id.map_err(|error| format!("cannot register the schema of {subject}: {error}"))?, subject, schema });
         }
         Ok((world, presets))
     }
@@ -108,6 +109,21 @@ impl World {
         if let Some(topic) = topic_of(create).filter(|topic| self.topics.describe(topic) == Ok(None)) {
             let partitions = number("PARTITIONS").and_then(|number| number.try_into().ok()).unwrap_or(default_partitions);
             self.topics.insert(topic, partitions, number("REPLICAS").and_then(|number| number.try_into().ok()).unwrap_or(1));
+        }
+    }
+
+    /// Takes PARTITIONS and REPLICAS from a statement whose topic exists. ksqlDB's runner creates the topics
+    /// itself, and never holds them against those two.
+    pub(crate) fn accept_existing_topic(&self, statement: &mut Statement) {
+        let (name, properties) = match statement {
+            Statement::CreateSource(create) => (&create.name, &mut create.properties),
+            Statement::CreateAsSelect(create) => (&create.name, &mut create.properties),
+            _ => return,
+        };
+        let topic = properties.get("KAFKA_TOPIC").and_then(|topic| topic.value.as_str()).unwrap_or(&name.name);
+        if self.topics.describe(topic) != Ok(None) {
+            let is_count = |value: &Value| value.as_i64().is_some_and(|count| (1..=i16::MAX.into()).contains(&count));
+            properties.0.retain(|property| !(matches!(&*property.name, "PARTITIONS" | "REPLICAS") && is_count(&property.value)));
         }
     }
 
@@ -129,12 +145,9 @@ fn topic_of(create: &CreateSource) -> Option<&str> {
 }
 
 /// Returns the schemas that follow from a statement's own columns.
-fn declared_schemas(create: &CreateSource, session: &Properties) -> Vec<Preset> {
+fn declared_schemas(create: &CreateSource, session: &Properties) -> Vec<((String, Part), SchemaText)> {
     let Ok(mut scratch) = World::new() else { return Vec::new() };
     let Ok(source) = scratch.declare(create, session) else { return Vec::new() };
-    let preset = |part| {
-        let subject = subject(&source.topic, part);
-        Some(Preset { schema: scratch.registry.latest(&subject).ok()??.schema, subject, id: None })
-    };
-    [Part::Key, Part::Value].into_iter().filter_map(preset).collect()
+    let schema = |part| Some(((source.topic.clone(), part), scratch.registry.latest(&subject(&source.topic, part)).ok()??.schema));
+    [Part::Key, Part::Value].into_iter().filter_map(schema).collect()
 }

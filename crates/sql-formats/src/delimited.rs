@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
-use ottla_wire::internal::java::number::{double, parse_double};
+use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value, double_text};
+use ottla_wire::internal::java::number::parse_double;
 
 use crate::decimals;
 use crate::error::RecordError;
@@ -125,7 +125,7 @@ impl Layout for Delimited {
                 Value::Boolean(value) => value.to_string().into(),
                 Value::Integer(number) | Value::Date(number) | Value::Time(number) => number.to_string().into(),
                 Value::BigInt(number) | Value::Timestamp(number) => number.to_string().into(),
-                Value::Double(number) => double(*number).into(),
+                Value::Double(number) => double_text(*number).into(),
                 Value::Decimal(number) => number.to_plain_string().into(),
                 Value::Bytes(bytes) => STANDARD.encode(bytes).into(),
                 Value::Array(_) | Value::Map(_) | Value::Struct(_) => return Err(misfit(&column.sql_type)),

@@ -4,7 +4,6 @@ use bigdecimal::num_bigint::{BigInt, Sign};
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive, Zero};
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::{MAX_PRECISION, SqlResult, SqlType, Value};
-use ottla_wire::internal::java::number;
 
 use crate::failure::{Failure, Outcome, fail};
 
@@ -104,7 +103,7 @@ pub(crate) fn of(value: &Value) -> Outcome<BigDecimal> {
     match value {
         Value::Integer(number) => Ok((*number).into()),
         Value::BigInt(number) => Ok((*number).into()),
-        Value::Double(number) => parse(&number::double(*number)),
+        Value::Double(number) => parse(&ottla_sql_language::double_text(*number)),
         Value::Decimal(number) => Ok((**number).clone()),
         _ => Err(Failure::wrong_type()),
     }

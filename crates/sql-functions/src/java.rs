@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 use ottla_sql_language::{Entries, SqlType, Value};
-use ottla_wire::internal::java::{hash, number};
+use ottla_wire::internal::java::hash;
 
 use crate::decimal;
 use crate::failure::{Failure, Outcome, fail};
@@ -102,7 +102,7 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
         (Value::Boolean(value), _) => push(out, &value.to_string()),
         (Value::Integer(number), _) => push(out, &number.to_string()),
         (Value::BigInt(number), _) => push(out, &number.to_string()),
-        (Value::Double(value), _) => push(out, &number::double(*value)),
+        (Value::Double(value), _) => push(out, &ottla_sql_language::double_text(*value)),
         (Value::Decimal(number), _) => push(out, &decimal::java_text(number)),
         (Value::String(text), _) => push(out, text),
         (Value::Bytes(bytes), _) => push(out, &base64(bytes)),

@@ -4,6 +4,7 @@
 //! [`ast`] from one statement. The nodes print as ksqlDB formats them.
 
 pub mod ast;
+mod double_text;
 mod error;
 mod format;
 pub mod lexer;
@@ -18,6 +19,7 @@ mod types;
 mod value;
 
 pub use bigdecimal::BigDecimal;
+pub use double_text::double_text;
 pub use error::{Place, SqlError, SqlResult};
 pub use format::{format_expression, literal_text};
 pub use mask::{mask_secrets, names_a_secret};

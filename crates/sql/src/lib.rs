@@ -28,6 +28,7 @@ mod pull;
 mod rehearsal;
 mod run;
 mod source;
+mod spelling;
 mod statements;
 mod step;
 mod streams_properties;

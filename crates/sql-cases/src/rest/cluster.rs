@@ -74,7 +74,8 @@ impl Cluster {
 
     async fn records(&self, topic: &str, isolation: &str) -> Result<Partitions, Failure> {
         let config = ClientConfig::builder(ClientKind::Consumer).property("bootstrap.servers", &self.broker);
-        let config = config.property("isolation.level", isolation).property("auto.offset.reset", "earliest").property("fetch.max.wait.ms", "10");
+        let config =
+            config.property("isolation.level", isolation).property("auto.offset.reset", "earliest").property("fetch.max.wait.ms", "10");
         let consumer = Consumer::new(&config.build()?).await?;
         let count = consumer.partitions_for(topic).await?.partitions.len() as i32;
         let partitions: Vec<_> = (0..count).map(|index| TopicPartition::new(topic, index)).collect();
@@ -107,7 +108,8 @@ impl Cluster {
                 let is_internal = |name: &&String| name.starts_with(&format!("{group}-")) && !name.ends_with("-changelog");
                 for topic in sources.iter().chain(all.iter().map(|topic| &topic.name).filter(is_internal)) {
                     for (index, records) in self.records(topic, "read_uncommitted").await? {
-                        let next = committed.get(&TopicPartition::new(topic, index)).and_then(|it| Some(it.as_ref().ok()?.as_ref()?.offset));
+                        let next =
+                            committed.get(&TopicPartition::new(topic, index)).and_then(|it| Some(it.as_ref().ok()?.as_ref()?.offset));
                         if records.last().is_some_and(|(last, _)| next.is_none_or(|next| next <= *last)) {
                             return Ok(Some(format!("{group} has not processed partition {index} of {topic}")));
                         }

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ottla_sql::Engine;
-use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
+use ottla_sql_formats::HttpRegistry;
 use ottla_sql_language::ast::Statement;
 use serde_json::json;
 
@@ -57,7 +57,7 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
     let cluster = Cluster::connect(&server.broker, deadline)?;
     cluster.create(&world.topics.all())?;
     let registry = HttpRegistry::from_url(&format!("http://{}", server.registry)).map_err(|error| error.to_string())?;
-    register(&presets, &registry, Http { address: &server.registry, deadline })?;
+    register(&presets, Http { address: &server.registry, deadline })?;
     let has_inserts = rehearse(&mut world, others, case);
     let run = Run { case, engine: &world.engine, cluster, registry, sql: Http { address: &server.sql, deadline } };
     match (run.requests(others, queries, has_inserts), case.json.object("expectedError")?) {
@@ -70,27 +70,22 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
 }
 
 /// Like ksqlDB's registry for tests, this one checks no compatibility.
-fn register(presets: &[Preset], registry: &HttpRegistry, http: Http<'_>) -> Result<(), String> {
-    let change = |method, path: &str, body: serde_json::Value| match http.send(method, path, "application/json", &body.to_string())?.json()? {
-        (200, _) => Ok(()),
-        (status, answer) => Err(format!("the registry answered {status} to {path}: {answer}")),
-    };
-    if !presets.is_empty() {
-        change("PUT", "/config", json!({"compatibility": "NONE"}))?;
-    }
-    for Preset { subject, schema, id } in presets {
-        let Some(id) = id else {
-            registry.register(subject, schema).map_err(|error| format!("cannot register the schema of {subject}: {error}"))?;
-            continue;
+fn register(presets: &[Preset], http: Http<'_>) -> Result<(), String> {
+    let change =
+        |method, path: &str, body: serde_json::Value| match http.send(method, path, "application/json", &body.to_string())?.json()? {
+            (200, _) => Ok(()),
+            (status, answer) => Err(format!("the registry answered {status} to {path}: {answer}")),
         };
+    change("PUT", "/config", json!({"compatibility": "NONE"}))?;
+    change("PUT", "/mode?force=true", json!({"mode": "IMPORT"}))?;
+    for Preset { subject, schema, id } in presets {
         let references: Vec<_> = schema.references.iter().map(|reference| reference.to_json()).collect();
-        let entity = json!({"schema": &*schema.text, "schemaType": schema.schema_type.name(), "references": references, "id": id, "version": 1});
+        let entity =
+            json!({"schema": &*schema.text, "schemaType": schema.schema_type.name(), "references": references, "id": id, "version": 1});
         let segment: String = subject.bytes().map(|byte| format!("%{byte:02X}")).collect();
-        change("PUT", "/mode?force=true", json!({"mode": "IMPORT"}))?;
         change("POST", &format!("/subjects/{segment}/versions"), entity)?;
-        change("PUT", "/mode", json!({"mode": "READWRITE"}))?;
     }
-    Ok(())
+    change("PUT", "/mode", json!({"mode": "READWRITE"}))
 }
 
 /// Lets the case's own engine learn the formats of the topics. Returns whether a statement writes a record.
@@ -146,7 +141,13 @@ impl Run<'_> {
         if waits_for_query {
             self.wait_for_queries()?;
         }
-        Ok(case.outputs.iter().map(|record| &record.topic).collect::<BTreeSet<_>>().into_iter().try_for_each(|it| self.check_outputs(it))?)
+        Ok(case
+            .outputs
+            .iter()
+            .map(|record| &record.topic)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .try_for_each(|it| self.check_outputs(it))?)
     }
 
     fn statements(&self, text: &str) -> Result<Vec<Json>, Stop> {

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use ottla_schema::protobuf::outline::{KindOutline, MessageOutline, outline};
 use ottla_schema::{SchemaType, Strictness};
 use ottla_serdes::prost::encoding::{WireType, decode_key, decode_varint};
-use ottla_wire::internal::java::number::double;
+use ottla_sql_language::double_text;
 
 pub(super) fn print(schema: &str, bytes: &[u8]) -> Result<String, String> {
     let message = ottla_schema::parse(SchemaType::Protobuf, schema, &[], Strictness::Stored).and_then(|parsed| outline(&*parsed, &[0]));
@@ -49,7 +49,7 @@ fn fields(message: &MessageOutline, mut bytes: &[u8], indent: &str, out: &mut St
 
 fn number_text(scalar: &str, bytes: &mut &[u8]) -> Option<String> {
     match scalar {
-        "double" => Some(double(f64::from_le_bytes(bytes.split_off(..8)?.try_into().ok()?))),
+        "double" => Some(double_text(f64::from_le_bytes(bytes.split_off(..8)?.try_into().ok()?))),
         "bool" => Some((decode_varint(bytes).ok()? != 0).to_string()),
         "int32" | "int64" | "uint32" => Some((decode_varint(bytes).ok()? as i64).to_string()),
         _ => None,

@@ -34,7 +34,9 @@ pub(super) fn check_admin(expected: &Json, entity: &Json, statement: &str) -> Re
 
 pub(super) fn check_query(expected: &Json, entries: &[Json], is_protobuf: bool, statement: &str, in_order: bool) -> Result<(), String> {
     let field = if is_protobuf { "queryProto" } else { "query" };
-    let Json::Array(wanted) = &expected[field] else { return Err(format!("Expected the response {expected} but got one of the kind {field}")) };
+    let Json::Array(wanted) = &expected[field] else {
+        return Err(format!("Expected the response {expected} but got one of the kind {field}"));
+    };
     let entries = if is_protobuf { with_rows_as_text(entries)? } else { entries.to_vec() };
     let wrong = |what: String| Err(format!("{what} in the response to {statement} It is {}", Json::Array(entries.clone())));
     if wanted.len() != entries.len() {
@@ -84,7 +86,9 @@ fn has(expected: &Json, actual: &Json, statement: &str) -> bool {
 
 fn equals(expected: &Json, actual: &Json) -> bool {
     match (expected, actual) {
-        (Json::Number(_), Json::Number(_)) => expected.as_decimal().zip(actual.as_decimal()).is_some_and(|(one, other)| is_same(&one, &other)),
+        (Json::Number(_), Json::Number(_)) => {
+            expected.as_decimal().zip(actual.as_decimal()).is_some_and(|(one, other)| is_same(&one, &other))
+        }
         (Json::Array(one), Json::Array(other)) => one.len() == other.len() && one.iter().zip(other).all(|(one, other)| equals(one, other)),
         (Json::Object(one), Json::Object(other)) => {
             one.len() == other.len() && one.iter().all(|(name, one)| other.get(name).is_some_and(|other| equals(one, other)))
@@ -103,14 +107,17 @@ mod tests {
 
     #[test]
     fn rows_may_change_places_and_nothing_else_may_differ() {
-        let expected = json("{'query': [{'header': {'id|starts_with': 'A'}}, {'row': {'columns': [1.0]}}, {'row': {'columns': [{'X': 2}]}}]}");
+        let expected =
+            json("{'query': [{'header': {'id|starts_with': 'A'}}, {'row': {'columns': [1.0]}}, {'row': {'columns': [{'X': 2}]}}]}");
         let good = "[{'header': {'id': 'AB', 'more': 1}}, {'row': {'columns': [{'X': 2}]}}, {'row': {'columns': [1.0]}}]";
         let check = |text: &str, in_order| {
             let Json::Array(entries) = json(text) else { panic!() };
             check_query(&expected, &entries, false, "", in_order).is_ok()
         };
         assert!(check(good, false) && !check(good, true));
-        for (right, wrong) in [("'AB'", "'BA'"), ("1.0", "1"), ("'X': 2", "'X': 2, 'Y': 3"), ("{'X': 2}", "1.0"), ("}}]", "}}, {'row': {}}]")] {
+        for (right, wrong) in
+            [("'AB'", "'BA'"), ("1.0", "1"), ("'X': 2", "'X': 2, 'Y': 3"), ("{'X': 2}", "1.0"), ("}}]", "}}, {'row': {}}]")]
+        {
             assert!(!check(&good.replace(right, wrong), false), "{wrong}");
         }
     }

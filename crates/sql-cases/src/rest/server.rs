@@ -34,7 +34,17 @@ pub(super) struct Server {
 impl Server {
     pub(super) fn start(program: &Path, deadline: Instant) -> Result<Server, String> {
         let mut command = Command::new(program);
-        command.args(["serve", "--ephemeral", "--until-stdin-ends", "--listen", "127.0.0.1:0", "--with", "schema-registry", "--with", "sql"]);
+        command.args([
+            "serve",
+            "--ephemeral",
+            "--until-stdin-ends",
+            "--listen",
+            "127.0.0.1:0",
+            "--with",
+            "schema-registry",
+            "--with",
+            "sql",
+        ]);
         command.args(OVERRIDES.iter().flat_map(|setting| ["--override", setting])).env("KAFKA_LOG", "warn");
         let started = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut process = started.map_err(|error| format!("cannot start {} serve: {error}", program.display()))?;

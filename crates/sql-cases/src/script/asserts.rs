@@ -20,7 +20,8 @@ fn find<'a>(world: &'a World, name: &str) -> Result<&'a Arc<Source>, String> {
 pub(super) fn record(assertion: &InsertValues, is_tombstone: bool, world: &World, pipeline: &mut Pipeline) -> Result<(), String> {
     let source = find(world, &assertion.target.name)?;
     let all = source.schema.key().chain(source.schema.value().filter(|_| !is_tombstone)).map(|column| column.name.clone());
-    let names: Vec<Name> = if assertion.columns.is_empty() { all.collect() } else { assertion.columns.iter().map(|it| it.name.clone()).collect() };
+    let names: Vec<Name> =
+        if assertion.columns.is_empty() { all.collect() } else { assertion.columns.iter().map(|it| it.name.clone()).collect() };
     if names.len() != assertion.values.len() {
         return Err(format!("Expected a value for each column. Expected Columns: [{}]", names.join(", ")));
     }
@@ -38,14 +39,20 @@ pub(super) fn record(assertion: &InsertValues, is_tombstone: bool, world: &World
         _ => None,
     });
     for (name, expression) in names.iter().zip(&assertion.values) {
-        let (column, actual) =
-            actual.iter().find(|(column, _)| column.name == *name).ok_or_else(|| format!("Column name {} does not exist.", quoted(name)))?;
+        let (column, actual) = actual
+            .iter()
+            .find(|(column, _)| column.name == *name)
+            .ok_or_else(|| format!("Column name {} does not exist.", quoted(name)))?;
         let expected = resolve_constant(expression, name, &column.sql_type, "expected value", &Settings::default());
         if expected.map_err(|error| error.message)? != *actual && (raw.value.is_some() || column.namespace == Namespace::Key) {
             differences.push(format!("{name} is {}, not {expression}", show(actual, &column.sql_type)));
         }
     }
-    if differences.is_empty() { Ok(()) } else { Err(format!("Expected record does not match actual. In {}, {}", source.name, differences.join("; "))) }
+    if differences.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("Expected record does not match actual. In {}, {}", source.name, differences.join("; ")))
+    }
 }
 
 /// Returns the values of a record's columns, with its time and its window among those of the key.

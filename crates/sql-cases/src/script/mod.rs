@@ -40,7 +40,9 @@ pub(crate) fn tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job>, Str
                 "test" => tests.push((format!("{stem} - {}", directive.value), Vec::new())),
                 "expected.message" => add(&mut tests, Step::Expect(Some(directive.value)), line)?,
                 "expected.error" => add(&mut tests, Step::Expect(None), line)?,
-                other => return Err(format!("line {line}: there is no directive --@{other}; use test, expected.message or expected.error")),
+                other => {
+                    return Err(format!("line {line}: there is no directive --@{other}; use test, expected.message or expected.error"));
+                }
             }
         }
         if !piece.text.is_empty() {
@@ -57,7 +59,8 @@ pub(crate) fn tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job>, Str
 
 fn run(steps: &[Step], file: &Path) -> Result<(), String> {
     let folder = file.parent().unwrap_or(Path::new("")).to_owned();
-    let mut test = Test { world: World::new()?, pipeline: Pipeline::default(), session: Properties::new(), variables: Variables::new(), folder };
+    let mut test =
+        Test { world: World::new()?, pipeline: Pipeline::default(), session: Properties::new(), variables: Variables::new(), folder };
     let mut expected: Option<&str> = None;
     for step in steps {
         match step {
@@ -103,7 +106,8 @@ impl Test {
             Statement::Undefine { name } => drop(self.variables.undefine(&name)),
             Statement::RunScript(path) => {
                 let beside = Some(self.folder.join(&path)).filter(|_| !Path::new(&path).exists());
-                let script = read_text(beside.as_deref().unwrap_or(Path::new(&path))).map_err(|reason| format!("Could not read {path}: {reason}"))?;
+                let script = read_text(beside.as_deref().unwrap_or(Path::new(&path)))
+                    .map_err(|reason| format!("Could not read {path}: {reason}"))?;
                 for piece in split(&script) {
                     self.statement(piece.text, Grammar::Server).map_err(|error| format!("{path}:{}: {error}", piece.place.line))?;
                 }

@@ -37,7 +37,7 @@ impl Pipeline {
             }
         }
         for query in applied.paused {
-            self.queries.entry(query.id.clone()).and_modify(|running| drop(running.held.get_or_insert_default()));
+            self.queries.entry(query.id.clone()).and_modify(|running| running.held = running.held.take().or(Some(Vec::new())));
         }
         for index in applied.resumed.iter().filter_map(|query| self.queries.get_index_of(&query.id)).collect::<Vec<_>>() {
             for (topic, raw) in self.queries[index].held.take().unwrap_or_default() {
@@ -83,7 +83,8 @@ impl Pipeline {
             return Ok(());
         }
         let sink = running.query.sink.clone();
-        let mut results = running.driver.pipe(topic, raw)?.into_iter().filter(|(topic, _)| sink.as_ref().is_some_and(|it| it.topic == *topic));
+        let mut results =
+            running.driver.pipe(topic, raw)?.into_iter().filter(|(topic, _)| sink.as_ref().is_some_and(|it| it.topic == *topic));
         results.try_for_each(|(topic, raw)| self.write(&topic, raw, path))
     }
 }

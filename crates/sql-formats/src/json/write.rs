@@ -1,8 +1,7 @@
 //! Writes values as Connect's `JsonConverter` does with numeric decimals.
 
 use ottla_connect_converters::json::{base64, close, integer, string};
-use ottla_sql_language::{Field, SqlType, Value};
-use ottla_wire::internal::java::number::double;
+use ottla_sql_language::{Field, SqlType, Value, double_text};
 
 use crate::decimals;
 use crate::error::RecordError;
@@ -26,8 +25,8 @@ pub(super) fn value(own: &Value, sql_type: &SqlType, out: &mut Vec<u8>) -> Resul
         (Value::Boolean(value), _) => out.extend_from_slice(if *value { b"true" } else { b"false" }),
         (Value::Integer(number) | Value::Date(number) | Value::Time(number), _) => integer(out, (*number).into()),
         (Value::BigInt(number) | Value::Timestamp(number), _) => integer(out, *number),
-        (Value::Double(number), _) if number.is_finite() => out.extend_from_slice(double(*number).as_bytes()),
-        (Value::Double(number), _) => string(out, &double(*number)),
+        (Value::Double(number), _) if number.is_finite() => out.extend_from_slice(double_text(*number).as_bytes()),
+        (Value::Double(number), _) => string(out, &double_text(*number)),
         (Value::Decimal(number), _) => out.extend_from_slice(decimals::text(number).as_bytes()),
         (Value::String(text), _) => string(out, text),
         (Value::Bytes(bytes), _) => base64(out, bytes),

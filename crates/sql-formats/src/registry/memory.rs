@@ -15,6 +15,8 @@ pub struct MemoryRegistry(Mutex<State>);
 #[derive(Clone, Default)]
 struct State {
     schemas: BTreeMap<i32, StoredSchema>,
+    /// The last id that the registry has chosen itself. Imports do not move it.
+    last_id: i32,
     /// The ids of each subject's versions.
     subjects: BTreeMap<String, Vec<i32>>,
 }
@@ -44,7 +46,10 @@ impl State {
         let schema = SchemaText { text: parsed.canonical().into(), ..schema.clone() };
         let own = self.subjects.get(subject).into_iter().flatten().filter_map(|id| self.schemas.get(id));
         let known = own.chain(self.schemas.values()).find(|stored| stored.schema == schema).map(|stored| stored.id);
-        let next = || self.schemas.last_key_value().map_or(Some(1), |(last, _)| last.checked_add(1));
+        let next = || {
+            self.last_id = (self.last_id..i32::MAX).map(|id| id + 1).find(|id| !self.schemas.contains_key(id))?;
+            Some(self.last_id)
+        };
         let id = wanted.or(known).or_else(next).ok_or_else(|| RegistryError::Refused("there is no free id".to_owned()))?;
         if self.schemas.get(&id).is_some_and(|stored| stored.schema != schema) {
             return Err(RegistryError::Refused(format!("another schema has the id {id}")));
@@ -96,7 +101,7 @@ impl SchemaRegistry for MemoryRegistry {
     }
 
     fn delete_subject(&self, subject: &str, permanent: bool) -> Result<(), RegistryError> {
-        let State { schemas, subjects } = &mut *self.state();
+        let State { schemas, subjects, .. } = &mut *self.state();
         for id in subjects.remove(subject).into_iter().flatten() {
             if permanent && !subjects.values().any(|ids| ids.contains(&id)) {
                 schemas.remove(&id);

@@ -157,8 +157,8 @@ fn a_record_is_to_blame_only_if_the_registry_denies_its_id() {
 fn the_registry_in_memory_gives_one_schema_one_id() {
     let registry = registry_with(SchemaType::Avro, "\"int\"");
     assert_eq!(registry.register("u-value", &text(SchemaType::Avro, r#"{"type": "int"}"#)), Ok(7));
-    assert_eq!(registry.register("u-value", &text(SchemaType::Avro, "\"long\"")), Ok(8));
+    assert_eq!(registry.register("u-value", &text(SchemaType::Avro, "\"long\"")), Ok(1));
     assert!(matches!(registry.import("v-value", &text(SchemaType::Avro, "\"long\""), 7), Err(RegistryError::Refused(_))));
     registry.delete_subject("u-value", true).unwrap();
-    assert_eq!([7, 8].map(|id| registry.schema(crate::SchemaId::Id(id), None).unwrap().is_some()), [true, false]);
+    assert_eq!([7, 1].map(|id| registry.schema(crate::SchemaId::Id(id), None).unwrap().is_some()), [true, false]);
 }

@@ -103,14 +103,7 @@ fn round(arguments: Arguments, of_double: fn(f64) -> f64, mode: fn(&BigDecimal) 
 
 /// A decimal gets the scale of the result's type, which is the largest of the arguments.
 fn extreme(arguments: Arguments, wanted: Ordering) -> Outcome {
-    let scales = arguments
-        .0
-        .iter()
-        .filter_map(|value| if let Value::Decimal(number) = value { Some(number.fractional_digit_count()) } else { None });
-    Ok(match (java::extreme(arguments.0, wanted)?, scales.max()) {
-        (Value::Decimal(number), Some(scale)) => number.with_scale(scale).into(),
-        (other, _) => other,
-    })
+    java::extreme(arguments.0, wanted)
 }
 
 fn log(arguments: Arguments) -> Outcome {

@@ -96,7 +96,13 @@ impl<'a> WithClause<'a> {
 
     fn invalid(self, name: &str, reason: impl std::fmt::Display) -> SqlError {
         let value = self.get(name).map(|property| property.value.as_str().map_or_else(|| literal_text(&property.value), str::to_owned));
-        SqlError::new(format!("Invalid value {} for property {name}: {reason}", value.unwrap_or_default())).at(self.place(name))
+        SqlError::new(format!("Failed to prepare statement: Invalid value {} for property {name}: {reason}", value.unwrap_or_default()))
+            .at(self.place(name))
+    }
+
+    /// For a text that has a syntax of its own.
+    fn unreadable(self, name: &str, reason: impl std::fmt::Display) -> SqlError {
+        SqlError::new(format!("Failed to prepare statement: Configuration {name} is invalid: {reason}")).at(self.place(name))
     }
 
     pub(crate) fn text(self, name: &str) -> SqlResult<Option<&'a str>> {
@@ -155,7 +161,7 @@ impl<'a> WithClause<'a> {
         }
         let delimiter_name = of_part(part, "DELIMITER");
         if let Some(delimiter) = self.text(&delimiter_name)? {
-            parse_delimiter(delimiter).map_err(|error| self.invalid(&delimiter_name, error))?;
+            parse_delimiter(delimiter).map_err(|error| self.unreadable(&delimiter_name, error))?;
             spec = spec.with(property::DELIMITER, delimiter);
         }
         if format == Format::Protobuf {
@@ -215,7 +221,7 @@ impl<'a> WithClause<'a> {
         };
         let size = |text: &str| {
             duration(text).map_err(|reason| {
-                self.invalid("WINDOW_SIZE", format!("Invalid duration: '{text}'. {reason}\nExample valid value: '10 SECONDS'"))
+                self.unreadable("WINDOW_SIZE", format!("Invalid duration: '{text}'. {reason}\nExample valid value: '10 SECONDS'"))
             })
         };
         match (self.text("WINDOW_TYPE")?.map(kind).transpose()?, self.text("WINDOW_SIZE")?.map(size).transpose()?) {

@@ -1,0 +1,85 @@
+//! Prints a DOUBLE with the digits of Java 17, on which ksqlDB runs. The digits are part of a key's
+//! bytes, so they decide its partition and what it joins.
+
+use std::cmp::Ordering;
+
+use bigdecimal::num_bigint::BigUint;
+use ottla_wire::internal::java::number::double;
+
+const FRACTION_BITS: i32 = 52;
+
+/// `Double.toString`. For most numbers those are the fewest digits that identify the number; for
+/// some very large or small ones Java 17 prints one or two more, such as `1.9999999999999998E23`.
+pub fn double_text(value: f64) -> String {
+    if value == 0.0 || !value.is_finite() || (1e-3..1e15).contains(&value.abs()) {
+        return double(value);
+    }
+    let (digits, exponent) = digits(value.abs());
+    let (first, rest) = digits.trim_end_matches('0').split_at(1);
+    format!("{}{first}.{}E{exponent}", if value < 0.0 { "-" } else { "" }, if rest.is_empty() { "0" } else { rest })
+}
+
+/// The digits of a positive number, and the power of ten of the first.
+fn digits(value: f64) -> (String, i32) {
+    let (stored, biased) = (value.to_bits() & ((1 << FRACTION_BITS) - 1), (value.to_bits() >> FRACTION_BITS) as i32);
+    let mantissa = if biased == 0 { stored } else { stored | 1 << FRACTION_BITS };
+    // The number is `mantissa` steps of two to the power of `step`, and its highest bit has the power `top`.
+    let step = biased.max(1) - 1075;
+    let top = step + mantissa.ilog2() as i32;
+    let with_point = |whole: u128, last: i32| (whole.to_string(), last + whole.ilog10() as i32);
+    if value.fract() == 0.0 && top <= 62 {
+        // Java drops the digits that lie within a quarter of a step.
+        let dropped = if step > 2 { (1u64 << (step - 2)).ilog10() } else { 0 };
+        let unit = 10u128.pow(dropped);
+        return with_point((value as u128 + unit / 2) / unit, dropped as i32);
+    }
+    let leading = mantissa as f64 / (1u64 << mantissa.ilog2()) as f64;
+    let estimate = ((leading - 1.5) * 0.289_529_654 + 0.176_091_259 + f64::from(top) * 0.301_029_995_663_981).floor() as i32;
+    // All three count in quarters of a step: what is left of the number, a unit of the next digit, and
+    // how far a text may be off. At a power of two Java takes the narrower side for both.
+    let power = |base: u8, exponent: i32| BigUint::from(base).pow(exponent.max(0) as u32);
+    let quarter = power(2, step - 2) * power(10, -estimate);
+    let (mut rest, unit) = (&quarter * mantissa * 4u8, power(2, 2 - step) * power(10, estimate));
+    let mut margin = quarter * if mantissa.is_power_of_two() { 1u8 } else { 2 };
+    // Where its numbers fit 64 bits, Java does not take a text that lies just on the margin.
+    let common = [&rest, &unit, &margin].iter().filter_map(|number| number.trailing_zeros()).min().unwrap_or(0);
+    let is_narrow = rest.bits().max((&unit * 10u8).bits()) < 63 + common;
+    let (mut whole, mut last) = (0u128, estimate + 1);
+    loop {
+        whole = whole * 10 + u128::try_from(&rest / &unit).unwrap_or(0);
+        (rest, last) = (rest % &unit, last - 1);
+        let reach = (&rest + &margin).cmp(&unit);
+        let (is_low, is_high) = (rest < margin, reach.is_gt() || (reach.is_eq() && !is_narrow));
+        if last < estimate && (is_low || is_high) {
+            let is_nearer_above = match (&rest * 2u8).cmp(&unit) {
+                Ordering::Equal => whole % 2 == 1,
+                order => order.is_gt(),
+            };
+            return with_point((whole + u128::from(is_high && (!is_low || is_nearer_above))).max(1), last);
+        }
+        (rest, margin) = (rest * 10u8, margin * 10u8);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// The texts are what Java 17 prints.
+    #[test]
+    fn some_numbers_have_more_digits_than_they_need() {
+        for text in ["1.9999999999999998E23", "1.0E23", "-4.9E-324", "2.30584300921369395E18", "1.0E-5", "1.7976931348623157E308", "12.5"] {
+            assert_eq!(double_text(text.parse().unwrap()), text);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn the_text_is_read_as_the_same_number(bits: u64) {
+            let value = f64::from_bits(bits);
+            prop_assert!(value.is_nan() || double_text(value).parse() == Ok(value));
+        }
+    }
+}
