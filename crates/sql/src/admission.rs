@@ -1,4 +1,5 @@
-//! What only the server that takes a statement does: it asks the registry and the cluster, and checks its own switches.
+//! What only the server that takes a statement does: it asks the registry and the cluster, and
+//! checks its own switches.
 
 use ottla_sql_formats::{FormatSpec, Inferred, Part, SchemaRegistry, Wrapping, infer, schema_of, subject};
 use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind, Statement, TableElement};
@@ -20,7 +21,8 @@ use crate::wording::{commas, refuse};
 
 const PARTS: [Part; 2] = [Part::Key, Part::Value];
 
-/// The registered schemas of the key and the value, where the statement takes its columns from them or names them.
+/// The registered schemas of the key and the value, where the statement takes its columns from them
+/// or names them.
 type Schemas = [Option<Inferred>; 2];
 
 /// Checks a statement. `situation` has the text as it was given, and no facts yet.
@@ -173,7 +175,8 @@ fn effects(
     Ok((effects, Some(completed)))
 }
 
-/// A query registers the schemas that it writes. A source on a topic only registers those that are missing.
+/// A query registers the schemas that it writes. A source on a topic only registers those that are
+/// missing.
 fn registrations(source: &Source, schemas: &Schemas, situation: Situation<'_>) -> SqlResult<Vec<Registration>> {
     let mut registrations = Vec::new();
     for (part, inferred) in PARTS.into_iter().zip(schemas) {

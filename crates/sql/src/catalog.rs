@@ -13,7 +13,8 @@ pub(crate) struct Catalog {
     pub(crate) metastore: Metastore,
     pub(crate) queries: IndexMap<String, Arc<PersistentQuery>>,
     pub(crate) paused: BTreeSet<String>,
-    /// The number in the next query's id. It never goes back, so no query finds the state of an earlier one.
+    /// The number in the next query's id. It never goes back, so no query finds the state of an
+    /// earlier one.
     pub(crate) next_number: u64,
 }
 

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::properties::Properties;
 
-/// The rules by which this release turns a command into names and bytes. A release that changes them raises this
-/// number, and keeps the old rules for the commands that have the old one.
+/// The rules by which this release turns a command into names and bytes. A release that changes
+/// them raises this number, and keeps the old rules for the commands that have the old one.
 pub(crate) const VERSION: u32 = 1;
 
 /// All that a replay needs.
@@ -13,7 +13,8 @@ pub(crate) const VERSION: u32 = 1;
 pub struct Command {
     /// Such as ``stream/`NAME`/create``.
     pub id: String,
-    /// The statement with the columns, formats and topic that were filled in, as `statementText` shows it.
+    /// The statement with the columns, formats and topic that were filled in, as `statementText`
+    /// shows it.
     pub statement: String,
     pub(crate) version: u32,
     /// The statement as it was given, which is what a replay reads.

@@ -46,7 +46,8 @@ impl TypeRegistry for Engine {
 }
 
 impl Engine {
-    /// `properties` are the server's; the engine takes those that it knows, `ksql.service.id` among them.
+    /// `properties` are the server's; the engine takes those that it knows, `ksql.service.id` among
+    /// them.
     pub fn new(properties: &Properties, registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Engine> {
         Ok(Engine { catalog: Arc::default(), settings: Arc::new(Settings::of_server(properties)?), registry })
     }
@@ -56,8 +57,9 @@ impl Engine {
         parse_statement(text, self)
     }
 
-    /// Checks a CREATE, ALTER, DROP (of sources and types), INSERT INTO … SELECT, TERMINATE, PAUSE or RESUME, and changes nothing.
-    /// `text` is the statement after the substitution of variables, and `statement` its tree.
+    /// Checks a CREATE, ALTER, DROP (of sources and types), INSERT INTO … SELECT, TERMINATE, PAUSE
+    /// or RESUME, and changes nothing. `text` is the statement after the substitution of variables,
+    /// and `statement` its tree.
     pub fn plan(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<Plan> {
         self.admit(statement, text, session, topics).map(|(plan, _)| plan)
     }
@@ -75,8 +77,9 @@ impl Engine {
         admit(statement, situation, topics)
     }
 
-    /// Carries out a command without any I/O. The same commands in the same order give the same engine.
-    /// A command that another has made wrong since it was planned is refused, and changes nothing.
+    /// Carries out a command without any I/O. The same commands in the same order give the same
+    /// engine. A command that another has made wrong since it was planned is refused, and changes
+    /// nothing.
     pub fn apply(&mut self, command: &Command) -> SqlResult<Applied> {
         if command.version > VERSION {
             return Err(SqlError::new(format!("The command {} was written by a later release of ottla. Upgrade this server.", command.id)));
@@ -97,7 +100,8 @@ impl Engine {
         Ok(applied)
     }
 
-    /// Plans and applies, and registers no schema: with a clone of the engine and a `Sandbox`, it checks a whole request first.
+    /// Plans and applies, and registers no schema: with a clone of the engine and a `Sandbox`, it
+    /// checks a whole request first.
     pub fn rehearse(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &Sandbox<'_>) -> SqlResult<Applied> {
         let plan = self.plan(statement, text, session, topics)?;
         plan.create_topic(topics)?;
@@ -133,7 +137,8 @@ impl Engine {
         TransientQuery::new(query, &analysis, purpose, around).map(Select::Transient)
     }
 
-    /// A SELECT without EMIT for the shell without a server: joins, groups and windows are allowed, any table can be read, and no row is late.
+    /// A SELECT without EMIT for the shell without a server: joins, groups and windows are allowed,
+    /// any table can be read, and no row is late.
     pub fn one_off(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<TransientQuery> {
         let settings = self.settings.in_session(session)?;
         switches::check_query(query, &settings)?;

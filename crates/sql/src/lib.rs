@@ -2,13 +2,15 @@
 //!
 //! The engine of ottla's SQL: it checks statements and compiles them onto ottla's Streams.
 //!
-//! A server takes three steps for a statement. [`Engine::plan`] checks it and changes nothing, [`Plan::perform`] creates its topic
-//! and registers its schemas, and [`Engine::apply`] carries out its [`Command`], which every server reads from the command topic.
+//! A server takes three steps for a statement. [`Engine::plan`] checks it and changes nothing,
+//! [`Plan::perform`] creates its topic and registers its schemas, and [`Engine::apply`] carries out
+//! its [`Command`], which every server reads from the command topic.
 //!
-//! A query goes from `analysis` (names) through `planner` (a tree of `step`s, with all checks) to `run` (operators of Streams).
+//! A query goes from `analysis` (names) through `planner` (a tree of `step`s, with all checks) to
+//! `run` (operators of Streams).
 //!
-//! Invariant: [`Engine::apply`] does no I/O and reads none of the server's defaults, so the same commands give the same query ids,
-//! topics, stores and bytes on every server.
+//! Invariant: [`Engine::apply`] does no I/O and reads none of the server's defaults, so the same
+//! commands give the same query ids, topics, stores and bytes on every server.
 
 mod admission;
 mod aliases;

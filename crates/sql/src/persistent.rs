@@ -65,7 +65,8 @@ impl PersistentQuery {
         })
     }
 
-    /// Adds the query's operators to `app`, as the closure of `Streams::new` or `TestDriver::new` does.
+    /// Adds the query's operators to `app`, as the closure of `Streams::new` or `TestDriver::new`
+    /// does.
     pub fn build(&self, app: &Topology, log: &ProcessingLog) {
         let builder = Builder {
             app,
@@ -78,7 +79,8 @@ impl PersistentQuery {
         builder.persistent(&self.step, self.output.as_ref());
     }
 
-    /// The properties of Streams for its application, without prefix: ksqlDB's defaults, then the server's, then the session's.
+    /// The properties of Streams for its application, without prefix: ksqlDB's defaults, then the
+    /// server's, then the session's.
     pub fn streams_properties(&self) -> Properties {
         self.streams.clone()
     }

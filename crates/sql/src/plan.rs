@@ -37,15 +37,18 @@ pub(crate) struct Registration {
 }
 
 impl Plan {
-    /// True for IF NOT EXISTS of something that exists: there is nothing to perform or store, and `warnings` says so.
+    /// True for IF NOT EXISTS of something that exists: there is nothing to perform or store, and
+    /// `warnings` says so.
     pub fn is_empty(&self) -> bool {
         self.is_needless
     }
 
-    /// Creates the topic and registers the schemas. If one step fails, it deletes the topic and the subjects that it has made.
+    /// Creates the topic and registers the schemas. If one step fails, it deletes the topic and the
+    /// subjects that it has made.
     pub fn perform(&self, topics: &dyn Topics) -> SqlResult<()> {
         self.create_topic(topics)?;
-        // A new version of a subject cannot be taken back, so those come last, and among them the key, which seldom changes.
+        // A new version of a subject cannot be taken back, so those come last, and among them the
+        // key, which seldom changes.
         let mut registrations: Vec<_> = self.effects.registrations.iter().collect();
         registrations.sort_by_key(|each| (!each.is_new_subject, each.part == Part::Key));
         let outcome = registrations.iter().try_for_each(|each| self.register(each));
@@ -55,7 +58,8 @@ impl Plan {
         outcome.map_err(|error| error.at(self.place))
     }
 
-    /// Deletes the topic and the subjects that [`Plan::perform`] has made, for a command that could not be stored.
+    /// Deletes the topic and the subjects that [`Plan::perform`] has made, for a command that could
+    /// not be stored.
     pub fn take_back(&self, topics: &dyn Topics) {
         let subjects = self.effects.registrations.iter().filter(|each| each.is_new_subject).map(|each| subject(&each.topic, each.part));
         let deletions =
@@ -65,7 +69,8 @@ impl Plan {
         }
     }
 
-    /// Deletes what `DELETE TOPIC` names. Call it after the command is applied and its queries have stopped.
+    /// Deletes what `DELETE TOPIC` names. Call it after the command is applied and its queries have
+    /// stopped.
     pub fn clean_up(&self, topics: &dyn Topics) -> SqlResult<()> {
         self.delete_topic(topics)?;
         let (Some((topic, parts)), Some(registry)) = (&self.effects.deletion, &self.registry) else { return Ok(()) };
@@ -84,7 +89,8 @@ impl Plan {
 
     /// The registry as it would be after this plan.
     pub(crate) fn rehearsed_registry(&self) -> Registry {
-        // A schema that is named by its id may have references, which only the real registry resolves.
+        // A schema that is named by its id may have references, which only the real registry
+        // resolves.
         let own = self.effects.registrations.iter().filter(|each| each.id.is_none());
         let registered = own.map(|each| (subject(&each.topic, each.part), Some(each.schema.clone())));
         let deleted = self.effects.deletion.iter().flat_map(|(topic, parts)| parts.iter().map(|part| (subject(topic, *part), None)));

@@ -15,7 +15,8 @@ pub struct Incident {
     pub logger: String,
     pub kind: IncidentKind,
     pub message: String,
-    /// The bytes in Base64, or the row. It is the user's data, which a log shows only with `ksql.logging.processing.rows.include`.
+    /// The bytes in Base64, or the row. It is the user's data, which a log shows only with
+    /// `ksql.logging.processing.rows.include`.
     pub record: Option<String>,
 }
 

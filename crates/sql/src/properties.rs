@@ -143,7 +143,8 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Takes the engine's properties from a server's, which also has those of its listeners and clients.
+    /// Takes the engine's properties from a server's, which also has those of its listeners and
+    /// clients.
     pub(crate) fn of_server(properties: &Properties) -> SqlResult<Settings> {
         let streams = STREAMS_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let is_ours = |name: &str| name.starts_with("ksql.") || streams_name(name).is_some_and(crate::streams_properties::is_known);
@@ -155,13 +156,15 @@ impl Settings {
         self.clone().with(session.iter().filter(|(name, _)| find(name).is_none_or(|property| property.reach != Reach::Server)))
     }
 
-    /// The settings of a replay: what the command has kept, and from this server only what does not shape a plan.
+    /// The settings of a replay: what the command has kept, and from this server only what does not
+    /// shape a plan.
     pub(crate) fn in_replay(&self, kept: &Properties, overrides: &Properties) -> SqlResult<Settings> {
         let overrides = overrides.iter().filter(|(name, _)| streams_name(name).is_some());
         Settings { streams: self.streams.clone(), ..Settings::default() }.with(overrides.chain(kept))
     }
 
-    /// What a command keeps, defaults included, so that neither another server's file nor a later release changes its meaning.
+    /// What a command keeps, defaults included, so that neither another server's file nor a later
+    /// release changes its meaning.
     pub(crate) fn kept(&self) -> Properties {
         let shaping = ALL.iter().filter(|property| property.reach == Reach::Plan).chain([&SERVICE_ID, &PERSISTENT_PREFIX]);
         let shaping = shaping.filter_map(|property| Some((property.name.to_owned(), self.text(*property)?.to_owned())));
@@ -208,7 +211,8 @@ impl Settings {
         self.format(KEY_FORMAT).unwrap_or(Format::Kafka)
     }
 
-    /// The properties of a query's application. A record that cannot be read is skipped, unless a property says otherwise.
+    /// The properties of a query's application. A record that cannot be read is skipped, unless a
+    /// property says otherwise.
     pub(crate) fn for_streams(&self, reads_from_beginning: bool) -> Properties {
         let mut properties = self.streams.clone();
         for (handler, switch) in

@@ -1,4 +1,5 @@
-//! A registry that shows the schemas of statements that were only rehearsed, so that a later statement of the request can take its columns from them.
+//! A registry that shows the schemas of statements that were only rehearsed, so that a later
+//! statement of the request can take its columns from them.
 
 use std::sync::Arc;
 

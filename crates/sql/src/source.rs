@@ -73,7 +73,8 @@ impl Source {
         KeyFormat { spec: self.key_format.clone(), window: self.window }
     }
 
-    /// The key, and a row that has all that a query can name: values, headers, pseudo-columns, key and window, in this order.
+    /// The key, and a row that has all that a query can name: values, headers, pseudo-columns, key
+    /// and window, in this order.
     pub(crate) fn query_schema(&self) -> LogicalSchema {
         let schema = &self.schema;
         let pseudo = PSEUDO_COLUMNS.into_iter().map(|(name, sql_type)| Column::value(name, sql_type));

@@ -70,15 +70,16 @@ pub(crate) struct Term {
 pub(crate) struct KeyPart {
     pub(crate) term: Term,
     pub(crate) is_new_column: bool,
-    /// For each column that the expression reads, its positions in the row and in the old key, if all are in that key.
-    /// Such a part can be computed for a record without a value.
+    /// For each column that the expression reads, its positions in the row and in the old key, if
+    /// all are in that key. Such a part can be computed for a record without a value.
     pub(crate) from_key: Option<Vec<(usize, usize)>>,
 }
 
 /// A topic or a store, with the readers and writers of its records.
 #[derive(Clone)]
 pub(crate) struct Channel {
-    /// An internal one is named without the application's id and without `-repartition` or `-changelog`.
+    /// An internal one is named without the application's id and without `-repartition` or
+    /// `-changelog`.
     pub(crate) layout: Arc<QueryTopic>,
     pub(crate) key: Serde,
     pub(crate) value: Serde,

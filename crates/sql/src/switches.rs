@@ -1,4 +1,5 @@
-//! What a server's or a session's properties forbid. A replay asks none of this, so a stricter server still runs the earlier statements.
+//! What a server's or a session's properties forbid. A replay asks none of this, so a stricter
+//! server still runs the earlier statements.
 
 use ottla_sql_language::ast::{Constraint, Expr, ExprKind, Query, SelectItem, Statement};
 use ottla_sql_language::{SqlError, SqlResult};

@@ -96,7 +96,8 @@ pub(crate) fn for_declared(create: &CreateSource, mut wanted: Wanted<'_>, topics
     }
 }
 
-/// The topic to create for a query, if it is missing. What the statement leaves open comes from the topic `origin`, and goes into `properties`.
+/// The topic to create for a query, if it is missing. What the statement leaves open comes from the
+/// topic `origin`, and goes into `properties`.
 pub(crate) fn for_derived(
     properties: &mut Properties,
     mut wanted: Wanted<'_>,

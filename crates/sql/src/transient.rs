@@ -1,4 +1,5 @@
-//! A query whose rows go to its caller: a push query, a pull query on a stream, or a question from the shell.
+//! A query whose rows go to its caller: a push query, a pull query on a stream, or a question from
+//! the shell.
 
 use std::sync::Arc;
 
@@ -42,7 +43,8 @@ pub struct TransientQuery {
     is_one_off: bool,
 }
 
-/// A tombstone has the key's columns and NULL in all others. `key` and `window` tell the rows of a table apart.
+/// A tombstone has the key's columns and NULL in all others. `key` and `window` tell the rows of a
+/// table apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutputRow {
     pub columns: Row,
@@ -120,8 +122,8 @@ impl TransientQuery {
         });
     }
 
-    /// Where to start in a topic: tables start at the beginning, streams at the end, unless `auto.offset.reset` says otherwise.
-    /// A table that is joined always starts at the beginning.
+    /// Where to start in a topic: tables start at the beginning, streams at the end, unless
+    /// `auto.offset.reset` says otherwise. A table that is joined always starts at the beginning.
     pub fn from_beginning(&self, topic: &str) -> bool {
         self.step.reads_from_beginning(topic)
     }
@@ -146,7 +148,8 @@ fn is_scalable(query: &Query, analysis: &Analysis, around: Surroundings<'_>) -> 
         && !columns.any(|name| matches!(&**name, ROWPARTITION | ROWOFFSET))
 }
 
-/// Keeps the last row of each key of a one-off query whose `kind` is a table, in the order in which the keys first came.
+/// Keeps the last row of each key of a one-off query whose `kind` is a table, in the order in which
+/// the keys first came.
 #[derive(Default)]
 pub struct FinalRows(IndexMap<Key, Option<Row>>);
 

@@ -1,4 +1,5 @@
-//! Pieces of messages that several checks share. Clients match on ksqlDB's words, so these are its words.
+//! Pieces of messages that several checks share. Clients match on ksqlDB's words, so these are its
+//! words.
 
 use std::fmt::Display;
 

@@ -229,7 +229,8 @@ impl TestDriver {
         or_panic(self.commit());
     }
 
-    /// Ends the input as `Streams::until_end` does, which releases what [`Within::until_end`](crate::Within::until_end) holds.
+    /// Ends the input as `Streams::until_end` does, which releases what
+    /// [`Within::until_end`](crate::Within::until_end) holds.
     #[track_caller]
     pub fn end_input(&mut self) {
         or_panic(self.commit());

@@ -386,7 +386,8 @@ impl Task {
         self.finish_step()
     }
 
-    /// Releases what the operator with this turn holds until the input ends. The turn before must have been processed to its end.
+    /// Releases what the operator with this turn holds until the input ends. The turn before must
+    /// have been processed to its end.
     pub(crate) fn end_input(&mut self, turn: usize) -> Result<(), StreamsError> {
         let plan = self.plan.clone();
         let mut hooks = plan.entries[self.subtopology].endings.iter().filter(|(own, _)| *own == turn);

@@ -48,7 +48,8 @@ pub(crate) struct Analysis {
     pub(crate) having: Option<Expr>,
     pub(crate) window: Option<Window>,
     pub(crate) is_final: bool,
-    /// Whether it has GROUP BY or calls an aggregate function; without GROUP BY all rows are one group.
+    /// Whether it has GROUP BY or calls an aggregate function; without GROUP BY all rows are one
+    /// group.
     pub(crate) is_aggregation: bool,
     pub(crate) place: Place,
 }

@@ -97,7 +97,8 @@ impl Scope {
         self.is_join() && (is_pseudo_column(column) || self.sources.iter().filter(|aliased| aliased.columns.contains(column)).count() > 1)
     }
 
-    /// Gives each column its source. A column that no source has stays as it is, for [`Scope::check`].
+    /// Gives each column its source. A column that no source has stays as it is, for
+    /// [`Scope::check`].
     pub(crate) fn qualify(&self, expression: &Expr) -> SqlResult<Expr> {
         self.check_lambdas(expression, &mut Vec::new())?;
         expression.rewrite(&mut |node| {
@@ -147,7 +148,8 @@ impl Scope {
         Ok(())
     }
 
-    /// Names each column as the rows of the query do: by its own name, and in a join with its source's before it.
+    /// Names each column as the rows of the query do: by its own name, and in a join with its
+    /// source's before it.
     pub(crate) fn flatten(&self, expression: &Expr) -> SqlResult<Expr> {
         if !self.is_join() {
             return without_sources(expression);

@@ -30,7 +30,8 @@ struct Uses<'a> {
     kept: IndexSet<Name>,
 }
 
-/// Aggregates the rows of `input`, and projects them. `sink` is the name of what a persistent query writes.
+/// Aggregates the rows of `input`, and projects them. `sink` is the name of what a persistent query
+/// writes.
 pub(crate) fn plan(input: Step, selects: &[Select], analysis: &Analysis, context: &Context<'_>, sink: Option<&Name>) -> SqlResult<Step> {
     let scope = &analysis.scope;
     let mut groups = analysis.group_by.iter().map(|group| scope.flatten(group)).collect::<SqlResult<Vec<_>>>()?;
@@ -104,7 +105,8 @@ impl Uses<'_> {
         Ok(())
     }
 
-    /// Notes the calls, and returns the columns that are neither in a call nor in an expression of GROUP BY.
+    /// Notes the calls, and returns the columns that are neither in a call nor in an expression of
+    /// GROUP BY.
     fn visit<'e>(&mut self, expression: &'e Expr, mut call: Option<&'e Name>, allows_bounds: bool) -> SqlResult<Vec<&'e Expr>> {
         let mut ungrouped = Vec::new();
         match &expression.kind {
@@ -195,7 +197,8 @@ fn check_groups_are_selected(groups: &[Expr], selects: &[Select], uses: &Uses<'_
     if missing.is_empty() { Ok(()) } else { Err(missing_keys(sink, "grouping expression", &missing).at(missing[0].place)) }
 }
 
-/// Leaves only the columns that the aggregation reads, so that no others travel through its repartition topic.
+/// Leaves only the columns that the aggregation reads, so that no others travel through its
+/// repartition topic.
 fn prepare(input: Step, uses: &Uses<'_>, analysis: &Analysis, context: &Context<'_>) -> SqlResult<Step> {
     let mut names = uses.kept.clone();
     names.extend(uses.groups.iter().chain(&uses.calls).flat_map(Expr::walk).filter_map(column_name).cloned());

@@ -24,7 +24,8 @@ pub(crate) struct Context<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) purpose: Purpose,
     registry: Registry,
-    /// Takes the schemas of internal topics. A query that leaves no topic behind leaves no subject either.
+    /// Takes the schemas of internal topics. A query that leaves no topic behind leaves no subject
+    /// either.
     internal_registry: Registry,
 }
 
@@ -62,7 +63,8 @@ impl<'a> Context<'a> {
         Ok(Step { name: format!("{name}.Source"), op, inputs: Vec::new(), schema, kind: source.kind, key: source.key() })
     }
 
-    /// Keeps the rows of a table in the store `name`, unless they can be computed from one. A stream stays as it is.
+    /// Keeps the rows of a table in the store `name`, unless they can be computed from one. A
+    /// stream stays as it is.
     pub(crate) fn materialize(&self, step: Step, name: &str) -> SqlResult<Step> {
         if step.kind == SourceKind::Stream || step.store().is_some() {
             return Ok(step);
@@ -84,7 +86,8 @@ impl<'a> Context<'a> {
         Ok(step.then(name, Op::Repartition(topic), schema))
     }
 
-    /// Checks that a WHERE or HAVING is a condition over `schema`, and returns it with the times beside ROWTIME and the bounds read.
+    /// Checks that a WHERE or HAVING is a condition over `schema`, and returns it with the times
+    /// beside ROWTIME and the bounds read.
     pub(crate) fn condition(&self, expression: &Expr, clause: &str, schema: &LogicalSchema) -> SqlResult<Expr> {
         let rewritten = read_times(expression)?;
         let in_clause = |mut error: SqlError| {

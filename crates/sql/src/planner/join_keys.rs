@@ -17,9 +17,10 @@ pub(crate) struct Keying {
     /// Over the side's own columns.
     pub(crate) by: Expr,
     pub(crate) changes_key: bool,
-    /// The format that the join needs, if the side must be written anew for it.
+    /// The format that the join needs, if the side must be written again for it.
     pub(crate) format: Option<KeyFormat>,
-    /// The id of a registered schema is part of a key's bytes, so equal keys meet only after both sides are written with one schema.
+    /// The id of a registered schema is part of a key's bytes, so equal keys meet only after both
+    /// sides are written with one schema.
     pub(crate) is_forced: bool,
 }
 
@@ -152,7 +153,8 @@ impl Keys<'_> {
         if !is_key(right, &info.right) {
             return refuse_condition("table-table joins require to join on the primary key of the right input table");
         }
-        // After a join by foreign key the rows have the first table's key, so the second's key is a foreign one.
+        // After a join by foreign key the rows have the first table's key, so the second's key is a
+        // foreign one.
         let follows_foreign = info.left_source == 1 && self.joins.first().is_some_and(|join| matches!(join.key, JoinKey::Foreign));
         let is_foreign = follows_foreign || !is_key(left, &info.left);
         if is_foreign && info.kind == JoinKind::Outer {

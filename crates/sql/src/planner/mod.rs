@@ -1,4 +1,5 @@
-//! Turns an analysed query into steps: joins, WHERE, PARTITION BY, table functions, and then an aggregation or a projection.
+//! Turns an analysed query into steps: joins, WHERE, PARTITION BY, table functions, and then an
+//! aggregation or a projection.
 
 pub(crate) mod aggregation;
 pub(crate) mod context;
@@ -189,7 +190,8 @@ fn project(
     }
 }
 
-/// The rule of ksqlDB's new planner: the key of a stream has those of its columns that are selected, in the order of SELECT.
+/// The rule of ksqlDB's new planner: the key of a stream has those of its columns that are
+/// selected, in the order of SELECT.
 fn key_as_selected(step: Step, selects: &[Select], context: &Context<'_>) -> SqlResult<Step> {
     let is_key = |expression: &&Expr| column_name(expression).is_some_and(|name| step.schema.find_key(name).is_some());
     let key: Vec<_> =

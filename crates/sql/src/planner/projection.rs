@@ -128,7 +128,8 @@ pub(crate) fn fits(from: &SqlType, to: &SqlType) -> bool {
     }
 }
 
-/// Refuses two columns of one name. Only the rows of a query that is not persistent may repeat the key.
+/// Refuses two columns of one name. Only the rows of a query that is not persistent may repeat the
+/// key.
 pub(crate) fn check_distinct(schema: &LogicalSchema, is_persistent: bool, place: Place) -> SqlResult<()> {
     let mut seen = HashSet::new();
     if let Some(column) = schema.columns.iter().find(|column| !seen.insert((&column.name, &column.namespace))) {

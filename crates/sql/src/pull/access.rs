@@ -1,4 +1,5 @@
-//! Finds the part of a store that a pull query's WHERE can match. The whole condition is still tried on each row, so the part may be too large, but never too small.
+//! Finds the part of a store that a pull query's WHERE can match. The whole condition is still
+//! tried on each row, so the part may be too large, but never too small.
 
 use std::ops::Bound;
 

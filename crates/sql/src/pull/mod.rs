@@ -1,4 +1,5 @@
-//! A pull query on a table: a look-up in the store of the query that makes the table, and then that query's last steps.
+//! A pull query on a table: a look-up in the store of the query that makes the table, and then that
+//! query's last steps.
 
 mod access;
 pub(crate) mod rules;
@@ -29,7 +30,8 @@ use crate::wording::{PULL_HELP, refuse};
 /// The rows of a pull query. The caller counts them for LIMIT.
 pub type PullRows = Box<dyn Iterator<Item = Result<Row, StreamsError>> + Send>;
 
-/// It can be run any number of times, for as long as `query` is the engine's query of that id. A clone is cheap.
+/// It can be run any number of times, for as long as `query` is the engine's query of that id. A
+/// clone is cheap.
 #[derive(Clone)]
 pub struct PullQuery {
     pub schema: LogicalSchema,
@@ -95,7 +97,8 @@ impl PullQuery {
                 format!("The {} table isn't queryable. {advice} 'CREATE TABLE QUERYABLE_{name} AS SELECT * FROM {name}'.", quoted(name));
             return refuse(statement.from.source.place, problem + PULL_HELP);
         };
-        // Only KAFKA writes a string as its own bytes, and only for ASCII is their order that of SQL's comparison.
+        // Only KAFKA writes a string as its own bytes, and only for ASCII is their order that of
+        // SQL's comparison.
         let is_plain = |bound: &Bound<Value>| !matches!(bound, Bound::Included(Value::String(text)) if !text.is_ascii());
         if matches!(&access, Access::Range(from, to) if store.layout.key_format.format != Format::Kafka || !is_plain(from) || !is_plain(to))
         {
@@ -107,7 +110,8 @@ impl PullQuery {
         Ok(PullQuery { schema, query: query.clone(), store: store.layout.name.clone(), limit, lookup: Arc::new(lookup) })
     }
 
-    /// The keys' bytes, which murmur2 maps to partitions, or `None` if a row may be in any partition.
+    /// The keys' bytes, which murmur2 maps to partitions, or `None` if a row may be in any
+    /// partition.
     pub fn keys(&self) -> Option<&[Vec<u8>]> {
         self.lookup.key_bytes.as_deref()
     }
@@ -142,7 +146,8 @@ impl PullQuery {
     }
 }
 
-/// A store that is fed straight from a topic has each key where its producer has put it, by any partitioner and with any schema's id.
+/// A store that is fed straight from a topic has each key where its producer has put it, by any
+/// partitioner and with any schema's id.
 fn key_bytes(access: &Access, query: &PersistentQuery, store: &Channel) -> SqlResult<Option<Vec<Vec<u8>>>> {
     fn is_placed_by_us(step: &Step) -> bool {
         match &step.op {

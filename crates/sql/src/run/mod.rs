@@ -1,4 +1,5 @@
-//! Turns a query's steps into operators of Streams. Every check has been made by then, so nothing here fails.
+//! Turns a query's steps into operators of Streams. Every check has been made by then, so nothing
+//! here fails.
 
 mod aggregate;
 mod flow;
@@ -55,14 +56,16 @@ impl Builder<'_> {
         self.flow(step, vec![true; step.width()], false).into_stream().for_each(move |key, row, _| take(key, row.map(|row| row.0)));
     }
 
-    /// Adds `step` and all before it. `used` says which of its columns a later step reads; the others may be NULL.
-    /// `is_looked_up` holds for the table that a stream is joined with.
+    /// Adds `step` and all before it. `used` says which of its columns a later step reads; the
+    /// others may be NULL. `is_looked_up` holds for the table that a stream is joined with.
     fn flow(&self, step: &Step, mut used: Vec<bool>, is_looked_up: bool) -> Flow {
         let log = self.log.of_step(&step.name);
         let input = |used: Vec<bool>| self.flow(&step.inputs[0], used, is_looked_up);
         let width = step.inputs.first().map_or(0, Step::width);
         match &step.op {
-            Op::Read(reading) => Flow::Stream(read::stream(self, reading, &used, is_looked_up, &log)),
+            Op::Read(reading) => {
+                Flow::Stream(read::stream(self.app, reading, &used, self.stops_without_time, self.is_one_off && is_looked_up, &log))
+            }
             Op::Rename => input(used),
             Op::Filter(condition) => filter(input(with(used, [condition.code.columns()])), condition.clone(), self.is_changelog, log),
             Op::Project(selects) => {
@@ -108,7 +111,8 @@ fn with<'a>(mut used: Vec<bool>, more: impl IntoIterator<Item = &'a [usize]>) ->
     used
 }
 
-/// In a stream of a table's changes a row that does not match is a deletion, and every deletion passes.
+/// In a stream of a table's changes a row that does not match is a deletion, and every deletion
+/// passes.
 fn filter(flow: Flow, condition: Term, is_changelog: bool, log: Logger) -> Flow {
     let holds = move |row: &Values| rows::holds(&condition, &row.0, &log);
     match flow {

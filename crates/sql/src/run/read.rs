@@ -1,8 +1,7 @@
 //! Reads the records of a source, with only the columns that the query uses.
 
-use ottla_streams::Topic;
+use ottla_streams::{Topic, Topology};
 
-use super::Builder;
 use super::flow::Rows;
 use super::records::{self, Key, Values};
 use super::rows::Widening;
@@ -11,7 +10,9 @@ use crate::step::Reading;
 
 const NO_TIME: &str = "Failed to extract timestamp from row";
 
-pub(super) fn stream(builder: &Builder<'_>, reading: &Reading, used: &[bool], is_looked_up: bool, log: &Logger) -> Rows {
+/// `stops` says whether a record without a time stops the query. A table that `comes_first` is read
+/// before the other sources.
+pub(super) fn stream(app: &Topology, reading: &Reading, used: &[bool], stops: bool, comes_first: bool, log: &Logger) -> Rows {
     let (source, channel) = (&reading.source, &reading.channel);
     let mut decoded = used[..source.schema.value().count()].to_vec();
     if let Some(time) = reading.time.as_ref().filter(|time| !time.in_key) {
@@ -25,9 +26,9 @@ pub(super) fn stream(builder: &Builder<'_>, reading: &Reading, used: &[bool], is
     );
 
     let reads_time = used[decoded.len() + source.schema.headers().count()];
-    let stops = builder.stops_without_time;
-    if builder.is_one_off && is_looked_up && !reads_time {
-        // A task takes the oldest record first, so the whole table is there before the stream's first row looks into it.
+    if comes_first && !reads_time {
+        // A task takes the oldest record first, so the whole table is there before the stream's
+        // first row looks into it.
         topic = topic.timestamps(|_, _, _| Ok(0));
     } else if let Some(time) = reading.time.clone() {
         let log = log.clone();
@@ -38,14 +39,15 @@ pub(super) fn stream(builder: &Builder<'_>, reading: &Reading, used: &[bool], is
                     log.failed(format_args!("{NO_TIME}: {cause}"), &row.0);
                     Err(format!("{NO_TIME}: {cause}").into())
                 }
-                // An error here would only skip the record, so the next operator raises it. A tombstone has no other time.
+                // An error here would only skip the record, so the next operator raises it. A
+                // tombstone has no other time.
                 _ => time.read(key.as_ref(), &[]).or(Ok(record.timestamp().max(0))),
             }
         });
     }
 
     let (widening, required, log) = (Widening::new(source, used), reading.time.clone().filter(|_| stops), log.clone());
-    builder.app.stream(topic).map_with_context(move |key, row, record| {
+    app.stream(topic).map_with_context(move |key, row, record| {
         let Some(Values(mut row)) = row else { return Ok(None) };
         if let Some(Err(cause)) = required.as_ref().map(|time| time.read(key.as_ref(), &row)) {
             log.failed(format_args!("{NO_TIME}: {cause}"), &row);

@@ -47,7 +47,8 @@ pub(crate) fn duration(millis: i64) -> Duration {
     Duration::from_millis(millis.unsigned_abs())
 }
 
-/// A record that is itself at fault is logged and may be skipped. Any other error must not cost a record.
+/// A record that is itself at fault is logged and may be skipped. Any other error must not cost a
+/// record.
 fn failure(error: RecordError, report: impl FnOnce(&RecordError)) -> BoxError {
     if !error.is_skippable() {
         return Box::new(Unavailable::new(error));

@@ -1,4 +1,5 @@
-//! What each step does to one row. An expression that fails gives NULL, and the processing log hears of it.
+//! What each step does to one row. An expression that fails gives NULL, and the processing log
+//! hears of it.
 
 use ottla_sql_functions::{Failure, TableFunction};
 use ottla_sql_language::ast::Expr;
@@ -115,7 +116,8 @@ pub(crate) fn group(by: &[Term], row: &[Value], log: &Logger) -> Option<Key> {
     by.iter().enumerate().map(column).collect::<Option<_>>().map(Key::of)
 }
 
-/// Logs the failure of an aggregate call. One after which every later result would be wrong also stops the query.
+/// Logs the failure of an aggregate call. One after which every later result would be wrong also
+/// stops the query.
 fn note(failure: Failure, call: &Expr, row: &[Value], log: &Logger, outcome: &mut Result<(), BoxError>) {
     let message = format!("Error computing {call}: {failure}");
     log.failed(&message, row);

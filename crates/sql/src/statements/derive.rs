@@ -133,7 +133,8 @@ fn start(id: String, is_insert: bool, planned: Planned, sink: Sink, situation: S
     })
 }
 
-/// The stream or table that a query makes. Unless the statement says otherwise it has the formats of its first source.
+/// The stream or table that a query makes. Unless the statement says otherwise it has the formats
+/// of its first source.
 fn sink(create: &CreateAsSelect, with: WithClause<'_>, step: &Step, situation: Situation<'_>) -> SqlResult<Source> {
     let (name, settings, schema) = (&create.name.name, situation.settings, &step.schema);
     let first =

@@ -1,4 +1,5 @@
-//! Decides what each statement changes, from the catalog alone. A server that takes a statement and one that replays it run this same code.
+//! Decides what each statement changes, from the catalog alone. A server that takes a statement and
+//! one that replays it run this same code.
 
 pub(crate) mod change;
 pub(crate) mod create;

@@ -1,4 +1,5 @@
-//! What `CREATE OR REPLACE` may change: nothing that gives records or state that exist already another meaning.
+//! What `CREATE OR REPLACE` may change: nothing that gives records or state that exist already
+//! another meaning.
 
 use ottla_sql_formats::{Format, FormatSpec};
 use ottla_sql_language::{Column, SqlError, SqlResult, quoted};
@@ -84,7 +85,8 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
             must_match("StreamSelectKey", "keyExpressions", a, b)?;
         }
         (Op::Materialize(a), Op::Materialize(b)) => {
-            // A format without names would read an old row's pseudo-columns as the columns that were added to the source since.
+            // A format without names would read an old row's pseudo-columns as the columns that
+            // were added to the source since.
             if matches!(a.layout.value_format.format, Format::Delimited | Format::ProtobufNoSr) {
                 must_match("TableSource", "columns", row_text(a), row_text(b))?;
             }

@@ -1,4 +1,5 @@
-//! What users of ksqlDB have reported as surprises. Windows have the size 10 and the grace period 5.
+//! What users of ksqlDB have reported as surprises. Windows have the size 10 and the grace period
+//! 5.
 
 use ottla_streams::RawRecord;
 

@@ -393,7 +393,8 @@ impl Member {
         Ok(())
     }
 
-    /// Acts on inputs that have been read as far as they went at the start. Returns whether that has made more work.
+    /// Acts on inputs that have been read as far as they went at the start. Returns whether that
+    /// has made more work.
     fn note_ends(&mut self, is_busy: bool) -> Result<bool, StreamsError> {
         let has_all = self.target.is_some() && self.opening.is_none();
         if !has_all
