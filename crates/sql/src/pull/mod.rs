@@ -71,7 +71,7 @@ impl PullQuery {
                     let bounds = source.window.iter().flat_map(|_| window_bounds()).map(|bound| Column::key(bound.name, bound.sql_type));
                     let schema = &source.schema;
                     let schema: LogicalSchema =
-                        schema.key().cloned().chain(bounds).chain(schema.value().chain(schema.headers()).cloned()).collect();
+                        schema.key().cloned().chain(bounds).chain(schema.headers().chain(schema.value()).cloned()).collect();
                     let selected = schema.columns.iter().map(as_it_is).collect();
                     (schema, selected)
                 }

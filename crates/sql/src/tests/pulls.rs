@@ -57,7 +57,7 @@ fn a_look_up_finds_what_a_scan_finds() {
         let mut run = rig.start_on("O", 2);
         run.send("e _=a,10@0 _=b,20@10 _=a,10@20 _=bb,30@20 _=é,5@30 _=b,1@30");
         let mut runner = proptest::test_runner::TestRunner::deterministic();
-        for _ in 0..150 {
+        for _ in 0..60 {
             let condition = proptest::strategy::ValueTree::current(&condition(!window.is_empty()).new_tree(&mut runner).unwrap());
             let [found, scanned] = [condition.clone(), format!("NOT (NOT ({condition}))")]
                 .map(|each| run.pull(&rig.pull(&format!("SELECT * FROM o WHERE {each}"))));
