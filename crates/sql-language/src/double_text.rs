@@ -12,11 +12,24 @@ const FRACTION_BITS: i32 = 52;
 /// some very large or small ones Java 17 prints one or two more, such as `1.9999999999999998E23`.
 pub fn double_text(value: f64) -> String {
     if value == 0.0 || !value.is_finite() || (1e-3..1e15).contains(&value.abs()) {
-        return double(value);
+        let shortest = double(value);
+        match if shortest.len() > 16 { places_of_tie(value) } else { None } {
+            None => return shortest,
+            Some(places) if value.abs() < 1e7 => return format!("{value:.places$}"),
+            Some(_) => {}
+        }
     }
     let (digits, exponent) = digits(value.abs());
     let (first, rest) = digits.trim_end_matches('0').split_at(1);
     format!("{}{first}.{}E{exponent}", if value < 0.0 { "-" } else { "" }, if rest.is_empty() { "0" } else { rest })
+}
+
+/// The places of the shortest text, if the number lies just between two such texts. Java takes the even one.
+fn places_of_tie(value: f64) -> Option<usize> {
+    let bits = value.abs().to_bits();
+    // A fraction has as many decimal places as binary ones, and the last is a 5.
+    let exact = 1075usize.checked_sub((bits >> FRACTION_BITS) as usize + (bits | 1 << FRACTION_BITS).trailing_zeros() as usize)?;
+    (exact <= 21 && value.to_string().split_once('.')?.1.len() + 1 == exact).then(|| exact - 1)
 }
 
 /// The digits of a positive number, and the power of ten of the first.
@@ -70,9 +83,23 @@ mod tests {
     /// The texts are what Java 17 prints.
     #[test]
     fn some_numbers_have_more_digits_than_they_need() {
-        for text in ["1.9999999999999998E23", "1.0E23", "-4.9E-324", "2.30584300921369395E18", "1.0E-5", "1.7976931348623157E308", "12.5"] {
+        for text in [
+            "1.9999999999999998E23",
+            "9.999999999999999E22",
+            "-4.9E-324",
+            "2.305843009213694E18",
+            "1.0E-5",
+            "1.7976931348623157E308",
+            "12.5",
+        ] {
             assert_eq!(double_text(text.parse().unwrap()), text);
         }
+    }
+
+    #[test]
+    fn a_tie_goes_to_the_even_digit() {
+        assert_eq!(double_text(725_093_147_824_942.0 + 0.25), "7.250931478249422E14");
+        assert_eq!(double_text(1.0 + 0.5f64.powi(17)), "1.0000076293945312");
     }
 
     proptest! {

@@ -140,7 +140,8 @@ fn number(parser: &mut Parser<'_>) -> SqlResult<Value> {
         _ => (decimal(&text), "Number has more digits than a DECIMAL"),
     };
     Ok(value.unwrap_or_else(|| {
-        parser.refuse(parser.since(start), format!("line {}:{}: {problem}: {text:.100}", start.line, start.column));
+        // In this message ksqlDB counts one column too many.
+        parser.refuse(parser.since(start), format!("line {}:{}: {problem}: {text:.100}", start.line, start.column + 1));
         Value::Integer(1)
     }))
 }
