@@ -212,6 +212,8 @@ impl Task {
                 self.step_without_record(self.cx.stream_time, |cx| (waiting.advance)(cx, 0))?;
             }
         }
+        // Even without a cache, suppression holds its changes back from the changelog.
+        let cache_bytes = if self.cx.settings.cache_bytes == 0 { OUTPUT_BYTES } else { self.cx.settings.cache_bytes };
         let mut steps = 0;
         while steps < limit && (steps == 0 || self.cx.outputs.size_bytes() < OUTPUT_BYTES) {
             if !self.continue_work()? {
@@ -221,7 +223,7 @@ impl Task {
                 self.fire_timers(&plan, false)?;
             }
             steps += 1;
-            if self.cx.state.held_bytes > self.cx.settings.cache_bytes.max(OUTPUT_BYTES >> 4) {
+            if self.cx.state.held_bytes > cache_bytes {
                 self.flush_cache()?;
             }
         }

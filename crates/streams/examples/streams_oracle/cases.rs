@@ -9,12 +9,14 @@ use crate::operators::{self, Operator};
 /// Java keeps versions only in RocksDB, which takes a hundred times as long as the other stores.
 const SEEDS_FOR_ONE_VERSIONED: u64 = 100;
 
+/// The index of the source, key, value, timestamp, and whether there is a header.
+type Input = (usize, Option<String>, Option<String>, i64, bool);
+
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Case {
     pub seed: u64,
     pub operators: Vec<Operator>,
-    /// The index of the source, key, value, timestamp, and whether there is a header.
-    pub records: Vec<(usize, Option<String>, Option<String>, i64, bool)>,
+    pub records: Vec<Input>,
     pub written: Vec<String>,
 }
 

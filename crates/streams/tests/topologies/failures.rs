@@ -110,7 +110,8 @@ fn a_topology_that_cannot_run_is_refused_with_the_reason() {
     struct Row;
     impl ottla_streams::Data for Row {}
 
-    let cases: [(fn(&Topology), &str); 9] = [
+    type Case = (fn(&Topology), &'static str);
+    let cases: [Case; 9] = [
         (|_| {}, "it reads no topic"),
         (|app| drop([app.table_in(IN, "same"), app.table_in(OTHER, "same")]), "two stores are named \"same\""),
         (|app| drop(app.table_in(IN, "a b")), "a b"),

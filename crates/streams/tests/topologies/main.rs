@@ -4,6 +4,7 @@ mod batch;
 mod failures;
 mod faults;
 mod operators;
+mod registry;
 mod reports;
 
 use ottla_streams::prelude::*;
