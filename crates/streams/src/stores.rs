@@ -13,6 +13,7 @@ use crate::layout::{Fields, INDEX, ROW, TimedKey, between, malformed, put_sized,
 use crate::record::{RecordContext, headers};
 
 type Result<T> = std::result::Result<T, StreamsError>;
+type Page = Vec<(Blob, Blob)>;
 
 /// Walks a span while the store may be written. It reads ahead, at first little.
 pub(crate) struct Cursor {
@@ -48,7 +49,7 @@ impl Cursor {
 }
 
 /// Takes the entries for one step of a burst. Returns the rest of the span if there may be more.
-pub(crate) fn burst(cx: &mut Cx, store: usize, mut span: Span) -> Result<(Vec<(Blob, Blob)>, Option<Span>)> {
+pub(crate) fn burst(cx: &mut Cx, store: usize, mut span: Span) -> Result<(Page, Option<Span>)> {
     let page = cx.page(store, &span, false, BURST)?;
     let Some((last, _)) = page.get(BURST - 1) else { return Ok((page, None)) };
     span.pass(last);
