@@ -21,7 +21,7 @@ pub(crate) struct Description {
     pub registers: Vec<RegisterDescription>,
 }
 
-/// Operators that hand records to each other without a topic between them.
+/// Operators that pass records to each other without a topic between them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subtopology {
     /// It fills one global table. It is not part of the group: each process runs a task for every

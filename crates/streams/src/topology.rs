@@ -41,7 +41,7 @@ impl Flag {
 /// An operator.
 #[derive(Default)]
 pub(crate) struct Node {
-    /// The operators that hand it records.
+    /// The operators that give it records.
     parents: Vec<usize>,
     /// The operators that write the repartition topic which this one reads.
     pub writers: Vec<usize>,
