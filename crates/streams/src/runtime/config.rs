@@ -255,8 +255,10 @@ impl Config {
             |prefix, fixed: &[(&str, &str)]| clients.build(ClientKind::Consumer, given, &["consumer.", prefix], &defaults, fixed);
         // The runtime finds every position itself, so the readers must never move one.
         let no_reset = ("auto.offset.reset", "none");
-        let (input, global) = (consumer("main.consumer.", &[no_reset])?, consumer("global.consumer.", &[no_reset])?);
-        let restore = consumer("restore.consumer.", &[no_reset, ("isolation.level", "read_committed")])?;
+        // A reader must not bring back a deleted topic, least of all a changelog without its configs.
+        let no_creation = ("allow.auto.create.topics", "false");
+        let (input, global) = (consumer("main.consumer.", &[no_reset, no_creation])?, consumer("global.consumer.", &[no_reset, no_creation])?);
+        let restore = consumer("restore.consumer.", &[no_reset, no_creation, ("isolation.level", "read_committed")])?;
         let reset = ["main.consumer.", "consumer.", ""].iter().find_map(|prefix| given.get(&format!("{prefix}auto.offset.reset")));
         let offset_reset = offset_reset(reset.map_or("earliest", |text| text.trim()))?;
         let defaults = [("batch.size", "65536"), ("enable.idempotence", "true"), ("transaction.timeout.ms", "10000")];

@@ -1,0 +1,50 @@
+//! A topology without a group, as a push query runs it.
+
+use ottla::client::admin::{ListGroupsFilter, NewPartitions};
+use ottla::streams::prelude::*;
+use tokio::sync::mpsc;
+
+use crate::fixture::{Fixture, WORDS, assert_says, failure, running};
+
+#[tokio::test]
+async fn it_repartitions_in_memory_stops_at_the_end_and_leaves_nothing() {
+    let kafka = Fixture::new(3).await;
+    kafka.say("a bb c dd eee f").await;
+    let (sender, mut results) = mpsc::unbounded_channel();
+    let by_length = |app: &Topology| {
+        let counts = app.stream(WORDS).group_by(|word| word.len() as i32).count("lengths");
+        counts.changes().for_each(move |length, count, _| sender.send((length, count)).expect("a receiver"));
+    };
+    let app = kafka.streams(by_length).until_end().property("statestore.memory.max.bytes", 1).start().await.expect("started");
+    app.ended().await.expect("the end");
+    let mut results = Vec::from_iter(std::iter::from_fn(|| results.try_recv().ok()));
+    results.sort();
+    assert_eq!(results, [(1, 1), (1, 2), (1, 3), (2, 1), (2, 2), (3, 1)].map(|(length, count)| (length, Some(count))));
+    assert_eq!(kafka.topics().await, ["counts", "words"]);
+    assert!(kafka.admin.list_groups(&ListGroupsFilter::default()).await.expect("listed").groups.is_empty());
+    assert_eq!(std::fs::read_dir(kafka.state.path().join("without a group/ottla-1")).expect("a folder").count(), 1, "only the lock");
+}
+
+#[tokio::test]
+async fn it_starts_at_the_latest_record_pauses_and_finds_new_partitions() {
+    let kafka = Fixture::new(1).await;
+    kafka.say("old").await;
+    let (sender, mut words) = mpsc::unbounded_channel();
+    let streams = kafka.streams(|app| app.stream(WORDS).for_each(move |(), word, _| drop(sender.send(word)))).without_group();
+    let quick = streams.property("metadata.max.age.ms", 20).property("repartition.purge.interval.ms", 20);
+    let app = running(quick.property("auto.offset.reset", "latest")).await;
+    app.pause();
+    kafka.say("new").await;
+    kafka.read("words", 2).await;
+    assert!(words.is_empty());
+    app.resume();
+    assert_eq!(words.recv().await.as_deref(), Some("new"));
+
+    let more = [("words".to_owned(), NewPartitions { total_count: 2, assignments: None })];
+    kafka.admin.create_partitions(&more.into(), false).await.into_values().for_each(|grown| grown.expect("grown"));
+    kafka.send([ottla::client::ProducerRecord { topic: "words", partition: Some(1), value: Some(b"there"), ..Default::default() }]).await;
+    assert_eq!(words.recv().await.as_deref(), Some("there"));
+
+    let missing = kafka.streams(|app| app.stream(Topic::<(), String>::new("nowhere")).for_each(|(), _, _| {})).without_group();
+    assert_says(&failure(missing).await, "the topic nowhere does not exist");
+}

@@ -1,0 +1,165 @@
+//! Commits, closures and logins that go wrong.
+
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+
+use ottla::broker::TemporaryBroker;
+use ottla::client::admin::OffsetSpec;
+use ottla::streams::Unavailable;
+use ottla::streams::prelude::*;
+
+use crate::fixture::{COUNTS, Fixture, QUICK, WORDS, assert_says, eventually, failure, running, word_count};
+use crate::group::count_by_key;
+use crate::proxy::{Loses, broker_behind_proxy};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
+    let loses = Arc::new(Mutex::new(Loses::Nothing));
+    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
+    let app = running(kafka.streams(count_by_key).property("max.block.ms", 500)).await;
+    for (round, lost) in (1..).zip([Loses::Responses, Loses::Requests]) {
+        *loses.lock().expect("a lock") = lost;
+        kafka.say("a").await;
+        eventually("a new producer", async || *loses.lock().expect("a lock") == Loses::Nothing).await;
+        kafka.say("a").await;
+        eventually("the count", async || app.store::<String, i64>("counts").and_then(|it| it.get(&"a".into())) == Ok(Some(2 * round)))
+            .await;
+    }
+    assert_eq!(kafka.counts(4).await, "a1 a2 a3 a4");
+}
+
+/// Counts by key, and stops once at the word `wait` until the returned sender is dropped.
+fn waiting_once() -> (impl FnOnce(&Topology), mpsc::Sender<()>, Arc<AtomicBool>) {
+    let (go_on, waits) = mpsc::channel::<()>();
+    let (waits, is_waiting) = (Mutex::new(waits), Arc::new(AtomicBool::new(false)));
+    let tell = Arc::clone(&is_waiting);
+    let topology = move |app: &Topology| {
+        let words = app.stream(Topic::<String, String>::new("words")).inspect(move |_, word| {
+            if word == "wait" {
+                tell.store(true, Ordering::SeqCst);
+                waits.lock().expect("a lock").recv().ok();
+            }
+        });
+        words.group_by_key().count("counts").to(COUNTS);
+    };
+    (topology, go_on, is_waiting)
+}
+
+#[tokio::test]
+async fn a_member_that_was_stuck_while_another_took_its_task_commits_nothing() {
+    let kafka = Fixture::new(1).await;
+    let (topology, go_on, is_waiting) = waiting_once();
+    let stuck = running(kafka.streams(topology).property("max.poll.interval.ms", 500)).await;
+    kafka.say("a wait a").await;
+    eventually("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
+    let other = kafka.streams(count_by_key).start().await.expect("started");
+    assert_eq!(kafka.counts(3).await, "a1 a2 wait1");
+    drop(go_on);
+    other.stop().await.expect("stopped");
+    kafka.say("a z").await;
+    assert_eq!(kafka.counts(5).await, "a1 a2 a3 wait1 z1");
+    stuck.stop().await.expect("it has joined again");
+}
+
+#[tokio::test]
+async fn a_transaction_that_times_out_under_a_slow_closure_is_repeated() {
+    let kafka = Fixture::new(1).await;
+    let (topology, go_on, is_waiting) = waiting_once();
+    let streams = kafka.streams(topology).property("transaction.timeout.ms", 1000).property("commit.interval.ms", 990);
+    let _app = running(streams).await;
+    kafka.say("a").await;
+    kafka.counts(1).await;
+    // The results of such a long word do not wait for the commit, so they open the transaction.
+    let long = "x".repeat(300_000);
+    kafka.say(&long).await;
+    eventually("the open transaction", async || kafka.offset("counts", 0, OffsetSpec::Latest).await > 2).await;
+    kafka.say("wait").await;
+    eventually("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
+    eventually("the transaction's end", async || kafka.offset("counts", 0, OffsetSpec::Latest).await > 3).await;
+    drop(go_on);
+    assert_eq!(kafka.counts(3).await, format!("a1 wait1 {long}1"));
+}
+
+#[tokio::test]
+async fn a_closure_that_is_always_slower_than_the_timeout_makes_progress() {
+    let kafka = Fixture::new(1).await;
+    kafka.say("a a").await;
+    let slow = |app: &Topology| {
+        let words = app.stream(Topic::<String, String>::new("words")).inspect(|_, _| std::thread::sleep(Duration::from_millis(700)));
+        words.group_by_key().count("counts").to(COUNTS);
+    };
+    let _app = running(kafka.streams(slow).property("transaction.timeout.ms", 500)).await;
+    assert_eq!(kafka.counts(2).await, "a1 a2");
+}
+
+#[tokio::test]
+async fn a_result_that_is_too_large_fails_or_goes_to_the_handler() {
+    let kafka = Fixture::new(1).await;
+    kafka.create("small", 1, &[("max.message.bytes", "1000")]).await;
+    // Too large for the topic, and too large for the producer.
+    kafka.say("1 5000 2000000 2").await;
+    let streams = || kafka.streams(|app| app.stream(WORDS).map(|size| "x".repeat(size.parse().unwrap_or(0))).to(Topic::new("small")));
+    assert_says(&failure(streams()).await, "cannot write the result of");
+    let app = running(streams().on_error(Stage::Production, |_| Response::Resume)).await;
+    assert_eq!(kafka.texts("small", 2).await, ["x", "xx"]);
+    app.stop().await.expect("stopped");
+    assert_eq!(app.counters().unwritten, 2);
+
+    // A row that the changelog cannot take is never skipped.
+    let kept = Streams::new("kept", |app| {
+        drop(app.stream(WORDS).group_by(|_| 0).fold("rows", String::new(), |row, _| *row += &"x".repeat(600_000)))
+    });
+    let kept = kept.bootstrap(kafka.broker.address()).property("state.dir", kafka.state.path().display());
+    assert_says(&failure(kept.property("production.exception.handler", "resume")).await, "cannot write to kept-rows-changelog");
+}
+
+#[tokio::test]
+async fn what_a_closure_cannot_reach_is_tried_again_until_the_task_timeout() {
+    let kafka = Fixture::new(1).await;
+    kafka.say("a").await;
+    let is_down = Arc::new(AtomicBool::new(true));
+    let streams = |stays_down: bool| {
+        let is_down = Arc::clone(&is_down);
+        let ask = move |word: String| match is_down.swap(stays_down, Ordering::SeqCst) {
+            true => Err(Unavailable::new("the registry is down")),
+            false => Ok(word),
+        };
+        kafka.streams(|app| app.stream(WORDS).try_map(ask).group_by(|word| word.clone()).count("counts").to(COUNTS))
+    };
+    assert_says(&failure(streams(true).property("task.timeout.ms", 0)).await, "longer than task.timeout.ms: the registry is down");
+    let _app = streams(false).start().await.expect("started");
+    assert_eq!(kafka.counts(1).await, "a1");
+}
+
+#[tokio::test]
+async fn tls_and_a_login_work_and_a_wrong_password_or_a_missing_right_is_an_error() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let made =
+        Command::new(env!("CARGO_BIN_EXE_ottla")).arg("certificates").arg(folder.path().join("certs")).args(["--user", "alice"]).output();
+    assert!(made.expect("it runs").status.success());
+    let file = |name: &str| folder.path().join("certs").join(name);
+    let mut server =
+        ottla::common::properties::parse(&std::fs::read_to_string(file("server/server.properties")).expect("a file")).expect("properties");
+    server.retain(|key, _| {
+        ["ssl.", "sasl.enabled", "listener.name.sasl_ssl", "authorizer.", "config.providers"].iter().any(|it| key.starts_with(it))
+    });
+    let secured = std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").port();
+    let listeners = format!("PLAINTEXT://127.0.0.1:0,SASL_SSL://localhost:{secured}");
+    let own = [("listeners", listeners.as_str()), ("super.users", "User:admin;User:ANONYMOUS")];
+    let all: Vec<_> = server.iter().map(|(key, value)| (key.as_str(), value.as_str())).chain(own).chain(QUICK).collect();
+    let kafka = Fixture::on(TemporaryBroker::start_with(&all).expect("a broker"), 1).await;
+    let of = |user: &str| {
+        kafka.streams(word_count).properties(file(&format!("users/{user}/client.properties"))).bootstrap(format!("localhost:{secured}"))
+    };
+
+    assert_says(&failure(of("alice")).await.to_lowercase(), "authoriz");
+    let wrong = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="not-this";"#;
+    let error = failure(of("admin").property("sasl.jaas.config", wrong)).await;
+    assert_says(&error, "password");
+    assert!(!error.contains("not-this"));
+    let _app = running(of("admin")).await;
+    kafka.say("a a").await;
+    assert_eq!(kafka.counts(2).await, "a1 a2");
+}

@@ -1,0 +1,125 @@
+//! Local state: when it is used again, and when it must not be.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
+
+use ottla::client::TopicPartition;
+use ottla::client::admin::OffsetSpec;
+use ottla::streams::prelude::*;
+
+use crate::fixture::{CHANGELOG, Fixture, assert_says, error_of, eventually, failure, running};
+use crate::group::count_by_key;
+
+/// The count with so little memory that every commit goes to the file.
+fn on_disk(kafka: &Fixture) -> Streams {
+    kafka.streams(count_by_key).property("statestore.memory.max.bytes", 1).property("topic.cleanup.policy", "compact,delete")
+}
+
+/// Runs an application for some words, and returns all results so far.
+async fn run_for(kafka: &Fixture, streams: Streams, words: &str, results: usize) -> String {
+    let app = running(streams).await;
+    kafka.say(words).await;
+    let counts = kafka.counts(results).await;
+    app.stop().await.expect("stopped");
+    counts
+}
+
+#[tokio::test]
+async fn a_file_saves_the_restore_of_all_but_the_changelogs_tail() {
+    let kafka = Fixture::new(1).await;
+    run_for(&kafka, on_disk(&kafka), "a b", 2).await;
+    let (old_file, marker) = (fs::read(kafka.file("0_0")).expect("a file"), kafka.offset(CHANGELOG, 0, OffsetSpec::Latest).await - 1);
+    run_for(&kafka, on_disk(&kafka), "b", 3).await;
+    // As after a crash, the file lacks the last commit. Only the file has `a`.
+    fs::write(kafka.file("0_0"), old_file).expect("written");
+    kafka.admin.delete_records(&BTreeMap::from([(TopicPartition::new(CHANGELOG, 0), marker)])).await;
+    assert_eq!(run_for(&kafka, on_disk(&kafka), "a b", 5).await, "a1 a2 b1 b2 b3");
+}
+
+#[tokio::test]
+async fn a_damaged_file_is_restored_from_the_changelog() {
+    let kafka = Fixture::new(1).await;
+    let word = "a-word-that-can-be-found-in-the-file";
+    run_for(&kafka, on_disk(&kafka), word, 1).await;
+    let damages: [fn(&mut Vec<u8>); 4] = [
+        |bytes| bytes.truncate(bytes.len() / 2),
+        Vec::clear,
+        |bytes| bytes.fill(0xff),
+        |bytes| {
+            let places: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"a-word")).collect();
+            assert!(!places.is_empty());
+            places.into_iter().for_each(|at| bytes[at] = b'b');
+        },
+    ];
+    for (count, damage) in (2..).zip(damages) {
+        let mut bytes = fs::read(kafka.file("0_0")).expect("a file");
+        damage(&mut bytes);
+        fs::write(kafka.file("0_0"), bytes).expect("written");
+        let counts = run_for(&kafka, on_disk(&kafka), word, count).await;
+        assert!(counts.ends_with(&format!("{word}{count}")), "{counts}");
+    }
+}
+
+#[tokio::test]
+async fn a_file_from_before_a_reset_or_from_another_cluster_is_not_used() {
+    let kafka = Fixture::new(1).await;
+    run_for(&kafka, on_disk(&kafka), "a", 1).await;
+    let old_file = fs::read(kafka.file("0_0")).expect("a file");
+    let reset = ["--bootstrap-server", kafka.broker.address(), "--application-id", "app", "--input-topics", "words"];
+    let done = Command::new(env!("CARGO_BIN_EXE_ottla")).arg("streams-application-reset").args(reset).output().expect("it runs");
+    assert!(done.status.success(), "{done:?}");
+    assert_eq!(run_for(&kafka, on_disk(&kafka), "b", 3).await, "a1 a1 b1");
+
+    // This changelog is longer than the file's checkpoint, so only its id tells them apart.
+    let other = Fixture::new(1).await;
+    run_for(&other, on_disk(&other), "c c c", 3).await;
+    fs::write(other.file("0_0"), old_file).expect("written");
+    assert_eq!(run_for(&other, on_disk(&other), "a c", 5).await, "a1 c1 c2 c3 c4");
+}
+
+#[tokio::test]
+async fn a_table_is_restored_from_its_source_only_up_to_the_committed_offset() {
+    let kafka = Fixture::new(1).await;
+    let table = |app: &Topology| {
+        let rows = app.table_in(Topic::<String, String>::new("words"), Store::named("rows").source_as_changelog());
+        rows.group_by(|_| "all".to_owned()).count("counts").to(crate::fixture::COUNTS);
+    };
+    let streams = || kafka.streams(table).property("statestore.memory.max.bytes", 1);
+    assert_eq!(run_for(&kafka, streams(), "a b", 2).await, "all1 all2");
+    streams().clean_up().expect("deleted");
+    kafka.say("c").await;
+    assert_eq!(run_for(&kafka, streams(), "", 3).await, "all1 all2 all3");
+    // Now the file is ahead of the committed offset, and `c` must count as a new row again.
+    let back = BTreeMap::from([(TopicPartition::new("words", 0), 2.into())]);
+    kafka.admin.alter_group_offsets("app", &back).await.into_values().for_each(|set| set.expect("set"));
+    assert_eq!(run_for(&kafka, streams(), "", 4).await, "all1 all2 all3 all4");
+}
+
+#[tokio::test]
+async fn state_that_cannot_be_written_ends_the_application_and_loses_nothing() {
+    let kafka = Fixture::new(1).await;
+    let app = running(on_disk(&kafka)).await;
+    fs::create_dir(kafka.file("0_0")).expect("in the way");
+    kafka.say("a").await;
+    assert_says(&error_of(&app).await, "0_0.redb cannot be used");
+    fs::remove_dir(kafka.file("0_0")).expect("out of the way");
+    assert_eq!(run_for(&kafka, on_disk(&kafka), "a", 2).await, "a1 a2");
+    assert_says(&failure(on_disk(&kafka).property("state.dir", kafka.file("0_0").display())).await, "set state.dir");
+}
+
+#[tokio::test]
+async fn state_of_many_times_the_memory_is_restored_and_read_in_order() {
+    let kafka = Fixture::new(1).await;
+    let streams = || kafka.streams(count_by_key).property("statestore.memory.max.bytes", 100_000).property("batch.size", 4000);
+    let word = |number: usize| format!("{:0200}", number * 7919 % 2000);
+    run_for(&kafka, streams(), &(0..3000).map(word).collect::<Vec<_>>().join(" "), 3000).await;
+    streams().clean_up().expect("deleted");
+    let app = running(streams()).await;
+    kafka.say(&word(1999)).await;
+    eventually("the commit", async || app.counters().processed == 1).await;
+    let mut wanted = BTreeMap::<String, i64>::new();
+    (0..3000).chain([1999]).for_each(|number| *wanted.entry(word(number)).or_default() += 1);
+    let rows = app.store::<String, i64>("counts").expect("restored").all().expect("rows");
+    assert!(rows.map(|row| row.map(|row| (row.key, row.value)).expect("a row")).eq(wanted));
+}

@@ -1,0 +1,81 @@
+//! Topics that are missing, cut, grown or made again.
+
+use std::collections::BTreeMap;
+
+use ottla::client::admin::NewPartitions;
+use ottla::client::{ProducerRecord, TopicPartition};
+use ottla::streams::prelude::*;
+
+use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_says, error_of, eventually, failure, running};
+use crate::group::count_by_key;
+
+async fn grow(kafka: &Fixture, topic: &str) {
+    let more = [(topic.to_owned(), NewPartitions { total_count: 2, assignments: None })];
+    kafka.admin.create_partitions(&more.into(), false).await.into_values().for_each(|grown| grown.expect("grown"));
+}
+
+#[tokio::test]
+async fn an_input_that_is_deleted_or_missing_ends_the_application_by_name() {
+    let kafka = Fixture::new(1).await;
+    let app = running(kafka.streams(count_by_key)).await;
+    kafka.delete("words").await;
+    assert_says(&error_of(&app).await, "words");
+    assert_says(&failure(kafka.streams(count_by_key)).await, "Create them");
+}
+
+#[tokio::test]
+async fn an_input_that_is_made_again_is_read_from_its_start() {
+    let kafka = Fixture::new(1).await;
+    // The application waits for a missing topic for two heartbeats.
+    let _app = running(kafka.streams(count_by_key).property("group.streams.heartbeat.interval.ms", 5000)).await;
+    kafka.say("a a").await;
+    kafka.counts(2).await;
+    kafka.delete("words").await;
+    kafka.create("words", 1, &[]).await;
+    kafka.say("a b b").await;
+    assert_eq!(kafka.counts(5).await, "a1 a2 a3 b1 b2");
+}
+
+#[tokio::test]
+async fn a_store_whose_changelog_is_deleted_starts_empty_here_as_it_would_elsewhere() {
+    let kafka = Fixture::new(1).await;
+    let app = running(kafka.streams(count_by_key)).await;
+    kafka.say("a").await;
+    kafka.counts(1).await;
+    kafka.delete(CHANGELOG).await;
+    eventually("an empty store", async || app.store::<String, i64>("counts").and_then(|rows| rows.get(&"a".into())) == Ok(None)).await;
+    kafka.say("a").await;
+    assert_eq!(kafka.counts(2).await, "a1 a1");
+}
+
+#[tokio::test]
+async fn a_grown_input_gets_more_tasks_unless_state_is_partitioned_by_it() {
+    let kafka = Fixture::new(1).await;
+    kafka.create("out", 1, &[]).await;
+    let counts = running(kafka.streams(count_by_key)).await;
+    let copy = Streams::new("copy", |app| app.stream(WORDS).to(Topic::new("out")));
+    let _copy = running(copy.bootstrap(kafka.broker.address()).property("state.dir", kafka.state.path().display())).await;
+    grow(&kafka, "words").await;
+    kafka.send([ProducerRecord { topic: "words", partition: Some(1), value: Some(b"new"), ..Default::default() }]).await;
+    assert_eq!(kafka.texts("out", 1).await, ["new"]);
+    assert_says(&error_of(&counts).await, "If an input topic has grown");
+}
+
+#[tokio::test]
+async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
+    let kafka = Fixture::new(1).await;
+    kafka.say("old").await;
+    // The place where `latest` started is committed before any record comes.
+    let app = running(kafka.streams(count_by_key).property("auto.offset.reset", "latest")).await;
+    let committed =
+        async || kafka.admin.list_group_offsets("app", None, true).await.expect("listed").into_values().flatten().flatten().next();
+    eventually("the commit", async || committed().await.is_some_and(|it| it.offset == 1)).await;
+    app.stop().await.expect("stopped");
+
+    kafka.say("gone kept").await;
+    kafka.admin.delete_records(&BTreeMap::from([(TopicPartition::new("words", 0), 2)])).await;
+    let error = failure(kafka.streams(count_by_key).property("auto.offset.reset", "none")).await;
+    assert_says(&error, "the committed offset 1 of words-0 is outside its offsets 2 to 3");
+    let _app = running(kafka.streams(count_by_key)).await;
+    assert_eq!(kafka.counts(1).await, "kept1");
+}

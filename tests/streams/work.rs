@@ -1,0 +1,142 @@
+//! An application on a good day.
+
+use std::time::Duration;
+
+use ottla::client::ProducerRecord;
+use ottla::client::admin::OffsetSpec;
+use ottla::streams::prelude::*;
+use ottla::streams::{StreamsPool, StreamsState};
+
+use crate::fixture::{Fixture, WORDS, assert_says, eventually, failure, running, word_count};
+
+const OUT: Topic<(), String> = Topic::new("out");
+
+#[tokio::test]
+async fn counts_go_on_after_a_restart_with_either_guarantee() {
+    let kafka = Fixture::new(2).await;
+    let streams = |guarantee| kafka.streams(word_count).property("processing.guarantee", guarantee).property("num.stream.threads", 2);
+    for (round, guarantee) in ["exactly_once_v2", "at_least_once", "exactly_once_v2"].into_iter().enumerate() {
+        let app = running(streams(guarantee)).await;
+        kafka.say("a d a").await;
+        kafka.counts(3 * (round + 1)).await;
+        app.stop().await.expect("stopped");
+        assert_eq!((app.state(), app.counters().processed), (StreamsState::Stopped, 6));
+    }
+    assert_eq!(kafka.counts(9).await, "a1 a2 a3 a4 a5 a6 d1 d2 d3");
+    assert_eq!(kafka.topics().await, ["app-counts-changelog", "app-counts-repartition", "counts", "words"]);
+}
+
+#[tokio::test]
+async fn processed_records_of_a_repartition_topic_are_deleted() {
+    let kafka = Fixture::new(1).await;
+    let app = running(kafka.streams(word_count).property("repartition.purge.interval.ms", 20)).await;
+    kafka.say("a b c").await;
+    eventually("the purge", async || kafka.offset("app-counts-repartition", 0, OffsetSpec::Earliest).await >= 3).await;
+    assert_eq!(kafka.counts(3).await, "a1 b1 c1");
+    assert_eq!(kafka.offset("words", 0, OffsetSpec::Earliest).await, 0);
+    eventually("no lag", async || app.lag() == 0 && app.tasks().iter().all(|task| task.stream_time.is_some())).await;
+}
+
+#[tokio::test]
+async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps() {
+    let kafka = Fixture::new(1).await;
+    for topic in ["other", "empty", "out"] {
+        kafka.create(topic, 1, &[]).await;
+    }
+    let numbers: Vec<String> = (0..3000).map(|number| number.to_string()).collect();
+    // Long stretches of one topic, so that the other's responses wait meanwhile.
+    let topic = |number: usize| if number / 700 % 2 == 0 { "words" } else { "other" };
+    for (time, chunk) in numbers.chunks(100).enumerate().map(|(at, chunk)| (at * 100, chunk)) {
+        let record = |(time, text): (usize, &'_ String)| (topic(time), time as i64, text.clone());
+        let records: Vec<_> = (time..).zip(chunk).map(record).collect();
+        kafka
+            .send(records.iter().map(|(topic, time, text)| ProducerRecord {
+                topic,
+                timestamp: Some(*time),
+                value: Some(text.as_bytes()),
+                ..Default::default()
+            }))
+            .await;
+    }
+    let merged = |app: &Topology| app.stream(WORDS).merge(&app.stream(Topic::new("other"))).merge(&app.stream(Topic::new("empty"))).to(OUT);
+    // Each fetch has one batch, and a broker would hold back a fetch of the empty topic for minutes.
+    let streams = kafka.streams(merged).property("max.partition.fetch.bytes", 1).property("fetch.max.wait.ms", 600_000);
+    let _app = running(streams).await;
+    assert_eq!(kafka.texts("out", numbers.len()).await, numbers);
+}
+
+#[tokio::test]
+async fn a_global_table_is_complete_before_the_first_record_and_stays_up_to_date() {
+    let kafka = Fixture::new(1).await;
+    kafka.create("known", 3, &[]).await;
+    kafka.create("out", 1, &[]).await;
+    kafka.say("a b c x").await;
+    kafka.say_to("known", "a b c").await;
+    let joined = |app: &Topology| {
+        let known = app.global_table(Topic::<String, String>::new("known"), "known");
+        app.stream(WORDS).join_global(&known, |(), word| Some(word.clone()), |_, known| known.to_uppercase()).to(OUT);
+    };
+    let streams = || kafka.streams(joined).property("statestore.memory.max.bytes", 1);
+    let app = running(streams()).await;
+    assert_eq!(kafka.texts("out", 3).await, ["A", "B", "C"]);
+    kafka.say_to("known", "x").await;
+    eventually("the new row", async || app.store::<String, String>("known").and_then(|rows| rows.get(&"x".into())) == Ok(Some("x".into())))
+        .await;
+    app.stop().await.expect("stopped");
+
+    assert!(kafka.file("global").exists());
+    kafka.say("x a").await;
+    let app = running(streams()).await;
+    assert_eq!(kafka.texts("out", 5).await, ["A", "B", "C", "X", "A"]);
+    app.stop().await.expect("stopped");
+    assert_eq!(app.counters().processed, 2, "the table came from its file");
+}
+
+#[tokio::test]
+async fn results_of_asynchronous_calls_keep_their_order_and_a_stop_waits_for_them() {
+    let kafka = Fixture::new(1).await;
+    kafka.create("out", 1, &[]).await;
+    let (begun, mut has_begun) = tokio::sync::mpsc::unbounded_channel();
+    let slow = |app: &Topology| {
+        let call = move |word: String| {
+            begun.send(()).ok();
+            async move {
+                tokio::time::sleep(Duration::from_millis(word.parse().expect("a number"))).await;
+                Ok::<_, BoxError>(word)
+            }
+        };
+        app.stream(WORDS).map_async(4, call).to(OUT);
+    };
+    kafka.say("150 1 60").await;
+    let app = running(kafka.streams(slow)).await;
+    for _ in 0..3 {
+        has_begun.recv().await;
+    }
+    app.stop().await.expect("stopped");
+    assert_eq!(kafka.texts("out", 0).await, ["150", "1", "60"]);
+}
+
+#[tokio::test]
+async fn applications_in_a_pool_read_one_topic_independently() {
+    let kafka = Fixture::new(1).await;
+    kafka.create("out", 1, &[]).await;
+    let properties = [("bootstrap.servers", kafka.broker.address()), ("state.dir", &kafka.state.path().display().to_string())];
+    let pool = StreamsPool::connect(properties, 1).await.expect("connected");
+    let copy = |number: usize| {
+        let streams = Streams::new(format!("copy-{number}"), |app| app.stream(WORDS).map(move |word| format!("{word}{number}")).to(OUT));
+        streams.pool(&pool).property("fetch.max.wait.ms", 600_000)
+    };
+    let mut apps = Vec::new();
+    for number in 0..4 {
+        apps.push(running(copy(number)).await);
+    }
+    kafka.say("a").await;
+    kafka.read("out", 4).await;
+    // The end of one closes nothing that the others use.
+    apps.remove(0).stop().await.expect("stopped");
+    kafka.say("b").await;
+    let mut copies = kafka.texts("out", 7).await;
+    copies.sort();
+    assert_eq!(copies, ["a0", "a1", "a2", "a3", "b1", "b2", "b3"]);
+    assert_says(&failure(copy(9).property("request.timeout.ms", 1)).await, "request.timeout.ms belongs to the connections");
+}
