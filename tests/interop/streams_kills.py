@@ -17,6 +17,8 @@ from harness import HERE, KAFKA, Apache, Ottla, sh, wait_for
 
 INPUT, OUTPUT, GROUP = "streams-plaintext-input", "streams-wordcount-output", "streams-wordcount"
 SESSION_SECONDS = 3
+#: A JVM on a busy machine needs minutes for its first result.
+PATIENCE_SECONDS = 300
 #: A member that is gone is missed soon, and so is its transaction.
 QUICK = [
     f"group.streams.min.session.timeout.ms={SESSION_SECONDS * 1000}",
@@ -82,7 +84,7 @@ class Case:
         for topic in (INPUT, OUTPUT):
             suite.create(self.broker, topic)
         self.instances = []
-        self.is_fed = threading.Event()
+        self.is_fed, self.is_broker_down = threading.Event(), False
         self.feeder = threading.Thread(target=self.feed)
 
     def __enter__(self):
@@ -108,6 +110,8 @@ class Case:
         self.suite.processes.append(producer)
         numbers, chance = itertools.count(), random.Random(1)
         while not self.is_fed.wait(0.02):
+            if self.is_broker_down:
+                continue  # Apache's broker may take a minute to return, and a backlog tests nothing.
             lines = (f"{next(numbers)}\tw{chance.randrange(20)} w{chance.randrange(2000)}\n" for _ in range(4))
             producer.stdin.write("".join(lines).encode())
         producer.stdin.close()
@@ -128,7 +132,7 @@ class Case:
         def has_grown():
             return all(it.runs() for it in instances) and all(new > old + 8 for old, new in zip(before, self.ends()))
 
-        wait_for(has_grown, "new results in every partition", 120, pause=0.05)
+        wait_for(has_grown, "new results in every partition", PATIENCE_SECONDS, pause=0.05)
 
     def shares(self, *instances):
         """Waits until each instance has an active task."""
@@ -138,14 +142,16 @@ class Case:
             members = subprocess.run(words, capture_output=True, text=True, check=False).stdout
             return all(it.runs() for it in instances) and members.count("ACTIVE: ") >= len(instances)
 
-        wait_for(all_have_tasks, "tasks for every instance", 120, pause=0.3)
+        wait_for(all_have_tasks, "tasks for every instance", PATIENCE_SECONDS, pause=0.3)
 
     def kill_broker(self):
         self.broker.stop(signal.SIGKILL)
+        self.is_broker_down = True
         if self.kind is Ottla:
             self.broker.start()
         else:
             self.broker = Apache(self.suite, self.name, *self.overrides, port=self.broker.port)
+        self.is_broker_down = False
 
     def check(self, *instances):
         """Ends the input, and compares all results with it."""
@@ -159,7 +165,7 @@ class Case:
         def is_complete():
             return all(it.runs() for it in instances) and len(results()) >= wanted.total()
 
-        wait_for(is_complete, f"{wanted.total()} results", 120, pause=0.3)
+        wait_for(is_complete, f"{wanted.total()} results", PATIENCE_SECONDS, pause=0.3)
         for instance in instances:
             instance.stop()
         found = collections.defaultdict(list)
@@ -176,7 +182,7 @@ def kills(suite, name, kind, count):
     faults = itertools.cycle(["process", "broker", "process and its state", "pause", "both processes", *more])
     with Case(suite, name, kind, "group.streams.num.standby.replicas=1") as case:
         # So little memory that the state is in files.
-        pair = [case.instance(it, "statestore.memory.max.bytes=65536") for it in ("a", "b")]
+        pair = [case.instance(it, "statestore.memory.max.bytes=262144") for it in ("a", "b")]
         case.shares(*pair)
         for fault in itertools.islice(faults, count):
             case.works(*pair)

@@ -204,7 +204,8 @@ impl TaskState {
 
     /// Moves the recent writes to the file, and after them those of a sorter.
     fn write_out(&self, disk: &mut Disk, sorted: Option<(usize, Sorter)>, must_sync: bool) -> Result<(), StreamsError> {
-        let syncs = must_sync || disk.synced_at.elapsed() >= SYNC_INTERVAL;
+        // A new file is synced at once, or after a crash it would look damaged.
+        let syncs = self.is_kept && disk.file.is_none() || must_sync || disk.synced_at.elapsed() >= SYNC_INTERVAL;
         let name = |store: usize| &self.description.stores[store].name;
         let outcome = self.guarded(|| {
             let file = match &mut disk.file {
