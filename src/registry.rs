@@ -25,6 +25,7 @@ impl TemporaryRegistry {
             security: None,
             properties: BTreeMap::new(),
             in_container: false,
+            siblings: Default::default(),
         });
         let (sender, receiver) = mpsc::channel();
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
