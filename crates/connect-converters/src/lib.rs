@@ -18,6 +18,8 @@ use ottla_connect_api::{Plugin, RecordHeader, Result, Type, async_trait};
 
 use crate::json::converter::JsonConverter;
 pub use crate::registry::avro::standalone::AvroWriter;
+#[doc(hidden)]
+pub use crate::registry::fuzz::fuzz_registry;
 use crate::simple::{BinaryConverter, StringConverter};
 use crate::values::SimpleHeaderConverter;
 

@@ -5,6 +5,7 @@
 
 pub(crate) mod avro;
 mod converter;
+pub(crate) mod fuzz;
 mod json_schema;
 mod model;
 mod options;

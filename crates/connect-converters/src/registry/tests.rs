@@ -194,3 +194,17 @@ fn no_damage_makes_a_reader_panic() {
         });
     }
 }
+
+#[test]
+fn no_damage_to_a_schema_or_its_options_makes_a_format_panic() {
+    for format in FORMATS {
+        let (text, record) = written(format, &order(), with_nulls());
+        let input = [&[8][..], text.replace('\n', " ").as_bytes(), &b"\n"[..], &record[..]].concat();
+        assert!(crate::fuzz_registry(&input) > 0, "{text}");
+        proptest!(ProptestConfig::with_cases(32), |(flags in any::<u8>(), at in 0..input.len(), byte in 32..127u8)| {
+            let mut damaged = input.clone();
+            (damaged[0], damaged[at]) = (flags, byte);
+            crate::fuzz_registry(&damaged);
+        });
+    }
+}
