@@ -239,3 +239,24 @@ fn a_flow_that_would_feed_itself_is_refused() {
     }
     assert!(!mirror.a.tool(&["topics", "--list"]).contains("A.t"));
 }
+
+#[test]
+fn it_ends_only_if_all_its_sources_refuse_their_logins() {
+    // A's port takes no login, so it refuses this one.
+    let login = "A.security.protocol=SASL_PLAINTEXT\nA.sasl.mechanism=PLAIN\n\
+                 A.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"u\" password=\"hunter2\";";
+    let mirror = Mirror::new(&[login]);
+    let output = ottla(&["mirror-maker", "mm2.properties"]).current_dir(&mirror.dir).output().expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && said.contains("the login at the cluster A has failed"), "{said}");
+    assert!(output.stdout.is_empty() && !said.contains("hunter2"), "{said}");
+
+    let other = format!("C.bootstrap.servers={}", mirror.a.address);
+    let mut command = ottla(&["mirror-maker", "mm2.properties"]);
+    command.args(["clusters=A,B,C", other.as_str(), "C->B.enabled=true"].iter().flat_map(|it| ["--override", it]));
+    command.current_dir(&mirror.dir).stderr(File::create(mirror.dir.path().join("log")).expect("a log"));
+    produce(&mirror.a, "t", 0..1);
+    let _running = Process::start(command.env("KAFKA_LOG", "info"), "mirror-maker ready for ");
+    assert_eq!(mirror.copies("C.t", 1), ["0"]);
+    assert!(mirror.log().contains("the login at the cluster A has failed") && !mirror.log().contains("hunter2"));
+}

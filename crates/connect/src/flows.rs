@@ -142,7 +142,7 @@ async fn run(
         Ok(_) => herder.run(Box::pin(until)).await,
         Err(error) => {
             drop(until);
-            Err(error)
+            Err(error.context(format!("cannot connect to the cluster {}", flow.target)))
         }
     };
     if let Some(started) = started {

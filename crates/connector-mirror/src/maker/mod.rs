@@ -1,10 +1,12 @@
-//! `ottla mirror-maker`, which runs the flows of a file. `plan` reads that file.
+//! `ottla mirror-maker`, which runs the flows of a file. `plan` reads that file, and `logins`
+//! tries its passwords.
 //!
 //! Standard output gets one line, when all flows have started. If they cannot start, standard error
 //! gets the reason in one line.
 //!
 //! Source: `MirrorMaker`.
 
+mod logins;
 mod plan;
 
 use std::ffi::OsString;
@@ -99,6 +101,10 @@ async fn serve(
 ) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(until_stdin_ends)?;
     let names: Vec<_> = settings.iter().map(FlowSettings::name).collect();
+    tokio::select! {
+        checked = logins::check(&settings) => checked?,
+        () = stop.received() => return Ok(()),
+    }
     let mut flows = Flows::start(settings, rest, plugins, like_kafka).await?;
     let work = async {
         flows.ready().await?;
