@@ -7,7 +7,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -51,8 +51,13 @@ impl Process {
         (Process(child), receiver.recv_timeout(PATIENCE).ok())
     }
 
+    /// After SIGSTOP it waits until the process has stopped, because its threads run on for a moment.
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.0), signal).expect("signalled");
+        let pid = Pid::from_child(&self.0);
+        kill_process(pid, signal).expect("signalled");
+        if signal == Signal::STOP {
+            waitid(WaitId::Pid(pid), WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).expect("stopped");
+        }
     }
 
     /// Sends a signal that ends the process, and returns its exit code.
