@@ -73,9 +73,25 @@ impl Rest {
         }
     }
 
+    /// The server answers `/metrics` without a look at `Host`, so a port that has only that guard
+    /// answers it here.
+    fn serves_metrics(&self, method: &Method, path: &str) -> bool {
+        self.browsers.hosts.is_some() && path == "/metrics" && matches!(*method, Method::GET | Method::HEAD)
+    }
+
     async fn respond(&self, request: &Request<Bytes>) -> Result<Response<Bytes>> {
         self.browsers.check(request.headers())?;
         let call = Call::new(request)?;
+        if self.serves_metrics(request.method(), request.uri().path()) {
+            let is_open_metrics = call.header("accept").is_some_and(|accept| accept.contains("application/openmetrics-text"));
+            let (format, content_type) = match is_open_metrics {
+                true => (Format::OpenMetrics, "application/openmetrics-text; version=1.0.0; charset=utf-8"),
+                false => (Format::Text, "text/plain; version=0.0.4; charset=utf-8"),
+            };
+            let mut response = Response::new(self.metrics(format).await.into());
+            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+            return Ok(response);
+        }
         let late = |_| {
             let state = self.unready().map(|state| format!(" {state}")).unwrap_or_default();
             Refusal::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("Request timed out.{state}"))
@@ -187,6 +203,9 @@ impl Api for Rest {
     }
 
     fn is_open(&self, method: &Method, path: &str) -> bool {
+        if self.serves_metrics(method, path) {
+            return true;
+        }
         // The flows have only requests between workers, and the usual probes.
         if self.backend().is_some() { routes::is_open(method, path) } else { segments(path).len() > 2 }
     }

@@ -1,7 +1,7 @@
 //! The requests below `/admin/loggers`.
 //!
-//! Differs: the loggers are ottla's, such as `ottla::connect::worker`. Source: `LoggingResource`,
-//! `Loggers`; KIP-495, KIP-976.
+//! Differs: the loggers are ottla's, such as `ottla::connect::worker`, and Java's names stand for
+//! them. Source: `LoggingResource`, `Loggers`; KIP-495, KIP-976.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,6 +20,22 @@ use crate::herder::Herder;
 /// These are listed even before their first line.
 const USUAL: [&str; 3] = ["ottla::client", "ottla::connect", "ottla::connector"];
 
+/// Java's packages, each with the logger that does their work. The first that contains a name counts.
+const ALIASES: [(&str, &str); 12] = [
+    ("org.apache.kafka.connect.runtime.rest", "ottla::connect::rest"),
+    ("org.apache.kafka.connect.runtime.distributed", "ottla::connect::herder"),
+    ("org.apache.kafka.connect.runtime.standalone", "ottla::connect::herder"),
+    ("org.apache.kafka.connect.runtime.errors", "ottla::connect::worker::errors"),
+    ("org.apache.kafka.connect.storage", "ottla::connect::storage"),
+    ("org.apache.kafka.connect.mirror", "ottla::connector::mirror"),
+    ("org.apache.kafka.connect.file", "ottla::connector::file"),
+    ("org.apache.kafka.connect", "ottla::connect"),
+    ("org.apache.kafka.clients", "ottla::client"),
+    ("io.debezium", "ottla::connector"),
+    ("io.confluent.connect", "ottla::connector"),
+    ("com.mongodb.kafka", "ottla::connector"),
+];
+
 /// When each logger last got another level. A process has one set of loggers.
 static MODIFIED: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
 
@@ -27,22 +43,27 @@ fn modified() -> MutexGuard<'static, BTreeMap<String, i64>> {
     MODIFIED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn all() -> Map<String, Value> {
+fn all(known: &[&str]) -> Map<String, Value> {
     let modified = modified();
     let entry = |(name, level): (String, String)| (name.clone(), json!({"level": level, "last_modified": modified.get(&name)}));
-    loggers().list(&USUAL).into_iter().map(entry).collect()
+    loggers().list(known).into_iter().map(entry).collect()
 }
 
-fn exists(name: &str) -> bool {
-    loggers().exists(name) || USUAL.contains(&name)
-}
-
-/// Sets the level of a logger and of all below it, and returns their names. It ignores a logger
-/// that this process lacks, such as one of Java's.
-pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
-    if !exists(logger) {
-        return Vec::new();
+/// Returns the logger that a name stands for, if this process has one.
+fn find(name: &str) -> Option<&str> {
+    let contains = |package: &str| name.strip_prefix(package).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+    match name {
+        _ if name.eq_ignore_ascii_case(ROOT) => Some(ROOT),
+        "org" | "org.apache" | "org.apache.kafka" => Some("ottla"),
+        _ if loggers().exists(name) || USUAL.contains(&name) => Some(name),
+        _ => ALIASES.iter().find(|(package, _)| contains(package)).map(|(_, logger)| *logger),
     }
+}
+
+/// Sets the level of a logger and of all below it, and returns the names of those that had another.
+/// It ignores a logger that this process lacks.
+pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
+    let Some(logger) = find(logger) else { return Vec::new() };
     let level = if level == "ALL" { "TRACE" } else { level };
     let is_below = |name: &str| logger == ROOT || name.strip_prefix(logger).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
     let mut known = USUAL.to_vec();
@@ -54,8 +75,8 @@ pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
         let _ = loggers().set_level(&name, Some(level).filter(|_| name == logger));
         if before != level {
             modified.insert(name.clone(), now);
+            affected.push(name);
         }
-        affected.push(name);
     }
     affected
 }
@@ -65,11 +86,13 @@ fn unknown(name: &str) -> Refusal {
 }
 
 pub(super) fn list() -> Response<Bytes> {
-    ok(&Value::Object(all()))
+    ok(&Value::Object(all(&USUAL)))
 }
 
 pub(super) fn get(call: &Call<'_>) -> Result<Response<Bytes>> {
-    all().get(&call.path[2]).map(ok).ok_or_else(|| unknown(&call.path[2]))
+    let logger = find(&call.path[2]).ok_or_else(|| unknown(&call.path[2]))?;
+    let known = Vec::from_iter(Some(logger).filter(|logger| *logger != ROOT));
+    all(&known).get(logger).map(ok).ok_or_else(|| unknown(logger))
 }
 
 pub(super) async fn put(herder: &Herder, call: &Call<'_>) -> Result<Response<Bytes>> {
@@ -79,7 +102,7 @@ pub(super) async fn put(herder: &Herder, call: &Call<'_>) -> Result<Response<Byt
     if !LEVELS.contains(&level.as_str()) && !["OFF", "ALL"].contains(&level.as_str()) {
         return Err(Refusal::not_found(format!("invalid log level '{level}'.")));
     }
-    if !exists(logger) {
+    if find(logger).is_none() {
         return Err(Refusal::not_found(format!("Logger {logger} not found. The worker's own is ottla::connect.")));
     }
     match call.parameter("scope").unwrap_or("worker").to_ascii_lowercase().as_str() {
