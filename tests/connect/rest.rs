@@ -19,6 +19,7 @@ fn a_page_in_a_browser_changes_and_reads_nothing() {
     assert_eq!(status("POST", &["Content-Type: text/plain"]), 415);
     assert_eq!(["Origin: https://other.example", "Origin: null"].map(|origin| status("POST", &[origin])), [403, 403]);
     assert_eq!(["GET", "POST"].map(|method| status(method, &["Host: other.example:8083"])), [403, 403]);
+    assert_eq!(http(&worker.url, "GET", "/metrics", &["Host: other.example:8083"], None).expect("a response").0, 403);
     assert_eq!(worker.get("/connectors"), json!([]));
     assert_eq!(status("POST", &["Origin: https://console.example"]), 201);
 }
@@ -105,6 +106,25 @@ fn the_level_of_a_logger_changes_on_all_workers() {
     one.ask("PUT", "/admin/loggers/ottla::connect?scope=cluster", Some(&debug));
     eventually("the other has it", || (other.get("/admin/loggers/ottla::connect")["level"] == "DEBUG").then_some(()));
     eventually("it logs requests", || other.log().contains("GET /admin/loggers/ottla::connect: 200").then_some(()));
-    assert_eq!(one.call("PUT", "/admin/loggers/org.apache.kafka", Some(&debug)).0, 404);
+    let (java, trace) = ("/admin/loggers/org.apache.kafka.connect.runtime.WorkerSinkTask", json!({"level": "TRACE"}));
+    assert_eq!(other.ask("PUT", java, Some(&trace))[0], "ottla::connect");
+    assert_eq!((other.ask("PUT", java, Some(&trace)), &other.get(java)["level"]), (json!([]), &trace["level"]));
+    one.ask("PUT", "/admin/loggers/org.apache.kafka.connect.mirror?scope=cluster", Some(&trace));
+    eventually("an alias reaches it", || (other.get("/admin/loggers")["ottla::connector::mirror"]["level"] == "TRACE").then_some(()));
+    assert_eq!(one.call("PUT", "/admin/loggers/org.apache.kafka.connector", Some(&debug)).0, 404);
     assert_eq!(Worker::standalone(&broker, &["admin.listeners="]).call("GET", "/admin/loggers", None).0, 404);
+}
+
+#[test]
+fn a_worker_with_an_older_protocol_does_not_end_the_signing() {
+    let broker = Broker::start();
+    let leader = Worker::distributed(&broker, &[]);
+    let older = Worker::distributed(&broker, &["connect.protocol=compatible"]);
+    // One of the two runs on the older worker, whose task configs the leader must still take.
+    for name in ["a", "b"] {
+        older.put(name, &sink("out"));
+        leader.wait_for_state(name, "RUNNING", 1);
+    }
+    let (status, body) = leader.call("POST", "/connectors/a/tasks", Some(&json!([{"file": "other"}])));
+    assert!(status == 400 && body.to_string().contains("missing required signature"), "{status} {body}");
 }

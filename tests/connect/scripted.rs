@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla::connect::{
-    Config, ConfigDef, ConfigKey, ConfigType, Connector, Context, Data, JsonMap, Offsets, Plugin, Properties, Record, Rejection, Result,
-    SinkConnector, SinkOffsets, SinkRecord, SinkTask, SourceBatch, SourceConnector, SourceTask, Written, async_trait,
+    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, JsonMap, Offsets, Plugin, Properties, Record,
+    Rejection, Result, SinkConnector, SinkOffsets, SinkRecord, SinkTask, SourceBatch, SourceConnector, SourceTask, Written, async_trait,
 };
 use ottla_connect::{Server, Settings};
 use serde_json::{Value, json};
@@ -20,6 +20,7 @@ pub(crate) type Judge = Box<dyn FnMut(&[String]) -> Result<Vec<Rejection>> + Sen
 
 pub(crate) enum Step {
     Batch(SourceBatch),
+    Fail(ConnectError),
     Panic,
     Hang,
 }
@@ -38,6 +39,8 @@ pub(crate) struct Script {
     /// What the sink has written, and what of that it has made durable.
     pub(crate) written: Vec<String>,
     pub(crate) durable: usize,
+    /// How many calls of `pre_commit` lose what is not durable, and ask for another try.
+    pub(crate) failing_commits: usize,
 }
 
 #[derive(Clone, Default)]
@@ -89,6 +92,7 @@ impl SourceTask for Scripted {
         let step = self.script().steps.pop_front();
         match step {
             Some(Step::Batch(batch)) => Ok(batch),
+            Some(Step::Fail(error)) => Err(error),
             Some(Step::Panic) => panic!("as the script says"),
             Some(Step::Hang) => std::future::pending().await,
             None => Ok(SourceBatch::default()),
@@ -127,6 +131,12 @@ impl SinkTask for Scripted {
 
     async fn pre_commit(&mut self, current: SinkOffsets) -> Result<SinkOffsets> {
         let mut script = self.script();
+        if script.failing_commits > 0 {
+            let durable = script.durable;
+            script.written.truncate(durable);
+            script.failing_commits -= 1;
+            return Err(ConnectError::retriable("the buffer is lost"));
+        }
         script.durable = script.written.len();
         Ok(current)
     }

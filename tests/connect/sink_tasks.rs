@@ -119,7 +119,7 @@ fn a_task_stays_in_its_group_while_it_retries() {
     stage.script().judge = Some(Box::new(|values| if values[0] == "c" { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) }));
     stage.broker.produce("in", &["a", "b", "c"]);
     stage.create(json!({
-        "topics": "in", "errors.retry.timeout": "-1", "errors.retry.delay.max.ms": "50", "consumer.override.max.poll.records": "2",
+        "topics": "in", "errors.retry.delay.max.ms": "50", "consumer.override.max.poll.records": "2",
     }));
     eventually("a warning", || stage.task("RUNNING").to_string().contains("away; it tries again").then_some(()));
     // A second member makes the group rebalance, which needs a poll of the waiting task.
@@ -166,4 +166,47 @@ fn a_secret_appears_in_neither_a_trace_nor_a_tasks_config() {
     assert_eq!(stage.trace(), format!("org.apache.kafka.connect.errors.ConnectException: {reference} is wrong"));
     let config = &stage.ask("GET", "/tasks", None)[0]["config"];
     assert_eq!((&config["pin"], &config["task.class"]), (&json!(reference), &json!("test.SinkTask")));
+}
+
+#[test]
+fn records_come_again_after_a_commit_that_has_failed() {
+    let stage = Stage::new(&[("errors.restart.enable", "false")]);
+    stage.script().failing_commits = 2;
+    stage.broker.produce("in", &["a", "b"]);
+    stage.create(json!({"topics": "in", "errors.retry.timeout": "-1", "errors.retry.delay.max.ms": "10"}));
+    wait_for_commit(&stage, 2);
+    stage.script().failing_commits = 1;
+    stage.broker.produce("in", &["c"]);
+    wait_for_commit(&stage, 3);
+    assert_eq!(stage.script().written, ["a", "b", "c"]);
+}
+
+#[test]
+fn a_task_that_retries_can_be_paused_and_skips_nothing() {
+    let stage = Stage::new(&[("errors.restart.enable", "false")]);
+    stage.script().judge = Some(Box::new(|_| Err(ConnectError::retriable("away"))));
+    stage.broker.produce("in", &["a", "b"]);
+    stage.create(json!({"topics": "in", "errors.tolerance": "all"}));
+    eventually("a warning", || stage.task("RUNNING").to_string().contains("away; it tries again").then_some(()));
+    stage.ask("PUT", "/pause", None);
+    stage.task("PAUSED");
+    assert!(stage.offset().is_null());
+    stage.script().judge = None;
+    stage.ask("PUT", "/resume", None);
+    wait_for_commit(&stage, 2);
+    assert_eq!(stage.script().written, ["a", "b"]);
+}
+
+#[test]
+fn a_record_that_fails_the_task_right_after_a_commit_gets_its_dead_letter() {
+    let stage = Stage::new(&[]);
+    stage.script().judge = Some(rejects_bad());
+    stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "max.message.bytes=10"]);
+    stage.broker.produce("in", &["a"]);
+    stage.create(json!({"topics": "in", "errors.deadletterqueue.topic.name": "dead"}));
+    wait_for_commit(&stage, 1);
+    stage.broker.produce("in", &["bad"]);
+    assert!(stage.trace().contains("cannot write a bad record to the dead letter queue dead"));
+    stage.broker.tool(&["configs", "--alter", "--topic", "dead", "--delete-config", "max.message.bytes"]);
+    assert_eq!(stage.broker.consume("dead", 1), ["bad"]);
 }

@@ -1,6 +1,6 @@
 //! What a worker does for a source on bad days, with and without transactions.
 
-use ottla::connect::Written;
+use ottla::connect::{ConnectError, Written};
 use serde_json::json;
 
 use crate::fixture::eventually;
@@ -128,4 +128,39 @@ fn a_fenced_task_that_is_still_the_owner_continues_without_duplicates() {
     assert_eq!(stage.script().started_at, Some(1));
     play(&stage, &[(&["b"], Some(2))]);
     assert_eq!(stage.broker.consume("out", 2), ["a", "b"]);
+}
+
+#[test]
+fn a_poll_is_repeated_whatever_the_retry_timeout_says() {
+    let stage = Stage::new(&[]);
+    stage.script().steps.extend([(); 3].map(|()| Step::Fail(ConnectError::retriable("away"))));
+    play(&stage, &[(&["a"], Some(1))]);
+    stage.create(json!({"errors.retry.timeout": "0", "errors.retry.delay.max.ms": "10"}));
+    stage.wait_until("it goes on", |script| script.committed == Some(1));
+    assert_eq!(stage.script().starts, 1);
+}
+
+#[test]
+fn tasks_restart_with_their_connector_if_a_secret_has_changed() {
+    for mode in [&[][..], &[("group.id", "g")]] {
+        let stage = Stage::new(&[&[("config.providers", "d"), ("config.providers.d.class", "DirectoryConfigProvider")], mode].concat());
+        let keep = |name: &str, text: &str| std::fs::write(stage.dir.path().join(name), text).expect("written");
+        let reference = |name: &str| format!("${{d:{}:{name}}}", stage.dir.path().display());
+        keep("pin", "first");
+        keep("restarts", "false");
+        let config = json!({"pin": reference("pin"), "errors.restart.enable": reference("restarts")});
+        stage.create(config.clone());
+        stage.task("RUNNING");
+        keep("pin", "second");
+        stage.ask("POST", "/restart", None);
+        stage.wait_until("the task has restarted", |script| script.starts == 2);
+        keep("pin", "third");
+        stage.create(config.clone());
+        stage.wait_until("it has restarted again", |script| script.starts == 3);
+
+        stage.create(config);
+        stage.script().steps.push_back(Step::Fail(ConnectError::failed("down")));
+        assert!(stage.trace().ends_with("down"), "a reference can turn restarts off");
+        assert_eq!(stage.script().starts, 3);
+    }
 }

@@ -11,8 +11,9 @@ pub enum ErrorKind {
     /// `errors.tolerance=all` skips such a record, so an error that would strike every record, such
     /// as a wrong password or a missing table, must not have this kind.
     Data,
-    /// The other system is away or busy. The worker repeats the call for as long as
-    /// `errors.retry.timeout` allows, and then the task fails.
+    /// The other system is away or busy. The worker repeats a task's `poll` or `put` until it
+    /// succeeds, so a task that wants to give up returns `Failed`. It repeats a converter's or a
+    /// transform's call for as long as `errors.retry.timeout` allows.
     Retriable,
     /// A setting is wrong.
     Config,

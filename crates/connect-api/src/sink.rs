@@ -51,7 +51,8 @@ pub trait SinkTask: Send {
 
     /// Makes what was put durable, and returns the offsets that the worker may commit. `current`
     /// lies after all that was put. A task that still holds records returns lower offsets, or leaves
-    /// out their partitions.
+    /// out their partitions. After a `Retriable` error the worker calls `close`, and puts again all
+    /// that the task has not confirmed.
     async fn pre_commit(&mut self, current: SinkOffsets) -> Result<SinkOffsets> {
         Ok(current)
     }

@@ -22,11 +22,15 @@ impl Retries {
         Retries { left: max, pause: first_pause }
     }
 
-    /// Waits for the next try. It returns the error if that is not retriable, or no try is left.
-    /// `asked` is the pause that the server wants.
+    /// Waits for the next try. It returns the error if that is not retriable, and fails the task if
+    /// no try is left. `asked` is the pause that the server wants.
     pub async fn after(&mut self, error: ConnectError, asked: Option<Duration>, context: &Context) -> Result<()> {
-        if error.kind() != ErrorKind::Retriable || self.left == 0 {
+        if error.kind() != ErrorKind::Retriable {
             return Err(error);
+        }
+        if self.left == 0 {
+            // The worker would repeat the call without end.
+            return Err(ConnectError::failed(error));
         }
         self.left -= 1;
         // Tasks that failed together should not return together.
@@ -36,5 +40,17 @@ impl Retries {
         tokio::time::sleep(pause).await;
         self.pause = self.pause.saturating_mul(2).min(MAX_PAUSE).max(self.pause);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_last_try_fails_the_task() {
+        let (mut retries, context) = (Retries::new(1, Duration::ZERO), Context::new("c", Some(0), |_| {}));
+        assert_eq!(retries.after(ConnectError::retriable("away"), None, &context).await, Ok(()));
+        assert_eq!(retries.after(ConnectError::retriable("away"), None, &context).await, Err(ConnectError::failed("away")));
     }
 }

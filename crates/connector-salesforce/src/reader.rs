@@ -111,7 +111,7 @@ impl Reader {
                 Err(error) => error,
             };
             if failing_since.get_or_insert_with(Instant::now).elapsed() >= self.config.millis("request.max.retries.time.ms") {
-                return Err(error);
+                return Err(if error.kind() == ErrorKind::Retriable { ConnectError::failed(error) } else { error });
             }
             retries.after(error, None, &self.context).await?;
         }

@@ -84,7 +84,7 @@ impl SearchTask {
     /// Returns the outcome of each operation.
     async fn write(&mut self, mut operations: &[Operation]) -> Result<Vec<Outcome>> {
         let (mut outcomes, limit) = (Vec::new(), self.settings.batch_timeout);
-        let late = |_| ConnectError::retriable(format!("a batch was not written within flush.timeout.ms, {} ms", limit.as_millis()));
+        let late = |_| ConnectError::failed(format!("a batch was not written within flush.timeout.ms, {} ms", limit.as_millis()));
         while !operations.is_empty() {
             let batch;
             (batch, operations) = operations.split_at(self.batch_length(operations));

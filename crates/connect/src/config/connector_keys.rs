@@ -56,7 +56,7 @@ const COMMON: &[(ConfigKey, Place)] = &[
     (key("config.action.reload", Text, "What happens when a secret expires. Those of the built-in providers never do.")
         .default("restart").one_of(&["none", "restart"]).importance(Low),
         Place("Common", 14, "MEDIUM", "Reload Action")),
-    (key("errors.retry.timeout", Long, "How many milliseconds a task repeats a call that may yet succeed. -1 is forever.").default("0"),
+    (key("errors.retry.timeout", Long, "How many milliseconds a task tries a converter or transform again. -1 is forever.").default("0"),
         Place(ERRORS, 1, "MEDIUM", "Retry Timeout for Errors")),
     (key("errors.retry.delay.max.ms", Long, "The longest pause between two such calls.").default("60000").at_least(0),
         Place(ERRORS, 2, "MEDIUM", "Maximum Delay Between Retries for Errors")),

@@ -5,6 +5,8 @@
 //!
 //! Differs: Java keeps a reference that its provider cannot resolve, which then serves as a password.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use ottla_connect_api::{ConfigProblem, ConnectError, ErrorKind, Properties, Result};
 use ottla_wire::common::config_providers::{ProviderError, resolve_strictly};
 
@@ -76,6 +78,13 @@ impl Resolved {
         providers.retain(|key, _| key.starts_with("config.providers"));
         let (names, raw) = (worker.values().list("config.providers").to_vec(), raw.clone());
         tokio::task::spawn_blocking(move || resolve(&providers, &names, raw)).await.map_err(ConnectError::failed)
+    }
+
+    /// Returns a number that changes when a secret does. It stays in this process.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.properties.hash(&mut hasher);
+        hasher.finish()
     }
 
     /// Fails if a reference remains.

@@ -237,7 +237,7 @@ impl Herder {
         let Some(cluster) = &core.cluster else {
             return Err(HerderError::Failed("A standalone worker takes no requests from other workers.".to_owned()));
         };
-        if core.membership.borrow().is_sessioned {
+        if cluster.needs_signatures() {
             cluster.signing.verify(core.configs.snapshot().session_key.as_ref(), body, signature)?;
         }
         // The sender asks again when it knows the new leader.

@@ -90,8 +90,7 @@ impl Core {
     /// next one is.
     pub(super) async fn lead(&self) -> Result<Duration> {
         let change = self.begin_change("Only the leader may write a session key.").await?;
-        let is_sessioned = self.membership.borrow().is_sessioned;
-        let Some(cluster) = self.cluster.as_ref().filter(|_| is_sessioned) else { return Ok(Duration::MAX) };
+        let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.needs_signatures()) else { return Ok(Duration::MAX) };
         let now = SystemClock::new().now_ms();
         if cluster.signing.time_left(change.configs.session_key.as_ref(), now).is_zero() {
             change.write(vec![vec![ConfigRecord::SessionKey(cluster.signing.new_key(now)?)]]).await?;

@@ -19,7 +19,6 @@ use tracing::warn;
 use super::core::Core;
 use super::group::lease::Lease;
 use super::group::member::Member;
-use super::group::protocol::Protocol;
 use super::membership::{Leader, Membership};
 use super::reports::Reports;
 use super::schedule::Schedule;
@@ -78,9 +77,7 @@ impl Herder {
                 (Some(self.connect().await?), self.open_stores(settings, sender).await?, Schedule::distributed(), leader)
             }
         };
-        // Until the group has chosen, the worker's own protocol says whether requests must be signed.
-        let is_sessioned = self.cluster.as_ref().is_some_and(|settings| settings.protocol == Protocol::Sessioned);
-        let membership = watch::Sender::new(Membership { is_sessioned, ..Membership::new(leader) });
+        let membership = watch::Sender::new(Membership::new(leader));
         let (configs, statuses, worker_id) = (Arc::new(configs), Arc::new(statuses), self.surroundings.worker_id.clone());
         let reports = Arc::new(Reports::new(worker_id, Arc::clone(&configs), Arc::clone(&statuses), membership.subscribe()));
         let core = Core {
@@ -127,6 +124,7 @@ impl Herder {
     async fn work(&self, core: &Arc<Core>, notices: Notices, cluster: Option<Cluster>, stop: BoxFuture<'_, ()>) -> anyhow::Result<()> {
         let mut upkeep = JoinSet::new();
         upkeep.spawn(Arc::clone(core).publish_task_configs());
+        upkeep.spawn(Arc::clone(core).note_secrets());
         self.phase.send_replace(Phase::Running(Arc::clone(core)));
         let working = async {
             tokio::select! {

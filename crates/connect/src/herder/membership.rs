@@ -23,8 +23,6 @@ pub(super) struct Membership {
     /// A leader stays one during a rebalance.
     pub(super) leader: Leader,
     pub(super) is_rebalancing: bool,
-    /// Whether requests to the leader must be signed.
-    pub(super) is_sessioned: bool,
     /// The id and the generation that the coordinator knows, which are ahead during a rebalance.
     pub(super) member: (String, i32),
     /// Of the last assignment.
@@ -39,7 +37,7 @@ pub(super) struct Membership {
 impl Membership {
     pub(super) fn new(leader: Leader) -> Membership {
         let (member, owners) = ((String::new(), -1), BTreeMap::new());
-        Membership { leader, is_rebalancing: false, is_sessioned: false, member, generation: 0, lease: None, owners }
+        Membership { leader, is_rebalancing: false, member, generation: 0, lease: None, owners }
     }
 
     /// A process that was paused knows by this that it is out, before anything else tells it.

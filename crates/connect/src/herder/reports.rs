@@ -10,8 +10,19 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::sync::watch;
 
 use super::membership::Membership;
-use crate::storage::{ConfigStore, Discovery, Job, State, Status, StatusRecord, StatusStore};
+use crate::storage::{ConfigStore, Discovery, Job, Revision, State, Status, StatusRecord, StatusStore};
 use crate::worker::{LastError, Report, RunState, StatusListener, TaskId};
+
+/// What a connector's references stood for when its task configs were stored.
+///
+/// Source: `AppliedConnectorConfig`.
+pub(super) struct AppliedSecrets {
+    pub(super) tasks_revision: Revision,
+    /// `None` if they could not be read.
+    pub(super) fingerprint: Option<u64>,
+    /// Whether the connector has since started here with others.
+    pub(super) have_changed: bool,
+}
 
 pub(super) struct Reports {
     worker_id: String,
@@ -22,6 +33,7 @@ pub(super) struct Reports {
     own: Mutex<BTreeMap<Job, Status>>,
     /// What each connector that runs here wants for its tasks.
     pub(super) task_configs: watch::Sender<BTreeMap<String, Arc<[Properties]>>>,
+    applied_secrets: Mutex<BTreeMap<String, AppliedSecrets>>,
 }
 
 impl Reports {
@@ -31,7 +43,12 @@ impl Reports {
         statuses: Arc<StatusStore>,
         membership: watch::Receiver<Membership>,
     ) -> Reports {
-        Reports { worker_id, configs, statuses, membership, own: Mutex::default(), task_configs: watch::Sender::default() }
+        let (own, task_configs, applied_secrets) = Default::default();
+        Reports { worker_id, configs, statuses, membership, own, task_configs, applied_secrets }
+    }
+
+    pub(super) fn applied_secrets(&self) -> MutexGuard<'_, BTreeMap<String, AppliedSecrets>> {
+        self.applied_secrets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn own(&self) -> MutexGuard<'_, BTreeMap<Job, Status>> {
@@ -109,6 +126,12 @@ impl StatusListener for Reports {
         if !self.statuses.read().topics.get(&task.connector).is_some_and(|topics| topics.contains(topic)) {
             let discovery = Some(Discovery { task: task.task, timestamp: SystemClock::new().now_ms() });
             self.statuses.put(StatusRecord::Topic { connector: task.connector.clone(), topic: topic.to_owned(), discovery });
+        }
+    }
+
+    fn on_secrets(&self, connector: &str, fingerprint: u64) {
+        if let Some(applied) = self.applied_secrets().get_mut(connector) {
+            applied.have_changed = applied.fingerprint.is_some_and(|old| old != fingerprint);
         }
     }
 

@@ -42,6 +42,14 @@ pub(super) struct ClusterSettings {
 }
 
 impl ClusterSettings {
+    /// Returns whether this worker makes session keys as a leader, and refuses unsigned requests.
+    ///
+    /// Differs: Java asks the protocol of the group, so one worker with an older one opens the ports
+    /// of all. That worker signs all the same, as soon as the config topic has a key.
+    pub(super) fn needs_signatures(&self) -> bool {
+        self.protocol == Protocol::Sessioned
+    }
+
     pub(super) fn new(config: &WorkerConfig) -> anyhow::Result<ClusterSettings> {
         let values = config.values();
         let (heartbeat, session) = (values.millis("heartbeat.interval.ms"), values.millis("session.timeout.ms"));

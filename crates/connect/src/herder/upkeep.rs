@@ -17,7 +17,10 @@ use tracing::warn;
 use super::core::Core;
 use super::error::{HerderError, Result};
 use super::leader_client::LeaderCall;
-use crate::storage::{Job, Notice, StatusRecord};
+use super::reports::AppliedSecrets;
+use crate::config::Resolved;
+use crate::storage::{ConfigState, Job, Notice, StatusRecord};
+use crate::worker::TargetState;
 
 /// Statuses that are on their way get this long to arrive, before they count as overwritten.
 const TIDY_PAUSE: Duration = Duration::from_millis(500);
@@ -74,7 +77,38 @@ impl Core {
         // The report of a connector that runs with an older config is gone before the next starts.
         let is_current = self.schedule.borrow().runs(&job, configs.revision_of(&job));
         let wanted = self.reports.task_configs.borrow().get(name).cloned();
-        wanted.filter(|wanted| is_current && configs.needs_task_configs(name, wanted))
+        wanted.filter(|wanted| is_current && (configs.needs_task_configs(name, wanted) || self.has_old_secrets(&configs, name)))
+    }
+
+    /// Returns whether a connector's tasks have to start again, because its secrets are newer.
+    fn has_old_secrets(&self, configs: &ConfigState, name: &str) -> bool {
+        let stored = configs.connectors.get(name).filter(|_| configs.target_state(name) == TargetState::Started);
+        let all = self.reports.applied_secrets();
+        stored.zip(all.get(name)).is_some_and(|(stored, applied)| applied.have_changed && applied.tasks_revision == stored.tasks_revision)
+    }
+
+    /// Notes the secrets with which tasks start. Each worker does, because it may get their connector.
+    pub(super) async fn note_secrets(self: Arc<Core>) {
+        let mut changes = self.configs.subscribe();
+        loop {
+            let configs = self.configs.snapshot();
+            let is_present = |name: &String, applied: &mut AppliedSecrets| {
+                configs.connectors.get(name).is_some_and(|stored| stored.tasks_revision == applied.tasks_revision)
+            };
+            self.reports.applied_secrets().retain(is_present);
+            for (name, stored) in configs.connectors.iter().filter(|(_, stored)| !stored.tasks.is_empty()) {
+                if self.reports.applied_secrets().contains_key(name) || !stored.config.values().any(|value| value.contains("${")) {
+                    continue;
+                }
+                let resolved = Resolved::new(self.worker.config(), &stored.config).await.and_then(Resolved::complete);
+                let fingerprint = resolved.ok().map(|resolved| resolved.fingerprint());
+                let applied = AppliedSecrets { tasks_revision: stored.tasks_revision, fingerprint, have_changed: false };
+                self.reports.applied_secrets().insert(name.clone(), applied);
+            }
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     async fn publish(&self, name: String) -> String {

@@ -13,7 +13,7 @@ const COUNTERS: [(&str, &str, Count, Option<&str>); 6] = [
     ("kafka_connect_sink_task_sink_record_read", "The records that a sink task has read.", Count::Records, Some("sink")),
     ("kafka_connect_task_error_records_skipped", "The bad records that errors.tolerance=all has skipped.", Count::Skipped, None),
     ("kafka_connect_task_error_deadletterqueue_produce_requests", "The dead letters that were sent.", Count::DeadLetters, Some("sink")),
-    ("kafka_connect_task_error_retries", "The calls that were repeated within errors.retry.timeout.", Count::Retries, None),
+    ("kafka_connect_task_error_retries", "The calls that were repeated after a passing error.", Count::Retries, None),
     ("kafka_connect_task_failures", "How often a task has failed.", Count::Failures, None),
 ];
 

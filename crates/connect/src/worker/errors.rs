@@ -31,6 +31,15 @@ pub(super) struct StageError {
 pub(super) struct Tries {
     first_failure: Option<Instant>,
     failures: u32,
+    is_of_task: bool,
+}
+
+impl Tries {
+    /// Returns the tries of a call of the task itself. They have no end, because
+    /// `errors.retry.timeout` is only for converters and transforms.
+    pub(super) fn of_task() -> Tries {
+        Tries { is_of_task: true, ..Tries::default() }
+    }
 }
 
 pub(super) struct Errors {
@@ -68,7 +77,7 @@ impl Errors {
     /// Returns the pause before the next try, or the error if there is none.
     pub(super) fn pause(&self, tries: &mut Tries, error: ConnectError) -> Result<Duration> {
         let spent = tries.first_failure.get_or_insert_with(Instant::now).elapsed();
-        let left = self.retry_timeout.map_or(Duration::MAX, |limit| limit.saturating_sub(spent));
+        let left = self.retry_timeout.filter(|_| !tries.is_of_task).map_or(Duration::MAX, |limit| limit.saturating_sub(spent));
         if error.kind() != ErrorKind::Retriable || left.is_zero() {
             return Err(error);
         }

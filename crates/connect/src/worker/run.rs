@@ -65,6 +65,9 @@ impl Run {
         let resolved = Resolved::new(config, &self.connector_config).await?;
         self.reporter.set_redactor(resolved.redactor.clone());
         check(config, plugins, &resolved)?;
+        if let Subject::Connector(name) = &self.reporter.subject {
+            self.shared.listener.on_secrets(name, resolved.fingerprint());
+        }
         ConnectorConfig::new(config, plugins, &resolved)
     }
 

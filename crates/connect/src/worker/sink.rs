@@ -62,13 +62,14 @@ pub(super) async fn run(
         starts_at_earliest: client.string("auto.offset.reset").is_some_and(|reset| reset.eq_ignore_ascii_case("earliest")),
         first_records: None,
         is_stepping: false,
+        commit_tries: Tries::of_task(),
         history,
     };
     let result = match guarded(sink.work().map(Ok)).await.unwrap_or_else(Halt::Failed) {
         Halt::Failed(error) => Err(error),
         // The records before the bad one are not written again at each restart.
         Halt::BadRecord(error) => sink.member.hand_over(&consumer, &consumer.assignment()).await.and(Err(error)),
-        Halt::Ending | Halt::Rebalanced => sink.member.hand_over(&consumer, &consumer.assignment()).await,
+        Halt::Ending | Halt::Interrupted => sink.member.hand_over(&consumer, &consumer.assignment()).await,
     };
     sink.history.is_zombie = sink.member.is_fenced;
     sink.history.lacks_dead_letter = sink.member.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed);
@@ -83,8 +84,8 @@ enum Halt {
     Failed(ConnectError),
     /// The task is sound, but the user does not tolerate a record.
     BadRecord(ConnectError),
-    /// Partitions were taken away while the task waited for another try.
-    Rebalanced,
+    /// The task was paused, or lost partitions, while it waited for another try.
+    Interrupted,
     Ending,
 }
 
@@ -115,6 +116,7 @@ struct Sink<'a> {
     first_records: Option<Instant>,
     /// Whether each record is put alone, and none after a dead letter before the brokers have that.
     is_stepping: bool,
+    commit_tries: Tries,
     history: &'a mut History,
 }
 
@@ -143,7 +145,7 @@ impl Sink<'_> {
                 order => self.pause(order).await,
             };
             match step {
-                Ok(()) | Err(Halt::Rebalanced) => tokio::task::yield_now().await,
+                Ok(()) | Err(Halt::Interrupted) => tokio::task::yield_now().await,
                 Err(halt) => return halt,
             }
         }
@@ -157,7 +159,7 @@ impl Sink<'_> {
         self.member.taken.clear();
         let mut batch = Batch { raw, done: 0, bad: BTreeMap::new() };
         let written = self.write(&mut batch).await;
-        if matches!(written, Err(Halt::Rebalanced)) {
+        if matches!(written, Err(Halt::Interrupted)) {
             self.rewind(&batch.raw[batch.done..])?;
         }
         written?;
@@ -176,24 +178,37 @@ impl Sink<'_> {
     }
 
     async fn commit(&mut self) -> Result<(), Halt> {
-        let mut tries = Tries::default();
-        while let Err(error) = self.member.commit(self.consumer).await {
-            self.wait_to_retry(&mut tries, error).await?;
+        let has_work = self.member.has_uncommitted();
+        match self.member.commit(self.consumer).await {
+            Ok(()) if has_work => self.commit_tries = Tries::of_task(),
+            Ok(()) => {}
+            Err(error) => {
+                let delay = self.errors.pause(&mut self.commit_tries, error)?;
+                self.wait(delay).await?;
+            }
         }
         Ok(())
     }
 
-    /// Waits inside the group, so that the partitions stay this task's however long that takes.
     async fn wait_to_retry(&mut self, tries: &mut Tries, error: ConnectError) -> Result<(), Halt> {
-        let (delay, began) = (self.errors.pause(tries, error)?, Instant::now());
-        while began.elapsed() < delay {
+        let delay = self.errors.pause(tries, error)?;
+        self.wait(delay).await
+    }
+
+    /// Waits inside the group, so that the partitions stay this task's however long that takes.
+    async fn wait(&mut self, delay: Duration) -> Result<(), Halt> {
+        let began = Instant::now();
+        loop {
             let order = self.run.control.order();
-            if matches!(order, Order::End(_)) {
-                return Err(Halt::Ending);
+            match order {
+                Order::End(_) => return Err(Halt::Ending),
+                Order::Have(TargetState::Paused | TargetState::Stopped) => return Err(Halt::Interrupted),
+                Order::Have(TargetState::Started) if began.elapsed() >= delay => break,
+                Order::Have(TargetState::Started) => {}
             }
             self.member.hold(self.consumer, delay.saturating_sub(began.elapsed()).min(IDLE_INTERVAL), order).await?;
         }
-        if self.member.taken.is_empty() { Ok(()) } else { Err(Halt::Rebalanced) }
+        if self.member.taken.is_empty() { Ok(()) } else { Err(Halt::Interrupted) }
     }
 
     /// Makes the consumer return records again, of the partitions that the task has kept.
@@ -212,7 +227,7 @@ impl Sink<'_> {
 
     async fn write(&mut self, batch: &mut Batch) -> Result<(), Halt> {
         if batch.raw.is_empty() {
-            let mut tries = Tries::default();
+            let mut tries = Tries::of_task();
             while let Err(error) = self.member.task.put(&[]).await {
                 self.wait_to_retry(&mut tries, error).await?;
             }
@@ -221,6 +236,9 @@ impl Sink<'_> {
         self.run.reporter.counts.add(Count::Records, batch.raw.len());
         self.first_records.get_or_insert_with(Instant::now);
         self.run.uses_topics(&mut batch.raw.iter().map(|raw| &raw.topic));
+        for records in batch.raw.chunk_by(is_same_partition) {
+            self.member.confirmed.entry(partition_of(&records[0])).or_insert(records[0].offset);
+        }
         if !self.starts_at_earliest {
             self.commit_beginnings(&batch.raw).await?;
         }
@@ -270,7 +288,7 @@ impl Sink<'_> {
     /// Puts records in their order. A range that the task refuses is put again in two halves.
     async fn put(&mut self, batch: &mut Batch, records: &[SinkRecord], places: &[usize]) -> Result<(), Halt> {
         let mut ranges = self.first_ranges(records);
-        let mut tries = Tries::default();
+        let mut tries = Tries::of_task();
         while let Some(range) = ranges.pop() {
             if self.is_stepping {
                 self.advance(batch, places[range.start]).await?;
@@ -296,7 +314,7 @@ impl Sink<'_> {
                     continue;
                 }
             }
-            tries = Tries::default();
+            tries = Tries::of_task();
             self.advance(batch, places[range.end - 1] + 1).await?;
         }
         Ok(())
@@ -347,7 +365,8 @@ impl Sink<'_> {
         }
         if let Some(dead_letters) = self.member.dead_letters.as_mut().filter(|_| is_new) {
             dead_letters.send(raw, failure).await?;
-            if self.is_stepping {
+            // A record that fails the task gets one letter, and no commit need follow that confirms it.
+            if self.is_stepping || !self.errors.tolerates {
                 dead_letters.confirm().await?;
             }
         }

@@ -25,6 +25,8 @@ pub(super) struct Member<'a> {
     pub(super) dead_letters: Option<DeadLetters>,
     /// For each partition that has had records, the offset after those that were put or skipped.
     pub(super) current: SinkOffsets,
+    /// For each such partition, the offset before which the task has confirmed all, or has got none.
+    pub(super) confirmed: SinkOffsets,
     committed: SinkOffsets,
     /// The partitions that were taken from the task since the caller has cleared this.
     pub(super) taken: Vec<TopicPartition>,
@@ -48,8 +50,8 @@ impl From<ConsumerError> for PollError {
 
 impl<'a> Member<'a> {
     pub(super) fn new(run: &'a Run, task: Box<dyn SinkTask>, dead_letters: Option<DeadLetters>) -> Member<'a> {
-        let (current, committed, taken) = Default::default();
-        Member { run, task, dead_letters, current, committed, taken, is_fenced: false, is_holding: false, is_in_task: Arc::default() }
+        let (current, confirmed, committed, taken, is_in_task) = Default::default();
+        Member { run, task, dead_letters, current, confirmed, committed, taken, is_fenced: false, is_holding: false, is_in_task }
     }
 
     /// Returns the next records. It returns none after `limit`, or if `order` no longer holds.
@@ -100,12 +102,16 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Lets the task make its records durable, and commits what it confirms.
+    /// Lets the task make its records durable, and commits what it confirms. After an error of the
+    /// kind `Retriable`, the task gets the other records again.
     pub(super) async fn commit(&mut self, consumer: &Consumer) -> Result<()> {
         if !self.has_uncommitted() {
             return Ok(());
         }
-        let mut offsets = self.task.pre_commit(self.current.clone()).await?;
+        let mut offsets = match self.task.pre_commit(self.current.clone()).await {
+            Err(error) if error.kind() == ErrorKind::Retriable => return self.start_over(consumer).await.and(Err(error)),
+            result => result?,
+        };
         if let Some(dead_letters) = &mut self.dead_letters {
             dead_letters.confirm().await?;
         }
@@ -113,7 +119,21 @@ impl<'a> Member<'a> {
             self.current.get(partition).is_some_and(|current| (0..=*current).contains(offset))
                 && self.committed.get(partition) != Some(offset)
         });
+        self.confirmed.extend(offsets.clone());
         self.store(consumer, offsets).await.map(drop)
+    }
+
+    /// Goes back to what the task has confirmed. A task whose `pre_commit` has failed may have lost
+    /// records, and its next one would confirm them.
+    async fn start_over(&mut self, consumer: &Consumer) -> Result<()> {
+        for (partition, offset) in &self.confirmed {
+            match consumer.seek(partition, *offset) {
+                Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
+                Err(error) => return Err(ConnectError::failed(format!("cannot go back in {partition}: {error}"))),
+            }
+        }
+        let partitions: Vec<_> = self.confirmed.keys().cloned().collect();
+        self.forget(&partitions).await.map_err(ConnectError::failed)
     }
 
     /// Commits offsets, and returns whether that has worked. If not, the next commit makes up for it.
@@ -151,6 +171,7 @@ impl<'a> Member<'a> {
     async fn forget(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         for partition in partitions {
             self.current.remove(partition);
+            self.confirmed.remove(partition);
             self.committed.remove(partition);
         }
         self.taken.extend_from_slice(partitions);

@@ -135,9 +135,10 @@ struct Source<'a> {
 
 impl Source<'_> {
     async fn work(&mut self) -> Result<()> {
-        let (run, mut tries) = (self.run, Tries::default());
+        let (run, mut tries) = (self.run, Tries::of_task());
         loop {
-            match run.control.order() {
+            let order = run.control.order();
+            match order {
                 Order::End(_) => return self.settle().await,
                 // A transaction must not stay open during a pause, so the task first reaches its end.
                 Order::Have(TargetState::Paused | TargetState::Stopped) if self.may_commit() => {
@@ -150,7 +151,7 @@ impl Source<'_> {
             let began = Instant::now();
             match self.task.poll().await {
                 Ok(batch) => {
-                    tries = Tries::default();
+                    tries = Tries::of_task();
                     if batch.records.is_empty() && batch.offsets.is_empty() && began.elapsed() < SHORTEST_IDLE {
                         sleep(SHORTEST_IDLE).await;
                     }
@@ -161,7 +162,7 @@ impl Source<'_> {
                 Err(error) => {
                     let delay = self.writer.errors.pause(&mut tries, error)?;
                     self.settle().await?;
-                    run.control.unless_ending(sleep(delay)).await;
+                    let _ = timeout(delay, run.control.other_than(order)).await;
                 }
             }
             self.collect(InFlight::is_full).await?;

@@ -70,6 +70,9 @@ pub(crate) trait StatusListener: Send + Sync {
     /// returns after a reset, and never with `topic.tracking.enable=false`.
     fn on_topic(&self, task: &TaskId, topic: &str);
 
+    /// Reports the fingerprint of the resolved config with which a connector starts or resumes.
+    fn on_secrets(&self, connector: &str, fingerprint: u64);
+
     /// Reports the complete configs of a connector's tasks, with references unresolved: each time
     /// that the connector starts or resumes, and when they change. A connector that is paused or
     /// stopped reports none.

@@ -21,7 +21,7 @@ const FIRST_DELAY: Duration = Duration::from_secs(1);
 const REPEATING_FACTOR: u32 = 60;
 
 pub(super) async fn supervise(run: Run) {
-    let mut restarts = Restarts::new(&run);
+    let mut restarts: Option<Restarts> = None;
     let mut history = History::default();
     while run.rest().await {
         let began = Instant::now();
@@ -31,6 +31,10 @@ pub(super) async fn supervise(run: Run) {
             return run.reporter.warn(&format!("it has failed while it stopped: {error}"));
         }
         history.has_failed = true;
+        let restarts = match &mut restarts {
+            Some(restarts) => restarts,
+            none => none.insert(Restarts::new(&run).await),
+        };
         let next = restarts.after(&error, &history, began.elapsed());
         run.reporter.fail(&error, &next.map_or_else(str::to_owned, |delay| format!("it restarts by itself in {} ms", delay.as_millis())));
         let mut order = run.control.order();
@@ -73,8 +77,10 @@ struct Restarts {
 
 impl Restarts {
     /// Reads the connector's keys by themselves, because the rest of its config may be what fails.
-    fn new(run: &Run) -> Restarts {
-        let (worker, own) = (run.shared.config.values(), |key| run.connector_config.get(key).map(|text| text.trim().to_lowercase()));
+    async fn new(run: &Run) -> Restarts {
+        let resolved = Resolved::new(&run.shared.config, &run.connector_config).await;
+        let config = resolved.as_ref().map_or(&run.connector_config, |resolved| &resolved.properties);
+        let (worker, own) = (run.shared.config.values(), |key| config.get(key).map(|text| text.trim().to_lowercase()));
         let (enable, delay) = ("errors.restart.enable", "errors.restart.delay.max.ms");
         let own_delay = own(delay).and_then(|text| text.parse().ok()).filter(|ms| *ms > 0).map(Duration::from_millis);
         Restarts {

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, StatusCode};
-use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, Plugin, Properties, Result, Value};
+use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties, Result, Value};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 
 use self::settings::{Format, Settings};
@@ -140,7 +140,7 @@ impl Receiver for Endpoint {
             let listed = self.settings.retried_statuses.as_ref();
             let is_retried = listed.map_or(is_passing(status), |ranges| ranges.iter().any(|range| range.contains(&status)));
             if !is_retried || retries.after(ConnectError::retriable(&error), reply.retry_after(), &self.context).await.is_err() {
-                return Err(error);
+                return Err(if error.kind() == ErrorKind::Retriable { ConnectError::failed(error) } else { error });
             }
         }
     }

@@ -73,8 +73,9 @@ impl Reader {
             let (began, before) = (Instant::now(), self.output.offset.clone());
             let Err(error) = self.attempt().await else { return sender.closed().await };
             self.output.records.clear();
-            // Only a new task aborts the transaction that has the first rows of a snapshot.
-            let is_unfinished = self.is_in_snapshot && self.settings.context.exactly_once;
+            // Only a new task aborts the transaction that has the first rows of a snapshot, and the
+            // worker waits longer before one that repeats them.
+            let is_unfinished = self.is_in_snapshot;
             let error = match error.kind() {
                 ErrorKind::Retriable if !is_unfinished => error,
                 ErrorKind::Config => return drop(sender.send(Err(error)).await),

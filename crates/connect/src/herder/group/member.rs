@@ -151,7 +151,7 @@ impl<'a> Member<'a> {
             if std::mem::replace(&mut group.leader, leader) != group.leader {
                 info!("the leader of the group {} is {leader_url}", self.settings.group.group_id);
             }
-            (group.is_rebalancing, group.is_sessioned, group.generation) = (false, protocol == Protocol::Sessioned, generation);
+            (group.is_rebalancing, group.generation) = (false, generation);
             group.owners = std::mem::take(&mut self.owners);
         });
         // A process that was paused since the join must not start what it was given.
