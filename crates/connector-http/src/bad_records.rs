@@ -1,6 +1,6 @@
 //! What a sink does with a record that the other system will never take.
 
-use ottla_connect_api::{Config, ConnectError, Context, Rejection, SinkOffsets, SinkRecord, TopicPartition};
+use ottla_connect_api::{Config, ConnectError, Context, Data, Rejection, Schema, SinkOffsets, SinkRecord, TopicPartition, Type};
 
 /// The meaning of a key such as `behavior.on.error`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +67,22 @@ impl Stops {
 pub fn place(record: &SinkRecord) -> String {
     let origin = &record.origin;
     format!("the record at offset {} of {}-{}", origin.offset, origin.partition.topic, origin.partition.partition)
+}
+
+/// Returns the error of a key or a value whose type does not suit the sink. With a schema, the
+/// records that follow have the same fault, so they must not all be skipped.
+pub fn misshapen(data: &Data, message: String) -> ConnectError {
+    if data.schema.is_some() && !data.value.is_null() { ConnectError::failed(message) } else { ConnectError::data(message) }
+}
+
+/// Returns the error of a field that a value does not have. It blames the record only if another
+/// value of the same schema could have that field. Dots in `name` may lead into nested fields.
+pub fn missing_field(data: &Data, name: &str, message: String) -> ConnectError {
+    fn may_have(schema: &Schema, name: &str) -> bool {
+        let is_nested = |(first, rest): (&str, &str)| schema.index_of(first).is_some_and(|at| may_have(&schema.fields()[at].schema, rest));
+        matches!(schema.ty, Type::Map(..)) || schema.index_of(name).is_some() || name.split_once('.').is_some_and(is_nested)
+    }
+    if data.schema.as_deref().is_some_and(|schema| may_have(schema, name)) { ConnectError::data(message) } else { misshapen(data, message) }
 }
 
 /// Returns the error of a tombstone that `behavior.on.null.values=fail` forbids.

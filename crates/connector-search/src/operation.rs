@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use ottla_connect_api::{ConnectError, Data, Origin, Record, Result, SinkRecord, Value};
-use ottla_connector_http::bad_records::null_value;
+use ottla_connector_http::bad_records::{misshapen, null_value};
 use ottla_connector_http::json;
 
 use crate::mapping::{needs_reshaping, reshaped};
@@ -60,7 +60,7 @@ impl Operation {
             _ => Action::Index,
         };
         let id = match ids {
-            Ids::Key => id_of_key(&record.key.value)?,
+            Ids::Key => id_of_key(&record.key)?,
             // Topics that a transform has given one name have the same offsets.
             Ids::Position => format!("{}+{}+{}", origin.partition.topic, origin.partition.partition, origin.offset),
             Ids::ByServer => String::new(),
@@ -103,17 +103,17 @@ impl Operation {
     }
 }
 
-fn id_of_key(key: &Value) -> Result<String> {
+fn id_of_key(data: &Data) -> Result<String> {
     let refuse = |what: &str| Err(ConnectError::data(format!("the key is the document's id, but it {what}")));
+    let unfit = |what: &str| Err(misshapen(data, format!("the key is the document's id, but it {what}")));
+    let key = &data.value;
     match key {
         Value::Null => refuse("is null; set key.ignore=true, or make a key with ValueToKey"),
         Value::String(text) if text.is_empty() => refuse("is empty"),
         Value::String(text) if text.len() > MAX_ID_BYTES => refuse(&format!("is longer than {MAX_ID_BYTES} bytes")),
         Value::String(text) => Ok(text.clone()),
-        Value::Struct(_) | Value::Map(_) => refuse("has fields; choose one with ExtractField$Key, or set key.ignore=true"),
-        _ => {
-            key.as_i64().map_or_else(|| refuse("is neither a string nor an integer; check key.converter"), |number| Ok(number.to_string()))
-        }
+        Value::Struct(_) | Value::Map(_) => unfit("has fields; choose one with ExtractField$Key, or set key.ignore=true"),
+        _ => key.as_i64().map_or_else(|| unfit("is neither a string nor an integer; check key.converter"), |number| Ok(number.to_string())),
     }
 }
 
@@ -137,7 +137,7 @@ fn document_of<'a>(settings: &Settings, record: &'a Record) -> Result<Cow<'a, Da
     };
     if !is_object {
         const ADVICE: &str = "read JSON with JsonConverter, or wrap the value with HoistField";
-        return Err(ConnectError::data(format!("a document is an object, but the record's value has no fields; {ADVICE}")));
+        return Err(misshapen(&record.value, format!("a document is an object, but the record's value has no fields; {ADVICE}")));
     }
     let present = |name: &str| record.value.value.get(name).filter(|value| !value.is_null());
     let time = match &settings.time {
@@ -216,5 +216,14 @@ mod tests {
             mapping(&schema, true).to_string(),
             r#"{"properties":{"day":{"type":"date"},"m":{"properties":{"key":{"type":"integer"},"value":{"type":"integer"}}}}}"#
         );
+    }
+
+    #[test]
+    fn a_wrong_converter_or_a_key_with_fields_is_not_a_bad_record() {
+        let text = Data::new(Schema::shared(Type::String, true), "{}");
+        assert_eq!(lines(&[], "k", text).unwrap_err().kind(), ErrorKind::Failed);
+        let schema: SchemaRef = Schema::structure(vec![Field::new("id", Schema::new(Type::Int32))]).into();
+        let key = Data::new(schema.clone(), Struct::new(schema, vec![1.into()]));
+        assert_eq!(id_of_key(&key).unwrap_err().kind(), ErrorKind::Failed);
     }
 }

@@ -7,7 +7,8 @@ use std::fmt::Write;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use ottla_connect_api::{Config, ConnectError, Result, SinkRecord, TopicPartition, Value};
+use ottla_connect_api::{Config, ConnectError, Data, Result, SinkRecord, TopicPartition, Value};
+use ottla_connector_http::bad_records::{misshapen, missing_field};
 use ottla_connector_http::keys::{Checked, problem};
 use ottla_wire::internal::java::date_format::DateFormat;
 
@@ -108,7 +109,7 @@ impl Layout {
             Extractor::Wallclock => Ok(now_ms),
             Extractor::Record => given.record.timestamp.ok_or_else(|| ConnectError::data("the record has no timestamp")),
             Extractor::Field(name) => {
-                let time_ms = match field(&given.record.value.value, name)? {
+                let time_ms = match field(&given.record.value, name)? {
                     Value::Timestamp(ms) => Some(*ms),
                     Value::Date(days) => Some(i64::from(*days) * 24 * HOUR_MS),
                     Value::String(text) => self.parse_time(text),
@@ -131,9 +132,12 @@ impl Layout {
             Partitioner::Default => _ = write!(folder, "/partition={}", given.origin.partition.partition),
             Partitioner::Fields(names) => {
                 for name in names {
-                    let value = field(&given.record.value.value, name)?;
+                    let value = field(&given.record.value, name)?;
                     if !matches!(value, Value::String(_) | Value::Boolean(_) | Value::Null) && value.as_i64().is_none() {
-                        return Err(ConnectError::data(format!("the field {name} is neither a string, an integer nor a boolean")));
+                        return Err(misshapen(
+                            &given.record.value,
+                            format!("the field {name} is neither a string, an integer nor a boolean"),
+                        ));
                     }
                     _ = write!(folder, "/{}", segment(&format!("{name}={value}")));
                 }
@@ -174,9 +178,10 @@ impl Layout {
     }
 }
 
-fn field<'a>(value: &'a Value, name: &str) -> Result<&'a Value> {
+fn field<'a>(data: &'a Data, name: &str) -> Result<&'a Value> {
+    let value = &data.value;
     let found = value.get(name).or_else(|| name.split('.').try_fold(value, Value::get));
-    found.ok_or_else(|| ConnectError::data(format!("the record's value has no field {name}")))
+    found.ok_or_else(|| missing_field(data, name, format!("the record's value has no field {name}")))
 }
 
 /// Escapes text from a record as Hive does, so that it is one segment.
@@ -215,7 +220,7 @@ fn joda_format(pattern: &str, locale: &str) -> Result<DateFormat, String> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_connect_api::{ConfigDef, Data, Origin, Record};
+    use ottla_connect_api::{ConfigDef, ErrorKind, Origin, Record, Schema, Type};
     use proptest::prelude::*;
 
     use super::*;
@@ -270,5 +275,14 @@ mod tests {
             let folder = layout.folder(&record(&topic, &value), 0).unwrap();
             prop_assert!(clean(&folder) == Ok(folder.clone()) && folder.split('/').count() == 3 && !folder.contains(['\0', '\\']));
         }
+    }
+
+    #[test]
+    fn a_field_that_the_schema_lacks_is_not_a_bad_record() {
+        let layout = layout(&[("partitioner.class", "FieldPartitioner"), ("partition.field.name", "typo")]).unwrap();
+        let mut record = record("t", "");
+        assert_eq!(layout.folder(&record, 0).unwrap_err().kind(), ErrorKind::Data);
+        record.record.value = Data::new(Schema::shared(Type::String, true), "{}");
+        assert_eq!(layout.folder(&record, 0).unwrap_err().kind(), ErrorKind::Failed);
     }
 }

@@ -2,6 +2,7 @@
 
 use ottla_connect_api::{ConnectError, Record, Result, Value};
 
+use crate::bad_records::{misshapen, missing_field};
 use crate::url;
 
 /// A text, then a variable, and so on. The last part is a text.
@@ -76,14 +77,16 @@ impl Template {
 
 fn variable(name: &str, record: &Record) -> Result<String> {
     let whole = &record.value.value;
-    let value = match name {
+    let (data, value) = match name {
         "topic" => return Ok(record.topic.to_string()),
-        "key" => Some(&record.key.value),
-        _ => whole.get(name).or_else(|| name.split('.').try_fold(whole, Value::get)),
+        "key" => (&record.key, Some(&record.key.value)),
+        _ => (&record.value, whole.get(name).or_else(|| name.split('.').try_fold(whole, Value::get))),
     };
+    let absent = || format!("the record has no value for ${{{name}}}");
     match value {
-        None | Some(Value::Null) => Err(ConnectError::data(format!("the record has no value for ${{{name}}}"))),
-        Some(Value::Array(_) | Value::Map(_) | Value::Struct(_)) => Err(ConnectError::data(format!("${{{name}}} is not a single value"))),
+        None => Err(missing_field(data, name, absent())),
+        Some(Value::Null) => Err(ConnectError::data(absent())),
+        Some(Value::Array(_) | Value::Map(_) | Value::Struct(_)) => Err(misshapen(data, format!("${{{name}}} is not a single value"))),
         Some(Value::Bytes(bytes)) => String::from_utf8(bytes.to_vec()).map_err(|_| ConnectError::data(format!("${{{name}}} is not text"))),
         Some(value) => Ok(value.to_string()),
     }
@@ -132,5 +135,16 @@ mod tests {
                 prop_assert_eq!(template.0.len() % 2, 1);
             }
         }
+    }
+
+    #[test]
+    fn a_variable_that_no_record_of_a_schema_can_fill_is_not_a_bad_record() {
+        use ottla_connect_api::{ErrorKind, Field, Schema, SchemaRef, Struct, Type};
+        let inner = Schema::structure(vec![Field::new("b", Schema::new(Type::Int32))]).with_optional(true);
+        let schema: SchemaRef = Schema::structure(vec![Field::new("a", inner)]).into();
+        let data = Data::new(schema.clone(), Struct::new(schema, vec![Value::Null]));
+        let kinds = ["key", "typo", "a.typo", "a", "a.b"]
+            .map(|name| variable(name, &Record::new("t", data.clone(), data.clone())).unwrap_err().kind());
+        assert_eq!(kinds, [ErrorKind::Failed, ErrorKind::Failed, ErrorKind::Failed, ErrorKind::Data, ErrorKind::Data]);
     }
 }
