@@ -87,6 +87,7 @@ def bad_records(rig: Rig) -> None:
     rig.redis.call("MSET", "bad:taken", "x", "bad", "x")
     rig.produce("bad", 'a {"x":1}', 'taken {"x":2}', '- {"x":3}', "b 4", 'c {"x":5}')
     dead = OBJECTS | {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"}
+    dead |= {"redis.key.ttl": "1000"}
     rig.worker.run("bad", rig.config("bad", "HASH", dead))
     rig.expect("EXISTS bad:a bad:c", "2")
     words = ["--topic", "dead", "--from-beginning", "--max-messages", "3", "--timeout-ms", "60000"]
@@ -94,6 +95,9 @@ def bad_records(rig: Rig) -> None:
     for kind, cause in (("STREAM", "WRONGTYPE"), ("JSON", "needs Redis 8")):
         rig.worker.put(f"bad-{kind}", rig.config("bad", kind, dead))
         rig.expect_trace(f"bad-{kind}", cause)
+    # Keys that belong to others must not get the time to live.
+    assert [rig.redis.call("TTL", key) for key in ("bad:taken", "bad")] == [["-1"], ["-1"]]
+    assert int(rig.redis.call("TTL", "bad:c")[0]) > 0
 
 
 def logins(rig: Rig) -> None:

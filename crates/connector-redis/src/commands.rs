@@ -8,7 +8,8 @@ use redis::{Cmd, cmd};
 
 use crate::config::{Kind, Layout, MAX_TTL};
 
-pub(crate) fn of(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
+/// Returns the Redis key that a record changes.
+pub(crate) fn key(record: &Record, layout: &Layout) -> Result<Vec<u8>> {
     let mut key = layout.keyspace.replace("${topic}", &record.topic).into_bytes();
     if !layout.kind.is_collection() {
         if !key.is_empty() {
@@ -16,6 +17,16 @@ pub(crate) fn of(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
         }
         key.extend_from_slice(&member(record)?);
     }
+    Ok(key)
+}
+
+/// Returns whether a record's commands end with `EXPIRE`, which works on a key of any type.
+pub(crate) fn expires(record: &Record, layout: &Layout) -> bool {
+    layout.kind != Kind::String && !record.value.value.is_null() && matches!(ttl(record, layout), Ok(Some(_)))
+}
+
+pub(crate) fn of(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
+    let key = key(record, layout)?;
     let on_key = |name: &str, arguments: &[&[u8]]| {
         let mut command = cmd(name);
         command.arg(&key[..]).arg(arguments);
@@ -80,11 +91,12 @@ fn member(record: &Record) -> Result<Cow<'_, [u8]>> {
 
 type Pair<'a> = (Cow<'a, [u8]>, &'a Value);
 
+/// A null stays null, because the converter has already put in the defaults if the user wants them.
 fn fields(data: &Data) -> Result<Vec<Pair<'_>>> {
     match &data.value {
         Value::Struct(fields) => {
             let pairs = fields.schema().fields().iter().zip(fields.values());
-            let pairs = pairs.map(|(field, value)| (field, field.schema.default.as_ref().filter(|_| value.is_null()).unwrap_or(value)));
+
             Ok(pairs.map(|(field, value)| (field.name.as_bytes().into(), value)).collect())
         }
         Value::Map(pairs) => Ok(pairs.iter().map(|(name, value)| (bytes(name), value)).collect()),
@@ -105,7 +117,7 @@ fn json(data: &Data) -> Result<Cow<'_, [u8]>> {
         return read_plain(&text).map(|_| text);
     }
     let mut text = Vec::new();
-    write_plain(&mut text, data, Style::default()).map(|()| text.into())
+    write_plain(&mut text, data, Style { replace_null_with_default: false, ..Style::default() }).map(|()| text.into())
 }
 
 fn score(data: &Data) -> Result<f64> {
@@ -154,5 +166,15 @@ mod tests {
     fn a_tombstone_never_deletes_a_collection() {
         let kinds = [Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List, Kind::Stream];
         assert_eq!(kinds.map(|kind| commands(kind, Value::Null).unwrap()), ["DEL in-t:7", "SREM in-t 7", "ZREM in-t 7", "", ""]);
+    }
+
+    #[test]
+    fn a_null_does_not_become_its_default() {
+        use ottla_connect_api::{Field, Schema, SchemaRef, Struct, Type};
+        let field = Field::new("a", Schema::new(Type::Int32).with_optional(true).with_default(5.into()));
+        let schema: SchemaRef = Schema::structure(vec![field]).into();
+        let data = Data::new(schema.clone(), Struct::new(schema, vec![Value::Null]));
+        assert!(fields(&data).unwrap()[0].1.is_null());
+        assert_eq!(&*json(&data).unwrap(), br#"{"a":null}"#);
     }
 }

@@ -173,6 +173,19 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
+    /// Returns what `TYPE` answers for such a key.
+    pub(crate) fn type_name(self) -> &'static str {
+        match self {
+            Kind::String => "string",
+            Kind::Hash => "hash",
+            Kind::Json => "ReJSON-RL",
+            Kind::Stream => "stream",
+            Kind::List => "list",
+            Kind::Set => "set",
+            Kind::SortedSet => "zset",
+        }
+    }
+
     /// Returns whether all records of a topic go to one key.
     pub(crate) fn is_collection(self) -> bool {
         !matches!(self, Kind::String | Kind::Hash | Kind::Json)

@@ -11,6 +11,8 @@ mod commands;
 mod config;
 mod connection;
 
+use std::collections::{BTreeSet, HashSet};
+
 use async_trait::async_trait;
 use ottla_connect_api::{
     Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties, Rejection, Result, SinkConnector, SinkRecord,
@@ -50,7 +52,7 @@ impl SinkConnector for RedisSink {
         let (server, layout) = (self.0)(config).map_err(|problem| ConnectError::config(format!("{}: {}", problem.key, problem.message)))?;
         let mut task = Task { server, layout, context, connection: None };
         // A wrong password shows now, and not when the first record comes.
-        task.write(&Pipeline::new(), &[]).await?;
+        task.write(&[]).await?;
         Ok(Box::new(task))
     }
 }
@@ -63,11 +65,10 @@ struct Task {
 }
 
 impl Task {
-    /// `owners` has for each command the index of its record.
-    async fn write(&mut self, pipeline: &Pipeline, owners: &[usize]) -> Result<Vec<Rejection>> {
+    async fn write(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let mut attempt = 1;
         loop {
-            match self.attempt(pipeline, owners).await.map_err(|error| error.context(format_args!("Redis at {}", self.server))) {
+            match self.attempt(records).await.map_err(|error| error.context(format_args!("Redis at {}", self.server))) {
                 Err(error) if error.kind() == ErrorKind::Retriable && attempt < self.server.attempts => {
                     self.context.warn(&format!("{error} (attempt {attempt} of {})", self.server.attempts));
                 }
@@ -80,14 +81,65 @@ impl Task {
         }
     }
 
-    async fn attempt(&mut self, pipeline: &Pipeline, owners: &[usize]) -> Result<Vec<Rejection>> {
+    /// Returns the keys of another type that would get a time to live. Redis refuses to write to
+    /// such a key, but it would let the key expire. A user without the right to `TYPE` finds none.
+    async fn foreign_keys(&self, connection: &mut Connection, records: &[SinkRecord]) -> Result<HashSet<Vec<u8>>> {
+        let expiring = records.iter().filter(|sunk| commands::expires(&sunk.record, &self.layout));
+        let keys = expiring.map(|sunk| commands::key(&sunk.record, &self.layout)).collect::<Result<BTreeSet<_>>>()?;
+        if keys.is_empty() {
+            return Ok(HashSet::new());
+        }
+        let mut questions = Pipeline::new();
+        keys.iter().for_each(|key| _ = questions.cmd("TYPE").arg(&key[..]));
+        let is_foreign =
+            |reply: &Value| matches!(reply, Value::SimpleString(name) if name != "none" && name != self.layout.kind.type_name());
+        Ok(keys.into_iter().zip(connection.send(&questions).await?).filter(|(_, reply)| is_foreign(reply)).map(|(key, _)| key).collect())
+    }
+
+    /// Returns the commands, and for each of a record's commands the index of that record.
+    fn pipeline(&self, records: &[SinkRecord], mut foreign: HashSet<Vec<u8>>) -> Result<(Pipeline, Vec<usize>)> {
+        let (mut pipeline, mut owners, layout) = (Pipeline::new(), Vec::new(), &self.layout);
+        if layout.is_atomic {
+            pipeline.cmd("MULTI");
+        }
+        for (index, SinkRecord { record, .. }) in records.iter().enumerate() {
+            let mut commands = commands::of(record, layout)?;
+            if !foreign.is_empty() {
+                let key = commands::key(record, layout)?;
+                if foreign.contains(&key) && commands::expires(record, layout) {
+                    commands.pop();
+                } else if record.value.value.is_null() && !layout.kind.is_collection() {
+                    foreign.remove(&key);
+                }
+            }
+            for command in commands {
+                pipeline.add_command(command);
+                owners.push(index);
+            }
+        }
+        if layout.is_atomic {
+            pipeline.cmd("EXEC");
+        }
+        Ok((pipeline, owners))
+    }
+
+    async fn attempt(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => Connection::open(&self.server).await?,
         };
+        let foreign = self.foreign_keys(&mut connection, records).await;
+        // A bad record leaves the connection as it was, and the worker's search for it comes next.
+        let (pipeline, owners) = match foreign.and_then(|foreign| self.pipeline(records, foreign)) {
+            Ok(both) => both,
+            Err(error) => {
+                self.connection = (error.kind() == ErrorKind::Data).then_some(connection);
+                return Err(error);
+            }
+        };
         let mut rejections: Vec<Rejection> = Vec::new();
         if !owners.is_empty() {
-            let mut replies = connection.send(pipeline).await?;
+            let mut replies = connection.send(&pipeline).await?;
             // The last reply of a transaction has those of its commands, unless one was refused.
             if self.layout.is_atomic
                 && let Some(Value::Array(results)) = replies.last_mut()
@@ -113,20 +165,7 @@ impl Task {
 #[async_trait]
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
-        let (mut pipeline, mut owners) = (Pipeline::new(), Vec::new());
-        if self.layout.is_atomic {
-            pipeline.cmd("MULTI");
-        }
-        for (index, sunk) in records.iter().enumerate() {
-            for command in commands::of(&sunk.record, &self.layout)? {
-                pipeline.add_command(command);
-                owners.push(index);
-            }
-        }
-        if self.layout.is_atomic {
-            pipeline.cmd("EXEC");
-        }
-        if owners.is_empty() { Ok(Vec::new()) } else { self.write(&pipeline, &owners).await }
+        if records.is_empty() { Ok(Vec::new()) } else { self.write(records).await }
     }
 
     async fn stop(&mut self) {
