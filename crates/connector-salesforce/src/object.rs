@@ -61,6 +61,8 @@ impl Object {
         if escape(&fields).len() > MAX_FIELDS_BYTES {
             (fields, limit) = ("FIELDS(ALL)".to_owned(), limit.min(MAX_ROWS_OF_ALL_FIELDS));
         }
+        // Stamps have whole seconds, so a second that has not ended may still get rows with lower ids.
+        let before = Timestamp::from_second(before.as_second()).unwrap_or(before);
         let after = after.map(|position| position.condition(time_field) + " AND ").unwrap_or_default();
         (format!("SELECT {fields} FROM {name} WHERE {after}{time_field} < {before:.3} ORDER BY {time_field},Id LIMIT {limit}"), limit)
     }
@@ -141,5 +143,11 @@ mod tests {
             "SELECT FIELDS(ALL) FROM Lead WHERE SystemModstamp < 1970-01-01T00:00:00.000Z ORDER BY SystemModstamp,Id LIMIT 200"
         );
         assert_eq!(limit, 200);
+    }
+
+    #[test]
+    fn a_query_leaves_out_the_second_that_has_not_ended() {
+        let (query, _) = object(&[]).unwrap().query(None, Timestamp::from_millisecond(1400).unwrap(), 1);
+        assert!(query.contains("SystemModstamp < 1970-01-01T00:00:01.000Z"), "{query}");
     }
 }
