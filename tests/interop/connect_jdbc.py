@@ -290,6 +290,50 @@ def debezium_types(rig: Rig) -> None:
     rig.expect(select, [expected + ("{1}" if rig.is_postgres else "[1]")])
 
 
+def unavailable_arrays(rig: Rig) -> None:
+    """Debezium's placeholder has another form in each of these types."""
+    text = "__debezium_unavailable_value"
+    uuids = {"type": "array", "items": TEXT | {"name": "io.debezium.data.Uuid"}}
+    hstore = TEXT | {"name": "io.debezium.data.Json"}
+    uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
+
+    def row(number: int, *large: object) -> tuple[None, dict[str, Any]]:
+        schemas = [{"type": "array", "items": INT}, uuids, hstore]
+        return None, struct(("id", INT, 1), ("n", INT, number), *zip("auh", schemas, large))
+
+    absent = [list(text.encode()), ["b68a35a7-17ad-35b3-af2a-ae46edb4545a"], json.dumps({text: text}, separators=(",", ":"))]
+    rig.produce("toasted", [row(1, [7], [uuid], "{}"), row(2, *absent)])
+    rig.worker.run("toasted", rig.sink("toasted", UPSERT | {"auto.create": "true"}))
+    kept = f"{{7}}|{{{uuid}}}" if rig.is_postgres else f'[7]|["{uuid}"]'
+    rig.expect("SELECT n, a, u, h FROM toasted", [f"2|{kept}|{{}}"])
+
+
+def padded_keys(rig: Rig) -> None:
+    rig.produce("padded", [(None, struct(("id", TEXT, key))) for key in ("a", "a ", "last")])
+    rig.worker.run("padded", rig.sink("padded", UPSERT | {"auto.create": "true"}))
+    rig.expect("SELECT length(id) FROM padded ORDER BY 1", ["1", "2", "4"])
+
+
+def floats(rig: Rig) -> None:
+    """MySQL prints only six digits of a FLOAT."""
+    rig.sql("CREATE TABLE floats (id INT PRIMARY KEY, v FLOAT(24))")
+    rig.sql("INSERT INTO floats VALUES (1, 1234567), (2, 0.1)")
+    more = PLAIN | {"incrementing.column.name": "id"}
+    rig.worker.run("floats", rig.source("floats", "incrementing", more))
+    values = [row["v"] for row in rig.consume("floats", 2)]
+    assert values == [1234567, 0.1], values
+    # The next poll has the same text, so a statement that was prepared must see the new column.
+    rig.sql("ALTER TABLE floats ADD w INT; INSERT INTO floats VALUES (3, 0, 4)")
+    assert rig.consume("floats", 3)[-1] == {"id": 3, "v": 0, "w": 4}
+
+
+def masked_query(rig: Rig) -> None:
+    keys = {"mode": "bulk", "topic.prefix": "masked", "query.masked": "SELECT 1 FROM 'hush-hush'"}
+    rig.worker.put("masked", rig.config("Source", keys))
+    trace = rig.worker.wait_for_failure("masked")
+    assert "syntax" in trace and "hush" not in trace + rig.worker.said(), trace
+
+
 def tables_that_change(rig: Rig) -> None:
     """A fault of the table fails the task even if it tolerates errors, and loses no record."""
     config = rig.sink("altered", UPSERT | {"errors.tolerance": "all"})
@@ -494,6 +538,10 @@ TESTS: list[Callable[[Rig], None]] = [
     rows_that_do_not_fit,
     large_rows,
     debezium_types,
+    unavailable_arrays,
+    padded_keys,
+    floats,
+    masked_query,
     tables_that_change,
     unfit_tables,
     wrong_password,

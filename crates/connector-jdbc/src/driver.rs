@@ -113,6 +113,8 @@ pub enum SqlType {
     Other,
     /// A column of SQLite in which each value has its own type.
     Any,
+    /// The same, but SQLite makes a number of each text that looks like one.
+    Numeric,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

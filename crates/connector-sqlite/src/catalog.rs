@@ -53,7 +53,9 @@ pub(crate) fn sql_type(declared: &str) -> SqlType {
         () if has(&["DATETIME", "TIMESTAMP"]) => SqlType::Timestamp(9),
         () if has(&["DATE"]) => SqlType::Date,
         () if has(&["TIME"]) => SqlType::Time(9),
-        () if has(&["DEC", "NUM"]) => limits().map_or(SqlType::Any, |limits| SqlType::Decimal(Some(limits))),
-        () => SqlType::Any,
+        () if has(&["DEC", "NUM"]) => limits().map_or(SqlType::Numeric, |limits| SqlType::Decimal(Some(limits))),
+        // In a strict table, ANY keeps each value as it is.
+        () if declared.is_empty() || declared == "ANY" => SqlType::Any,
+        () => SqlType::Numeric,
     }
 }

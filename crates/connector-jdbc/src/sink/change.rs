@@ -14,6 +14,10 @@ use super::config::{Operation, PkMode, Settings};
 /// What Debezium sends for a large value of PostgreSQL that an update has left as it was.
 pub(super) const UNAVAILABLE: &str = "__debezium_unavailable_value";
 
+/// Its form in an array of UUIDs, and in an `hstore`.
+const UNAVAILABLE_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
+const UNAVAILABLE_HSTORE: &str = r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#;
+
 pub(super) struct Entry<'a> {
     pub(super) name: &'a str,
     pub(super) schema: Option<&'a Schema>,
@@ -23,11 +27,17 @@ pub(super) struct Entry<'a> {
 impl Entry<'_> {
     pub(super) fn is_unavailable(&self) -> bool {
         let is_marker = |value: &Value| match value {
-            Value::String(text) => text == UNAVAILABLE,
+            Value::String(text) => [UNAVAILABLE, UNAVAILABLE_UUID, UNAVAILABLE_HSTORE].contains(&text.as_str()),
+            Value::Map(entries) => entries.len() == 1 && entries[0].0.as_str() == Some(UNAVAILABLE),
             Value::Bytes(bytes) => bytes == UNAVAILABLE.as_bytes(),
             _ => false,
         };
-        is_marker(&self.value) || matches!(&*self.value, Value::Array(items) if items.len() == 1 && is_marker(&items[0]))
+        match &*self.value {
+            Value::Array(items) if items.len() == 1 => is_marker(&items[0]),
+            // An array of integers has the marker's bytes.
+            Value::Array(items) => items.iter().map(Value::as_i64).eq(UNAVAILABLE.bytes().map(|byte| Some(i64::from(byte)))),
+            value => is_marker(value),
+        }
     }
 }
 

@@ -78,7 +78,9 @@ impl<'a> Datum<'a> {
     }
 }
 
+/// Debezium divides the two numbers by 1,000 for a field of milliseconds.
 fn infinite(count: i64) -> Option<Datum<'static>> {
+    let count = if count == INFINITY / 1000 || count == MINUS_INFINITY / 1000 { count * 1000 } else { count };
     (count >= INFINITY).then_some(Datum::Text("infinity")).or((count <= MINUS_INFINITY).then_some(Datum::Text("-infinity")))
 }
 
@@ -86,8 +88,9 @@ fn infinite(count: i64) -> Option<Datum<'static>> {
 fn counted(name: &str, count: i64) -> Option<Datum<'static>> {
     let local = |since| infinite(count).or_else(|| Some(Datum::Moment(Moment::Local(EPOCH.checked_add::<SignedDuration>(since).ok()?))));
     match name {
-        "time.Date" if count == i64::from(i32::MAX) => Some(Datum::Text("infinity")),
-        "time.Date" if count == i64::from(i32::MIN) => Some(Datum::Text("-infinity")),
+        // The JDBC source has the first number of each pair, and Debezium the second.
+        "time.Date" if count == i64::from(i32::MAX) || count == -2_147_472_692 => Some(Datum::Text("infinity")),
+        "time.Date" if count == i64::from(i32::MIN) || count == -2_147_472_691 => Some(Datum::Text("-infinity")),
         "time.Date" => date_of(count).map(Datum::Date),
         "time.Time" => Some(Datum::Time(SignedDuration::from_millis(count))),
         "time.MicroTime" | "time.MicroDuration" => Some(Datum::Time(SignedDuration::from_micros(count))),

@@ -41,13 +41,13 @@ impl Fitter<'_> {
         // A table that Java's sink has created keeps Debezium's times as plain numbers.
         match (value.as_i64(), ty) {
             _ if value.is_null() => return Ok(Cell::Null),
-            (Some(number), SqlType::Integer(_) | SqlType::Any) => return Ok(Cell::Integer(number)),
+            (Some(number), SqlType::Integer(_) | SqlType::Any | SqlType::Numeric) => return Ok(Cell::Integer(number)),
             _ => {}
         }
         let datum = Datum::of(schema, value).ok_or(OUT_OF_RANGE)?;
         let is_sqlite = self.dialect == Dialect::Sqlite;
         if is_sqlite
-            && matches!(ty, SqlType::Integer(_) | SqlType::Any)
+            && matches!(ty, SqlType::Integer(_) | SqlType::Any | SqlType::Numeric)
             && let Some(ms) = self.millis(&datum)
         {
             return ms.map(Cell::Integer);
@@ -82,9 +82,10 @@ impl Fitter<'_> {
                 Datum::Text(text) => Ok(Cell::Text(text.to_owned())),
                 _ => Err(Misfit::Type(datum.noun())),
             },
-            SqlType::Any => match datum {
+            SqlType::Any | SqlType::Numeric => match datum {
                 Datum::Boolean(_) => boolean(&datum),
                 Datum::Float(..) => self.float(&datum, false),
+                Datum::Text(text) if *ty == SqlType::Numeric && is_number(text) => self.decimal(&datum, None),
                 Datum::Decimal(_) => self.decimal(&datum, None),
                 Datum::Bytes(bytes) | Datum::Bits(bytes, _) => Ok(Cell::Bytes(bytes.to_vec())),
                 _ => self.text(schema, &datum).map(Cell::Text),
@@ -270,6 +271,11 @@ fn inner_schema(schema: Option<&Schema>) -> Option<&Schema> {
         Type::Array(inner) | Type::Map(_, inner) => Some(inner),
         _ => None,
     }
+}
+
+/// Returns whether SQLite takes a text for a number.
+fn is_number(text: &str) -> bool {
+    text.contains(|it: char| it.is_ascii_digit()) && text.trim_ascii().parse::<f64>().is_ok()
 }
 
 fn boolean(datum: &Datum) -> Result<Cell, Misfit> {

@@ -135,7 +135,9 @@ async fn write(connection: &mut Connection, records: &[SinkRecord], settings: &S
                 return Err(in_table(id, error));
             }
             let Some(table) = table else { continue };
-            runs.push(Run::new(topic, id, table, &change));
+            let run = Run::new(topic, id, table, &change);
+            run.check_distinct(&change).map_err(|error| in_table(id, error))?;
+            runs.push(run);
         }
         if let Some(run) = runs.last_mut() {
             run.push(&change, fitter).map_err(|error| in_table(&run.table, error))?;

@@ -57,6 +57,20 @@ impl<'a> Run<'a> {
         Run { topic, table: id.clone(), operation: change.operation, targets, key_count: change.key_count, unfilled, rows: Vec::new() }
     }
 
+    /// Refuses fields that differ only in letter case and have one column. SQLite would drop a value.
+    pub(super) fn check_distinct(&self, change: &Change) -> Result<()> {
+        let mut columns = HashSet::new();
+        let Some(Target { column, .. }) = self.targets[self.key_count..].iter().find(|it| !columns.insert(&it.column.name)) else {
+            return Ok(());
+        };
+        let message = format!("two fields have the column {}; rename one with ReplaceField", column.name);
+        Err(if change.entries.iter().all(|entry| entry.schema.is_some()) {
+            ConnectError::failed(message)
+        } else {
+            ConnectError::data(message)
+        })
+    }
+
     pub(super) fn takes(&self, topic: &str, change: &Change) -> bool {
         (self.topic, self.operation, self.key_count, self.targets.len())
             == (topic, change.operation, change.key_count, change.entries.len())
@@ -262,5 +276,17 @@ mod tests {
         let expected = ["DELETE FROM `t` WHERE `id` IN (?,?,?)", "DELETE FROM `t` WHERE `id` IN (?)"];
         assert_eq!(statements(Operation::Delete, Dialect::Mysql, &[1, 1, 2, 3]), expected);
         assert_eq!(statements(Operation::Update, Dialect::Sqlite, &[1]), ["UPDATE `t` SET `a\"```=? WHERE `id`=?"]);
+    }
+
+    #[test]
+    fn two_fields_cannot_share_a_column() {
+        use super::super::change::Entry;
+        use crate::driver::TableKind;
+        let table =
+            Table { kind: TableKind::Table, columns: vec![Column::new("a", SqlType::Any)], has_transactions: true, unique_keys: None };
+        let entries = ["a", "A"].map(|name| Entry { name, schema: None, value: std::borrow::Cow::Owned(1.into()) });
+        let change = Change { operation: Operation::Insert, entries: entries.into(), key_count: 0 };
+        let run = Run::new("t", &TableId::new(None, "t"), &table, &change);
+        assert_eq!(run.check_distinct(&change).unwrap_err().kind(), ErrorKind::Data);
     }
 }

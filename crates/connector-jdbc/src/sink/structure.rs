@@ -29,7 +29,12 @@ pub(super) async fn prepare(
         } else if change.operation == Operation::Delete {
             return Ok(());
         }
-        let definitions = change.entries.iter().enumerate().map(|(at, entry)| definition(entry, at < change.key_count, settings, fitter));
+        let collation = key_collation(connection, settings.dialect).await?;
+        let definitions = change
+            .entries
+            .iter()
+            .enumerate()
+            .map(|(at, entry)| definition(entry, (at < change.key_count).then_some(collation.as_str()), settings, fitter));
         let mut parts = definitions.collect::<Result<Vec<_>>>()?;
         let keys: Vec<_> =
             change.entries[..change.key_count].iter().map(|key| settings.dialect.quote(&settings.folded(key.name))).collect();
@@ -57,7 +62,7 @@ pub(super) async fn prepare(
                 "add it yourself, because the field is required and has no default for the rows that exist"
             }
             Some(_) => {
-                let sql = format!("ALTER TABLE {name} ADD {}", definition(entry, false, settings, fitter)?);
+                let sql = format!("ALTER TABLE {name} ADD {}", definition(entry, None, settings, fitter)?);
                 *table = alter(connection, id, &sql, Some(entry.name)).await?;
                 continue;
             }
@@ -85,8 +90,24 @@ async fn alter(connection: &mut Connection, id: &TableId, sql: &str, column: Opt
     table.ok_or_else(|| result.err().unwrap_or_else(|| ConnectError::failed(format!("the user cannot see the result of {sql}"))))
 }
 
-fn definition(entry: &Entry, is_key: bool, settings: &Settings, fitter: &Fitter) -> Result<String> {
-    let dialect = settings.dialect;
+/// Returns the words that follow the type of a key's text. MySQL's usual collation would make one
+/// row of the keys "a" and "A", and its `utf8mb4_bin` one of "a" and "a ". Old servers have no better.
+async fn key_collation(connection: &mut Connection, dialect: Dialect) -> Result<String> {
+    if dialect != Dialect::Mysql {
+        return Ok(String::new());
+    }
+    let mut name = "utf8mb4_bin";
+    connection.query("SELECT collation_name FROM information_schema.collations WHERE collation_name LIKE 'utf8mb4%bin'").await?;
+    while let Some(row) = connection.next_row().await? {
+        let is_named = |exact: &&str| row.first().and_then(Cell::as_text) == Some(*exact);
+        name = ["utf8mb4_nopad_bin", "utf8mb4_0900_bin"].into_iter().find(is_named).unwrap_or(name);
+    }
+    Ok(format!(" COLLATE {name}"))
+}
+
+/// Only a column of the primary key has `key_collation`.
+fn definition(entry: &Entry, key_collation: Option<&str>, settings: &Settings, fitter: &Fitter) -> Result<String> {
+    let (dialect, is_key) = (settings.dialect, key_collation.is_some());
     let Some(schema) = entry.schema else {
         let reason = "auto.create takes the types of columns from a schema, and the record has none";
         return Err(ConnectError::failed(format!("{reason}; create the table yourself, or use a converter with schemas")));
@@ -94,6 +115,9 @@ fn definition(entry: &Entry, is_key: bool, settings: &Settings, fitter: &Fitter)
     dialect.check_name(entry.name).map_err(ConnectError::failed)?;
     let (ty, type_name) = column_type(schema, is_key, dialect);
     let mut sql = format!("{} {type_name}", dialect.quote(&settings.folded(entry.name)));
+    if matches!(ty, SqlType::Text(_)) {
+        sql.push_str(key_collation.unwrap_or_default());
+    }
     if is_key || !schema.optional {
         sql.push_str(" NOT NULL");
     }
@@ -146,8 +170,7 @@ fn column_type(schema: &Schema, is_key: bool, dialect: Dialect) -> (SqlType, Str
         (_, _, Type::Int64) => (SqlType::Integer(64), ["BIGINT", "BIGINT", "INTEGER"]),
         (_, _, Type::Float32) => (SqlType::Float64, ["REAL", "FLOAT", "REAL"]),
         (_, _, Type::Float64) => (SqlType::Float64, ["DOUBLE PRECISION", "DOUBLE", "REAL"]),
-        // MySQL's usual collation would make one row of the keys "a" and "A".
-        (_, _, Type::String) if is_key => (SqlType::Text(None), ["TEXT", "VARCHAR(256) COLLATE utf8mb4_bin", "TEXT"]),
+        (_, _, Type::String) if is_key => (SqlType::Text(None), ["TEXT", "VARCHAR(256)", "TEXT"]),
         (_, _, Type::String) => (SqlType::Text(None), ["TEXT", "LONGTEXT", "TEXT"]),
         (_, _, Type::Bytes) => (SqlType::Bytes, ["BYTEA", if is_key { "VARBINARY(1024)" } else { "LONGBLOB" }, "BLOB"]),
     };

@@ -113,6 +113,7 @@ pub(super) struct Settings {
     pub(super) zone: TimeZone,
     pub(super) topic_prefix: String,
     pub(super) query: Option<String>,
+    pub(super) is_masked: bool,
     pub(super) suffix: String,
     /// `None` if the mode has no such column.
     pub(super) incrementing: Option<ColumnChoice>,
@@ -169,6 +170,7 @@ impl Settings {
             zone: database.zone.clone(),
             topic_prefix: config.string("topic.prefix").to_owned(),
             query: query.map(|query| query.trim_end_matches([';', ' ', '\n']).to_owned()),
+            is_masked: config.optional("query").is_none() && query.is_some(),
             suffix: suffix.to_owned(),
             incrementing,
             timestamps,

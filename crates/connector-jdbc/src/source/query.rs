@@ -110,7 +110,7 @@ fn id_sql(name: Option<&String>, columns: &[Column], refuses_nulls: bool, dialec
         Some(name) => column(columns, name)?,
         None => columns.iter().find(|column| column.auto_increment).ok_or("no column counts by itself; set incrementing.column.name")?,
     };
-    if !matches!(column.ty, SqlType::Integer(_) | SqlType::Decimal(None | Some((_, 0))) | SqlType::Any) {
+    if !matches!(column.ty, SqlType::Integer(_) | SqlType::Decimal(None | Some((_, 0))) | SqlType::Any | SqlType::Numeric) {
         Err(format!("the incrementing column {} does not hold integers", column.name))
     } else if refuses_nulls && column.nullable {
         Err(nullable(&column.name))

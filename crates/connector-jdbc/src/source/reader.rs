@@ -75,6 +75,7 @@ impl Reader {
             };
             connection = None;
             input.failures += 1;
+            let error = if self.settings.is_masked { without_quotations(error) } else { error };
             let error = error.context(format_args!("cannot read {}", input.table.as_ref().map_or("the query".into(), TableId::to_string)));
             let is_retriable = error.kind() == ErrorKind::Retriable;
             // A new query would repeat rows, so the task fails, which aborts its transaction.
@@ -160,5 +161,18 @@ impl Reader {
         }
         // This fails only if the task has ended, and then it aborts the reader.
         let _ = self.batches.send(Ok(batch)).await;
+    }
+}
+
+/// Hides all from the first quotation mark to the last, because a server's message quotes the query.
+fn without_quotations(error: ConnectError) -> ConnectError {
+    const MARKS: [char; 2] = ['\'', '"'];
+    let message = error.to_string();
+    let Some((first, last)) = message.find(MARKS).zip(message.rfind(MARKS)).filter(|(first, last)| first < last) else { return error };
+    let message = format!("{}[hidden]{}", &message[..first], &message[last + 1..]);
+    match error.kind() {
+        ErrorKind::Retriable => ConnectError::retriable(message),
+        ErrorKind::Config => ConnectError::config(message),
+        _ => ConnectError::failed(message),
     }
 }

@@ -54,7 +54,9 @@ impl<'a> RowReader<'a> {
 
     /// Gives each column of SQLite that has no type the type of its value in this row.
     fn follow_types(&mut self, row: &Row) {
-        for (at, (cell, _)) in row.iter().zip(&self.columns).enumerate().filter(|(_, (_, column))| column.ty == SqlType::Any) {
+        for (at, (cell, _)) in
+            row.iter().zip(&self.columns).enumerate().filter(|(_, (_, column))| matches!(column.ty, SqlType::Any | SqlType::Numeric))
+        {
             let ty = match cell {
                 Cell::Null => continue,
                 Cell::Integer(_) => Type::Int64,
@@ -89,7 +91,7 @@ fn field_schema(ty: &SqlType, settings: &Settings) -> Schema {
             "micros_long" | "nanos_long" => Type::Int64,
             _ => Type::String,
         },
-        SqlType::Text(_) | SqlType::Json | SqlType::Array(_) | SqlType::Other | SqlType::Any => Type::String,
+        SqlType::Text(_) | SqlType::Json | SqlType::Array(_) | SqlType::Other | SqlType::Any | SqlType::Numeric => Type::String,
     })
 }
 

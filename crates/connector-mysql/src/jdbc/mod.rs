@@ -6,7 +6,7 @@ mod url;
 use async_trait::async_trait;
 use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, Error, Params, QueryResult, TextProtocol, Value};
+use mysql_async::{BinaryProtocol, Conn, Error, Params, QueryResult, Value};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, Login, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
 
@@ -55,7 +55,21 @@ impl MysqlSession {
     }
 
     fn cell(&self, value: Value, (ty, is_bits): &(SqlType, bool)) -> Cell {
-        let Value::Bytes(bytes) = value else { return Cell::Null };
+        let bytes = match value {
+            Value::NULL => return Cell::Null,
+            Value::Int(number) => return Cell::Integer(number),
+            Value::UInt(number) => return number.try_into().map_or_else(|_| Cell::Text(number.to_string()), Cell::Integer),
+            Value::Float(number) => return Cell::Text(number.to_string()),
+            Value::Double(number) => return Cell::Float(number),
+            Value::Date(year, month, day, hours, minutes, seconds, micros) => {
+                format!("{year:04}-{month:02}-{day:02} {hours:02}:{minutes:02}:{seconds:02}.{micros:06}").into_bytes()
+            }
+            Value::Time(is_negative, days, hours, minutes, seconds, micros) => {
+                let (sign, hours) = (if is_negative { "-" } else { "" }, u64::from(days) * 24 + u64::from(hours));
+                format!("{sign}{hours:02}:{minutes:02}:{seconds:02}.{micros:06}").into_bytes()
+            }
+            Value::Bytes(bytes) => bytes,
+        };
         match ty {
             _ if *is_bits => Cell::Integer(bytes.iter().fold(0, |all, byte| all << 8 | i64::from(*byte))),
             SqlType::Bytes => Cell::Bytes(bytes),
@@ -80,15 +94,16 @@ impl Session for MysqlSession {
     }
 
     async fn query(&mut self, sql: &str) -> Result<Vec<Column>> {
+        // A prepared statement returns numbers in binary. As text, a FLOAT would lose digits.
         // The rows stay with the connection when the result is dropped.
-        let result = self.connection.query_iter(sql).await.map_err(failure)?;
+        let result = self.connection.exec_iter(sql, ()).await.map_err(failure)?;
         let columns = result.columns_ref();
         self.columns = columns.iter().map(|it| (catalog::result_type(it), it.column_type() == ColumnType::MYSQL_TYPE_BIT)).collect();
         Ok(columns.iter().zip(&self.columns).map(|(column, (ty, _))| Column::new(column.name_str(), ty.clone())).collect())
     }
 
     async fn next_row(&mut self) -> Result<Option<Row>> {
-        let row = QueryResult::<TextProtocol>::new(&mut self.connection).next().await.map_err(failure)?;
+        let row = QueryResult::<BinaryProtocol>::new(&mut self.connection).next().await.map_err(failure)?;
         Ok(row.map(|row| row.unwrap().into_iter().zip(&self.columns).map(|(value, column)| self.cell(value, column)).collect()))
     }
 

@@ -40,6 +40,23 @@ fn nothing_is_rounded_or_cut() {
 }
 
 #[test]
+fn sqlite_does_not_round_a_text_that_it_takes_for_a_number() {
+    let long = "12345678901234567.891";
+    assert_eq!(fit_in(Dialect::Sqlite, "", long, SqlType::Numeric), Err(TOO_EXACT));
+    assert_eq!(fit_in(Dialect::Sqlite, "", "1.5", SqlType::Numeric), Ok(Cell::Float(1.5)));
+    assert_eq!(fit_in(Dialect::Sqlite, "", "NaN", SqlType::Numeric), text("NaN"));
+    assert_eq!(fit_in(Dialect::Sqlite, "", long, SqlType::Any), text(long));
+}
+
+#[test]
+fn the_infinite_times_of_change_capture_stay_infinite() {
+    assert_eq!(fit_in(Dialect::Postgres, "time.Date", -2_147_472_692, SqlType::Date), text("infinity"));
+    assert_eq!(fit_in(Dialect::Postgres, "time.Date", -2_147_472_691, SqlType::Date), text("-infinity"));
+    assert_eq!(fit_in(Dialect::Postgres, "time.Timestamp", 9_223_372_036_825_200_i64, SqlType::Timestamp(3)), text("infinity"));
+    assert_eq!(fit(Value::Timestamp(-9_223_372_036_832_400), SqlType::Timestamp(3)), text("-infinity"));
+}
+
+#[test]
 fn only_instants_move_into_the_zone() {
     let debezium = |name, count: i64, ty| fit_in(Dialect::Postgres, name, count, ty);
     assert_eq!(fit(Value::Timestamp(1500), SqlType::Timestamp(3)), text("1970-01-01 02:00:01.5"));
