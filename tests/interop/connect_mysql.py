@@ -314,6 +314,49 @@ def every_type(suite, kind):
         assert list(events[0]["payload"]["after"].values()) == wanted, events[0]["payload"]
 
 
+def every_character(suite, kind):
+    """Each code of each character set must become the character that the server makes of it."""
+    single = ["latin1", "latin2", "latin5", "latin7", "greek", "hebrew", "tis620", "cp1250"]
+    single += ["cp1251", "cp1256", "cp1257", "cp866", "koi8r", "koi8u", "macroman"]
+    double = ["big5", "gb2312", "gbk", "sjis", "cp932", "ujis", "eucjpms", "euckr"]
+    with Scene(suite, kind) as it:
+        double += [row[0] for row in it.sql("SHOW CHARACTER SET LIKE 'gb18030'")]
+        it.sql(f"CREATE TABLE other.n SELECT n FROM {numbers(65_535)} WHERE n > 32")
+        codes = "SELECT CHAR(n) c FROM other.n WHERE n < 256"
+        pairs = "SELECT CHAR(n) FROM other.n WHERE n > 32768 AND n % 256 > 63"
+        triples = "SELECT CHAR(143, n) FROM other.n WHERE n > 41376 AND n % 256 > 160"
+        it.sql("CREATE TABLE moods (v ENUM('😀') CHARSET utf8mb4)")
+        it.run()
+        wanted = {}
+        for name in single + double:
+            parts = [codes] + [pairs] * (name in double) + [triples] * (name in ("ujis", "eucjpms"))
+            text = f"CONVERT(CONVERT(c USING {name}) USING utf8mb4)"
+            rows = it.sql(
+                f"SELECT HEX(c), HEX({text}) FROM ({' UNION ALL '.join(parts)}) codes"
+                f" WHERE CHAR_LENGTH({text}) = 1 AND HEX({text}) NOT IN ('3F', 'EFBFBD')"
+            )
+            wanted[name] = {code: bytes.fromhex(utf8).decode() for code, utf8 in rows}
+            value = f"_{name} x'{'20'.join(wanted[name])}'"
+            it.sql(f"CREATE TABLE {name} (v LONGTEXT CHARSET {name}); INSERT INTO {name} VALUES ({value})")
+        it.catch_up()
+        wrong = {}
+        for topic, [event] in read_events(suite, it.broker, r"db\.shop\..*").items():
+            name, found = topic.split(".")[-1], event["value"]["after"]["v"].split(" ")
+            for (code, right), got in zip(wanted.pop(name).items(), found, strict=True):
+                if right != got:
+                    wrong.setdefault(name, []).append((code, got, right))
+        json.dump(wrong, open(f"/tmp/team/scratch/c-ends/wrong-{kind.kind}.json", "w"))
+        assert not wrong and not wanted, {name: codes[:5] for name, codes in wrong.items()}
+
+        it.sql("INSERT INTO moods VALUES (1)")
+        assert it.rows("moods") == [{"v": "😀"}] or "shop.moods.v has a ?" in it.worker.said()
+
+        # MariaDB's JSON is text, so it is converted too.
+        it.sql("CREATE TABLE j (v JSON); ALTER TABLE j CONVERT TO CHARACTER SET latin1")
+        it.sql("""INSERT INTO j VALUES ('"é"')""")
+        assert it.rows("j") == [{"v": '"é"'}], it.rows("j")
+
+
 def odd_transactions(suite, kind):
     with Scene(suite, kind) as it:
         xa = "XA START '{0}'; INSERT INTO t VALUES ({0}, ''); XA END '{0}'; XA PREPARE '{0}';".format
@@ -656,7 +699,7 @@ def as_debezium(suite, kind):
 def connect_mysql(suite):
     tests = [first_run, tables_change, every_type, odd_transactions, binlog_is_gone, failover]
     tests += [server_trouble, snapshot_modes, killed_in_snapshot, killed_in_snapshot_exactly_once]
-    tests += [killed_under_load, flat_memory, tls, as_debezium]
+    tests += [killed_under_load, flat_memory, tls, as_debezium, every_character]
     for kind in (MariaDb, MySql):
         for test in tests:
             name = f"connect-{kind.kind}-capture-{test.__name__.replace('_', '-')}"

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ottla_connector_capture::TableId;
 
 use super::ddl::{Body, Changes, NewColumn, Parsed, Place, Statement};
-use super::definition::{ColumnDefinition, PRIMARY, TableDefinition, same_name};
+use super::definition::{ColumnDefinition, Kind, PRIMARY, TableDefinition, same_name};
 
 /// A definition, or why it is unknown.
 pub(super) type Known = Parsed<Arc<TableDefinition>>;
@@ -95,10 +95,16 @@ impl Catalog {
         let new_names = change_columns(old, changes, &mut table)?;
         for column in table.columns.iter_mut().filter(|column| column.kind.has_charset()) {
             let charset = match &changes.converted {
-                Some(_) => resolved(&changes.converted),
-                None => column.charset.clone().or_else(|| table.charset.clone()),
+                Some(_) if column.charset.as_deref() != Some("binary") => resolved(&changes.converted),
+                _ => column.charset.clone().or_else(|| table.charset.clone()),
             };
             column.set_charset(&charset.ok_or("the character set of its database is unknown")?);
+        }
+        if changes.converted.is_some() {
+            // MariaDB's JSON is text, and is converted too. MySQL's has a binary form, which needs no character set.
+            for column in table.columns.iter_mut().filter(|column| column.kind == Kind::Json) {
+                column.charset = resolved(&changes.converted);
+            }
         }
         change_indexes(old, changes, &new_names, &mut table)?;
         Ok(Arc::new(table))
@@ -266,5 +272,16 @@ mod tests {
         ) {
             let _ = after(&format!("CREATE TABLE t (a INT KEY, b TEXT);{text}"));
         }
+    }
+
+    #[test]
+    fn a_conversion_includes_json_and_leaves_out_bytes() {
+        let table = after("CREATE TABLE t (j JSON); ALTER TABLE t ADD b TEXT CHARSET binary, CONVERT TO CHARSET koi8r").unwrap();
+        assert_eq!((table.columns[0].charset.as_deref(), table.columns[1].kind), (Some("koi8r"), Kind::Blob));
+    }
+
+    #[test]
+    fn a_default_that_names_a_column_ends_at_the_comma() {
+        assert_eq!(names("CREATE TABLE t (x INT, _y INT, a INT DEFAULT x, b INT DEFAULT _y, c INT)"), "x _y a b c / ");
     }
 }

@@ -2,6 +2,8 @@
 
 use encoding_rs::Encoding;
 
+use super::charset_exceptions::{self as exceptions, Run};
+
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Charset {
     Utf8,
@@ -9,6 +11,8 @@ pub(super) enum Charset {
     /// The WHATWG's variant of this ISO 8859 has letters where the server has control characters.
     Iso(&'static Encoding),
     Other(&'static Encoding),
+    /// The server has other characters for some codes.
+    Except(&'static Encoding, &'static [Run]),
 }
 
 impl Charset {
@@ -18,24 +22,27 @@ impl Charset {
             "utf32" => return Some(Charset::Utf32),
             "latin5" => return Some(Charset::Iso(encoding_rs::WINDOWS_1254)),
             "tis620" => return Some(Charset::Iso(encoding_rs::WINDOWS_874)),
+            "greek" => return Some(Charset::Except(encoding_rs::ISO_8859_7, exceptions::GREEK)),
+            "hebrew" => return Some(Charset::Except(encoding_rs::ISO_8859_8, exceptions::HEBREW)),
+            "cp866" => return Some(Charset::Except(encoding_rs::IBM866, exceptions::CP866)),
+            "koi8u" => return Some(Charset::Except(encoding_rs::KOI8_U, exceptions::KOI8U)),
+            "big5" => return Some(Charset::Except(encoding_rs::BIG5, exceptions::BIG5)),
+            "gb2312" => return Some(Charset::Except(encoding_rs::GBK, exceptions::GB2312)),
+            "sjis" => return Some(Charset::Except(encoding_rs::SHIFT_JIS, exceptions::SJIS)),
+            "ujis" => return Some(Charset::Except(encoding_rs::EUC_JP, exceptions::UJIS)),
+            "eucjpms" => return Some(Charset::Except(encoding_rs::EUC_JP, exceptions::EUCJPMS)),
             "latin1" => encoding_rs::WINDOWS_1252,
             "latin2" => encoding_rs::ISO_8859_2,
             "latin7" => encoding_rs::ISO_8859_13,
-            "greek" => encoding_rs::ISO_8859_7,
-            "hebrew" => encoding_rs::ISO_8859_8,
             "cp1250" => encoding_rs::WINDOWS_1250,
             "cp1251" => encoding_rs::WINDOWS_1251,
             "cp1256" => encoding_rs::WINDOWS_1256,
             "cp1257" => encoding_rs::WINDOWS_1257,
-            "cp866" => encoding_rs::IBM866,
             "koi8r" => encoding_rs::KOI8_R,
-            "koi8u" => encoding_rs::KOI8_U,
             "macroman" => encoding_rs::MACINTOSH,
-            "big5" => encoding_rs::BIG5,
-            "gb2312" | "gbk" => encoding_rs::GBK,
+            "gbk" => encoding_rs::GBK,
             "gb18030" => encoding_rs::GB18030,
-            "sjis" | "cp932" => encoding_rs::SHIFT_JIS,
-            "ujis" | "eucjpms" => encoding_rs::EUC_JP,
+            "cp932" => encoding_rs::SHIFT_JIS,
             "euckr" => encoding_rs::EUC_KR,
             "ucs2" | "utf16" => encoding_rs::UTF_16BE,
             "utf16le" => encoding_rs::UTF_16LE,
@@ -55,7 +62,52 @@ impl Charset {
                 let text = encoding.decode_without_bom_handling(bytes).0;
                 text.chars().zip(bytes).map(|(character, &byte)| if byte < 0xa0 { byte.into() } else { character }).collect()
             }
+            Charset::Except(encoding, runs) => decode_except(encoding, runs, bytes),
             Charset::Other(encoding) => encoding.decode_without_bom_handling(bytes).0.into_owned(),
         }
+    }
+}
+
+fn decode_except(encoding: &'static Encoding, runs: &[Run], bytes: &[u8]) -> String {
+    let (mut text, mut done, mut at) = (String::new(), 0, 0);
+    while let Some(&first) = bytes.get(at) {
+        let width = match first {
+            0x8f if encoding == encoding_rs::EUC_JP => 3,
+            0xa1..=0xdf if encoding == encoding_rs::SHIFT_JIS => 1,
+            0x81.. if !encoding.is_single_byte() => 2,
+            _ => 1,
+        };
+        let code = bytes[at..].iter().take(width).fold(0, |code, byte| code << 8 | u32::from(*byte));
+        if let Some(character) = exception(encoding, runs, code) {
+            text.push_str(&encoding.decode_without_bom_handling(&bytes[done..at]).0);
+            text.push(character);
+            done = bytes.len().min(at + width);
+        }
+        at += width;
+    }
+    text + &encoding.decode_without_bom_handling(&bytes[done..]).0
+}
+
+fn exception(encoding: &'static Encoding, runs: &[Run], code: u32) -> Option<char> {
+    // The last ten rows of each plane of EUC-JP are the user's own characters.
+    if let (true, [_, plane, row @ 0xf5..=0xfe, cell @ 0xa1..=0xfe]) = (encoding == encoding_rs::EUC_JP, code.to_be_bytes()) {
+        return char::from_u32(0xe000 + (u32::from(row - 0xf5) + if plane == 0 { 0 } else { 10 }) * 94 + u32::from(cell - 0xa1));
+    }
+    let (first, character, count) = runs[..runs.partition_point(|run| run.0 <= code)].last()?;
+    char::from_u32(u32::from(*character) + Some(code - first).filter(|step| *step < u32::from(*count))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_becomes_the_character_that_the_server_makes_of_it() {
+        let decoded = |name, bytes: &[u8]| Charset::named(name).unwrap().decode(bytes);
+        // The second character ends with the byte with which the wave dash begins.
+        assert_eq!(decoded("sjis", b"\xb1\x82\x81\x60\x81\x60a"), "ｱａ`\u{301c}a");
+        assert_eq!(decoded("cp932", b"\x81\x60"), "\u{ff5e}");
+        assert_eq!(decoded("ujis", b"\xf5\xa1\x8f\xfe\xfe\x8f"), "\u{e000}\u{e757}\u{fffd}");
+        assert_eq!(decoded("big5", b"\xc6\xa6"), "あ");
     }
 }

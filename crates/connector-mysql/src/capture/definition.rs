@@ -90,6 +90,12 @@ impl ColumnDefinition {
         }
     }
 
+    /// A server shows a definition in a character set of three bytes, with `?` for any longer character.
+    pub(super) fn may_have_lost_labels(&self) -> bool {
+        matches!(self.charset.as_deref(), Some("utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030"))
+            && self.labels.iter().any(|label| label.contains('?'))
+    }
+
     /// As on the server, text in the character set `binary` is bytes.
     pub(super) fn set_charset(&mut self, charset: &str) {
         (self.kind, self.charset) = match (self.kind, charset) {

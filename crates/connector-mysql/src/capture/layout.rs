@@ -95,7 +95,7 @@ pub(super) fn described(known: Option<&TableDefinition>, map: &TableMap, facts: 
         table.columns.push(match same.filter(agrees) {
             Some(same) => ColumnDefinition {
                 is_optional: same.is_optional || plain.is_optional,
-                charset: plain.charset.filter(|_| same.kind.has_charset()),
+                charset: plain.charset.filter(|name| same.kind.has_charset() || same.kind == Kind::Json && !name.starts_with("utf8")),
                 name: plain.name,
                 labels: plain.labels,
                 ..same.clone()

@@ -10,6 +10,7 @@
 mod binlog;
 mod catalog;
 mod charset;
+mod charset_exceptions;
 mod config;
 mod ddl;
 mod definition;

@@ -45,7 +45,7 @@ impl Facts {
     pub(super) fn check(&self, settings: &Settings) -> Result<()> {
         for (name, wanted) in [("log_bin", "ON"), ("binlog_format", "ROW"), ("binlog_row_image", "FULL")] {
             let value = self.variable(name);
-            if value != wanted && value != "FULL_NODUP" {
+            if value != wanted {
                 let cure = if name == "log_bin" { "start it with --log-bin".to_owned() } else { format!("set {name}={wanted} there") };
                 return Err(ConnectError::config(format!("the server {} has {name}={value}: {cure}", settings.options)));
             }
@@ -221,4 +221,20 @@ fn pair(row: Vec<String>) -> Option<(String, String)> {
 
 pub(super) fn quoted(table: &TableId) -> String {
     format!("{}.{}", quote(&table.namespace), quote(&table.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_image_that_leaves_out_unchanged_columns_is_refused() {
+        let pairs = |pairs: [(&str, &str); 3]| pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let keys = pairs([("topic.prefix", "p"), ("database.hostname", "h"), ("database.user", "u")]);
+        let config = crate::capture::config::config_def().parse(&keys.into_iter().collect()).unwrap();
+        let settings = Settings::new(&config, ottla_connect_api::Context::new("c", None, |_| {}), "mariadb").unwrap();
+        let variables = pairs([("log_bin", "ON"), ("binlog_format", "ROW"), ("binlog_row_image", "FULL_NODUP")]).into();
+        let facts = Facts { is_mariadb: true, origin: String::new(), has_gtids: true, folds: false, charsets: HashMap::new(), variables };
+        assert!(facts.check(&settings).unwrap_err().to_string().contains("set binlog_row_image=FULL"));
+    }
 }

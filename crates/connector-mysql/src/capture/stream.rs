@@ -303,7 +303,13 @@ impl Stream<'_> {
             known => known.and_then(|known| checked(&known, map, &self.facts)),
         };
         match definition {
-            Ok(definition) => Ok(Some(Arc::new(Layout::new(id, &definition, self.output.forms, &mut self.output.events)?))),
+            Ok(definition) => {
+                for column in definition.columns.iter().filter(|column| !map.has_names && column.may_have_lost_labels()) {
+                    let problem = format!("a value of {id}.{} has a ?, which may stand for an emoji", column.name);
+                    self.output.events.warn_once(&format!("{problem}: if it does, set binlog_row_metadata=FULL on the server"));
+                }
+                Ok(Some(Arc::new(Layout::new(id, &definition, self.output.forms, &mut self.output.events)?)))
+            }
             Err(reason) => {
                 let problem = format!("the columns of {id} at {}:{} are unknown: {reason}", self.file.0, step.pos);
                 self.tolerate(UNKNOWN_TABLE, &problem, cure).map(|()| None)

@@ -167,6 +167,8 @@ pub(super) fn literal(tokens: &mut Tokens<'_>) -> Option<Literal> {
         Token::Word(_) if tokens.eat("FALSE") => text.push('0'),
         Token::Word(word) if word.starts_with(|it: char| it.is_ascii_digit()) => number(tokens, &mut text),
         Token::Sign('.') => number(tokens, &mut text),
+        // In MariaDB, what looked like a prefix may have been the name of a column.
+        Token::Sign(',' | ')') => return None,
         _ => {
             tokens.skip();
             return None;
