@@ -180,6 +180,38 @@ def tables_change(suite):
         assert "several dimensions" in it.worker.said()
 
 
+def unseen_changes(suite):
+    """What the stream cannot have gets a warning, and a key that it would cut gets an error."""
+
+    def warns(*words):
+        def is_said():
+            return any(all(word in line for word in words) for line in it.worker.said().split("\n"))
+
+        wait_for(is_said, f"a warning with {words}", 20, pause=0.05)
+
+    with Scene(suite, "pg-unseen") as it:
+        it.sql("""
+            CREATE TABLE sums (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED);
+            CREATE TABLE mails (address text UNIQUE); CREATE TABLE heir () INHERITS (t);
+            CREATE TABLE halves (a int, b int, c int GENERATED ALWAYS AS (b) STORED, PRIMARY KEY (a, c));""")
+        keys = {"publication_autocreate_mode": "filtered", "table_exclude_list": "public.heir"}
+        it.run(**keys, status_update_interval_ms=200)
+        it.sql("INSERT INTO sums VALUES (1); INSERT INTO mails VALUES (NULL), (NULL)")
+        warns("public.sums.twice", "generated")
+        warns("public.mails", "share a key")
+        warns("inherit", "public.heir")
+        it.sql(f"DROP TABLE t CASCADE; {TABLE} INSERT INTO t VALUES (1, 'lost')")
+        warns("public.t is not in the publication", "ALTER PUBLICATION")
+        it.stop()
+        it.resume(**keys)
+        warns("earlier rows", "public.t")
+        it.sql("INSERT INTO halves VALUES (1, 1), (1, 2)")
+        it.fails_with("public.halves", "generated column c", "message.key.columns")
+        it.run(**keys, message_key_columns="public.halves:a,b,typo")
+        wait_for(lambda: len(it.values("halves")) == 2, "both rows", pause=0.05)
+        warns("public.halves has no column typo")
+
+
 def gaps(suite):
     with Scene(suite, "pg-gaps", "max_slot_wal_keep_size=32MB") as it:
         fill = "SELECT pg_switch_wal(); CREATE TABLE x (); DROP TABLE x;" * 5 + "CHECKPOINT"
@@ -545,7 +577,7 @@ def flat_memory(suite):
 def connect_postgres(suite):
     tests = [first_run, tables_change, gaps, idle_log, server_trouble, worker_does_not_poll]
     tests += [snapshot_modes, killed_under_load, tls, flat_memory, as_debezium, after_debezium]
-    tests += [prepared_by_administrator, rewritten_in_snapshot, shared_publication]
+    tests += [prepared_by_administrator, rewritten_in_snapshot, shared_publication, unseen_changes]
     cases = {test.__name__.replace("_", "-"): (test,) for test in tests}
     cases["killed-in-snapshot"] = (killed_in_snapshot, False)
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)

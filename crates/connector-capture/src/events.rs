@@ -122,6 +122,9 @@ impl Events {
 
     /// Describes a table. `primary_key` has the places of its columns, in the key's order.
     pub fn table(&mut self, id: TableId, columns: &[Column], primary_key: &[usize]) -> Result<Table> {
+        for name in self.rules.missing_key_columns(&id, columns)? {
+            self.warn_once(&format!("{id} has no column {name}, which message.key.columns names, so different rows may share a key"));
+        }
         self.rules.table(id, columns, primary_key, &self.envelope)
     }
 

@@ -129,13 +129,22 @@ impl Filter {
     }
 }
 
-/// Reads `message.key.columns` as an expression for each column, in the order of the key's fields.
-pub(crate) fn key_columns(text: &str) -> Result<Vec<Patterns>, String> {
+/// A column in `message.key.columns`.
+pub(crate) struct KeyColumn {
+    pub(crate) tables: Patterns,
+    /// The column as the config has it.
+    pub(crate) name: String,
+    pub(crate) qualified: Patterns,
+}
+
+/// Reads `message.key.columns`, in the order of the key's fields.
+pub(crate) fn key_columns(text: &str) -> Result<Vec<KeyColumn>, String> {
     let mut all = Vec::new();
     for entry in text.split(';').map(str::trim).filter(|entry| !entry.is_empty()) {
         let (table, columns) = entry.split_once(':').ok_or_else(|| format!("{entry} does not have the form TABLE:COLUMN,COLUMN"))?;
         for column in columns.split(',') {
-            all.push(Patterns::parse(&format!("(?:{})\\.(?:{})", table.trim(), column.trim()))?);
+            let qualified = Patterns::parse(&format!("(?:{})\\.(?:{})", table.trim(), column.trim()))?;
+            all.push(KeyColumn { tables: Patterns::parse(table)?, name: column.trim().to_owned(), qualified });
         }
     }
     Ok(all)

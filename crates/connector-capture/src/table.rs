@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value};
 
-use crate::filter::{Patterns, Selection, TableId, key_columns};
+use crate::filter::{KeyColumn, Patterns, Selection, TableId, key_columns};
 use crate::names::{self, Adjustment};
 use crate::types::fallback;
 
@@ -54,7 +54,7 @@ pub(crate) struct TableRules {
     schema_names: Adjustment,
     field_names: Adjustment,
     pub(crate) columns: Selection,
-    keys: Vec<Patterns>,
+    keys: Vec<KeyColumn>,
     masks: Vec<(Patterns, Mask)>,
     typed_columns: Patterns,
     typed_types: Patterns,
@@ -80,7 +80,9 @@ impl TableRules {
         let topic = names::topic(&[self.prefix.as_str(), &id.namespace, &id.name].join(&self.delimiter));
         let named = |fields, suffix| Schema::structure(fields).with_name(self.schema_names.schema(&format!("{topic}.{suffix}")));
 
-        let (mut key_fields, key_columns) = (Vec::new(), self.key_of(&id, columns, primary_key)?);
+        let chosen = self.chosen_key(&id, columns)?;
+        let has_chosen_key = !chosen.is_empty();
+        let (mut key_fields, key_columns) = (Vec::new(), if has_chosen_key { chosen } else { primary_key.to_vec() });
         for column in key_columns.iter().map(|&index| &columns[index]) {
             // With a part of the key missing, compaction would take different rows for one.
             let unknown =
@@ -117,22 +119,36 @@ impl TableRules {
             topic: topic.into(),
             id,
             key_columns,
+            has_chosen_key,
             value_schema,
             slots,
             is_needed,
         })
     }
 
-    fn key_of(&self, id: &TableId, columns: &[Column], primary_key: &[usize]) -> Result<Vec<usize>> {
+    fn chosen_key(&self, id: &TableId, columns: &[Column]) -> Result<Vec<usize>> {
         let mut chosen = Vec::new();
-        for pattern in &self.keys {
+        for KeyColumn { qualified: pattern, .. } in &self.keys {
             for (index, column) in columns.iter().enumerate() {
                 if pattern.matches(&format!("{id}.{}", column.name))? && !chosen.contains(&index) {
                     chosen.push(index);
                 }
             }
         }
-        Ok(if chosen.is_empty() { primary_key.to_vec() } else { chosen })
+        Ok(chosen)
+    }
+
+    /// Returns the columns that `message.key.columns` names for a table, and that the table lacks.
+    pub(crate) fn missing_key_columns(&self, id: &TableId, columns: &[Column]) -> Result<Vec<String>> {
+        let mut missing = Vec::new();
+        for key in &self.keys {
+            let is_there =
+                columns.iter().try_fold(false, |found, it| key.qualified.matches(&format!("{id}.{}", it.name)).map(|it| it || found))?;
+            if !is_there && key.tables.matches(&id.to_string())? {
+                missing.push(key.name.clone());
+            }
+        }
+        Ok(missing)
     }
 
     fn mapped(&self, id: &TableId, column: &Column, original: &SchemaRef) -> Result<(SchemaRef, Option<Mask>)> {
@@ -177,6 +193,8 @@ pub struct Table {
     pub columns: Vec<Column>,
     /// The places of the key's columns.
     pub key_columns: Vec<usize>,
+    /// Whether `message.key.columns` names them.
+    pub has_chosen_key: bool,
     pub(crate) name: String,
     pub(crate) topic: Arc<str>,
     pub(crate) key_schema: Option<SchemaRef>,

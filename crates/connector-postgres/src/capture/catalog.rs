@@ -67,13 +67,15 @@ pub(super) struct Attribute {
     pub(super) key_place: Option<i64>,
     /// Whether the log has the column for a deleted row.
     pub(super) in_identity: bool,
+    pub(super) is_generated: bool,
 }
 
 /// Returns the columns of a table as it is now. A dropped one has none.
 pub(super) async fn attributes(session: &mut Session, oid: i64) -> Result<Vec<Attribute>> {
     let query = format!(
         "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, CASE WHEN attgenerated = '' THEN pg_get_expr(adbin, adrelid) END,
-           (SELECT place FROM unnest(indkey::int2[]) WITH ORDINALITY k(number, place) WHERE number = attnum AND place <= indnkeyatts LIMIT 1)
+           (SELECT place FROM unnest(indkey::int2[]) WITH ORDINALITY k(number, place) WHERE number = attnum AND place <= indnkeyatts LIMIT 1),
+            attgenerated <> ''
          FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
            LEFT JOIN (SELECT indkey, indnkeyatts FROM pg_index
              WHERE indrelid = {oid} AND indisunique AND (indisvalid OR indisprimary) AND indexprs IS NULL AND indpred IS NULL
@@ -88,6 +90,7 @@ pub(super) async fn attributes(session: &mut Session, oid: i64) -> Result<Vec<At
         default: row.text(4).to_owned(),
         key_place: Some(row.number(5)).filter(|place| *place > 0),
         in_identity: false,
+        is_generated: row.flag(6),
     };
     Ok(session.query(&query).await?.iter().map(attribute).collect())
 }

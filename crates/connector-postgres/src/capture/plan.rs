@@ -65,7 +65,7 @@ pub(super) async fn make(settings: &Settings, context: &Context, stored: Option<
             (None, _) => {}
         }
     }
-    publication::prepare(&mut session, settings, context).await?;
+    publication::prepare(&mut session, settings, context, resume.is_some() && mode != "always").await?;
     if found.take_if(|slot| slot.is_invalid).is_some() {
         context.warn(&format!("replacing the replication slot {}, which the server has invalidated", settings.slot()));
         slot::remove(&mut session, settings).await?;

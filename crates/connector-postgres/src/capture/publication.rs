@@ -26,12 +26,17 @@ pub(super) async fn exists(session: &mut Session, settings: &Settings) -> Result
 }
 
 /// It must come before the slot, because the server decodes each change with the catalog of its time.
-pub(super) async fn prepare(session: &mut Session, settings: &Settings, context: &Context) -> Result<()> {
+/// With `resumes`, no snapshot follows.
+pub(super) async fn prepare(session: &mut Session, settings: &Settings, context: &Context, resumes: bool) -> Result<()> {
     // While ALTER TABLE waits for its lock, all other queries of that table wait behind it.
     session.query(&format!("SET lock_timeout = {}", settings.config.integer("snapshot.lock.timeout.ms"))).await?;
     set_identities(session, settings).await?;
     session.query("RESET lock_timeout").await?;
     let tables = catalog::tables(session, settings).await?;
+    if resumes && settings.config.string("publication.autocreate.mode") == "filtered" {
+        let added = unpublished(session, settings, &tables).await?.iter().map(|table| table.id.to_string()).collect();
+        report(context, added, "these tables join the publication only now, and their earlier rows are not captured");
+    }
     // If another connector has made the publication meanwhile, the second round adds our tables.
     for _ in 0..2 {
         let Some(statement) = statement(session, settings, &tables).await? else { break };
@@ -100,8 +105,7 @@ fn list(tables: &[&Listed]) -> String {
 /// Returns the statements that give a publication the captured tables. It keeps its other tables if
 /// another slot may read it, because that one would silently lose their changes.
 async fn alteration(session: &mut Session, settings: &Settings, tables: &[Listed], oid: i64) -> Result<Option<String>> {
-    let members = session.query(&format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {oid}")).await?;
-    let members: HashSet<i64> = members.iter().map(|row| row.number(0)).collect();
+    let members = members(session, oid).await?;
     // Without any slot this is null: a connector that starts beside us may not have its slot yet.
     let slots = "pg_replication_slots WHERE database = current_database() AND NOT temporary";
     let is_alone = session.query_one(&format!("SELECT bool_and(slot_name = {}) FROM {slots}", literal(settings.slot()))).await?.flag(0);
@@ -118,29 +122,58 @@ async fn warn(session: &mut Session, settings: &Settings, tables: &[Listed], con
     let members =
         session.query(&format!("SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = {}", literal(name))).await?;
     let members: HashSet<TableId> = members.iter().map(|row| TableId::new(row.text(0), row.text(1))).collect();
-    let report = |mut names: Vec<String>, problem: &str| {
-        if names.len() > 5 {
-            names.splice(5.., ["and more".to_owned()]);
-        }
-        if !names.is_empty() {
-            context.warn(&inert::line(&format!("{problem}: {}", names.join(", "))));
-        }
-    };
     let names = |keep: &dyn Fn(&Listed) -> bool| tables.iter().filter(|table| keep(table)).map(|table| table.id.to_string()).collect();
 
     if found.flag(1) || found.flag(2) {
         let problem =
             format!("the server refuses updates and deletes in tables of the publication {name} without a primary key or REPLICA IDENTITY");
-        report(names(&|table| table.lacks_identity && members.contains(&table.id)), &problem);
+        report(context, names(&|table| table.lacks_identity && members.contains(&table.id)), &problem);
     }
     // A partitioned table's changes come under its own name or under those of its partitions.
     let reached: HashSet<i64> = tables.iter().filter(|table| table.is_captured && members.contains(&table.id)).map(|it| it.root).collect();
     let problem = format!("the publication {name} has no changes under the names of these captured tables");
-    report(names(&|table| table.is_captured && !reached.contains(&table.root)), &problem);
+    report(context, names(&|table| table.is_captured && !reached.contains(&table.root)), &problem);
+    let captured: HashSet<i64> = tables.iter().filter(|table| table.is_captured).map(|table| table.oid).collect();
+    let links =
+        session.query("SELECT inhrelid, inhparent FROM pg_inherits JOIN pg_class c ON c.oid = inhparent WHERE relkind = 'r'").await?;
+    let heirs: HashSet<i64> = links.iter().filter(|link| captured.contains(&link.number(1))).map(|link| link.number(0)).collect();
+    let problem = "these tables inherit from a captured one, whose snapshot has their rows, and their changes are not captured";
+    report(context, names(&|table| !table.is_captured && heirs.contains(&table.oid)), problem);
     let missing = OPERATIONS.iter().enumerate().filter(|(index, (code, _))| is_wanted(settings, code) && !found.flag(*index));
-    report(missing.map(|(_, (_, word))| (*word).to_owned()).collect(), &format!("the publication {name} does not publish"));
+    report(context, missing.map(|(_, (_, word))| (*word).to_owned()).collect(), &format!("the publication {name} does not publish"));
     if !tables.iter().any(|table| table.is_captured) {
         context.warn("no table is captured yet: check table.include.list, whose names have a schema, as in public.orders");
     }
     Ok(())
+}
+
+fn report(context: &Context, mut names: Vec<String>, problem: &str) {
+    if names.len() > 5 {
+        names.splice(5.., ["and more".to_owned()]);
+    }
+    if !names.is_empty() {
+        context.warn(&inert::line(&format!("{problem}: {}", names.join(", "))));
+    }
+}
+
+/// Returns the captured tables that a publication of single tables lacks. It locks none of them.
+async fn unpublished<'a>(session: &mut Session, settings: &Settings, tables: &'a [Listed]) -> Result<Vec<&'a Listed>> {
+    let Some(found) = look_up(session, settings).await?.filter(|found| !found.flag(4)) else { return Ok(Vec::new()) };
+    let members = members(session, found.number(5)).await?;
+    Ok(tables.iter().filter(|it| it.is_captured && it.is_logged && !members.contains(&it.oid) && !members.contains(&it.root)).collect())
+}
+
+async fn members(session: &mut Session, oid: i64) -> Result<HashSet<i64>> {
+    let rows = session.query(&format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {oid}")).await?;
+    Ok(rows.iter().map(|row| row.number(0)).collect())
+}
+
+/// Returns a warning for each captured table that was made after a filtered publication.
+pub(super) async fn of_new_tables(session: &mut Session, settings: &Settings) -> Result<Vec<String>> {
+    let (tables, name) = (catalog::tables(session, settings).await?, settings.publication());
+    let warning = |table: &Listed| {
+        let cure = format!("ALTER PUBLICATION {} ADD TABLE {}", quoted(name), sql_name(&table.id));
+        format!("{} is not in the publication {name}, so its changes are lost until you restart the task or run {cure}", table.id)
+    };
+    Ok(unpublished(session, settings, &tables).await?.into_iter().map(warning).collect())
 }

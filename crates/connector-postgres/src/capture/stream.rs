@@ -12,6 +12,7 @@ use super::link::Link;
 use super::outlet::Outlet;
 use super::pgoutput::{self, Message, Relation, Streamed};
 use super::position::Lsn;
+use super::publication;
 use super::session::Session;
 use super::tables::{Captured, attributes_then};
 
@@ -74,6 +75,8 @@ impl Stream<'_> {
         };
         let (mut sent, mut sent_at) = (self.changes.position, Instant::now());
         let beat = Some(self.settings.config.millis("heartbeat.interval.ms")).filter(|beat| !beat.is_zero());
+        let is_filtered = self.settings.config.string("publication.autocreate.mode") == "filtered";
+        let (check_interval, mut checked_at) = (self.settings.config.millis("status.update.interval.ms"), Instant::now());
         loop {
             let (mut bytes, mut is_exhausted) = (0, false);
             while !self.outlet.is_full(&self.records, bytes) {
@@ -113,6 +116,13 @@ impl Stream<'_> {
                     self.changes.events.warn_once(&format!("heartbeat.action.query has failed: {error}"));
                 }
             }
+            if is_filtered && checked_at.elapsed() >= check_interval {
+                // No change depends on the check, and the next one opens a new session.
+                if let Err(error) = self.check_publication().await {
+                    tracing::debug!("cannot look for tables outside the publication: {error}");
+                }
+                checked_at = Instant::now();
+            }
             let position = keep_wanted(self.part, &mut self.records).then_some(self.changes.position);
             if !self.records.is_empty() || (position.is_some_and(|position| position != sent) && sent_at.elapsed() >= IDLE_INTERVAL) {
                 let room = Vec::with_capacity(self.records.len());
@@ -129,23 +139,27 @@ impl Stream<'_> {
     async fn describe(&mut self, relation: Relation) -> Result<()> {
         let mut captured = None;
         if catalog::is_captured(self.settings, &relation.id)? {
-            let (attributes, types) = match self.look_up(&relation).await {
+            let (now, attributes, types) = match self.look_up(&relation).await {
                 Ok(found) => found,
                 // The server or a firewall may have ended the session while it was idle.
                 Err(_) => self.look_up(&relation).await?,
             };
-            captured = Some(Captured::new(relation.id, attributes, types, &self.changes.forms, &mut self.changes.events)?);
+            let table = Captured::new(relation.id, attributes, types, &self.changes.forms, &mut self.changes.events)?;
+            table.check_generated(&now, &mut self.changes.events)?;
+            captured = Some(table);
         }
         self.changes.tables.insert(relation.oid, captured);
         Ok(())
     }
 
-    async fn look_up(&mut self, relation: &Relation) -> Result<(Vec<Attribute>, Types)> {
+    /// Returns the columns of now, those of the change's time, and their types.
+    async fn look_up(&mut self, relation: &Relation) -> Result<(Vec<Attribute>, Vec<Attribute>, Types)> {
         let mut session = self.take_catalog().await?;
-        let attributes = attributes_then(relation, &catalog::attributes(&mut session, relation.oid.into()).await?);
+        let now = catalog::attributes(&mut session, relation.oid.into()).await?;
+        let attributes = attributes_then(relation, &now);
         let types = catalog::types(&mut session, &attributes).await?;
         self.catalog = Some(session);
-        Ok((attributes, types))
+        Ok((now, attributes, types))
     }
 
     async fn take_catalog(&mut self) -> Result<Session> {
@@ -153,6 +167,15 @@ impl Stream<'_> {
             Some(session) => Ok(session),
             None => self.settings.connect().await,
         }
+    }
+
+    async fn check_publication(&mut self) -> Result<()> {
+        let mut session = self.take_catalog().await?;
+        for warning in publication::of_new_tables(&mut session, self.settings).await? {
+            self.changes.events.warn_once(&warning);
+        }
+        self.catalog = Some(session);
+        Ok(())
     }
 
     async fn run_action(&mut self) -> Result<()> {

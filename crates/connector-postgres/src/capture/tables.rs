@@ -1,7 +1,8 @@
 //! A captured table at one time, and the way from its rows' text to their values.
 
-use ottla_connect_api::{Field, Result, Schema, SchemaRef, Type, Value};
+use ottla_connect_api::{ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
 use ottla_connector_capture::{Column, Events, Flavor, Snapshot, Source, Table, TableId};
+use ottla_wire::common::inert;
 
 use super::catalog::{Attribute, Types};
 use super::kinds::{self, Forms, Kind};
@@ -56,8 +57,15 @@ impl Provenance {
 /// types, and the primary key. The rest can only come from the catalog as it is `now`.
 pub(super) fn attributes_then(relation: &Relation, now: &[Attribute]) -> Vec<Attribute> {
     let mut attributes = Vec::new();
-    for column in &relation.columns {
-        let mut attribute = now.iter().find(|it| it.name == column.name).cloned().unwrap_or_default();
+    let sent: Vec<&Attribute> = now.iter().filter(|it| !it.is_generated).collect();
+    for (place, column) in relation.columns.iter().enumerate() {
+        // With a full identity the stream does not tell the key. A column that has been renamed keeps its place and its type.
+        let is_renamed = |it: &&&Attribute| {
+            relation.identity == b'f' && it.type_oid == column.type_oid && relation.columns.iter().all(|other| other.name != it.name)
+        };
+        let renamed =
+            || sent.get(place).filter(is_renamed).filter(|it| it.key_place.is_some()).map(|it| Attribute::clone(it)).unwrap_or_default();
+        let mut attribute = now.iter().find(|it| it.name == column.name).cloned().unwrap_or_else(renamed);
         if attribute.type_oid != column.type_oid {
             attribute.default.clear();
         }
@@ -110,7 +118,30 @@ impl Captured {
         }
         let mut key: Vec<usize> = (0..attributes.len()).filter(|&index| attributes[index].key_place.is_some()).collect();
         key.sort_by_key(|&index| attributes[index].key_place);
-        Ok(Captured { table: events.table(id, &columns, &key)?, attributes, types, kinds })
+        let table = events.table(id, &columns, &key)?;
+        if !table.has_chosen_key && key.iter().any(|&index| !attributes[index].is_required) {
+            let (id, advice) = (&table.id, "give it a primary key, or set message.key.columns");
+            events.warn_once(&format!("the key of {id} is a unique index that allows nulls, so rows with a null share a key: {advice}"));
+        }
+        Ok(Captured { table, attributes, types, kinds })
+    }
+
+    /// Reports the generated columns that the table has `now`, and that its changes lack.
+    pub(super) fn check_generated(&self, now: &[Attribute], events: &mut Events) -> Result<()> {
+        let id = &self.table.id;
+        for Attribute { name, key_place, .. } in
+            now.iter().filter(|it| it.is_generated && self.attributes.iter().all(|own| own.name != it.name))
+        {
+            // With a part of the key missing, compaction would take different rows for one.
+            if key_place.is_some() && !self.table.has_chosen_key {
+                let problem = format!("the key of {id} has the generated column {name}, which the server does not send");
+                return Err(ConnectError::config(inert::line(&format!("{problem}: name other columns in message.key.columns"))));
+            }
+            if events.includes_column(id, name)? {
+                events.warn_once(&format!("{id}.{name} is generated, so only a snapshot has it: put it into column.exclude.list"));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the table with those columns optional in which a row has null, unless they all are.
@@ -147,5 +178,25 @@ impl Captured {
             row.push(converted.or_else(|reason| events.unconvertible(&self.table, index, reason))?);
         }
         Ok(row)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_change_keeps_a_key_whose_column_has_been_renamed() {
+        let column =
+            |name: &str| crate::capture::pgoutput::RelationColumn { in_identity: true, name: name.into(), type_oid: 23, modifier: -1 };
+        let relation = Relation { oid: 1, id: TableId::new("s", "t"), identity: b'f', columns: vec![column("id"), column("v")] };
+        let now = [("number", Some(1)), ("v", None)].map(|(name, key_place)| Attribute {
+            name: name.into(),
+            type_oid: 23,
+            key_place,
+            ..Attribute::default()
+        });
+        let then = attributes_then(&relation, &now);
+        assert_eq!(then.iter().map(|it| (it.name.as_str(), it.key_place)).collect::<Vec<_>>(), [("id", Some(1)), ("v", None)]);
     }
 }
