@@ -345,7 +345,6 @@ def every_character(suite, kind):
             for (code, right), got in zip(wanted.pop(name).items(), found, strict=True):
                 if right != got:
                     wrong.setdefault(name, []).append((code, got, right))
-        json.dump(wrong, open(f"/tmp/team/scratch/c-ends/wrong-{kind.kind}.json", "w"))
         assert not wrong and not wanted, {name: codes[:5] for name, codes in wrong.items()}
 
         it.sql("INSERT INTO moods VALUES (1)")

@@ -41,7 +41,7 @@ impl Charset {
             "koi8r" => encoding_rs::KOI8_R,
             "macroman" => encoding_rs::MACINTOSH,
             "gbk" => encoding_rs::GBK,
-            "gb18030" => encoding_rs::GB18030,
+            "gb18030" => return Some(Charset::Except(encoding_rs::GB18030, exceptions::GB18030)),
             "cp932" => encoding_rs::SHIFT_JIS,
             "euckr" => encoding_rs::EUC_KR,
             "ucs2" | "utf16" => encoding_rs::UTF_16BE,
