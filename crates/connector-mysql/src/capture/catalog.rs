@@ -204,7 +204,7 @@ mod tests {
     fn after(statements: &str) -> Known {
         let mut catalog = Catalog::default();
         for text in ["CREATE DATABASE d"].into_iter().chain(statements.split(';')) {
-            if let Ok(statement) = parse(&Sql::new("d", text), false) {
+            if let Ok(statement) = parse(&Sql::new("d", text), false, true) {
                 catalog.apply(&statement, Some("latin1"));
             }
         }
@@ -283,5 +283,16 @@ mod tests {
     #[test]
     fn a_default_that_names_a_column_ends_at_the_comma() {
         assert_eq!(names("CREATE TABLE t (x INT, _y INT, a INT DEFAULT x, b INT DEFAULT _y, c INT)"), "x _y a b c / ");
+    }
+
+    #[test]
+    fn a_hexadecimal_label_is_in_the_character_set_of_its_column() {
+        assert_eq!(after("CREATE TABLE t (e ENUM('a', x'E9'))").unwrap().columns[0].labels, ["a", "é"]);
+    }
+
+    #[test]
+    fn only_mariadb_runs_its_own_comments() {
+        let tables = |is_mariadb| parse(&Sql::new("d", "DROP TABLE a /*M! , b */"), false, is_mariadb).unwrap().tables().len();
+        assert_eq!((tables(true), tables(false)), (2, 1));
     }
 }

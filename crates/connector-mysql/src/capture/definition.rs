@@ -1,5 +1,7 @@
 //! The definition of a table, as far as its events depend on it.
 
+use super::charset::Charset;
+
 /// A column's type, without its length and sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -67,6 +69,8 @@ pub(super) struct ColumnDefinition {
     pub(super) charset: Option<String>,
     /// The values of an ENUM or a SET.
     pub(super) labels: Vec<String>,
+    /// The places and the bytes of those that wait for the column's character set.
+    pub(super) undecoded_labels: Vec<(usize, Vec<u8>)>,
     pub(super) is_optional: bool,
     /// Whether the server fills it, by AUTO_INCREMENT or ON UPDATE.
     pub(super) is_automatic: bool,
@@ -84,6 +88,7 @@ impl ColumnDefinition {
             scale: None,
             charset: None,
             labels: Vec::new(),
+            undecoded_labels: Vec::new(),
             is_optional: true,
             is_automatic: false,
             default: None,
@@ -98,6 +103,9 @@ impl ColumnDefinition {
 
     /// As on the server, text in the character set `binary` is bytes.
     pub(super) fn set_charset(&mut self, charset: &str) {
+        for (place, bytes) in self.undecoded_labels.drain(..) {
+            self.labels[place] = Charset::named(charset).unwrap_or(Charset::Utf8).decode(&bytes).trim_end_matches(' ').to_owned();
+        }
         (self.kind, self.charset) = match (self.kind, charset) {
             (Kind::Char, "binary") => (Kind::Binary, None),
             (Kind::VarChar, "binary") => (Kind::VarBinary, None),

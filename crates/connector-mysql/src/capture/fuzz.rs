@@ -9,7 +9,7 @@ use super::history::Entry;
 pub fn fuzz(bytes: &[u8]) {
     let mut catalog = Catalog::default();
     for text in String::from_utf8_lossy(bytes).split(';') {
-        if let Ok(statement) = parse(&Sql::new("d", text), false) {
+        if let Ok(statement) = parse(&Sql::new("d", text), false, true) {
             catalog.apply(&statement, Some("latin1"));
         }
     }

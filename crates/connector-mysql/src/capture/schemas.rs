@@ -25,7 +25,7 @@ pub(super) struct Schemas {
 
 /// Applies a statement that the server has given or that has been applied before.
 pub(super) fn replay(catalog: &mut Catalog, sql: &Sql, facts: &Facts) {
-    if let Ok(statement) = parse(sql, facts.folds) {
+    if let Ok(statement) = parse(sql, facts.folds, facts.is_mariadb) {
         catalog.apply(&statement, sql.charset.as_deref());
     }
 }

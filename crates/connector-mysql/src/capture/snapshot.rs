@@ -118,7 +118,7 @@ impl Snapshot {
                 it.tables().into_iter().any(|table| changed.has(table))
                     || it.database().is_some_and(|name| changed.databases.contains(name))
             };
-            statements.retain(|sql| !parse(sql, facts.folds).is_ok_and(is_stale));
+            statements.retain(|sql| !parse(sql, facts.folds, facts.is_mariadb).is_ok_and(is_stale));
             if !by_gtids {
                 let created = probe(settings, facts, &start).await?.map_err(ConnectError::retriable)?;
                 (start.offset.origin, start.offset.file_created) = (Some(facts.origin.clone()), Some(created));
@@ -140,7 +140,7 @@ impl Snapshot {
     pub(super) async fn describe(&self, output: &mut Output) -> Result<()> {
         let mut catalog = Catalog::default();
         for sql in &self.statements {
-            let Ok(statement) = parse(sql, self.facts.folds) else { continue };
+            let Ok(statement) = parse(sql, self.facts.folds, self.facts.is_mariadb) else { continue };
             catalog.apply(&statement, None);
             output.schema_change(sql, &statement, &catalog, Snapshot::provenance(&self.start, Mark::True))?;
             if output.is_full() {

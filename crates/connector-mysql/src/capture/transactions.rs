@@ -260,7 +260,7 @@ impl Transactions {
             self.close();
         } else if let Some(open) = &mut self.open {
             let is_begun = open.is_begun;
-            match parse(&sql, self.facts.folds) {
+            match parse(&sql, self.facts.folds, self.facts.is_mariadb) {
                 _ if open.is_void => {}
                 Ok(Statement::Savepoint(name)) => _ = open.savepoints.insert(name, self.index),
                 Ok(Statement::RollbackTo(name)) => {

@@ -104,11 +104,15 @@ fn typed(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefinition> {
     if tokens.eat_sign('(') {
         if matches!(kind, Kind::Enum | Kind::Set) {
             while column.labels.is_empty() || tokens.eat_sign(',') {
-                column.labels.push(match literal(tokens) {
+                let label = match literal(tokens) {
                     Some(Literal::Text(text)) => text.trim_end_matches(' ').to_owned(),
-                    Some(Literal::Bytes(bytes)) => String::from_utf8_lossy(&bytes).into_owned(),
+                    Some(Literal::Bytes(bytes)) => {
+                        column.undecoded_labels.push((column.labels.len(), bytes));
+                        String::new()
+                    }
                     _ => return Err(format!("a value of {} is not a string", column.name)),
-                });
+                };
+                column.labels.push(label);
             }
             column.length = Some(if kind == Kind::Set { column.labels.len() as u32 * 2 - 1 } else { 1 });
         } else {

@@ -102,8 +102,8 @@ pub(super) fn folded(name: &str, folds: bool) -> String {
 }
 
 /// It fails only if the statement may change a table and does not say which.
-pub(super) fn parse(sql: &Sql, folds: bool) -> Parsed<Statement> {
-    Parser { tokens: Tokens::new(&sql.text, sql.sql_mode), database: &sql.database, folds }.statement()
+pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statement> {
+    Parser { tokens: Tokens::new(&sql.text, sql.sql_mode, is_mariadb), database: &sql.database, folds }.statement()
 }
 
 struct Parser<'a> {

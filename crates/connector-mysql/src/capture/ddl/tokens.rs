@@ -20,6 +20,8 @@ pub(super) enum Token<'a> {
 pub(super) struct Tokens<'a> {
     rest: &'a str,
     sql_mode: u64,
+    /// Only MariaDB runs the content of `/*M! … */`.
+    is_mariadb: bool,
     /// Whether this is within `/*! … */`, whose content the server runs.
     is_in_code_comment: bool,
     next: Option<Token<'a>>,
@@ -30,8 +32,8 @@ fn is_word_character(character: char) -> bool {
 }
 
 impl<'a> Tokens<'a> {
-    pub(super) fn new(sql: &'a str, sql_mode: u64) -> Tokens<'a> {
-        let mut tokens = Tokens { rest: sql, sql_mode, is_in_code_comment: false, next: None };
+    pub(super) fn new(sql: &'a str, sql_mode: u64, is_mariadb: bool) -> Tokens<'a> {
+        let mut tokens = Tokens { rest: sql, sql_mode, is_mariadb, is_in_code_comment: false, next: None };
         tokens.take();
         tokens
     }
@@ -67,7 +69,7 @@ impl<'a> Tokens<'a> {
             let rest = self.rest.trim_start_matches(|it: char| it.is_ascii_whitespace() || it == '\x0b');
             let is_dashes = rest.strip_prefix("--").is_some_and(|after| after.chars().next().is_none_or(|it| it <= ' '));
             // The binlog has a blank for the `!` of each such comment that the server did not run.
-            self.rest = if let Some(code) = rest.strip_prefix("/*!").or_else(|| rest.strip_prefix("/*M!")) {
+            self.rest = if let Some(code) = rest.strip_prefix("/*!").or_else(|| rest.strip_prefix("/*M!").filter(|_| self.is_mariadb)) {
                 self.is_in_code_comment = true;
                 code.trim_start_matches(|it: char| it.is_ascii_digit())
             } else if let Some(comment) = rest.strip_prefix("/*") {
