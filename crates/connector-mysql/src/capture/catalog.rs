@@ -101,7 +101,8 @@ impl Catalog {
             column.set_charset(&charset.ok_or("the character set of its database is unknown")?);
         }
         if changes.converted.is_some() {
-            // MariaDB's JSON is text, and is converted too. MySQL's has a binary form, which needs no character set.
+            // MariaDB's JSON is text, and is converted too. MySQL's has a binary form, which needs no
+            // character set.
             for column in table.columns.iter_mut().filter(|column| column.kind == Kind::Json) {
                 column.charset = resolved(&changes.converted);
             }

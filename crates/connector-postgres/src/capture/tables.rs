@@ -59,7 +59,8 @@ pub(super) fn attributes_then(relation: &Relation, now: &[Attribute]) -> Vec<Att
     let mut attributes = Vec::new();
     let sent: Vec<&Attribute> = now.iter().filter(|it| !it.is_generated).collect();
     for (place, column) in relation.columns.iter().enumerate() {
-        // With a full identity the stream does not tell the key. A column that has been renamed keeps its place and its type.
+        // With a full identity the stream does not tell the key. A column that has been renamed
+        // keeps its place and its type.
         let is_renamed = |it: &&&Attribute| {
             relation.identity == b'f' && it.type_oid == column.type_oid && relation.columns.iter().all(|other| other.name != it.name)
         };
