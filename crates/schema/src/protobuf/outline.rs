@@ -24,7 +24,6 @@ pub struct FieldOutline {
     pub is_optional: bool,
     pub is_proto3: bool,
     pub oneof: Option<String>,
-    pub default: Option<String>,
     /// The `params` of its option `confluent.field_meta`.
     pub params: Vec<(String, String)>,
 }
@@ -125,7 +124,7 @@ impl Resolver<'_> {
         for option in field.options.iter().filter(|option| option.name.contains("confluent.field_meta")) {
             collect_params(&option.value, &mut params);
         }
-        let texts = params.iter().flat_map(|(key, value)| [key, value]).chain([&field.name]).chain(&field.default);
+        let texts = params.iter().flat_map(|(key, value)| [key, value]).chain([&field.name]);
         self.budget.spend(texts.map(|text| 1 + text.len() / 64).sum())?;
         Ok(FieldOutline {
             name: field.name.clone(),
@@ -136,7 +135,6 @@ impl Resolver<'_> {
             is_optional: field.label == Some(Label::Optional),
             is_proto3,
             oneof: None,
-            default: field.default.clone(),
             params,
         })
     }
