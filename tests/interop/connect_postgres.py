@@ -201,15 +201,54 @@ def unseen_changes(suite):
         warns("public.mails", "share a key")
         warns("inherit", "public.heir")
         it.sql(f"DROP TABLE t CASCADE; {TABLE} INSERT INTO t VALUES (1, 'lost')")
-        warns("public.t is not in the publication", "ALTER PUBLICATION")
+        warns("public.t has joined the publication", "earlier changes")
+        it.sql("UPDATE t SET v = v")
+        it.expect("u1")
+        it.sql("CREATE TABLE keyless (a int); INSERT INTO keyless VALUES (1)")
+        warns("public.keyless is not in the publication", "ALTER PUBLICATION")
+        it.sql("UPDATE keyless SET a = 2")
         it.stop()
         it.resume(**keys)
-        warns("earlier rows", "public.t")
+        warns("earlier rows", "public.keyless")
         it.sql("INSERT INTO halves VALUES (1, 1), (1, 2)")
         it.fails_with("public.halves", "generated column c", "message.key.columns")
         it.run(**keys, message_key_columns="public.halves:a,b,typo")
         wait_for(lambda: len(it.values("halves")) == 2, "both rows", pause=0.05)
         warns("public.halves has no column typo")
+
+
+def unchanged_values(suite):
+    """A large value whose type has no placeholder must not become null."""
+    with Scene(suite, "pg-unchanged") as it:
+        it.sql("""
+            ALTER TABLE t ADD f float8[], ADD b bool[] NOT NULL;
+            ALTER TABLE t ALTER f SET STORAGE EXTERNAL, ALTER b SET STORAGE EXTERNAL;
+            INSERT INTO t SELECT id, '', array_fill(0.5, '{900}'), array_fill(true, '{5000}')
+            FROM generate_series(1, 3) id""")
+        it.run()
+        it.expect("r1 r2 r3")
+        it.sql("""BEGIN; UPDATE t SET v = 'a' WHERE id = 1; UPDATE t SET id = 4 WHERE id = 2;
+            UPDATE t SET v = 'b' WHERE id = 3; DELETE FROM t WHERE id = 3; COMMIT""")
+        it.expect("r1 r2 r3 u1 d2 c4 u3 d3")
+        found = [(row["f"], row["b"]) for event in it.values()[3:] if (row := event["after"])]
+        assert found == [([0.5] * 900, [True] * 5000)] * 2 + [(None, None)], str(found)[:200]
+
+
+def partitions(suite):
+    """Each row comes once, under the table's name, also in a partition that is made later."""
+    with Scene(suite, "pg-partitions") as it:
+        it.sql("""
+            DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY, v text) PARTITION BY RANGE (id);
+            CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (10);
+            INSERT INTO t VALUES (1, 'a'), (2, 'b')""")
+        keys = {"publication_autocreate_mode": "filtered", "table_include_list": "public.t"}
+        it.run(**keys, publish_via_partition_root="true")
+        it.expect("r1 r2")
+        it.sql("CREATE TABLE high (v text, id int NOT NULL)")
+        it.sql("ALTER TABLE t ATTACH PARTITION high FOR VALUES FROM (10) TO (20)")
+        it.sql("UPDATE t SET id = 11 WHERE id = 1; UPDATE high SET v = 'c'")
+        it.expect("r1 r2 d1 c11 u11")
+        it.assert_mirrored()
 
 
 def gaps(suite):
@@ -578,6 +617,7 @@ def connect_postgres(suite):
     tests = [first_run, tables_change, gaps, idle_log, server_trouble, worker_does_not_poll]
     tests += [snapshot_modes, killed_under_load, tls, flat_memory, as_debezium, after_debezium]
     tests += [prepared_by_administrator, rewritten_in_snapshot, shared_publication, unseen_changes]
+    tests += [unchanged_values, partitions]
     cases = {test.__name__.replace("_", "-"): (test,) for test in tests}
     cases["killed-in-snapshot"] = (killed_in_snapshot, False)
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)

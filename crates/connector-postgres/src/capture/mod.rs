@@ -27,6 +27,7 @@ mod stream;
 mod tables;
 mod task;
 mod text;
+mod unchanged;
 mod values;
 
 use ottla_connect_api::{

@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 
 use ottla_connect_api::{ConnectError, Context, Result};
-use ottla_connector_capture::TableId;
+use ottla_connector_capture::{Events, TableId};
 use ottla_wire::common::inert;
 
 use super::catalog::{self, Listed, sql_name};
@@ -168,12 +168,31 @@ async fn members(session: &mut Session, oid: i64) -> Result<HashSet<i64>> {
     Ok(rows.iter().map(|row| row.number(0)).collect())
 }
 
-/// Returns a warning for each captured table that was made after a filtered publication.
-pub(super) async fn of_new_tables(session: &mut Session, settings: &Settings) -> Result<Vec<String>> {
+/// Adds the captured tables that were made after a filtered publication, and warns of each.
+pub(super) async fn add_new_tables(session: &mut Session, settings: &Settings, events: &mut Events) -> Result<()> {
     let (tables, name) = (catalog::tables(session, settings).await?, settings.publication());
-    let warning = |table: &Listed| {
-        let cure = format!("ALTER PUBLICATION {} ADD TABLE {}", quoted(name), sql_name(&table.id));
-        format!("{} is not in the publication {name}, so its changes are lost until you restart the task or run {cure}", table.id)
-    };
-    Ok(unpublished(session, settings, &tables).await?.into_iter().map(warning).collect())
+    let keyless: HashSet<i64> = tables.iter().filter(|table| table.lacks_identity).map(|table| table.root).collect();
+    for table in unpublished(session, settings, &tables).await? {
+        let (id, statement) = (&table.id, format!("ALTER PUBLICATION {} ADD TABLE ONLY {}", quoted(name), sql_name(&table.id)));
+        let lost = format!("{id} is not in the publication {name}, so its changes are lost");
+        // The server would begin to refuse the updates of whoever is filling the table.
+        if keyless.contains(&table.root) {
+            events.warn_once(&format!("{lost} until it has a primary key or a REPLICA IDENTITY, or you run {statement}"));
+            continue;
+        }
+        // The stream stands still meanwhile, so a table that is locked waits for the next call.
+        match session.query_one(&format!("SET LOCAL lock_timeout = 100; {statement}; SELECT clock_timestamp()")).await {
+            Ok(row) => events.warn_once(&format!(
+                "{id} has joined the publication {name} at {}, and its earlier changes are not captured: \
+                 an UPDATE that sets a column to itself sends its rows",
+                row.text(0)
+            )),
+            Err(error) => {
+                events.warn_once(&format!("{lost} until this succeeds: {statement}: {error}"));
+                // An error ends the use of a session.
+                std::mem::replace(session, settings.connect().await?).close().await;
+            }
+        }
+    }
+    Ok(())
 }

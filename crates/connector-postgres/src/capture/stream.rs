@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_connect_api::{ConnectError, Record, Result, Value};
+use ottla_connect_api::{ConnectError, ErrorKind, Record, Result, Value};
 use tokio::time::Instant;
 
 use super::catalog::{self, Attribute, Types};
@@ -10,11 +10,12 @@ use super::changes::Changes;
 use super::config::Settings;
 use super::link::Link;
 use super::outlet::Outlet;
-use super::pgoutput::{self, Message, Relation, Streamed};
+use super::pgoutput::{self, Cell, Message, Relation, RowChange, Streamed};
 use super::position::Lsn;
 use super::publication;
 use super::session::Session;
 use super::tables::{Captured, attributes_then};
+use super::unchanged::{Found, Lookup};
 
 /// The least time between batches that only move the offset.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -103,6 +104,18 @@ impl Stream<'_> {
                     Streamed::Message(_, Message::Begin { commit, .. }) if commit >= end => return Ok(()),
                     Streamed::Message(lsn, Message::Logical { is_transactional: false, .. }) if lsn > end => return Ok(()),
                     Streamed::Message(_, Message::Relation(relation)) => self.describe(relation).await?,
+                    Streamed::Message(lsn, Message::Row { relation, change: RowChange::Update(old, mut new) }) => {
+                        let captured = self.changes.tables.get(&relation).and_then(Option::as_ref);
+                        let lookup = captured.and_then(|table| Lookup::new(table, &self.changes.forms, old.as_ref(), &new));
+                        let found = match lookup {
+                            Some(lookup) => self.read_unchanged(&lookup).await?,
+                            None => Vec::new(),
+                        };
+                        for (index, text) in &found {
+                            new.cells[*index] = text.as_ref().map_or(Cell::Null, |text| Cell::Text(text.as_bytes()));
+                        }
+                        self.changes.apply(lsn, Message::Row { relation, change: RowChange::Update(old, new) }, &mut self.records)?;
+                    }
                     Streamed::Message(lsn, message) => self.changes.apply(lsn, message, &mut self.records)?,
                 }
                 if self.changes.position.commit >= end {
@@ -162,6 +175,27 @@ impl Stream<'_> {
         Ok((now, attributes, types))
     }
 
+    async fn read_unchanged(&mut self, lookup: &Lookup) -> Result<Found> {
+        let mut is_first_try = true;
+        loop {
+            let mut session = self.take_catalog().await?;
+            match lookup.run(&mut session, &mut self.changes.events).await {
+                Ok(found) => {
+                    self.catalog = Some(session);
+                    return Ok(found);
+                }
+                // The server or a firewall may have ended the session while it was idle.
+                Err(_) if is_first_try => is_first_try = false,
+                Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
+                // The table or the column may be gone, and then no later try would find it.
+                Err(error) => {
+                    self.changes.events.warn_once(&error.to_string());
+                    return Ok(Vec::new());
+                }
+            }
+        }
+    }
+
     async fn take_catalog(&mut self) -> Result<Session> {
         match self.catalog.take() {
             Some(session) => Ok(session),
@@ -171,9 +205,7 @@ impl Stream<'_> {
 
     async fn check_publication(&mut self) -> Result<()> {
         let mut session = self.take_catalog().await?;
-        for warning in publication::of_new_tables(&mut session, self.settings).await? {
-            self.changes.events.warn_once(&warning);
-        }
+        publication::add_new_tables(&mut session, self.settings, &mut self.changes.events).await?;
         self.catalog = Some(session);
         Ok(())
     }

@@ -164,6 +164,12 @@ impl Captured {
         Captured::new(self.table.id.clone(), attributes, self.types.clone(), forms, events).map(Some)
     }
 
+    /// Returns whether events have this column, and its type cannot hold `unavailable.value.placeholder`.
+    pub(super) fn lacks_placeholder(&self, index: usize, forms: &Forms) -> bool {
+        let schema = self.table.columns[index].schema.as_ref().filter(|_| self.table.needs(index));
+        schema.is_some_and(|schema| values::unavailable(&self.kinds[index].0, schema, forms).is_err())
+    }
+
     /// Converts a row that [`Captured::relaxed_for`] has seen.
     pub(super) fn values(&self, cells: &[Cell<'_>], forms: &Forms, events: &mut Events) -> Result<Vec<Value>> {
         let mut row = Vec::with_capacity(cells.len());

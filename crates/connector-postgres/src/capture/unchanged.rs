@@ -1,0 +1,71 @@
+//! Reads from a table the large values that an update has left as they were, if their type has no
+//! placeholder. A null in their place would overwrite them in a sink.
+//!
+//! The table has the value of now. If that is younger than the update, the change that has made it
+//! is still to come, so a sink ends with the same row.
+
+use ottla_connect_api::Result;
+use ottla_connector_capture::{Events, TableId};
+use ottla_wire::common::inert;
+
+use super::catalog::sql_name;
+use super::kinds::Forms;
+use super::pgoutput::{Cell, Tuple};
+use super::session::{Session, literal};
+use super::tables::Captured;
+use crate::connection::quoted;
+
+/// The places of columns, each with its text unless it is null.
+pub(super) type Found = Vec<(usize, Option<String>)>;
+
+pub(super) struct Lookup {
+    table: TableId,
+    columns: Vec<usize>,
+    query: String,
+}
+
+impl Lookup {
+    /// Returns the query for an update, if it needs one.
+    pub(super) fn new(captured: &Captured, forms: &Forms, old: Option<&Tuple<'_>>, new: &Tuple<'_>) -> Option<Lookup> {
+        let attributes = &captured.attributes;
+        if new.cells.len() != attributes.len() || !new.cells.contains(&Cell::Unchanged) {
+            return None;
+        }
+        let cell = |index: usize| match (new.cells[index], old.and_then(|old| old.cells.get(index))) {
+            (Cell::Unchanged, Some(logged @ Cell::Text(_))) => *logged,
+            (cell, _) => cell,
+        };
+        let is_missing = |index: &usize| cell(*index) == Cell::Unchanged && captured.lacks_placeholder(*index, forms);
+        let columns: Vec<usize> = (0..attributes.len()).filter(is_missing).collect();
+        if columns.is_empty() {
+            return None;
+        }
+        let condition = |index: usize| match cell(index) {
+            Cell::Text(bytes) => Some(format!("{} = {}", quoted(&attributes[index].name), literal(str::from_utf8(bytes).ok()?))),
+            _ => None,
+        };
+        let key: Vec<String> =
+            (0..attributes.len()).filter(|&index| attributes[index].in_identity).map(condition).collect::<Option<_>>()?;
+        let list: Vec<String> = columns.iter().map(|&index| format!("{0}, num_nulls({0})", quoted(&attributes[index].name))).collect();
+        let table = captured.table.id.clone();
+        let query = format!("SELECT {} FROM {} WHERE {} LIMIT 2", list.join(", "), sql_name(&table), key.join(" AND "));
+        (!key.is_empty()).then_some(Lookup { table, columns, query })
+    }
+
+    pub(super) async fn run(&self, session: &mut Session, events: &mut Events) -> Result<Found> {
+        let doing = || format!("cannot read an unchanged large value from {}", inert::line(&self.table.to_string()));
+        let rows = session.query(&self.query).await.map_err(|error| error.context(doing()))?;
+        let columns = self.columns.iter().copied();
+        Ok(match &rows[..] {
+            [row] => {
+                columns.zip((0..).step_by(2)).map(|(index, at)| (index, (row.number(at + 1) == 0).then(|| row.text(at).into()))).collect()
+            }
+            [] => {
+                events.warn_once(&format!("a row of {} is gone by now, so its updates have null for unchanged large values", self.table));
+                columns.map(|index| (index, None)).collect()
+            }
+            // A table that inherits has a row with the same key.
+            _ => Vec::new(),
+        })
+    }
+}
