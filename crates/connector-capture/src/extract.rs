@@ -180,9 +180,16 @@ impl Transformation for ExtractNewRecordState {
         record.headers.extend(layout.headers.iter().map(header));
         let added: Vec<Value> = layout.fields.iter().map(|found| found.value(&envelope)).collect();
         let is_delete = envelope[layout.after].is_null();
-        // A truncate has neither row.
         let Value::Struct(row) = std::mem::take(&mut envelope[if is_delete { layout.before } else { layout.after }]) else {
-            return Ok(None);
+            // A truncate has neither row. A delete without its old row still has its key.
+            let op = schema.index_of("op").and_then(|place| envelope[place].as_str());
+            record.value = match self.deletes {
+                _ if op != Some("d") => return Ok(None),
+                Deletes::Drop => return Ok(None),
+                Deletes::Null => Data::new(schema.fields()[layout.after].schema.clone(), Value::Null),
+                Deletes::Tombstone | Deletes::Rewrite => Data::default(),
+            };
+            return Ok(Some(record));
         };
         if let Some(column) = &self.route {
             match row.get(column) {

@@ -66,3 +66,21 @@ fn each_mode_of_unwrapping_treats_a_delete_and_its_tombstone_in_its_way() {
         assert_eq!(shown.collect::<Vec<_>>().join(" "), wanted, "{keys}");
     }
 }
+
+#[test]
+fn a_delete_without_its_old_row_is_not_taken_for_a_truncate() {
+    let mut delete = records("", vec![Change::Delete(row(1))]).unwrap().remove(0);
+    let Value::Struct(event) = delete.value.value else { panic!("an event is a struct") };
+    let (schema, mut values) = (event.schema().clone(), event.into_values());
+    values[schema.index_of("before").unwrap()] = Value::Null;
+    delete.value.value = ottla_connect_api::Struct::new(schema, values).into();
+    for (mode, wanted) in [("tombstone", true), ("delete-to-tombstone", true), ("rewrite", true), ("drop", false)] {
+        let keys = properties(&format!("delete.tombstone.handling.mode={mode}"));
+        let output = ExtractNewRecordState::new(&ConfigDef::new(extract::KEYS).parse(&keys).unwrap()).apply(delete.clone(), None).unwrap();
+        assert_eq!(
+            output.map(|it| format!("{} {}", it.key.value, it.value.value)).as_deref(),
+            wanted.then_some("Struct{id=1} null"),
+            "{mode}"
+        );
+    }
+}
