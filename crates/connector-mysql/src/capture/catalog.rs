@@ -176,13 +176,18 @@ fn change_indexes(old: &TableDefinition, changes: &Changes, new_names: &[Option<
         }
     }
     for mut index in changes.indexes.iter().cloned() {
+        // The server silently drops the index of a foreign key when another one can serve that.
+        if index.is_unique && !changes.has_conditional_index {
+            table.indexes.retain(|other| other.is_unique || !same_name(&other.name, &index.name));
+        }
         let is_taken = |name: &str| table.indexes.iter().any(|index| same_name(&index.name, name));
-        if index.columns.iter().any(|column| table.place_of(column).is_none()) {
+        if index.is_unique && index.columns.iter().any(|column| table.place_of(column).is_none()) {
             return Err("an index has a column that the schema history lacks".to_owned());
         }
         if index.name.is_empty() {
             let numbered = (2..100).map(|number| format!("{}_{number}", index.columns[0]));
-            index.name = [index.columns[0].clone()].into_iter().chain(numbered).find(|name| !is_taken(name)).unwrap_or_default();
+            let plain = Some(index.columns[0].clone()).filter(|name| !same_name(name, PRIMARY));
+            index.name = plain.into_iter().chain(numbered).find(|name| !is_taken(name)).unwrap_or_default();
         }
         if !is_taken(&index.name) {
             table.indexes.insert(if index.name == PRIMARY { 0 } else { table.indexes.len() }, index);
@@ -237,6 +242,24 @@ mod tests {
             ("DROP PARTITION b, modify", "a b c / a"),
         ] {
             assert_eq!(names(&format!("{create} ALTER TABLE t {alter}")), expected, "{alter}");
+        }
+    }
+
+    #[test]
+    fn an_index_without_a_name_gets_the_one_that_the_server_gives_it() {
+        for (statements, key) in [
+            (", KEY (a, b), UNIQUE (a)); DROP INDEX a ON t", "a"),
+            (", KEY (a, b), UNIQUE (a)); DROP INDEX a_2 ON t", ""),
+            ("); CREATE INDEX a ON t (b); ALTER TABLE t ADD UNIQUE (a); DROP INDEX a ON t", "a"),
+            (", FULLTEXT a (b)); ALTER TABLE t ADD UNIQUE (a); ALTER TABLE t DROP KEY a", "a"),
+            (", KEY a (b)); ALTER TABLE t DROP b; ALTER TABLE t ADD UNIQUE (a); DROP INDEX a ON t", ""),
+            (", KEY k (a)); CREATE UNIQUE INDEX IF NOT EXISTS k ON t (a)", ""),
+            (", UNIQUE (a)); ALTER TABLE t ADD UNIQUE IF NOT EXISTS (a); DROP INDEX a ON t", ""),
+            (", KEY fk (a)); ALTER TABLE t ADD UNIQUE fk (a)", "a"),
+            (", KEY USING BTREE (a DESC), INDEX ((a + 1)), KEY k (b(3)) COMMENT 'x')", ""),
+        ] {
+            let found = names(&format!("CREATE TABLE t (a INT NOT NULL, b TEXT{statements}"));
+            assert_eq!(found.split_once(" / ").unwrap().1, key, "{statements}");
         }
     }
 

@@ -115,11 +115,12 @@ impl ColumnDefinition {
     }
 }
 
-/// A primary key or a unique index.
+/// One that is not unique counts only for its name, which an index without a name then cannot get.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Index {
     pub(super) name: String,
     pub(super) columns: Vec<String>,
+    pub(super) is_unique: bool,
 }
 
 pub(super) const PRIMARY: &str = "PRIMARY";
@@ -148,7 +149,7 @@ impl TableDefinition {
             let is_required = |place: &usize| index.name == PRIMARY || !self.columns[*place].is_optional;
             index.columns.iter().map(|column| self.place_of(column).filter(is_required)).collect()
         };
-        self.indexes.iter().find_map(places).unwrap_or_default()
+        self.indexes.iter().filter(|index| index.is_unique).find_map(places).unwrap_or_default()
     }
 }
 

@@ -63,8 +63,11 @@ pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &Facts) ->
             matches!(known.columns[place].kind, Kind::Text | Kind::Blob | Kind::VarChar | Kind::VarBinary | Kind::Json)
         })
     };
-    let hashes =
-        known.indexes.iter().filter(|index| facts.is_mariadb && index.name != PRIMARY && index.columns.iter().any(is_text)).count();
+    let hashes = known
+        .indexes
+        .iter()
+        .filter(|index| facts.is_mariadb && index.is_unique && index.name != PRIMARY && index.columns.iter().any(is_text))
+        .count();
     let may_be_hashes = |extra: &[MapColumn]| extra.len() <= hashes && extra.iter().all(|column| column.stored == Stored::Integer(8));
     if !known.is_versioned && !map.columns.get(known.columns.len()..).is_some_and(may_be_hashes) {
         return Err(format!("its rows have {} columns, and the schema history has {}", map.columns.len(), known.columns.len()));
@@ -105,7 +108,7 @@ pub(super) fn described(known: Option<&TableDefinition>, map: &TableMap, facts: 
     }
     // The server also calls a unique index primary if all its columns are required.
     let key = map.primary_key.iter().map(|place| map.columns[*place].name.clone()).collect::<Vec<_>>();
-    table.indexes.extend((!key.is_empty()).then(|| Index { name: PRIMARY.to_owned(), columns: key }));
+    table.indexes.extend((!key.is_empty()).then(|| Index { name: PRIMARY.to_owned(), columns: key, is_unique: true }));
     table
 }
 

@@ -78,7 +78,7 @@ pub(super) fn column(tokens: &mut Tokens<'_>, indexes: &mut Vec<Index>) -> Parse
     if is_serial {
         (column.is_optional, column.is_automatic, index) = (false, true, index.or(Some("")));
     }
-    indexes.extend(index.map(|name| Index { name: name.to_owned(), columns: vec![column.name.clone()] }));
+    indexes.extend(index.map(|name| Index { name: name.to_owned(), columns: vec![column.name.clone()], is_unique: true }));
     Ok(column)
 }
 

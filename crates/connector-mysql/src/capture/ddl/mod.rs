@@ -226,15 +226,17 @@ impl Parser<'_> {
             };
             return Ok(Statement::CreateTable { table, body, keeps });
         }
-        if !self.tokens.eat("UNIQUE INDEX") {
+        let is_unique = self.tokens.eat("UNIQUE");
+        self.tokens.eat_any("FULLTEXT SPATIAL VECTOR");
+        if !self.tokens.eat("INDEX") {
             return Ok(self.view_or_other());
         }
-        self.tokens.eat("IF NOT EXISTS");
-        let (name, mut changes) = (self.tokens.name()?, Box::<Changes>::default());
+        let mut changes = Box::new(Changes { has_conditional_index: self.tokens.eat("IF NOT EXISTS"), ..Changes::default() });
+        let name = self.tokens.name()?;
         self.skip_to("ON");
         let table = self.table()?;
         changes.dropped_indexes.extend(replaces.then(|| name.clone()));
-        Ok(Statement::AlterTable { table, changes: changes.index(&mut self.tokens, name).map(|()| changes), new_name: None })
+        Ok(Statement::AlterTable { table, changes: changes.index(&mut self.tokens, name, is_unique).map(|()| changes), new_name: None })
     }
 
     fn alter(&mut self) -> Parsed<Statement> {

@@ -32,6 +32,8 @@ pub(in crate::capture) struct Changes {
     pub(in crate::capture) defaults: Vec<(String, Option<Literal>)>,
     /// An index without a name has an empty one.
     pub(in crate::capture) indexes: Vec<Index>,
+    /// Whether one of them has IF NOT EXISTS.
+    pub(in crate::capture) has_conditional_index: bool,
     pub(in crate::capture) dropped_indexes: Vec<String>,
     pub(in crate::capture) renamed_indexes: Vec<(String, String)>,
     /// The default for new columns. `default` is the database's.
@@ -119,24 +121,33 @@ impl Changes {
             }
         }
         let is_primary = tokens.eat("PRIMARY KEY");
-        if is_primary || tokens.eat("UNIQUE") {
+        let is_unique = is_primary || tokens.eat("UNIQUE");
+        if is_unique
+            || tokens.is_any("KEY INDEX")
+            || tokens.eat_any("FULLTEXT SPATIAL")
+            || tokens.eat("VECTOR KEY")
+            || tokens.eat("VECTOR INDEX")
+        {
             tokens.eat_any("KEY INDEX");
-            tokens.eat("IF NOT EXISTS");
+            let is_conditional = tokens.eat("IF NOT EXISTS");
+            self.has_conditional_index |= is_conditional;
             if !tokens.is_sign('(') && !tokens.is_any("USING") {
                 name = tokens.name()?;
+            } else if is_conditional && name.is_empty() {
+                // MariaDB then asks for the name of the first column.
+                let mut ahead = tokens.clone();
+                name = if ahead.eat_sign('(') { ahead.name()? } else { name };
             }
-            self.index(tokens, if is_primary { PRIMARY.to_owned() } else { name })?;
-        } else if !(tokens.is_any("KEY INDEX FULLTEXT SPATIAL FOREIGN CHECK")
-            || ["PERIOD FOR", "PERIOD IF", "VECTOR KEY", "VECTOR INDEX"].iter().any(|phrase| tokens.eat(phrase)))
-        {
+            self.index(tokens, if is_primary { PRIMARY.to_owned() } else { name }, is_unique)?;
+        } else if !(tokens.is_any("FOREIGN CHECK") || tokens.eat("PERIOD FOR") || tokens.eat("PERIOD IF")) {
             return Ok(false);
         }
         tokens.skip_item();
         Ok(true)
     }
 
-    /// Reads the columns of a unique index. One with an expression cannot be a key, and is left out.
-    pub(super) fn index(&mut self, tokens: &mut Tokens<'_>, name: String) -> Parsed<()> {
+    /// Reads the columns of an index. One with an expression cannot be a key, and is left out.
+    pub(super) fn index(&mut self, tokens: &mut Tokens<'_>, name: String, is_unique: bool) -> Parsed<()> {
         while !tokens.is_sign('(') && !tokens.is_at_end_of_item() {
             tokens.skip();
         }
@@ -146,7 +157,7 @@ impl Changes {
             columns.push(if tokens.is_sign('(') { None } else { Some(tokens.name()?) });
             tokens.skip_item();
         }
-        self.indexes.extend(columns.into_iter().collect::<Option<_>>().map(|columns| Index { name, columns }));
+        self.indexes.extend(columns.into_iter().collect::<Option<_>>().map(|columns| Index { name, columns, is_unique }));
         tokens.expect_sign(')')
     }
 
