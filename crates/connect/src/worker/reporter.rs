@@ -154,7 +154,8 @@ impl Reporter {
 
     /// The lock is held, so that the listener gets the reports in their order.
     fn publish(&self, state: &State) {
-        let Some(now) = state.state else { return };
+        // A start may try again for minutes, and its warnings are all that explains the wait.
+        let now = state.state.unwrap_or(RunState::Unassigned);
         let report = Report { state: now, trace: state.trace.clone(), last_error: state.last_error.clone().filter(|_| !self.like_kafka) };
         match &self.subject {
             Subject::Connector(name) => self.listener.on_connector(name, report),
