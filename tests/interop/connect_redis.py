@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable
 from functools import partial
 
@@ -83,20 +84,23 @@ def types(rig: Rig) -> None:
 
 
 def bad_records(rig: Rig) -> None:
-    """A key of another type costs its record. If all records go to that key, the task fails."""
+    """A key of another type fails the task, because its record is not to blame."""
     rig.redis.call("MSET", "bad:taken", "x", "bad", "x")
     rig.produce("bad", 'a {"x":1}', 'taken {"x":2}', '- {"x":3}', "b 4", 'c {"x":5}')
     dead = OBJECTS | {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"}
     dead |= {"redis.key.ttl": "1000"}
-    rig.worker.run("bad", rig.config("bad", "HASH", dead))
-    rig.expect("EXISTS bad:a bad:c", "2")
-    words = ["--topic", "dead", "--from-beginning", "--max-messages", "3", "--timeout-ms", "60000"]
-    assert sorted(rig.tool("console-consumer", *words).split()) == ["4", '{"x":2}', '{"x":3}']
+    rig.worker.put("bad", rig.config("bad", "HASH", dead))
+    rig.expect_trace("bad", "offset 1 of bad-0; delete that key")
+    # Keys that belong to others must not get the time to live.
+    rig.expect("TTL bad:taken", "-1")
+    rig.redis.call("DEL", "bad:taken")
+    rig.expect("EXISTS bad:a bad:taken bad:c", "3")
+    words = ["--topic", "dead", "--from-beginning", "--max-messages", "2", "--timeout-ms", "60000"]
+    assert sorted(rig.tool("console-consumer", *words).split()) == ["4", '{"x":3}']
     for kind, cause in (("STREAM", "WRONGTYPE"), ("JSON", "needs Redis 8")):
         rig.worker.put(f"bad-{kind}", rig.config("bad", kind, dead))
         rig.expect_trace(f"bad-{kind}", cause)
-    # Keys that belong to others must not get the time to live.
-    assert [rig.redis.call("TTL", key) for key in ("bad:taken", "bad")] == [["-1"], ["-1"]]
+    rig.expect("TTL bad", "-1")
     assert int(rig.redis.call("TTL", "bad:c")[0]) > 0
 
 
@@ -166,6 +170,17 @@ def outages(rig: Rig) -> None:
     rig.expect(f"MGET {keys}", " ".join(str(number) for number in range(99_900, 100_000)))
 
 
+def silent_from_the_start(rig: Rig) -> None:
+    """The status has the cause while the task's start still tries again."""
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        more = {"redis.uri": f"redis://127.0.0.1:{silent.getsockname()[1]}", "redis.timeout": "1"}
+        more |= {"redis.connection.attempts": "1000"}
+        rig.worker.put("silent", rig.config("silent", "HASH", more))
+        rig.worker.wait_for_status("silent", lambda it: "not answered" in str(it), "warned")
+        assert rig.worker.status("silent")["tasks"][0]["state"] == "UNASSIGNED"
+        rig.worker.delete("silent")
+
+
 def connect_redis(suite: Suite) -> None:
     used: list[Rig] = []
 
@@ -177,7 +192,7 @@ def connect_redis(suite: Suite) -> None:
             for name in used[0].worker.ask("GET", "/connectors"):
                 used[0].worker.delete(name)
 
-    for test in (types, bad_records, logins, tls, outages):
+    for test in (types, bad_records, logins, tls, outages, silent_from_the_start):
         suite.test(f"connect-redis-{test.__name__.replace('_', '-')}", partial(run, test))
     for rig in used:
         rig.worker.stop()

@@ -80,7 +80,28 @@ fn bytes(value: &Value) -> Cow<'_, [u8]> {
     match value {
         Value::String(text) => text.as_bytes().into(),
         Value::Bytes(bytes) => bytes[..].into(),
-        _ => value.to_string().into_bytes().into(),
+        _ => text(value).into_bytes().into(),
+    }
+}
+
+/// Java's form of a time has only seconds, so the keys of one second would be one key.
+fn text(value: &Value) -> String {
+    let with_fraction = |ms: i64| match ms.rem_euclid(1000) {
+        0 => value.to_string(),
+        fraction => value.to_string().replacen(" UTC", &format!(".{fraction:03} UTC"), 1),
+    };
+    match value {
+        Value::Time(ms) => with_fraction((*ms).into()),
+        Value::Timestamp(ms) => with_fraction(*ms),
+        Value::Array(items) => format!("[{}]", items.iter().map(text).collect::<Vec<_>>().join(", ")),
+        Value::Map(pairs) => {
+            format!("{{{}}}", pairs.iter().map(|(key, value)| format!("{}={}", text(key), text(value))).collect::<Vec<_>>().join(", "))
+        }
+        Value::Struct(fields) => {
+            let present = fields.schema().fields().iter().zip(fields.values()).filter(|(_, value)| !value.is_null());
+            format!("Struct{{{}}}", present.map(|(field, value)| format!("{}={}", field.name, text(value))).collect::<Vec<_>>().join(","))
+        }
+        _ => value.to_string(),
     }
 }
 
@@ -176,5 +197,17 @@ mod tests {
         let data = Data::new(schema.clone(), Struct::new(schema, vec![Value::Null]));
         assert!(fields(&data).unwrap()[0].1.is_null());
         assert_eq!(&*json(&data).unwrap(), br#"{"a":null}"#);
+    }
+
+    #[test]
+    fn a_time_keeps_its_milliseconds() {
+        use ottla_connect_api::{Field, Schema, SchemaRef, Struct, Type};
+        let schema: SchemaRef = Schema::structure(vec![Field::new("at", Schema::new(Type::Int64))]).into();
+        let key = |ms| Value::from(Struct::new(schema.clone(), vec![Value::Timestamp(ms)]));
+        assert_eq!(&*bytes(&key(1007)), b"Struct{at=Thu Jan 01 00:00:01.007 UTC 1970}");
+        assert_eq!(&*bytes(&Value::Timestamp(-1)), b"Wed Dec 31 23:59:59.999 UTC 1969");
+        for whole in [key(1000), read_plain(br#"{"a":[1,null],"b":{}}"#).unwrap()] {
+            assert_eq!(&*bytes(&whole), whole.to_string().as_bytes());
+        }
     }
 }

@@ -65,7 +65,7 @@ struct Task {
 }
 
 impl Task {
-    async fn write(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+    async fn write(&mut self, records: &[SinkRecord]) -> Result<()> {
         let mut attempt = 1;
         loop {
             match self.attempt(records).await.map_err(|error| error.context(format_args!("Redis at {}", self.server))) {
@@ -123,7 +123,7 @@ impl Task {
         Ok((pipeline, owners))
     }
 
-    async fn attempt(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+    async fn attempt(&mut self, records: &[SinkRecord]) -> Result<()> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => Connection::open(&self.server).await?,
@@ -137,7 +137,6 @@ impl Task {
                 return Err(error);
             }
         };
-        let mut rejections: Vec<Rejection> = Vec::new();
         if !owners.is_empty() {
             let mut replies = connection.send(&pipeline).await?;
             // The last reply of a transaction has those of its commands, unless one was refused.
@@ -149,23 +148,28 @@ impl Task {
             for (at, reply) in replies.iter().enumerate() {
                 let Value::ServerError(error) = reply else { continue };
                 let is_own_key = error.code() == "WRONGTYPE" && !self.layout.kind.is_collection();
-                match owners.get(at).filter(|_| is_own_key) {
-                    Some(index) if rejections.last().is_some_and(|last| last.index == *index) => {}
-                    Some(index) => rejections.push(Rejection { index: *index, error: ConnectError::data(refusal(error)) }),
-                    None => return Err(refusal(error)),
-                }
+                // The record is sound, and after a change of redis.type the next ones fail too.
+                return Err(match owners.get(at).filter(|_| is_own_key).map(|index| &records[*index].origin) {
+                    Some(origin) => ConnectError::failed(format!(
+                        "{}, for the record at offset {} of {}; delete that key, or check redis.type and redis.keyspace",
+                        refusal(error),
+                        origin.offset,
+                        origin.partition
+                    )),
+                    None => refusal(error),
+                });
             }
             connection.wait_for_replicas(&self.server).await?;
         }
         self.connection = Some(connection);
-        Ok(rejections)
+        Ok(())
     }
 }
 
 #[async_trait]
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
-        if records.is_empty() { Ok(Vec::new()) } else { self.write(records).await }
+        if records.is_empty() { Ok(Vec::new()) } else { self.write(records).await.map(|()| Vec::new()) }
     }
 
     async fn stop(&mut self) {
