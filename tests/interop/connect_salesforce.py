@@ -68,6 +68,16 @@ def changes(rig):
         assert names(rig, "sf-lead", 704)[700:] == ["slow", "young", "gone", None]
 
 
+def empty_pages(rig):
+    with an_org() as org:
+        org.empty_pages = 2
+        org.change(1, age=100, Name="behind")
+        rig.worker.run("empty", config(org, "sf-empty"))
+        assert names(rig, "sf-empty", 1) == ["behind"]
+        org.empty_pages = 100
+        assert "without a row or an end" in rig.worker.wait_for_failure("empty")
+
+
 def fields_change(rig):
     with an_org() as org:
         org.change(1, age=100, Name="a")
@@ -222,5 +232,5 @@ def exactly_once(rig):
 
 
 def connect_salesforce(suite: Suite) -> None:
-    tests = [changes, fields_change, logins, limits_and_outages, exactly_once]
+    tests = [changes, empty_pages, fields_change, logins, limits_and_outages, exactly_once]
     run_tests(suite, "connect-salesforce", lambda: Rig(suite, "salesforce"), *tests)

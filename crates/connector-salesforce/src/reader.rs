@@ -23,6 +23,7 @@ use crate::session::{Session, error_code, refusal};
 
 /// The most rows in a response of Salesforce.
 const MAX_ROWS: usize = 2000;
+const MAX_EMPTY_RESPONSES: usize = 100;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
 pub(crate) struct Reader {
@@ -117,6 +118,23 @@ impl Reader {
         }
     }
 
+    /// Runs a query, and follows its cursor past empty responses. A new query would get them again.
+    async fn first_rows(&mut self, query: &str) -> Result<(Reply, serde_json::Value)> {
+        let mut path = format!("/queryAll?q={}", escape(query));
+        for _ in 0..MAX_EMPTY_RESPONSES {
+            let reply = self.get(&path).await?;
+            let json = reply.json();
+            if json["done"] != false || !json["records"].as_array().is_some_and(Vec::is_empty) {
+                return Ok((reply, json));
+            }
+            let cursor = json["nextRecordsUrl"].as_str().and_then(|url| url.rsplit_once('/'));
+            let (_, locator) =
+                cursor.ok_or_else(|| ConnectError::failed(reply.describe("the response is not done, and has no nextRecordsUrl")))?;
+            path = format!("/query/{}", escape(locator));
+        }
+        Err(ConnectError::failed(format!("Salesforce has answered a query {MAX_EMPTY_RESPONSES} times without a row or an end")))
+    }
+
     /// Returns the next rows, and whether more may follow at once.
     async fn next_page(&mut self) -> Result<(SourceBatch, bool)> {
         loop {
@@ -127,14 +145,13 @@ impl Reader {
             let before = self.session.now().checked_sub(self.config.millis("salesforce.delay.ms")).unwrap_or(Timestamp::UNIX_EPOCH);
             let (query, limit) = object.query(self.position.as_ref(), before, self.config.count("batch.max.rows").min(MAX_ROWS));
             let described = *described;
-            let reply = self.get(&format!("/queryAll?q={}", escape(&query))).await?;
+            let (reply, json) = self.first_rows(&query).await?;
             if !reply.status.is_success() {
                 if error_code(&reply) == "INVALID_FIELD" && self.describe().await? {
                     continue;
                 }
                 return Err(refusal(&reply));
             }
-            let json = reply.json();
             let rows = json["records"].as_array().ok_or_else(|| ConnectError::failed(reply.describe("the response has no records")))?;
             let page = self.batch(rows);
             // A row that is younger than the description may have a field that the query lacks.

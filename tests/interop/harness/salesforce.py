@@ -43,6 +43,9 @@ class Salesforce:
         #: Each of these answers one request to the API.
         self.faults: list[Callable[[], Response | None]] = []
         self.used, self.limit, self.page = 0, 1_000_000, 250
+        #: How many responses without rows come before those of a query.
+        self.empty_pages = 0
+        self.cursors: dict[str, dict[str, Any]] = {}
         #: Returns whether a signature of some bytes is that of the connected app.
         self.is_signed: Callable[[bytes, bytes], bool] = lambda data, signature: False
         self.login, self.org = Scripted(self.log_in), Scripted(self.serve)
@@ -96,6 +99,8 @@ class Salesforce:
             return Response(200, {"name": "Lead", "queryable": True, "fields": fields})
         if url.path == "/services/data/v62.0/queryAll":
             return self.query(dict(parse_qsl(url.query))["q"])
+        if url.path in self.cursors:
+            return Response(200, self.cursors.pop(url.path))
         return error(404, "NOT_FOUND", "The requested resource does not exist")
 
     def query(self, text: str) -> Response:
@@ -120,7 +125,12 @@ class Salesforce:
 
         records = [record(*place) for place in found[: self.page]]
         done = len(found) <= self.page
-        return Response(200, {"totalSize": len(found), "done": done, "records": records})
+        body = {"totalSize": len(found), "done": done, "records": records}
+        for number in range(self.empty_pages):
+            path = f"/services/data/v62.0/query/01g{self.used}-{number}"
+            self.cursors[path] = body
+            body = {"totalSize": len(found), "done": False, "records": [], "nextRecordsUrl": path}
+        return Response(200, body)
 
     def stop(self) -> None:
         self.login.stop()
