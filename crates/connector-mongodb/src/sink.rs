@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use mongodb::bson::{Bson, Document, doc, serialize_to_bson};
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Connector, Context, Properties, Rejection, Result,
+    Config, ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Connector, Context, ErrorKind, Properties, Rejection, Result,
     SinkConnector, SinkRecord, SinkTask, async_trait,
 };
 
@@ -145,7 +145,8 @@ impl SinkTask for Task {
         for (index, record) in records.iter().enumerate() {
             match self.statement(index, record) {
                 Ok(statement) => namespaces.entry(self.namespace(&record.record.topic)).or_default().extend(statement),
-                Err(error) => rejections.push(Rejection { index, error }),
+                Err(error) if error.kind() == ErrorKind::Data => rejections.push(Rejection { index, error }),
+                Err(error) => return Err(error),
             }
         }
         for (namespace, statements) in namespaces {

@@ -5,7 +5,7 @@
 
 use mongodb::bson::oid::ObjectId;
 use mongodb::bson::{Bson, DateTime, Document, doc};
-use ottla_connect_api::{Config, ConnectError, Result, SinkRecord, Value};
+use ottla_connect_api::{Config, ConnectError, Data, Result, SinkRecord, Value};
 
 use crate::connection::simple_name;
 use crate::documents::document;
@@ -87,14 +87,19 @@ impl Strategy {
         if deletes && !matches!(id, Id::FullKey | Id::InKey | Id::PartialKey) {
             return Err((DELETES, format!("{DELETES} needs a {ID_STRATEGY} that reads the key, such as FullKeyStrategy")));
         }
+        if model == Model::ReplaceByBusinessKey && config.boolean(OVERWRITES) && matches!(id, Id::Generated | Id::Coordinates) {
+            return Err((ID_STRATEGY, format!("a business key needs a {ID_STRATEGY} that reads fields, such as PartialValueStrategy")));
+        }
         Ok(Strategy { id, model, overwrites: config.boolean(OVERWRITES), deletes, fields })
     }
 
     fn id(&self, record: &SinkRecord, value: &Document) -> Result<Bson> {
-        let key = || document(&record.record.key.value).map_err(|error| error.context("the key"));
+        let key = || document_of(&record.record.key).map_err(|error| error.context("the key"));
+        let source = if matches!(self.id, Id::InKey | Id::PartialKey) { &record.record.key } else { &record.record.value };
         let field = |from: &Document, name: &str| {
             let found = from.get(name).filter(|found| **found != Bson::Null).cloned();
-            found.ok_or_else(|| ConnectError::data(format!("the field {name} is missing, which {ID_STRATEGY} needs")))
+            let message = || format!("the field {name} is missing, which {ID_STRATEGY} needs");
+            found.ok_or_else(|| if schema_lacks(source, name) { ConnectError::failed(message()) } else { ConnectError::data(message()) })
         };
         // As in the original, the fields keep the document's order.
         let part = |from: &Document| {
@@ -132,9 +137,15 @@ impl Strategy {
             let delete = || Ok((("delete", "deletes"), doc! {"q": self.filter(self.id(record, &Document::new())?)?, "limit": 1}));
             return self.deletes.then(delete).transpose();
         }
-        let mut value = without_operators(document(&record.record.value.value).map_err(|error| error.context("the value"))?)?;
+        let mut value = without_operators(document_of(&record.record.value).map_err(|error| error.context("the value"))?)?;
         let id = match value.get("_id").filter(|_| !self.overwrites) {
             Some(id) => id.clone(),
+            None if self.model == Model::ReplaceByBusinessKey
+                && matches!(self.id, Id::Generated | Id::Coordinates)
+                && schema_lacks(&record.record.value, "_id") =>
+            {
+                return Err(ConnectError::failed(format!("the values have no business key in _id; see {ID_STRATEGY}")));
+            }
             None => self.id(record, &value)?,
         };
         value.remove("_id");
@@ -152,9 +163,38 @@ impl Strategy {
     }
 }
 
+/// If a schema rules out a document, the records that follow have the same fault, so they must not
+/// all be skipped.
+fn document_of(data: &Data) -> Result<Document> {
+    let may_be_one = matches!(data.value, Value::Null | Value::String(_) | Value::Bytes(_) | Value::Map(_) | Value::Struct(_));
+    document(&data.value).map_err(|error| if may_be_one || data.schema.is_none() { error } else { ConnectError::failed(error) })
+}
+
+fn schema_lacks(data: &Data, field: &str) -> bool {
+    matches!(&data.value, Value::Struct(own) if own.schema().index_of(field).is_none())
+}
+
 fn without_operators(document: Document) -> Result<Document> {
     match document.keys().find(|name| name.starts_with('$')) {
         Some(name) => Err(ConnectError::data(format!("MongoDB would take the field {name} for an operator"))),
         None => Ok(document),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::{ErrorKind, Field, Schema, SchemaRef, Struct, Type};
+
+    use super::*;
+
+    #[test]
+    fn a_schema_that_cannot_suit_the_sink_does_not_make_a_bad_record() {
+        let kind = |data: Data| document_of(&data).unwrap_err().kind();
+        assert_eq!(kind(Data::new(Schema::shared(Type::Int32, true), 7)), ErrorKind::Failed);
+        assert_eq!(kind(Data::new(Schema::shared(Type::String, true), "{")), ErrorKind::Data);
+        assert_eq!(kind(Data::schemaless(7)), ErrorKind::Data);
+        let schema: SchemaRef = Schema::structure(vec![Field::new("id", Schema::new(Type::Int32))]).into();
+        let data = Data::new(schema.clone(), Struct::new(schema, vec![1.into()]));
+        assert_eq!((schema_lacks(&data, "_id"), schema_lacks(&data, "id")), (true, false));
     }
 }
