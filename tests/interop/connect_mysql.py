@@ -464,17 +464,22 @@ def failover(suite, kind):
 
 
 def server_trouble(suite, kind):
+    def says(words):
+        """The task goes on trying, so it has no trace."""
+        it.worker.wait_for_status("db", lambda status: words in str(status["tasks"]), words)
+
     with Scene(suite, kind) as it:
         limits = {"connect_keep_alive_interval_ms": 1000, "connect_timeout_ms": 2000}
+        limits |= {"errors_retry_delay_max_ms": 300}
         it.run(**limits)
         for number, end in enumerate([it.server.stop, it.server.kill], 1):
             end()
-            it.fails_with("cannot connect to")
+            says("cannot connect to")
             it.server.start()
             it.sql(f"INSERT INTO t VALUES ({number}, '')")
             it.catch_up()
         it.server.freeze()
-        it.fails_with("has not answered")
+        says("has not answered")
         assert "neither an event nor a heartbeat" in it.worker.said()
         it.server.thaw()
         it.sql("INSERT INTO t VALUES (3, '')")
@@ -485,12 +490,12 @@ def server_trouble(suite, kind):
         it.catch_up()
         it.worker.ask("PUT", path_of("db", "pause"))
         it.worker.wait_for_state("db", "PAUSED")
+        failures = it.worker.said().count("connecting again")
         it.sql(f"INSERT INTO t SELECT n + 3, REPEAT('p', 10000) FROM {numbers(3000)}")
         wait_for(lambda: "Binlog Dump" not in str(it.sql("SHOW PROCESSLIST")), "a time-out", pause=0.2)
-        failures = it.worker.said().count("connecting again")
         it.worker.ask("PUT", path_of("db", "resume"))
         it.expect(" ".join(f"c{number}" for number in range(1, 3004)))
-        assert it.worker.said().count("connecting again") == failures + 1
+        assert it.worker.said().count("connecting again") > failures
 
 
 def snapshot_modes(suite, kind):
