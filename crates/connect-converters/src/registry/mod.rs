@@ -6,6 +6,7 @@
 pub(crate) mod avro;
 mod converter;
 pub mod direct;
+pub(crate) mod fuzz;
 mod json_schema;
 mod model;
 mod options;

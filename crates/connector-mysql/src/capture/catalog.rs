@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ottla_connector_capture::TableId;
 
 use super::ddl::{Body, Changes, NewColumn, Parsed, Place, Statement};
-use super::definition::{ColumnDefinition, PRIMARY, TableDefinition, same_name};
+use super::definition::{ColumnDefinition, Kind, PRIMARY, TableDefinition, same_name};
 
 /// A definition, or why it is unknown.
 pub(super) type Known = Parsed<Arc<TableDefinition>>;
@@ -95,10 +95,17 @@ impl Catalog {
         let new_names = change_columns(old, changes, &mut table)?;
         for column in table.columns.iter_mut().filter(|column| column.kind.has_charset()) {
             let charset = match &changes.converted {
-                Some(_) => resolved(&changes.converted),
-                None => column.charset.clone().or_else(|| table.charset.clone()),
+                Some(_) if column.charset.as_deref() != Some("binary") => resolved(&changes.converted),
+                _ => column.charset.clone().or_else(|| table.charset.clone()),
             };
             column.set_charset(&charset.ok_or("the character set of its database is unknown")?);
+        }
+        if changes.converted.is_some() {
+            // MariaDB's JSON is text, and is converted too. MySQL's has a binary form, which needs no
+            // character set.
+            for column in table.columns.iter_mut().filter(|column| column.kind == Kind::Json) {
+                column.charset = resolved(&changes.converted);
+            }
         }
         change_indexes(old, changes, &new_names, &mut table)?;
         Ok(Arc::new(table))
@@ -169,13 +176,18 @@ fn change_indexes(old: &TableDefinition, changes: &Changes, new_names: &[Option<
         }
     }
     for mut index in changes.indexes.iter().cloned() {
+        // The server silently drops the index of a foreign key when another one can serve that.
+        if index.is_unique && !changes.has_conditional_index {
+            table.indexes.retain(|other| other.is_unique || !same_name(&other.name, &index.name));
+        }
         let is_taken = |name: &str| table.indexes.iter().any(|index| same_name(&index.name, name));
-        if index.columns.iter().any(|column| table.place_of(column).is_none()) {
+        if index.is_unique && index.columns.iter().any(|column| table.place_of(column).is_none()) {
             return Err("an index has a column that the schema history lacks".to_owned());
         }
         if index.name.is_empty() {
             let numbered = (2..100).map(|number| format!("{}_{number}", index.columns[0]));
-            index.name = [index.columns[0].clone()].into_iter().chain(numbered).find(|name| !is_taken(name)).unwrap_or_default();
+            let plain = Some(index.columns[0].clone()).filter(|name| !same_name(name, PRIMARY));
+            index.name = plain.into_iter().chain(numbered).find(|name| !is_taken(name)).unwrap_or_default();
         }
         if !is_taken(&index.name) {
             table.indexes.insert(if index.name == PRIMARY { 0 } else { table.indexes.len() }, index);
@@ -198,7 +210,7 @@ mod tests {
     fn after(statements: &str) -> Known {
         let mut catalog = Catalog::default();
         for text in ["CREATE DATABASE d"].into_iter().chain(statements.split(';')) {
-            if let Ok(statement) = parse(&Sql::new("d", text), false) {
+            if let Ok(statement) = parse(&Sql::new("d", text), false, true) {
                 catalog.apply(&statement, Some("latin1"));
             }
         }
@@ -230,6 +242,24 @@ mod tests {
             ("DROP PARTITION b, modify", "a b c / a"),
         ] {
             assert_eq!(names(&format!("{create} ALTER TABLE t {alter}")), expected, "{alter}");
+        }
+    }
+
+    #[test]
+    fn an_index_without_a_name_gets_the_one_that_the_server_gives_it() {
+        for (statements, key) in [
+            (", KEY (a, b), UNIQUE (a)); DROP INDEX a ON t", "a"),
+            (", KEY (a, b), UNIQUE (a)); DROP INDEX a_2 ON t", ""),
+            ("); CREATE INDEX a ON t (b); ALTER TABLE t ADD UNIQUE (a); DROP INDEX a ON t", "a"),
+            (", FULLTEXT a (b)); ALTER TABLE t ADD UNIQUE (a); ALTER TABLE t DROP KEY a", "a"),
+            (", KEY a (b)); ALTER TABLE t DROP b; ALTER TABLE t ADD UNIQUE (a); DROP INDEX a ON t", ""),
+            (", KEY k (a)); CREATE UNIQUE INDEX IF NOT EXISTS k ON t (a)", ""),
+            (", UNIQUE (a)); ALTER TABLE t ADD UNIQUE IF NOT EXISTS (a); DROP INDEX a ON t", ""),
+            (", KEY fk (a)); ALTER TABLE t ADD UNIQUE fk (a)", "a"),
+            (", KEY USING BTREE (a DESC), INDEX ((a + 1)), KEY k (b(3)) COMMENT 'x')", ""),
+        ] {
+            let found = names(&format!("CREATE TABLE t (a INT NOT NULL, b TEXT{statements}"));
+            assert_eq!(found.split_once(" / ").unwrap().1, key, "{statements}");
         }
     }
 
@@ -266,5 +296,27 @@ mod tests {
         ) {
             let _ = after(&format!("CREATE TABLE t (a INT KEY, b TEXT);{text}"));
         }
+    }
+
+    #[test]
+    fn a_conversion_includes_json_and_leaves_out_bytes() {
+        let table = after("CREATE TABLE t (j JSON); ALTER TABLE t ADD b TEXT CHARSET binary, CONVERT TO CHARSET koi8r").unwrap();
+        assert_eq!((table.columns[0].charset.as_deref(), table.columns[1].kind), (Some("koi8r"), Kind::Blob));
+    }
+
+    #[test]
+    fn a_default_that_names_a_column_ends_at_the_comma() {
+        assert_eq!(names("CREATE TABLE t (x INT, _y INT, a INT DEFAULT x, b INT DEFAULT _y, c INT)"), "x _y a b c / ");
+    }
+
+    #[test]
+    fn a_hexadecimal_label_is_in_the_character_set_of_its_column() {
+        assert_eq!(after("CREATE TABLE t (e ENUM('a', x'E9'))").unwrap().columns[0].labels, ["a", "é"]);
+    }
+
+    #[test]
+    fn only_mariadb_runs_its_own_comments() {
+        let tables = |is_mariadb| parse(&Sql::new("d", "DROP TABLE a /*M! , b */"), false, is_mariadb).unwrap().tables().len();
+        assert_eq!((tables(true), tables(false)), (2, 1));
     }
 }

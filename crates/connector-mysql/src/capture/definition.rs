@@ -1,5 +1,7 @@
 //! The definition of a table, as far as its events depend on it.
 
+use super::charset::Charset;
+
 /// A column's type, without its length and sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -67,6 +69,8 @@ pub(super) struct ColumnDefinition {
     pub(super) charset: Option<String>,
     /// The values of an ENUM or a SET.
     pub(super) labels: Vec<String>,
+    /// The places and the bytes of those that wait for the column's character set.
+    pub(super) undecoded_labels: Vec<(usize, Vec<u8>)>,
     pub(super) is_optional: bool,
     /// Whether the server fills it, by AUTO_INCREMENT or ON UPDATE.
     pub(super) is_automatic: bool,
@@ -84,14 +88,24 @@ impl ColumnDefinition {
             scale: None,
             charset: None,
             labels: Vec::new(),
+            undecoded_labels: Vec::new(),
             is_optional: true,
             is_automatic: false,
             default: None,
         }
     }
 
+    /// A server shows a definition in a character set of three bytes, with `?` for any longer character.
+    pub(super) fn may_have_lost_labels(&self) -> bool {
+        matches!(self.charset.as_deref(), Some("utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030"))
+            && self.labels.iter().any(|label| label.contains('?'))
+    }
+
     /// As on the server, text in the character set `binary` is bytes.
     pub(super) fn set_charset(&mut self, charset: &str) {
+        for (place, bytes) in self.undecoded_labels.drain(..) {
+            self.labels[place] = Charset::named(charset).unwrap_or(Charset::Utf8).decode(&bytes).trim_end_matches(' ').to_owned();
+        }
         (self.kind, self.charset) = match (self.kind, charset) {
             (Kind::Char, "binary") => (Kind::Binary, None),
             (Kind::VarChar, "binary") => (Kind::VarBinary, None),
@@ -101,11 +115,12 @@ impl ColumnDefinition {
     }
 }
 
-/// A primary key or a unique index.
+/// One that is not unique counts only for its name, which an index without a name then cannot get.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Index {
     pub(super) name: String,
     pub(super) columns: Vec<String>,
+    pub(super) is_unique: bool,
 }
 
 pub(super) const PRIMARY: &str = "PRIMARY";
@@ -134,7 +149,7 @@ impl TableDefinition {
             let is_required = |place: &usize| index.name == PRIMARY || !self.columns[*place].is_optional;
             index.columns.iter().map(|column| self.place_of(column).filter(is_required)).collect()
         };
-        self.indexes.iter().find_map(places).unwrap_or_default()
+        self.indexes.iter().filter(|index| index.is_unique).find_map(places).unwrap_or_default()
     }
 }
 

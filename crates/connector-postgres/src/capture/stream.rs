@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_connect_api::{ConnectError, Record, Result, Value};
+use ottla_connect_api::{ConnectError, ErrorKind, Record, Result, Value};
 use tokio::time::Instant;
 
 use super::catalog::{self, Attribute, Types};
@@ -10,10 +10,12 @@ use super::changes::Changes;
 use super::config::Settings;
 use super::link::Link;
 use super::outlet::Outlet;
-use super::pgoutput::{self, Message, Relation, Streamed};
+use super::pgoutput::{self, Cell, Message, Relation, RowChange, Streamed};
 use super::position::Lsn;
+use super::publication;
 use super::session::Session;
 use super::tables::{Captured, attributes_then};
+use super::unchanged::{Found, Lookup};
 
 /// The least time between batches that only move the offset.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -74,6 +76,8 @@ impl Stream<'_> {
         };
         let (mut sent, mut sent_at) = (self.changes.position, Instant::now());
         let beat = Some(self.settings.config.millis("heartbeat.interval.ms")).filter(|beat| !beat.is_zero());
+        let is_filtered = self.settings.config.string("publication.autocreate.mode") == "filtered";
+        let (check_interval, mut checked_at) = (self.settings.config.millis("status.update.interval.ms"), Instant::now());
         loop {
             let (mut bytes, mut is_exhausted) = (0, false);
             while !self.outlet.is_full(&self.records, bytes) {
@@ -100,6 +104,18 @@ impl Stream<'_> {
                     Streamed::Message(_, Message::Begin { commit, .. }) if commit >= end => return Ok(()),
                     Streamed::Message(lsn, Message::Logical { is_transactional: false, .. }) if lsn > end => return Ok(()),
                     Streamed::Message(_, Message::Relation(relation)) => self.describe(relation).await?,
+                    Streamed::Message(lsn, Message::Row { relation, change: RowChange::Update(old, mut new) }) => {
+                        let captured = self.changes.tables.get(&relation).and_then(Option::as_ref);
+                        let lookup = captured.and_then(|table| Lookup::new(table, &self.changes.forms, old.as_ref(), &new));
+                        let found = match lookup {
+                            Some(lookup) => self.read_unchanged(&lookup).await?,
+                            None => Vec::new(),
+                        };
+                        for (index, text) in &found {
+                            new.cells[*index] = text.as_ref().map_or(Cell::Null, |text| Cell::Text(text.as_bytes()));
+                        }
+                        self.changes.apply(lsn, Message::Row { relation, change: RowChange::Update(old, new) }, &mut self.records)?;
+                    }
                     Streamed::Message(lsn, message) => self.changes.apply(lsn, message, &mut self.records)?,
                 }
                 if self.changes.position.commit >= end {
@@ -112,6 +128,13 @@ impl Stream<'_> {
                 if let Err(error) = self.run_action().await {
                     self.changes.events.warn_once(&format!("heartbeat.action.query has failed: {error}"));
                 }
+            }
+            if is_filtered && checked_at.elapsed() >= check_interval {
+                // No change depends on the check, and the next one opens a new session.
+                if let Err(error) = self.check_publication().await {
+                    tracing::debug!("cannot look for tables outside the publication: {error}");
+                }
+                checked_at = Instant::now();
             }
             let position = keep_wanted(self.part, &mut self.records).then_some(self.changes.position);
             if !self.records.is_empty() || (position.is_some_and(|position| position != sent) && sent_at.elapsed() >= IDLE_INTERVAL) {
@@ -129,23 +152,48 @@ impl Stream<'_> {
     async fn describe(&mut self, relation: Relation) -> Result<()> {
         let mut captured = None;
         if catalog::is_captured(self.settings, &relation.id)? {
-            let (attributes, types) = match self.look_up(&relation).await {
+            let (now, attributes, types) = match self.look_up(&relation).await {
                 Ok(found) => found,
                 // The server or a firewall may have ended the session while it was idle.
                 Err(_) => self.look_up(&relation).await?,
             };
-            captured = Some(Captured::new(relation.id, attributes, types, &self.changes.forms, &mut self.changes.events)?);
+            let table = Captured::new(relation.id, attributes, types, &self.changes.forms, &mut self.changes.events)?;
+            table.check_generated(&now, &mut self.changes.events)?;
+            captured = Some(table);
         }
         self.changes.tables.insert(relation.oid, captured);
         Ok(())
     }
 
-    async fn look_up(&mut self, relation: &Relation) -> Result<(Vec<Attribute>, Types)> {
+    /// Returns the columns of now, those of the change's time, and their types.
+    async fn look_up(&mut self, relation: &Relation) -> Result<(Vec<Attribute>, Vec<Attribute>, Types)> {
         let mut session = self.take_catalog().await?;
-        let attributes = attributes_then(relation, &catalog::attributes(&mut session, relation.oid.into()).await?);
+        let now = catalog::attributes(&mut session, relation.oid.into()).await?;
+        let attributes = attributes_then(relation, &now);
         let types = catalog::types(&mut session, &attributes).await?;
         self.catalog = Some(session);
-        Ok((attributes, types))
+        Ok((now, attributes, types))
+    }
+
+    async fn read_unchanged(&mut self, lookup: &Lookup) -> Result<Found> {
+        let mut is_first_try = true;
+        loop {
+            let mut session = self.take_catalog().await?;
+            match lookup.run(&mut session, &mut self.changes.events).await {
+                Ok(found) => {
+                    self.catalog = Some(session);
+                    return Ok(found);
+                }
+                // The server or a firewall may have ended the session while it was idle.
+                Err(_) if is_first_try => is_first_try = false,
+                Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
+                // The table or the column may be gone, and then no later try would find it.
+                Err(error) => {
+                    self.changes.events.warn_once(&error.to_string());
+                    return Ok(Vec::new());
+                }
+            }
+        }
     }
 
     async fn take_catalog(&mut self) -> Result<Session> {
@@ -153,6 +201,13 @@ impl Stream<'_> {
             Some(session) => Ok(session),
             None => self.settings.connect().await,
         }
+    }
+
+    async fn check_publication(&mut self) -> Result<()> {
+        let mut session = self.take_catalog().await?;
+        publication::add_new_tables(&mut session, self.settings, &mut self.changes.events).await?;
+        self.catalog = Some(session);
+        Ok(())
     }
 
     async fn run_action(&mut self) -> Result<()> {

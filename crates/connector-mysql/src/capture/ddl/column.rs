@@ -78,7 +78,7 @@ pub(super) fn column(tokens: &mut Tokens<'_>, indexes: &mut Vec<Index>) -> Parse
     if is_serial {
         (column.is_optional, column.is_automatic, index) = (false, true, index.or(Some("")));
     }
-    indexes.extend(index.map(|name| Index { name: name.to_owned(), columns: vec![column.name.clone()] }));
+    indexes.extend(index.map(|name| Index { name: name.to_owned(), columns: vec![column.name.clone()], is_unique: true }));
     Ok(column)
 }
 
@@ -104,11 +104,15 @@ fn typed(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefinition> {
     if tokens.eat_sign('(') {
         if matches!(kind, Kind::Enum | Kind::Set) {
             while column.labels.is_empty() || tokens.eat_sign(',') {
-                column.labels.push(match literal(tokens) {
+                let label = match literal(tokens) {
                     Some(Literal::Text(text)) => text.trim_end_matches(' ').to_owned(),
-                    Some(Literal::Bytes(bytes)) => String::from_utf8_lossy(&bytes).into_owned(),
+                    Some(Literal::Bytes(bytes)) => {
+                        column.undecoded_labels.push((column.labels.len(), bytes));
+                        String::new()
+                    }
                     _ => return Err(format!("a value of {} is not a string", column.name)),
-                });
+                };
+                column.labels.push(label);
             }
             column.length = Some(if kind == Kind::Set { column.labels.len() as u32 * 2 - 1 } else { 1 });
         } else {
@@ -167,6 +171,8 @@ pub(super) fn literal(tokens: &mut Tokens<'_>) -> Option<Literal> {
         Token::Word(_) if tokens.eat("FALSE") => text.push('0'),
         Token::Word(word) if word.starts_with(|it: char| it.is_ascii_digit()) => number(tokens, &mut text),
         Token::Sign('.') => number(tokens, &mut text),
+        // In MariaDB, what looked like a prefix may have been the name of a column.
+        Token::Sign(',' | ')') => return None,
         _ => {
             tokens.skip();
             return None;
