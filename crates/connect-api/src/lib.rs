@@ -50,5 +50,6 @@ pub mod internal {
     pub use crate::config::KeyFacts;
     pub use crate::date_format::{DAY_MS, DateFormat, civil};
     pub use crate::fit::{check_fit, has_type, java_class};
+    pub use crate::java_text::exact_text;
     pub use crate::plugin::{Factory, PluginFacts};
 }

@@ -2,6 +2,7 @@
 
 use mongodb::bson::spec::BinarySubtype;
 use mongodb::bson::{Binary, Bson, DateTime, Document};
+use ottla_connect_api::internal::exact_text;
 use ottla_connect_api::{ConnectError, Result, Value};
 use serde_json::{Value as Json, json};
 
@@ -116,7 +117,7 @@ fn bson(value: &Value, depth: usize) -> Result<Bson> {
         Value::Map(entries) if entries.len() == 1 && entries[0].0.as_str().is_some_and(|key| WRAPPERS.contains(&key)) => {
             from_json(plain(value))?
         }
-        Value::Map(entries) => Bson::Document(entries.iter().map(|(key, value)| member(key.to_string(), value)).collect::<Result<_>>()?),
+        Value::Map(entries) => Bson::Document(entries.iter().map(|(key, value)| member(exact_text(key), value)).collect::<Result<_>>()?),
         Value::Struct(own) => {
             let members = own.schema().fields().iter().zip(own.values()).map(|(field, value)| member(field.name.clone(), value));
             Bson::Document(members.collect::<Result<_>>()?)

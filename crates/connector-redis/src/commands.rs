@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use ottla_connect_api::internal::exact_text;
 use ottla_connect_api::{ConnectError, Data, Record, Result, Value};
 use ottla_connect_converters::json::{Style, read_plain, write_plain};
 use redis::{Cmd, cmd};
@@ -80,28 +81,7 @@ fn bytes(value: &Value) -> Cow<'_, [u8]> {
     match value {
         Value::String(text) => text.as_bytes().into(),
         Value::Bytes(bytes) => bytes[..].into(),
-        _ => text(value).into_bytes().into(),
-    }
-}
-
-/// Java's form of a time has only seconds, so the keys of one second would be one key.
-fn text(value: &Value) -> String {
-    let with_fraction = |ms: i64| match ms.rem_euclid(1000) {
-        0 => value.to_string(),
-        fraction => value.to_string().replacen(" UTC", &format!(".{fraction:03} UTC"), 1),
-    };
-    match value {
-        Value::Time(ms) => with_fraction((*ms).into()),
-        Value::Timestamp(ms) => with_fraction(*ms),
-        Value::Array(items) => format!("[{}]", items.iter().map(text).collect::<Vec<_>>().join(", ")),
-        Value::Map(pairs) => {
-            format!("{{{}}}", pairs.iter().map(|(key, value)| format!("{}={}", text(key), text(value))).collect::<Vec<_>>().join(", "))
-        }
-        Value::Struct(fields) => {
-            let present = fields.schema().fields().iter().zip(fields.values()).filter(|(_, value)| !value.is_null());
-            format!("Struct{{{}}}", present.map(|(field, value)| format!("{}={}", field.name, text(value))).collect::<Vec<_>>().join(","))
-        }
-        _ => value.to_string(),
+        _ => exact_text(value).into_bytes().into(),
     }
 }
 
@@ -117,7 +97,6 @@ fn fields(data: &Data) -> Result<Vec<Pair<'_>>> {
     match &data.value {
         Value::Struct(fields) => {
             let pairs = fields.schema().fields().iter().zip(fields.values());
-
             Ok(pairs.map(|(field, value)| (field.name.as_bytes().into(), value)).collect())
         }
         Value::Map(pairs) => Ok(pairs.iter().map(|(name, value)| (bytes(name), value)).collect()),

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, StatusCode};
+use ottla_connect_api::internal::exact_text;
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties, Result, Value};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 
@@ -106,7 +107,7 @@ impl Receiver for Endpoint {
                 _ => return Ok(None),
             },
             (Value::Bytes(bytes), Format::Text | Format::TextOrJson) => Some(bytes.to_vec()),
-            (value @ Value::String(_), Format::TextOrJson) | (value, Format::Text) => Some(value.to_string().into_bytes()),
+            (value @ Value::String(_), Format::TextOrJson) | (value, Format::Text) => Some(exact_text(value).into_bytes()),
             _ => {
                 let mut json = Vec::new();
                 crate::json::write(&record.value, settings.has_numeric_decimals, &mut json)?;

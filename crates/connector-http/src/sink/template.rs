@@ -1,5 +1,6 @@
 //! Texts with `${topic}`, `${key}` and `${FIELD}`, which each record fills in.
 
+use ottla_connect_api::internal::exact_text;
 use ottla_connect_api::{ConnectError, Record, Result, Value};
 
 use crate::bad_records::{misshapen, missing_field};
@@ -88,7 +89,7 @@ fn variable(name: &str, record: &Record) -> Result<String> {
         Some(Value::Null) => Err(ConnectError::data(absent())),
         Some(Value::Array(_) | Value::Map(_) | Value::Struct(_)) => Err(misshapen(data, format!("${{{name}}} is not a single value"))),
         Some(Value::Bytes(bytes)) => String::from_utf8(bytes.to_vec()).map_err(|_| ConnectError::data(format!("${{{name}}} is not text"))),
-        Some(value) => Ok(value.to_string()),
+        Some(value) => Ok(exact_text(value)),
     }
 }
 
@@ -112,6 +113,12 @@ mod tests {
         for wrong in ["http://${key}/a", "http://h${key}", "${key}", "http://h/${key", "http://h/${file:/a:b}"] {
             assert!(Template::parse_url(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn times_of_one_second_have_different_urls() {
+        let url = |ms| Template::parse("${key}").unwrap().fill(&Record::new("t", Data::schemaless(Value::Timestamp(ms)), Data::default()));
+        assert_eq!([1000, 1007].map(|ms| url(ms).unwrap()), ["Thu Jan 01 00:00:01 UTC 1970", "Thu Jan 01 00:00:01.007 UTC 1970"]);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use bigdecimal::{BigDecimal, ToPrimitive};
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
+use ottla_connect_api::internal::exact_text;
 use ottla_connect_api::{Schema, Type, Value};
 
 use super::datum::Datum;
@@ -228,7 +229,7 @@ impl Fitter<'_> {
         let (open, close, parts): (char, char, Result<Vec<String>, Misfit>) = match Datum::of(schema, value).ok_or(OUT_OF_RANGE)? {
             Datum::Nested(Value::Array(items)) => ('[', ']', items.iter().map(|item| self.json(inner, item)).collect()),
             Datum::Nested(Value::Map(pairs)) => {
-                ('{', '}', pairs.iter().map(|(key, value)| member(&key.to_string(), inner, value)).collect())
+                ('{', '}', pairs.iter().map(|(key, value)| member(&exact_text(key), inner, value)).collect())
             }
             Datum::Nested(Value::Struct(fields)) => {
                 let pairs = fields.schema().fields().iter().zip(fields.values());
