@@ -206,7 +206,8 @@ def unseen_changes(suite):
         it.expect("u1")
         it.sql("CREATE TABLE keyless (a int); INSERT INTO keyless VALUES (1)")
         warns("public.keyless is not in the publication", "ALTER PUBLICATION")
-        it.sql("UPDATE keyless SET a = 2")
+        it.sql("UPDATE keyless SET a = 2; CREATE TABLE parted (a int) PARTITION BY RANGE (a)")
+        warns("public.parted is not in the publication")
         it.stop()
         it.resume(**keys)
         warns("earlier rows", "public.keyless")
@@ -232,6 +233,45 @@ def unchanged_values(suite):
         it.expect("r1 r2 r3 u1 d2 c4 u3 d3")
         found = [(row["f"], row["b"]) for event in it.values()[3:] if (row := event["after"])]
         assert found == [([0.5] * 900, [True] * 5000)] * 2 + [(None, None)], str(found)[:200]
+
+
+def unchanged_before_visible(suite):
+    """The stream has a transaction that queries do not see while it waits for a standby."""
+    standby = ["synchronous_standby_names=absent", "synchronous_commit=local"]
+    with Scene(suite, "pg-invisible", *standby) as it:
+        it.sql("""
+            ALTER TABLE t ADD f float8[]; ALTER TABLE t ALTER f SET STORAGE EXTERNAL;
+            INSERT INTO t VALUES (1, '', array_fill(0.5, '{900}'))""")
+        it.run()
+        it.expect("r1")
+        change = """SET synchronous_commit = on; SET client_min_messages = error;
+            UPDATE t SET f = array_fill(1.5, '{900}'); UPDATE t SET v = 'a'"""
+        with subprocess.Popen([*it.server.psql(), "-c", change]):
+            try:
+                reads = "SELECT 1 FROM pg_stat_activity WHERE query ~ 'num[_]nulls|txid[_]visible'"
+                wait_for(lambda: it.sql(reads), "the connector's query", pause=0.05)
+            finally:
+                waiting = "pg_stat_activity WHERE wait_event = 'SyncRep'"
+                it.sql(f"SELECT pg_cancel_backend(pid) FROM {waiting}")
+        wait_for(lambda: len(it.values()) == 3, "both updates", pause=0.05)
+        found = [event["after"]["f"][0] for event in it.values()]
+        assert found == [0.5, 1.5, 1.5], found
+
+
+def unchanged_in_flat_memory(suite):
+    """The values that are read from the table count towards the size of a batch."""
+    with Scene(suite, "pg-unchanged-memory") as it:
+        it.sql("""
+            ALTER TABLE t ADD f float8[]; ALTER TABLE t ALTER f SET STORAGE EXTERNAL;
+            INSERT INTO t SELECT generate_series(1, 300), '', array_fill(pi(), '{6000}')""")
+        it.run(snapshot_mode="no_data")
+        wait_for(lambda: it.slot("active") == "t", "the stream")
+        before = it.worker.peak_memory_mb()
+        it.sql("UPDATE t SET v = 'a'")
+        it.wait_until_confirmed()
+        grown = it.worker.peak_memory_mb() - before
+        suite.note(f"{grown:.0f} MB")
+        assert grown < 45, grown
 
 
 def partitions(suite):
@@ -617,7 +657,7 @@ def connect_postgres(suite):
     tests = [first_run, tables_change, gaps, idle_log, server_trouble, worker_does_not_poll]
     tests += [snapshot_modes, killed_under_load, tls, flat_memory, as_debezium, after_debezium]
     tests += [prepared_by_administrator, rewritten_in_snapshot, shared_publication, unseen_changes]
-    tests += [unchanged_values, partitions]
+    tests += [unchanged_values, unchanged_before_visible, unchanged_in_flat_memory, partitions]
     cases = {test.__name__.replace("_", "-"): (test,) for test in tests}
     cases["killed-in-snapshot"] = (killed_in_snapshot, False)
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)

@@ -16,7 +16,8 @@ pub(super) struct Listed {
     /// The table at the top of its partitions, or else itself.
     pub(super) root: i64,
     pub(super) is_logged: bool,
-    /// Without a replica identity, a published table refuses updates and deletes.
+    /// Without a replica identity, a published table refuses updates and deletes. A partitioned one
+    /// without partitions counts too, because they will inherit nothing but a primary key.
     pub(super) lacks_identity: bool,
     /// The words after `REPLICA IDENTITY`.
     pub(super) identity: String,
@@ -30,7 +31,8 @@ pub(super) fn sql_name(id: &TableId) -> String {
 pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result<Vec<Listed>> {
     const QUERY: &str =
         "SELECT c.oid, nspname, relname, coalesce(pg_partition_root(c.oid)::oid, c.oid), relpersistence = 'p', relreplident,
-          relkind = 'r' AND relreplident <> 'f' AND i.indrelid IS NULL, (SELECT relname FROM pg_class WHERE oid = indexrelid)
+          (relkind = 'r' AND relreplident <> 'f' OR relkind = 'p' AND NOT relhassubclass) AND i.indrelid IS NULL,
+          (SELECT relname FROM pg_class WHERE oid = indexrelid)
         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
           LEFT JOIN pg_index i ON indrelid = c.oid AND indimmediate AND (indisreplident OR indisprimary AND relreplident = 'd')
         WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema')";

@@ -71,6 +71,10 @@ impl Changes {
         (self.position, self.provenance.last_commit) = (position, Some(position.commit));
     }
 
+    pub(super) fn xid(&self) -> Option<u32> {
+        self.provenance.xid
+    }
+
     pub(super) fn in_transaction(&self) -> bool {
         self.provenance.xid.is_some()
     }

@@ -34,7 +34,7 @@ pub(super) enum Part {
 pub(super) async fn follow(part: Part, settings: &Settings, changes: &mut Changes, outlet: &mut Outlet) -> Result<()> {
     let mut catalog = settings.connect().await?;
     let link = Link::open(settings, &mut catalog, changes.position.commit).await?;
-    let mut stream = Stream { part, settings, changes, outlet, link, catalog: Some(catalog), records: Vec::new() };
+    let mut stream = Stream { part, settings, changes, outlet, link, catalog: Some(catalog), visible_xid: None, records: Vec::new() };
     let result = stream.run().await;
     let Stream { link, catalog, mut records, .. } = stream;
     link.session.close().await;
@@ -65,6 +65,8 @@ struct Stream<'a> {
     link: Link,
     /// An ordinary session. It is dropped after an error.
     catalog: Option<Session>,
+    /// The last transaction that a query is known to see.
+    visible_xid: Option<u32>,
     records: Vec<Record>,
 }
 
@@ -112,6 +114,7 @@ impl Stream<'_> {
                             None => Vec::new(),
                         };
                         for (index, text) in &found {
+                            bytes += text.as_ref().map_or(0, String::len);
                             new.cells[*index] = text.as_ref().map_or(Cell::Null, |text| Cell::Text(text.as_bytes()));
                         }
                         self.changes.apply(lsn, Message::Row { relation, change: RowChange::Update(old, new) }, &mut self.records)?;
@@ -176,12 +179,12 @@ impl Stream<'_> {
     }
 
     async fn read_unchanged(&mut self, lookup: &Lookup) -> Result<Found> {
-        let mut is_first_try = true;
+        let (mut is_first_try, xid) = (true, self.changes.xid());
         loop {
             let mut session = self.take_catalog().await?;
-            match lookup.run(&mut session, &mut self.changes.events).await {
+            match lookup.run(&mut session, xid.filter(|_| xid != self.visible_xid), &mut self.changes.events).await {
                 Ok(found) => {
-                    self.catalog = Some(session);
+                    (self.catalog, self.visible_xid) = (Some(session), xid);
                     return Ok(found);
                 }
                 // The server or a firewall may have ended the session while it was idle.

@@ -2,11 +2,15 @@
 //! placeholder. A null in their place would overwrite them in a sink.
 //!
 //! The table has the value of now. If that is younger than the update, the change that has made it
-//! is still to come, so a sink ends with the same row.
+//! is still to come, so a sink ends with the same row. It must never be older, so a query first waits
+//! until it can see the update's transaction.
 
-use ottla_connect_api::Result;
+use std::time::Duration;
+
+use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::{Events, TableId};
 use ottla_wire::common::inert;
+use tokio::time::{Instant, sleep};
 
 use super::catalog::sql_name;
 use super::kinds::Forms;
@@ -14,6 +18,9 @@ use super::pgoutput::{Cell, Tuple};
 use super::session::{Session, literal};
 use super::tables::Captured;
 use crate::connection::quoted;
+
+/// The stream is not answered meanwhile, so this stays well below the usual `wal_sender_timeout`.
+const VISIBILITY_LIMIT: Duration = Duration::from_secs(10);
 
 /// The places of columns, each with its text unless it is null.
 pub(super) type Found = Vec<(usize, Option<String>)>;
@@ -52,8 +59,12 @@ impl Lookup {
         (!key.is_empty()).then_some(Lookup { table, columns, query })
     }
 
-    pub(super) async fn run(&self, session: &mut Session, events: &mut Events) -> Result<Found> {
+    /// `xid` is the update's transaction, unless an earlier query has seen it.
+    pub(super) async fn run(&self, session: &mut Session, xid: Option<u32>, events: &mut Events) -> Result<Found> {
         let doing = || format!("cannot read an unchanged large value from {}", inert::line(&self.table.to_string()));
+        if let Some(xid) = xid {
+            wait_until_visible(session, xid).await.map_err(|error| error.context(doing()))?;
+        }
         let rows = session.query(&self.query).await.map_err(|error| error.context(doing()))?;
         let columns = self.columns.iter().copied();
         Ok(match &rows[..] {
@@ -68,4 +79,24 @@ impl Lookup {
             _ => Vec::new(),
         })
     }
+}
+
+/// The stream has a transaction as soon as its commit is in the log. Queries see it later, and with
+/// synchronous replication only after a standby has confirmed it.
+async fn wait_until_visible(session: &mut Session, xid: u32) -> Result<()> {
+    // The stream has only the low 32 bits of the id. The snapshot's end supplies the others.
+    let query = format!(
+        "SELECT txid_visible_in_snapshot(edge + ({xid} - edge)::bit(32)::int, now)
+         FROM txid_current_snapshot() now, txid_snapshot_xmax(now) edge"
+    );
+    let began = Instant::now();
+    while !session.query_one(&query).await?.flag(0) {
+        if began.elapsed() >= VISIBILITY_LIMIT {
+            return Err(ConnectError::retriable(format!(
+                "queries do not see the transaction {xid} yet: check that the standbys of synchronous_standby_names are there"
+            )));
+        }
+        sleep(began.elapsed().min(Duration::from_millis(100))).await;
+    }
+    Ok(())
 }
