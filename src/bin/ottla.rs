@@ -20,12 +20,13 @@ const COMPANIONS: &[Companion] = &[
     ottla_sql_server::COMPANION,
 ];
 
-const SERVERS: [OwnCommand; 5] = [
+const SERVERS: [OwnCommand; 6] = [
     OwnCommand { command: || serve_command(COMPANIONS), run: |words| serve_main(words, COMPANIONS) },
     OwnCommand { command: container::command, run: container::main },
     OwnCommand { command: ottla_registry::command, run: ottla_registry::main },
     OwnCommand { command: ottla_connect_cli::command, run: |words| ottla_connect_cli::main("ottla connect", words, plugins()) },
     OwnCommand { command: ottla_connector_mirror::command, run: |words| ottla_connector_mirror::main(words, plugins()) },
+    OwnCommand { command: ottla_sql_cli::command, run: ottla_sql_cli::main },
 ];
 
 ottla::executable!(tools::internal::ottla_with_node(std::env::args_os().collect(), &SERVERS, check_start));

@@ -50,7 +50,7 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("sql", &["sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
     ("sql-server", &["client", "security", "serdes", "service", "sql", "sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
     ("sql-cases", &["client", "connect-api", "connect-converters", "schema", "serdes", "sql", "sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
-    ("sql-cli", &["cli", "client", "security", "service", "sql", "sql-cases", "sql-formats", "sql-functions", "sql-language", "sql-server", "wire"]),
+    ("sql-cli", &["cli", "client", "connect-converters", "security", "service", "sql", "sql-cases", "sql-formats", "sql-functions", "sql-language", "sql-server", "streams", "wire"]),
     ("simulator", &["wire", "security", "log", "client"]),
 ];
 

@@ -1,1 +1,102 @@
-//! The commands and the shell of ottla's SQL.
+//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//!
+//! It is `ottla sql`, which `options` defines. `server` runs a server and `cases` runs tests. Otherwise
+//! the `shell` takes statements from a `script` or the `prompt`, and gives them to a server (`remote`) or
+//! answers them from the topics by itself (`direct`). Results reach the `screen` as `cell`s or `entities`.
+//!
+//! Invariant: without a server, no statement changes anything on the cluster or in the registry.
+
+mod backend;
+mod cases;
+mod cell;
+mod direct;
+mod entities;
+mod grid;
+mod history;
+mod options;
+mod prompt;
+mod refusal;
+mod remote;
+mod screen;
+mod script;
+mod server;
+mod shell;
+#[cfg(test)]
+mod tests;
+
+use std::ffi::OsString;
+use std::io::Read;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use ottla_cli::args::{self, Options};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::help::{help, version};
+use ottla_cli::session::{Session, runtime};
+use ottla_wire::common::text;
+
+use self::backend::Backend;
+use self::options::Action;
+pub use self::options::command;
+use self::shell::Shell;
+
+/// Runs the command with the arguments after its name.
+pub fn main(words: Vec<OsString>) -> ExitCode {
+    let is_ksql = words.first().is_some_and(|first| first == "--as-ksql") && !words.iter().any(|word| word == "test");
+    let mut session = if is_ksql { Session::of_process("ksql".to_owned(), Exit::FAILURE) } else { Session::of_process("ottla sql".to_owned(), Exit(2)) };
+    let result = run(&mut session, words);
+    session.conclude(result).into()
+}
+
+fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
+    let words = args::utf8(words)?;
+    session.hide_secrets_of(&words);
+    let options = Options::parse(command(), &words, false)?;
+    session.choose(&options);
+    let names_brokers = ottla_cli::connect::has_servers(session, &options);
+    session.default_to_local_broker();
+    session.choose(&options);
+    if options.has("help") {
+        return help(session, command(), true, true);
+    }
+    if options.has("version") {
+        return version(session);
+    }
+    for notice in options.notices() {
+        session.warn(notice);
+    }
+    ottla_security::allow_commands();
+    session.limit_waits(options.wait_limit()?);
+    match options::action(&options)? {
+        Action::Server(file) => server::run(session, &options, file),
+        Action::Test(paths) => cases::run(session, &options, paths),
+        Action::Shell { url, statements } => run_shell(session, &options, url, statements, names_brokers),
+    }
+}
+
+fn run_shell(session: &mut Session, options: &Options, url: Option<&str>, statements: Option<&str>, names_brokers: bool) -> anyhow::Result<Exit> {
+    session.log_to_stderr();
+    let file = options.value("file")?.filter(|path| *path != "-");
+    let script = match (statements, file) {
+        (Some(_), _) if options.has("file") => return Err(Usage::new("give either statements or --file").into()),
+        (Some(statements), _) => Some(statements.to_owned()),
+        (None, Some(path)) => Some(script::read(path)?),
+        (None, None) if session.terminals.stdin && !options.has("file") => None,
+        (None, None) => {
+            let mut bytes = Vec::new();
+            std::io::stdin().read_to_end(&mut bytes).context("cannot read standard input")?;
+            Some(text::decode(&bytes).into_owned())
+        }
+    };
+    let runtime = runtime()?;
+    let mut backend = runtime.block_on(Backend::choose(session, options, url, names_brokers))?;
+    let mut shell = Shell::new(session, options)?;
+    match script {
+        Some(script) => {
+            let result = runtime.block_on(shell.run(&mut backend, &script, file));
+            runtime.shutdown_background();
+            result
+        }
+        None => prompt::run(shell, backend, runtime),
+    }
+}

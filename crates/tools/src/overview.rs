@@ -51,6 +51,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("The cluster", &["health", "cluster", "features", "metadata-quorum", "broker-api-versions"]),
     ("The Schema Registry", &["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]),
     ("Kafka Connect", &["connect", "connect-standalone", "connect-distributed", "mirror-maker", "connect-mirror-maker"]),
+    ("SQL", &["sql", "ksql", "ksql-server-start", "ksql-server-stop", "ksql-test-runner", "run-ksql-test"]),
     (
         "Confluent's console tools",
         &[
@@ -96,6 +97,7 @@ const SYNONYMS: &[(&[&str], &str)] = &[
     (&["brokers", "nodes"], "cluster"),
     (&["schema", "subject", "subjects"], "schemas"),
     (&["connector", "connectors"], "connect status"),
+    (&["select", "query", "ksqldb"], "sql"),
     (&["status", "doctor"], "health"),
     (&["list", "ls"], "topics"),
 ];

@@ -58,7 +58,7 @@ async fn all_configs_keep_their_names_values_and_meanings() {
 async fn examples_can_be_pasted() {
     let mut continued = 0;
     for line in tools().into_iter().filter(|tool| tool != "ottla").chain(
-        ["ottla profile", "ottla completion", "ottla copy", "ottla health", "ottla browse", "ottla connect", "ottla mirror-maker"]
+        ["ottla profile", "ottla completion", "ottla copy", "ottla health", "ottla browse", "ottla connect", "ottla mirror-maker", "ottla sql"]
             .map(str::to_owned),
     ) {
         let help = shown(&format!("{line} --help"), 80).await;
@@ -67,7 +67,7 @@ async fn examples_can_be_pasted() {
         continued += examples.matches(" \\\n").count();
         for command in examples.replace("\\\n", "").lines().skip(1).take_while(|line| !line.is_empty()) {
             assert!(
-                ["  kafka-", "  connect-", "  schema-registry-", "  ottla ", "  echo ", "  mkdir "]
+                ["  kafka-", "  connect-", "  schema-registry-", "  ksql", "  run-ksql-test ", "  ottla ", "  echo ", "  mkdir "]
                     .iter()
                     .any(|start| command.starts_with(start)),
                 "{line}: {command}"
@@ -114,6 +114,7 @@ async fn the_long_overview_has_every_command_once() {
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
     expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
     expected.extend(["connect", "connect-distributed", "connect-mirror-maker", "connect-standalone", "mirror-maker"]);
+    expected.extend(["sql", "ksql", "ksql-server-start", "ksql-server-stop", "ksql-test-runner", "run-ksql-test"]);
     expected.extend(["produce", "consume", "lag", "browse"]);
     expected.sort_unstable();
     let mut commands = commands_in(&overview);

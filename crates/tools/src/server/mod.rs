@@ -11,11 +11,13 @@
 mod connect;
 mod daemon;
 mod registry;
+mod sql;
 mod start;
 mod stop;
 
 pub(crate) use connect::{DISTRIBUTED, MIRROR_MAKER, STANDALONE};
 pub(crate) use registry::{START as REGISTRY_START, STOP as REGISTRY_STOP};
+pub(crate) use sql::{KSQL, KSQL_START, KSQL_STOP, KSQL_TEST_RUNNER, RUN_KSQL_TEST};
 pub(crate) use start::TOOL as START;
 pub(crate) use stop::TOOL as STOP;
 

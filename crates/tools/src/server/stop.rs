@@ -9,6 +9,7 @@ use clap::Command;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
+use super::daemon::Daemon;
 use super::{MARK, Mark};
 use crate::args::{self, Options, value};
 use crate::exit::{Exit, Failure, Usage};
@@ -94,8 +95,35 @@ fn wait_for_the_end(stopping: &[(Pid, Mark)], limit: Duration) -> anyhow::Result
     Ok(())
 }
 
+/// Stops the servers of one kind that the tool `starter` has started, and waits until they have ended.
+pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> anyhow::Result<Exit> {
+    const SERVICE_PATIENCE: Duration = Duration::from_secs(20);
+    let (noun, stopping) = (kind.noun, running(kind.command)?);
+    if session.format() == Format::Json {
+        print_json(session, &stopping.iter().map(|(process, _)| json!({"process": process.as_raw_nonzero()})).collect::<Vec<Value>>())?;
+    }
+    if stopping.is_empty() {
+        return Err(Failure::new(format!("no {noun} that {starter} has started is running")).into());
+    }
+    for (process, _) in &stopping {
+        match kill_process(*process, Signal::TERM) {
+            Ok(()) | Err(Errno::SRCH) => {}
+            Err(error) => return Err(Failure::new(format!("cannot stop process {}: {error}", process.as_raw_nonzero())).into()),
+        }
+    }
+    let began = Instant::now();
+    while let Some((process, _)) = running(kind.command)?.into_iter().find(|it| stopping.contains(it)) {
+        if began.elapsed() >= session.wait_limit().unwrap_or(SERVICE_PATIENCE) {
+            let failure = Failure::new(format!("the {noun} (process {}) has not ended yet", process.as_raw_nonzero()));
+            return Err(failure.advise("its log says what it waits for").into());
+        }
+        std::thread::sleep(LOOK);
+    }
+    Ok(Exit::SUCCESS)
+}
+
 /// Returns the marked processes of a command of `ottla` that this user may see.
-pub(super) fn running(command: &str) -> anyhow::Result<Vec<(Pid, Mark)>> {
+fn running(command: &str) -> anyhow::Result<Vec<(Pid, Mark)>> {
     let processes = fs::read_dir("/proc").map_err(|_| {
         Failure::new("this system does not tell which processes run")
             .advise("stop the broker by its process id, which it had when it was started")

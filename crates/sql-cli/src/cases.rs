@@ -1,0 +1,57 @@
+//! `ottla sql test`.
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
+use ottla_sql_cases::{Outcome, Verdict};
+use ottla_wire::common::inert;
+
+pub(crate) fn run(session: &mut Session, options: &Options, paths: &[String]) -> anyhow::Result<Exit> {
+    options.only_with("inputs", &["outputs"])?;
+    options.conflict("outputs", &["filter"])?;
+    let (is_ksql, mut written) = (options.has("as-ksql"), Ok(()));
+    let has_failed = if let Some(outputs) = options.value("outputs")? {
+        let [statements] = paths else { return Err(Usage::new("--outputs goes with one file of statements").into()) };
+        ottla_sql_cases::run_files(Path::new(statements), options.value("inputs")?.map(Path::new), Path::new(outputs)).map(|outcome| {
+            written = print(session, &outcome, is_ksql, true);
+            matches!(outcome.verdict, Verdict::Failed(_))
+        })
+    } else {
+        let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
+        let filter = options.value("filter")?.map(str::to_owned);
+        let settings = ottla_sql_cases::Options { filter, program: std::env::current_exe().ok(), only_sql: is_ksql };
+        let mut report = |outcome: &Outcome| written = std::mem::replace(&mut written, Ok(())).and_then(|()| print(session, outcome, is_ksql, false));
+        ottla_sql_cases::run(&paths, &settings, &mut report).map(|summary| {
+            let line = if session.format() == Format::Json { summary.to_json().to_string() } else { summary.to_string() };
+            written = std::mem::replace(&mut written, Ok(())).and_then(|()| writeln!(session.out, "{line}"));
+            summary.failed > 0
+        })
+    };
+    match has_failed {
+        // A reader that has closed the pipe must not turn a failed test into a success.
+        Ok(true) => Ok(Exit::FAILURE),
+        Ok(false) => Ok(written.map(|()| Exit::SUCCESS)?),
+        Err(message) => {
+            session.report(&Failure::new(message).into());
+            Ok(if is_ksql { Exit::FAILURE } else { Exit(2) })
+        }
+    }
+}
+
+fn print(session: &mut Session, outcome: &Outcome, is_ksql: bool, is_alone: bool) -> io::Result<()> {
+    let is_json = session.format() == Format::Json;
+    let out = &mut session.out;
+    match &outcome.verdict {
+        _ if is_json => writeln!(out, "{}", outcome.to_json())?,
+        Verdict::Passed if is_ksql => writeln!(out, "\t >>> Test passed!")?,
+        Verdict::Failed(reason) if is_ksql && is_alone => writeln!(out, "\t>>>>> Test failed: {}", inert::line(reason))?,
+        Verdict::Failed(reason) if is_ksql => writeln!(out, "\t>>>>> Test failed: {}: {}", inert::line(&outcome.name), inert::line(reason))?,
+        Verdict::Passed if !is_alone => {}
+        _ => writeln!(out, "{outcome}")?,
+    }
+    out.flush()
+}

@@ -1,0 +1,111 @@
+//! Draws tables: ours, which fit a terminal and cut nothing off, and the two kinds of ksqlDB's shell.
+
+use ottla_cli::output::{GAP, Tone, paint, pieces, printable};
+use unicode_width::UnicodeWidthStr;
+
+/// A column does not become narrower than this. If the columns do not fit then, each gets a line.
+const NARROWEST: usize = 8;
+
+/// A table whose rows come in batches. It repeats its heading when its columns have to change.
+pub(crate) struct Grid {
+    headings: Vec<String>,
+    /// Numbers are aligned to the right, and never broken.
+    is_numeric: Vec<bool>,
+    wanted: Vec<usize>,
+    drawn: Vec<usize>,
+}
+
+impl Grid {
+    pub(crate) fn new(columns: impl IntoIterator<Item = (String, bool)>) -> Grid {
+        let (headings, is_numeric): (Vec<String>, Vec<bool>) = columns.into_iter().map(|(name, is_numeric)| (printable(&name), is_numeric)).unzip();
+        Grid { wanted: headings.iter().map(|heading| heading.width().max(1)).collect(), headings, is_numeric, drawn: Vec::new() }
+    }
+
+    /// Returns the widths that fit into `limit`, if there are any.
+    fn fit(&self, limit: usize) -> Option<Vec<usize>> {
+        let capped = |cap: usize| self.wanted.iter().zip(&self.is_numeric).map(move |(wanted, is_numeric)| if *is_numeric { *wanted } else { cap.min(*wanted) });
+        let fits = |cap: &usize| capped(*cap).map(|width| width + GAP).sum::<usize>() <= limit.saturating_add(GAP);
+        let widest = self.wanted.iter().copied().max().unwrap_or(0).min(limit).max(NARROWEST);
+        (NARROWEST..=widest).rev().find(fits).map(|cap| capped(cap).collect())
+    }
+
+    pub(crate) fn draw(&mut self, rows: &[Vec<String>], limit: Option<usize>, color: bool) -> String {
+        let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
+        // A column that has to grow takes some more, so that the heading does not come again at once.
+        let spare = if self.drawn.is_empty() { 0 } else { 4 };
+        for (wanted, cell) in rows.iter().flat_map(|row| row.iter().enumerate()) {
+            if let Some(wanted) = self.wanted.get_mut(wanted).filter(|wanted| **wanted < cell.width()) {
+                *wanted = cell.width() + spare;
+            }
+        }
+        let limit = limit.unwrap_or(usize::MAX);
+        let Some(widths) = self.fit(limit) else { return rows.iter().map(|row| self.record(row, limit, color)).collect() };
+        let mut out = String::new();
+        if widths != self.drawn {
+            out += if self.drawn.is_empty() { "" } else { "\n" };
+            self.drawn = widths;
+            out += &self.line(&self.headings, Tone::Strong, color);
+        }
+        out + &rows.iter().map(|row| self.line(row, Tone::Normal, color)).collect::<String>()
+    }
+
+    fn line(&self, cells: &[String], tone: Tone, color: bool) -> String {
+        let parts: Vec<Vec<String>> = cells.iter().zip(&self.drawn).map(|(cell, width)| pieces(cell, *width)).collect();
+        let mut out = String::new();
+        for index in 0..parts.iter().map(Vec::len).max().unwrap_or(0) {
+            let mut line = String::new();
+            for ((parts, width), is_numeric) in parts.iter().zip(&self.drawn).zip(&self.is_numeric) {
+                let part = parts.get(index).map_or("", String::as_str);
+                let (fill, part) = (" ".repeat(width.saturating_sub(part.width())), paint(part, tone, color));
+                line.extend(if *is_numeric { [fill, part] } else { [part, fill] });
+                line += &" ".repeat(GAP);
+            }
+            out.extend([line.trim_end(), "\n"]);
+        }
+        out
+    }
+
+    /// Draws a row with a line for each column.
+    fn record(&self, row: &[String], limit: usize, color: bool) -> String {
+        let margin = self.headings.iter().map(|heading| heading.width()).max().unwrap_or(0).min(limit / 2) + GAP;
+        let mut out = String::new();
+        for (heading, cell) in self.headings.iter().zip(row) {
+            let value = pieces(cell, limit.saturating_sub(margin).max(NARROWEST)).join(&format!("\n{}", " ".repeat(margin)));
+            out += &format!("{}{}{value}\n", paint(heading, Tone::Strong, color), " ".repeat(margin.saturating_sub(heading.width()).max(1)));
+        }
+        out + "\n"
+    }
+}
+
+fn padded(text: &str, width: usize) -> String {
+    format!("{text}{}", " ".repeat(width.saturating_sub(text.chars().count())))
+}
+
+/// Draws the table with which ksqlDB answers `SHOW` and other statements.
+pub(crate) fn ksql_table(headings: &[&str], rows: &[Vec<String>], limit: usize) -> String {
+    let longest = |column: usize| rows.iter().filter_map(|row| row.get(column)).flat_map(|cell| cell.lines()).map(|line| line.chars().count()).max();
+    let widths: Vec<usize> = headings.iter().enumerate().map(|(column, heading)| longest(column).unwrap_or(0).max(heading.len())).collect();
+    let line = |cells: Vec<&str>| format!(" {} \n", cells.iter().zip(&widths).map(|(cell, width)| padded(cell, *width)).collect::<Vec<_>>().join(" | "));
+    let rule = "-".repeat(limit.min(widths.iter().map(|width| width + 3).sum::<usize>().saturating_sub(1))) + "\n";
+    let body: String = rows.iter().map(|row| line(row.iter().map(String::as_str).collect())).collect();
+    format!("{}{rule}{body}{rule}", line(headings.to_vec()))
+}
+
+/// Draws a row of a query as ksqlDB does, in columns of one width. Without `wraps` it cuts long cells.
+pub(crate) fn ksql_row(cells: &[String], width: usize, wraps: bool) -> String {
+    let split = |cell: &String| -> Vec<String> {
+        let characters: Vec<char> = cell.chars().collect();
+        match wraps || characters.len() <= width {
+            true => characters.chunks(width).map(String::from_iter).collect(),
+            false => vec![String::from_iter(&characters[..width.saturating_sub(3)]) + "..."],
+        }
+    };
+    let parts: Vec<Vec<String>> = cells.iter().map(split).collect();
+    let line = |index: usize| parts.iter().map(|parts| padded(parts.get(index).map_or("", String::as_str), width) + "|").collect::<String>();
+    (0..parts.iter().map(Vec::len).max().unwrap_or(0).max(1)).map(|index| format!("|{}\n", line(index))).collect()
+}
+
+pub(crate) fn ksql_heading(headings: &[String], width: usize) -> String {
+    let rule = format!("+{}\n", format!("{}+", "-".repeat(width)).repeat(headings.len()));
+    format!("{rule}{}{rule}", ksql_row(headings, width, true))
+}

@@ -1,0 +1,50 @@
+//! The statements of earlier sessions, in a file that only its owner can read, and without their secrets.
+//!
+//! Each line of the file is a JSON string. Sessions only append, so several can share it.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+
+use ottla_cli::session::Session;
+use ottla_sql_language::mask_secrets;
+
+pub(crate) const ENTRIES: usize = 1000;
+
+pub(crate) struct History(Option<PathBuf>);
+
+impl History {
+    pub(crate) fn of(session: &Session) -> History {
+        let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        History(variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state"))).map(|dir| dir.join("ottla/sql-history")))
+    }
+
+    /// Returns the last entries, and drops older ones from a file that has grown to twice as many.
+    pub(crate) fn load(&self) -> Vec<String> {
+        let Some((path, text)) = self.0.as_ref().and_then(|path| Some((path, fs::read_to_string(path).ok()?))) else { return Vec::new() };
+        let lines: Vec<&str> = text.lines().collect();
+        let kept = &lines[lines.len().saturating_sub(ENTRIES)..];
+        if lines.len() > 2 * ENTRIES {
+            // A history that cannot be shortened still works.
+            let _ = fs::write(path, kept.join("\n") + "\n");
+        }
+        kept.iter().filter_map(|line| serde_json::from_str(line).ok()).collect()
+    }
+
+    pub(crate) fn add(&self, typed: &str) -> io::Result<()> {
+        let Some(path) = &self.0 else { return Ok(()) };
+        path.parent().into_iter().try_for_each(fs::create_dir_all)?;
+        let line = serde_json::Value::from(without_logins(&mask_secrets(typed))).to_string() + "\n";
+        OpenOptions::new().create(true).append(true).mode(0o600).open(path)?.write_all(line.as_bytes())
+    }
+}
+
+/// Leaves the user and the password out of each URL.
+fn without_logins(text: &str) -> String {
+    let without = |(index, part): (usize, &str)| {
+        let authority = part.split(['/', ' ', '\'', '\n']).next().unwrap_or_default();
+        part[authority.rfind('@').filter(|_| index > 0).map_or(0, |at| at + 1)..].to_owned()
+    };
+    text.split("://").enumerate().map(without).collect::<Vec<_>>().join("://")
+}

@@ -1,0 +1,121 @@
+//! The shell at a terminal: a line editor with history and completion.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::time::Duration;
+
+use anyhow::Context;
+use ottla_cli::exit::Exit;
+use ottla_cli::output::printable;
+use ottla_cli::session::Runtime;
+use ottla_sql_language::lexer::{KEYWORDS, tokens};
+use ottla_sql_language::quoted_if_needed;
+use rustyline::completion::Completer;
+use rustyline::error::ReadlineError;
+use rustyline::highlight::Highlighter;
+use rustyline::hint::Hinter;
+use rustyline::history::MemHistory;
+use rustyline::validate::{ValidationContext, ValidationResult, Validator};
+use rustyline::{CompletionType, Config, Editor, Helper};
+
+use crate::backend::Backend;
+use crate::history::{ENTRIES, History};
+use crate::script;
+use crate::shell::Shell;
+
+/// The longest that the Tab key waits for names.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// The words after which a stream, a table or a topic is named.
+const BEFORE_SOURCE: [&str; 7] = ["FROM", "JOIN", "DESCRIBE", "INTO", "STREAM", "TABLE", "PRINT"];
+
+struct Assistant<'a> {
+    backend: &'a RefCell<Backend>,
+    runtime: &'a Runtime,
+}
+
+impl Completer for Assistant<'_> {
+    type Candidate = String;
+
+    fn complete(&self, line: &str, position: usize, _: &rustyline::Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
+        let mut backend = self.backend.borrow_mut();
+        let sources = self.runtime.block_on(async { tokio::time::timeout(PATIENCE, backend.sources(line)).await });
+        Ok(completions(line, position, &sources.ok().and_then(Result::ok).unwrap_or_default()))
+    }
+}
+
+/// Returns where the word before `position` begins, and what it may become. `sources` are the names as
+/// a statement needs them, each with its columns.
+pub(crate) fn completions(line: &str, position: usize, sources: &[(String, Vec<String>)]) -> (usize, Vec<String>) {
+    let before_word = |also: &str| line[..position].trim_end_matches(|last: char| last.is_alphanumeric() || also.contains(last)).len();
+    let follows = |start: usize| tokens(&line[..start]).filter(|token| !token.is_trivia()).last();
+    let wants_source = follows(before_word("_`.-")).is_some_and(|last| BEFORE_SOURCE.iter().any(|word| last.is(word)));
+    let start = before_word(if wants_source { "_`.-" } else { "_`" });
+    let typed = line[start..position].trim_start_matches('`');
+    let names: Vec<String> = if wants_source {
+        sources.iter().map(|(name, _)| name.clone()).collect()
+    } else {
+        let upper = line.to_uppercase();
+        let is_named = |name: &str| upper.contains(&name.trim_matches('`').to_uppercase());
+        let has_any = sources.iter().any(|(name, _)| is_named(name));
+        let columns = sources.iter().filter(|(name, _)| !has_any || is_named(name)).flat_map(|(_, columns)| columns);
+        let functions = ottla_sql_functions::functions().iter().map(|function| format!("{}(", function.name));
+        let words = KEYWORDS.iter().map(|word| (*word).to_owned()).chain(functions).filter(|_| !typed.is_empty());
+        columns.map(|column| quoted_if_needed(column)).chain(words).collect()
+    };
+    let is_lower = typed.contains(char::is_lowercase);
+    let offers = names.into_iter().filter(|name| printable(name) == *name && name.trim_start_matches('`').to_uppercase().starts_with(&typed.to_uppercase()));
+    let cased = |name: String| if is_lower && !name.starts_with('`') && !name.contains(char::is_lowercase) { name.to_lowercase() } else { name };
+    (start, offers.map(cased).collect::<BTreeSet<_>>().into_iter().collect())
+}
+
+impl Validator for Assistant<'_> {
+    fn validate(&self, typed: &mut ValidationContext) -> rustyline::Result<ValidationResult> {
+        Ok(if script::is_complete(typed.input()) { ValidationResult::Valid(None) } else { ValidationResult::Incomplete })
+    }
+}
+
+impl Hinter for Assistant<'_> {
+    type Hint = String;
+}
+
+impl Highlighter for Assistant<'_> {}
+impl Helper for Assistant<'_> {}
+
+pub(crate) fn run(mut shell: Shell, backend: Backend, runtime: Runtime) -> anyhow::Result<Exit> {
+    let greeting = runtime.block_on(backend.describe())?;
+    if !shell.screen.session.quiet() {
+        writeln!(shell.screen.session.err, "{greeting}\nEnd a statement with a semicolon. HELP lists the commands, and Ctrl-D leaves.")?;
+    }
+    let result = converse(&mut shell, &RefCell::new(backend), &runtime);
+    runtime.shutdown_background();
+    result
+}
+
+fn converse(shell: &mut Shell, backend: &RefCell<Backend>, runtime: &Runtime) -> anyhow::Result<Exit> {
+    let config = Config::builder().completion_type(CompletionType::List).max_history_size(ENTRIES)?.build();
+    let memory = MemHistory::with_config(&config);
+    let mut editor = Editor::with_history(config, memory).context("cannot read from the terminal")?;
+    editor.set_helper(Some(Assistant { backend, runtime }));
+    let mut history = Some(History::of(shell.screen.session));
+    for entry in history.iter().flat_map(History::load) {
+        editor.add_history_entry(entry)?;
+    }
+    while !shell.has_ended {
+        let typed = match editor.readline(if shell.screen.is_ksql { "ksql> " } else { "sql> " }) {
+            Ok(typed) => typed,
+            Err(ReadlineError::Interrupted) => continue,
+            Err(ReadlineError::Eof) => break,
+            Err(error) => return Err(error).context("cannot read from the terminal"),
+        };
+        if editor.add_history_entry(typed.trim())?
+            && let Some(Err(error)) = history.as_ref().map(|history| history.add(typed.trim()))
+        {
+            shell.screen.warn(&format!("the history of this session is not kept: {error}"))?;
+            history = None;
+        }
+        let mut backend = backend.borrow_mut();
+        runtime.block_on(shell.run(&mut backend, &typed, None))?;
+    }
+    Ok(Exit::SUCCESS)
+}

@@ -1,0 +1,42 @@
+//! A statement that was refused, shown with the words that are to blame.
+
+use ottla_cli::output::printable;
+use ottla_sql_language::lexer::tokens;
+use ottla_sql_language::{Place, SqlError, mask_secrets};
+use unicode_width::UnicodeWidthStr;
+
+/// So many characters of a long line are shown on each side of the place.
+const CONTEXT: usize = 40;
+
+/// Returns the place that a message names as ksqlDB does: `line 1:8` or `Line: 1, Col: 8`.
+pub(crate) fn place_in(message: &str, statement: &str) -> Option<Place> {
+    let after = message.split_once("Line: ").or_else(|| message.split_once("line "))?.1;
+    let (line, after) = after.split_once(", Col: ").filter(|(line, _)| line.len() < 9).or_else(|| after.split_once(':'))?;
+    let column = after.split(|character: char| !character.is_ascii_digit()).next()?;
+    place_at(statement, line.parse().ok()?, column.parse().ok()?)
+}
+
+/// Returns the place of the word that begins at a line and column.
+pub(crate) fn place_at(statement: &str, line: u32, column: u32) -> Option<Place> {
+    tokens(statement).map(|token| token.place).find(|place| (place.line, place.column) == (line, column))
+}
+
+/// Returns the message, and below it the line of `statement` with a mark under the place.
+pub(crate) fn show(error: &SqlError, statement: &str) -> String {
+    let message = error.message.trim_end();
+    // The places of a masked text would be wrong, so a statement with secrets is not repeated.
+    match error.place.filter(|_| mask_secrets(statement) == statement).and_then(|place| excerpt(statement, place)) {
+        Some(excerpt) => format!("{message}\n{excerpt}\n"),
+        None => format!("{message}\n"),
+    }
+}
+
+fn excerpt(statement: &str, place: Place) -> Option<String> {
+    let (before, rest) = statement.split_at_checked(place.start as usize)?;
+    let (before, rest) = (before.rsplit('\n').next()?, rest.lines().next().unwrap_or_default());
+    let (blamed, after) = rest.split_at_checked((place.end.saturating_sub(place.start) as usize).min(rest.len()))?;
+    let head = |text: &str| text.char_indices().nth(CONTEXT).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]));
+    let tail = before.char_indices().nth_back(CONTEXT).map_or_else(|| before.to_owned(), |(start, _)| format!("…{}", &before[start..]));
+    let [before, blamed, after] = [tail, head(blamed), head(after)].map(|text| printable(&text.replace('\t', " ")));
+    Some(format!("  {before}{blamed}{after}\n  {}{}", " ".repeat(before.width()), "^".repeat(blamed.width().max(1))))
+}

@@ -1,0 +1,251 @@
+//! Sends statements to a server, ours or ksqlDB's.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http_body_util::{BodyExt, Limited};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use hyper::{Method, Request, StatusCode};
+use ottla_cli::args::Options;
+use ottla_cli::connect::properties_file;
+use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::output::Format;
+use ottla_cli::secret;
+use ottla_cli::session::Session;
+use ottla_security::tls::ClientTls;
+use ottla_service::http_client::{HttpClient, HttpError, HttpErrorKind, Limits};
+use ottla_sql::Properties;
+use ottla_sql_language::{NoTypes, SqlError, parse_schema};
+use serde_json::{Value, json};
+
+use crate::cell::{self, Cell};
+use crate::entities::{self, items, text};
+use crate::refusal;
+use crate::screen::Screen;
+use crate::script::begins_with;
+
+const MEDIA_TYPE: &str = "application/vnd.ksql.v1+json";
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The longest row or error.
+const MAX_LINE_BYTES: usize = 256 << 20;
+/// Rows that come within this time of each other are drawn together.
+const LULL: Duration = Duration::from_millis(30);
+
+pub(crate) struct Remote {
+    http: HttpClient,
+    /// Without a slash at its end.
+    pub(crate) url: String,
+    authorization: Option<String>,
+    /// The last command of this session, for which another server behind the same URL must wait.
+    sequence: Option<i64>,
+}
+
+impl Remote {
+    pub(crate) fn new(session: &mut Session, options: &Options, url: &str) -> anyhow::Result<Remote> {
+        let mut tls = options.value("config-file")?.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
+        tls.retain(|key, _| key.starts_with("ssl."));
+        if let Some(path) = options.value("ca")? {
+            tls.retain(|key, _| !key.starts_with("ssl.truststore."));
+            tls.extend([("location", path), ("type", "PEM")].map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())));
+        }
+        let url = match url.trim().trim_end_matches('/') {
+            url if url.contains('@') => return Err(Usage::new("give the login with --user and a password, not in the URL").into()),
+            url if url.contains("://") => url.to_owned(),
+            address => format!("{}://{address}", if tls.is_empty() { "http" } else { "https" }),
+        };
+        if options.has("ca") && !url.starts_with("https://") {
+            return Err(Usage::new("--ca needs a URL that begins with https://").into());
+        }
+        let variable = |name| session.variable(name).filter(|value| !value.is_empty()).map(str::to_owned);
+        let password = options.value("password-file")?.map(secret::from_file).transpose()?;
+        options.only_with("password-file", &["user"])?;
+        let authorization = match (options.value("user")?, password.or_else(|| variable("KSQL_PASSWORD"))) {
+            (Some(user), Some(password)) => Some(format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))),
+            (Some(_), None) => return Err(Usage::new("--user needs a password").into()),
+            (None, _) => variable("KSQL_TOKEN").map(|token| format!("Bearer {token}")),
+        };
+        let tls = (!tls.is_empty()).then(|| ClientTls::new(&tls.into_iter().collect())).transpose()?.map(Arc::new);
+        let (limit, usual) = (session.wait_limit(), Limits::default());
+        let limits = Limits {
+            connect_timeout: limit.unwrap_or(usual.connect_timeout),
+            response_timeout: limit.unwrap_or(RESPONSE_TIMEOUT),
+            response_bytes: MAX_LINE_BYTES,
+        };
+        Ok(Remote { http: HttpClient::new(tls, limits), url, authorization, sequence: None })
+    }
+
+    fn request(&self, path: &str, body: Option<Value>) -> Result<Request<Bytes>, Failure> {
+        let method = if body.is_some() { Method::POST } else { Method::GET };
+        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.url));
+        request = request.header(ACCEPT, MEDIA_TYPE).header(CONTENT_TYPE, MEDIA_TYPE);
+        if let Some(login) = &self.authorization {
+            request = request.header(AUTHORIZATION, login);
+        }
+        request.body(body.map(|body| Bytes::from(body.to_string())).unwrap_or_default()).map_err(|_| Failure::new(format!("{} is not a URL", self.url)))
+    }
+
+    fn body(&self, statement: &str, properties: &Properties) -> Option<Value> {
+        Some(json!({"ksql": statement, "streamsProperties": properties, "commandSequenceNumber": self.sequence}))
+    }
+
+    fn unreachable(&self, error: &HttpError) -> Failure {
+        let failure = Failure::new(format!("{}: {error}", self.url));
+        match error.kind {
+            HttpErrorKind::Unreachable => failure.advise("check the URL, or start a server with 'ottla serve --with sql'"),
+            _ => failure,
+        }
+    }
+
+    /// Returns whether a SQL server answers, even if it wants a login.
+    pub(crate) async fn is_there(&self) -> bool {
+        let Ok(request) = self.request("/info", None) else { return false };
+        let is_ours = |body: &[u8]| serde_json::from_slice::<Value>(body).is_ok_and(|info| info["KsqlServerInfo"].is_object() || info["@type"].is_string());
+        self.http.send(request).await.is_ok_and(|response| is_ours(response.body()))
+    }
+
+    async fn ask(&self, path: &str, body: Option<Value>, statement: &str) -> anyhow::Result<Value> {
+        let changes = body.is_some();
+        let response = self.http.send(self.request(path, body)?).await.map_err(|error| match error.kind {
+            HttpErrorKind::TimedOut | HttpErrorKind::Lost if changes => self.unreachable(&error).advise("the statement may still take effect"),
+            _ => self.unreachable(&error),
+        })?;
+        match serde_json::from_slice(response.body()) {
+            Ok(answer) if response.status().is_success() => Ok(answer),
+            _ => Err(self.refused(response.status(), response.body(), statement)),
+        }
+    }
+
+    fn refused(&self, status: StatusCode, body: &[u8], statement: &str) -> anyhow::Error {
+        let body: Value = serde_json::from_slice(body).unwrap_or_default();
+        match (status, body["message"].as_str()) {
+            (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => Failure::new(format!("{} refuses the login", self.url)).into(),
+            (StatusCode::UNAUTHORIZED, _) => Failure::new(format!("{} needs a login", self.url)).advise("give --user and a password").into(),
+            (_, Some(message)) => {
+                let number = |name: &str| body["place"][name].as_u64().and_then(|number| u32::try_from(number).ok());
+                let place = number("line").zip(number("column")).and_then(|(line, column)| refusal::place_at(statement, line, column));
+                SqlError { message: message.to_owned(), place: place.or_else(|| refusal::place_in(message, statement)) }.into()
+            }
+            (_, None) => Failure::new(format!("{} answers with HTTP {status}, and not as a SQL server does", self.url)).advise("check the URL").into(),
+        }
+    }
+
+    /// Says where statements go, and fails if the server does not answer.
+    pub(crate) async fn describe(&self) -> anyhow::Result<String> {
+        let info = &self.ask("/info", None, "").await?["KsqlServerInfo"];
+        Ok(format!("Statements go to the server {}, of the service {}.", self.url, text(&info["ksqlServiceId"])))
+    }
+
+    pub(crate) async fn check_property(&self, name: &str) -> anyhow::Result<()> {
+        if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
+            return Err(SqlError::new(format!("'{name}' is not the name of a property.")).into());
+        }
+        self.ask(&format!("/is_valid_property/{name}"), None, "").await.map(drop)
+    }
+
+    /// Returns each stream and table with its columns.
+    pub(crate) async fn sources(&self) -> anyhow::Result<Vec<(String, Vec<String>)>> {
+        let answer = self.ask("/ksql", self.body("DESCRIBE STREAMS; DESCRIBE TABLES;", &Properties::new()), "").await?;
+        let sources = items(&answer).iter().flat_map(|entity| items(&entity["sourceDescriptions"]));
+        Ok(sources.map(|source| (text(&source["name"]), items(&source["fields"]).iter().map(|field| text(&field["name"])).collect())).collect())
+    }
+
+    pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<()> {
+        let is_print = begins_with(statement, &["PRINT"]);
+        if is_print || begins_with(statement, &["SELECT"]) {
+            return self.query(screen, statement, properties, is_print).await;
+        }
+        let answer = self.ask("/ksql", self.body(statement, properties), statement).await?;
+        self.sequence = items(&answer).iter().map(|entity| entity["commandSequenceNumber"].as_i64()).fold(self.sequence, Option::max).filter(|number| *number >= 0);
+        if !items(&answer).is_empty() {
+            entities::print(screen, items(&answer))?;
+        }
+        Ok(())
+    }
+
+    async fn query(&self, screen: &mut Screen<'_>, statement: &str, properties: &Properties, is_print: bool) -> anyhow::Result<()> {
+        let request = self.request("/query", self.body(statement, properties))?;
+        let (response, _connection) = self.http.open(request).await.map_err(|error| self.unreachable(&error))?;
+        let (status, mut body) = (response.status(), response.into_body());
+        if !status.is_success() {
+            let body = Limited::new(body, MAX_LINE_BYTES).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+            return Err(self.refused(status, &body, statement));
+        }
+        let (mut line, mut printed) = (Vec::new(), 0);
+        loop {
+            let frame = match tokio::time::timeout(LULL, body.frame()).await {
+                Ok(frame) => frame,
+                Err(_) => {
+                    // A server sends the end of a row's line only with the next row.
+                    if !is_print && let Some(entry) = entry(&line).filter(|_| line.ends_with(b"}")) {
+                        line.clear();
+                        if !show(screen, &entry)? {
+                            return Ok(());
+                        }
+                    }
+                    screen.flush()?;
+                    body.frame().await
+                }
+            };
+            let lost = |_| Failure::new(format!("{} has closed the connection in the middle of the result", self.url));
+            let frame = frame.transpose().map_err(lost)?;
+            let is_last = frame.is_none();
+            let data = frame.map_or(Bytes::from_static(b"\n"), |frame| frame.into_data().unwrap_or_default());
+            for part in data.split_inclusive(|byte| *byte == b'\n') {
+                line.extend_from_slice(part);
+                if line.len() > MAX_LINE_BYTES {
+                    return Err(anyhow!("{} sends a row of more than {} MiB", self.url, MAX_LINE_BYTES >> 20));
+                }
+                if line.ends_with(b"\n") && !self.take_line(screen, &std::mem::take(&mut line), is_print.then_some(&mut printed))? {
+                    return Ok(());
+                }
+            }
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns whether more rows are wanted. `printed` counts the records of a `PRINT`.
+    fn take_line(&self, screen: &mut Screen, line: &[u8], printed: Option<&mut u64>) -> anyhow::Result<bool> {
+        if line.iter().all(|byte| b"[], \r\n".contains(byte)) {
+            return Ok(true);
+        }
+        let Some(printed) = printed else {
+            return show(screen, &entry(line).ok_or_else(|| anyhow!("{} sends a row that is not JSON", self.url))?);
+        };
+        let line = String::from_utf8_lossy(line);
+        match screen.format == Format::Json && !screen.is_ksql {
+            true => screen.json(&Cell::Text(line.trim_end().to_owned()))?,
+            false => screen.write(&line)?,
+        }
+        *printed += u64::from(line.starts_with("rowtime:"));
+        Ok(screen.row_limit.is_none_or(|limit| *printed < limit))
+    }
+}
+
+/// Reads an element of the array that `/query` sends, which has a line for each.
+fn entry(line: &[u8]) -> Option<Cell> {
+    cell::parse(str::from_utf8(line).ok()?.trim_start_matches(['[', ',', ' ']))
+}
+
+/// Returns whether more rows are wanted.
+fn show(screen: &mut Screen, entry: &Cell) -> anyhow::Result<bool> {
+    if let Some(error) = entry.get("errorMessage") {
+        return Err(SqlError::new(error.get("message").unwrap_or(error).text()).into());
+    }
+    if let Some(header) = entry.get("header") {
+        let schema = header.get("schema").map(Cell::text).unwrap_or_default();
+        screen.begin(&parse_schema(&schema, &NoTypes).map_err(|error| anyhow!("cannot read the columns {schema}: {error}"))?, Some(header))?;
+    }
+    if let Some(message) = entry.get("finalMessage").filter(|_| screen.format == Format::Plain || screen.format == Format::Json && screen.is_ksql) {
+        screen.line(&message.text())?;
+    }
+    match entry.get("row").map(|row| (row.get("columns"), row.get("tombstone"))) {
+        Some((Some(Cell::List(cells)), tombstone)) => Ok(screen.row(cells.clone(), tombstone.is_some_and(|flag| flag.text() == "true"))?),
+        _ => Ok(true),
+    }
+}

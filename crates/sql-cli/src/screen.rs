@@ -1,0 +1,153 @@
+//! Where results go: standard output in the chosen form, and the file of `SPOOL`.
+
+use std::fs::File;
+use std::io::{self, Write};
+
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
+use ottla_sql_language::LogicalSchema;
+
+use crate::cell::Cell;
+use crate::grid::{self, Grid};
+
+/// So many rows of a table decide the widths of its columns together.
+const BATCH: usize = 1000;
+/// The width that ksqlDB's shell assumes without a terminal.
+const PIPE_WIDTH: usize = 100;
+
+pub(crate) struct Screen<'a> {
+    pub(crate) session: &'a mut Session,
+    pub(crate) format: Format,
+    /// JSON has the forms of ksqlDB's shell.
+    pub(crate) is_ksql: bool,
+    pub(crate) spool: Option<File>,
+    /// `SET CLI WRAP`
+    pub(crate) wraps: bool,
+    /// `SET CLI COLUMN-WIDTH`, where 0 shares the width evenly.
+    pub(crate) column_width: usize,
+    pub(crate) row_limit: Option<u64>,
+    rows: Option<Rows>,
+}
+
+/// The result that is being printed.
+struct Rows {
+    names: Vec<String>,
+    grid: Grid,
+    waiting: Vec<Vec<String>>,
+    count: u64,
+}
+
+impl<'a> Screen<'a> {
+    pub(crate) fn new(session: &'a mut Session, is_ksql: bool, row_limit: Option<u64>) -> Screen<'a> {
+        Screen { format: session.format(), session, is_ksql, spool: None, wraps: true, column_width: 0, row_limit, rows: None }
+    }
+
+    pub(crate) fn write(&mut self, text: &str) -> io::Result<()> {
+        self.spool.iter_mut().try_for_each(|spool| spool.write_all(text.as_bytes()))?;
+        self.session.out.write_all(text.as_bytes())
+    }
+
+    pub(crate) fn line(&mut self, text: &str) -> io::Result<()> {
+        self.write(&format!("{text}\n"))
+    }
+
+    /// Prints what ksqlDB's shell prints beside results. It must not spoil JSON for its reader.
+    pub(crate) fn remark(&mut self, text: &str) -> io::Result<()> {
+        if self.format != Format::Json || self.is_ksql { self.line(text) } else { self.notice(text) }
+    }
+
+    pub(crate) fn notice(&mut self, text: &str) -> io::Result<()> {
+        if self.session.quiet() { Ok(()) } else { self.warn(text) }
+    }
+
+    /// Prints a line on standard error, below the rows so far.
+    pub(crate) fn warn(&mut self, text: &str) -> io::Result<()> {
+        self.flush()?;
+        self.session.warn(text);
+        Ok(())
+    }
+
+    pub(crate) fn json(&mut self, value: &Cell) -> io::Result<()> {
+        self.line(&value.json(self.is_ksql.then_some(0)))
+    }
+
+    fn color(&self) -> bool {
+        self.session.color() && self.spool.is_none()
+    }
+
+    pub(crate) fn table(&mut self, headings: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
+        let text = match self.format {
+            Format::Table => Grid::new(headings.iter().map(|heading| ((*heading).to_owned(), false))).draw(rows, self.session.width(), self.color()),
+            _ => grid::ksql_table(headings, rows, self.session.width().unwrap_or(PIPE_WIDTH)),
+        };
+        self.write(&text)
+    }
+
+    fn cell_width(&self, columns: usize) -> usize {
+        let shared = (self.session.width().unwrap_or(PIPE_WIDTH) / columns.max(1)).saturating_sub(2).max(5);
+        if self.column_width > 0 { self.column_width } else { shared }
+    }
+
+    /// Begins the rows of a query. `header` is what a server has sent for it.
+    pub(crate) fn begin(&mut self, schema: &LogicalSchema, header: Option<&Cell>) -> io::Result<()> {
+        let names: Vec<String> = schema.columns.iter().map(|column| column.name.to_string()).collect();
+        match (self.format, header) {
+            (Format::Plain, _) => self.write(&grid::ksql_heading(&names, self.cell_width(names.len())))?,
+            (Format::Json, Some(header)) if self.is_ksql => self.json(header)?,
+            _ => {}
+        }
+        let grid = Grid::new(schema.columns.iter().map(|column| (column.name.to_string(), column.sql_type.is_number())));
+        self.rows = Some(Rows { names, grid, waiting: Vec::new(), count: 0 });
+        Ok(())
+    }
+
+    /// Returns whether more rows are wanted.
+    pub(crate) fn row(&mut self, cells: Vec<Cell>, is_tombstone: bool) -> io::Result<bool> {
+        let width = self.cell_width(cells.len());
+        let Some(rows) = &mut self.rows else { return Ok(true) };
+        rows.count += 1;
+        let wants_more = self.row_limit.is_none_or(|limit| rows.count < limit);
+        let texts = || cells.iter().map(|cell| if is_tombstone && *cell == Cell::Null { "<TOMBSTONE>".to_owned() } else { cell.text() }).collect::<Vec<_>>();
+        match self.format {
+            Format::Plain => self.write(&grid::ksql_row(&texts(), width, self.wraps))?,
+            Format::Table => {
+                rows.waiting.push(texts());
+                if rows.waiting.len() == BATCH {
+                    self.flush()?;
+                }
+            }
+            Format::Json => {
+                let mut members = if self.is_ksql { vec![("columns".to_owned(), Cell::List(cells))] } else { rows.names.iter().cloned().zip(cells).collect() };
+                let mark = if self.is_ksql { "tombstone" } else { "@tombstone" };
+                members.extend(is_tombstone.then(|| (mark.to_owned(), Cell::Word("true".to_owned()))));
+                self.json(&Cell::Object(members))?;
+            }
+        }
+        Ok(wants_more)
+    }
+
+    /// Shows all that has come so far.
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
+        let (width, color) = (self.session.width(), self.color());
+        if let Some(rows) = self.rows.as_mut().filter(|rows| !rows.waiting.is_empty()) {
+            let text = rows.grid.draw(&std::mem::take(&mut rows.waiting), width, color);
+            self.write(&text)?;
+        }
+        self.session.out.flush()
+    }
+
+    /// Ends a statement, whether it has succeeded or not.
+    pub(crate) fn end(&mut self) -> io::Result<()> {
+        self.flush()?;
+        if let Some(mut rows) = self.rows.take().filter(|_| self.format == Format::Table) {
+            if rows.count == 0 {
+                self.write(&rows.grid.draw(&[], self.session.width(), self.color()))?;
+            }
+            if !self.session.quiet() {
+                self.session.out.flush()?;
+                writeln!(self.session.err, "({} {})", rows.count, if rows.count == 1 { "row" } else { "rows" })?;
+            }
+        }
+        self.session.out.flush()
+    }
+}

@@ -1,0 +1,73 @@
+//! Cuts a text into statements, which end with a semicolon, and the shell's commands, which end with their line.
+
+use anyhow::Context;
+use ottla_sql_language::lexer::{TokenKind, tokens};
+use ottla_wire::common::text;
+
+/// The commands of the shell, with what `help` says about them.
+pub(crate) const COMMANDS: [(&str, &str); 10] = [
+    ("HELP", "Print this list"),
+    ("EXIT", "Leave the shell, as Ctrl-D does; QUIT does the same"),
+    ("CLEAR", "Clear the screen"),
+    ("HISTORY", "Print the statements of this and earlier sessions"),
+    ("VERSION", "Print the version of the shell"),
+    ("SERVER", "Print where statements go"),
+    ("OUTPUT", "With TABLE, TABULAR or JSON: choose the form of results"),
+    ("SPOOL", "With a file: copy results to it; with OFF: stop that"),
+    ("RUN SCRIPT", "With a file: run its statements"),
+    ("SET CLI", "With WRAP ON, WRAP OFF or COLUMN-WIDTH n: shape the rows of TABULAR"),
+];
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Step<'a> {
+    /// One of [`COMMANDS`], and the rest of its line without quotes.
+    Command(&'static str, String),
+    /// The last statement of a text may lack its semicolon.
+    Statement { text: &'a str, is_terminated: bool },
+}
+
+pub(crate) fn read(path: &str) -> anyhow::Result<String> {
+    Ok(text::decode(&std::fs::read(path).with_context(|| format!("cannot read {path}"))?).into_owned())
+}
+
+/// Returns the steps, each with the number of its first line.
+pub(crate) fn steps(script: &str) -> Vec<(usize, Step<'_>)> {
+    let (mut steps, mut rest, mut line) = (Vec::new(), script, 1);
+    while let Some(first) = tokens(rest).find(|token| !token.is_trivia() && !token.is(";")) {
+        let (skipped, from) = rest.split_at(first.place.start as usize);
+        line += skipped.matches('\n').count();
+        let (length, step) = command(from).unwrap_or_else(|| {
+            let end = tokens(from).find(|token| token.is(";")).map(|token| token.place.end as usize);
+            let length = end.unwrap_or(from.len());
+            (length, Step::Statement { text: &from[..length], is_terminated: end.is_some() })
+        });
+        steps.push((line, step));
+        line += from[..length].matches('\n').count();
+        rest = &from[length..];
+    }
+    steps
+}
+
+fn command(text: &str) -> Option<(usize, Step<'_>)> {
+    let name = COMMANDS.iter().map(|(name, _)| *name).chain(["QUIT"]).find(|name| {
+        let mut words = tokens(text).filter(|token| !token.is_trivia());
+        name.split(' ').all(|word| words.next().is_some_and(|token| token.is(word)))
+    })?;
+    let start = tokens(text).filter(|token| !token.is_trivia()).nth(name.matches(' ').count())?.place.end as usize;
+    let line = text[start..].lines().next().unwrap_or_default();
+    let end = tokens(line).find(|token| token.is(";")).map_or(line.len(), |token| token.place.start as usize);
+    let operand = line[..end].trim();
+    let quoted = tokens(operand).next().filter(|token| token.kind == TokenKind::String);
+    Some((start + end, Step::Command(name, quoted.map_or_else(|| operand.to_owned(), |token| token.unquoted()))))
+}
+
+/// Returns whether the text needs no further line.
+pub(crate) fn is_complete(text: &str) -> bool {
+    !matches!(steps(text).last(), Some((_, Step::Statement { is_terminated: false, .. })))
+}
+
+/// Returns whether the statement begins with these words.
+pub(crate) fn begins_with(statement: &str, words: &[&str]) -> bool {
+    let mut own = tokens(statement).filter(|token| !token.is_trivia());
+    words.iter().all(|word| own.next().is_some_and(|token| token.is(word)))
+}

@@ -1,0 +1,78 @@
+//! `ottla sql server`. Standard output gets one line, when the server is ready.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use anyhow::{Context, anyhow};
+use ottla_cli::args::Options;
+use ottla_cli::connect::{environment_unless_compat, properties_file};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::session::Session;
+use ottla_service::loggers::{self, LogFormat};
+use ottla_service::signals::StopSignals;
+use ottla_service::{open_files, variables};
+use ottla_sql_server::{DEFAULT_PORT, Server, VARIABLES};
+
+pub(crate) fn run(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<Exit> {
+    let format = if options.last("log-format") == Some("json") { LogFormat::Json } else { LogFormat::Text };
+    loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
+    let properties = properties(session, options, file)?;
+    open_files::raise_limit();
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
+    let result = runtime.block_on(serve(properties, options.has("until-stdin-ends")));
+    runtime.shutdown_background();
+    result.map(|()| Exit::SUCCESS)
+}
+
+fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut all = file.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
+    if options.has("from-environment") {
+        all.extend(variables::properties(VARIABLES));
+        // Nobody outside a container reaches its loopback address.
+        all.entry("listeners".to_owned()).or_insert_with(|| format!("http://0.0.0.0:{DEFAULT_PORT}"));
+    }
+    if let Some(path) = options.value("command-config")? {
+        all.extend(properties_file(session, path)?);
+    }
+    options.conflict("port", &["listeners"])?;
+    // A port for a test must not turn off the TLS of a file.
+    let scheme = if all.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https://")) { "https" } else { "http" };
+    all.extend(options.parsed::<u16>("port")?.map(|port| ("listeners".to_owned(), format!("{scheme}://localhost:{port}"))));
+    for (flag, key) in [
+        ("listeners", "listeners"),
+        ("bootstrap-server", "bootstrap.servers"),
+        ("schema-registry", "ksql.schema.registry.url"),
+        ("queries-file", "ksql.queries.file"),
+    ] {
+        all.extend(options.value(flag)?.map(|value| (key.to_owned(), value.to_owned())));
+    }
+    if let Some(servers) = environment_unless_compat(session) {
+        all.entry("bootstrap.servers".to_owned()).or_insert(servers);
+    }
+    for text in options.values("override") {
+        let pair = text.split_once('=').filter(|(key, _)| !key.trim().is_empty());
+        let (key, value) = pair.ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
+        all.insert(key.trim().to_owned(), value.to_owned());
+    }
+    Ok(all)
+}
+
+async fn serve(properties: BTreeMap<String, String>, until_stdin_ends: bool) -> anyhow::Result<()> {
+    let mut stop = StopSignals::new(until_stdin_ends)?;
+    let server = tokio::select! {
+        started = Server::start(properties) => started.map_err(|error| match error.port_in_use {
+            Some(_) => Failure::new(error.message).advise("stop it, or choose another port with --port PORT or listeners"),
+            None => Failure::new(error.message),
+        })?,
+        () = stop.received() => return Ok(()),
+    };
+    let _ = writeln!(std::io::stdout(), "{}", server.ready_line());
+    tokio::select! {
+        () = server.terminated() => {}
+        () = stop.received() => {}
+    }
+    tokio::select! {
+        () = server.stop() => Ok(()),
+        () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
+    }
+}

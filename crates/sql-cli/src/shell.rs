@@ -1,0 +1,218 @@
+//! Runs statements and commands, and keeps a session's properties and variables.
+
+use std::io::Write;
+use std::time::Duration;
+
+use anyhow::Context;
+use ottla_cli::args::Options;
+use ottla_cli::connect::properties_file;
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
+use ottla_cli::terminal::own;
+use ottla_sql::Properties;
+use ottla_sql_language::ast::Statement;
+use ottla_sql_language::{Grammar, NoTypes, SqlError, Variables, names_a_secret, parse_statement, split, substitute};
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::backend::Backend;
+use crate::history::History;
+use crate::screen::Screen;
+use crate::script::{self, COMMANDS, Step, begins_with};
+use crate::{direct, entities, refusal};
+
+/// How deep scripts may run each other.
+const MAX_NESTING: usize = 16;
+const SUBSTITUTION: &str = "ksql.variable.substitution.enable";
+
+pub(crate) struct Shell<'a> {
+    pub(crate) screen: Screen<'a>,
+    /// The user has typed `exit`.
+    pub(crate) has_ended: bool,
+    properties: Properties,
+    variables: Variables,
+    query_timeout: Option<Duration>,
+    nesting: usize,
+}
+
+impl<'a> Shell<'a> {
+    pub(crate) fn new(session: &'a mut Session, options: &Options) -> anyhow::Result<Shell<'a>> {
+        let mut properties = options.value("config-file")?.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
+        properties.retain(|key, _| !key.starts_with("ssl."));
+        let mut variables = Variables::new();
+        for definition in options.values("define") {
+            let (name, value) = definition.split_once('=').ok_or_else(|| Usage::new("--define takes NAME=VALUE"))?;
+            variables.define(name.trim(), value);
+        }
+        let positive = |flag| options.parsed::<std::num::NonZeroU64>(flag).map(|number| number.map(u64::from));
+        let screen = Screen::new(session, options.has("as-ksql"), positive("query-row-limit")?);
+        let query_timeout = positive("query-timeout")?.map(Duration::from_millis);
+        Ok(Shell { screen, has_ended: false, properties, variables, query_timeout, nesting: 0 })
+    }
+
+    /// Runs a text up to the first step that fails, and prints why it did. `file` is where the text is from.
+    pub(crate) async fn run(&mut self, backend: &mut Backend, text: &str, file: Option<&str>) -> anyhow::Result<Exit> {
+        let steps = script::steps(text);
+        // A slip near the end of a script must not leave half of it done.
+        for (line, step) in steps.iter().filter(|_| steps.len() > 1) {
+            if let Step::Statement { text, .. } = step
+                && !text.contains("${")
+                && let text = as_sent(backend, text)
+                && let Some(error) = split(&text).iter().find_map(|piece| piece.check_syntax(Grammar::Server).err())
+            {
+                return self.fail(&error.into(), &text, file, *line);
+            }
+        }
+        let mut worst = Exit::SUCCESS;
+        for (line, step) in steps {
+            let mut shown = String::new();
+            let result = match step {
+                Step::Command(name, operand) => self.command(backend, name, &operand).await,
+                Step::Statement { text, .. } => self.statement(backend, text, &mut shown).await,
+            };
+            self.screen.end()?;
+            match result {
+                Err(error) => return self.fail(&error, &shown, file, line),
+                Ok(Done::Stopped(exit)) => return Ok(exit),
+                Ok(Done::WithGaps) => worst = Exit::FAILURE,
+                Ok(Done::Wholly) => {}
+            }
+            if self.has_ended {
+                break;
+            }
+        }
+        Ok(worst)
+    }
+
+    fn fail(&mut self, error: &anyhow::Error, statement: &str, file: Option<&str>, line: usize) -> anyhow::Result<Exit> {
+        let session = &mut *self.screen.session;
+        if is_broken_pipe(error) {
+            return Err(std::io::Error::from(std::io::ErrorKind::BrokenPipe).into());
+        }
+        let Some(refused) = error.downcast_ref::<SqlError>() else {
+            session.report(error);
+            return Ok(Exit::FAILURE);
+        };
+        let line = line + refused.place.map_or(0, |place| place.line.saturating_sub(1) as usize);
+        let origin = file.map(|file| format!("{file}:{line}: ")).unwrap_or_default();
+        write!(session.err, "{origin}{}", refusal::show(refused, statement))?;
+        Ok(Exit::FAILURE)
+    }
+
+    /// `shown` gets the text to which the place of an error refers.
+    async fn statement(&mut self, backend: &mut Backend, typed: &str, shown: &mut String) -> anyhow::Result<Done> {
+        typed.clone_into(shown);
+        let substitutes = self.properties.get(SUBSTITUTION).is_none_or(|value| !value.eq_ignore_ascii_case("false"));
+        let filled = if substitutes { substitute(typed, &self.variables)? } else { typed.to_owned() };
+        *shown = as_sent(backend, &filled);
+        let begins = |words: &[&str]| begins_with(shown, words);
+        if ["SET", "UNSET", "DEFINE", "UNDEFINE"].iter().any(|word| begins(&[word])) || begins(&["SHOW", "VARIABLES"]) || begins(&["LIST", "VARIABLES"]) {
+            return self.of_session(backend, parse_statement(shown, &NoTypes)?).await.map(|()| Done::Wholly);
+        }
+        let is_query = begins(&["SELECT"]) || begins(&["PRINT"]);
+        let limit = self.query_timeout.filter(|_| is_query).unwrap_or(Duration::MAX);
+        let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
+        let done = tokio::select! {
+            is_whole = backend.execute(&mut self.screen, shown, &self.properties) => if is_whole? { Done::Wholly } else { Done::WithGaps },
+            () = tokio::time::sleep(limit) => Done::Wholly,
+            _ = interrupt.recv() => Done::Stopped(Exit::INTERRUPTED),
+        };
+        match (&done, &*backend) {
+            (_, Backend::Remote(_)) if is_query && self.screen.format == Format::Plain => {
+                self.screen.line(if begins(&["PRINT"]) { "Topic printing ceased" } else { "Query terminated" })?;
+            }
+            (Done::Stopped(_), Backend::Remote(_)) if !is_query => self.screen.warn("interrupted; the statement may still take effect")?,
+            _ => {}
+        }
+        Ok(done)
+    }
+
+    async fn of_session(&mut self, backend: &Backend, statement: Statement) -> anyhow::Result<()> {
+        let shown = |name: &str, value: &str| if names_a_secret(name) { "[hidden]".to_owned() } else { value.to_owned() };
+        match statement {
+            Statement::Set { name, value } => {
+                backend.check_property(&name, &value).await?;
+                let from = self.properties.get(&name).map(|old| format!(" from '{}'", shown(&name, old))).unwrap_or_default();
+                let (to, revert) = (shown(&name, &value), if from.is_empty() { " Use the UNSET command to revert your change." } else { "" });
+                self.screen.remark(&format!("Successfully changed local property '{name}'{from} to '{to}'.{revert}"))?;
+                self.properties.insert(name, value);
+            }
+            Statement::Unset { name } => {
+                let never = || SqlError::new(format!("Cannot unset local property '{name}' which was never set in the first place"));
+                let old = self.properties.remove(&name).ok_or_else(never)?;
+                self.screen.remark(&format!("Successfully unset local property '{name}' (value was '{}').", shown(&name, &old)))?;
+            }
+            Statement::Define { name, value } => self.variables.define(name, value),
+            Statement::Undefine { name } if !self.variables.undefine(&name) => self.screen.warn(&format!("the variable {name} was not defined"))?,
+            Statement::Undefine { .. } => {}
+            _ => {
+                let variables: Vec<_> = self.variables.iter().map(|(name, value)| json!({"name": name, "value": shown(name, value)})).collect();
+                entities::print(&mut self.screen, &[json!({"@type": "variables", "variables": variables})])?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn command(&mut self, backend: &mut Backend, name: &str, operand: &str) -> anyhow::Result<Done> {
+        let (screen, upper) = (&mut self.screen, operand.to_ascii_uppercase());
+        match (name, &upper.split_whitespace().collect::<Vec<_>>()[..]) {
+            ("EXIT" | "QUIT", []) => self.has_ended = true,
+            ("HELP", _) => {
+                screen.line("A statement ends with a semicolon. Tab completes a word, and Ctrl-C ends a query.\n")?;
+                screen.table(&["Command", "Effect"], &COMMANDS.map(|(name, effect)| vec![name.to_owned(), effect.to_owned()]))?;
+            }
+            ("CLEAR", []) if screen.session.terminals.stdout => screen.session.out.write_all(own("\x1b[H\x1b[2J").as_bytes())?,
+            ("CLEAR", []) => {}
+            ("HISTORY", []) => {
+                History::of(screen.session).load().iter().zip(1..).try_for_each(|(entry, number)| screen.line(&format!("{number:>4}: {entry}")))?;
+            }
+            ("VERSION", []) => screen.line(concat!("Version: ottla ", env!("CARGO_PKG_VERSION")))?,
+            ("SERVER", []) => screen.line(&backend.describe().await?)?,
+            ("OUTPUT", []) => {
+                let name = [(Format::Table, "TABLE"), (Format::Json, "JSON")].into_iter().find(|(format, _)| *format == screen.format);
+                screen.remark(&format!("Current output format: {}", name.map_or("TABULAR", |(_, name)| name)))?;
+            }
+            ("OUTPUT", [form @ ("TABLE" | "TABULAR" | "JSON")]) => {
+                screen.format = [("TABLE", Format::Table), ("JSON", Format::Json)].into_iter().find(|(name, _)| name == form).map_or(Format::Plain, |found| found.1);
+                screen.remark(&format!("Output format set to {form}"))?;
+            }
+            ("SET CLI", ["WRAP", state @ ("ON" | "OFF")]) => screen.wraps = *state == "ON",
+            ("SET CLI", ["COLUMN-WIDTH", width]) if width.parse::<u16>().is_ok() => screen.column_width = width.parse()?,
+            ("SPOOL", ["OFF"]) => screen.spool = None,
+            ("SPOOL", [_, ..]) => {
+                // Appending destroys nothing if the user names the wrong file.
+                let file = std::fs::OpenOptions::new().create(true).append(true).open(operand).with_context(|| format!("cannot write {operand}"))?;
+                screen.remark(&format!("Session will be spooled to {operand}\nEnter SPOOL OFF to disable"))?;
+                screen.spool = Some(file);
+            }
+            ("RUN SCRIPT", [_, ..]) if self.nesting == MAX_NESTING => {
+                return Err(Failure::new(format!("scripts run each other more than {MAX_NESTING} deep")).into());
+            }
+            ("RUN SCRIPT", [_, ..]) => {
+                let text = script::read(operand)?;
+                self.nesting += 1;
+                let exit = Box::pin(self.run(backend, &text, Some(operand))).await;
+                self.nesting -= 1;
+                return exit.map(|exit| if exit == Exit::SUCCESS { Done::Wholly } else { Done::Stopped(exit) });
+            }
+            _ => return Err(Failure::new(format!("{name} cannot be used like this")).advise("HELP lists the commands").into()),
+        }
+        Ok(Done::Wholly)
+    }
+}
+
+enum Done {
+    Wholly,
+    /// Records could not be read, which has been reported.
+    WithGaps,
+    /// The steps after it must not run.
+    Stopped(Exit),
+}
+
+/// Adds the semicolon that the last statement may lack, and the quotes that a topic's name needs.
+fn as_sent(backend: &Backend, statement: &str) -> String {
+    let end = ottla_sql_language::lexer::tokens(statement).filter(|token| !token.is_trivia() && !token.is(";")).last();
+    let whole = format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)]);
+    if let Backend::Direct(_) = backend { direct::with_quoted_topics(&whole) } else { whole }
+}

@@ -1,0 +1,145 @@
+//! `ksql`, `ksql-server-start`, `ksql-server-stop`, `ksql-test-runner` and `run-ksql-test`, for the
+//! scripts and service files of ksqlDB. Each becomes `ottla sql`, which does the work.
+
+use std::os::unix::process::CommandExt;
+use std::process;
+
+use anyhow::Context;
+use clap::builder::PossibleValuesParser;
+use clap::{Arg, Command, ValueHint};
+
+use super::daemon::Daemon;
+use super::stop::stop_all;
+use crate::args::{self, Options, file, flag, value};
+use crate::exit::{Exit, Usage};
+use crate::session::Session;
+use crate::{Parser, Tool};
+
+pub(crate) const KSQL: Tool = Tool { name: "ksql", parser: Parser::JoptWithRequired, command: shell_command, run: shell };
+pub(crate) const KSQL_START: Tool = Tool { name: "ksql-server-start", parser: Parser::Jopt, command: start_command, run: start };
+pub(crate) const KSQL_STOP: Tool = Tool {
+    name: "ksql-server-stop",
+    parser: Parser::JoptWithRequired,
+    command: stop_command,
+    run: |session, _| stop_all(session, &SERVER, KSQL_START.name),
+};
+pub(crate) const KSQL_TEST_RUNNER: Tool = Tool { name: "ksql-test-runner", parser: Parser::Jopt, command: runner_command, run: runner };
+pub(crate) const RUN_KSQL_TEST: Tool = Tool { name: "run-ksql-test", parser: Parser::Jopt, command: folder_command, run: folder };
+
+const SERVER: Daemon = Daemon { noun: "server", command: "sql", ready: "sql ready", output: "ksql.out" };
+
+fn shell_command() -> Command {
+    let command = args::command(KSQL.name, "Run SQL on a server, as ksqlDB's shell does")
+        .args([
+            Arg::new("server").value_name("URL").value_hint(ValueHint::Url).help("The server [default: http://localhost:8088]"),
+            value("execute", "TEXT", "Run these statements, and end").short('e'),
+            file("file", "Run the statements of this file, and end").short('f'),
+            value("define", "NAME=VALUE", "Define a variable; may be repeated").short('d'),
+            value("query-row-limit", "COUNT", "End each query after so many rows"),
+            value("query-timeout", "MS", "End each query after this time"),
+            file("config-file", "Properties file with ssl.* for the server's port, and properties for each statement"),
+            value("user", "USER", "The user of the server").short('u').alias("confluent-api-key"),
+            value("password", "TEXT", "That user's password").short('p').alias("confluent-api-secret"),
+            value("token", "TEXT", "A bearer token, in the place of user and password").short('t'),
+            args::wait_limit("The most time to wait for each answer"),
+        ])
+        .after_help("Examples:\n  ksql http://localhost:8088\n  ksql --execute 'SHOW STREAMS;' --output JSON");
+    let formats = PossibleValuesParser::new(["plain", "table", "json", "tabular"]);
+    args::with_general_args(command)
+        .mut_arg("output", |output| output.value_parser(formats).ignore_case(true))
+        .mut_arg("help", |help| help.short('h'))
+}
+
+fn shell(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let mut words = match options.stray() {
+        [] => vec!["--url=http://localhost:8088".to_owned()],
+        [server] => vec![format!("--url={server}")],
+        [_, extra, ..] => return Err(Usage(format!("unexpected argument '{extra}'; statements go after --execute")).into()),
+    };
+    for name in ["execute", "file", "define", "query-row-limit", "query-timeout", "config-file", "user"] {
+        words.extend(options.values(name).iter().map(|value| format!("--{name}={value}")));
+    }
+    // Other users of this machine can read a command line, but not an environment.
+    let secrets = [("KSQL_PASSWORD", options.value("password")?), ("KSQL_TOKEN", options.value("token")?)];
+    become_sql(options, words, &secrets)
+}
+
+/// Replaces this process with `ottla sql`. Returns only if that fails.
+fn become_sql(options: &Options, mut words: Vec<String>, secrets: &[(&str, Option<&str>)]) -> anyhow::Result<Exit> {
+    let format = options.last("output").map(|format| format.to_ascii_lowercase().replace("tabular", "plain"));
+    words.extend(format.map(|format| format!("--output={format}")));
+    words.extend(options.last("color").map(|when| format!("--color={when}")));
+    words.extend(options.wait_limit()?.map(|limit| format!("--timeout={}", limit.as_millis())));
+    words.extend(options.has("quiet").then(|| "--quiet".to_owned()));
+    let mut command = process::Command::new(std::env::current_exe().context("cannot find this program")?);
+    command.arg0("ottla").args(["sql", "--as-ksql"]).args(words).envs(secrets.iter().filter_map(|(name, value)| Some((name, (*value)?))));
+    Err(command.exec()).context("cannot run ottla sql")
+}
+
+fn start_command() -> Command {
+    let command = args::command(KSQL_START.name, "Run a SQL server with a properties file")
+        .args([
+            Arg::new("file").value_name("FILE").value_hint(ValueHint::FilePath).help("The server's ksql-server.properties"),
+            file("queries-file", "Run only the statements of this file, and open no port"),
+            flag("daemon", "Leave the server running, apart from this terminal, and come back when it is ready"),
+            args::wait_limit("With -daemon: the most time to wait until the server is ready [default: 60000]"),
+        ])
+        .after_help("Examples:\n  ksql-server-start -daemon ksql-server.properties");
+    args::with_general_args(command)
+}
+
+fn start(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let [file] = options.stray() else {
+        return Err(options.mistake("USAGE: [-daemon] ksql-server.properties", "name one properties file").into());
+    };
+    let queries = options.value("queries-file")?.into_iter().flat_map(|path| ["--queries-file", path]);
+    SERVER.start(session, options, ["server", file].into_iter().chain(queries).collect())
+}
+
+fn stop_command() -> Command {
+    let command = args::command(KSQL_STOP.name, "Stop the servers that ksql-server-start runs on this machine")
+        .arg(args::wait_limit("Wait this long at most until the servers have ended [default: 20000]"));
+    args::with_general_args(command)
+}
+
+fn runner_command() -> Command {
+    let command = args::command(KSQL_TEST_RUNNER.name, "Test SQL statements with records from files")
+        .args([
+            file("sql-file", "The statements").short('s'),
+            file("input-file", "JSON with the records that go in").short('i'),
+            file("output-file", "JSON with the records that must come out").short('o'),
+        ])
+        .after_help("Examples:\n  ksql-test-runner -s orders.sql -i inputs.json -o outputs.json");
+    args::with_general_args(command).mut_arg("help", |help| help.short('h'))
+}
+
+fn runner(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    ["sql-file", "output-file"].into_iter().try_for_each(|name| options.require(name))?;
+    let mut words = vec!["test".to_owned()];
+    for (name, flag) in [("input-file", "inputs"), ("output-file", "outputs")] {
+        words.extend(options.value(name)?.map(|path| format!("--{flag}={path}")));
+    }
+    words.extend(options.value("sql-file")?.map(as_operand));
+    become_sql(options, words, &[])
+}
+
+fn folder_command() -> Command {
+    let folder = |name, alias, help| value(name, "DIR", help).alias(alias).value_hint(ValueHint::DirPath);
+    let command = args::command(RUN_KSQL_TEST.name, "Run the SQL tests of a folder")
+        .args([
+            folder("test-directory", "td", "The folder whose .sql files have the tests"),
+            folder("temp-folder", "tf", "Changes nothing here, because the tests keep their state in memory"),
+        ])
+        .after_help("Examples:\n  run-ksql-test -td tests -tf /tmp");
+    args::with_general_args(command)
+}
+
+fn folder(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    options.require("test-directory")?;
+    become_sql(options, ["test".to_owned()].into_iter().chain(options.value("test-directory")?.map(as_operand)).collect(), &[])
+}
+
+/// Keeps a path from being read as a flag.
+fn as_operand(path: &str) -> String {
+    if path.starts_with('-') { format!("./{path}") } else { path.to_owned() }
+}

@@ -1,0 +1,8 @@
+//! Runs `ksql-test-runner` as a separate program.
+
+#[path = "../launcher.rs"]
+mod launcher;
+
+fn main() -> std::process::ExitCode {
+    launcher::run("ksql-test-runner")
+}
