@@ -118,6 +118,18 @@ impl HttpClient {
         let shared = Arc::clone(&self.0);
         Box::pin(async move { shared.send(request).await })
     }
+
+    /// As [`HttpClient::send`], for a response that may have no end. It returns with the headers. The
+    /// body comes on a connection of its own, for as long as the second result is kept.
+    pub async fn open(&self, mut request: Request<Bytes>) -> Result<(Response<hyper::body::Incoming>, impl Send + use<>), HttpError> {
+        let Limits { connect_timeout, response_timeout, .. } = self.0.limits;
+        let late = |kind: HttpErrorKind, what: &str, limit: Duration| kind.because(format!("no {what} within {} ms", limit.as_millis()));
+        let connecting = timeout(connect_timeout, self.0.connect(address(&mut request)?));
+        let mut connection = connecting.await.map_err(|_| late(HttpErrorKind::Unreachable, "connection", connect_timeout))??;
+        let sending = timeout(response_timeout, connection.sender.send_request(request.map(Full::new)));
+        let response = sending.await.map_err(|_| late(HttpErrorKind::TimedOut, "response", response_timeout))?;
+        Ok((response.map_err(|error| self.0.failure(&error))?, connection))
+    }
 }
 
 impl Shared {

@@ -151,6 +151,11 @@ impl Engine {
         )
     }
 
+    /// Adds a source that no statement has made, as the shell does for a topic whose columns it has guessed.
+    pub fn declare(&mut self, source: Source) {
+        Arc::make_mut(&mut self.catalog).metastore.sources.insert(source.name.clone(), Arc::new(source));
+    }
+
     /// What `EXPLAIN statement` shows.
     pub fn explain(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<Explanation> {
         match statement {

@@ -21,6 +21,7 @@
 //! a register that is committed with the offsets.
 
 // What programs write.
+mod batch;
 mod codec;
 mod driver;
 mod dsl;
@@ -50,6 +51,7 @@ mod task;
 pub use bytes::Bytes;
 pub use ottla_wire::protocol::batch::RecordHeader;
 
+pub use self::batch::Batch;
 pub use self::codec::{Codec, Data, Json};
 pub use self::driver::{RawRecord, TestDriver};
 pub use self::dsl::aggregate::{Either, GroupedStream, GroupedTable};

@@ -10,7 +10,6 @@ mod offer;
 mod question;
 mod reader;
 mod statements;
-mod task;
 
 pub(crate) use self::offer::with_quoted_topics;
 pub(crate) use self::statements::Direct;

@@ -11,11 +11,11 @@ use ottla_sql::{Engine, FinalRows, Incident, IncidentKind, MemoryTopics, OutputR
 use ottla_sql_formats::SchemaRegistry;
 use ottla_sql_language::ast::{Query, SelectItem, SourceKind};
 use ottla_sql_language::{SqlError, SqlType, quoted_if_needed};
+use ottla_streams::Batch;
 use tokio::time::Instant;
 
 use super::offer::{Coverage, Offer, declaration};
 use super::reader::{Cluster, Spans};
-use super::task::Task;
 use crate::cell::Cell;
 use crate::screen::Screen;
 
@@ -82,7 +82,9 @@ impl Question<'_> {
         }
         let ((row_sender, rows), (incident_sender, incidents)) = (mpsc::channel(), mpsc::channel());
         let log: ProcessingLog = Arc::new(move |incident| _ = incident_sender.send(incident));
-        let task = Task::start(&query, &log, Arc::new(move |row| _ = row_sender.send(row)))?;
+        let properties = query.streams_properties();
+        let properties = properties.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let task = Batch::new(properties, |app| query.build(app, &log, Arc::new(move |row| _ = row_sender.send(row))))?;
         Ok(Attempt {
             question: self,
             finals: (query.kind == SourceKind::Table).then(FinalRows::default),
@@ -127,7 +129,7 @@ struct Held {
 struct Counts {
     unreadable: u64,
     failed: u64,
-    /// The records of streams that have no value.
+    /// The records of streams that have no value, and those of tables that have no key.
     empty: u64,
 }
 
@@ -137,7 +139,7 @@ struct Attempt<'a, 's> {
     guessed: Vec<Guessed<'a>>,
     guesses: &'a mut usize,
     query: TransientQuery,
-    task: Task,
+    task: Batch,
     rows: mpsc::Receiver<OutputRow>,
     incidents: mpsc::Receiver<Incident>,
     /// The rows of a table, until the present end is reached.
@@ -188,8 +190,8 @@ impl Attempt<'_, '_> {
             if self.left == 0 {
                 return Ok(Next::Stop);
             }
-            let is_of_stream = || self.query.sources.iter().any(|source| source.kind == SourceKind::Stream && source.topic == *record.topic);
-            self.counts.empty += u64::from(record.value.is_none() && is_of_stream());
+            let is_of = |kind| self.query.sources.iter().any(|source| source.kind == kind && source.topic == *record.topic);
+            self.counts.empty += u64::from(record.value.is_none() && is_of(SourceKind::Stream) || record.key.is_none() && is_of(SourceKind::Table));
             self.task.process(record)?;
             if self.check(record)? == Next::StartAgain {
                 return Ok(Next::StartAgain);
@@ -295,7 +297,7 @@ impl Attempt<'_, '_> {
         self.screen.end()?;
         let Counts { unreadable, failed, empty } = self.counts;
         if empty > 0 {
-            self.screen.notice(&format!("records without a value, which a stream leaves out: {empty}"))?;
+            self.screen.notice(&format!("records left out because a stream needs a value, and a table a key: {empty}"))?;
         }
         if failed > SHOWN {
             self.screen.warn(&format!("failures in all, each of which gave NULL or left out its row: {failed}"))?;

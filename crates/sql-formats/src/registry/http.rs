@@ -94,6 +94,12 @@ async fn resolved(registry: &Registry, found: Result<RegisteredSchema, SerdesErr
     }))
 }
 
+impl From<Registry> for HttpRegistry {
+    fn from(registry: Registry) -> HttpRegistry {
+        HttpRegistry { registry, thread: OnceLock::new() }
+    }
+}
+
 impl SchemaRegistry for HttpRegistry {
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
         let (registry, subject) = (self.registry.clone(), subject.map(str::to_owned));

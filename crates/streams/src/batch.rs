@@ -1,0 +1,113 @@
+//! Runs a topology on the caller's thread, over records that the caller has read.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_client::ConsumerRecord;
+use ottla_wire::protocol::batch::Record;
+
+use crate::background::thread_waker;
+use crate::byte_store::MemoryStore;
+use crate::error::StreamsError;
+use crate::plan::Plan;
+use crate::record::Destination;
+use crate::settings::Settings;
+use crate::task::Task;
+use crate::topology::Topology;
+
+/// A task's writes move from its buffer to its store when they have this size.
+const BUFFERED_BYTES: usize = 4 << 20;
+
+/// Runs a topology whose results leave through closures, for an answer that is computed once.
+///
+/// One task takes the records of all partitions, in the order in which they are given, so inputs need
+/// not be partitioned alike. State and repartition topics stay in memory, the cache is off, the clock
+/// stands at 0, and nothing reaches a broker.
+pub struct Batch {
+    plan: Arc<Plan>,
+    /// For each sub-topology.
+    tasks: Vec<(Task, Arc<MemoryStore>)>,
+    /// The records of repartition topics, each with the index of its sink.
+    pending: VecDeque<(usize, Record)>,
+}
+
+impl Batch {
+    /// Of `properties` it takes those that concern a task, such as the error handlers. It refuses a
+    /// topology that writes to a topic or has a global table.
+    pub fn new<'a>(properties: impl IntoIterator<Item = (&'a str, &'a str)>, topology: impl FnOnce(&Topology)) -> Result<Batch, StreamsError> {
+        let (plan, mut settings) = (Topology::build("batch", topology)?, Settings::default());
+        let description = plan.description.clone();
+        if description.sinks.iter().any(|sink| !sink.internal) || description.subtopologies.iter().any(|part| part.global) {
+            return Err(StreamsError::Topology("a batch can neither write a topic nor have a global table".into()));
+        }
+        for (name, value) in properties {
+            settings.set(name, value)?;
+        }
+        let settings = Arc::new(Settings { cache_bytes: 0, logged: false, max_task_idle_ms: -1, ..settings });
+        let task = |subtopology| {
+            let store = Arc::new(MemoryStore::default());
+            let mut task = Task::new(plan.clone(), subtopology, 0, settings.clone(), store.clone(), None);
+            task.set_async(None, thread_waker());
+            (task, store)
+        };
+        Ok(Batch { tasks: (0..description.subtopologies.len()).map(task).collect(), plan, pending: VecDeque::new() })
+    }
+
+    /// Processes a record and all that follows from it.
+    pub fn process(&mut self, record: &ConsumerRecord) -> Result<(), StreamsError> {
+        let ConsumerRecord { offset, timestamp, key, value, headers, .. } = record.clone();
+        self.deliver(&record.topic, record.partition, Record { offset, timestamp, key, value, headers })?;
+        self.repartition()
+    }
+
+    /// Says that no record will follow: windows close, and outer joins give their unmatched records.
+    pub fn finish(&mut self) -> Result<(), StreamsError> {
+        for subtopology in 0..self.tasks.len() {
+            for operator in 0..self.plan.entries[subtopology].waiting.len() {
+                self.tasks[subtopology].0.end_wait(operator)?;
+                self.run(subtopology)?;
+                self.repartition()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, topic: &str, partition: i32, record: Record) -> Result<(), StreamsError> {
+        let mut subtopologies = self.plan.description.subtopologies.iter().enumerate();
+        let reader = subtopologies.find_map(|(id, part)| Some((id, part.inputs.iter().position(|input| input.name == topic)?)));
+        let (subtopology, input) = reader.ok_or_else(|| StreamsError::Topology(format!("it does not read the topic {topic}")))?;
+        self.tasks[subtopology].0.push_from(partition, input, record);
+        self.run(subtopology)
+    }
+
+    fn repartition(&mut self) -> Result<(), StreamsError> {
+        while let Some((sink, record)) = self.pending.pop_front() {
+            self.deliver(&self.plan.clone().description.sinks[sink].name, 0, record)?;
+        }
+        Ok(())
+    }
+
+    fn run(&mut self, subtopology: usize) -> Result<(), StreamsError> {
+        let (task, store) = &mut self.tasks[subtopology];
+        loop {
+            let is_done = task.process(0, usize::MAX)? == 0 && task.flush(0)?;
+            for output in task.outputs().iter() {
+                if let Destination::Sink(sink) = output.destination {
+                    let (key, value) = (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
+                    self.pending.push_back((sink, Record { offset: 0, timestamp: output.timestamp, key, value, headers: output.headers.to_vec() }));
+                }
+            }
+            task.outputs().clear();
+            if is_done {
+                break;
+            } else if task.is_waiting() {
+                std::thread::park();
+            }
+        }
+        if task.written_bytes() > BUFFERED_BYTES {
+            store.apply(task.take_writes());
+        }
+        Ok(())
+    }
+}
