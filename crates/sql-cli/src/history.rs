@@ -41,7 +41,7 @@ impl History {
 }
 
 /// Leaves the user and the password out of each URL.
-fn without_logins(text: &str) -> String {
+pub(crate) fn without_logins(text: &str) -> String {
     let without = |(index, part): (usize, &str)| {
         let authority = part.split(['/', ' ', '\'', '\n']).next().unwrap_or_default();
         part[authority.rfind('@').filter(|_| index > 0).map_or(0, |at| at + 1)..].to_owned()

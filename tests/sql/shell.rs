@@ -1,0 +1,275 @@
+//! `ottla sql` and `ksql`: questions without a server, scripts on a server, and the shell at a terminal.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::num::NonZeroU16;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+/// Long enough that only a hang reaches it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A process that is killed when it is dropped.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// A broker with its services, and a home for the user.
+struct Place {
+    _node: Running,
+    brokers: String,
+    registry: String,
+    server: String,
+    home: TempDir,
+}
+
+#[derive(Debug)]
+struct Ran {
+    code: Option<i32>,
+    out: String,
+    err: String,
+}
+
+fn eventually(what: impl Fn() -> String, mut is_met: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !is_met() {
+        assert!(began.elapsed() < PATIENCE, "{}", what());
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+impl Place {
+    fn with(services: &[&str]) -> Place {
+        let home = tempfile::tempdir().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        command.args(["serve", "--ephemeral", "--listen", "127.0.0.1:0"]).env("KAFKA_LOG", "error").env("HOME", home.path());
+        command.args(services.iter().map(|service| format!("--with={service}=0")));
+        let mut node = Running(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
+        let lines = BufReader::new(node.0.stdout.as_mut().unwrap()).lines().map_while(Result::ok);
+        let ready: Vec<String> = lines.filter(|line| line.contains(" ready on ")).take(1 + services.len()).collect();
+        let address = |is_wanted: &dyn Fn(&str) -> bool| {
+            let line = ready.iter().find(|line| is_wanted(line))?;
+            Some(line.split_once(" ready on ")?.1.split([' ', ',']).next()?.to_owned())
+        };
+        Place {
+            brokers: address(&|line| !line.contains("http")).expect("the broker is ready"),
+            registry: address(&|line| line.starts_with("schema-registry")).unwrap_or_default(),
+            server: address(&|line| line.starts_with("sql")).unwrap_or_default(),
+            _node: node,
+            home,
+        }
+    }
+
+    /// Returns a line of `sh` in which the programs find this broker, and nothing of the user's.
+    fn command(&self, line: &str) -> Command {
+        let programs = std::path::Path::new(env!("CARGO_BIN_EXE_ottla")).parent().unwrap().display();
+        let mut command = Command::new("sh");
+        command.args(["-ec", line]).current_dir(self.home.path()).env_clear().env("PATH", format!("{programs}:/usr/bin:/bin"));
+        command.env("HOME", self.home.path()).env("KAFKA_BOOTSTRAP_SERVERS", &self.brokers).env("TERM", "xterm");
+        command.env("KAFKA_SCHEMA_REGISTRY_URL", &self.registry).env("SERVER", &self.server).stdin(Stdio::null());
+        command
+    }
+
+    fn run(&self, line: &str) -> Ran {
+        let output = self.command(line).output().unwrap();
+        let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        Ran { code: output.status.code(), out, err }
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        let ran = self.run(line);
+        assert_eq!(ran.code, Some(0), "{line}: {ran:?}");
+        ran.out
+    }
+
+    /// Creates a topic with records, which are written as `key|value` or as a value alone.
+    fn topic(&self, name: &str, partitions: u32, records: &[impl AsRef<str>]) {
+        let lines: String = records.iter().map(|record| format!("{}\n", record.as_ref())).collect();
+        std::fs::write(self.home.path().join("records"), &lines).unwrap();
+        let keys = if lines.contains('|') { "-f '%k|%s'" } else { "" };
+        self.ok(&format!("ottla topics create {name} --partitions {partitions}; ottla produce {name} {keys} <records"));
+    }
+
+    fn ask(&self, statements: &str) -> Ran {
+        std::fs::write(self.home.path().join("question.sql"), statements).unwrap();
+        self.run("ottla sql --output json <question.sql")
+    }
+
+    /// Returns the rows as JSON without its double quotes, in alphabetical order.
+    #[track_caller]
+    fn rows(&self, statements: &str) -> Vec<String> {
+        let ran = self.ask(statements);
+        assert_eq!(ran.code, Some(0), "{statements}: {ran:?}");
+        let mut rows: Vec<String> = ran.out.lines().map(|row| row.replace('"', "")).collect();
+        rows.sort();
+        rows
+    }
+}
+
+#[test]
+fn the_commands_of_the_first_page_print_what_it_shows() {
+    let place = Place::with(&["sql"]);
+    let page = include_str!("../../docs/sql.md").replace("http://localhost:8088", &place.server);
+    let blocks: Vec<&str> = page.split("```").skip(1).step_by(2).collect();
+    for (index, block) in blocks.iter().enumerate() {
+        let Some(commands) = block.strip_prefix("sh\n") else { continue };
+        let commands = commands.replace("ottla sql ", "ottla sql --output table ");
+        match blocks.get(index + 1).and_then(|next| next.strip_prefix("text\n")) {
+            // A persistent query needs a moment.
+            Some(shown) if commands.contains("http") => eventually(|| format!("{:?}", place.run(&commands)), || place.run(&commands).out == shown),
+            Some(shown) => {
+                let printed = place.ok(&commands);
+                assert!(printed.ends_with(shown), "{commands}\n{printed}");
+            }
+            None => drop(place.ok(&commands)),
+        }
+    }
+}
+
+#[test]
+fn a_guessed_column_never_changes_a_value() {
+    let place = Place::with(&[]);
+    let around = |odd: &str, usual: &str, before: usize| [vec![usual.to_owned(); before], vec![odd.to_owned()], vec![usual.to_owned(); 600]].concat();
+    place.topic("prices", 1, &around(r#"{"n": 2.75, "b": "maybe", "late": 1}"#, r#"{"n": 1, "b": true}"#, 600));
+    assert_eq!(place.rows("SELECT SUM(n) AS s FROM prices"), ["{S:1202.75}"]);
+    assert_eq!(place.rows("SELECT * FROM prices WHERE ROWOFFSET = 600"), ["{N:2.75,B:maybe,LATE:1}"]);
+
+    place.topic("long.one", 1, &around(r#"{"n": 99999999999999999999}"#, r#"{"n": 1}"#, 10_001));
+    let ran = place.ask("SELECT n FROM long.one");
+    assert_eq!((ran.code, ran.out.lines().count()), (Some(1), 10_601), "{}", ran.err);
+    assert!(ran.err.contains("offset 10001") && ran.err.contains("N DECIMAL(38, 0)") && ran.err.contains("incomplete"), "{}", ran.err);
+
+    place.topic("names", 1, &[r#"k|{"id": 1, "ID": 2, "rowtime": 3, "ROWOFFSET": 4, "rowkey": 9007199254740993}"#]);
+    let ran = place.ask("SELECT * FROM names");
+    assert_eq!(ran.out.replace('"', ""), "{ROWKEY_:k,id:1,ID:2,rowtime:3,ROWKEY:9007199254740993}\n");
+    assert!(ran.err.contains("the field ROWOFFSET of names is left out"), "{}", ran.err);
+}
+
+#[test]
+fn a_question_loses_no_row_to_time_or_partitions_and_changes_nothing() {
+    let place = Place::with(&["schema-registry"]);
+    place.topic("clicks", 3, &[r#"a|{"u": 1, "t": 9000000000}"#, r#"b|{"u": 2, "t": 5}"#, r#"c|{"u": 1, "t": 7}"#, r#"d|{"u": 3, "t": 8}"#]);
+    place.topic("users", 2, &[r#"x|{"id": 1, "name": "ann"}"#, r#"y|{"id": 2, "name": "bob"}"#]);
+    let schema = r#"{"type": "record", "name": "Visit", "fields": [{"name": "page", "type": "string"}]}"#;
+    place.ok(&format!(r#"ottla topics create visits; echo '{{"page": "home"}}' >one
+        kafka-avro-console-producer --topic visits --property value.schema='{schema}' <one"#));
+    let cluster = || place.ok("kafka-topics --list; kafka-groups --list; ottla schemas");
+    let before = cluster();
+
+    let joined = place.rows("SELECT u, name FROM clicks LEFT JOIN users ON u = id");
+    assert_eq!(joined, ["{U:1,NAME:ann}", "{U:1,NAME:ann}", "{U:2,NAME:bob}", "{U:3,NAME:null}"]);
+    let timed = "CREATE STREAM c (u INT, t BIGINT) WITH (KAFKA_TOPIC='clicks', VALUE_FORMAT='JSON', TIMESTAMP='t');";
+    let counted = place.rows(&format!("{timed} SELECT WINDOWSTART AS w, COUNT(*) AS n FROM c WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY u"));
+    assert_eq!(counted, ["{W:0,N:1}", "{W:0,N:1}", "{W:0,N:1}", "{W:9000000000,N:1}"]);
+    assert_eq!(place.rows("SELECT MAX(ROWPARTITION) > 0 AS spread FROM clicks"), ["{SPREAD:true}"]);
+    assert_eq!(place.rows("SELECT page, COUNT(*) AS n FROM visits GROUP BY page"), ["{PAGE:home,N:1}"]);
+    assert_eq!(place.rows("SELECT u FROM clicks LIMIT 3").len(), 3);
+    for refused in [
+        "CREATE STREAM copy AS SELECT * FROM clicks;",
+        "CREATE STREAM fresh (a INT) WITH (KAFKA_TOPIC='fresh', PARTITIONS=1, VALUE_FORMAT='AVRO');",
+        &format!("{timed} DROP STREAM c DELETE TOPIC;"),
+        &format!("{timed} INSERT INTO c (u, t) VALUES (1, 1);"),
+    ] {
+        assert_eq!(place.ask(refused).code, Some(1), "{refused}");
+    }
+    place.rows("CREATE STREAM other (a INT) WITH (KAFKA_TOPIC='users', VALUE_FORMAT='AVRO');");
+    assert_eq!(cluster(), before);
+
+    let ran = place.ask("SELECT u,\n  nme FROM clicks");
+    assert!(ran.code == Some(1) && ran.err.contains("U BIGINT") && ran.err.ends_with("    nme FROM clicks;\n    ^^^\n"), "{}", ran.err);
+    assert!(place.ask("SELECT * FROM clciks").err.contains("Did you mean clicks?"));
+}
+
+#[test]
+fn ksql_runs_scripts_and_prints_ksqldbs_tables() {
+    let place = Place::with(&["sql"]);
+    let script = "CREATE STREAM ${name} (id BIGINT, cost DECIMAL(20, 2)) WITH (KAFKA_TOPIC='t', PARTITIONS=1, VALUE_FORMAT='JSON');
+        INSERT INTO s VALUES (9007199254740993, 123456789012345678.10);";
+    std::fs::write(place.home.path().join("app.sql"), format!("\u{feff}{}", script.replace('\n', "\r\n"))).unwrap();
+    assert!(place.ok("ksql -d name=s -f app.sql $SERVER").starts_with("\n Message        \n----------------\n Stream created \n"));
+
+    let printed = place.ok("printf 'SPOOL copy.txt\\nSET CLI COLUMN-WIDTH 21\\nSELECT * FROM s;' | ksql $SERVER");
+    assert!(printed.contains("+\n|9007199254740993     |123456789012345678.10|\n"), "{printed}");
+    assert!(printed.ends_with(&place.ok("cat copy.txt")));
+    let first = r#"ottla sql $SERVER --output json --query-row-limit 1 "SET 'auto.offset.reset'='earliest'; SELECT * FROM s EMIT CHANGES""#;
+    assert_eq!(place.ok(first), "{\"ID\":9007199254740993,\"COST\":123456789012345678.10}\n");
+    assert!(place.ok("ksql --output JSON -e 'SHOW STREAMS;' -- $SERVER").contains("\n  \"@type\" : \"streams\",\n"));
+
+    let ran = place.run("printf 'DROP STREAM s;\\n\\nSELEKT 1;' >slip.sql; ottla sql $SERVER \"RUN SCRIPT 'slip.sql'\"");
+    assert!(ran.code == Some(1) && ran.err.starts_with("slip.sql:3: ") && ran.err.ends_with("  SELEKT 1;\n  ^^^^^^\n"), "{ran:?}");
+    let ran = place.run("ottla sql $SERVER 'SELECT id, price FROM s'");
+    assert!(ran.code == Some(1) && ran.err.ends_with("\n             ^^^^^\n"), "{ran:?}");
+    assert_eq!(place.run("ottla sql $SERVER --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS 'SHOW STREAMS'").code, Some(2));
+}
+
+/// A program on a terminal of 60 columns, in a session of its own, so that Ctrl-C is a signal.
+struct Terminal {
+    program: Running,
+    keyboard: File,
+    screen: Arc<Mutex<vt100::Parser>>,
+}
+
+impl Terminal {
+    fn start(place: &Place, line: &str) -> Terminal {
+        use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+        let outside = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
+        grantpt(&outside).and_then(|()| unlockpt(&outside)).unwrap();
+        let inside = File::options().read(true).write(true).open(ptsname(&outside, Vec::new()).unwrap().to_str().unwrap()).unwrap();
+        rustix::termios::tcsetwinsize(&inside, rustix::termios::Winsize { ws_row: 99, ws_col: 60, ws_xpixel: 0, ws_ypixel: 0 }).unwrap();
+        let stream = || Stdio::from(inside.try_clone().unwrap());
+        let program = place.command(&format!("exec setsid --ctty {line}")).stdin(stream()).stdout(stream()).stderr(stream()).spawn().unwrap();
+        let [rows, columns] = [99, 60].map(|cells| NonZeroU16::new(cells).unwrap());
+        let (keyboard, screen) = (File::from(outside), Arc::new(Mutex::new(vt100::Parser::new(rows, columns, 0))));
+        let (mut output, drawn, mut bytes) = (keyboard.try_clone().unwrap(), screen.clone(), [0; 4096]);
+        std::thread::spawn(move || {
+            while let Ok(count @ 1..) = output.read(&mut bytes) {
+                drawn.lock().unwrap().process(&bytes[..count]);
+            }
+        });
+        Terminal { program: Running(program), keyboard, screen }
+    }
+
+    /// Types keys, and waits until the screen ends with a text.
+    #[track_caller]
+    fn type_until(&self, keys: &str, end: &str) {
+        (&self.keyboard).write_all(keys.as_bytes()).unwrap();
+        let text = || self.screen.lock().unwrap().screen().contents();
+        eventually(|| format!("{end:?} is not the end of:\n{}", text()), || text().trim_end().ends_with(end));
+    }
+}
+
+#[test]
+fn the_shell_completes_follows_and_remembers() {
+    let place = Place::with(&["sql"]);
+    place.topic("notes", 1, &[format!(r#"{{"headline": "\u001b[2J{}"}}"#, "x".repeat(60))]);
+    let mut shell = Terminal::start(&place, "ottla sql");
+    shell.type_until("", "sql>");
+    shell.type_until("select * from no\t", "from notes");
+    shell.type_until("\rwhere len(headl\t", "len(headline");
+    shell.type_until(") > 0 emit changes;\r", &format!("{}\n{}", "x".repeat(10), "x".repeat(r"\x1b[2J".len())));
+    place.ok(r#"echo '{"headline": "news"}' | ottla produce notes"#);
+    shell.type_until("", "news");
+    shell.type_until("\x03", "(2 rows)\nsql>");
+    shell.type_until("define db_password = 'hunter2';\r", "'hunter2';\nsql>");
+    shell.type_until("\x04", "");
+    assert_eq!(shell.program.0.wait().unwrap().code(), Some(0));
+    let history = place.ok("stat -c %a .local/state/ottla/sql-history; ottla sql history");
+    assert!(history.starts_with("600\n") && history.contains("db_password") && !history.contains("hunter2"), "{history}");
+
+    place.ok("ottla sql $SERVER \"CREATE STREAM letters (headline STRING) WITH (KAFKA_TOPIC='notes', VALUE_FORMAT='JSON')\"");
+    let shell = Terminal::start(&place, "ksql $SERVER");
+    shell.type_until("", "ksql>");
+    shell.type_until("set 'auto.offset.reset' = 'earliest';\r", "change.\nksql>");
+    shell.type_until("select * from let\t", "from letters");
+    shell.type_until(" emit changes;\r", "news");
+    shell.type_until("\x03", "(2 rows)\nksql>");
+}
