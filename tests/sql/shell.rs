@@ -125,7 +125,9 @@ fn the_commands_of_the_first_page_print_what_it_shows() {
         let commands = commands.replace("ottla sql ", "ottla sql --output table ");
         match blocks.get(index + 1).and_then(|next| next.strip_prefix("text\n")) {
             // A persistent query needs a moment.
-            Some(shown) if commands.contains("http") => eventually(|| format!("{:?}", place.run(&commands)), || place.run(&commands).out == shown),
+            Some(shown) if commands.contains("http") => {
+                eventually(|| format!("{:?}", place.run(&commands)), || place.run(&commands).out == shown)
+            }
             Some(shown) => {
                 let printed = place.ok(&commands);
                 assert!(printed.ends_with(shown), "{commands}\n{printed}");
@@ -138,7 +140,9 @@ fn the_commands_of_the_first_page_print_what_it_shows() {
 #[test]
 fn a_guessed_column_never_changes_a_value() {
     let place = Place::with(&[]);
-    let around = |odd: &str, usual: &str, before: usize| [vec![usual.to_owned(); before], vec![odd.to_owned()], vec![usual.to_owned(); 600]].concat();
+    let around = |odd: &str, usual: &str, before: usize| {
+        [vec![usual.to_owned(); before], vec![odd.to_owned()], vec![usual.to_owned(); 600]].concat()
+    };
     place.topic("prices", 1, &around(r#"{"n": 2.75, "b": "maybe", "late": 1}"#, r#"{"n": 1, "b": true}"#, 600));
     assert_eq!(place.rows("SELECT SUM(n) AS s FROM prices"), ["{S:1202.75}"]);
     assert_eq!(place.rows("SELECT * FROM prices WHERE ROWOFFSET = 600"), ["{N:2.75,B:maybe,LATE:1}"]);
@@ -157,11 +161,17 @@ fn a_guessed_column_never_changes_a_value() {
 #[test]
 fn a_question_loses_no_row_to_time_or_partitions_and_changes_nothing() {
     let place = Place::with(&["schema-registry"]);
-    place.topic("clicks", 3, &[r#"a|{"u": 1, "t": 9000000000}"#, r#"b|{"u": 2, "t": 5}"#, r#"c|{"u": 1, "t": 7}"#, r#"d|{"u": 3, "t": 8}"#]);
+    place.topic(
+        "clicks",
+        3,
+        &[r#"a|{"u": 1, "t": 9000000000}"#, r#"b|{"u": 2, "t": 5}"#, r#"c|{"u": 1, "t": 7}"#, r#"d|{"u": 3, "t": 8}"#],
+    );
     place.topic("users", 2, &[r#"x|{"id": 1, "name": "ann"}"#, r#"y|{"id": 2, "name": "bob"}"#]);
     let schema = r#"{"type": "record", "name": "Visit", "fields": [{"name": "page", "type": "string"}]}"#;
-    place.ok(&format!(r#"ottla topics create visits; echo '{{"page": "home"}}' >one
-        kafka-avro-console-producer --topic visits --property value.schema='{schema}' <one"#));
+    place.ok(&format!(
+        r#"ottla topics create visits; echo '{{"page": "home"}}' >one
+        kafka-avro-console-producer --topic visits --property value.schema='{schema}' <one"#
+    ));
     let cluster = || place.ok("kafka-topics --list; kafka-groups --list; ottla schemas");
     let before = cluster();
 
@@ -226,7 +236,8 @@ impl Terminal {
         let inside = File::options().read(true).write(true).open(ptsname(&outside, Vec::new()).unwrap().to_str().unwrap()).unwrap();
         rustix::termios::tcsetwinsize(&inside, rustix::termios::Winsize { ws_row: 99, ws_col: 60, ws_xpixel: 0, ws_ypixel: 0 }).unwrap();
         let stream = || Stdio::from(inside.try_clone().unwrap());
-        let program = place.command(&format!("exec setsid --ctty {line}")).stdin(stream()).stdout(stream()).stderr(stream()).spawn().unwrap();
+        let program =
+            place.command(&format!("exec setsid --ctty {line}")).stdin(stream()).stdout(stream()).stderr(stream()).spawn().unwrap();
         let [rows, columns] = [99, 60].map(|cells| NonZeroU16::new(cells).unwrap());
         let (keyboard, screen) = (File::from(outside), Arc::new(Mutex::new(vt100::Parser::new(rows, columns, 0))));
         let (mut output, drawn, mut bytes) = (keyboard.try_clone().unwrap(), screen.clone(), [0; 4096]);

@@ -19,7 +19,12 @@ pub(crate) enum Backend {
 impl Backend {
     /// The command line goes before the environment, and that before what runs on this machine.
     /// `names_brokers` says whether a flag, a variable or a profile names a cluster.
-    pub(crate) async fn choose(session: &mut Session, options: &Options, url: Option<&str>, names_brokers: bool) -> anyhow::Result<Backend> {
+    pub(crate) async fn choose(
+        session: &mut Session,
+        options: &Options,
+        url: Option<&str>,
+        names_brokers: bool,
+    ) -> anyhow::Result<Backend> {
         let [remote, direct] = [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| options.has(flag)));
         let wants_server = url.is_some() || remote.is_some();
         if let Some(flag) = direct.filter(|_| wants_server) {
@@ -50,7 +55,7 @@ impl Backend {
     }
 
     /// Returns what a query can read, with the columns of at least those that `typed` names.
-    pub(crate) async fn sources(&mut self, typed: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
+    pub(crate) async fn sources(&self, typed: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
         match self {
             Backend::Remote(server) => server.sources().await,
             Backend::Direct(direct) => direct.sources(typed).await,

@@ -24,7 +24,8 @@ pub(crate) fn run(session: &mut Session, options: &Options, paths: &[String]) ->
         let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
         let filter = options.value("filter")?.map(str::to_owned);
         let settings = ottla_sql_cases::Options { filter, program: std::env::current_exe().ok(), only_sql: is_ksql };
-        let mut report = |outcome: &Outcome| written = std::mem::replace(&mut written, Ok(())).and_then(|()| print(session, outcome, is_ksql, false));
+        let mut report =
+            |outcome: &Outcome| written = std::mem::replace(&mut written, Ok(())).and_then(|()| print(session, outcome, is_ksql, false));
         ottla_sql_cases::run(&paths, &settings, &mut report).map(|summary| {
             let line = if session.format() == Format::Json { summary.to_json().to_string() } else { summary.to_string() };
             written = std::mem::replace(&mut written, Ok(())).and_then(|()| writeln!(session.out, "{line}"));
@@ -49,7 +50,9 @@ fn print(session: &mut Session, outcome: &Outcome, is_ksql: bool, is_alone: bool
         _ if is_json => writeln!(out, "{}", outcome.to_json())?,
         Verdict::Passed if is_ksql => writeln!(out, "\t >>> Test passed!")?,
         Verdict::Failed(reason) if is_ksql && is_alone => writeln!(out, "\t>>>>> Test failed: {}", inert::line(reason))?,
-        Verdict::Failed(reason) if is_ksql => writeln!(out, "\t>>>>> Test failed: {}: {}", inert::line(&outcome.name), inert::line(reason))?,
+        Verdict::Failed(reason) if is_ksql => {
+            writeln!(out, "\t>>>>> Test failed: {}: {}", inert::line(&outcome.name), inert::line(reason))?
+        }
         Verdict::Passed if !is_alone => {}
         _ => writeln!(out, "{outcome}")?,
     }

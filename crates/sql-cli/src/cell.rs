@@ -5,8 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_connect_converters::json::syntax::Node;
 use ottla_sql_functions::{clock_text, date_text, timestamp_text};
-use ottla_sql_language::{SqlType, Value};
-use ottla_wire::internal::java::number::double;
+use ottla_sql_language::{SqlType, Value, double_text};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Cell {
@@ -35,8 +34,8 @@ impl Cell {
             (Value::Boolean(value), _) => Cell::Word(value.to_string()),
             (Value::Integer(number), _) => Cell::Word(number.to_string()),
             (Value::BigInt(number), _) => Cell::Word(number.to_string()),
-            (Value::Double(number), _) if number.is_finite() => Cell::Word(double(*number)),
-            (Value::Double(number), _) => Cell::Text(double(*number)),
+            (Value::Double(number), _) if number.is_finite() => Cell::Word(double_text(*number)),
+            (Value::Double(number), _) => Cell::Text(double_text(*number)),
             (Value::Decimal(number), _) => Cell::Word(number.to_plain_string()),
             (Value::String(text), _) => Cell::Text(text.to_string()),
             (Value::Bytes(bytes), _) => Cell::Text(STANDARD.encode(bytes)),
@@ -48,7 +47,11 @@ impl Cell {
                 Cell::Object(entries.iter().map(|(key, value)| (Cell::of_value(key, keys).text(), Cell::of_value(value, values))).collect())
             }
             (Value::Struct(values), SqlType::Struct(fields)) => Cell::Object(
-                fields.iter().zip(values.iter()).map(|(field, value)| (field.name.to_string(), Cell::of_value(value, &field.sql_type))).collect(),
+                fields
+                    .iter()
+                    .zip(values.iter())
+                    .map(|(field, value)| (field.name.to_string(), Cell::of_value(value, &field.sql_type)))
+                    .collect(),
             ),
             _ => Cell::Null,
         }
@@ -79,9 +82,14 @@ impl Cell {
             (Cell::Null | Cell::Word(_), _) => self.text(),
             (Cell::Text(text), _) => quoted(text),
             (Cell::List(items), None) => format!("[{}]", items.iter().map(|item| item.json(None)).collect::<Vec<_>>().join(",")),
-            (Cell::List(items), _) => format!("[{} ]", items.iter().map(|item| format!(" {}", item.json(indent))).collect::<Vec<_>>().join(",")),
+            (Cell::List(items), _) => {
+                format!("[{} ]", items.iter().map(|item| format!(" {}", item.json(indent))).collect::<Vec<_>>().join(","))
+            }
             (Cell::Object(members), None) => {
-                format!("{{{}}}", members.iter().map(|(name, value)| format!("{}:{}", quoted(name), value.json(None))).collect::<Vec<_>>().join(","))
+                format!(
+                    "{{{}}}",
+                    members.iter().map(|(name, value)| format!("{}:{}", quoted(name), value.json(None))).collect::<Vec<_>>().join(",")
+                )
             }
             (Cell::Object(members), Some(_)) if members.is_empty() => "{ }".to_owned(),
             (Cell::Object(members), Some(depth)) => {

@@ -45,7 +45,8 @@ pub(crate) fn print(screen: &mut Screen, entities: &[Value]) -> io::Result<()> {
 
 /// Prints a table with a row for each item, in which each column has a heading and a member's name.
 fn list(screen: &mut Screen, all: &Value, columns: &[(&str, &str)]) -> io::Result<()> {
-    let rows: Vec<Vec<String>> = items(all).iter().map(|item| columns.iter().map(|(_, member)| one_line(&item[member])).collect()).collect();
+    let rows: Vec<Vec<String>> =
+        items(all).iter().map(|item| columns.iter().map(|(_, member)| one_line(&item[member])).collect()).collect();
     screen.table(&columns.iter().map(|(heading, _)| *heading).collect::<Vec<_>>(), &rows)
 }
 
@@ -72,18 +73,29 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
         "terminate_query" => message(screen, &format!("Terminated query \"{}\"", text(&entity["queryId"]))),
         "assert_topic" => screen.line(&format!("Topic {} {exists}.", text(&entity["topicName"]))),
         "assert_schema" => {
-            let named = ["subject", "id"].into_iter().filter(|name| !entity[name].is_null()).map(|name| format!(" {name} {}", text(&entity[name])));
+            let named =
+                ["subject", "id"].into_iter().filter(|name| !entity[name].is_null()).map(|name| format!(" {name} {}", text(&entity[name])));
             screen.line(&format!("Schema with{} {exists}.", named.collect::<String>()))
         }
         kind @ ("streams" | "tables") => {
             let name = if kind == "streams" { "Stream Name" } else { "Table Name" };
-            let columns = [(name, "name"), ("Kafka Topic", "topic"), ("Key Format", "keyFormat"), ("Value Format", "valueFormat"), ("Windowed", "isWindowed")];
+            let columns = [
+                (name, "name"),
+                ("Kafka Topic", "topic"),
+                ("Key Format", "keyFormat"),
+                ("Value Format", "valueFormat"),
+                ("Windowed", "isWindowed"),
+            ];
             list(screen, &sorted(&entity[kind], &["name"]), &columns)
         }
         kind @ ("kafka_topics" | "kafka_topics_extended") => topics(screen, entity, if kind == "kafka_topics" { 3 } else { 5 }),
         "queries" => {
             let sink = [("Sink Name", "sinks"), ("Sink Kafka Topic", "sinkKafkaTopics"), ("Query String", "queryString")];
-            list(screen, &entity["queries"], &[[("Query ID", "id"), ("Query Type", "queryType"), ("Status", "statusCount")], sink].concat())?;
+            list(
+                screen,
+                &entity["queries"],
+                &[[("Query ID", "id"), ("Query Type", "queryType"), ("Status", "statusCount")], sink].concat(),
+            )?;
             screen.line("For detailed information on a Query run: EXPLAIN <Query ID>;")
         }
         "properties" => properties(screen, entity),
@@ -99,13 +111,23 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
             screen.line("For detailed information about a function, run: DESCRIBE FUNCTION <Function Name>;")
         }
         "describe_function" => function(screen, entity),
-        "connector_list" => list(screen, &entity["connectors"], &[("Connector Name", "name"), ("Type", "type"), ("Class", "className"), ("Status", "state")]),
-        "connector_plugins_list" => list(screen, &entity["connectorsPlugins"], &[("Class", "className"), ("Type", "type"), ("Version", "version")]),
+        "connector_list" => list(
+            screen,
+            &entity["connectors"],
+            &[("Connector Name", "name"), ("Type", "type"), ("Class", "className"), ("Status", "state")],
+        ),
+        "connector_plugins_list" => {
+            list(screen, &entity["connectorsPlugins"], &[("Class", "className"), ("Type", "type"), ("Version", "version")])
+        }
         "connector_description" => connector(screen, entity),
         "sourceDescription" => source(screen, &entity["sourceDescription"]),
-        "source_descriptions" => items(&entity["sourceDescriptions"]).iter().try_for_each(|one| source(screen, one).and_then(|()| screen.line(""))),
+        "source_descriptions" => {
+            items(&entity["sourceDescriptions"]).iter().try_for_each(|one| source(screen, one).and_then(|()| screen.line("")))
+        }
         "queryDescription" => query(screen, &entity["queryDescription"]),
-        "query_descriptions" => items(&entity["queryDescriptions"]).iter().try_for_each(|one| query(screen, one).and_then(|()| screen.line(""))),
+        "query_descriptions" => {
+            items(&entity["queryDescriptions"]).iter().try_for_each(|one| query(screen, one).and_then(|()| screen.line("")))
+        }
         _ => screen.line(&format!("{entity:#}")),
     }
 }
@@ -115,7 +137,9 @@ fn topics(screen: &mut Screen, entity: &Value, columns: usize) -> io::Result<()>
         let replicas = items(&topic["replicaInfo"]);
         let shown = if replicas.iter().all(|count| *count == replicas[0]) { &replicas[..replicas.len().min(1)] } else { replicas };
         let shown = shown.iter().map(text).collect::<Vec<_>>().join(", ");
-        [text(&topic["name"]), replicas.len().to_string(), shown, text(&topic["consumerCount"]), text(&topic["consumerGroupCount"])][..columns].to_vec()
+        [text(&topic["name"]), replicas.len().to_string(), shown, text(&topic["consumerCount"]), text(&topic["consumerGroupCount"])]
+            [..columns]
+            .to_vec()
     };
     let headings = ["Kafka Topic", "Partitions", "Partition Replicas", "Consumers", "ConsumerGroups"];
     screen.table(&headings[..columns], &items(&entity["topics"]).iter().map(row).collect::<Vec<_>>())
@@ -205,14 +229,19 @@ fn source(screen: &mut Screen, source: &Value) -> io::Result<()> {
                 [partition, start, end, offset, end.saturating_sub(offset)].map(|number| number.to_string()).to_vec()
             };
             fact(screen, "Kafka topic", &text(&topic["kafkaTopic"]))?;
-            screen.table(&["Partition", "Start Offset", "End Offset", "Offset", "Lag"], &items(&topic["offsets"]).iter().map(row).collect::<Vec<_>>())?;
+            screen.table(
+                &["Partition", "Start Offset", "End Offset", "Offset", "Lag"],
+                &items(&topic["offsets"]).iter().map(row).collect::<Vec<_>>(),
+            )?;
         }
     }
     Ok(())
 }
 
 fn query(screen: &mut Screen, query: &Value) -> io::Result<()> {
-    for (label, member) in [("ID", "id"), ("Query Type", "queryType"), ("SQL", "statementText"), ("Host Query Status", "ksqlHostQueryStatus")] {
+    for (label, member) in
+        [("ID", "id"), ("Query Type", "queryType"), ("SQL", "statementText"), ("Host Query Status", "ksqlHostQueryStatus")]
+    {
         Some(text(&query[member])).filter(|value| !value.is_empty()).iter().try_for_each(|value| fact(screen, label, value))?;
     }
     screen.line("")?;
@@ -234,12 +263,15 @@ fn query(screen: &mut Screen, query: &Value) -> io::Result<()> {
 
 fn connector(screen: &mut Screen, entity: &Value) -> io::Result<()> {
     let (status, connector) = (&entity["status"], &entity["status"]["connector"]);
-    let facts = [("Name", &status["name"]), ("Class", &entity["connectorClass"]), ("Type", &status["type"]), ("State", &connector["state"])];
+    let facts =
+        [("Name", &status["name"]), ("Class", &entity["connectorClass"]), ("Type", &status["type"]), ("State", &connector["state"])];
     for (label, value) in facts.into_iter().chain([("WorkerId", &connector["worker_id"]), ("Trace", &connector["trace"])]) {
         value.as_str().into_iter().try_for_each(|value| fact(screen, label, value))?;
     }
     let tasks = [("Task ID", "id"), ("State", "state"), ("Error Trace", "trace")];
-    for (all, columns) in [(&status["tasks"], tasks), (&entity["sources"], [("KSQL Source Name", "name"), ("Kafka Topic", "topic"), ("Type", "type")])] {
+    for (all, columns) in
+        [(&status["tasks"], tasks), (&entity["sources"], [("KSQL Source Name", "name"), ("Kafka Topic", "topic"), ("Type", "type")])]
+    {
         if !items(all).is_empty() {
             screen.line("")?;
             list(screen, all, &columns)?;
@@ -253,7 +285,9 @@ fn function(screen: &mut Screen, function: &Value) -> io::Result<()> {
     let overview = text(&function["description"]);
     screen.line(&format!("Name        : {name}\nOverview    : {overview}\nType        : {}\nVariations  : ", text(&function["type"])))?;
     for variant in items(&function["functions"]) {
-        let argument = |argument: &Value| format!("{} {}{}", text(&argument["name"]), text(&argument["type"]), if argument["isVariadic"] == true { "[]" } else { "" });
+        let argument = |argument: &Value| {
+            format!("{} {}{}", text(&argument["name"]), text(&argument["type"]), if argument["isVariadic"] == true { "[]" } else { "" })
+        };
         let arguments = items(&variant["arguments"]).iter().map(argument).collect::<Vec<_>>().join(", ");
         screen.line(&format!("\n\tVariation   : {name}({arguments})\n\tReturns     : {}", text(&variant["returnType"])))?;
     }

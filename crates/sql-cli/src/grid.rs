@@ -17,13 +17,16 @@ pub(crate) struct Grid {
 
 impl Grid {
     pub(crate) fn new(columns: impl IntoIterator<Item = (String, bool)>) -> Grid {
-        let (headings, is_numeric): (Vec<String>, Vec<bool>) = columns.into_iter().map(|(name, is_numeric)| (printable(&name), is_numeric)).unzip();
+        let (headings, is_numeric): (Vec<String>, Vec<bool>) =
+            columns.into_iter().map(|(name, is_numeric)| (printable(&name), is_numeric)).unzip();
         Grid { wanted: headings.iter().map(|heading| heading.width().max(1)).collect(), headings, is_numeric, drawn: Vec::new() }
     }
 
     /// Returns the widths that fit into `limit`, if there are any.
     fn fit(&self, limit: usize) -> Option<Vec<usize>> {
-        let capped = |cap: usize| self.wanted.iter().zip(&self.is_numeric).map(move |(wanted, is_numeric)| if *is_numeric { *wanted } else { cap.min(*wanted) });
+        let capped = |cap: usize| {
+            self.wanted.iter().zip(&self.is_numeric).map(move |(wanted, is_numeric)| if *is_numeric { *wanted } else { cap.min(*wanted) })
+        };
         let fits = |cap: &usize| capped(*cap).map(|width| width + GAP).sum::<usize>() <= limit.saturating_add(GAP);
         let widest = self.wanted.iter().copied().max().unwrap_or(0).min(limit).max(NARROWEST);
         (NARROWEST..=widest).rev().find(fits).map(|cap| capped(cap).collect())
@@ -71,7 +74,8 @@ impl Grid {
         let mut out = String::new();
         for (heading, cell) in self.headings.iter().zip(row) {
             let value = pieces(cell, limit.saturating_sub(margin).max(NARROWEST)).join(&format!("\n{}", " ".repeat(margin)));
-            out += &format!("{}{}{value}\n", paint(heading, Tone::Strong, color), " ".repeat(margin.saturating_sub(heading.width()).max(1)));
+            out +=
+                &format!("{}{}{value}\n", paint(heading, Tone::Strong, color), " ".repeat(margin.saturating_sub(heading.width()).max(1)));
         }
         out + "\n"
     }
@@ -83,9 +87,12 @@ fn padded(text: &str, width: usize) -> String {
 
 /// Draws the table with which ksqlDB answers `SHOW` and other statements.
 pub(crate) fn ksql_table(headings: &[&str], rows: &[Vec<String>], limit: usize) -> String {
-    let longest = |column: usize| rows.iter().filter_map(|row| row.get(column)).flat_map(|cell| cell.lines()).map(|line| line.chars().count()).max();
+    let longest =
+        |column: usize| rows.iter().filter_map(|row| row.get(column)).flat_map(|cell| cell.lines()).map(|line| line.chars().count()).max();
     let widths: Vec<usize> = headings.iter().enumerate().map(|(column, heading)| longest(column).unwrap_or(0).max(heading.len())).collect();
-    let line = |cells: Vec<&str>| format!(" {} \n", cells.iter().zip(&widths).map(|(cell, width)| padded(cell, *width)).collect::<Vec<_>>().join(" | "));
+    let line = |cells: Vec<&str>| {
+        format!(" {} \n", cells.iter().zip(&widths).map(|(cell, width)| padded(cell, *width)).collect::<Vec<_>>().join(" | "))
+    };
     let rule = "-".repeat(limit.min(widths.iter().map(|width| width + 3).sum::<usize>().saturating_sub(1))) + "\n";
     let body: String = rows.iter().map(|row| line(row.iter().map(String::as_str).collect())).collect();
     format!("{}{rule}{body}{rule}", line(headings.to_vec()))
@@ -101,7 +108,8 @@ pub(crate) fn ksql_row(cells: &[String], width: usize, wraps: bool) -> String {
         }
     };
     let parts: Vec<Vec<String>> = cells.iter().map(split).collect();
-    let line = |index: usize| parts.iter().map(|parts| padded(parts.get(index).map_or("", String::as_str), width) + "|").collect::<String>();
+    let line =
+        |index: usize| parts.iter().map(|parts| padded(parts.get(index).map_or("", String::as_str), width) + "|").collect::<String>();
     (0..parts.iter().map(Vec::len).max().unwrap_or(0).max(1)).map(|index| format!("|{}\n", line(index))).collect()
 }
 

@@ -17,7 +17,9 @@ pub(crate) struct History(Option<PathBuf>);
 impl History {
     pub(crate) fn of(session: &Session) -> History {
         let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        History(variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state"))).map(|dir| dir.join("ottla/sql-history")))
+        History(
+            variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state"))).map(|dir| dir.join("ottla/sql-history")),
+        )
     }
 
     /// Returns the last entries, and drops older ones from a file that has grown to twice as many.

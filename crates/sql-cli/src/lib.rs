@@ -43,7 +43,8 @@ use self::shell::Shell;
 /// Runs the command with the arguments after its name.
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let is_ksql = words.first().is_some_and(|first| first == "--as-ksql") && !words.iter().any(|word| word == "test");
-    let mut session = if is_ksql { Session::of_process("ksql".to_owned(), Exit::FAILURE) } else { Session::of_process("ottla sql".to_owned(), Exit(2)) };
+    let mut session =
+        if is_ksql { Session::of_process("ksql".to_owned(), Exit::FAILURE) } else { Session::of_process("ottla sql".to_owned(), Exit(2)) };
     let result = run(&mut session, words);
     session.conclude(result).into()
 }
@@ -74,7 +75,13 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     }
 }
 
-fn run_shell(session: &mut Session, options: &Options, url: Option<&str>, statements: Option<&str>, names_brokers: bool) -> anyhow::Result<Exit> {
+fn run_shell(
+    session: &mut Session,
+    options: &Options,
+    url: Option<&str>,
+    statements: Option<&str>,
+    names_brokers: bool,
+) -> anyhow::Result<Exit> {
     session.log_to_stderr();
     let file = options.value("file")?.filter(|path| *path != "-");
     let script = match (statements, file) {

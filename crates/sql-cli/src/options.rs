@@ -31,7 +31,10 @@ const SERVER_FLAGS: &[&str] = &[
 const TEST_FLAGS: &[&str] = &["filter", "inputs", "outputs"];
 
 pub(crate) enum Action<'a> {
-    Shell { url: Option<&'a str>, statements: Option<&'a str> },
+    Shell {
+        url: Option<&'a str>,
+        statements: Option<&'a str>,
+    },
     /// With its properties file.
     Server(Option<&'a str>),
     Test(&'a [String]),
@@ -41,7 +44,12 @@ pub(crate) enum Action<'a> {
 pub fn command() -> Command {
     let command = args::command("sql", "Query topics with SQL, or run and use a SQL server")
         .override_usage("ottla sql [URL] [STATEMENTS]\n       ottla sql server [FILE]\n       ottla sql test PATH...")
-        .arg(Arg::new("sql-action").value_name("STATEMENTS").num_args(0..).help("The statements to run [default: standard input, or a shell]"))
+        .arg(
+            Arg::new("sql-action")
+                .value_name("STATEMENTS")
+                .num_args(0..)
+                .help("The statements to run [default: standard input, or a shell]"),
+        )
         .next_help_heading("For statements")
         .args([
             value("execute", "TEXT", "The statements to run").short('e'),
@@ -124,7 +132,9 @@ fn shell(options: &Options) -> Result<Action<'_>, Usage> {
     }
     match statements[..] {
         [_, _, ..] => Err(Usage::new("put all statements into one pair of quotes, as in: ottla sql 'SELECT * FROM orders'")),
-        [word] if word.ends_with(".sql") && !word.contains(' ') => Err(Usage(format!("a file of statements goes after --file: --file {word}"))),
+        [word] if word.ends_with(".sql") && !word.contains(' ') => {
+            Err(Usage(format!("a file of statements goes after --file: --file {word}")))
+        }
         _ => Ok(Action::Shell { url: urls.pop(), statements: statements.pop() }),
     }
 }

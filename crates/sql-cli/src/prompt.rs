@@ -38,7 +38,7 @@ impl Completer for Assistant<'_> {
     type Candidate = String;
 
     fn complete(&self, line: &str, position: usize, _: &rustyline::Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
-        let mut backend = self.backend.borrow_mut();
+        let backend = self.backend.borrow();
         let sources = self.runtime.block_on(async { tokio::time::timeout(PATIENCE, backend.sources(line)).await });
         Ok(completions(line, position, &sources.ok().and_then(Result::ok).unwrap_or_default()))
     }
@@ -64,8 +64,11 @@ pub(crate) fn completions(line: &str, position: usize, sources: &[(String, Vec<S
         columns.map(|column| quoted_if_needed(column)).chain(words).collect()
     };
     let is_lower = typed.contains(char::is_lowercase);
-    let offers = names.into_iter().filter(|name| printable(name) == *name && name.trim_start_matches('`').to_uppercase().starts_with(&typed.to_uppercase()));
-    let cased = |name: String| if is_lower && !name.starts_with('`') && !name.contains(char::is_lowercase) { name.to_lowercase() } else { name };
+    let offers = names
+        .into_iter()
+        .filter(|name| printable(name) == *name && name.trim_start_matches('`').to_uppercase().starts_with(&typed.to_uppercase()));
+    let cased =
+        |name: String| if is_lower && !name.starts_with('`') && !name.contains(char::is_lowercase) { name.to_lowercase() } else { name };
     (start, offers.map(cased).collect::<BTreeSet<_>>().into_iter().collect())
 }
 

@@ -85,7 +85,9 @@ impl Remote {
         if let Some(login) = &self.authorization {
             request = request.header(AUTHORIZATION, login);
         }
-        request.body(body.map(|body| Bytes::from(body.to_string())).unwrap_or_default()).map_err(|_| Failure::new(format!("{} is not a URL", self.url)))
+        request
+            .body(body.map(|body| Bytes::from(body.to_string())).unwrap_or_default())
+            .map_err(|_| Failure::new(format!("{} is not a URL", self.url)))
     }
 
     fn body(&self, statement: &str, properties: &Properties) -> Option<Value> {
@@ -103,14 +105,18 @@ impl Remote {
     /// Returns whether a SQL server answers, even if it wants a login.
     pub(crate) async fn is_there(&self) -> bool {
         let Ok(request) = self.request("/info", None) else { return false };
-        let is_ours = |body: &[u8]| serde_json::from_slice::<Value>(body).is_ok_and(|info| info["KsqlServerInfo"].is_object() || info["@type"].is_string());
+        let is_ours = |body: &[u8]| {
+            serde_json::from_slice::<Value>(body).is_ok_and(|info| info["KsqlServerInfo"].is_object() || info["@type"].is_string())
+        };
         self.http.send(request).await.is_ok_and(|response| is_ours(response.body()))
     }
 
     async fn ask(&self, path: &str, body: Option<Value>, statement: &str) -> anyhow::Result<Value> {
         let changes = body.is_some();
         let response = self.http.send(self.request(path, body)?).await.map_err(|error| match error.kind {
-            HttpErrorKind::TimedOut | HttpErrorKind::Lost if changes => self.unreachable(&error).advise("the statement may still take effect"),
+            HttpErrorKind::TimedOut | HttpErrorKind::Lost if changes => {
+                self.unreachable(&error).advise("the statement may still take effect")
+            }
             _ => self.unreachable(&error),
         })?;
         match serde_json::from_slice(response.body()) {
@@ -123,13 +129,17 @@ impl Remote {
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         match (status, body["message"].as_str()) {
             (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => Failure::new(format!("{} refuses the login", self.url)).into(),
-            (StatusCode::UNAUTHORIZED, _) => Failure::new(format!("{} needs a login", self.url)).advise("give --user and a password").into(),
+            (StatusCode::UNAUTHORIZED, _) => {
+                Failure::new(format!("{} needs a login", self.url)).advise("give --user and a password").into()
+            }
             (_, Some(message)) => {
                 let number = |name: &str| body["place"][name].as_u64().and_then(|number| u32::try_from(number).ok());
                 let place = number("line").zip(number("column")).and_then(|(line, column)| refusal::place_at(statement, line, column));
                 SqlError { message: message.to_owned(), place: place.or_else(|| refusal::place_in(message, statement)) }.into()
             }
-            (_, None) => Failure::new(format!("{} answers with HTTP {status}, and not as a SQL server does", self.url)).advise("check the URL").into(),
+            (_, None) => Failure::new(format!("{} answers with HTTP {status}, and not as a SQL server does", self.url))
+                .advise("check the URL")
+                .into(),
         }
     }
 
@@ -150,7 +160,9 @@ impl Remote {
     pub(crate) async fn sources(&self) -> anyhow::Result<Vec<(String, Vec<String>)>> {
         let answer = self.ask("/ksql", self.body("DESCRIBE STREAMS; DESCRIBE TABLES;", &Properties::new()), "").await?;
         let sources = items(&answer).iter().flat_map(|entity| items(&entity["sourceDescriptions"]));
-        Ok(sources.map(|source| (text(&source["name"]), items(&source["fields"]).iter().map(|field| text(&field["name"])).collect())).collect())
+        Ok(sources
+            .map(|source| (text(&source["name"]), items(&source["fields"]).iter().map(|field| text(&field["name"])).collect()))
+            .collect())
     }
 
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<()> {
@@ -159,7 +171,11 @@ impl Remote {
             return self.query(screen, statement, properties, is_print).await;
         }
         let answer = self.ask("/ksql", self.body(statement, properties), statement).await?;
-        self.sequence = items(&answer).iter().map(|entity| entity["commandSequenceNumber"].as_i64()).fold(self.sequence, Option::max).filter(|number| *number >= 0);
+        self.sequence = items(&answer)
+            .iter()
+            .map(|entity| entity["commandSequenceNumber"].as_i64())
+            .fold(self.sequence, Option::max)
+            .filter(|number| *number >= 0);
         if !items(&answer).is_empty() {
             entities::print(screen, items(&answer))?;
         }
@@ -239,9 +255,12 @@ fn show(screen: &mut Screen, entry: &Cell) -> anyhow::Result<bool> {
     }
     if let Some(header) = entry.get("header") {
         let schema = header.get("schema").map(Cell::text).unwrap_or_default();
-        screen.begin(&parse_schema(&schema, &NoTypes).map_err(|error| anyhow!("cannot read the columns {schema}: {error}"))?, Some(header))?;
+        screen
+            .begin(&parse_schema(&schema, &NoTypes).map_err(|error| anyhow!("cannot read the columns {schema}: {error}"))?, Some(header))?;
     }
-    if let Some(message) = entry.get("finalMessage").filter(|_| screen.format == Format::Plain || screen.format == Format::Json && screen.is_ksql) {
+    if let Some(message) =
+        entry.get("finalMessage").filter(|_| screen.format == Format::Plain || screen.format == Format::Json && screen.is_ksql)
+    {
         screen.line(&message.text())?;
     }
     match entry.get("row").map(|row| (row.get("columns"), row.get("tombstone"))) {

@@ -77,7 +77,9 @@ impl<'a> Screen<'a> {
 
     pub(crate) fn table(&mut self, headings: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
         let text = match self.format {
-            Format::Table => Grid::new(headings.iter().map(|heading| ((*heading).to_owned(), false))).draw(rows, self.session.width(), self.color()),
+            Format::Table => {
+                Grid::new(headings.iter().map(|heading| ((*heading).to_owned(), false))).draw(rows, self.session.width(), self.color())
+            }
             _ => grid::ksql_table(headings, rows, self.session.width().unwrap_or(PIPE_WIDTH)),
         };
         self.write(&text)
@@ -107,7 +109,12 @@ impl<'a> Screen<'a> {
         let Some(rows) = &mut self.rows else { return Ok(true) };
         rows.count += 1;
         let wants_more = self.row_limit.is_none_or(|limit| rows.count < limit);
-        let texts = || cells.iter().map(|cell| if is_tombstone && *cell == Cell::Null { "<TOMBSTONE>".to_owned() } else { cell.text() }).collect::<Vec<_>>();
+        let texts = || {
+            cells
+                .iter()
+                .map(|cell| if is_tombstone && *cell == Cell::Null { "<TOMBSTONE>".to_owned() } else { cell.text() })
+                .collect::<Vec<_>>()
+        };
         match self.format {
             Format::Plain => self.write(&grid::ksql_row(&texts(), width, self.wraps))?,
             Format::Table => {
@@ -117,7 +124,11 @@ impl<'a> Screen<'a> {
                 }
             }
             Format::Json => {
-                let mut members = if self.is_ksql { vec![("columns".to_owned(), Cell::List(cells))] } else { rows.names.iter().cloned().zip(cells).collect() };
+                let mut members = if self.is_ksql {
+                    vec![("columns".to_owned(), Cell::List(cells))]
+                } else {
+                    rows.names.iter().cloned().zip(cells).collect()
+                };
                 let mark = if self.is_ksql { "tombstone" } else { "@tombstone" };
                 members.extend(is_tombstone.then(|| (mark.to_owned(), Cell::Word("true".to_owned()))));
                 self.json(&Cell::Object(members))?;

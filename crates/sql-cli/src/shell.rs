@@ -107,7 +107,10 @@ impl<'a> Shell<'a> {
         let filled = if substitutes { substitute(typed, &self.variables)? } else { typed.to_owned() };
         *shown = as_sent(backend, &filled);
         let begins = |words: &[&str]| begins_with(shown, words);
-        if ["SET", "UNSET", "DEFINE", "UNDEFINE"].iter().any(|word| begins(&[word])) || begins(&["SHOW", "VARIABLES"]) || begins(&["LIST", "VARIABLES"]) {
+        if ["SET", "UNSET", "DEFINE", "UNDEFINE"].iter().any(|word| begins(&[word]))
+            || begins(&["SHOW", "VARIABLES"])
+            || begins(&["LIST", "VARIABLES"])
+        {
             return self.of_session(backend, parse_statement(shown, &NoTypes)?).await.map(|()| Done::Wholly);
         }
         let is_query = begins(&["SELECT"]) || begins(&["PRINT"]);
@@ -134,7 +137,8 @@ impl<'a> Shell<'a> {
             Statement::Set { name, value } => {
                 backend.check_property(&name, &value).await?;
                 let from = self.properties.get(&name).map(|old| format!(" from '{}'", shown(&name, old))).unwrap_or_default();
-                let (to, revert) = (shown(&name, &value), if from.is_empty() { " Use the UNSET command to revert your change." } else { "" });
+                let (to, revert) =
+                    (shown(&name, &value), if from.is_empty() { " Use the UNSET command to revert your change." } else { "" });
                 self.screen.remark(&format!("Successfully changed local property '{name}'{from} to '{to}'.{revert}"))?;
                 self.properties.insert(name, value);
             }
@@ -144,10 +148,13 @@ impl<'a> Shell<'a> {
                 self.screen.remark(&format!("Successfully unset local property '{name}' (value was '{}').", shown(&name, &old)))?;
             }
             Statement::Define { name, value } => self.variables.define(name, value),
-            Statement::Undefine { name } if !self.variables.undefine(&name) => self.screen.warn(&format!("the variable {name} was not defined"))?,
+            Statement::Undefine { name } if !self.variables.undefine(&name) => {
+                self.screen.warn(&format!("the variable {name} was not defined"))?
+            }
             Statement::Undefine { .. } => {}
             _ => {
-                let variables: Vec<_> = self.variables.iter().map(|(name, value)| json!({"name": name, "value": shown(name, value)})).collect();
+                let variables: Vec<_> =
+                    self.variables.iter().map(|(name, value)| json!({"name": name, "value": shown(name, value)})).collect();
                 entities::print(&mut self.screen, &[json!({"@type": "variables", "variables": variables})])?;
             }
         }
@@ -165,7 +172,11 @@ impl<'a> Shell<'a> {
             ("CLEAR", []) if screen.session.terminals.stdout => screen.session.out.write_all(own("\x1b[H\x1b[2J").as_bytes())?,
             ("CLEAR", []) => {}
             ("HISTORY", []) => {
-                History::of(screen.session).load().iter().zip(1..).try_for_each(|(entry, number)| screen.line(&format!("{number:>4}: {entry}")))?;
+                History::of(screen.session)
+                    .load()
+                    .iter()
+                    .zip(1..)
+                    .try_for_each(|(entry, number)| screen.line(&format!("{number:>4}: {entry}")))?;
             }
             ("VERSION", []) => screen.line(concat!("Version: ottla ", env!("CARGO_PKG_VERSION")))?,
             ("SERVER", []) => screen.line(&backend.describe().await?)?,
@@ -174,7 +185,10 @@ impl<'a> Shell<'a> {
                 screen.remark(&format!("Current output format: {}", name.map_or("TABULAR", |(_, name)| name)))?;
             }
             ("OUTPUT", [form @ ("TABLE" | "TABULAR" | "JSON")]) => {
-                screen.format = [("TABLE", Format::Table), ("JSON", Format::Json)].into_iter().find(|(name, _)| name == form).map_or(Format::Plain, |found| found.1);
+                screen.format = [("TABLE", Format::Table), ("JSON", Format::Json)]
+                    .into_iter()
+                    .find(|(name, _)| name == form)
+                    .map_or(Format::Plain, |found| found.1);
                 screen.remark(&format!("Output format set to {form}"))?;
             }
             ("SET CLI", ["WRAP", state @ ("ON" | "OFF")]) => screen.wraps = *state == "ON",
@@ -182,7 +196,11 @@ impl<'a> Shell<'a> {
             ("SPOOL", ["OFF"]) => screen.spool = None,
             ("SPOOL", [_, ..]) => {
                 // Appending destroys nothing if the user names the wrong file.
-                let file = std::fs::OpenOptions::new().create(true).append(true).open(operand).with_context(|| format!("cannot write {operand}"))?;
+                let file = std::fs::OpenOptions::new()
+                    .create(true)
+                    .append(true)
+                    .open(operand)
+                    .with_context(|| format!("cannot write {operand}"))?;
                 screen.remark(&format!("Session will be spooled to {operand}\nEnter SPOOL OFF to disable"))?;
                 screen.spool = Some(file);
             }

@@ -49,7 +49,8 @@ fn ksqldbs_rows_wrap_or_are_cut() {
 
 #[test]
 fn an_error_points_at_its_word_and_shows_no_secret() {
-    let refuse = |message: &str, statement: &str| show(&SqlError { message: message.to_owned(), place: place_in(message, statement) }, statement);
+    let refuse =
+        |message: &str, statement: &str| show(&SqlError { message: message.to_owned(), place: place_in(message, statement) }, statement);
     assert_eq!(refuse("line 2:6: no", "SELECT\n'日',\tnope;"), "line 2:6: no\n  '日', nope;\n        ^^^^\n");
     assert_eq!(refuse("Line: 1, Col: 1: no", "SET 'password' = 'x';"), "Line: 1, Col: 1: no\n");
     assert_eq!(without_logins("server https://ann:p@w@host/a@b 'x@y'"), "server https://host/a@b 'x@y'");

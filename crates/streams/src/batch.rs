@@ -35,7 +35,10 @@ pub struct Batch {
 impl Batch {
     /// Of `properties` it takes those that concern a task, such as the error handlers. It refuses a
     /// topology that writes to a topic or has a global table.
-    pub fn new<'a>(properties: impl IntoIterator<Item = (&'a str, &'a str)>, topology: impl FnOnce(&Topology)) -> Result<Batch, StreamsError> {
+    pub fn new<'a>(
+        properties: impl IntoIterator<Item = (&'a str, &'a str)>,
+        topology: impl FnOnce(&Topology),
+    ) -> Result<Batch, StreamsError> {
         let (plan, mut settings) = (Topology::build("batch", topology)?, Settings::default());
         let description = plan.description.clone();
         if description.sinks.iter().any(|sink| !sink.internal) || description.subtopologies.iter().any(|part| part.global) {
@@ -61,11 +64,11 @@ impl Batch {
         self.repartition()
     }
 
-    /// Says that no record will follow: windows close, and outer joins give their unmatched records.
+    /// Ends the input, which releases what [`Within::until_end`](crate::Within::until_end) holds.
     pub fn finish(&mut self) -> Result<(), StreamsError> {
-        for subtopology in 0..self.tasks.len() {
-            for operator in 0..self.plan.entries[subtopology].waiting.len() {
-                self.tasks[subtopology].0.end_wait(operator)?;
+        for turn in 0..self.plan.endings {
+            for subtopology in 0..self.tasks.len() {
+                self.tasks[subtopology].0.end_input(turn)?;
                 self.run(subtopology)?;
                 self.repartition()?;
             }
@@ -95,7 +98,8 @@ impl Batch {
             for output in task.outputs().iter() {
                 if let Destination::Sink(sink) = output.destination {
                     let (key, value) = (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
-                    self.pending.push_back((sink, Record { offset: 0, timestamp: output.timestamp, key, value, headers: output.headers.to_vec() }));
+                    self.pending
+                        .push_back((sink, Record { offset: 0, timestamp: output.timestamp, key, value, headers: output.headers.to_vec() }));
                 }
             }
             task.outputs().clear();

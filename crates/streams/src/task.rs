@@ -189,12 +189,6 @@ impl Task {
         self.push(input, record);
     }
 
-    /// Moves the time of one of the operators that wait past all that it holds.
-    pub(crate) fn end_wait(&mut self, operator: usize) -> Result<(), StreamsError> {
-        let (plan, subtopology) = (self.plan.clone(), self.subtopology);
-        self.step_without_record(self.cx.stream_time, |cx| (plan.entries[subtopology].waiting[operator].advance)(cx, i64::MAX / 2))
-    }
-
     /// Tells the offset of the next fetch, which is past the markers and aborted records.
     pub(crate) fn advance(&mut self, input: usize, position: i64) {
         let input = &mut self.inputs[input];

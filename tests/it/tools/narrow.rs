@@ -58,8 +58,17 @@ async fn all_configs_keep_their_names_values_and_meanings() {
 async fn examples_can_be_pasted() {
     let mut continued = 0;
     for line in tools().into_iter().filter(|tool| tool != "ottla").chain(
-        ["ottla profile", "ottla completion", "ottla copy", "ottla health", "ottla browse", "ottla connect", "ottla mirror-maker", "ottla sql"]
-            .map(str::to_owned),
+        [
+            "ottla profile",
+            "ottla completion",
+            "ottla copy",
+            "ottla health",
+            "ottla browse",
+            "ottla connect",
+            "ottla mirror-maker",
+            "ottla sql",
+        ]
+        .map(str::to_owned),
     ) {
         let help = shown(&format!("{line} --help"), 80).await;
         let Some((_, examples)) = help.split_once("\nExample") else { continue };

@@ -11,7 +11,9 @@ pub(super) fn schema(sql_type: &SqlType) -> Value {
     match sql_type {
         SqlType::Decimal { precision, scale } => described["parameters"] = json!({"precision": precision, "scale": scale}),
         SqlType::Array(member) | SqlType::Map(_, member) => described["memberSchema"] = schema(member),
-        SqlType::Struct(fields) => described["fields"] = fields.iter().map(|field| json!({"name": &*field.name, "schema": schema(&field.sql_type)})).collect(),
+        SqlType::Struct(fields) => {
+            described["fields"] = fields.iter().map(|field| json!({"name": &*field.name, "schema": schema(&field.sql_type)})).collect()
+        }
         _ => {}
     }
     described
@@ -54,11 +56,15 @@ pub(super) fn function_names() -> Value {
 }
 
 pub(super) fn function_description(name: &Identifier) -> SqlResult<Value> {
-    let found = function(&name.name).ok_or_else(|| SqlError::new(format!("Can't find any functions with the name '{}'", name.name)).at(name.place))?;
+    let found = function(&name.name)
+        .ok_or_else(|| SqlError::new(format!("Can't find any functions with the name '{}'", name.name)).at(name.place))?;
     let variants = found.variants().into_iter().map(|variant| {
-        let arguments = variant.parameters.iter().map(|one| json!({"name": one.name, "type": one.type_name, "isVariadic": one.is_variadic}));
+        let arguments =
+            variant.parameters.iter().map(|one| json!({"name": one.name, "type": one.type_name, "isVariadic": one.is_variadic}));
         json!({"arguments": arguments.collect::<Value>(), "returnType": variant.return_type})
     });
     let kind = format!("{:?}", found.kind).to_uppercase();
-    Ok(json!({"@type": "describe_function", "name": found.name, "description": found.description, "type": kind, "functions": variants.collect::<Value>()}))
+    Ok(
+        json!({"@type": "describe_function", "name": found.name, "description": found.description, "type": kind, "functions": variants.collect::<Value>()}),
+    )
 }

@@ -31,7 +31,8 @@ impl Offer {
         let mut offer = Offer { name, topic, keys: Vec::new(), values: Vec::new() };
         let each = (SAMPLE / spans.values().filter(|span| !span.is_empty()).count().max(1) as i64).max(10);
         let first: Spans = spans.iter().map(|(partition, span)| (partition.clone(), span.start..span.end.min(span.start + each))).collect();
-        let last: Spans = spans.iter().map(|(partition, span)| (partition.clone(), (span.start + each).max(span.end - each)..span.end)).collect();
+        let last: Spans =
+            spans.iter().map(|(partition, span)| (partition.clone(), (span.start + each).max(span.end - each)..span.end)).collect();
         for part in [first, last] {
             let (mut reading, mut bytes) = (cluster.read(&part)?, 0);
             while bytes < SAMPLE_BYTES
@@ -81,7 +82,8 @@ impl Offer {
                 inferred.into_iter().flat_map(|inferred| inferred.columns).map(|column| column.name.to_string()).collect()
             }
             None => {
-                let objects = self.values.iter().filter_map(|value| if let Some(Node::Object(members)) = json(value) { Some(members) } else { None });
+                let objects =
+                    self.values.iter().filter_map(|value| if let Some(Node::Object(members)) = json(value) { Some(members) } else { None });
                 objects.flatten().map(|(name, _)| name.into_owned()).collect()
             }
         };
@@ -142,7 +144,8 @@ pub(super) fn declaration(source: &Source) -> String {
 pub(super) fn source_words(statement: &str) -> Vec<std::ops::Range<usize>> {
     let words: Vec<_> = tokens(statement).filter(|token| !token.is_trivia()).collect();
     let names_source = |index: &usize| {
-        ["FROM", "JOIN", "DESCRIBE"].iter().any(|word| words[index - 1].is(word)) && !index.checked_sub(2).is_some_and(|before| words[before].is("DISTINCT"))
+        ["FROM", "JOIN", "DESCRIBE"].iter().any(|word| words[index - 1].is(word))
+            && !index.checked_sub(2).is_some_and(|before| words[before].is("DISTINCT"))
     };
     let range = |index: usize| {
         let start = words[index].place.start as usize;

@@ -68,7 +68,12 @@ impl Question<'_> {
         }
     }
 
-    fn attempt<'a, 's>(&'a self, screen: &'a mut Screen<'s>, offers: &'a mut [Offer], guesses: &'a mut usize) -> anyhow::Result<Attempt<'a, 's>> {
+    fn attempt<'a, 's>(
+        &'a self,
+        screen: &'a mut Screen<'s>,
+        offers: &'a mut [Offer],
+        guesses: &'a mut usize,
+    ) -> anyhow::Result<Attempt<'a, 's>> {
         let (mut engine, mut guessed) = (self.engine.clone(), Vec::new());
         for offer in offers {
             let source = offer.source(self.registry)?;
@@ -77,7 +82,9 @@ impl Question<'_> {
         }
         let query = engine.one_off(self.query, self.properties, self.topics).map_err(|error| with_columns(error, &guessed))?;
         let is_scalar = |sql_type: &SqlType| sql_type.depth() == 1;
-        if self.query.select.iter().any(|item| !matches!(item, SelectItem::Single { .. })) || !query.schema.columns.iter().all(|column| is_scalar(&column.sql_type)) {
+        if self.query.select.iter().any(|item| !matches!(item, SelectItem::Single { .. }))
+            || !query.schema.columns.iter().all(|column| is_scalar(&column.sql_type))
+        {
             guessed.iter_mut().for_each(|each| each.coverage = Coverage::of(&each.source));
         }
         let ((row_sender, rows), (incident_sender, incidents)) = (mpsc::channel(), mpsc::channel());
@@ -113,7 +120,12 @@ impl Drop for Rests<'_> {
 
 fn with_columns(mut error: SqlError, guessed: &[Guessed]) -> SqlError {
     for Guessed { source, .. } in guessed {
-        let columns: Vec<String> = source.schema.columns.iter().map(|column| format!("{} {}", quoted_if_needed(&column.name), column.sql_type.base_name())).collect();
+        let columns: Vec<String> = source
+            .schema
+            .columns
+            .iter()
+            .map(|column| format!("{} {}", quoted_if_needed(&column.name), column.sql_type.base_name()))
+            .collect();
         error.message += &format!("\nThe records of {} show: {}", source.topic, columns.join(", "));
     }
     error
@@ -191,7 +203,8 @@ impl Attempt<'_, '_> {
                 return Ok(Next::Stop);
             }
             let is_of = |kind| self.query.sources.iter().any(|source| source.kind == kind && source.topic == *record.topic);
-            self.counts.empty += u64::from(record.value.is_none() && is_of(SourceKind::Stream) || record.key.is_none() && is_of(SourceKind::Table));
+            self.counts.empty +=
+                u64::from(record.value.is_none() && is_of(SourceKind::Stream) || record.key.is_none() && is_of(SourceKind::Table));
             self.task.process(record)?;
             if self.check(record)? == Next::StartAgain {
                 return Ok(Next::StartAgain);
@@ -227,7 +240,9 @@ impl Attempt<'_, '_> {
             }
         }
         let Some(index) = self.guessed.iter().position(|each| each.source.topic == *record.topic) else { return Ok(Next::GoOn) };
-        if let Some(member) = self.guessed[index].coverage.as_ref().zip(record.value.as_ref()).and_then(|(coverage, value)| coverage.missed(value)) {
+        if let Some(member) =
+            self.guessed[index].coverage.as_ref().zip(record.value.as_ref()).and_then(|(coverage, value)| coverage.missed(value))
+        {
             if self.held.is_some() && self.widen(record).is_some() {
                 return Ok(Next::StartAgain);
             }

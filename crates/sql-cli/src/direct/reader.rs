@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_cli::exit::Failure;
-use ottla_client::admin::OffsetSpec;
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
-use ottla_client::{Admin, Consumer, ConsumerRecord, IsolationLevel, TopicPartition};
+use ottla_client::{Admin, Consumer, ConsumerRecord, TopicPartition};
 use tokio::time::Instant;
 
 const POLL: Duration = Duration::from_millis(100);
@@ -109,7 +109,9 @@ impl Reading<'_> {
                 return Err(Failure::new(format!("the brokers have sent no record for {} ms", limit.as_millis())).into());
             }
             for record in self.cluster.poll().await? {
-                if let Some(lane) = self.lanes.get_mut(&TopicPartition::new(&*record.topic, record.partition)).filter(|lane| record.offset < lane.end) {
+                if let Some(lane) =
+                    self.lanes.get_mut(&TopicPartition::new(&*record.topic, record.partition)).filter(|lane| record.offset < lane.end)
+                {
                     lane.waiting.push_back(record);
                 }
             }

@@ -106,11 +106,16 @@ impl Direct {
         let (names, topics) = self.topics().await?;
         let entity = match &statement {
             Statement::Query(query) => return self.select(screen, query, text, properties, (&names, &topics)).await,
-            Statement::CreateSource(_) | Statement::CreateType { .. } | Statement::DropType { .. } | Statement::DropSource { delete_topic: false, .. } => {
+            Statement::CreateSource(_)
+            | Statement::CreateType { .. }
+            | Statement::DropType { .. }
+            | Statement::DropSource { delete_topic: false, .. } => {
                 // The plan is not performed, so it creates no topic and registers no schema.
                 let mut engine = self.engine.clone();
                 engine.apply(&engine.plan(&statement, text, properties, &topics)?.command)?;
-                if let Some(source) = engine.sources().find(|source| !names.contains(&source.topic) && self.engine.source(&source.name).is_none()) {
+                if let Some(source) =
+                    engine.sources().find(|source| !names.contains(&source.topic) && self.engine.source(&source.name).is_none())
+                {
                     return Err(SqlError::new(format!("There is no topic {}, and without a server none is created.", source.topic)).into());
                 }
                 self.engine = engine;
@@ -120,13 +125,16 @@ impl Direct {
                 let mut listed = Vec::new();
                 for name in names.iter().filter(|name| *all || !name.starts_with('_')) {
                     let topic = self.cluster.admin.cluster().topic(name, AutoCreate::Never).await?;
-                    listed.push(json!({"name": name, "replicaInfo": topic.partitions.iter().map(|one| one.replicas.len()).collect::<Value>()}));
+                    listed.push(
+                        json!({"name": name, "replicaInfo": topic.partitions.iter().map(|one| one.replicas.len()).collect::<Value>()}),
+                    );
                 }
                 json!({"@type": "kafka_topics", "topics": listed})
             }
             Statement::List(Listing::Sources { kind, .. }) => listings::sources(*kind, self.engine.sources().map(|source| &**source)),
             Statement::List(Listing::Types) => {
-                let types: serde_json::Map<_, _> = self.engine.types().map(|(name, sql_type)| (name.to_string(), listings::schema(sql_type))).collect();
+                let types: serde_json::Map<_, _> =
+                    self.engine.types().map(|(name, sql_type)| (name.to_string(), listings::schema(sql_type))).collect();
                 json!({"@type": "type_list", "types": types})
             }
             Statement::List(Listing::Functions) => listings::function_names(),

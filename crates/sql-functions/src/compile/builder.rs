@@ -127,8 +127,7 @@ impl Builder<'_> {
     }
 
     fn column<'e>(&mut self, expr: &'e Expr, name: &Name) -> SqlResult<Node<'e>> {
-        let (index, sql_type) =
-            self.columns.get(name).cloned().ok_or_else(|| SqlError::new(format!("Unknown column {name}.")))?;
+        let (index, sql_type) = self.columns.get(name).cloned().ok_or_else(|| SqlError::new(format!("Unknown column {name}.")))?;
         self.used.insert(index);
         Ok(Node::new(expr, sql_type, move |context| Ok(context.row.get(index).cloned().unwrap_or_default())))
     }

@@ -29,9 +29,9 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "MATHEMATICAL":
     "FLOOR" ["INT|BIGINT|DOUBLE|DECIMAL: # val -> #"] "Rounds down to a whole number."
         Plain(|a| whole(a, f64::floor, RoundingMode::Floor)).spelled("Floor");
     "GREATEST" ["INT|BIGINT|DOUBLE|DECIMAL|VARCHAR|BYTES|DATE|TIME|TIMESTAMP: # val, #... vals -> #"]
-        "Returns the largest argument that is not NULL." Plain(|a| extreme(a, Ordering::Greater)).seeing_null();
+        "Returns the largest argument that is not NULL." Plain(|a| java::extreme(a.0, Ordering::Greater)).seeing_null();
     "LEAST" ["INT|BIGINT|DOUBLE|DECIMAL|VARCHAR|BYTES|DATE|TIME|TIMESTAMP: # val, #... vals -> #"]
-        "Returns the smallest argument that is not NULL." Plain(|a| extreme(a, Ordering::Less)).seeing_null();
+        "Returns the smallest argument that is not NULL." Plain(|a| java::extreme(a.0, Ordering::Less)).seeing_null();
     "LN" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the natural logarithm." Plain(|a| apply(a, f64::ln));
     "LOG" ["INT|BIGINT|DOUBLE: # value -> DOUBLE", "INT|BIGINT|DOUBLE: # base, # value -> DOUBLE"]
         "Returns the logarithm to a base, or the natural one." Plain(log);
@@ -99,11 +99,6 @@ fn round(arguments: Arguments, of_double: fn(f64) -> f64, mode: fn(&BigDecimal) 
         (number, Some(places)) => decimal::to_double(&to_places(&decimal::of(number)?, places)).into(),
         (_, None) => arguments.integer(0)?.into(),
     })
-}
-
-/// A decimal gets the scale of the result's type, which is the largest of the arguments.
-fn extreme(arguments: Arguments, wanted: Ordering) -> Outcome {
-    java::extreme(arguments.0, wanted)
 }
 
 fn log(arguments: Arguments) -> Outcome {

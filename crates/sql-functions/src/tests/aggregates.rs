@@ -20,7 +20,9 @@ fn fold(aggregate: &Aggregate, numbers: impl IntoIterator<Item = Option<i32>>) -
 fn shown(aggregate: &Aggregate, state: &Value) -> String {
     match aggregate.result(state) {
         Value::Double(number) => format!("{:.4}", number + 0.0),
-        Value::Map(entries) => format!("{:?}", entries.iter().map(|(key, count)| (key.as_str(), count.as_i64())).collect::<std::collections::BTreeSet<_>>()),
+        Value::Map(entries) => {
+            format!("{:?}", entries.iter().map(|(key, count)| (key.as_str(), count.as_i64())).collect::<std::collections::BTreeSet<_>>())
+        }
         other => text(&other, aggregate.result_type()),
     }
 }

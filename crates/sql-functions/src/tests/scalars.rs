@@ -25,7 +25,7 @@ fn numbers() {
         LOG(2, 8) ==> 3.0
         LOG(1, 8) ==> NaN
         LEAST(I, 4, 2) ==> 2
-        GREATEST(1.5, 0.25) ==> 1.50
+        GREATEST(1.5, 0.25) ==> 1.5
         ROUND(GEO_DISTANCE(0, 0, 0, 1, ' Miles ')) ==> 69
         GEO_DISTANCE(91, 0, 0, 0) ==> null !latitude
         GEO_DISTANCE(D, 0, 0, 0) ==> null !lat1 is NULL
@@ -190,6 +190,7 @@ fn table_functions_give_their_rows_in_order() {
 
 #[test]
 fn a_pattern_may_change_from_row_to_row() {
-    let sql = "ARRAY_JOIN(ARRAY_DISTINCT(TRANSFORM(GENERATE_SERIES(1, 40), X => LEN(REGEXP_EXTRACT(LPAD('', X, '.'), LPAD('', 50, 'a'))) - X)))";
+    let sql =
+        "ARRAY_JOIN(ARRAY_DISTINCT(TRANSFORM(GENERATE_SERIES(1, 40), X => LEN(REGEXP_EXTRACT(LPAD('', X, '.'), LPAD('', 50, 'a'))) - X)))";
     assert_eq!(run(sql), "0");
 }

@@ -11,7 +11,12 @@ use crate::session::Session;
 use crate::{Parser, Tool};
 
 pub(crate) const START: Tool = Tool { name: "schema-registry-start", parser: Parser::Jopt, command: start_command, run: start };
-pub(crate) const STOP: Tool = Tool { name: "schema-registry-stop", parser: Parser::Jopt, command: stop_command, run: |session, _| stop_all(session, &REGISTRY, START.name) };
+pub(crate) const STOP: Tool = Tool {
+    name: "schema-registry-stop",
+    parser: Parser::Jopt,
+    command: stop_command,
+    run: |session, _| stop_all(session, &REGISTRY, START.name),
+};
 
 const REGISTRY: Daemon =
     Daemon { noun: "registry", command: "schema-registry", ready: "schema-registry ready on ", output: "schema-registry.out" };

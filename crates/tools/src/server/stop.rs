@@ -6,6 +6,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Command;
+use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
@@ -69,7 +70,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 session.warn(format_args!("node {} (process {}) is stopping", mark.node_id, process.as_raw_nonzero()));
             }
             // The process has ended by itself.
-            Ok(()) | Err(rustix::io::Errno::SRCH) => {}
+            Ok(()) | Err(Errno::SRCH) => {}
             Err(error) => {
                 session.warn(format_args!("cannot stop node {} (process {}): {error}", mark.node_id, process.as_raw_nonzero()));
                 exit = Exit::FAILURE;
