@@ -1,0 +1,216 @@
+//! What the tests share: a broker, servers, and a client of HTTP/1.1 that reads a body as it comes.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+/// Long enough that only a hang reaches it.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+pub(crate) const CLICKS: &str = "CREATE STREAM clicks (name STRING KEY, n INT) WITH (KAFKA_TOPIC='clicks', VALUE_FORMAT='JSON', PARTITIONS=4);";
+pub(crate) const TOTALS: &str = "CREATE TABLE totals AS SELECT name, SUM(n) total FROM clicks GROUP BY name;";
+
+/// Returns `ottla` with these arguments. It reads no profile of the user who runs the tests.
+pub(crate) fn ottla(words: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    command.args(words).env("XDG_CONFIG_HOME", "/nonexistent").env("KAFKA_LOG", "warn").stdin(Stdio::null());
+    command
+}
+
+pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        if let Some(result) = attempt() {
+            return result;
+        }
+        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// A program that is killed when it is dropped.
+pub(crate) struct Process(pub(crate) Child);
+
+impl Process {
+    /// Runs a command until a line begins with `last`. Returns that line and those before it, each as the word after "ready on".
+    pub(crate) fn start(command: &mut Command, last: &str) -> (Process, Vec<String>) {
+        let mut process = Process(command.stdout(Stdio::piped()).spawn().unwrap());
+        let (mut lines, mut addresses) = (BufReader::new(process.0.stdout.take().unwrap()).lines().map_while(Result::ok), Vec::new());
+        let is_ready = lines.any(|line| {
+            addresses.extend(line.split_once(" ready on ").and_then(|(_, rest)| rest.split([' ', ',']).next().map(str::to_owned)));
+            line.starts_with(last)
+        });
+        assert!(is_ready, "{command:?} has ended");
+        std::thread::spawn(move || lines.count());
+        (process, addresses)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+pub(crate) struct Broker {
+    _process: Process,
+    address: String,
+    pub(crate) dir: TempDir,
+}
+
+impl Broker {
+    /// Starts a broker whose groups may have short sessions.
+    pub(crate) fn start() -> Broker {
+        let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0"]);
+        command.args(["--override", "group.streams.min.session.timeout.ms=100", "--override", "group.streams.min.heartbeat.interval.ms=10"]);
+        let (process, mut addresses) = Process::start(command.env("KAFKA_LOG", "error"), "ottla ready");
+        Broker { _process: process, address: addresses.remove(0), dir: tempfile::tempdir().unwrap() }
+    }
+
+    /// Runs a tool on this broker with `input`, and returns its output.
+    pub(crate) fn tool(&self, words: &str, input: &str) -> String {
+        let mut command = ottla(&words.split(' ').collect::<Vec<_>>());
+        let mut child = command.args(["--bootstrap-server", &self.address]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+        let output = child.wait_with_output().unwrap();
+        assert!(output.status.success(), "{words}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// The command of a server. `properties` are `KEY=VALUE`.
+    pub(crate) fn server_command(&self, properties: &[&str]) -> Command {
+        let mut command = ottla(&["sql", "server", "--bootstrap-server", &self.address, "--listeners", "http://127.0.0.1:0"]);
+        let state = format!("ksql.streams.state.dir={}", self.dir.path().join("state").display());
+        let quick = [&state, "ksql.connect.url=", "commit.interval.ms=20", "auto.offset.reset=earliest", "ksql.query.retry.backoff.initial.ms=20"];
+        command.args(quick.iter().chain(properties).flat_map(|property| ["--override", property]));
+        command
+    }
+
+    pub(crate) fn server(&self, properties: &[&str]) -> Server {
+        let (process, mut urls) = Process::start(&mut self.server_command(properties), "sql ready");
+        Server { process, url: urls.remove(0) }
+    }
+
+    /// The error of a server that must not start.
+    pub(crate) fn refused_server(&self, properties: &[&str]) -> String {
+        let output = self.server_command(properties).arg("--until-stdin-ends").stdin(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut process = Process(output.unwrap());
+        assert!(!eventually("the end", || process.0.try_wait().unwrap()).success());
+        std::io::read_to_string(process.0.stderr.take().unwrap()).unwrap()
+    }
+}
+
+pub(crate) struct Server {
+    pub(crate) process: Process,
+    /// Such as `http://127.0.0.1:40123`.
+    pub(crate) url: String,
+}
+
+/// A response whose body has not been read yet.
+pub(crate) struct Reply {
+    pub(crate) status: u16,
+    pub(crate) stream: BufReader<TcpStream>,
+    /// The bytes that remain of the body, or of its chunk.
+    left: usize,
+    is_chunked: bool,
+}
+
+impl Read for Reply {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        if self.left == 0 && self.is_chunked {
+            let size = (&mut self.stream).lines().find(|line| !line.as_ref().is_ok_and(String::is_empty)).expect("a chunk")?;
+            self.left = usize::from_str_radix(&size, 16).unwrap();
+            self.is_chunked = self.left > 0;
+        }
+        let count = (&mut self.stream).take(self.left as u64).read(buffer)?;
+        self.left -= count;
+        Ok(count)
+    }
+}
+
+impl Reply {
+    pub(crate) fn text(self) -> String {
+        std::io::read_to_string(self).unwrap()
+    }
+
+    pub(crate) fn json(self) -> Value {
+        serde_json::from_str(&self.text()).unwrap()
+    }
+
+    /// Each line as JSON, when it comes.
+    pub(crate) fn lines(self) -> impl Iterator<Item = Value> {
+        BufReader::new(self).lines().map(|line| serde_json::from_str(&line.unwrap()).unwrap())
+    }
+}
+
+impl Server {
+    pub(crate) fn connect(&self) -> TcpStream {
+        let stream = TcpStream::connect(self.url.trim_start_matches("http://")).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream
+    }
+
+    /// Sends a request that begins with `start`, such as `GET /info`.
+    pub(crate) fn send(&self, start: &str, headers: &[&str], body: &str) -> Reply {
+        let host = (!headers.iter().any(|header| header.starts_with("Host:"))).then_some("Host: localhost");
+        let head: String = headers.iter().copied().chain(host).flat_map(|header| [header, "\r\n"]).collect();
+        let mut stream = BufReader::new(self.connect());
+        stream.get_mut().write_all(format!("{start} HTTP/1.1\r\n{head}Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes()).unwrap();
+        let head: Vec<_> = (&mut stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+        let left = head.iter().find_map(|line| line.strip_prefix("content-length: ")).map_or(0, |length| length.parse().unwrap());
+        Reply { status: head[0][9..12].parse().unwrap(), stream, left, is_chunked: head.iter().any(|line| line.ends_with("chunked")) }
+    }
+
+    pub(crate) fn get(&self, path: &str) -> Value {
+        self.send(&format!("GET {path}"), &[], "").json()
+    }
+
+    pub(crate) fn try_run(&self, statements: &str) -> Result<Value, Value> {
+        let reply = self.send("POST /ksql", &[], &json!({ "ksql": statements }).to_string());
+        if reply.status == 200 { Ok(reply.json()) } else { Err(reply.json()) }
+    }
+
+    /// The entity of the last statement that has one.
+    pub(crate) fn run(&self, statements: &str) -> Value {
+        let entities = self.try_run(statements).unwrap_or_else(|error| panic!("{error}"));
+        entities.as_array().unwrap().last().cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn refusal(&self, statements: &str) -> String {
+        self.try_run(statements).expect_err(statements)["message"].as_str().unwrap().to_owned()
+    }
+
+    pub(crate) fn query(&self, sql: &str) -> Reply {
+        self.send("POST /query-stream", &[], &json!({ "sql": sql }).to_string())
+    }
+
+    /// The rows of a query that ends, sorted, or its error.
+    pub(crate) fn rows(&self, sql: &str) -> Result<Value, Value> {
+        let mut lines: Vec<_> = self.query(sql).lines().collect();
+        if let Some(error) = lines.iter().find(|line| line["error_code"].is_number()) {
+            return Err(error.clone());
+        }
+        lines.remove(0);
+        lines.sort_by_key(Value::to_string);
+        Ok(lines.into())
+    }
+
+    pub(crate) fn await_rows(&self, sql: &str, expected: &Value) {
+        eventually(&format!("{sql} to give {expected}"), || self.rows(sql).ok().filter(|rows| rows == expected));
+    }
+
+    /// One field of each item of the list that a SHOW statement gives.
+    pub(crate) fn listed(&self, what: &str, field: &str) -> Value {
+        self.run(&format!("SHOW {what};"))[what.rsplit(' ').next().unwrap()].as_array().unwrap().iter().map(|item| item[field].clone()).collect()
+    }
+
+    pub(crate) fn metric(&self, name: &str) -> f64 {
+        let text = self.send("GET /metrics", &[], "").text();
+        text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or_else(|| panic!("no {name} in {text}"))
+    }
+}

@@ -1,0 +1,64 @@
+//! Several servers of one service.
+
+use serde_json::{Value, json};
+
+use crate::fixture::{Broker, CLICKS, TOTALS, eventually};
+
+const SHORT_SESSIONS: [&str; 2] = ["group.streams.session.timeout.ms=3000", "group.streams.heartbeat.interval.ms=100"];
+
+#[test]
+fn of_two_statements_that_exclude_each_other_one_wins_on_both_servers() {
+    let broker = Broker::start();
+    let servers = [broker.server(&[]), broker.server(&[])];
+    for round in 0..10 {
+        let create = |column: &str| format!("CREATE STREAM s{round} ({column} INT) WITH (KAFKA_TOPIC='t{round}', FORMAT='JSON', PARTITIONS=1);");
+        let results = std::thread::scope(|scope| {
+            let first = scope.spawn(|| servers[0].try_run(&create("A")));
+            (servers[1].try_run(&create("B")).is_ok(), first.join().unwrap().is_ok())
+        });
+        assert_ne!(results.0, results.1);
+        for server in &servers {
+            let described = &server.run(&format!("DESCRIBE s{round} EXTENDED;"))["sourceDescription"];
+            assert_eq!((&described["fields"][0]["name"], &described["partitions"]), (&json!(if results.0 { "B" } else { "A" }), &json!(1)));
+        }
+    }
+}
+
+#[test]
+fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
+    let broker = Broker::start();
+    let (stays, dies) = (broker.server(&SHORT_SESSIONS), broker.server(&SHORT_SESSIONS));
+    let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    stays.run(&format!("{CLICKS} {TOTALS} {}", names.map(|name| format!("INSERT INTO clicks VALUES ('{name}', 1);")).concat()));
+    let all: Value = names.iter().map(|name| json!([name, 1])).collect();
+    eventually("rows from both servers", || {
+        let before = stays.metric("ottla_sql_forwarded_pull_queries_total");
+        (stays.rows("SELECT * FROM totals;") == Ok(all.clone()) && stays.metric("ottla_sql_forwarded_pull_queries_total") > before).then_some(())
+    });
+    let alive = || stays.get("/clusterStatus")["clusterStatus"].as_object().unwrap().values().filter(|it| it["hostAlive"] == true).count();
+    assert_eq!(alive(), 2);
+    drop(dies);
+    assert_eq!(alive(), 1);
+    eventually("the other server's partitions", || {
+        let lookups = names.map(|name| (stays.rows(&format!("SELECT * FROM totals WHERE name = '{name}';")), json!([[name, 1]])));
+        let answers = lookups.into_iter().chain([(stays.rows("SELECT * FROM totals;"), all.clone())]);
+        let errors = answers.filter(|(answer, expected)| {
+            assert!(answer.as_ref().map_or_else(|error| error["error_code"] == 50302, |rows| rows == expected), "{answer:?}");
+            answer.is_err()
+        });
+        (errors.count() == 0).then_some(())
+    });
+}
+
+#[test]
+fn termination_ends_all_servers_and_deletes_only_results() {
+    let broker = Broker::start();
+    let mut servers = [broker.server(&SHORT_SESSIONS), broker.server(&SHORT_SESSIONS)];
+    servers[0].run(&format!("{CLICKS} {TOTALS}"));
+    assert_eq!(servers[1].send("POST /ksql/terminate", &[], r#"{"deleteTopicList":[".*"]}"#).status, 200);
+    for server in &mut servers {
+        assert!(eventually("the end", || server.process.0.try_wait().unwrap()).success());
+    }
+    assert_eq!(broker.tool("topics --list --exclude-internal", ""), "clicks\n");
+    assert_eq!(broker.server(&[]).listed("streams", "name"), json!([]));
+}
