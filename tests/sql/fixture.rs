@@ -11,7 +11,8 @@ use tempfile::TempDir;
 /// Long enough that only a hang reaches it.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(crate) const CLICKS: &str = "CREATE STREAM clicks (name STRING KEY, n INT) WITH (KAFKA_TOPIC='clicks', VALUE_FORMAT='JSON', PARTITIONS=4);";
+pub(crate) const CLICKS: &str =
+    "CREATE STREAM clicks (name STRING KEY, n INT) WITH (KAFKA_TOPIC='clicks', VALUE_FORMAT='JSON', PARTITIONS=4);";
 pub(crate) const TOTALS: &str = "CREATE TABLE totals AS SELECT name, SUM(n) total FROM clicks GROUP BY name;";
 
 /// Returns `ottla` with these arguments. It reads no profile of the user who runs the tests.
@@ -67,7 +68,12 @@ impl Broker {
     /// Starts a broker whose groups may have short sessions.
     pub(crate) fn start() -> Broker {
         let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0"]);
-        command.args(["--override", "group.streams.min.session.timeout.ms=100", "--override", "group.streams.min.heartbeat.interval.ms=10"]);
+        command.args([
+            "--override",
+            "group.streams.min.session.timeout.ms=100",
+            "--override",
+            "group.streams.min.heartbeat.interval.ms=10",
+        ]);
         let (process, mut addresses) = Process::start(command.env("KAFKA_LOG", "error"), "ottla ready");
         Broker { _process: process, address: addresses.remove(0), dir: tempfile::tempdir().unwrap() }
     }
@@ -86,7 +92,8 @@ impl Broker {
     pub(crate) fn server_command(&self, properties: &[&str]) -> Command {
         let mut command = ottla(&["sql", "server", "--bootstrap-server", &self.address, "--listeners", "http://127.0.0.1:0"]);
         let state = format!("ksql.streams.state.dir={}", self.dir.path().join("state").display());
-        let quick = [&state, "ksql.connect.url=", "commit.interval.ms=20", "auto.offset.reset=earliest", "ksql.query.retry.backoff.initial.ms=20"];
+        let quick =
+            [&state, "ksql.connect.url=", "commit.interval.ms=20", "auto.offset.reset=earliest", "ksql.query.retry.backoff.initial.ms=20"];
         command.args(quick.iter().chain(properties).flat_map(|property| ["--override", property]));
         command
     }
@@ -206,7 +213,12 @@ impl Server {
 
     /// One field of each item of the list that a SHOW statement gives.
     pub(crate) fn listed(&self, what: &str, field: &str) -> Value {
-        self.run(&format!("SHOW {what};"))[what.rsplit(' ').next().unwrap()].as_array().unwrap().iter().map(|item| item[field].clone()).collect()
+        self.run(&format!("SHOW {what};"))[what.rsplit(' ').next().unwrap()]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|item| item[field].clone())
+            .collect()
     }
 
     pub(crate) fn metric(&self, name: &str) -> f64 {

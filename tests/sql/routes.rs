@@ -17,17 +17,24 @@ fn rows_come_in_every_media_type() {
     let missing = json!({ "status": "error", "seq": 1, "error_code": 40000, "message": "Key field must be specified: NAME" });
     assert_eq!(acks.lines().collect::<Vec<_>>(), [json!({ "status": "ok", "seq": 0 }), missing]);
     server.await_rows("SELECT * FROM totals;", &json!([["a", 2]]));
-    let ask = |path: &str, accept: &str, sql: &str| server.send(&format!("POST {path}"), &[accept], &json!({ "ksql": sql }).to_string()).json();
+    let ask =
+        |path: &str, accept: &str, sql: &str| server.send(&format!("POST {path}"), &[accept], &json!({ "ksql": sql }).to_string()).json();
     let lookup = "SELECT * FROM totals WHERE name = 'a';";
     let array = ask("/query-stream", "Accept: application/json", lookup);
     assert_eq!((&array[0]["columnTypes"], &array[1]), (&json!(["STRING", "INTEGER"]), &json!(["a", 2])));
     let objects = ask("/query", "Accept: */*", lookup);
-    assert_eq!((&objects[0]["header"]["schema"], &objects[1]["row"]["columns"]), (&json!("`NAME` STRING KEY, `TOTAL` INTEGER"), &json!(["a", 2])));
+    assert_eq!(
+        (&objects[0]["header"]["schema"], &objects[1]["row"]["columns"]),
+        (&json!("`NAME` STRING KEY, `TOTAL` INTEGER"), &json!(["a", 2]))
+    );
     assert_eq!(ask("/query-stream", "Accept: application/vnd.ksql.v1+protobuf", lookup)[1]["row"]["protobufBytes"], "CgFhEAI=");
     assert_eq!(ask("/query", "Accept: */*", "SELECT * FROM clicks;")[2]["finalMessage"], "Query Completed");
     assert_eq!(ask("/query", "Accept: */*", "SELECT * FROM clicks EMIT CHANGES LIMIT 1;")[2]["finalMessage"], "Limit Reached");
     assert_eq!(server.get("/status/stream/CLICKS/create")["message"], "Stream created");
-    assert_eq!((&server.get("/info")["KsqlServerInfo"]["serverStatus"], &server.get("/healthcheck")["isHealthy"]), (&json!("RUNNING"), &json!(true)));
+    assert_eq!(
+        (&server.get("/info")["KsqlServerInfo"]["serverStatus"], &server.get("/healthcheck")["isHealthy"]),
+        (&json!("RUNNING"), &json!(true))
+    );
 }
 
 #[test]
@@ -95,7 +102,8 @@ fn http_2_and_websockets_carry_rows_as_they_come() {
     assert_eq!(data(&mut upgraded.stream)["columnNames"], json!(["NAME", "N"]));
 
     let offer = ["Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="];
-    let mut socket = server.send("GET /ws/query?request=%7B%22ksql%22:%22SELECT+n+FROM+clicks+EMIT+CHANGES+LIMIT+1;%22%7D", &offer, "").stream;
+    let mut socket =
+        server.send("GET /ws/query?request=%7B%22ksql%22:%22SELECT+n+FROM+clicks+EMIT+CHANGES+LIMIT+1;%22%7D", &offer, "").stream;
     let mut message = || {
         let mut head = [0; 2];
         socket.read_exact(&mut head).unwrap();

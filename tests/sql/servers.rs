@@ -11,7 +11,8 @@ fn of_two_statements_that_exclude_each_other_one_wins_on_both_servers() {
     let broker = Broker::start();
     let servers = [broker.server(&[]), broker.server(&[])];
     for round in 0..10 {
-        let create = |column: &str| format!("CREATE STREAM s{round} ({column} INT) WITH (KAFKA_TOPIC='t{round}', FORMAT='JSON', PARTITIONS=1);");
+        let create =
+            |column: &str| format!("CREATE STREAM s{round} ({column} INT) WITH (KAFKA_TOPIC='t{round}', FORMAT='JSON', PARTITIONS=1);");
         let results = std::thread::scope(|scope| {
             let first = scope.spawn(|| servers[0].try_run(&create("A")));
             (servers[1].try_run(&create("B")).is_ok(), first.join().unwrap().is_ok())
@@ -33,7 +34,8 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
     let all: Value = names.iter().map(|name| json!([name, 1])).collect();
     eventually("rows from both servers", || {
         let before = stays.metric("ottla_sql_forwarded_pull_queries_total");
-        (stays.rows("SELECT * FROM totals;") == Ok(all.clone()) && stays.metric("ottla_sql_forwarded_pull_queries_total") > before).then_some(())
+        (stays.rows("SELECT * FROM totals;") == Ok(all.clone()) && stays.metric("ottla_sql_forwarded_pull_queries_total") > before)
+            .then_some(())
     });
     let alive = || stays.get("/clusterStatus")["clusterStatus"].as_object().unwrap().values().filter(|it| it["hostAlive"] == true).count();
     assert_eq!(alive(), 2);

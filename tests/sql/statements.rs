@@ -106,7 +106,8 @@ fn a_queries_file_runs_without_a_port_and_a_wrong_one_changes_nothing() {
     std::fs::write(&file, format!("{CLICKS}\nDROP STREAM clicks;")).unwrap();
     assert!(broker.refused_server(&[&property]).contains("the statement at line 2"));
     assert_eq!(broker.tool("topics --list", "").trim(), "");
-    std::fs::write(&file, format!("\u{feff}{CLICKS}\r\nDEFINE k='2';\r\nCREATE STREAM twice AS SELECT name, n * ${{k}} n FROM clicks;")).unwrap();
+    std::fs::write(&file, format!("\u{feff}{CLICKS}\r\nDEFINE k='2';\r\nCREATE STREAM twice AS SELECT name, n * ${{k}} n FROM clicks;"))
+        .unwrap();
     let _server = Process::start(&mut broker.server_command(&[&property]), "sql runs");
     broker.tool("console-producer --topic clicks", "{\"N\":4}\n");
     assert_eq!(broker.tool("console-consumer --topic TWICE --from-beginning --max-messages 1", ""), "{\"N\":8}\n");
@@ -121,7 +122,10 @@ fn beside_a_broker_the_server_finds_the_registry_and_connect() {
     server.run(&format!("{} INSERT INTO clicks VALUES ('a', 1);", CLICKS.replace("JSON", "AVRO")));
     server.run("ASSERT SCHEMA SUBJECT 'clicks-value'; ASSERT TOPIC clicks WITH (PARTITIONS=4);");
     let printed = server.query("PRINT clicks FROM BEGINNING LIMIT 1;").text();
-    assert!(printed.starts_with("Key format: KAFKA_STRING\nValue format: AVRO\nrowtime: ") && printed.contains("key: a, value: {\"N\":"), "{printed}");
+    assert!(
+        printed.starts_with("Key format: KAFKA_STRING\nValue format: AVRO\nrowtime: ") && printed.contains("key: a, value: {\"N\":"),
+        "{printed}"
+    );
     let class = "org.apache.kafka.connect.file.FileStreamSinkConnector";
     let create = format!("CONNECTOR `a b` WITH ('connector.class'='{class}', 'topics'='none', 'file'='{}/out');", dir.path().display());
     assert!(server.refusal(&format!("CREATE SOURCE {create}")).contains("CREATE SINK CONNECTOR"));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::ErrorCode;
+use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource};
 use ottla_sql_formats::{Part, SchemaRegistry, subject};
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -56,6 +57,14 @@ async fn try_to_remove(
             registry.subjects(&prefix)?.iter().filter(|it| subjects.contains(it)).try_for_each(|it| registry.delete_subject(it, false))
         };
         tokio::task::spawn_blocking(delete).await??;
+    }
+    // The configs of a group outlive it.
+    let resource = ConfigResource::new(ConfigResourceType::Group, application);
+    let configs = kafka.admin.describe_configs(std::slice::from_ref(&resource), None, false, false).await.into_values().flatten().flatten();
+    let own = configs.filter(|entry| entry.source == ConfigSource::DynamicGroupConfig);
+    let deletions: Vec<_> = own.map(|entry| AlterConfigOp { name: entry.name, type_: AlterConfigOpType::Delete, value: None }).collect();
+    if !deletions.is_empty() {
+        kafka.admin.incremental_alter_configs(&[(resource, deletions)].into(), false).await.into_values().collect::<Result<(), _>>()?;
     }
     match kafka.admin.delete_groups(&groups).await.remove(application) {
         Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => {}

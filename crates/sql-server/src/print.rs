@@ -60,8 +60,10 @@ pub(crate) async fn start(node: &Arc<Node>, print: Print, text: &str) -> Result<
             ended = seat.transient.must_end() => ended,
             ended = run(&consumer, &print, &mut sides, &events) => ended,
         };
-        drop((seat, consumer));
-        let _ = events.send(ended.map_or_else(Event::Failed, |()| Event::End(None))).await;
+        drop(consumer);
+        let Ok(room) = events.reserve().await else { return };
+        drop(seat);
+        room.send(ended.map_or_else(Event::Failed, |()| Event::End(None)));
     });
     Ok(Answer { head: None, ready: Vec::new(), more: Some(more) })
 }

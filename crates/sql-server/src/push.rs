@@ -84,9 +84,12 @@ pub(crate) async fn start(node: &Arc<Node>, query: TransientQuery, text: &str) -
             ended = seat.transient.must_end() => ended,
         };
         outlet.left.store(0, Ordering::Relaxed);
-        drop((streams, seat));
+        drop(streams);
+        // A query that still waits for its reader counts towards the limit.
+        let Ok(room) = outlet.events.reserve().await else { return };
+        drop(seat);
         let last = if outlet.is_full.get().is_some() { Ok(LIMIT_REACHED) } else { ended.map(|()| COMPLETED) };
-        let _ = outlet.events.send(last.map_or_else(Event::Failed, |message| Event::End(Some(message)))).await;
+        room.send(last.map_or_else(Event::Failed, |message| Event::End(Some(message))));
     });
     Ok(Answer { head, ready: Vec::new(), more: Some(more) })
 }
