@@ -73,7 +73,7 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, only: Option<Vec<i32>>, l
     let theirs = if remote.is_empty() { Vec::new() } else { ask_all(node, pull, remote, login).await? };
     let mut rows: PullRows = Box::new(theirs.into_iter().map(Ok).chain(own).take(query.limit.map_or(usize::MAX, |limit| limit as usize)));
     let (head, mut ready) = (Some((format!("query_{number}"), Arc::clone(&pull.schema))), Vec::new());
-    if query.keys().is_some_and(|keys| keys.len() <= QUICK) {
+    if query.key_count().is_some_and(|keys| keys <= QUICK) {
         ready = rows.by_ref().take(QUICK).map(|row| row.map(Event::Row).map_err(refusal)).collect::<Result<_>>()?;
         if ready.len() < QUICK {
             ready.push(Event::End(None));

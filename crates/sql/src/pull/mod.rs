@@ -116,6 +116,11 @@ impl PullQuery {
         self.lookup.key_bytes.as_deref()
     }
 
+    /// How many keys it looks up, or `None` if it scans.
+    pub fn key_count(&self) -> Option<usize> {
+        if let Access::Keys(keys) = &self.lookup.access { Some(keys.len()) } else { None }
+    }
+
     /// The store with its formats, for `Streams::store` or `TestDriver::store`.
     pub fn typed_store(&self) -> Store<Key, Values> {
         records::store(&self.lookup.store)
