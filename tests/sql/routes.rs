@@ -58,12 +58,12 @@ fn a_push_query_ends_with_its_connection_and_their_number_has_a_limit() {
 
 #[test]
 fn readers_that_do_not_read_hold_up_no_other_query_and_lose_no_row() {
-    const ROWS: usize = 600;
+    const ROWS: usize = 1_200;
     let broker = Broker::start();
     let server = broker.server(&[]);
     server.run(CLICKS);
     // More of them than the pool has threads, each with more bytes than its socket holds.
-    let wide = format!("SELECT n, LPAD(name, 40000, '{}') FROM clicks EMIT CHANGES LIMIT {ROWS};", "x".repeat(1000));
+    let wide = format!("SELECT n, '{}' FROM clicks EMIT CHANGES LIMIT {ROWS};", "x".repeat(6_000));
     let mut slow: Vec<_> = (0..=std::thread::available_parallelism().unwrap().get().min(8)).map(|_| server.query(&wide)).collect();
     let rows = "{\"name\":\"a\",\"n\":1}\n".repeat(ROWS);
     assert_eq!(server.send("POST /inserts-stream", &[], &format!("{{\"target\":\"clicks\"}}\n{rows}")).lines().count(), ROWS);

@@ -82,9 +82,13 @@ fn a_command_topic_that_is_gone_or_foreign_is_refused_and_left_alone() {
 #[test]
 fn an_unreadable_record_is_counted_logged_and_kept_or_it_stops_the_query() {
     let broker = Broker::start();
-    let server = broker.server(&["ksql.logging.processing.topic.auto.create=true", "ksql.logging.processing.stream.auto.create=true"]);
+    let server = broker.server(&[
+        "errors.dead.letter.queue.topic.name=dead",
+        "ksql.logging.processing.topic.auto.create=true",
+        "ksql.logging.processing.stream.auto.create=true",
+    ]);
     broker.tool("topics --create --topic dead", "");
-    server.run(&format!("{CLICKS} SET 'errors.dead.letter.queue.topic.name'='dead'; {TOTALS}"));
+    server.run(&format!("{CLICKS} {TOTALS}"));
     broker.tool("console-producer --topic clicks --reader-property parse.key=true", "a\tnonsense\na\t{\"N\":5}\n");
     server.await_rows("SELECT * FROM totals;", &json!([["a", 5]]));
     let described = || server.run("DESCRIBE totals EXTENDED;")["sourceDescription"]["errorStats"].to_string();

@@ -20,6 +20,9 @@ use crate::refusal::{BAD_STATEMENT, Refusal, Result, SERVER_ERROR, response};
 /// So many events wait for a slow reader before its query must wait too.
 pub(crate) const WAITING: usize = 256;
 
+/// A piece of a body takes no further row once it has this size.
+const PIECE_BYTES: usize = 32 << 10;
+
 pub(crate) const LIMIT_REACHED: &str = "Limit Reached";
 pub(crate) const COMPLETED: &str = "Query Completed";
 
@@ -200,13 +203,16 @@ impl Answer {
         let Some(mut more) = self.more else { return Ok(response) };
         let body = continue_body(&mut response);
         tokio::spawn(async move {
-            let mut events = Vec::new();
             while !writer.is_ended {
                 tokio::select! {
                     () = body.closed() => return,
-                    count = more.recv_many(&mut events, WAITING) => events.extend((count == 0).then(cut_off)),
+                    event = more.recv() => writer.write(event.unwrap_or_else(cut_off)),
                 }
-                events.drain(..).for_each(|event| writer.write(event));
+                while writer.out.len() < PIECE_BYTES
+                    && let Ok(event) = more.try_recv()
+                {
+                    writer.write(event);
+                }
                 let piece = writer.take(ends_with_message);
                 if !piece.is_empty() && body.send(piece).await.is_err() {
                     return;

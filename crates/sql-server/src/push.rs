@@ -68,6 +68,8 @@ pub(crate) async fn start(node: &Arc<Node>, query: TransientQuery, text: &str) -
     let id = format!("_confluent-ksql-{}{}", node.config.service_id, seat.transient.id);
     let streams = Streams::new(id, |app| query.build(app, &workshop.log, Arc::new(move |row| rows.take(row))));
     let streams = workshop.equip(streams, query.streams_properties(), &query.sources, |topic| query.from_beginning(topic));
+    // A question leaves nothing in the cluster, so it keeps no copy of a record that it cannot read.
+    let streams = streams.property("errors.dead.letter.queue.topic.name", "");
     let streams = if query.ends { streams.until_end() } else { streams.without_group() }.start().await.map_err(refusal)?;
     // The header tells the client that the query sees every record from now on.
     if !query.ends {
