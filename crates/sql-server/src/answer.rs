@@ -217,6 +217,8 @@ impl Answer {
                 if !piece.is_empty() && body.send(piece).await.is_err() {
                     return;
                 }
+                // A fast reader of wide rows must not keep this thread from other requests.
+                tokio::task::yield_now().await;
             }
         });
         Ok(response)
