@@ -1,8 +1,9 @@
 //! Keeps the pages in a user's browser away from a REST API.
 //!
-//! Every page can send requests to localhost, and a connector, for one, can read and write files. A browser
-//! names the page in `Origin` when a request may change something. A page can also point its own
-//! host name at localhost, and then read without that header; `Host` has the name in that case.
+//! Every page can send requests to localhost, and a connector, for one, can read and write files. A
+//! browser names the page in `Origin` when a request may change something. A page can also point
+//! its own host name at localhost, and then read without that header; `Host` has the name in that
+//! case.
 //!
 //! Differs: Java answers both.
 
@@ -20,7 +21,8 @@ pub struct Browsers {
     pub hosts: Option<Vec<String>>,
 }
 
-/// Why a request is taken for that of another site's page. The caller knows the key that would allow it.
+/// Why a request is taken for that of another site's page. The caller knows the key that would
+/// allow it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stranger {
     Origin(String),

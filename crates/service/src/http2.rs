@@ -1,4 +1,5 @@
-//! The three ways in which a connection comes to speak HTTP/2: by its first bytes, by TLS, and by an upgrade.
+//! The three ways in which a connection comes to speak HTTP/2: by its first bytes, by TLS, and by
+//! an upgrade.
 
 use std::io;
 use std::sync::Arc;
@@ -59,8 +60,9 @@ pub(crate) fn is_offered(headers: &HeaderMap) -> bool {
 
 /// Returns the connection after an upgrade.
 ///
-/// The client awaits the answer to its request of HTTP/1.1 on stream 1, of which hyper knows nothing. So the connection shows
-/// hyper a request on that stream, in whose place the server answers the real one.
+/// The client awaits the answer to its request of HTTP/1.1 on stream 1, of which hyper knows
+/// nothing. So the connection shows hyper a request on that stream, in whose place the server
+/// answers the real one.
 pub(crate) async fn upgraded(upgrade: OnUpgrade) -> io::Result<Box<dyn Stream>> {
     let mut stream = TokioIo::new(upgrade.await.map_err(io::Error::other)?);
     let mut start = vec![0; PREFACE.len() + FRAME_HEAD_BYTES];

@@ -1,11 +1,11 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 //!
 //! It holds what a process needs that runs until it is stopped. [`endpoint`] serves `/metrics` and
-//! the probes over HTTP, [`exposition`] writes the metrics, [`loggers`] sets up the
-//! log, and [`signals`] waits for the request to stop. [`http_server`] serves a REST API to the users
-//! in [`logins`] and not to other sites' pages in [`browsers`], as [`rest_config`] says; its bodies can be
-//! [`streamed`] or go over a [`websocket`]. A [`companion`] is a service that runs beside a broker. In a container it
-//! has its properties in [`variables`].
+//! the probes over HTTP, [`exposition`] writes the metrics, [`loggers`] sets up the log, and
+//! [`signals`] waits for the request to stop. [`http_server`] serves a REST API to the users in
+//! [`logins`] and not to other sites' pages in [`browsers`], as [`rest_config`] says; its bodies
+//! can be [`streamed`] or go over a [`websocket`]. A [`companion`] is a service that runs beside a
+//! broker. In a container it has its properties in [`variables`].
 //!
 //! Invariant: it knows nothing of brokers or their data, so it never uses `ottla-log` or
 //! `ottla-node`.

@@ -93,7 +93,7 @@ impl Upload {
         Request::from_parts(head, Bytes::new())
     }
 
-    /// Takes the body of a request for which [`crate::http_server::Api::reads_body_itself`] is true.
+    /// Takes the body of a request for which the API's `reads_body_itself` is true.
     pub fn of(request: &mut Request<Bytes>) -> Option<Upload> {
         request.extensions_mut().remove::<Parcel<Upload>>()?.open()
     }

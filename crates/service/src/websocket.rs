@@ -29,8 +29,8 @@ pub enum Message {
     Close(u16, String),
 }
 
-/// Returns the response that opens the socket, and the sender of its messages, whose `closed` returns when the client has gone away.
-/// Returns `None` if the request asks for no WebSocket.
+/// Returns the response that opens the socket, and the sender of its messages, whose `closed`
+/// returns when the client has gone away. Returns `None` if the request asks for no WebSocket.
 pub fn accept(request: &mut Request<Bytes>) -> Option<(Response<Bytes>, mpsc::Sender<Message>)> {
     let header = |name| request.headers().get(name).map(HeaderValue::as_bytes);
     if !header(UPGRADE)?.eq_ignore_ascii_case(b"websocket") || header(SEC_WEBSOCKET_VERSION)? != b"13" {

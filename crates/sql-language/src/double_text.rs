@@ -24,7 +24,8 @@ pub fn double_text(value: f64) -> String {
     format!("{}{first}.{}E{exponent}", if value < 0.0 { "-" } else { "" }, if rest.is_empty() { "0" } else { rest })
 }
 
-/// The places of the shortest text, if the number lies just between two such texts. Java takes the even one.
+/// The places of the shortest text, if the number lies just between two such texts. Java takes the
+/// even one.
 fn places_of_tie(value: f64) -> Option<usize> {
     let bits = value.abs().to_bits();
     // A fraction has as many decimal places as binary ones, and the last is a 5.
@@ -36,7 +37,8 @@ fn places_of_tie(value: f64) -> Option<usize> {
 fn digits(value: f64) -> (String, i32) {
     let (stored, biased) = (value.to_bits() & ((1 << FRACTION_BITS) - 1), (value.to_bits() >> FRACTION_BITS) as i32);
     let mantissa = if biased == 0 { stored } else { stored | 1 << FRACTION_BITS };
-    // The number is `mantissa` steps of two to the power of `step`, and its highest bit has the power `top`.
+    // The number is `mantissa` steps of two to the power of `step`, and its highest bit has the
+    // power `top`.
     let step = biased.max(1) - 1075;
     let top = step + mantissa.ilog2() as i32;
     let with_point = |whole: u128, last: i32| (whole.to_string(), last + whole.ilog10() as i32);

@@ -1,4 +1,5 @@
-//! Prints the syntax tree as ksqlDB does. The text of a statement parses to the same tree, unless it had secrets.
+//! Prints the syntax tree as ksqlDB does. The text of a statement parses to the same tree, unless
+//! it had secrets.
 
 use std::fmt::{self, Display, Formatter};
 

@@ -1,4 +1,5 @@
-//! Cuts text into tokens. Every character belongs to one, so a shell can colour and complete text that does not parse yet.
+//! Cuts text into tokens. Every character belongs to one, so a shell can colour and complete text
+//! that does not parse yet.
 
 use crate::error::Place;
 

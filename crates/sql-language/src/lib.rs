@@ -1,7 +1,7 @@
 //! The types, values and grammar of ottla's SQL, which is ksqlDB's.
 //!
-//! [`split`] cuts a script into statements, [`substitute`] fills in variables, and [`Piece::parse`] makes a tree of
-//! [`ast`] from one statement. The nodes print as ksqlDB formats them.
+//! [`split`] cuts a script into statements, [`substitute`] fills in variables, and [`Piece::parse`]
+//! makes a tree of [`ast`] from one statement. The nodes print as ksqlDB formats them.
 
 pub mod ast;
 mod double_text;

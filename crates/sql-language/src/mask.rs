@@ -1,4 +1,5 @@
-//! Hides the secrets in a statement's text. It works on tokens, so it also covers statements that do not parse.
+//! Hides the secrets in a statement's text. It works on tokens, so it also covers statements that
+//! do not parse.
 
 use crate::lexer::{Token, TokenKind, tokens};
 
@@ -14,7 +15,8 @@ pub fn names_a_secret(name: &str) -> bool {
     ["password", "passwd", "secret", "jaas", "user.info", "token", "credential", "keystore.key"].iter().any(|word| name.contains(word))
 }
 
-/// The text with every value of a connector's config hidden, and every other value whose name suggests a secret. Lines keep their numbers.
+/// The text with every value of a connector's config hidden, and every other value whose name
+/// suggests a secret. Lines keep their numbers.
 pub fn mask_secrets(text: &str) -> String {
     let all: Vec<_> = tokens(text).collect();
     let mut masked = String::with_capacity(text.len());

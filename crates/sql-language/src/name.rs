@@ -12,7 +12,8 @@ pub fn quoted(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
-/// The name as a statement needs it: in backquotes unless it is an upper-case word that is not reserved.
+/// The name as a statement needs it: in backquotes unless it is an upper-case word that is not
+/// reserved.
 pub fn quoted_if_needed(name: &str) -> String {
     if is_plain_identifier(name) { name.to_owned() } else { quoted(name) }
 }

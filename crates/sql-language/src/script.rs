@@ -105,7 +105,8 @@ impl Variables {
     }
 }
 
-/// One statement with its variables filled in. A value becomes one name, one literal or part of a string, never more SQL.
+/// One statement with its variables filled in. A value becomes one name, one literal or part of a
+/// string, never more SQL.
 pub fn substitute(text: &str, variables: &Variables) -> SqlResult<String> {
     if variables.is_empty() {
         return Ok(text.to_owned());

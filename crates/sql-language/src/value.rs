@@ -15,8 +15,8 @@ pub type Entries = IndexMap<Value, Value>;
 
 /// A value of any type. A clone copies no text and no element.
 ///
-/// `==` is Java's `equals`, which keys need, and not SQL's comparison: NULL equals NULL, NaN equals NaN,
-/// 0.0 differs from -0.0, the decimal 1.0 from 1.00, and an INTEGER from every BIGINT.
+/// `==` is Java's `equals`, which keys need, and not SQL's comparison: NULL equals NULL, NaN equals
+/// NaN, 0.0 differs from -0.0, the decimal 1.0 from 1.00, and an INTEGER from every BIGINT.
 #[derive(Clone, Debug, Default)]
 pub enum Value {
     #[default]

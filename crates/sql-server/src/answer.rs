@@ -97,7 +97,8 @@ struct Writer {
     media: Media,
     schema: Option<Arc<LogicalSchema>>,
     protobuf: Option<Serde>,
-    /// Whether the last element has its separator. Clients that read by lines need it with the element, not with the next one.
+    /// Whether the last element has its separator. Clients that read by lines need it with the
+    /// element, not with the next one.
     is_separated: bool,
     is_ended: bool,
     out: Vec<u8>,
@@ -254,7 +255,8 @@ impl Answer {
     }
 }
 
-/// Ends a WebSocket with an error. The last frame has room for only the start of it, so a message goes first.
+/// Ends a WebSocket with an error. The last frame has room for only the start of it, so a message
+/// goes first.
 pub(crate) async fn fail(socket: &mpsc::Sender<Message>, refusal: Refusal) {
     let _ = socket.send(Message::Text(json!({ "error": refusal.message }).to_string().into())).await;
     let _ = socket.send(Message::Close(if refusal.code < SERVER_ERROR { 1003 } else { 1011 }, refusal.message)).await;

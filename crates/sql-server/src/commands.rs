@@ -1,6 +1,7 @@
 //! The command topic, in which the servers of a service keep their statements.
 //!
-//! Invariant: a server writes only after it has read all records, so it never adds to a topic that it does not understand.
+//! Invariant: a server writes only after it has read all records, so it never adds to a topic that
+//! it does not understand.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -51,7 +52,8 @@ impl Commands {
     pub(crate) async fn load(kafka: &Kafka, config: &Config, engine: Engine) -> anyhow::Result<(Commands, ReadPosition)> {
         let name = config.command_topic();
         let cannot_open = || format!("cannot open the command topic {name}");
-        // This look comes first: a query exists only after its statement, so another server that starts now cannot mislead it.
+        // This look comes first: a query exists only after its statement, so another server that
+        // starts now cannot mislead it.
         let leftover = leftover(kafka, config).await.with_context(cannot_open)?;
         let was_deleted = |leftover| {
             let prefix = config.query_prefix();
@@ -126,7 +128,8 @@ impl Commands {
         taken.map_err(ReadError::Broken)
     }
 
-    /// Takes new records as they come, and calls `changed` before a writer hears of them. Returns if the topic is of no more use.
+    /// Takes new records as they come, and calls `changed` before a writer hears of them. Returns
+    /// if the topic is of no more use.
     pub(crate) async fn follow(&self, mut position: ReadPosition, changed: impl Fn(&Ledger)) {
         let (name, mut failures) = (self.name(), 0_u32);
         loop {

@@ -36,7 +36,8 @@ pub(crate) const PULL_LIMIT: &str = "ksql.query.pull.max.concurrent.requests";
 const HIDDEN_TOPICS: &str = "_confluent.*,__confluent.*,_schemas,__consumer_offsets,__transaction_state,__share_group_state,\
                              connect-configs,connect-offsets,connect-status,connect-statuses";
 
-/// Keys of common files for parts of ksqlDB that this server has always, or has no use for. They only earn a warning.
+/// Keys of common files for parts of ksqlDB that this server has always, or has no use for. They
+/// only earn a warning.
 const WITHOUT_EFFECT: [&str; 12] = [
     "confluent.support.metrics.enable",
     "heap.opts",

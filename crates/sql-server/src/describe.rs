@@ -54,7 +54,7 @@ pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Re
         }
         Listing::Functions => {
             let info = |function: &Function| json!({ "name": function.name, "type": kind_of(function), "category": function.category });
-            json!({ "@type": "function_names", "functions": functions().iter().map(|function| info(function)).collect::<Value>() })
+            json!({ "@type": "function_names", "functions": functions().iter().map(info).collect::<Value>() })
         }
         Listing::Connectors(kind) => node.connectors.list(kind).await?,
         Listing::ConnectorPlugins => node.connectors.plugins().await?,

@@ -1,4 +1,5 @@
-//! What a server tells about itself and the others: `/info`, `/healthcheck`, `/clusterStatus`, `/status` and the metrics.
+//! What a server tells about itself and the others: `/info`, `/healthcheck`, `/clusterStatus`,
+//! `/status` and the metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};

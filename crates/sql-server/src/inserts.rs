@@ -121,7 +121,8 @@ pub(crate) async fn stream(node: &Arc<Node>, request: &mut Request<Bytes>) -> Re
     Ok(response)
 }
 
-/// The acknowledgements. They are only counted until the client takes them, so one that reads late does not stop its own rows.
+/// The acknowledgements. They are only counted until the client takes them, so one that reads late
+/// does not stop its own rows.
 struct Acks {
     body: mpsc::Sender<Bytes>,
     is_array: bool,

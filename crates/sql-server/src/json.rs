@@ -65,7 +65,8 @@ fn write_value(out: &mut Vec<u8>, value: &Value, sql_type: &SqlType) {
     }
 }
 
-/// The value that the JSON stands for, or `None` if it does not fit the type. `name_of` gives a field's name for a key.
+/// The value that the JSON stands for, or `None` if it does not fit the type. `name_of` gives a
+/// field's name for a key.
 pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, name_of: fn(&str) -> String) -> Option<Value> {
     let text = json.get();
     if text == "null" {
@@ -128,8 +129,7 @@ fn read_decimal(text: &str, precision: u32, scale: u32) -> Option<Value> {
     // The checks come first, because 1e999999999 would take long to scale.
     let number = number.normalized();
     let whole_digits = i128::from(number.digits()) - i128::from(number.fractional_digit_count());
-    let fits = number.fractional_digit_count() <= i64::from(scale)
-        && (whole_digits <= i128::from(precision - scale) || number == ottla_sql_language::BigDecimal::from(0));
+    let fits = number.fractional_digit_count() <= i64::from(scale) && (whole_digits <= i128::from(precision - scale) || number == 0);
     fits.then(|| number.with_scale(i64::from(scale)).into())
 }
 

@@ -51,7 +51,8 @@ impl Kafka {
         self.admin.cluster()
     }
 
-    /// A producer that creates no topic, and gives a record up after `timeout`, so that none arrives long after its error.
+    /// A producer that creates no topic, and gives a record up after `timeout`, so that none
+    /// arrives long after its error.
     pub(crate) fn producer(&self, timeout: Duration) -> anyhow::Result<Producer> {
         let timeout = timeout.as_millis().to_string();
         let timeouts = ["delivery.timeout.ms", "request.timeout.ms", "max.block.ms"].map(|key| (key, timeout.as_str()));

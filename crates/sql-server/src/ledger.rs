@@ -1,7 +1,8 @@
-//! What follows from the records of the command topic. It does no I/O, so every server comes to the same result.
+//! What follows from the records of the command topic. It does no I/O, so every server comes to the
+//! same result.
 //!
-//! Each entry says how many entries counted when it was planned, and counts only if that is still so. Of two servers that write
-//! at once, the later therefore loses, and plans again.
+//! Each entry says how many entries counted when it was planned, and counts only if that is still
+//! so. Of two servers that write at once, the later therefore loses, and plans again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -64,7 +65,8 @@ impl Ledger {
         Ledger { engine, counted: 0, statuses: BTreeMap::new(), retired: BTreeSet::new(), is_terminated: false, fates: VecDeque::new() }
     }
 
-    /// Takes the next record. An error is a predicate for the topic, and means that no later record may be taken.
+    /// Takes the next record. An error is a predicate for the topic, and means that no later record
+    /// may be taken.
     pub(crate) fn take(&mut self, offset: i64, value: &[u8]) -> Result<(), String> {
         let entry = read(offset, value)?;
         if entry.follows > self.counted {

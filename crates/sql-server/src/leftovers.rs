@@ -1,6 +1,8 @@
-//! Deletes what a terminated query has left in the cluster: its internal topics, their subjects, and its group.
+//! Deletes what a terminated query has left in the cluster: its internal topics, their subjects,
+//! and its group.
 //!
-//! Invariant: only the topics that the query's own group names are deleted, so a name that merely looks alike is safe.
+//! Invariant: only the topics that the query's own group names are deleted, so a name that merely
+//! looks alike is safe.
 //! Invariant: the group goes last, so a server that finds it at its start can finish the work.
 
 use std::collections::BTreeSet;
@@ -15,10 +17,11 @@ use tracing::{info, warn};
 
 use crate::kafka::Kafka;
 
-/// The pauses between attempts add up to a few minutes, which outlasts the session of a member that has died.
+/// The pauses between attempts add up to a few minutes, which outlasts the session of a member that
+/// has died.
 const ATTEMPTS: u32 = 60;
 
-/// `declared` are the topics of the service's streams and tables, which stay whoever has made them.
+/// `declared` are the topics of the service's streams and tables, which stay in any case.
 pub(crate) async fn remove(kafka: &Kafka, registry: Option<Arc<dyn SchemaRegistry>>, application: &str, declared: &BTreeSet<String>) {
     let mut problem = String::new();
     for attempt in 0..ATTEMPTS {

@@ -11,7 +11,8 @@
 //! | `node`, `commands`, `ledger` | what requests share, the command topic, and what follows from it |
 //! | `persistent`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
 //!
-//! Invariant: only the reader of the command topic changes streams, tables and queries, so all servers of a service agree.
+//! Invariant: only the reader of the command topic changes streams, tables and queries, so all
+//! servers of a service agree.
 
 mod answer;
 mod assertions;

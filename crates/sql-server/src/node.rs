@@ -97,7 +97,8 @@ impl Node {
         Arc::clone(&self.view.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// A view that has the source if any server has created it. Only a miss costs a request to a broker.
+    /// A view that has the source if any server has created it. Only a miss costs a request to a
+    /// broker.
     pub(crate) async fn view_with(&self, source: &str) -> Arc<View> {
         if self.view().engine.source(source).is_none() {
             let _ = self.commands.catch_up().await;

@@ -1,4 +1,5 @@
-//! Runs the persistent queries: starts each as an application of Streams, starts it again after a failure, and ends it.
+//! Runs the persistent queries: starts each as an application of Streams, starts it again after a
+//! failure, and ends it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -188,7 +189,8 @@ impl Persistent {
         seen.wait_for(test).await.ok().map(|seen| seen.clone())
     }
 
-    /// Waits a while until the query reads its topics, so that it sees the records that its author writes next.
+    /// Waits a while until the query reads its topics, so that it sees the records that its author
+    /// writes next.
     pub(crate) async fn await_start(&self, query: &Arc<PersistentQuery>, within: Duration) -> Result<(), StreamsError> {
         let is_tried = |seen: &Seen| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query));
         let started = async {

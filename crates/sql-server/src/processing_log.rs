@@ -1,4 +1,5 @@
-//! The processing log: what queries report about single records, for the server's log and for a topic that SQL can read.
+//! The processing log: what queries report about single records, for the server's log and for a
+//! topic that SQL can read.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

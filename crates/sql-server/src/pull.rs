@@ -24,7 +24,8 @@ use crate::json::read_row;
 use crate::node::{Node, Pull};
 use crate::refusal::{NOT_READY, Refusal, Result, SERVER_ERROR, TOO_MANY_REQUESTS};
 
-/// The request property by which one server asks another for some partitions, and forbids it to ask further.
+/// The request property by which one server asks another for some partitions, and forbids it to ask
+/// further.
 pub(crate) const PARTITIONS: &str = "request.ksql.query.pull.partitions";
 
 /// A query for so many keys, or with so many rows, leaves the thread of its request.
@@ -44,7 +45,8 @@ fn permit(node: &Node) -> Result<OwnedSemaphorePermit> {
     Arc::clone(&node.slow_pulls).try_acquire_owned().map_err(busy)
 }
 
-/// `only` are the partitions for which another server asks. `login` is the client's, with which this one asks others.
+/// `only` are the partitions for which another server asks. `login` is the client's, with which
+/// this one asks others.
 pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, only: Option<Vec<i32>>, login: Option<&HeaderValue>) -> Result<Answer> {
     let number = node.counts.pull_queries.fetch_add(1, Ordering::Relaxed);
     let query = &pull.query;

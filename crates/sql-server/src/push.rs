@@ -1,4 +1,5 @@
-//! Push queries, and pull queries on streams: each is an application without a group, which lives as long as its client listens.
+//! Push queries, and pull queries on streams: each is an application without a group, which lives
+//! as long as its client listens.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -36,7 +37,8 @@ impl Outlet {
         let Ok(left) = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) else { return };
         let event = if row.tombstone { Event::Tombstone(row.columns) } else { Event::Row(row.columns) };
         if let Err(TrySendError::Full(event)) = self.events.try_send(event) {
-            // The pool gives its other work to another thread meanwhile, so only this query waits for its reader.
+            // The pool gives its other work to another thread meanwhile, so only this query waits
+            // for its reader.
             let _ = tokio::task::block_in_place(|| self.events.blocking_send(event));
         }
         if left == 1 {

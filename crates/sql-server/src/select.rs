@@ -1,4 +1,5 @@
-//! The routes for queries: `/query`, `/query-stream` and `/ws/query` differ only in how the answer goes out.
+//! The routes for queries: `/query`, `/query-stream` and `/ws/query` differ only in how the answer
+//! goes out.
 
 use std::sync::Arc;
 

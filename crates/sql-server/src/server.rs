@@ -69,7 +69,8 @@ struct Served {
 
 impl Server {
     /// Starts a server on the current runtime, and returns when it has read its statements.
-    /// `properties` are those of ksql-server.properties; `listeners=http://localhost:0` takes a free port.
+    /// `properties` are those of ksql-server.properties; `listeners=http://localhost:0` takes a
+    /// free port.
     pub async fn start(properties: BTreeMap<String, String>) -> Result<Server, StartError> {
         Server::start_for(properties, None).await
     }

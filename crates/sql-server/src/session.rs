@@ -15,7 +15,8 @@ use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result};
 const MAX_STATEMENTS: usize = 10_000;
 const MAX_VARIABLES_BYTES: usize = 16 << 20;
 
-/// Parts of the names that only the server may set: with them a request could reach other hosts or files, or read a secret.
+/// Parts of the names that only the server may set: with them a request could reach other hosts or
+/// files, or read a secret.
 const OF_SERVER: [&str; 12] = [
     "bootstrap.",
     "security.",
@@ -137,7 +138,8 @@ pub(crate) fn statements_of(script: &str) -> Result<Vec<Piece<'_>>> {
             format!("A request may have {MAX_STATEMENTS} statements, and this one has {}.", pieces.len()),
         ));
     }
-    // A variable may stand where the grammar takes none, as after LIMIT, so such a statement is checked when it is filled in.
+    // A variable may stand where the grammar takes none, as after LIMIT, so such a statement is
+    // checked when it is filled in.
     for piece in pieces.iter().filter(|piece| !piece.text.contains("${")) {
         piece.check_syntax(Grammar::Server).map_err(|error| {
             let place = error.place.map(|place| within(piece.place, place));

@@ -1,6 +1,7 @@
 //! The route `/ksql`: all statements but queries.
 //!
-//! Invariant: a request is rehearsed as a whole before its first statement runs, so a wrong one changes nothing.
+//! Invariant: a request is rehearsed as a whole before its first statement runs, so a wrong one
+//! changes nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -190,7 +191,8 @@ struct Performed {
     created: Vec<String>,
 }
 
-/// Plans a statement and makes its topic and subjects. The tree is made anew, because a type may have changed.
+/// Plans a statement and makes its topic and subjects. The tree is made again, because a type may
+/// have changed.
 fn perform(node: &Node, mut engine: Engine, text: &str, properties: &Properties) -> Result<Performed> {
     let topics = node.kafka.topics();
     let plan = engine.plan(&engine.parse(text)?, text, properties, &topics)?;
@@ -269,7 +271,8 @@ async fn store(node: &Arc<Node>, text: &str, properties: &Properties, performed:
     Err(Refusal::of_status(hyper::StatusCode::SERVICE_UNAVAILABLE, "Other servers kept writing statements first. Try again."))
 }
 
-/// Deletes the topics that were made for a statement that does not count, unless the statement that won uses them.
+/// Deletes the topics that were made for a statement that does not count, unless the statement that
+/// won uses them.
 async fn take_back(node: &Node, mut performed: Vec<Performed>) {
     let declared = declared_topics(&node.view().engine);
     performed.retain(|it| !it.created.is_empty() && !it.created.iter().any(|topic| declared.contains(topic)));

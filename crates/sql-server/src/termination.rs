@@ -22,7 +22,8 @@ struct Arguments {
     delete_topic_list: Vec<String>,
 }
 
-/// The topics of queries' results that a pattern names, with whether their keys and values have subjects.
+/// The topics of queries' results that a pattern names, with whether their keys and values have
+/// subjects.
 fn doomed(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<Part>)> {
     let of_users: BTreeSet<_> = engine.sources().filter(|source| !source.is_derived).map(|source| &source.topic).collect();
     let is_named = |topic: &str| patterns.iter().any(|pattern| pattern.is_match(topic).unwrap_or(false));

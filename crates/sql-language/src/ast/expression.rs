@@ -36,7 +36,8 @@ pub struct Expr {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ExprKind {
-    /// The parser makes NULL, BOOLEAN, INTEGER, BIGINT, DOUBLE (`1e3`), DECIMAL (`1.5`) and STRING; a minus before digits is part of the number.
+    /// The parser makes NULL, BOOLEAN, INTEGER, BIGINT, DOUBLE (`1e3`), DECIMAL (`1.5`) and STRING;
+    /// a minus before digits is part of the number.
     Literal(Value),
     /// `name` or `source.name`.
     Column {
@@ -62,7 +63,7 @@ pub enum ExprKind {
         negative: bool,
         value: Box<Expr>,
     },
-    /// `a || b` is no such operation: it becomes a call of `CONCAT`.
+    /// The parser makes a call of `CONCAT` of `a || b`.
     Arithmetic {
         operator: ArithmeticOperator,
         left: Box<Expr>,
@@ -295,7 +296,8 @@ impl Expr {
         })
     }
 
-    /// A copy in which `replace` has seen each node before its children. What it returns takes the node's place and is not entered.
+    /// A copy in which `replace` has seen each node before its children. What it returns takes the
+    /// node's place and is not entered.
     pub fn rewrite(&self, replace: &mut dyn FnMut(&Expr) -> SqlResult<Option<Expr>>) -> SqlResult<Expr> {
         let mut copy = self.clone();
         let mut pending = vec![&mut copy];

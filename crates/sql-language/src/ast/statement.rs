@@ -7,7 +7,8 @@ use crate::schema::{Column, Namespace};
 use crate::types::SqlType;
 use crate::value::Value;
 
-/// A statement. Its `Display` is ksqlDB's formatting, without a semicolon and with a connector's secrets masked.
+/// A statement. Its `Display` is ksqlDB's formatting, without a semicolon and with a connector's
+/// secrets masked.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Statement {
     Query(Box<Query>),
@@ -155,7 +156,8 @@ pub enum Listing {
 pub struct CreateSource {
     pub kind: SourceKind,
     pub name: Identifier,
-    /// The parser has checked that no name occurs twice, that a stream has no PRIMARY KEY and a table no KEY, and that headers are named once.
+    /// The parser has checked that no name occurs twice, that a stream has no PRIMARY KEY and a
+    /// table no KEY, and that headers are named once.
     pub elements: Vec<TableElement>,
     pub properties: Properties,
     pub or_replace: bool,

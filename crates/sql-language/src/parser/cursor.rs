@@ -18,8 +18,8 @@ pub const MAX_DEPTH: usize = 100;
 /// The most bytes of one statement.
 pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
 
-/// How often the parser may call itself for what makes a level, and again for parentheses, of which a formatted expression has
-/// a pair at each level.
+/// How often the parser may call itself for what makes a level, and again for parentheses, of which
+/// a formatted expression has a pair at each level.
 pub(super) const MAX_NESTING: usize = MAX_DEPTH + 2;
 
 /// The most characters of the statement that an error repeats.

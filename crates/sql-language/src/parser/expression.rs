@@ -1,4 +1,5 @@
-//! Expressions. The functions are small because a debug build gives every local its own stack, and these call each other deeply.
+//! Expressions. The functions are small because a debug build gives every local its own stack, and
+//! these call each other deeply.
 
 use std::collections::HashSet;
 

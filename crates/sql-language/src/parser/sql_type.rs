@@ -9,7 +9,8 @@ use crate::lexer::TokenKind;
 use crate::types::{Field, MAX_PRECISION, SqlType};
 use crate::value::Value;
 
-/// The most parts of all types of a statement. Named types that use each other can double it with each statement.
+/// The most parts of all types of a statement. Named types that use each other can double it with
+/// each statement.
 const MAX_TYPE_PARTS: usize = 100_000;
 
 /// A type, and its depth.
