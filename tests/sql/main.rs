@@ -1,6 +1,7 @@
-//! The server of ottla's SQL, on real processes.
+//! The server and the shell of ottla's SQL, on real processes.
 
 mod fixture;
 mod routes;
 mod servers;
+mod shell;
 mod statements;
