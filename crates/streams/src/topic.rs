@@ -12,6 +12,7 @@ use crate::record::RecordContext;
 use crate::time::millis;
 
 pub(crate) type Extractor<K, V> = Arc<dyn Fn(&K, Option<&V>, &RecordContext) -> Result<i64, BoxError> + Send + Sync>;
+pub(crate) type Preview = Arc<dyn Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + Send + Sync>;
 
 /// A topic with keys of type `K` and values of type `V`.
 ///
@@ -24,12 +25,13 @@ pub struct Topic<K, V> {
     pub(crate) value: Option<Format<V>>,
     pub(crate) shape: Shape,
     pub(crate) extractor: Option<Extractor<K, V>>,
+    pub(crate) preview: Option<Preview>,
 }
 
 impl<K: Data, V: Data> Topic<K, V> {
     /// A topic whose types choose their bytes.
     pub const fn new(name: &'static str) -> Topic<K, V> {
-        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Plain, extractor: None }
+        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Plain, extractor: None, preview: None }
     }
 
     /// As [`new`](Self::new), for a name that is known only at run time.
@@ -57,6 +59,16 @@ impl<K: Data, V: Data> Topic<K, V> {
         Topic { extractor: Some(Arc::new(time)), ..self }
     }
 
+    /// A task with several inputs reads the [timestamp](Self::timestamps) of each one's next record
+    /// to take the oldest, and so decodes records twice. `time` takes the place of that first
+    /// reading: it gets the bytes of key and value, and returns -1 if they have no timestamp.
+    pub fn preview_timestamps(
+        self,
+        time: impl Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + Send + Sync + 'static,
+    ) -> Topic<K, V> {
+        Topic { preview: Some(Arc::new(time)), ..self }
+    }
+
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -71,12 +83,12 @@ impl<K: Data, V: Data> Topic<K, V> {
 impl<K: Data, V: Data> Topic<Windowed<K>, V> {
     /// A topic with keys in windows of this size. Only a reader needs it: the bytes hold no end.
     pub const fn windowed(name: &'static str, size: Duration) -> Self {
-        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Time(millis(size)), extractor: None }
+        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Time(millis(size)), extractor: None, preview: None }
     }
 
     /// A topic with keys in sessions.
     pub const fn sessions(name: &'static str) -> Self {
-        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Session, extractor: None }
+        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Session, extractor: None, preview: None }
     }
 }
 
@@ -88,6 +100,7 @@ impl<K, V> Clone for Topic<K, V> {
             value: self.value.clone(),
             shape: self.shape,
             extractor: self.extractor.clone(),
+            preview: self.preview.clone(),
         }
     }
 }

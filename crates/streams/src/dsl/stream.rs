@@ -68,6 +68,9 @@ impl Topology {
         let (key, value) = (require(&mut builder, key, &place), require(&mut builder, value, &place));
         let input =
             builder.input(TopicDescription { name: topic.name().to_owned(), internal: false, partitions: None, shape: key.shape }, global);
+        if let Some(preview) = topic.preview {
+            builder.inputs[input].source.time.get_or_insert_with(|| Box::new(move |record, key, value| Ok(preview(key, value, record))));
+        }
         drop(builder);
         let stream = self.read(input, key, value.clone(), topic.extractor, present);
         Stream { value: format(value), ..stream }
