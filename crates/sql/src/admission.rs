@@ -195,6 +195,11 @@ fn registrations(source: &Source, schemas: &Schemas, situation: Situation<'_>) -
             }
             _ => None,
         };
+        // A new version of a subject cannot be taken back, so none is added unless all are accepted.
+        if let Some(schema) = schema.as_ref().filter(|_| !is_new_subject) {
+            let refused = |error| SqlError::new(format!("Could not register schema for topic: {}: {error}", source.topic));
+            registry(situation, &source.topic, spec)?.check(&subject, schema).map_err(refused)?;
+        }
         registrations.extend(schema.map(|schema| Registration {
             topic: source.topic.clone(),
             part,

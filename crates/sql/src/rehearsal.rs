@@ -28,6 +28,10 @@ impl SchemaRegistry for Rehearsed {
         Ok(0)
     }
 
+    fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError> {
+        if self.changed.iter().any(|(name, _)| name == subject) { Ok(()) } else { self.real.check(subject, schema) }
+    }
+
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
         self.real.subjects(prefix)
     }

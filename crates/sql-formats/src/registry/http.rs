@@ -117,6 +117,20 @@ impl SchemaRegistry for HttpRegistry {
         self.call(Box::pin(async move { Ok(registry.register(&subject, &schema, false).await?.id.unwrap_or_default()) })).map_err(refusal)
     }
 
+    fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError> {
+        let (registry, subject, schema) = (self.registry.clone(), subject.to_owned(), schema.clone());
+        let request = async move {
+            let verdict = unless_absent(registry.compatibility(&subject, None, &schema, false).await)?;
+            let Some(verdict) = verdict.filter(|verdict| !verdict.is_compatible) else { return Ok(None) };
+            // A version that the subject already has is not checked again.
+            let is_new = unless_absent(registry.look_up(&subject, &schema, false).await)?.is_none();
+            let reasons = verdict.messages.join(", ");
+            Ok(is_new
+                .then(|| format!("Schema being registered is incompatible with an earlier schema for subject \"{subject}\": {reasons}")))
+        };
+        self.call(Box::pin(request)).map_err(refusal)?.map_or(Ok(()), |reason| Err(RegistryError::Refused(reason)))
+    }
+
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
         let (registry, prefix) = (self.registry.clone(), Some(prefix.to_owned()).filter(|prefix| !prefix.is_empty()));
         self.call(Box::pin(async move { registry.subjects(prefix.as_deref(), false).await })).map_err(refusal)

@@ -96,6 +96,10 @@ impl SchemaRegistry for MemoryRegistry {
         self.state().add(subject, schema, None)
     }
 
+    fn check(&self, _: &str, _: &SchemaText) -> Result<(), RegistryError> {
+        Ok(())
+    }
+
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
         Ok(self.state().subjects.keys().filter(|subject| subject.starts_with(prefix)).cloned().collect())
     }

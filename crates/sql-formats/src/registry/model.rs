@@ -42,6 +42,9 @@ pub trait SchemaRegistry: Send + Sync {
     /// Adds the schema to the subject unless it is there, and returns its id.
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError>;
 
+    /// Refuses a schema that [`register`](Self::register) would find incompatible, and changes nothing.
+    fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError>;
+
     /// Returns the subjects that begin with `prefix`.
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError>;
 

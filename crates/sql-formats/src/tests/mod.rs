@@ -1,6 +1,7 @@
 //! Tests of the formats through the interface of the crate.
 
 mod guesses;
+mod http;
 mod plain;
 mod properties;
 mod registered;

@@ -31,11 +31,11 @@ impl SchemaRegistry for Registry {
     }
 
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
-        if *self.refused.lock().unwrap() == subject {
-            Err(RegistryError::Refused("incompatible".into()))
-        } else {
-            self.inner.register(subject, schema)
-        }
+        self.check(subject, schema).and_then(|()| self.inner.register(subject, schema))
+    }
+
+    fn check(&self, subject: &str, _: &SchemaText) -> Result<(), RegistryError> {
+        if *self.refused.lock().unwrap() == subject { Err(RegistryError::Refused("incompatible".into())) } else { Ok(()) }
     }
 
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
