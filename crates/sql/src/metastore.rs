@@ -23,6 +23,15 @@ impl Metastore {
         self.origins.iter().filter(|(_, origins)| origins.contains(name)).map(|(dependent, _)| dependent.clone()).collect()
     }
 
+    /// Whether `name` was made from `origin`, directly or through other sources.
+    pub(crate) fn descends(&self, name: &Name, origin: &Name) -> bool {
+        let (mut open, mut seen) = (vec![name], BTreeSet::new());
+        while let Some(next) = open.pop() {
+            open.extend(self.origins.get(next).into_iter().flatten().filter(|each| seen.insert(*each)));
+        }
+        seen.contains(origin)
+    }
+
     /// A line about the sources whose names differ from `name` only in case, or nothing.
     pub(crate) fn did_you_mean(&self, name: &str, kind: Option<SourceKind>) -> String {
         const QUOTE: &str = "Hint: wrap the source name in double quotes to make it case-sensitive.";

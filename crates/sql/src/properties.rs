@@ -9,7 +9,7 @@ use ottla_sql_language::{SqlError, SqlResult};
 pub type Properties = BTreeMap<String, String>;
 
 const STREAMS_PREFIX: &str = "ksql.streams.";
-const FUNCTIONS_PREFIX: &str = "ksql.functions.";
+const FUNCTION_PROPERTIES: [&str; 2] = ["ksql.functions.collect_list.limit", "ksql.functions.collect_set.limit"];
 pub(crate) const OFFSET_RESET: &str = "auto.offset.reset";
 
 /// ksqlDB's defaults, where they differ from the library's.
@@ -51,6 +51,7 @@ macro_rules! properties {
 }
 
 properties! {
+    CASTS_KEEP_NULLS: "ksql.cast.strings.preserve.nulls", Some("true"), Flag, Plan;
     OR_REPLACE: "ksql.create.or.replace.enabled", Some("true"), Flag, Request;
     INHERIT_REPLICAS: "ksql.create.topic.inherit.source.replicas.enabled", Some("true"), Flag, Request;
     FAIL_ON_PRODUCTION: "ksql.fail.on.production.error", Some("true"), Flag, Plan;
@@ -95,7 +96,7 @@ pub fn check_property(name: &str, value: &str) -> SqlResult<()> {
         }
         return property.check(value);
     }
-    if name.starts_with(FUNCTIONS_PREFIX) {
+    if FUNCTION_PROPERTIES.contains(&name) {
         return ottla_sql_functions::Settings::from_properties([(name, value)]).map(drop);
     }
     match streams_name(name) {
@@ -170,7 +171,10 @@ impl Settings {
         let shaping = shaping.filter_map(|property| Some((property.name.to_owned(), self.text(*property)?.to_owned())));
         shaping
             .chain(
-                self.own.iter().filter(|(name, _)| name.starts_with(FUNCTIONS_PREFIX)).map(|(name, value)| (name.clone(), value.clone())),
+                self.own
+                    .iter()
+                    .filter(|(name, _)| FUNCTION_PROPERTIES.contains(&name.as_str()))
+                    .map(|(name, value)| (name.clone(), value.clone())),
             )
             .collect()
     }
@@ -180,7 +184,7 @@ impl Settings {
             if let Some(name) = streams_name(name) {
                 let is_word = crate::streams_properties::is_known(name);
                 self.streams.insert(name.to_owned(), if is_word { value.trim().to_ascii_lowercase() } else { value.clone() });
-            } else if find(name).is_some() || name.starts_with(FUNCTIONS_PREFIX) {
+            } else if find(name).is_some() || FUNCTION_PROPERTIES.contains(&name.as_str()) {
                 find(name).map_or(Ok(()), |property| property.check(value))?;
                 self.own.insert(name.clone(), value.clone());
             }

@@ -23,6 +23,8 @@ struct Test {
     right: Code,
     /// The type of time as which a string on either side is read.
     time: Option<SqlType>,
+    /// The sides hold structs with other fields, whose values must not be compared by position.
+    has_other_fields: bool,
 }
 
 pub(super) fn comparison<'e>(expr: &'e Expr, left: Node, tests: &[(ComparisonOperator, Node)]) -> SqlResult<Node<'e>> {
@@ -83,7 +85,12 @@ impl Test {
             _ => false,
         };
         let time = [left_type, right_type].into_iter().find(|side| side.is_time()).cloned();
-        Ok(Test { operator, right: if converts { right.cast(left_type, Mode::Explicit)?.code } else { right.code.clone() }, time })
+        Ok(Test {
+            operator,
+            right: if converts { right.cast(left_type, Mode::Explicit)?.code } else { right.code.clone() },
+            time,
+            has_other_fields: has_other_fields(left_type, right_type),
+        })
     }
 
     fn holds(&self, left: &Value, context: &mut Context) -> Outcome<bool> {
@@ -111,9 +118,20 @@ impl Test {
             (Value::Decimal(_), ..) | (_, Value::Decimal(_), _) => decimal::of(left)?.cmp(&decimal::of(right)?),
             (Value::Double(_), ..) | (_, Value::Double(_), _) => return Ok(double(left)?.partial_cmp(&double(right)?)),
             (Value::Integer(_) | Value::BigInt(_), ..) => left.as_i64().cmp(&right.as_i64()),
-            (Value::Array(_) | Value::Map(_) | Value::Struct(_), ..) => (left != right).cmp(&false),
+            (Value::Array(_) | Value::Map(_) | Value::Struct(_), ..) => (self.has_other_fields || left != right).cmp(&false),
             _ => java::compare(left, right)?,
         }))
+    }
+}
+
+fn has_other_fields(left: &SqlType, right: &SqlType) -> bool {
+    match (left, right) {
+        (SqlType::Array(left), SqlType::Array(right)) | (SqlType::Map(_, left), SqlType::Map(_, right)) => has_other_fields(left, right),
+        (SqlType::Struct(left), SqlType::Struct(right)) => {
+            left.len() != right.len()
+                || left.iter().zip(right.iter()).any(|(a, b)| a.name != b.name || has_other_fields(&a.sql_type, &b.sql_type))
+        }
+        _ => false,
     }
 }
 

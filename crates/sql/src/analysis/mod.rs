@@ -79,7 +79,11 @@ impl Analysis {
         analysis.is_aggregation |= calls_aggregate;
         for (expression, alias) in analysis.singles() {
             check_alias(expression, alias, is_persistent)?;
-            analysis.check_table_functions(expression, None)?;
+        }
+        for item in &analysis.items {
+            if let Item::Single(expression, _) | Item::Fields(expression) = item {
+                analysis.check_table_functions(expression, None)?;
+            }
         }
         analysis.check_columns()?;
         if purpose != Purpose::OneOff {

@@ -8,7 +8,7 @@ use ottla_sql_functions::{FunctionKind, function};
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind, Window, WindowKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, ROWTIME, SqlError, SqlResult, Value, is_window_bound, quoted};
 
-use super::context::{Context, ENDLESS, changes_key, key_columns, term, type_of, value_format};
+use super::context::{Context, ENDLESS, changes_key, keeping_nulls, key_columns, term, type_of, value_format};
 use super::projection::{KEY_ADVICE, NO_VALUE, Select, check_distinct, missing_keys};
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, Purpose, is_call_of};
@@ -237,7 +237,7 @@ fn aggregate(input: Step, uses: &Uses<'_>, analysis: &Analysis, context: &Contex
         );
     }
 
-    let values = value_format(&input);
+    let values = keeping_nulls(value_format(&input));
     let grouped = key.iter().chain(input.schema.value()).cloned().collect();
     let repartition =
         (regroups || input.is_rekeyed()).then(|| context.internal("Aggregate-GroupBy", &grouped, &format, &values)).transpose()?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_sql_formats::{Format, FormatSpec, MemoryRegistry, Part, SchemaRegistry, Serde, property};
 use ottla_sql_functions::{Compiler, TimestampFormat, parse_partial_timestamp};
-use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
+use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, Quoting, ROWTIME, SqlError, SqlResult, SqlType, Value, is_window_bound, quoted};
 
 use crate::aliases::Aliases;
@@ -148,7 +148,19 @@ pub(crate) fn channel(layout: QueryTopic, registry: &Registry) -> SqlResult<Chan
 
 /// The value format of a step's internal topics: that of its leftmost source.
 pub(crate) fn value_format(step: &Step) -> FormatSpec {
-    step.sources().first().map_or_else(|| FormatSpec::new(Format::Json), |source| source.value_format.clone())
+    fn has_outer_join(step: &Step) -> bool {
+        matches!(&step.op, Op::Join(joining) if joining.kind != JoinKind::Inner) || step.inputs.iter().any(has_outer_join)
+    }
+    let spec = step.sources().first().map_or_else(|| FormatSpec::new(Format::Json), |source| source.value_format.clone());
+    if has_outer_join(step) { keeping_nulls(spec) } else { spec }
+}
+
+/// Protobuf reads a NULL back as 0, which `COUNT` would count and `MIN` would keep for ever.
+pub(crate) fn keeping_nulls(spec: FormatSpec) -> FormatSpec {
+    match (spec.format, spec.property(property::NULLABLE_REPRESENTATION)) {
+        (Format::Protobuf | Format::ProtobufNoSr, None) => spec.with(property::NULLABLE_REPRESENTATION, "optional"),
+        _ => spec,
+    }
 }
 
 pub(crate) fn term(compiler: &Compiler<'_>, expression: &Expr, role: &str) -> SqlResult<Term> {
@@ -211,7 +223,7 @@ pub(crate) fn time_column(schema: &LogicalSchema, timestamp: &TimestampColumn) -
 }
 
 /// Turns the text in `ROWTIME > '2020-01'` into milliseconds.
-fn read_times(condition: &Expr) -> SqlResult<Expr> {
+pub(crate) fn read_times(condition: &Expr) -> SqlResult<Expr> {
     let is_time = |side: &Expr| column_name(side).is_some_and(|name| &**name == ROWTIME || is_window_bound(name));
     condition.rewrite(&mut |node| {
         let compares_time = match &node.kind {

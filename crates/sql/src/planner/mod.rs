@@ -11,7 +11,7 @@ use ottla_sql_functions::FunctionKind;
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, SqlError, SqlResult, Value, WINDOWEND, WINDOWSTART, quoted};
 
-use self::context::{Context, WINDOWED_REPARTITION, changes_key, time_column};
+use self::context::{Context, WINDOWED_REPARTITION, changes_key, read_times, time_column};
 pub(crate) use self::join::Copartitioned;
 use self::join_keys::JoinKey;
 use self::projection::{NO_VALUE, Select, check_distinct, fit_literals, missing_join_key, missing_keys, star, star_of_source, take_key};
@@ -66,6 +66,8 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Ta
     let synthetic = step.schema.key().filter(|_| matches!(join_key, Some(JoinKey::Synthetic))).map(|column| column.name.clone());
     let mut all: Vec<Name> = synthetic.chain((0..scope.sources.len()).flat_map(|position| star_of_source(analysis, position))).collect();
     if let Some(filter) = &analysis.filter {
+        // In a join, flattening gives ROWTIME and the bounds other names.
+        let filter = if scope.is_join() { &read_times(filter)? } else { filter };
         let condition = context.condition(&scope.flatten(filter)?, "WHERE", &step.schema)?;
         step = context.filter(step, "WhereFilter", &condition)?;
     }

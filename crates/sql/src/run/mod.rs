@@ -81,8 +81,8 @@ impl Builder<'_> {
                 used.truncate(width);
                 let (stream, functions) =
                     (input(with(used, functions.iter().map(|function| function.columns()))).into_stream(), functions.clone());
-                let explode = move |row: Option<Values>| row.map_or_else(Vec::new, |row| rows::explode(&functions, &row.0, &log));
-                Flow::Stream(stream.flat_map(move |row| explode(row).into_iter().map(|row| Some(Values(row)))))
+                let explode = move |row: Option<Values>| row.map(|row| rows::explode(&functions, row.0, &log));
+                Flow::Stream(stream.flat_map(move |row| explode(row).into_iter().flatten().map(|row| Some(Values(row)))))
             }
             Op::Repartition(topic) => Flow::Stream(through(&input(used).into_stream(), topic, &log)),
             Op::Materialize(channel) => {

@@ -1,14 +1,13 @@
 //! Reads the records of a source, with only the columns that the query uses.
 
-use ottla_streams::{Topic, Topology};
+use ottla_sql_language::ast::SourceKind;
+use ottla_streams::{RecordContext, Topic, Topology};
 
 use super::flow::Rows;
 use super::records::{self, Key, Values};
 use super::rows::Widening;
 use crate::processing_log::Logger;
-use crate::step::Reading;
-
-const NO_TIME: &str = "Failed to extract timestamp from row";
+use crate::step::{Reading, TimeColumn};
 
 /// `stops` says whether a record without a time stops the query. A table that `comes_first` is read
 /// before the other sources.
@@ -25,35 +24,69 @@ pub(super) fn stream(app: &Topology, reading: &Reading, used: &[bool], stops: bo
         value.nullable(),
     );
 
+    let clock = reading.time.clone().map(|column| Clock { column, is_table: source.kind == SourceKind::Table });
     let reads_time = used[decoded.len() + source.schema.headers().count()];
     if comes_first && !reads_time {
         // A task takes the oldest record first, so the whole table is there before the stream's
         // first row looks into it.
-        topic = topic.timestamps(|_, _, _| Ok(0));
-    } else if let Some(time) = reading.time.clone() {
+        topic = topic.timestamps(|_, _, _| Ok(0)).preview_timestamps(|_, _, _| 0);
+    } else if let Some(clock) = clock.clone() {
         let log = log.clone();
-        topic = topic.timestamps(move |key, row, record| {
-            match row.and_then(Option::as_ref).map(|row| (row, time.read(key.as_ref(), &row.0))) {
-                Some((_, Ok(time))) => Ok(time),
-                Some((row, Err(cause))) if !stops => {
-                    log.failed(format_args!("{NO_TIME}: {cause}"), &row.0);
-                    Err(format!("{NO_TIME}: {cause}").into())
-                }
-                // An error here would only skip the record, so the next operator raises it. A
-                // tombstone has no other time.
-                _ => time.read(key.as_ref(), &[]).or(Ok(record.timestamp().max(0))),
+        topic = topic.preview_timestamps(clock.preview(reading)).timestamps(move |key, row, record| {
+            let row = row.and_then(Option::as_ref);
+            match clock.read(key.as_ref(), row, record) {
+                Ok(time) => Ok(time),
+                // An error here would only skip the record, so the next operator raises it.
+                Err(_) if stops => Ok(record.timestamp().max(0)),
+                Err(cause) => Err(report(&cause, row, &log).into()),
             }
         });
     }
 
-    let (widening, required, log) = (Widening::new(source, used), reading.time.clone().filter(|_| stops), log.clone());
+    let (widening, required, log) = (Widening::new(source, used), clock.filter(|_| stops), log.clone());
     app.stream(topic).map_with_context(move |key, row, record| {
-        let Some(Values(mut row)) = row else { return Ok(None) };
-        if let Some(Err(cause)) = required.as_ref().map(|time| time.read(key.as_ref(), &row)) {
-            log.failed(format_args!("{NO_TIME}: {cause}"), &row);
+        if let Some(Err(cause)) = required.as_ref().map(|clock| clock.read(key.as_ref(), row.as_ref(), record)) {
+            report(&cause, row.as_ref(), &log);
             return Err(format!("Fatal user code error in TimestampExtractor callback for record: {cause}").into());
         }
+        let Some(Values(mut row)) = row else { return Ok(None) };
         widening.apply(key.as_ref(), &mut row, record);
         Ok(Some(Values(row)))
     })
+}
+
+/// Logs that a record has no time, and returns the message.
+fn report(cause: &str, row: Option<&Values>, log: &Logger) -> String {
+    let message = format!("Failed to extract timestamp from row: {cause}");
+    log.failed(&message, row.map_or(&[], |row| &row.0));
+    message
+}
+
+/// Tells the time of the records of a source with a TIMESTAMP column.
+#[derive(Clone)]
+struct Clock {
+    column: TimeColumn,
+    is_table: bool,
+}
+
+impl Clock {
+    fn read(&self, key: Option<&Key>, row: Option<&Values>, record: &RecordContext) -> Result<i64, String> {
+        match self.column.read(key, row.map_or(&[], |row| &row.0)) {
+            // A tombstone must delete its row, and has no other time.
+            Err(_) if self.is_table && row.is_none() => Ok(record.timestamp().max(0)),
+            time => time,
+        }
+    }
+
+    /// Reads only the time, and logs nothing, because the record is read again when its turn comes.
+    fn preview(&self, reading: &Reading) -> impl Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + use<> {
+        let (clock, TimeColumn { in_key, index, .. }) = (self.clone(), &self.column);
+        let wanted: Vec<_> = (0..reading.source.schema.value().count()).map(|column| !in_key && column == *index).collect();
+        let keys = records::key_format(&reading.channel, None);
+        let (values, topic) = (records::value_format(&reading.channel.value.clone().only(&wanted), None), reading.source.topic.clone());
+        move |key, value, record| match (keys.decode(&topic, key), values.decode(&topic, value)) {
+            (Ok(key), Ok(row)) => clock.read(key.as_ref(), row.as_ref(), record).unwrap_or(-1),
+            _ => -1,
+        }
+    }
 }

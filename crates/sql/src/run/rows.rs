@@ -87,16 +87,16 @@ pub(crate) fn rekey(parts: &[KeyPart], old: Option<&Key>, row: Option<&mut Row>,
     (!parts.is_empty()).then(|| Key { columns, window: old.and_then(|old| old.window) })
 }
 
-/// One row for each value of the longest list. A shorter list is filled with NULL.
-pub(crate) fn explode(functions: &[TableFunction], row: &[Value], log: &Logger) -> Vec<Row> {
+/// One row for each value of the longest list. A shorter list is filled with NULL. The rows are made
+/// one by one, because each is a copy of all columns.
+pub(crate) fn explode(functions: &[TableFunction], row: Row, log: &Logger) -> impl Iterator<Item = Row> + use<> {
     let apply = |function: &TableFunction| {
-        function.apply(row, &mut |failure| log.failed(format_args!("Failed to invoke a table function: {failure}"), row))
+        function.apply(&row, &mut |failure| log.failed(format_args!("Failed to invoke a table function: {failure}"), &row))
     };
     let lists: Vec<_> = functions.iter().map(apply).collect();
     let longest = lists.iter().map(Vec::len).max().unwrap_or(0);
     (0..longest)
-        .map(|index| row.iter().cloned().chain(lists.iter().map(|list| list.get(index).cloned().unwrap_or_default())).collect())
-        .collect()
+        .map(move |index| row.iter().cloned().chain(lists.iter().map(|list| list.get(index).cloned().unwrap_or_default())).collect())
 }
 
 /// The key of a row's group. A row with NULL in it belongs to none.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_sql_formats::{Format, FormatSpec, Part};
 use ottla_sql_language::ast::{CreateAsSelect, ExprKind, InsertInto, Query, SourceKind};
-use ottla_sql_language::{Column, LogicalSchema, SqlError, SqlResult, Value, quoted};
+use ottla_sql_language::{Column, LogicalSchema, Name, SqlError, SqlResult, Value, is_system_column, quoted};
 
 use super::change::{Change, Situation};
 use super::create::{check_name, with_registered_name};
@@ -39,6 +39,11 @@ pub(crate) fn create(create: &CreateAsSelect, situation: Situation<'_>) -> SqlRe
         let message =
             format!("Invalid result type. Your SELECT query produces a {actual}. Please use CREATE {actual} AS SELECT statement instead.");
         return refuse(create.name.place, message);
+    }
+    // The analysis has checked the aliases, but `struct->*` takes its names from the fields.
+    if let Some(column) = planned.step.schema.value().find(|column| is_system_column(&column.name)) {
+        let message = format!("Reserved column name in select: {}. Please remove or alias the column.", quoted(&column.name));
+        return refuse(create.query.at.0, message);
     }
     let source = Arc::new(sink(create, with, &planned.step, situation)?);
     let time = source.timestamp.as_ref().map(|column| time_column(&source.schema, column)).transpose();
@@ -117,6 +122,11 @@ fn plan(query: &Query, target: Target<'_>, statement: &str, situation: Situation
     let analysis = Analysis::of(query, Purpose::Persistent, &situation.catalog.metastore)?;
     if target.existing.is_none() && analysis.scope.sources.iter().any(|aliased| aliased.source.name == *target.name) {
         return refuse(query.from.source.place, format!("Source name '{}' should not be referenced itself.", target.name));
+    }
+    let is_dependent = |name: &&Name| target.existing.is_none() && situation.catalog.metastore.descends(name, target.name);
+    if let Some(dependent) = analysis.scope.sources.iter().map(|aliased| &aliased.source.name).find(is_dependent) {
+        let message = format!("Cannot make {} from {dependent}, which is made from it: rows would circle for ever.", target.name);
+        return refuse(query.from.source.place, message);
     }
     planner::plan(&analysis, &Context::new(situation.settings, Purpose::Persistent, situation.registry), Some(target))
 }

@@ -101,6 +101,18 @@ fn a_query_over_the_most_sources_is_planned_and_runs_and_one_more_is_refused() {
 }
 
 #[test]
+fn a_join_logs_each_bad_record_of_a_source_with_a_timestamp_column_once() {
+    let rig = Rig::with(&format!(
+        "{SOURCES} CREATE STREAM e (k STRING KEY, due BIGINT, n INT) WITH (KAFKA_TOPIC='e', PARTITIONS=1, FORMAT='DELIMITED', TIMESTAMP='due');
+         CREATE STREAM o AS SELECT k, n, c FROM e JOIN t ON k = id;"
+    ));
+    let mut run = rig.start("O");
+    run.send("t k=9");
+    assert_eq!(run.send("e k=soon,1 k=,2 k=5,3"), ["k=3,9"]);
+    assert_eq!(run.incidents().len(), 2, "{:?}", run.incidents());
+}
+
+#[test]
 fn no_record_is_skipped_while_the_registry_is_down() {
     let rig = Rig::with(
         "CREATE STREAM s (a INT) WITH (KAFKA_TOPIC='s', PARTITIONS=1, VALUE_FORMAT='AVRO');

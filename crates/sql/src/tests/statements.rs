@@ -65,12 +65,23 @@ fn a_wrong_statement_is_refused_at_its_word_and_changes_nothing() {
 #[test]
 fn a_schema_that_the_registry_refuses_leaves_no_topic_and_no_subject() {
     let mut rig = Rig::with(S);
-    rig.registry.register("O-value", &rig.registry.latest("s-value").unwrap().unwrap().schema).unwrap();
-    rig.refuse_schemas("O-value");
+    rig.refuse_schemas("O-key");
     let error = rig.execute("CREATE STREAM o WITH (KEY_FORMAT='AVRO') AS SELECT k, b FROM s;").err().unwrap();
     assert!(error.message.contains("Could not register schema"), "{error}");
-    assert_eq!((rig.topics.describe("O"), rig.registry.latest("O-key")), (Ok(None), Ok(None)));
+    assert_eq!((rig.topics.describe("O"), rig.registry.latest("O-value")), (Ok(None), Ok(None)));
     assert!(rig.engine.source("O").is_none());
+}
+
+#[test]
+fn an_incompatible_schema_leaves_the_other_subject_without_a_new_version() {
+    for refused in ["O-key", "O-value"] {
+        let mut rig = Rig::with(&format!("{S} CREATE STREAM o WITH (KEY_FORMAT='AVRO') AS SELECT k, b FROM s; DROP STREAM o;"));
+        let latest = |rig: &Rig| ["O-key", "O-value"].map(|subject| rig.registry.latest(subject).unwrap().unwrap());
+        let before = latest(&rig);
+        rig.refuse_schemas(refused);
+        rig.refuses("CREATE STREAM o WITH (KEY_FORMAT='AVRO') AS SELECT * FROM s PARTITION BY a;", "incompatible");
+        assert_eq!(latest(&rig), before);
+    }
 }
 
 #[test]
@@ -184,6 +195,7 @@ fn a_property_is_obeyed_or_refused_by_name() {
         ("ksql.service.id", "x"),
         ("ksql.lambdas.enabled", "maybe"),
         ("ksql.colour", "red"),
+        ("ksql.functions.collect_list.limt", "3"),
         ("colour", "red"),
     ] {
         assert!(check_property(name, value).unwrap_err().message.contains(name), "{name}");
