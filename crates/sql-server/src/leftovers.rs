@@ -1,6 +1,8 @@
-//! Deletes what a terminated query has left in the cluster: its internal topics, their subjects, and its group.
+//! Deletes what a terminated query has left in the cluster: its internal topics, their subjects,
+//! and its group.
 //!
-//! Invariant: only the topics that the query's own group names are deleted, so a name that merely looks alike is safe.
+//! Invariant: only the topics that the query's own group names are deleted, so a name that merely
+//! looks alike is safe.
 //! Invariant: the group goes last, so a server that finds it at its start can finish the work.
 
 use std::collections::BTreeSet;
@@ -8,16 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::ErrorCode;
+use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource};
 use ottla_sql_formats::{Part, SchemaRegistry, subject};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::kafka::Kafka;
 
-/// The pauses between attempts add up to a few minutes, which outlasts the session of a member that has died.
+/// The pauses between attempts add up to a few minutes, which outlasts the session of a member that
+/// has died.
 const ATTEMPTS: u32 = 60;
 
-/// `declared` are the topics of the service's streams and tables, which stay whoever has made them.
+/// `declared` are the topics of the service's streams and tables, which stay in any case.
 pub(crate) async fn remove(kafka: &Kafka, registry: Option<Arc<dyn SchemaRegistry>>, application: &str, declared: &BTreeSet<String>) {
     let mut problem = String::new();
     for attempt in 0..ATTEMPTS {
@@ -56,6 +60,14 @@ async fn try_to_remove(
             registry.subjects(&prefix)?.iter().filter(|it| subjects.contains(it)).try_for_each(|it| registry.delete_subject(it, false))
         };
         tokio::task::spawn_blocking(delete).await??;
+    }
+    // The configs of a group outlive it.
+    let resource = ConfigResource::new(ConfigResourceType::Group, application);
+    let configs = kafka.admin.describe_configs(std::slice::from_ref(&resource), None, false, false).await.into_values().flatten().flatten();
+    let own = configs.filter(|entry| entry.source == ConfigSource::DynamicGroupConfig);
+    let deletions: Vec<_> = own.map(|entry| AlterConfigOp { name: entry.name, type_: AlterConfigOpType::Delete, value: None }).collect();
+    if !deletions.is_empty() {
+        kafka.admin.incremental_alter_configs(&[(resource, deletions)].into(), false).await.into_values().collect::<Result<(), _>>()?;
     }
     match kafka.admin.delete_groups(&groups).await.remove(application) {
         Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => {}

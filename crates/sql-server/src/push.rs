@@ -1,4 +1,5 @@
-//! Push queries, and pull queries on streams: each is an application without a group, which lives as long as its client listens.
+//! Push queries, and pull queries on streams: each is an application without a group, which lives
+//! as long as its client listens.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -36,7 +37,8 @@ impl Outlet {
         let Ok(left) = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) else { return };
         let event = if row.tombstone { Event::Tombstone(row.columns) } else { Event::Row(row.columns) };
         if let Err(TrySendError::Full(event)) = self.events.try_send(event) {
-            // The pool gives its other work to another thread meanwhile, so only this query waits for its reader.
+            // The pool gives its other work to another thread meanwhile, so only this query waits
+            // for its reader.
             let _ = tokio::task::block_in_place(|| self.events.blocking_send(event));
         }
         if left == 1 {
@@ -68,6 +70,8 @@ pub(crate) async fn start(node: &Arc<Node>, query: TransientQuery, text: &str) -
     let id = format!("_confluent-ksql-{}{}", node.config.service_id, seat.transient.id);
     let streams = Streams::new(id, |app| query.build(app, &workshop.log, Arc::new(move |row| rows.take(row))));
     let streams = workshop.equip(streams, query.streams_properties(), &query.sources, |topic| query.from_beginning(topic));
+    // A question leaves nothing in the cluster, so it keeps no copy of a record that it cannot read.
+    let streams = streams.property("errors.dead.letter.queue.topic.name", "");
     let streams = if query.ends { streams.until_end() } else { streams.without_group() }.start().await.map_err(refusal)?;
     // The header tells the client that the query sees every record from now on.
     if !query.ends {
@@ -84,9 +88,12 @@ pub(crate) async fn start(node: &Arc<Node>, query: TransientQuery, text: &str) -
             ended = seat.transient.must_end() => ended,
         };
         outlet.left.store(0, Ordering::Relaxed);
-        drop((streams, seat));
+        drop(streams);
+        // A query that still waits for its reader counts towards the limit.
+        let Ok(room) = outlet.events.reserve().await else { return };
+        drop(seat);
         let last = if outlet.is_full.get().is_some() { Ok(LIMIT_REACHED) } else { ended.map(|()| COMPLETED) };
-        let _ = outlet.events.send(last.map_or_else(Event::Failed, |message| Event::End(Some(message)))).await;
+        room.send(last.map_or_else(Event::Failed, |message| Event::End(Some(message))));
     });
     Ok(Answer { head, ready: Vec::new(), more: Some(more) })
 }

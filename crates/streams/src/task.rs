@@ -183,6 +183,12 @@ impl Task {
         input.queue.push_back(record);
     }
 
+    /// As `push`, for a task that takes the records of all partitions, one at a time.
+    pub(crate) fn push_from(&mut self, partition: i32, input: usize, record: Record) {
+        self.cx.partition = partition;
+        self.push(input, record);
+    }
+
     /// Tells the offset of the next fetch, which is past the markers and aborted records.
     pub(crate) fn advance(&mut self, input: usize, position: i64) {
         let input = &mut self.inputs[input];

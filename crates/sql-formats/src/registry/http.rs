@@ -94,6 +94,12 @@ async fn resolved(registry: &Registry, found: Result<RegisteredSchema, SerdesErr
     }))
 }
 
+impl From<Registry> for HttpRegistry {
+    fn from(registry: Registry) -> HttpRegistry {
+        HttpRegistry { registry, thread: OnceLock::new() }
+    }
+}
+
 impl SchemaRegistry for HttpRegistry {
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
         let (registry, subject) = (self.registry.clone(), subject.map(str::to_owned));
@@ -109,6 +115,20 @@ impl SchemaRegistry for HttpRegistry {
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
         let (registry, subject, schema) = (self.registry.clone(), subject.to_owned(), schema.clone());
         self.call(Box::pin(async move { Ok(registry.register(&subject, &schema, false).await?.id.unwrap_or_default()) })).map_err(refusal)
+    }
+
+    fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError> {
+        let (registry, subject, schema) = (self.registry.clone(), subject.to_owned(), schema.clone());
+        let request = async move {
+            let verdict = unless_absent(registry.compatibility(&subject, None, &schema, false).await)?;
+            let Some(verdict) = verdict.filter(|verdict| !verdict.is_compatible) else { return Ok(None) };
+            // A version that the subject already has is not checked again.
+            let is_new = unless_absent(registry.look_up(&subject, &schema, false).await)?.is_none();
+            let reasons = verdict.messages.join(", ");
+            Ok(is_new
+                .then(|| format!("Schema being registered is incompatible with an earlier schema for subject \"{subject}\": {reasons}")))
+        };
+        self.call(Box::pin(request)).map_err(refusal)?.map_or(Ok(()), |reason| Err(RegistryError::Refused(reason)))
     }
 
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
