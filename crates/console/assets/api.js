@@ -1,0 +1,575 @@
+// The client of the console's API: one function for each route of `src/routes.rs`.
+//
+// Every route takes a POST of one JSON object. A failure throws an `ApiError`. Offsets and counts
+// that may pass 2^53 are decimal text (`Long`). Times are milliseconds since 1970. `null` means
+// that the cluster has not told. Names arrive as they are, so the page must escape control and
+// direction characters in them; the server has done that for the contents of records.
+
+/** @typedef {string} Long */
+
+/**
+ * `login`: there is no session. `denied`: the user lacks a right. `readOnly`: the console was
+ * started so that it refuses this change. `unreachable`: a broker or a service does not answer.
+ * `absent`: the console knows no such service. `unsupported`: the cluster is too old. `limit`: too
+ * large or too many. `invalid`: a mistake in the request. `failed`: any other refusal.
+ * @typedef {'login'|'denied'|'readOnly'|'unreachable'|'absent'|'unsupported'|'notFound'|'limit'|'invalid'|'failed'} ProblemKind
+ */
+
+/** @typedef {{kind: ProblemKind, message: string, advice: string}} Problem What happened, and what to do. */
+
+export class ApiError extends Error {
+  /** @param {Problem} problem */
+  constructor(problem) {
+    super(problem.message);
+    this.kind = problem.kind;
+    this.advice = problem.advice;
+  }
+}
+
+// Browsers send a cookie of localhost to every port, so the cookie alone opens nothing. The
+// session's other half stays in this origin's storage, and travels in a header.
+const KEY = `ottla-key:${location.pathname}`;
+
+/** @type {(route: string, request: object, signal?: AbortSignal) => Promise<Response>} */
+async function post(route, request, signal) {
+  const headers = { 'Content-Type': 'application/json', 'X-Ottla-Key': localStorage.getItem(KEY) ?? '' };
+  const response = await fetch(`api/${route}`, { method: 'POST', headers, body: JSON.stringify(request), signal }).catch((error) => {
+    throw signal?.aborted ? error : gone();
+  });
+  if (response.ok) return response;
+  const answer = await response.json().catch(() => null);
+  throw new ApiError(answer?.problem ?? { kind: 'failed', message: `The console answered ${response.status}.`, advice: 'Read its log.' });
+}
+
+function gone() {
+  return new ApiError({ kind: 'unreachable', message: 'The console does not answer.', advice: 'Check that ottla still runs.' });
+}
+
+/**
+ * @template Request, Answer
+ * @typedef {(request: Request, signal?: AbortSignal) => Promise<Answer>} Route
+ */
+
+/**
+ * Calls `each` for every event, and resolves after the last. Aborting ends the server's work.
+ * @template Request, Event
+ * @typedef {(request: Request, each: (event: Event) => void, signal?: AbortSignal) => Promise<void>} Stream
+ */
+
+/** @type {(name: string) => Route<any, any>} */
+const route = (name) => async (request, signal) => (await post(name, request, signal)).json();
+
+/** @type {(name: string) => Stream<any, any>} */
+const stream = (name) => async (request, each, signal) => {
+  const { body } = await post(name, request, signal);
+  if (!body) throw gone();
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = '';
+  for (;;) {
+    const { done, value } = await reader.read().catch((error) => {
+      throw signal?.aborted ? error : gone();
+    });
+    if (done) throw gone();
+    const lines = (rest + value).split('\n');
+    rest = lines.pop() ?? '';
+    for (const line of lines.filter((it) => it.startsWith('data: '))) {
+      const event = JSON.parse(line.slice('data: '.length));
+      if (event.problem) throw new ApiError(event.problem);
+      each(event);
+      if (event.isLast) return;
+    }
+  }
+};
+
+/**
+ * With `preview` a change only tells its effect. If the preview's `confirm` is not null, the user
+ * must type that text, and the real request must carry it as `confirm`.
+ * @template Request
+ * @typedef {Route<Request & {preview?: boolean, confirm?: string}, Effect>} Change
+ */
+
+/**
+ * @typedef {object} Effect
+ * @property {string[]} sentences What will happen, or has happened.
+ * @property {string[]} warnings What may be lost or may break.
+ * @property {string} command The command that does the same, quoted for a shell.
+ * @property {string|null} confirm
+ * @property {{columns: string[], rows: string[][]}|null} table Details, such as old and new offsets.
+ * @property {boolean} isDone False for a preview.
+ */
+
+/**
+ * `search` is a part of the name, in any case. `sort` names a field of the rows. `limit` is 50
+ * unless given, and at most 500.
+ * @typedef {{search?: string, sort?: string, descending?: boolean, offset?: number, limit?: number}} Paging
+ */
+
+/**
+ * Where a list comes from. `stale` says why the last renewal of the snapshot has failed. `gaps`
+ * says what the cluster did not tell, such as sizes to a user without the right. `isPartial` holds
+ * while the first snapshot still lacks its details: ask again in half a second.
+ * @typedef {{ageMs: number, stale: Problem|null, gaps: Problem[], isPartial: boolean}} Freshness
+ */
+
+/**
+ * `total` counts the rows that match, and `all` those without a search or filter.
+ * @template Row
+ * @typedef {Freshness & {rows: Row[], total: number, all: number}} List
+ */
+
+// The session
+
+/**
+ * @typedef {object} Session
+ * @property {'token'|'password'|'none'} login How a visitor gets in.
+ * @property {boolean} isLoggedIn The fields below are empty or false without it.
+ * @property {string|null} user
+ * @property {string} cluster The name of the profile, or the address.
+ * @property {string} bootstrap The brokers' addresses.
+ * @property {string} version
+ * @property {boolean} isReadOnly
+ * @property {boolean} allowsConnectors Whether connectors may be created and configured.
+ * @property {{registry: boolean, connect: boolean, sql: boolean}} services
+ */
+
+/** @type {Route<{}, Session>} */
+export const session = route('session');
+
+/** @type {Route<{token: string}|{user: string, password: string}, Session>} */
+export const login = async (request, signal) => {
+  const answer = await route('login')(request, signal);
+  localStorage.setItem(KEY, answer.key);
+  return answer;
+};
+
+/** @type {Route<{}, {}>} */
+export const logout = route('logout');
+
+/**
+ * Call this before the page reads its address. It exchanges the token of the printed link, which
+ * ends in `#token=…`, for a session, and removes it from the address.
+ * @returns {Promise<Session>}
+ */
+export async function enter() {
+  const token = /^#token=(\w+)$/.exec(location.hash)?.[1];
+  if (!token) return session({});
+  history.replaceState(null, '', '#/');
+  return login({ token });
+}
+
+// The overview, and the search behind "/"
+
+/**
+ * `name` is that of a topic, group, broker (its id), subject or connector.
+ * @typedef {{page: 'topic'|'group'|'broker'|'subject'|'connector'|'brokers'|'transactions', name: string}} Link
+ * @typedef {{severity: 'problem'|'warning', message: string, advice: string, links: Link[]}} Finding
+ * @typedef {'ok'|'warning'|'problem'|'unknown'|'n/a'} Status
+ * @typedef {{name: string, status: Status, summary: string|null, findings: Finding[], notChecked: string[]}} Check
+ */
+
+/**
+ * `checks` are those of `ottla health`, then "groups" and, with Connect, "connectors".
+ * @type {Route<{}, Freshness & {
+ *   status: Status, clusterId: string|null, checks: Check[],
+ *   brokers: number, topics: number, partitions: number, groups: number, bytes: number|null,
+ *   rate: number|null, history: {times: number[], rates: (number|null)[]},
+ *   busiest: TopicRow[], furthestBehind: GroupRow[]}>}
+ */
+export const overview = route('overview');
+
+/** @type {Route<{text: string}, {hits: Link[]}>} At most 30, the best first. */
+export const find = route('find');
+
+// Topics
+
+/**
+ * @typedef {object} TopicRow
+ * @property {string} name
+ * @property {boolean} isInternal
+ * @property {number} partitions
+ * @property {number} replicas
+ * @property {number} offline Partitions without a leader.
+ * @property {number} underReplicated
+ * @property {Long|null} records At most so many: it is a difference of offsets.
+ * @property {number|null} bytes Of one replica of each partition.
+ * @property {number|null} rate Records a second.
+ * @property {number[]} trend Up to 30 recent rates, the oldest first.
+ * @property {number} readers Groups with offsets in it.
+ * @property {Long|null} retentionMs "-1" is for ever.
+ * @property {string|null} cleanupPolicy
+ */
+
+/** @type {Route<Paging & {internal?: boolean}, List<TopicRow>>} */
+export const topics = route('topics');
+
+/**
+ * `skew` is the largest partition's records divided by the mean.
+ * @typedef {{partition: number, leader: number|null, replicas: number[], isr: number[], start: Long|null, end: Long|null, bytes: number|null}} Partition
+ * @type {Route<{topic: string}, Freshness & {
+ *   topic: TopicRow, partitions: Partition[], skew: number|null, groups: GroupRow[],
+ *   history: {times: number[], rates: (number|null)[]}}>}
+ */
+export const topic = route('topic');
+
+/**
+ * @typedef {{partition: number, producerId: Long, epoch: number, lastSequence: number, lastTime: Long, transactionStart: Long|null}} Producer
+ * @type {Route<{topic: string}, {rows: Producer[]}>}
+ */
+export const producers = route('topic/producers');
+
+/** @type {Change<{topic: string, partitions?: number, replicas?: number, configs?: Record<string, string>}>} */
+export const createTopic = route('topic/create');
+
+/** @type {Change<{topic: string, partitions: number}>} `partitions` is the new total. */
+export const addPartitions = route('topic/partitions');
+
+/** @type {Change<{topic: string, partition?: number, before?: Long}>} Without both it empties the topic. */
+export const deleteRecords = route('topic/truncate');
+
+/** @type {Change<{topic: string}>} */
+export const deleteTopic = route('topic/delete');
+
+// Configs
+
+/**
+ * The name of a broker is its id, or "" for the default of all brokers.
+ * @typedef {{resource: 'topic'|'broker'|'group', name: string}} Resource
+ * @typedef {{name: string, value: string|null, default: string|null, source: string, isOwn: boolean, isSecret: boolean, isReadOnly: boolean, doc: string|null}} Config
+ * @type {Route<Resource, {rows: Config[]}>}
+ */
+export const configs = route('configs');
+
+/** @type {Change<Resource & {changes: Record<string, string|null>}>} Send only changed keys; null resets one. */
+export const alterConfigs = route('configs/alter');
+
+// Records
+
+/**
+ * `auto` decodes by the registry where a record names a schema, and otherwise shows JSON, text or hex.
+ * @typedef {'auto'|'text'|'hex'} Format
+ */
+
+/**
+ * A key or a value. A missing one, as in a tombstone, is null in its place.
+ * @typedef {object} Datum
+ * @property {'text'|'json'|'hex'} kind
+ * @property {string} text One line in a list; see `record` for the whole.
+ * @property {number} bytes
+ * @property {boolean} isCut
+ * @property {string|null} schema The id of the schema that has decoded it.
+ */
+
+/**
+ * @typedef {object} KafkaRecord
+ * @property {number} partition
+ * @property {Long} offset
+ * @property {Long} time
+ * @property {Datum|null} key
+ * @property {Datum|null} value
+ * @property {{name: string, value: Datum|null}[]} headers
+ * @property {'committed'|'aborted'|'open'|null} transaction
+ * @property {string|null} undecoded Why it is not decoded although it names a schema.
+ */
+
+/**
+ * All given parts must hold. `text` and `regex` look at key, value and headers; in `text`, case
+ * matters only if it has a capital. `key` is a whole key. `path` is as `customer.address.city` or
+ * `items.0.price`. Its `value` is compared as JSON if it is JSON, and otherwise as text.
+ * @typedef {object} Filter
+ * @property {string} [text]
+ * @property {string} [regex]
+ * @property {string} [key]
+ * @property {{path: string, is: '=='|'!='|'<'|'<='|'>'|'>='|'contains', value: string}} [field]
+ */
+
+/**
+ * `newest` goes backwards from the end; `oldest`, `offset` and `time` go forwards; `live` begins at
+ * the end and never stops. `cursor` goes on where a scan with the same request has stopped.
+ * @typedef {object} Scan
+ * @property {string} topic
+ * @property {number} [partition]
+ * @property {'newest'|'oldest'|'offset'|'time'|'live'} [from]
+ * @property {Long} [offset]
+ * @property {number} [time]
+ * @property {Filter} [filter]
+ * @property {Format} [format]
+ * @property {number} [limit] 50 unless given, and at most 500.
+ * @property {string} [cursor]
+ */
+
+/**
+ * Each event adds `records`. Without a filter they come in the order to show; hits of a filter come
+ * as they are found. The other fields replace those of the event before.
+ * @typedef {object} ScanEvent
+ * @property {KafkaRecord[]} records
+ * @property {Long} scanned Records that this request has looked at.
+ * @property {Long} left At most so many remain.
+ * @property {Long} skipped Live records that were not sent, because they came too fast.
+ * @property {{partition: number, from: Long, to: Long}[]} covered Offsets `from` ≤ n < `to`, with earlier requests'.
+ * @property {string|null} cursor Null when nothing remains. Every event has one, so a stopped scan can go on.
+ * @property {string[]} notes Such as a partition that has no leader.
+ * @property {boolean} isLast
+ */
+
+/** @type {Stream<Scan, ScanEvent>} */
+export const scan = stream('records/scan');
+
+/**
+ * The latest value of each key, sorted by key; deleted keys and aborted records are left out. Events
+ * tell the progress, and the last has the rows. The filter applies to the latest values.
+ * @type {Stream<{topic: string, filter?: Filter, format?: Format, offset?: number, limit?: number},
+ *   {records: KafkaRecord[], keys: number, scanned: Long, left: Long, notes: string[], isLast: boolean}>}
+ */
+export const table = stream('records/table');
+
+/**
+ * One record. `key` and `value` are indented, in pieces to colour, and cut after 256 KB.
+ * @typedef {['plain'|'name'|'string'|'number'|'literal'|'hex'|'escape', string]} Piece
+ * @typedef {{topic: string, partition: number, offset: Long}} Place
+ * @type {Route<Place & {format?: Format}, {record: KafkaRecord, key: Piece[], value: Piece[], isCut: boolean}>}
+ */
+export const record = route('record');
+
+/**
+ * `schema` writes JSON by the latest schema of the subject TOPIC-key or TOPIC-value.
+ * @typedef {{text: string, as?: 'text'|'hex'|'schema'}} Input
+ * @type {Change<{topic: string, partition?: number, key: Input|null, value: Input|null, headers?: {name: string, value: string|null}[]}>}
+ */
+export const produce = route('records/produce');
+
+/** @type {Change<Place & {to?: string}>} Sends a record again byte for byte, to its partition or to another topic. */
+export const resend = route('records/resend');
+
+/** @type {Change<{topic: string, lines: string, keepsPartitions?: boolean}>} `lines` is an exported file, of at most 16 MB. */
+export const importRecords = route('records/import');
+
+/**
+ * Returns the committed records that a scan finds, as lines of JSON that `kafka-console-producer`
+ * reads. `limit` is at most 100,000 here. `isCut` says that the limit or 16 MB has ended the file.
+ * @type {Route<Scan, {file: Blob, name: string, records: number, isCut: boolean}>}
+ */
+export const exportRecords = async (request, signal) => {
+  const response = await post('records/export', request, signal);
+  const [records, isCut] = [Number(response.headers.get('X-Ottla-Records')), response.headers.get('X-Ottla-Cut') === 'true'];
+  return { file: await response.blob(), name: `${request.topic}.jsonl`, records, isCut };
+};
+
+// Groups
+
+/**
+ * @typedef {object} GroupRow
+ * @property {string} name
+ * @property {'classic'|'consumer'|'share'|'streams'} type
+ * @property {string} protocol Such as "consumer" or "connect".
+ * @property {string} state
+ * @property {number|null} members
+ * @property {string[]} topics The first ten.
+ * @property {Long|null} lag
+ * @property {number|null} lagSeconds The age of the oldest unread record.
+ * @property {number|null} catchUpSeconds Null unless the lag shrinks.
+ * @property {number|null} rate Records a second that it reads.
+ * @property {boolean} isStalled It has members and lag, and has not moved for a minute.
+ * @property {number[]} trend Up to 30 recent lags, the oldest first.
+ */
+
+/** @type {Route<Paging & {type?: GroupRow['type']}, List<GroupRow>>} */
+export const groups = route('groups');
+
+/**
+ * The record that a group is stuck at is `record({topic, partition, offset: committed})`.
+ * @typedef {{id: string, clientId: string, host: string, instanceId: string|null, assignment: {topic: string, partitions: number[]}[]}} Member
+ * @typedef {{topic: string, partition: number, committed: Long|null, end: Long|null, lag: Long|null, lagSeconds: number|null, member: string|null}} GroupOffset
+ * @type {Route<{group: string}, Freshness & {
+ *   group: GroupRow, members: Member[], offsets: GroupOffset[],
+ *   history: {times: number[], lags: (number|null)[], seconds: (number|null)[]}}>}
+ */
+export const group = route('group');
+
+/**
+ * `value` is the offset, the shift, or the time in milliseconds. Without `topic`, all topics in
+ * which the group has offsets are reset.
+ * @type {Change<{group: string, topic?: string, partitions?: number[], to: 'earliest'|'latest'|'offset'|'shift'|'time', value?: Long}>}
+ */
+export const resetOffsets = route('group/reset');
+
+/** @type {Change<{group: string}>} */
+export const deleteGroup = route('group/delete');
+
+// Brokers
+
+/**
+ * @typedef {{path: string, bytes: number, totalBytes: number|null, usableBytes: number|null, isOffline: boolean}} Disk
+ * @typedef {{id: number, address: string|null, rack: string|null, isUp: boolean, leaders: number, replicas: number, notPreferred: number, disks: Disk[]}} Broker
+ * @typedef {{id: number, role: 'leader'|'follower'|'observer', end: Long, lag: Long, lastFetchMs: number|null}} Voter
+ * @typedef {{name: string, level: number|null, min: number, max: number}} Feature
+ * @typedef {{topic: string, partition: number, replicas: number[], adding: number[], removing: number[]}} Move
+ * @type {Route<{}, Freshness & {
+ *   rows: Broker[], quorum: {leader: number, epoch: number, highWatermark: Long, nodes: Voter[]}|null,
+ *   features: Feature[], moves: Move[]}>}
+ */
+export const brokers = route('brokers');
+
+/** @type {Change<{type: 'preferred'|'unclean', topic?: string, partition?: number}>} Without a topic: all that need it. */
+export const elect = route('brokers/elect');
+
+/** @type {Change<{moves: {topic: string, partition: number, replicas: number[]|null}[]}>} Null cancels a move. */
+export const reassign = route('brokers/reassign');
+
+// Transactions
+
+/**
+ * One row for each open transaction, the oldest first. `id` is null if no coordinator knows it.
+ * @typedef {{topic: string, partition: number, start: Long, heldBack: Long|null}} Held
+ * @typedef {{id: string|null, producerId: Long, state: string, ageMs: number|null, timeoutMs: number|null, isHanging: boolean, partitions: Held[]}} Transaction
+ * @type {Route<{}, {rows: Transaction[], gaps: Problem[]}>}
+ */
+export const transactions = route('transactions');
+
+/** @type {Change<{id: string}|{topic: string, partition: number, start: Long}>} The second form is for one that hangs. */
+export const abortTransaction = route('transaction/abort');
+
+// Access
+
+/**
+ * The words are those of `kafka-acls --list`: TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID; LITERAL,
+ * PREFIXED; READ, WRITE, DESCRIBE_CONFIGS and so on; ALLOW, DENY.
+ * @typedef {{principal: string, host: string, resourceType: string, name: string, pattern: string, operation: string, permission: string}} Acl
+ * @type {Route<Paging & {topic?: string}, {rows: Acl[], total: number, all: number}>} By principal. `topic` keeps those that apply to it.
+ */
+export const acls = route('acls');
+
+/** @type {Change<{acls: Acl[]}>} */
+export const createAcls = route('acls/create');
+
+/** @type {Change<{acls: Acl[]}>} */
+export const deleteAcls = route('acls/delete');
+
+/**
+ * May this user do that? `rules` are the ACLs that decide.
+ * @type {Route<{principal: string, host?: string, operation: string, resourceType: string, name: string}, {isAllowed: boolean, sentences: string[], rules: Acl[]}>}
+ */
+export const may = route('acls/may');
+
+/** @type {Route<{}, {rows: {name: string, credentials: {mechanism: string, iterations: number}[]}[]}>} */
+export const users = route('users');
+
+/** @type {Change<{user: string, mechanism: 'SCRAM-SHA-256'|'SCRAM-SHA-512', password: string}>} */
+export const setUser = route('user/set');
+
+/** @type {Change<{user: string, mechanism: 'SCRAM-SHA-256'|'SCRAM-SHA-512'}>} */
+export const deleteUser = route('user/delete');
+
+/**
+ * In an entity, null is the default for all. Values are such as `producer_byte_rate`.
+ * @typedef {{user?: string|null, 'client-id'?: string|null, ip?: string|null}} Entity
+ * @type {Route<{}, {rows: {entity: Entity, values: Record<string, number>}[]}>}
+ */
+export const quotas = route('quotas');
+
+/** @type {Change<{entity: Entity, changes: Record<string, number|null>}>} Null removes a quota. */
+export const alterQuotas = route('quotas/alter');
+
+// Schemas
+
+/**
+ * Sorted by name.
+ * @typedef {{name: string, type: string|null, version: number|null, id: number|null}} SubjectRow
+ * @type {Route<Paging, {rows: SubjectRow[], total: number, all: number, level: string|null}>}
+ */
+export const subjects = route('subjects');
+
+/**
+ * @typedef {{name: string, subject: string, version: number}} Reference
+ * @typedef {{version: number, id: number, type: string, text: string, references: Reference[]}} Schema
+ * @type {Route<{subject: string, version?: number}, {versions: number[], schema: Schema, level: string|null, hasOwnLevel: boolean, referencedBy: number[]}>}
+ */
+export const subject = route('subject');
+
+/**
+ * The lines of two versions, for showing them side by side.
+ * @typedef {{change: 'same'|'removed'|'added', text: string}} DiffLine
+ * @type {Route<{subject: string, from: number, to: number}, {lines: DiffLine[]}>}
+ */
+export const diffSchemas = route('subject/diff');
+
+/**
+ * @typedef {{subject: string, type: 'AVRO'|'PROTOBUF'|'JSON', text: string, references?: Reference[]}} NewSchema
+ * @type {Route<NewSchema, {isCompatible: boolean, reasons: string[]}>}
+ */
+export const checkSchema = route('subject/check');
+
+/** @type {Change<NewSchema>} */
+export const registerSchema = route('subject/register');
+
+/** @type {Change<{subject: string, level: string}>} */
+export const setLevel = route('subject/level');
+
+/** @type {Change<{subject: string, version?: number}>} Deletes softly: records stay readable. */
+export const deleteSubject = route('subject/delete');
+
+// Connect
+
+/**
+ * `lag` and `lagSeconds` are those of a sink's group. `delayMs` is a mirror's.
+ * @typedef {{id: number, state: string, worker: string, trace: string|null}} Task
+ * @typedef {{name: string, type: string, class: string, state: string, trace: string|null, tasks: Task[], lag: Long|null, lagSeconds: number|null, delayMs: number|null, deadLetterTopic: string|null}} ConnectorRow
+ * @type {Route<Paging, {rows: ConnectorRow[], total: number, all: number}>}
+ */
+export const connectors = route('connectors');
+
+/**
+ * A secret's value is null, unless it is a reference such as `${file:…}`. Offsets are JSON as text.
+ * @type {Route<{connector: string}, {
+ *   connector: ConnectorRow, config: {name: string, value: string|null, isSecret: boolean}[],
+ *   topics: string[], group: string|null, offsets: {partition: string, offset: string}[]}>}
+ */
+export const connector = route('connector');
+
+/** @type {Route<{}, {rows: {class: string, type: string, version: string}[]}>} */
+export const plugins = route('connectors/plugins');
+
+/**
+ * `changes` has only changed keys, or all for a new connector; null removes one. Validating and
+ * configuring need `allowsConnectors`.
+ * @typedef {{connector: string, changes: Record<string, string|null>}} ConnectorChanges
+ * @type {Route<ConnectorChanges, {errors: {name: string, message: string}[], keys: {name: string, isRequired: boolean, isSecret: boolean, default: string|null, doc: string}[]}>}
+ */
+export const validateConnector = route('connector/validate');
+
+/** @type {Change<ConnectorChanges & {isNew?: boolean}>} */
+export const configureConnector = route('connector/configure');
+
+/** @type {Change<{connector: string, action: 'pause'|'resume'|'stop'|'restart'|'delete', task?: number}>} */
+export const controlConnector = route('connector/control');
+
+/**
+ * `example` is the newest dead letter of a cause. `waiting` counts those not yet sent back.
+ * @typedef {{cause: string, stage: string, message: string, count: number, firstTime: Long, lastTime: Long, example: Place}} Cause
+ * @type {Route<{connector: string}, {topic: string, waiting: number, causes: Cause[], notes: string[]}>}
+ */
+export const deadLetters = route('connector/dead-letters');
+
+/** @type {Change<{connector: string}>} Sends the waiting dead letters back to their topics. */
+export const replay = route('connector/replay');
+
+// SQL
+
+/** @type {Route<{}, {sources: {name: string, type: 'STREAM'|'TABLE', topic: string, format: string}[], queries: {id: string, state: string, text: string, sinks: string[]}[]}>} */
+export const sqlCatalog = route('sql/catalog');
+
+/**
+ * Tells which function takes the text: `sqlQuery` for one statement that only reads (SELECT, SHOW,
+ * DESCRIBE, EXPLAIN), and `sqlExecute` for anything else. A syntax error throws.
+ * @type {Route<{sql: string}, {isChange: boolean}>}
+ */
+export const sqlKind = route('sql/kind');
+
+/**
+ * `columns` comes in the first event. Cells are text, and null is NULL. `skipped` counts rows that
+ * came too fast. A query with EMIT CHANGES runs until it is aborted.
+ * @type {Stream<{sql: string, fromStart?: boolean}, {columns: {name: string, type: string}[]|null, rows: (string|null)[][], skipped: Long, isLast: boolean}>}
+ */
+export const sqlQuery = stream('sql/query');
+
+/** @type {Change<{sql: string, fromStart?: boolean}>} */
+export const sqlExecute = route('sql/execute');

@@ -1,0 +1,1 @@
+//! The web console: a server for its page, and the JSON API behind that page.
