@@ -1,0 +1,78 @@
+// Charts: uPlot draws those with axes, and the small ones in tables are lines of SVG.
+
+import { h } from 'preact';
+import { useLayoutEffect, useRef } from 'preact/hooks';
+import { time } from './format.js';
+import { html } from './html.js';
+import { useEvent } from './state.js';
+
+/** @typedef {import('./html.js').View} View */
+/** @typedef {{label: string, times: number[], values: (number|null)[], format: (value: number) => string}} Series */
+
+const HEIGHT = 150;
+const FONT = '11px system-ui, sans-serif';
+
+/** @param {Series} series */
+function Plot({ label, times, values, format }) {
+  const element = useRef(/** @type {HTMLElement|null} */ (null));
+  const readout = useRef(/** @type {HTMLElement|null} */ (null));
+  const plot = useRef(/** @type {import('uplot')|null} */ (null));
+  useEvent('theme', () => plot.current?.redraw());
+  useLayoutEffect(() => {
+    const box = element.current;
+    if (!box) return;
+    // A canvas knows no CSS, so the style sheet leaves its colours in properties of the box.
+    const colour = (/** @type {string} */ name) => () => getComputedStyle(box).getPropertyValue(name);
+    const axis = { font: FONT, stroke: colour('color'), ticks: { show: false } };
+    /** @type {typeof import('uplot')} */
+    const UPlot = Reflect.get(globalThis, 'uPlot');
+    const made = new UPlot({
+      width: box.clientWidth, height: HEIGHT, ms: 1, padding: [10, 22, 0, 0], legend: { show: false }, cursor: { y: false, drag: { x: false } },
+      scales: { y: { range: (_, __, max) => [0, max > 0 ? max * 1.15 : 1] } },
+      series: [{}, { stroke: colour('caret-color'), fill: colour('text-decoration-color'), width: 1.75, points: { show: false } }],
+      axes: [
+        { ...axis, size: 26, space: 90, grid: { show: false }, values: (_, ticks, __, ___, step) => ticks.map((it) => time(it).slice(11, step < 60_000 ? 19 : 16)) },
+        { ...axis, size: 58, space: 32, grid: { stroke: colour('outline-color'), width: 1 }, values: (_, ticks) => ticks.map(format) },
+      ],
+      hooks: {
+        setCursor: [({ cursor: { idx }, data }) => {
+          const value = data[1][idx ?? -1];
+          readout.current?.replaceChildren(typeof value === 'number' ? `${format(value)} at ${time(data[0][idx ?? 0]).slice(11, 19)}` : '');
+        }],
+      },
+    }, [[], []], box);
+    plot.current = made;
+    const sizes = new ResizeObserver(() => made.setSize({ width: box.clientWidth, height: HEIGHT }));
+    sizes.observe(box);
+    return () => {
+      sizes.disconnect();
+      made.destroy();
+    };
+  }, []);
+  useLayoutEffect(() => {
+    // A series that began later than the sampler is shorter, and ends with the same sample.
+    const length = Math.min(times.length, values.length);
+    plot.current?.setData([times.slice(-length), values.slice(-length)]);
+  }, [times, values]);
+  const last = values.findLast((it) => it !== null) ?? 0;
+  return html`<span class="readout" ref=${readout}></span><div class="plot" ref=${element} role="img" aria-label="${label}: now ${format(last)}"></div>`;
+}
+
+/** @type {(series: Series) => View} */
+export const chart = (series) => html`
+  <figure class="chart">
+    <figcaption>${series.label}</figcaption>
+    ${series.values.filter((it) => it !== null).length > 1 ? h(Plot, series) : html`<p class="plot waiting">The chart begins after a few samples.</p>`}
+  </figure>`;
+
+/** @type {(values: number[], isBad?: boolean) => View} */
+export function trend(values, isBad = false) {
+  const top = Math.max(...values);
+  if (values.length < 2 || top <= 0) return html`<svg class="trend flat" viewBox="0 0 64 18" aria-hidden="true"><path d="M0 16H64" /></svg>`;
+  const line = values.map((it, at) => `${((at * 64) / (values.length - 1)).toFixed(1)} ${(16 - (it / top) * 14).toFixed(1)}`).join('L');
+  return html`<svg class="trend ${isBad ? 'problem' : ''}" viewBox="0 0 64 18" aria-hidden="true"><path class="area" d="M0 18L${line}L64 18" /><path d="M${line}" /></svg>`;
+}
+
+/** A bar that is filled to a share between 0 and 1. */
+export const share = (/** @type {number} */ part) => html`
+  <svg class="share" viewBox="0 0 64 6" aria-hidden="true"><rect width="64" height="6" rx="3" /><rect width=${Math.min(1, part || 0) * 64} height="6" rx="3" /></svg>`;

@@ -1,0 +1,32 @@
+// What all pages share: the session, and the events that cross them.
+
+import { useLayoutEffect, useRef } from 'preact/hooks';
+
+/** @type {import('../api.js').Session} */
+export const session = {
+  login: 'token', isLoggedIn: false, user: null, cluster: '', bootstrap: '', version: '', isReadOnly: false,
+  allowsConnectors: false, services: { registry: false, connect: false, sql: false },
+};
+
+/**
+ * `moved`: the address is another. `changed`: the cluster was changed. `notice`: a text for the user.
+ * @typedef {'moved'|'changed'|'notice'|'loggedOut'|'theme'} Name
+ */
+
+const events = new EventTarget();
+
+/** @param {Name} name */
+export function emit(name, text = '') {
+  events.dispatchEvent(new CustomEvent(name, { detail: text }));
+}
+
+/** @type {(name: Name, take: (text: string) => void) => void} */
+export function useEvent(name, take) {
+  const latest = useRef(take);
+  latest.current = take;
+  useLayoutEffect(() => {
+    const listener = (/** @type {Event} */ event) => latest.current(/** @type {CustomEvent} */ (event).detail);
+    events.addEventListener(name, listener);
+    return () => events.removeEventListener(name, listener);
+  }, [name]);
+}

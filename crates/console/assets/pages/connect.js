@@ -1,0 +1,187 @@
+// The connectors of Kafka Connect, and one connector with its tasks, config and dead letters.
+
+import { h } from 'preact';
+import * as api from '../api.js';
+import { action, change, dialogs, mistake, pairs, rowAction, whole } from '../lib/change.js';
+import { count, counted, millis, seconds, time, words } from '../lib/format.js';
+import { html } from '../lib/html.js';
+import { useLoad } from '../lib/load.js';
+import { commas, empty, failure, faint, figures, heading, link, loaded, note, section, state, tabs } from '../lib/parts.js';
+import { href } from '../lib/place.js';
+import { session } from '../lib/state.js';
+import { listTable, pagedTable, paging, searchBar, table } from '../lib/table.js';
+
+/** @typedef {Awaited<ReturnType<typeof api.connector>>} Answer */
+
+const TABS = { tasks: 'Tasks', config: 'Config', offsets: 'Offsets', 'dead-letters': 'Dead letters' };
+const LOCKED = 'Connector configs name files and hosts, so the console changes them only with --allow-connectors, or ui.allow.connectors=true beside a broker.';
+
+const refusal = () => (session.allowsConnectors ? undefined : LOCKED);
+const shortClass = (/** @type {string} */ it) => it.slice(it.lastIndexOf('.') + 1);
+const stateOf = (/** @type {api.ConnectorRow} */ it) => state(it.tasks.some((task) => task.state === 'FAILED') ? 'FAILED' : it.state);
+const running = (/** @type {api.ConnectorRow} */ it) => `${it.tasks.filter((task) => task.state === 'RUNNING').length} of ${it.tasks.length}`;
+const behind = (/** @type {api.ConnectorRow} */ it) => (it.delayMs === null ? seconds(it.lagSeconds) : millis(it.delayMs));
+
+/** @param {api.ConnectorChanges} request */
+async function validated(request) {
+  const { errors } = await api.validateConnector(request);
+  if (errors.length > 0) throw mistake(`The config has ${counted(errors.length, 'error')}.`, errors.map((it) => `${it.name}: ${it.message}`).join(' · '));
+  return request;
+}
+
+/** @param {{plugin: string}} props */
+function Keys({ plugin }) {
+  const { data } = useLoad(api.validateConnector, { connector: 'new-connector', changes: { 'connector.class': plugin } }, true);
+  return data && html`
+    <details><summary>The keys of ${shortClass(plugin)}</summary>
+      ${table('Keys', data.keys.toSorted((a, b) => Number(b.isRequired) - Number(a.isRequired)), [
+        ['Key', (it) => html`${it.name}${it.isRequired && faint(' required')}`, 'mono wrap'],
+        ['Meaning', (it) => html`${it.doc} ${it.default && faint(`Default: ${it.default}`)}`, 'main'],
+      ])}
+    </details>`;
+}
+
+function Create() {
+  const { data, problem } = useLoad(api.plugins, {}, true);
+  if (!data) return failure(problem);
+  const plugins = data.rows.filter((it) => it.type === 'source' || it.type === 'sink');
+  return change(api.configureConnector, {
+    title: 'Create a connector',
+    verb: 'Create',
+    fields: [
+      { name: 'connector', label: 'Name', isHalf: true },
+      { name: 'plugin', label: 'Class', choices: Object.fromEntries(plugins.map((it) => [it.class, shortClass(it.class)])), isHalf: true },
+      { name: 'config', label: 'Config', type: 'area', example: 'topics=orders', hint: 'One name=value on each line.', isOptional: true },
+    ],
+    help: ({ plugin }) => h(Keys, { plugin, key: plugin }),
+    request: async ({ connector, plugin, config }) =>
+      ({ ...(await validated({ connector, changes: { 'connector.class': plugin, ...Object.fromEntries(pairs(config)) } })), isNew: true }),
+    next: (it) => href(['connectors', it.connector]),
+  });
+}
+
+export function Connectors() {
+  const load = useLoad(api.connectors, paging());
+  const none = empty('There are no connectors yet', refusal() ?? 'A connector moves records between Kafka and a database, a store or another cluster.');
+  const { connect } = session.services;
+  return html`
+    ${heading(html`Connectors <small>${load.data && count(load.data.all)}</small>`, connect && action('create', 'Create connector', { kind: 'primary', refusal: refusal() }))}
+    ${connect && searchBar('Search connectors')}
+    ${loaded(load, (list) => listTable('Connectors', list, [
+      ['Connector', (it) => link('connectors', it.name), 'main'],
+      ['State', stateOf],
+      ['Class', (it) => html`${shortClass(it.class)} ${faint(it.type)}`, 'wide'],
+      ['Tasks running', running, 'number wide'],
+      ['Behind', behind, 'number wide'],
+      ['Lag', (it) => count(it.lag), 'number'],
+    ], none))}
+    ${dialogs({ create: () => h(Create, {}) })}`;
+}
+
+/** @param {Answer} answer */
+function edit({ connector: { name: connector }, config }) {
+  // What the text cannot hold stays out of it, and so stays as it is.
+  const lines = config.filter((it) => it.value !== null && !/[\r\n]/.test(it.name + it.value) && !it.name.includes('=') && it.name === it.name.trim());
+  const text = lines.map((it) => `${it.name}=${it.value}`).join('\n');
+  const others = config.filter((it) => !lines.includes(it)).map((it) => it.name);
+  const kept = others.length > 0 ? ` These keep their values unless you add a line for them: ${others.join(', ')}.` : '';
+  return change(api.configureConnector, {
+    title: 'Edit the config',
+    verb: 'Save',
+    fields: [
+      { name: 'config', label: 'Config', type: 'area', value: text, hint: `Only changed keys are sent.${kept}` },
+      // The text as it was when the dialog opened, so that another's change meanwhile is not undone.
+      { name: 'before', label: 'Before', value: text, when: () => false },
+    ],
+    request: (it) => {
+      const [before, after] = [new Map(pairs(it.before)), new Map(pairs(it.config))];
+      const changed = [...new Set([...before.keys(), ...after.keys()])].filter((key) => before.get(key) !== after.get(key));
+      if (changed.length === 0) throw mistake('Nothing was changed.');
+      return validated({ connector, changes: Object.fromEntries(changed.map((key) => [key, after.get(key) ?? null])) });
+    },
+  });
+}
+
+/** @type {(who: string, trace: string|null) => import('../lib/html.js').View} */
+const traceView = (who, trace) => trace && html`
+  ${note('problem', `${who} has failed.`, trace.split('\n')[0])}
+  ${trace.trim().includes('\n') && html`<details><summary>The whole trace</summary><pre class="code" tabindex="0">${trace}</pre></details>`}`;
+
+/** @param {Answer} answer */
+const tasksTab = ({ connector: { tasks }, topics, group }) => html`
+  ${tasks.length === 0 ? empty('This connector has no tasks', 'A connector that is stopped, or has nothing to do yet, has none.') : pagedTable('Tasks', tasks, [
+    ['Task', (it) => it.id],
+    ['State', (it) => state(it.state)],
+    ['Worker', (it) => it.worker, 'mono main'],
+    ['Actions', (it) => rowAction('restart', 'Restart task', it.id), 'end'],
+  ])}
+  ${topics.length > 0 && section('Topics', html`<p>${commas(topics.map((it) => link('topics', it)))}</p>`)}
+  ${group !== null && section('Group', html`<p>${link('groups', group)}</p>`)}`;
+
+/** @param {{connector: string}} props */
+function DeadLetters({ connector }) {
+  return loaded(useLoad(api.deadLetters, { connector }, true), ({ topic, waiting, causes, notes }) => html`
+    <div class="bar">
+      <span>${counted(waiting, 'dead letter')} waiting in ${link('topics', topic)}</span><span class="spacer"></span>
+      ${action('replay', 'Send back', { refusal: waiting === 0 ? 'None is waiting.' : undefined })}
+    </div>
+    ${notes.map((it) => note('warning', it))}
+    ${causes.length === 0 ? empty('No dead letter is waiting') : pagedTable('Causes', causes, [
+      ['Cause', (it) => html`<strong>${shortClass(it.cause)}</strong><div class="faint">${it.message}</div>`, 'main'],
+      ['Stage', (it) => words(it.stage), 'wide'],
+      ['Records', (it) => count(it.count), 'number'],
+      ['Newest', ({ example: it, lastTime }) => html`<a href=${href(['topics', it.topic], { at: `${it.partition}-${it.offset}` })}>${time(lastTime).slice(0, 19)}</a>`, 'mono'],
+    ])}`);
+}
+
+/** @type {(answer: Answer, tab: string) => import('../lib/html.js').View} */
+function content(answer, tab) {
+  const { connector, config, offsets } = answer;
+  if (tab === 'tasks') return tasksTab(answer);
+  if (tab === 'config') {
+    return html`
+      ${pagedTable('Config', config, [['Name', (it) => it.name, 'mono wrap'], ['Value', (it) => it.value ?? faint('hidden'), 'mono main']])}
+      ${!session.allowsConnectors && html`<p class="gaps">${LOCKED}</p>`}`;
+  }
+  if (tab === 'offsets') {
+    return offsets.length === 0
+      ? empty('This connector has committed no offsets yet')
+      : pagedTable('Offsets', offsets, [['Partition', (it) => it.partition, 'mono main'], ['Offset', (it) => it.offset, 'mono main']]);
+  }
+  return connector.deadLetterTopic === null
+    ? empty('This connector keeps no dead letters', 'With errors.tolerance=all and errors.deadletterqueue.topic.name, a sink puts the records that fail into a topic.')
+    : h(DeadLetters, { connector: connector.name });
+}
+
+/** @param {{name: string, tab: string}} props */
+export function Connector({ name, tab }) {
+  const load = useLoad(api.connector, { connector: name });
+  const current = Object.hasOwn(TABS, tab) ? tab : 'tasks';
+  const row = load.data?.connector;
+  /** @type {(what: 'pause'|'resume'|'stop'|'restart'|'delete') => (task: string) => import('../lib/html.js').View} */
+  const control = (what) => (task) => change(api.controlConnector, {
+    title: `${words(what)} ${task ? `task ${task}` : 'the connector'}`,
+    verb: words(what),
+    request: () => ({ connector: name, action: what, task: task ? whole(task) : undefined }),
+    next: what === 'delete' ? () => href(['connectors']) : undefined,
+  });
+  const actions = row && html`
+    ${action('delete', 'Delete', { refusal: refusal() })}
+    ${row.state !== 'STOPPED' && action('stop', 'Stop')}
+    ${row.state === 'PAUSED' || row.state === 'STOPPED' ? action('resume', 'Resume') : action('pause', 'Pause')}
+    ${action('restart', 'Restart')}
+    ${action('edit', 'Edit config', { kind: 'primary', refusal: refusal() })}`;
+  return html`
+    ${heading(html`${name}${row && stateOf(row)}`, actions, 'Connectors')}
+    ${loaded(load, (it) => html`
+      ${traceView('The connector', it.connector.trace)}
+      ${it.connector.tasks.map((task) => traceView(`Task ${task.id}`, task.trace))}
+      ${figures([['Class', shortClass(it.connector.class)], ['Tasks running', running(it.connector)], ['Lag', count(it.connector.lag)], ['Behind', behind(it.connector)]])}
+      ${tabs(['connectors', name], TABS, current)}
+      <div key=${current}>${content(it, current)}</div>
+      ${dialogs({
+        pause: control('pause'), resume: control('resume'), stop: control('stop'), restart: control('restart'), delete: control('delete'),
+        edit: () => edit(it),
+        replay: () => change(api.replay, { title: 'Send the dead letters back', verb: 'Send back', request: () => ({ connector: name }) }),
+      })}`)}`;
+}

@@ -1,0 +1,156 @@
+// The list of groups, and one group with its lag.
+
+import { h } from 'preact';
+import * as api from '../api.js';
+import { action, change, dialogs, wholes } from '../lib/change.js';
+import { chart, trend } from '../lib/chart.js';
+import { compact, count, counted, rate, seconds, time, UNKNOWN } from '../lib/format.js';
+import { html } from '../lib/html.js';
+import { useLoad } from '../lib/load.js';
+import { commas, empty, faint, figures, heading, link, loaded, note, section, select, state, tabs } from '../lib/parts.js';
+import { choiceParam, go, hereWith, href } from '../lib/place.js';
+import { listTable, pagedTable, paging, searchBar } from '../lib/table.js';
+import { Configs } from './configs.js';
+
+/** @typedef {Awaited<ReturnType<typeof api.group>>} Answer */
+
+const TABS = { lag: 'Lag', members: 'Members', configs: 'Configs' };
+const TYPES = { '': 'All types', classic: 'Classic', consumer: 'Consumer', share: 'Share', streams: 'Streams' };
+
+const stateOf = (/** @type {api.GroupRow} */ it) => state(it.isStalled ? 'Stalled' : it.state);
+
+/** @type {(isSorted: boolean) => import('../lib/table.js').Column<api.GroupRow>[]} */
+export function groupColumns(isSorted) {
+  const by = (/** @type {string} */ field) => (isSorted ? field : undefined);
+  return [
+    ['Group', (it) => link('groups', it.name), 'main', by('name')],
+    ['State', stateOf, '', by('state')],
+    ['Type', (it) => faint(it.protocol && it.protocol !== 'consumer' ? it.protocol : it.type), 'wide', by('type')],
+    ['Members', (it) => count(it.members), 'number wide', by('members')],
+    ['Topics', (it) => html`${commas(it.topics.slice(0, 2).map((name) => link('topics', name)))}${it.topics.length > 2 && ', …'}`, 'wrap wide'],
+    ['Behind', (it) => seconds(it.lagSeconds), 'number wide', by('lagSeconds')],
+    ['Lag', (it) => html`${count(it.lag)}${trend(it.trend, it.isStalled)}`, 'number', by('lag')],
+  ];
+}
+
+export function Groups() {
+  const type = choiceParam('type', /** @type {const} */ (['', 'classic', 'consumer', 'share', 'streams']));
+  const load = useLoad(api.groups, { ...paging(), type: type || undefined });
+  const none = empty('There are no groups yet', 'A group appears when a consumer with a group.id joins it. Looking at records here joins none.');
+  return html`
+    ${heading(html`Groups <small>${load.data && count(load.data.all)}</small>`)}
+    ${searchBar('Search groups', select('Type', TYPES, type, (it) => go(hereWith({ type: it, page: null }))))}
+    ${loaded(load, (list) => listTable('Groups', list, groupColumns(true), none))}`;
+}
+
+/** @param {Answer} answer */
+function diagnosis({ group: { lag, lagSeconds, members, isStalled, catchUpSeconds } }) {
+  if (lag === null) return null;
+  if (lag === '0') return note('ok', 'This group has read everything.');
+  const behind = `${counted(lag, 'record')}${lagSeconds ? ` and ${seconds(lagSeconds)}` : ''} behind`;
+  if (isStalled) return note('problem', `This group is stalled, ${behind}.`, 'Its members have committed nothing for a minute. Look at its next record, and at their logs.');
+  if (members === 0) return note('warning', `This group has no members, and is ${behind}.`, 'Start its consumers, or delete it if nobody needs it.');
+  return catchUpSeconds === null ? null : note('ok', `This group is ${behind}, and catches up in about ${seconds(catchUpSeconds)}.`);
+}
+
+/**
+ * The committed offset itself may be a gap or the marker of a transaction, so a scan finds the record.
+ * @type {api.Route<api.Place, {record?: api.KafkaRecord}>}
+ */
+async function firstFrom(place, signal) {
+  /** @type {api.KafkaRecord[]} */
+  const records = [];
+  await api.scan({ ...place, from: 'offset', limit: 1 }, (event) => records.push(...event.records), signal);
+  return { record: records[0] };
+}
+
+/** @type {(place: api.Place, at?: string) => string} */
+const recordsFrom = ({ topic, partition, offset }, at) => href(['topics', topic], { from: 'offset', partition, offset, at });
+
+/** @param {api.Place} place */
+function NextRecord({ topic, partition, offset }) {
+  const { data, problem } = useLoad(firstFrom, { topic, partition, offset }, true);
+  if (problem) return section('The oldest unread record', html`<p class="faint">${problem.message} ${problem.advice}</p>`);
+  const it = data?.record;
+  return it && section('The oldest unread record', html`
+    <a class="next" href=${recordsFrom({ topic, partition, offset }, `${partition}-${it.offset}`)}>
+      ${faint(`${topic}, partition ${partition}, offset ${it.offset}, ${time(it.time)}`)}
+      <code>${it.key && html`<strong>${it.key.text}</strong> `}${it.value?.text ?? 'tombstone'}</code>
+    </a>`);
+}
+
+/** @param {Answer} answer */
+function lagTab({ group, offsets, members, history: { times, lags, seconds: ages } }) {
+  if (offsets.length === 0) return empty('This group has no offsets', 'They appear when a member commits. A reset can also give it some.');
+  const [oldest] = offsets.filter((it) => it.committed !== null && it.lag && it.lag !== '0').sort((a, b) => (b.lagSeconds ?? 0) - (a.lagSeconds ?? 0));
+  const isStill = group.isStalled || group.members === 0;
+  const clients = new Map(members.map((it) => [it.id, it.clientId]));
+  return html`
+    <div class="columns">
+      ${chart({ label: 'Lag in records', times, values: lags, format: compact })}
+      ${chart({ label: 'Lag in time', times, values: ages, format: seconds })}
+    </div>
+    ${isStill && oldest?.committed && h(NextRecord, { topic: oldest.topic, partition: oldest.partition, offset: oldest.committed, key: JSON.stringify([oldest.topic, oldest.partition]) })}
+    ${section('Partitions', pagedTable('Offsets', offsets, [
+      ['Topic', (it) => link('topics', it.topic), 'main'],
+      ['Partition', (it) => it.partition, 'number'],
+      ['Member', (it) => (it.member === null ? faint('none') : clients.get(it.member) ?? it.member), 'wrap wide'],
+      ['Committed', (it) => (it.committed === null ? UNKNOWN : html`<a href=${recordsFrom({ ...it, offset: it.committed })}>${it.committed}</a>`), 'number mono'],
+      ['End', (it) => it.end ?? UNKNOWN, 'number mono wide'],
+      ['Behind', (it) => seconds(it.lagSeconds), 'number wide'],
+      ['Lag', (it) => count(it.lag), 'number'],
+    ]))}`;
+}
+
+/** @param {Answer} answer */
+const membersTab = ({ members }) => (members.length === 0
+  ? empty('This group has no members', 'Its offsets can be reset while none runs.')
+  : pagedTable('Members', members, [
+    ['Client', (it) => it.clientId, 'wrap'],
+    ['Host', (it) => it.host, 'mono'],
+    ['Member id', (it) => html`${it.id}${it.instanceId && faint(` (${it.instanceId})`)}`, 'mono wrap wide'],
+    ['Assignment', (it) => it.assignment.map(({ topic, partitions }) => html`<div>${link('topics', topic)} ${faint(partitions.join(', '))}</div>`), 'main'],
+  ]));
+
+/** @param {Answer} answer */
+function reset({ group: { name, type } }) {
+  const targets = { earliest: 'The beginning', latest: 'The end', time: 'A time', ...(type !== 'share' && { offset: 'An offset', shift: 'Forward or back' }) };
+  return change(api.resetOffsets, {
+    title: 'Reset offsets',
+    verb: 'Reset',
+    isDangerous: true,
+    fields: [
+      { name: 'to', label: 'To', choices: targets, isHalf: true },
+      { name: 'time', label: 'Local time', type: 'datetime-local', isHalf: true, when: (it) => it.to === 'time' },
+      { name: 'offset', label: 'Offset', isHalf: true, when: (it) => it.to === 'offset' },
+      { name: 'shift', label: 'Records', example: '-100 goes back', isHalf: true, when: (it) => it.to === 'shift' },
+      { name: 'topic', label: 'Topic', example: 'All in which it has offsets', isOptional: true },
+      { name: 'partitions', label: 'Partitions', example: 'All, or such as 0, 2', isOptional: true, when: (it) => it.topic.trim() !== '' },
+    ],
+    request: (it) => ({
+      group: name, to: /** @type {keyof typeof targets} */ (it.to), topic: it.topic.trim() || undefined, partitions: it.topic.trim() ? wholes(it.partitions) : undefined,
+      value: it.to === 'time' ? String(new Date(it.time).getTime()) : it[it.to]?.trim(),
+    }),
+  });
+}
+
+/** @param {{name: string, tab: string}} props */
+export function Group({ name, tab }) {
+  const load = useLoad(api.group, { group: name });
+  const current = Object.hasOwn(TABS, tab) ? tab : 'lag';
+  const actions = html`${action('delete', 'Delete group')}${action('reset', 'Reset offsets', { kind: 'primary' })}`;
+  return html`
+    ${heading(html`${name || '(no name)'}${load.data && stateOf(load.data.group)}`, load.data && actions, 'Groups')}
+    ${loaded(load, (it) => html`
+      ${diagnosis(it)}
+      ${figures([
+        ['Lag', count(it.group.lag)], ['Behind', seconds(it.group.lagSeconds)], ['Reads a second', rate(it.group.rate)],
+        ['Catches up in', seconds(it.group.catchUpSeconds)], ['Members', count(it.group.members)], ['Type', it.group.type],
+      ])}
+      ${tabs(['groups', name], TABS, current)}
+      <div key=${current}>${current === 'lag' ? lagTab(it) : current === 'members' ? membersTab(it) : h(Configs, { resource: 'group', name })}</div>
+      ${dialogs({
+        reset: () => reset(it),
+        delete: () => change(api.deleteGroup, { title: 'Delete the group', verb: 'Delete', request: () => ({ group: name }), next: () => href(['groups']) }),
+      })}`)}`;
+}

@@ -1,0 +1,68 @@
+// The first page: what is wrong, in sentences, and then what the cluster is doing.
+
+import * as api from '../api.js';
+import { chart, trend } from '../lib/chart.js';
+import { bytes, compact, count, counted, rate, seconds, words } from '../lib/format.js';
+import { html } from '../lib/html.js';
+import { icon } from '../lib/icons.js';
+import { useLoad } from '../lib/load.js';
+import { empty, faint, figures, heading, link, loaded, note, section } from '../lib/parts.js';
+import { linkTo } from '../lib/place.js';
+import { table } from '../lib/table.js';
+import { noTopics } from './topics.js';
+
+/** @typedef {Awaited<ReturnType<typeof api.overview>>} Answer */
+
+/** @param {Answer} answer */
+function diagnosis({ checks, status, stale, isPartial }) {
+  const findings = checks.flatMap((it) => it.findings);
+  const problems = findings.filter((it) => it.severity === 'problem');
+  const warnings = findings.filter((it) => it.severity !== 'problem');
+  /** @type {[api.Status, string]} */
+  let [tone, verdict] = ['ok', 'The cluster is healthy'];
+  if (status === 'unknown') [tone, verdict] = ['unknown', isPartial ? 'Checking the cluster…' : 'No problem found, but some checks could not run'];
+  if (warnings.length > 0) [tone, verdict] = ['warning', `The cluster works, with ${counted(warnings.length, 'warning')}`];
+  if (problems.length > 0) [tone, verdict] = ['problem', `${counted(problems.length, 'problem')} ${problems.length === 1 ? 'needs' : 'need'} attention`];
+  if (stale) [tone, verdict] = ['problem', 'The state of the cluster is unknown'];
+  const links = (/** @type {api.Finding} */ it) => it.links.map((to) => html` <a class="chip" href=${linkTo(to)}>${to.name || words(to.page)}</a>`);
+  return html`
+    <section class="diagnosis">
+      <h2 class=${tone}><span class="seal">${icon(tone)}</span>${verdict}</h2>
+      ${[...problems, ...warnings].map((it) => note(it.severity, it.message, html`${it.advice}${links(it)}`))}
+      <ul class="checks">
+        ${checks.filter((it) => it.status !== 'n/a' && (it.findings.length === 0 || it.notChecked.length > 0)).map((it) => html`
+          <li class=${it.status}>${icon(it.status)}<span><strong>${words(it.name)}</strong> ${faint([it.summary, ...it.notChecked].filter(Boolean).join(' '))}</span></li>`)}
+      </ul>
+    </section>`;
+}
+
+/** @param {Answer} answer */
+const activity = ({ history, busiest, furthestBehind, groups }) => html`
+  ${chart({ label: 'Records a second', times: history.times, values: history.rates, format: compact })}
+  <div class="columns">
+    ${section('Busiest topics', table('Busiest topics', busiest, [
+      ['Topic', (it) => link('topics', it.name), 'main'],
+      ['Size', (it) => bytes(it.bytes), 'number wide'],
+      ['Records/s', (it) => html`${rate(it.rate)}${trend(it.trend)}`, 'number'],
+    ]))}
+    ${section('Groups furthest behind', furthestBehind.length === 0
+      ? empty(groups === 0 ? 'No group reads yet' : 'No group is behind')
+      : table('Groups furthest behind', furthestBehind, [
+        ['Group', (it) => link('groups', it.name), 'main'],
+        ['Behind', (it) => seconds(it.lagSeconds), 'number wide'],
+        ['Lag', (it) => html`${count(it.lag)}${trend(it.trend, it.isStalled)}`, 'number'],
+      ]))}
+  </div>`;
+
+export function Overview() {
+  const load = useLoad(api.overview, {});
+  return html`
+    ${heading('Overview', load.data?.clusterId && faint(html`Cluster <code>${load.data.clusterId}</code>`))}
+    ${loaded(load, (it) => html`
+      ${diagnosis({ ...it, stale: load.problem ?? it.stale })}
+      ${figures([
+        ['Records a second', rate(it.rate)], ['Brokers', count(it.brokers)], ['Topics', count(it.topics)],
+        ['Partitions', count(it.partitions)], ['Groups', count(it.groups)], ['On disk', bytes(it.bytes)],
+      ])}
+      ${it.topics === 0 ? noTopics() : activity(it)}`)}`;
+}

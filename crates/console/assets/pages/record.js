@@ -1,0 +1,54 @@
+// One record. The server has turned its contents into text, and the page only colours that.
+
+import * as api from '../api.js';
+import { action, dialogs } from '../lib/change.js';
+import { bytes, time } from '../lib/format.js';
+import { html } from '../lib/html.js';
+import { icon } from '../lib/icons.js';
+import { useLoad } from '../lib/load.js';
+import { badge, copyButton, faint, loaded, note } from '../lib/parts.js';
+import { resend } from './produce.js';
+
+/** @typedef {import('../lib/html.js').View} View */
+
+/** More pieces than this would make the browser slow, so they stay without colours. */
+const MAX_COLOURED = 10_000;
+
+/** @param {api.KafkaRecord} record */
+export const recordBadges = ({ transaction, undecoded }) => html`
+  ${transaction === 'aborted' && badge('aborted', 'problem')}${transaction === 'open' && badge('uncommitted', 'warning')}${undecoded && badge('not decoded', 'warning')}`;
+
+/** @type {(title: string, datum: api.Datum|null, pieces: api.Piece[]) => View} */
+function part(title, datum, pieces) {
+  if (!datum) return html`<header><h3>${title}</h3>${faint(title === 'Value' ? 'null, a tombstone' : 'null')}</header>`;
+  const text = pieces.map(([, it]) => it).join('');
+  return html`
+    <header>
+      <h3>${title}</h3>${faint(`${bytes(datum.bytes)} · ${datum.schema === null ? datum.kind : `schema ${datum.schema}`}`)}
+      ${copyButton(`Copy the ${title.toLowerCase()} as it is shown`, text)}
+    </header>
+    <pre class="code" tabindex="0">${pieces.length > MAX_COLOURED ? text : pieces.map(([kind, it]) => html`<samp class=${kind}>${it}</samp>`)}</pre>`;
+}
+
+/** @param {{place: api.Place, format: api.Format, close: () => void}} props */
+export function RecordPanel({ place, format, close }) {
+  const load = useLoad(api.record, { ...place, format }, true);
+  return html`
+    <section class="record" aria-label="Record" tabindex="-1">
+      <header>
+        <h2>Offset ${place.offset} ${faint(`in partition ${place.partition}`)}</h2>
+        <button class="quiet" aria-label="Close the record" onClick=${close}>${icon('close')}</button>
+      </header>
+      ${loaded(load, ({ record, key, value, isCut }) => html`
+        <p class="faint">${time(record.time)}${recordBadges(record)}</p>
+        ${record.undecoded && note('warning', record.undecoded)}
+        ${part('Key', record.key, key)}
+        ${part('Value', record.value, value)}
+        ${isCut && note('warning', 'Only the beginning of this record is shown.', 'Export has all of it.')}
+        ${record.headers.length > 0 && html`
+          <header><h3>Headers</h3></header>
+          <dl class="headers">${record.headers.map((it) => html`<dt>${it.name}</dt><dd>${it.value ? `${it.value.text}${it.value.isCut ? '…' : ''}` : faint('null')}</dd>`)}</dl>`}
+        <footer>${action('resend', 'Send again')}</footer>
+        ${dialogs({ resend: () => resend(place) })}`)}
+    </section>`;
+}

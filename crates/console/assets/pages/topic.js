@@ -1,0 +1,112 @@
+// One topic: its figures, and a tab for each of its sides.
+
+import { h } from 'preact';
+import * as api from '../api.js';
+import { action, change, dialogs, maybeWhole, rowAction, whole } from '../lib/change.js';
+import { chart, share } from '../lib/chart.js';
+import { bytes, compact, count, rate, time, UNKNOWN } from '../lib/format.js';
+import { html } from '../lib/html.js';
+import { useLoad } from '../lib/load.js';
+import { badge, commas, empty, figures, heading, link, loaded, note, section, tabs } from '../lib/parts.js';
+import { href } from '../lib/place.js';
+import { pagedTable } from '../lib/table.js';
+import { Acls } from './access.js';
+import { elect, move } from './brokers.js';
+import { Configs } from './configs.js';
+import { groupColumns } from './groups.js';
+import { importFile, produce } from './produce.js';
+import { Records } from './records.js';
+import { retention, topicBadges } from './topics.js';
+
+/** @typedef {Awaited<ReturnType<typeof api.topic>>} Answer */
+
+const TABS = { records: 'Records', partitions: 'Partitions', groups: 'Groups', configs: 'Configs', producers: 'Producers', acls: 'ACLs' };
+/** From here on, the largest partition is worth a remark. */
+const SKEWED = 2;
+
+/** @param {Answer} answer */
+function partitionsTab({ topic: { name, records }, partitions, skew, history }) {
+  const size = (/** @type {api.Partition} */ { start, end }) => (start === null || end === null ? null : BigInt(end) - BigInt(start));
+  const largest = partitions.reduce((most, it) => ((size(it) ?? 0n) > most ? size(it) ?? 0n : most), 1n);
+  const replica = (/** @type {api.Partition} */ it, /** @type {number} */ id) => (it.isr.includes(id) ? id : badge(`${id} out of sync`, 'warning'));
+  return html`
+    ${chart({ label: 'Records a second', times: history.times, values: history.rates, format: compact })}
+    ${skew !== null && skew >= SKEWED && BigInt(records ?? 0) >= 1000n &&
+      note('warning', `The largest partition has ${skew.toFixed(1)} times the records of the mean.`, 'Its reader has that much more work. Look for a key that is too common.')}
+    ${section('Partitions', pagedTable('Partitions', partitions, [
+      ['Partition', (it) => html`<a class="name" href=${href(['topics', name], { partition: it.partition })}>${it.partition}</a>`],
+      ['Leader', (it) => (it.leader === null ? badge('offline', 'problem') : link('brokers', it.leader))],
+      ['Replicas', (it) => commas(it.replicas.map((id) => replica(it, id))), 'main'],
+      ['First offset', (it) => it.start ?? UNKNOWN, 'number mono wide'],
+      ['End offset', (it) => it.end ?? UNKNOWN, 'number mono wide'],
+      ['Records, at most', (it) => html`${count(size(it)?.toString() ?? null)}${share(Number(((size(it) ?? 0n) * 100n) / largest) / 100)}`, 'number'],
+      ['Size', (it) => bytes(it.bytes), 'number wide'],
+      ['Actions', (it) => html`${it.leader !== it.replicas[0] && rowAction('elect', 'Elect', it.partition)}${rowAction('move', 'Move', it.partition)}`, 'end'],
+    ]), action('grow', 'Add partitions'))}`;
+}
+
+/** @param {{topic: string}} props */
+function Producers({ topic }) {
+  return loaded(useLoad(api.producers, { topic }), ({ rows }) => (rows.length === 0
+    ? empty('No producer is known', 'Brokers remember only idempotent and transactional producers.')
+    : pagedTable('Producers', rows, [
+      ['Producer id', (it) => it.producerId, 'mono'],
+      ['Partition', (it) => it.partition, 'number'],
+      ['Epoch', (it) => it.epoch, 'number wide'],
+      ['Last sequence', (it) => it.lastSequence, 'number wide'],
+      ['Last write', (it) => time(it.lastTime), 'mono'],
+      ['Open transaction', (it) => it.transactionStart !== null && html`<a href="#/transactions">since offset ${it.transactionStart}</a>`, 'main'],
+    ])));
+}
+
+/** @param {Answer} answer */
+function changes({ topic: { name: topic }, partitions }) {
+  return dialogs({
+    produce: () => produce(topic),
+    import: () => importFile(topic),
+    elect: (of) => elect(topic, of),
+    move: (of) => move(topic, of, partitions.find((it) => String(it.partition) === of)?.replicas),
+    grow: () => change(api.addPartitions, {
+      title: 'Add partitions',
+      verb: 'Add',
+      fields: [{ name: 'total', label: 'Partitions in all', value: String(partitions.length + 1) }],
+      request: ({ total }) => ({ topic, partitions: whole(total) }),
+    }),
+    truncate: () => change(api.deleteRecords, {
+      title: 'Delete records',
+      verb: 'Delete records',
+      fields: [
+        { name: 'partition', label: 'Partition', example: 'All', isOptional: true, isHalf: true },
+        { name: 'before', label: 'Before offset', example: 'The end', isOptional: true, isHalf: true },
+      ],
+      request: (it) => ({ topic, partition: maybeWhole(it.partition), before: it.before.trim() || undefined }),
+    }),
+    delete: () => change(api.deleteTopic, { title: 'Delete the topic', verb: 'Delete', request: () => ({ topic }), next: () => href(['topics']) }),
+  });
+}
+
+/** @param {{name: string, tab: string}} props */
+export function Topic({ name, tab }) {
+  const load = useLoad(api.topic, { topic: name });
+  const current = Object.hasOwn(TABS, tab) ? tab : 'records';
+  const content = (/** @type {Answer} */ it) => {
+    if (current === 'records') return h(Records, { topic: name, partitions: it.partitions.length });
+    if (current === 'partitions') return partitionsTab(it);
+    if (current === 'configs') return h(Configs, { resource: 'topic', name });
+    if (current === 'producers') return h(Producers, { topic: name });
+    if (current === 'acls') return h(Acls, { topic: name });
+    return it.groups.length === 0 ? empty('No group reads this topic', 'A group appears here when it commits an offset.') : pagedTable('Groups', it.groups, groupColumns(false));
+  };
+  const actions = html`
+    ${action('truncate', 'Delete records')}${action('delete', 'Delete topic')}${action('import', 'Import')}${action('produce', 'Produce', { kind: 'primary' })}`;
+  return html`
+    ${heading(html`${name}${load.data && topicBadges(load.data.topic)}`, load.data && actions, 'Topics')}
+    ${loaded(load, (it) => html`
+      ${figures([
+        ['Records, at most', count(it.topic.records)], ['Records a second', rate(it.topic.rate)], ['Size', bytes(it.topic.bytes)],
+        ['Partitions', count(it.topic.partitions)], ['Replicas', count(it.topic.replicas)], ['Retention', retention(it.topic)],
+      ])}
+      ${tabs(['topics', name], TABS, current)}
+      <div key=${current}>${content(it)}</div>
+      ${changes(it)}`)}`;
+}

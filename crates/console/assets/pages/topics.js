@@ -1,0 +1,65 @@
+// The list of topics.
+
+import * as api from '../api.js';
+import { action, change, dialogs, maybeWhole, pairs } from '../lib/change.js';
+import { trend } from '../lib/chart.js';
+import { bytes, count, millis, rate, UNKNOWN } from '../lib/format.js';
+import { html } from '../lib/html.js';
+import { useLoad } from '../lib/load.js';
+import { badge, empty, heading, link, loaded, toggle } from '../lib/parts.js';
+import { go, hereWith, href, param } from '../lib/place.js';
+import { session } from '../lib/state.js';
+import { listTable, paging, searchBar } from '../lib/table.js';
+
+export const noTopics = () => empty(
+  session.user ? 'There is no topic that you may see' : 'This cluster has no topics yet',
+  'Create one, and write a record into it from its page.',
+  !session.isReadOnly && html`<a class="button primary" href=${href(['topics'], { do: 'create' })}>Create the first topic</a>`,
+);
+
+/** @param {api.TopicRow} topic */
+export function retention({ retentionMs, cleanupPolicy }) {
+  if (cleanupPolicy === 'compact') return 'compacted';
+  if (retentionMs === null) return UNKNOWN;
+  // 16 digits of milliseconds are more than 30,000 years.
+  const age = retentionMs.startsWith('-') || retentionMs.length > 15 ? 'forever' : millis(Number(retentionMs));
+  return cleanupPolicy?.includes('compact') ? `${age}, compacted` : age;
+}
+
+/** @param {api.TopicRow} topic */
+export const topicBadges = ({ isInternal, offline, underReplicated }) => html`
+  ${isInternal && badge('internal')}
+  ${offline > 0 && badge(`${count(offline)} offline`, 'problem')}
+  ${underReplicated > 0 && badge(`${count(underReplicated)} under-replicated`, 'warning')}`;
+
+const create = () => change(api.createTopic, {
+  title: 'Create a topic',
+  verb: 'Create',
+  fields: [
+    { name: 'topic', label: 'Name' },
+    { name: 'partitions', label: 'Partitions', example: "The cluster's default", isOptional: true, isHalf: true },
+    { name: 'replicas', label: 'Replicas', example: "The cluster's default", isOptional: true, isHalf: true },
+    { name: 'configs', label: 'Configs', type: 'area', example: 'cleanup.policy=compact', hint: 'One name=value on each line.', isOptional: true },
+  ],
+  request: (it) => ({ topic: it.topic.trim(), partitions: maybeWhole(it.partitions), replicas: maybeWhole(it.replicas), configs: Object.fromEntries(pairs(it.configs)) }),
+  next: ({ topic }) => href(['topics', topic]),
+});
+
+export function Topics() {
+  const internal = param('internal') !== '';
+  const load = useLoad(api.topics, { ...paging(), internal });
+  return html`
+    ${heading(html`Topics <small>${load.data && count(load.data.all)}</small>`, action('create', 'Create topic', { kind: 'primary' }))}
+    ${searchBar('Search topics', toggle('Internal topics', internal, (isOn) => go(hereWith({ internal: isOn ? 'yes' : null, page: null }))))}
+    ${loaded(load, (list) => listTable('Topics', list, [
+      ['Topic', (it) => html`${link('topics', it.name)}${topicBadges(it)}`, 'main', 'name'],
+      ['Partitions', (it) => count(it.partitions), 'number wide', 'partitions'],
+      ['Replicas', (it) => count(it.replicas), 'number wide', 'replicas'],
+      ['Records, at most', (it) => count(it.records), 'number wide', 'records'],
+      ['Size', (it) => bytes(it.bytes), 'number', 'bytes'],
+      ['Records/s', (it) => html`${rate(it.rate)}${trend(it.trend)}`, 'number', 'rate'],
+      ['Groups', (it) => count(it.readers), 'number wide', 'readers'],
+      ['Retention', retention, 'wide', 'retentionMs'],
+    ], noTopics()))}
+    ${dialogs({ create })}`;
+}
