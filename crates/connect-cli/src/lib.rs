@@ -30,6 +30,16 @@ pub use self::options::command;
 pub use self::worker::start_beside;
 pub use ottla_connect::DEFAULT_PORT;
 
+/// What the console needs of this crate, so that a click and its command do the same.
+#[doc(hidden)]
+pub mod internal {
+    pub use ottla_connect::{encoded, is_named_as_secret, is_reference, says_where, without_logins};
+
+    pub use crate::dead_letters::{CONSUMER_PROPERTIES, Cause, Queue, Resending, causes, dead_letter_topic};
+    pub use crate::status::{cause, state_of};
+    pub use crate::subscription::group_of;
+}
+
 /// Runs the command with the arguments after its name. `program` is what messages call it, and
 /// `plugins` are the connectors of a worker.
 pub fn main(program: &str, words: Vec<OsString>, plugins: Vec<Plugin>) -> ExitCode {

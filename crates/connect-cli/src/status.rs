@@ -45,14 +45,19 @@ impl Connector {
     }
 
     fn state(&self) -> &'static str {
-        let mut states = STATES.iter().map(|(state, _)| *state);
-        states.find(|state| self.parts().any(|part| part["state"] == *state)).unwrap_or("UNASSIGNED")
+        state_of(&self.status)
     }
 
     /// Returns the error of a failure that lasts, or else the newest.
     fn last_error(&self) -> Option<String> {
         self.parts().max_by_key(|part| (part["trace"].is_string(), part["last_error"]["timestamp"].as_i64())).and_then(last_error)
     }
+}
+
+/// Returns the most urgent state in an answer to `GET /connectors/NAME/status`.
+pub fn state_of(status: &Value) -> &'static str {
+    let has = |state: &&str| std::iter::once(&status["connector"]).chain(items(&status["tasks"])).any(|part| part["state"] == *state);
+    STATES.iter().map(|(state, _)| *state).find(has).unwrap_or("UNASSIGNED")
 }
 
 fn last_error(part: &Value) -> Option<String> {
@@ -65,7 +70,7 @@ fn last_error(part: &Value) -> Option<String> {
 
 /// Returns the message of the innermost exception in a trace. Java's outer ones only say that a task
 /// has failed.
-pub(crate) fn cause(trace: &str) -> String {
+pub fn cause(trace: &str) -> String {
     let line = trace.lines().rev().find_map(|line| line.strip_prefix("Caused by: ")).or(trace.lines().next()).unwrap_or_default();
     let is_class = |word: &str| word.starts_with("org.apache.kafka.") && !word.contains(' ');
     line.split_once(": ").filter(|(class, _)| is_class(class)).map_or(line, |(_, message)| message).to_owned()

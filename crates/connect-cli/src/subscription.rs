@@ -29,3 +29,8 @@ impl Subscription {
         self.names.iter().any(|name| name == topic) || self.pattern.as_ref().is_some_and(|it| it.is_match(topic).unwrap_or(false))
     }
 }
+
+/// Returns the consumer group of a sink. `info` is the answer to `GET /connectors/NAME`.
+pub fn group_of(info: &Value) -> String {
+    Subscription::of(info).group
+}

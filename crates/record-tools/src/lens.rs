@@ -1,4 +1,5 @@
-//! Does the work of `ottla browse` for each record: decodes it by its schema, and tests a search.
+//! Does the work of `ottla browse` and the console for each record: decodes it by its schema, and
+//! tests a search.
 
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use crate::client::consumer::ConsumerRecord;
 use crate::console_consumer::decoding::{Decoding, Tolerance};
+use crate::console_consumer::key::Key;
 use crate::query::Query;
 use crate::schema_options::PARTS;
 use crate::to_print::{Shown, ToPrint};
@@ -19,24 +21,37 @@ const PAUSE_AFTER_OUTAGE: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Search {
     typed: String,
-    /// `None` for a condition.
+    /// `None` for a condition or a key.
     pattern: Option<Regex>,
+    is_key: bool,
 }
 
 impl Search {
     /// Finds text in a key, a value or a header. Case only matters if the text has a capital.
     pub fn text(text: &str) -> Result<Search, String> {
         let pattern = RegexBuilder::new(&regex::escape(text)).case_insensitive(!text.contains(char::is_uppercase)).build();
-        Ok(Search { typed: text.to_owned(), pattern: Some(pattern.map_err(|_| "the text is too long")?) })
+        Ok(Search { typed: text.to_owned(), pattern: Some(pattern.map_err(|_| "the text is too long")?), is_key: false })
+    }
+
+    /// Finds a regular expression in a key, a value or a header, in linear time.
+    pub fn expression(text: &str) -> Result<Search, String> {
+        let pattern = RegexBuilder::new(text).size_limit(1 << 20).build();
+        let pattern = pattern.map_err(|error| error.to_string().lines().last().unwrap_or_default().replace("error: ", ""))?;
+        Ok(Search { typed: text.to_owned(), pattern: Some(pattern), is_key: false })
+    }
+
+    /// Finds the records of one key, as `--key` does.
+    pub fn key(text: &str) -> Search {
+        Search { typed: text.to_owned(), pattern: None, is_key: true }
     }
 
     /// Finds the records for which a condition holds, as `--where` does.
     pub fn condition(text: &str) -> Result<Search, String> {
-        Query::condition(text).map(|_| Search { typed: text.to_owned(), pattern: None })
+        Query::condition(text).map(|_| Search { typed: text.to_owned(), pattern: None, is_key: false })
     }
 
     pub fn is_condition(&self) -> bool {
-        self.pattern.is_none()
+        self.pattern.is_none() && !self.is_key
     }
 
     pub fn as_str(&self) -> &str {
@@ -52,6 +67,7 @@ pub struct Lens {
     /// When and why the registry has failed last.
     outage: Option<(Instant, String)>,
     pattern: Option<Regex>,
+    key: Option<Key>,
     query: Option<Query>,
     failure: Option<String>,
 }
@@ -66,6 +82,7 @@ impl Lens {
             is_decoded: false,
             outage: None,
             pattern: search.and_then(|search| search.pattern.clone()),
+            key: search.filter(|search| search.is_key).and_then(|search| Key::new(&search.typed, None).ok()),
             query: condition.map(|search| Query::condition(&search.typed).expect("it has compiled before")),
             failure: None,
         }
@@ -114,7 +131,10 @@ impl Lens {
 
     /// Returns whether the search finds the current record. It finds none after a [`Lens::failure`].
     pub fn finds(&mut self, record: &ConsumerRecord) -> bool {
-        let record = view(self.decoding.as_ref().filter(|_| self.is_decoded), record);
+        let (stored, record) = (record, view(self.decoding.as_ref().filter(|_| self.is_decoded), record));
+        if let Some(key) = &mut self.key {
+            return key.matches(&stored.into(), &record);
+        }
         if let Some(pattern) = &self.pattern {
             let headers = record.headers.iter().flat_map(|header| [Some(&header.key[..]), header.value.as_deref()]);
             return [record.value, record.key].into_iter().chain(headers).flatten().any(|bytes| pattern.is_match(bytes));

@@ -77,7 +77,7 @@ pub fn as_text(bytes: &[u8]) -> Option<&str> {
 }
 
 /// Appends two lower-case digits for each byte.
-pub(crate) fn append_hex(bytes: &[u8], out: &mut Vec<u8>) {
+pub fn append_hex(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend(bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| b"0123456789abcdef"[usize::from(digit)]));
 }
 

@@ -58,14 +58,14 @@ pub(crate) struct RecordToWrite<'a> {
 /// A record that was read, with the fields that a producer needs. The line may also contain the
 /// offset, the timestamp type and the leader epoch, but the log decides on those.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RecordRead {
-    pub(crate) topic: Option<String>,
-    pub(crate) partition: Option<i32>,
+pub struct RecordRead {
+    pub topic: Option<String>,
+    pub partition: Option<i32>,
     /// Milliseconds since the epoch.
-    pub(crate) timestamp: Option<i64>,
-    pub(crate) headers: Vec<RecordHeader>,
-    pub(crate) key: Option<Bytes>,
-    pub(crate) value: Option<Bytes>,
+    pub timestamp: Option<i64>,
+    pub headers: Vec<RecordHeader>,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
 }
 
 /// Why a line is not a record.

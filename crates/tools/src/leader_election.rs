@@ -314,7 +314,7 @@ struct Candidate {
 }
 
 /// Returns what an election of this type would do to a partition.
-fn outlook(election_type: ElectionType, info: &TopicPartitionInfo) -> Option<String> {
+pub(crate) fn outlook(election_type: ElectionType, info: &TopicPartitionInfo) -> Option<String> {
     let preferred = info.replicas.first().copied();
     match election_type {
         ElectionType::Preferred if info.leader == preferred => None,

@@ -61,6 +61,7 @@ mod short;
 
 // Code that several tools share.
 mod counts;
+mod decisions;
 mod feature_levels;
 mod group_tools;
 mod json_file;
@@ -220,7 +221,7 @@ struct Executable<'a> {
     check_start: Option<check::CheckStart>,
 }
 
-/// What the executable needs of this crate beyond its API. Any release may change it.
+/// What the executable and the console need of this crate beyond its API. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
     use std::collections::BTreeMap;
@@ -229,6 +230,7 @@ pub mod internal {
 
     use crate::OwnCommand;
     use crate::check::CheckStart;
+    pub use crate::decisions::*;
 
     /// As [`crate::ottla`], for an executable with a node, whose start `ottla check` can then check.
     pub fn ottla_with_node(args: Vec<OsString>, others: &[OwnCommand], check_start: CheckStart) -> ExitCode {

@@ -24,7 +24,7 @@ const EVERYDAY: &[(&str, &[Row])] = &[
             ("groups", "List, describe, reset, delete", "kafka-consumer-groups"),
             ("configs", "Get, set, unset", "kafka-configs"),
             ("acls", "List, allow, deny, remove", "kafka-acls"),
-            ("browse", "Look through topics, records and groups by keyboard", ""),
+            ("browse", "Look through topics and groups by keyboard; 'ottla ui' in a browser", ""),
             ("copy", "Copy a topic to another topic, a cluster or a file", ""),
         ],
     ),
@@ -43,7 +43,7 @@ const EVERYDAY: &[(&str, &[Row])] = &[
 /// The commands of `ottla help --all` by subject, each list with the most used first. A command
 /// that is missing here is shown under [`OTHERS`].
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Every day", &["topics", "produce", "consume", "lag", "groups", "configs", "acls", "browse", "copy"]),
+    ("Every day", &["topics", "produce", "consume", "lag", "groups", "configs", "acls", "browse", "ui", "copy"]),
     ("To begin", &["quickstart", "serve"]),
     ("Records", &["console-producer", "console-consumer", "console-share-consumer", "get-offsets", "delete-records"]),
     ("Topics and brokers", &["log-dirs", "reassign-partitions", "leader-election", "replica-verification", "client-metrics"]),
@@ -87,7 +87,8 @@ const SYNONYMS: &[(&[&str], &str)] = &[
     (&["producer", "send", "write"], "produce"),
     (&["create"], "topics create"),
     (&["describe"], "topics describe"),
-    (&["ui", "tui"], "browse"),
+    (&["tui"], "browse"),
+    (&["web", "gui", "dashboard"], "ui"),
     (&["cp", "clone", "mirror"], "copy"),
     (&["start", "run", "server", "broker"], "serve"),
     (&["stop"], "server-stop"),

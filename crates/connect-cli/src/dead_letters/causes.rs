@@ -19,12 +19,14 @@ use crate::status::cause;
 const MAX_CAUSES: usize = 1000;
 
 /// The dead letters with one cause. The rest is of the one that was read last.
-struct Cause {
-    count: u64,
-    stage: String,
-    message: String,
-    partition: i32,
-    offset: i64,
+pub struct Cause {
+    pub count: u64,
+    pub stage: String,
+    pub message: String,
+    pub partition: i32,
+    pub offset: i64,
+    /// The earliest and the latest timestamp.
+    pub times: (i64, i64),
 }
 
 /// Returns a message without its numbers, which are mostly offsets, positions and values.
@@ -41,7 +43,14 @@ fn message(record: &ConsumerRecord) -> String {
 
 pub(crate) async fn list(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Exit> {
     let mut queue = Queue::open(session, options, client, connector).await?;
-    queue.rewind(!options.has("all")).await?;
+    let causes = causes(&mut queue, !options.has("all")).await?;
+    print(session, &queue, &causes)?;
+    Ok(Exit::SUCCESS)
+}
+
+/// Returns the causes, the most frequent first.
+pub async fn causes(queue: &mut Queue, skips_resent: bool) -> anyhow::Result<Vec<Cause>> {
+    queue.rewind(skips_resent).await?;
     let mut causes: BTreeMap<(String, String), Cause> = BTreeMap::new();
     while let Some(records) = queue.next().await? {
         for record in &records {
@@ -52,13 +61,14 @@ pub(crate) async fn list(session: &mut Session, options: &Options, client: &Clie
                 (key, stage, message) = (Default::default(), MISSING.to_owned(), format!("other causes, such as: {message}"));
             }
             let count = causes.get(&key).map_or(0, |cause| cause.count) + 1;
-            causes.insert(key, Cause { count, stage, message, partition: record.partition, offset: record.offset });
+            let (first, last) = causes.get(&key).map_or((i64::MAX, i64::MIN), |cause| cause.times);
+            let times = (first.min(record.timestamp), last.max(record.timestamp));
+            causes.insert(key, Cause { count, stage, message, partition: record.partition, offset: record.offset, times });
         }
     }
     let mut causes: Vec<Cause> = causes.into_values().collect();
     causes.sort_by_key(|cause| std::cmp::Reverse(cause.count));
-    print(session, &queue, &causes)?;
-    Ok(Exit::SUCCESS)
+    Ok(causes)
 }
 
 fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Result<()> {

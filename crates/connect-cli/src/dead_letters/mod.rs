@@ -7,4 +7,7 @@ mod queue;
 mod resend;
 
 pub(crate) use causes::list;
+pub use causes::{Cause, causes};
+pub use queue::{CONSUMER_PROPERTIES, Queue, dead_letter_topic};
+pub use resend::Resending;
 pub(crate) use resend::resend;

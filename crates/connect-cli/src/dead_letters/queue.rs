@@ -13,6 +13,7 @@ use ottla_cli::session::Session;
 use ottla_client::admin::{OffsetAndMetadata, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::{Admin, ClientKind, Consumer, ConsumerRecord, ErrorCode, TopicPartition};
+use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::client::{Client, text};
@@ -25,18 +26,36 @@ pub(super) const HEADERS_KEY: &str = "errors.deadletterqueue.context.headers.ena
 const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 const POLL: Duration = Duration::from_millis(100);
 
+/// What the consumer of a [`Queue`] needs.
+pub const CONSUMER_PROPERTIES: [(&str, &str); 4] = [
+    ("enable.auto.commit", "false"),
+    ("isolation.level", "read_committed"),
+    ("auto.offset.reset", "earliest"),
+    ("allow.auto.create.topics", "false"),
+];
+
+/// Returns the topic of a connector's dead letters. `info` is the answer to `GET /connectors/NAME`.
+pub fn dead_letter_topic(info: &Value) -> Result<&str, Failure> {
+    let topic = text(&info["config"][TOPIC_KEY]).trim();
+    if topic.is_empty() {
+        let advice = format!("a sink gets one with errors.tolerance=all, {TOPIC_KEY}=TOPIC and {HEADERS_KEY}=true");
+        return Err(Failure::new(format!("the connector '{}' has no dead letter queue", text(&info["name"]))).advise(advice));
+    }
+    Ok(topic)
+}
+
 /// Returns a header that the worker has added. A record that has failed twice may have two.
 pub(super) fn header<'a>(record: &'a ConsumerRecord, name: &str) -> Option<Cow<'a, str>> {
     let found = record.headers.iter().rfind(|header| header.key.strip_prefix(HEADERS.as_bytes()) == Some(name.as_bytes()))?;
     found.value.as_deref().map(String::from_utf8_lossy)
 }
 
-pub(super) struct Queue {
+pub struct Queue {
     pub(super) connector: String,
     pub(super) subscription: Subscription,
-    pub(super) topic: String,
+    pub topic: String,
     /// The group whose offsets say what has been sent again.
-    pub(super) group: String,
+    pub group: String,
     pub(super) admin: Admin,
     consumer: Consumer,
     /// Each offset of the group has it, because an offset in an earlier topic of this name means nothing.
@@ -49,31 +68,28 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) async fn open(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Queue> {
         let info = client.connector(connector).await?;
-        let topic = text(&info["config"][TOPIC_KEY]).trim().to_owned();
-        if topic.is_empty() {
-            let advice = format!("a sink gets one with errors.tolerance=all, {TOPIC_KEY}=TOPIC and {HEADERS_KEY}=true");
-            return Err(Failure::new(format!("the connector '{connector}' has no dead letter queue")).advise(advice).into());
-        }
+        dead_letter_topic(&info)?;
         let config = admin_config(session, options, None)?;
         let admin: Admin = reach(session, &config).await?;
         client.check_cluster(admin.cluster().metadata().cluster_id.as_deref()).await?;
         let mut config = client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
-        for (key, value) in [
-            ("enable.auto.commit", "false"),
-            ("isolation.level", "read_committed"),
-            ("auto.offset.reset", "earliest"),
-            ("allow.auto.create.topics", "false"),
-        ] {
+        for (key, value) in CONSUMER_PROPERTIES {
             config = config.flag(key, value);
         }
         let consumer: Consumer = reach(session, &config.build()?).await?;
+        Queue::of(&info, admin, consumer).await
+    }
+
+    /// `info` is the answer to `GET /connectors/NAME`, and the clients are of the worker's cluster.
+    pub async fn of(info: &Value, admin: Admin, consumer: Consumer) -> anyhow::Result<Queue> {
+        let (connector, topic) = (text(&info["name"]), dead_letter_topic(info)?.to_owned());
         let (topic_id, partitions) = match admin.cluster().topic(&topic, AutoCreate::Never).await {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => (String::new(), Vec::new()),
             found => (found?.id.to_string(), partitions_of(&admin, &topic).await?),
         };
         Ok(Queue {
             connector: connector.to_owned(),
-            subscription: Subscription::of(&info),
+            subscription: Subscription::of(info),
             group: format!("ottla-dead-letters-{connector}"),
             ends: offsets(&admin, &partitions, OffsetSpec::Latest).await?,
             unread: Vec::new(),

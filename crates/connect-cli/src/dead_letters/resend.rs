@@ -24,6 +24,7 @@ use super::queue::{HEADERS, Queue, header};
 use crate::client::Client;
 use crate::lag::partitions_of;
 
+const INCOMPLETE: &str = "not all were sent; another run continues where this one ended";
 const OWN_TOPIC: &str = "add a topic of its own to the connector's, and name that with --to-topic";
 
 /// A topic that gets dead letters.
@@ -36,28 +37,75 @@ struct Target {
     other_groups: Vec<String>,
 }
 
+impl Target {
+    fn duplicates(&self, topic: &str) -> Option<String> {
+        let groups = Some(&self.other_groups).filter(|groups| !groups.is_empty())?;
+        Some(format!("{} would get these records too, as readers of {topic}", listed(groups, "and")))
+    }
+
+    fn upserts(&self, topic: &str) -> Option<String> {
+        self.has_keys.then(|| format!("these records follow all that is in {topic}, so an upsert would replace newer values by theirs"))
+    }
+}
+
 type Plan = BTreeMap<String, Target>;
+
+/// The dead letters that wait, checked and ready to be sent.
+pub struct Resending {
+    pub queue: Queue,
+    plan: Plan,
+}
+
+impl Resending {
+    pub async fn plan(mut queue: Queue) -> anyhow::Result<Resending> {
+        Ok(Resending { plan: prepare(&mut queue, None).await?, queue })
+    }
+
+    /// Returns the number of records for each topic.
+    pub fn counts(&self) -> Vec<(String, u64)> {
+        self.plan.iter().map(|(topic, target)| (topic.clone(), target.count)).collect()
+    }
+
+    /// Returns whether other groups would get the records too.
+    pub fn has_duplicates(&self) -> bool {
+        self.plan.values().any(|target| !target.other_groups.is_empty())
+    }
+
+    pub fn warnings(&self) -> Vec<String> {
+        self.plan.iter().flat_map(|(topic, target)| [target.duplicates(topic), target.upserts(topic)]).flatten().collect()
+    }
+
+    /// The producer's transactional id must be the queue's group.
+    pub async fn send(&mut self, producer: &Producer) -> anyhow::Result<()> {
+        send(&mut self.queue, producer, None, &mut self.plan).await.context(INCOMPLETE)
+    }
+}
+
+async fn prepare(queue: &mut Queue, to_topic: Option<&str>) -> anyhow::Result<Plan> {
+    // The records would go to a topic of the same name in the wrong cluster, and count as sent.
+    if queue.subscription.has_own_brokers {
+        let connector = &queue.connector;
+        let message = format!("'{connector}' has consumer.override.bootstrap.servers, so it may read another cluster than the worker's");
+        return Err(Failure::new(message).advise("send its dead letters there with 'ottla copy'").into());
+    }
+    let mut plan = count(queue, to_topic).await?;
+    inspect(queue, &mut plan).await?;
+    Ok(plan)
+}
 
 pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Exit> {
     let (to_topic, is_dry) = (options.value("to-topic")?, options.has("dry-run"));
     let mut queue = Queue::open(session, options, client, connector).await?;
-    // The records would go to a topic of the same name in the wrong cluster, and count as sent.
-    if queue.subscription.has_own_brokers {
-        let message = format!("'{connector}' has consumer.override.bootstrap.servers, so it may read another cluster than the worker's");
-        return Err(Failure::new(message).advise("send its dead letters there with 'ottla copy'").into());
-    }
-    let mut plan = count(&mut queue, to_topic).await?;
-    inspect(&queue, &mut plan).await?;
+    let mut plan = prepare(&mut queue, to_topic).await?;
     for (topic, target) in &plan {
-        if !target.other_groups.is_empty() {
-            let message = format!("{} would get these records too, as readers of {topic}", listed(&target.other_groups, "and"));
+        if let Some(message) = target.duplicates(topic) {
             if !options.has("allow-duplicates") {
                 return Err(Failure::new(message).advise(format!("accept that with --allow-duplicates, or {OWN_TOPIC}")).into());
             }
             session.warn(message);
         }
-        if target.has_keys && !session.quiet() {
-            session.warn(format_args!("these records follow all that is in {topic}, so an upsert would replace newer values by theirs"));
+        if let Some(message) = target.upserts(topic).filter(|_| !session.quiet()) {
+            session.warn(message);
         }
     }
     if !plan.is_empty() && !is_dry {
@@ -67,7 +115,7 @@ pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Cl
         }
         let config = client_builder(session, options, ClientKind::Producer, ["command-config"])?.flag("transactional.id", &queue.group);
         let producer: Producer = reach(session, &config.build()?).await?;
-        send(&mut queue, &producer, to_topic, &mut plan).await.context("not all were sent; another run continues where this one ended")?;
+        send(&mut queue, &producer, to_topic, &mut plan).await.context(INCOMPLETE)?;
     }
     if session.format() == Format::Json {
         let row = |(topic, it): (&String, &Target)| json!({"topic": topic, "count": it.count, "other_groups": it.other_groups, "dry_run": is_dry});

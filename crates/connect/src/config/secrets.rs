@@ -74,23 +74,23 @@ pub(crate) fn restore_secrets(plugins: &Plugins, config: &mut Properties, stored
 }
 
 /// Returns whether a setting may decide which server gets a secret, or who can read it on the way.
-fn says_where(key: &str, value: &str) -> bool {
+pub fn says_where(key: &str, value: &str) -> bool {
     let is_address = |word: &str| ADDRESS_WORDS.split(' ').any(|known| word.starts_with(known));
     let is_for_connection = !is_named_as_secret(key) && key.to_ascii_lowercase().split(['.', '_', '-']).any(is_address);
     is_for_connection || key == "connector.class" || value.contains("://")
 }
 
-fn is_named_as_secret(key: &str) -> bool {
+pub fn is_named_as_secret(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
     SECRET_ENDINGS.iter().any(|ending| key.ends_with(ending)) || key.contains("password.") && !key.ends_with(".ms")
 }
 
-fn is_reference(text: &str) -> bool {
+pub fn is_reference(text: &str) -> bool {
     text.starts_with("${") && text.find('}') == Some(text.len() - 1) && text.contains(':')
 }
 
 /// Returns a text without the passwords of the URLs in it.
-pub(super) fn without_logins(text: &str) -> String {
+pub fn without_logins(text: &str) -> String {
     let mut shown = String::new();
     let mut done = 0;
     for range in logins(text) {

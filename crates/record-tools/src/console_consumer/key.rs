@@ -20,7 +20,7 @@ pub(super) fn as_abbreviation(options: &Options, compat: bool) -> Option<&str> {
 }
 
 /// The key to look for, and what was seen of it.
-pub(super) struct Key {
+pub(crate) struct Key {
     text: String,
     /// The key as a producer without a schema has sent it.
     pub(super) bytes: Vec<u8>,
@@ -33,7 +33,7 @@ pub(super) struct Key {
 }
 
 impl Key {
-    pub(super) fn new(text: &str, deserializer: Option<Deserializer>) -> Result<Key, Usage> {
+    pub(crate) fn new(text: &str, deserializer: Option<Deserializer>) -> Result<Key, Usage> {
         let deserializer = deserializer.unwrap_or(Deserializer::String);
         let wrong = || Usage(format!("--key '{text}' is not something that {} prints", deserializer.name()));
         Ok(Key {
@@ -47,7 +47,7 @@ impl Key {
     }
 
     /// Returns whether a record has this key. `decoded` is the same record after decoding.
-    pub(super) fn matches(&mut self, record: &ToPrint<'_>, decoded: &ToPrint<'_>) -> bool {
+    pub(crate) fn matches(&mut self, record: &ToPrint<'_>, decoded: &ToPrint<'_>) -> bool {
         let Some((key, json)) = record.key.zip(decoded.key) else { return false };
         let has_schema = decoded.shown[0] != Shown::Bytes;
         let is_match =

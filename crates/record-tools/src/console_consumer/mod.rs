@@ -15,7 +15,7 @@ pub mod deserializer;
 pub(crate) mod filter;
 pub mod formatter;
 mod in_pipe;
-mod key;
+pub(crate) mod key;
 mod look;
 pub(crate) mod options;
 mod partitions;

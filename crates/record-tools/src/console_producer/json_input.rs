@@ -5,6 +5,23 @@
 //! parsed here.
 
 use crate::exit::Failure;
+use crate::record_json::{self, RecordRead};
+
+/// Reads all records of a text, or none if one is wrong or there are more than `most`.
+pub fn read_all(text: &str, most: usize) -> Result<Vec<RecordRead>, Failure> {
+    let (mut open, mut records) = (Records::default(), Vec::new());
+    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+        let stray = || Failure::new(format!("line {number} is not a record")).advise("write each as in {\"key\":\"k\",\"value\":\"v\"}");
+        for (number, record) in open.take(line.as_bytes(), number).ok_or_else(stray)? {
+            if records.len() == most {
+                return Err(Failure::new(format!("there are more than {most} records")).advise("send them with 'ottla produce'"));
+            }
+            records.push(record_json::read(&record, number, [false; 2]).map_err(|error| Failure::new(error.to_string()))?);
+        }
+    }
+    open.finish().map_err(|failure| Failure::new(failure.message).advise("check that the file is complete"))?;
+    Ok(records)
+}
 
 /// Collects records that are spread over several lines or are items of a list.
 #[derive(Debug, Default)]

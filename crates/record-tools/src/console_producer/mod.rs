@@ -27,6 +27,7 @@ mod schemas;
 mod template_reader;
 mod topic_configs;
 
+pub use json_input::read_all;
 pub use options::READER_PROPERTIES;
 
 use std::io::{self, Write};

@@ -170,12 +170,7 @@ impl<'a> Answer<'a> {
 
 pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Admin, questions: &[Question]) -> anyhow::Result<Exit> {
     let bindings = session.with_progress("Listing ACLs", admin.describe_acls(&AclBindingFilter::ANY)).await?;
-    let mut acls: Vec<Acl> = bindings.into_iter().map(acl_of).collect();
-    acls.sort();
-    let mut authorizer = Authorizer::default();
-    for (id, acl) in (0..).zip(&acls) {
-        authorizer.insert(Uuid::from_u128(id), acl.clone());
-    }
+    let (acls, authorizer) = authorizer_of(bindings);
     let connection = options.occurrences(&["bootstrap-server", "bootstrap-controller", "command-config", "profile"]);
     let program =
         connection.iter().fold(session.program().to_owned(), |line, (flag, value)| format!("{line} --{flag} {}", shell_word(value)));
@@ -192,7 +187,30 @@ pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Ad
     Ok(Exit::SUCCESS)
 }
 
-fn acl_of(AclBinding { pattern, entry }: AclBinding) -> Acl {
+fn authorizer_of(bindings: Vec<AclBinding>) -> (Vec<Acl>, Authorizer) {
+    let mut acls: Vec<Acl> = bindings.into_iter().map(acl_of).collect();
+    acls.sort();
+    let mut authorizer = Authorizer::default();
+    for (id, acl) in (0..).zip(&acls) {
+        authorizer.insert(Uuid::from_u128(id), acl.clone());
+    }
+    (acls, authorizer)
+}
+
+/// Returns what `--output json` prints about the access that `asked` would allow. `program` begins
+/// the commands.
+pub(crate) fn answer(bindings: Vec<AclBinding>, asked: AclBinding, program: &str) -> Result<Value, Usage> {
+    let AclBinding { pattern, entry: AccessControlEntry { principal, host, operation, .. } } = asked;
+    let principal = Principal::parse(&principal).ok_or_else(|| Usage::new("a principal is written as in User:alice"))?;
+    let host = match host.as_str() {
+        WILDCARD => host,
+        text => host_text(text.parse().map_err(|_| Usage::new("the host is the client's IP address"))?),
+    };
+    let (acls, authorizer) = authorizer_of(bindings);
+    Ok(Answer::new(&Question { principal, host, operation, pattern }, &authorizer, &acls, program).json())
+}
+
+pub(crate) fn acl_of(AclBinding { pattern, entry }: AclBinding) -> Acl {
     let ResourcePattern { resource_type, name: resource_name, pattern_type } = pattern;
     let AccessControlEntry { principal, host, operation, permission_type } = entry;
     Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type }
@@ -214,7 +232,7 @@ fn from(host: &str) -> String {
 }
 
 /// Returns the arguments with which `--add` and `--remove` name exactly this ACL.
-fn arguments(acl: &Acl) -> String {
+pub(crate) fn arguments(acl: &Acl) -> String {
     let side = acl.permission_type.name().to_lowercase();
     let mut words = vec![format!("--{side}-principal {}", shell_word(&acl.principal))];
     words.extend((acl.host != WILDCARD).then(|| format!("--{side}-host {}", shell_word(&acl.host))));

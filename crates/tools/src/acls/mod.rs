@@ -5,7 +5,7 @@
 //! removal will remove. Source: `org.apache.kafka.tools.AclCommand`.
 
 mod entries;
-mod explain;
+pub(crate) mod explain;
 mod options;
 
 use std::collections::{BTreeMap, BTreeSet};

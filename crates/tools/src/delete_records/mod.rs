@@ -205,3 +205,14 @@ fn print_plan(session: &mut Session, rows: &[Row]) -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+/// Returns the offsets that a deletion would remove, or `None` after it has reported why it is
+/// impossible. The offset -1 stands for a partition's end.
+pub(crate) async fn doomed(
+    session: &mut Session,
+    admin: &Admin,
+    before: BTreeMap<TopicPartition, i64>,
+) -> anyhow::Result<Option<Vec<(TopicPartition, std::ops::Range<i64>)>>> {
+    let rows = plan::make(session, admin, &Request::File(before)).await?.ok();
+    Ok(rows.map(|rows| rows.into_iter().map(|row| (row.partition, row.start..row.before)).collect()))
+}

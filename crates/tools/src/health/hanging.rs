@@ -17,7 +17,7 @@ use crate::protocol::messages::describe_producers_request::TopicRequest;
 use crate::protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest};
 
 /// The default of `transaction.max.timeout.ms`. A producer may still end a younger transaction.
-const OLD_AFTER_MS: i64 = 15 * 60_000;
+pub(crate) const OLD_AFTER_MS: i64 = 15 * 60_000;
 
 /// A transaction that is open in a partition.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -30,6 +30,7 @@ use crate::exit::{Exit, Usage, is_broken_pipe};
 use crate::output::{Format, print_json};
 use crate::session::{Session, runtime};
 use crate::{connect, time};
+pub(crate) use hanging::OLD_AFTER_MS;
 use report::{Report, Status};
 
 /// How long a node may take for an answer, unless `--timeout` says otherwise.
@@ -152,6 +153,15 @@ async fn answer(session: &mut Session, config: &ClientConfig, question: &Questio
         // A large cluster takes longer to answer, and is asked less often.
         sleep(look.elapsed().clamp(Duration::from_millis(500), Duration::from_secs(5)).min(left)).await;
     }
+}
+
+/// Looks at the cluster once, and returns what `--output json` prints.
+pub(crate) async fn look(config: &ClientConfig) -> anyhow::Result<serde_json::Value> {
+    let report = match gather::facts(&config.clone().with_call_timeout(ANSWER_WITHIN), ANSWER_WITHIN, true).await? {
+        Ok(facts) => judge::cluster(&facts),
+        Err(unreachable) => judge::unreachable(&unreachable, None),
+    };
+    Ok(report.to_json())
 }
 
 fn print(session: &mut Session, report: &Report) -> anyhow::Result<()> {

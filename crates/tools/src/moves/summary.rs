@@ -28,6 +28,11 @@ pub(crate) struct Move {
 }
 
 impl Move {
+    /// Returns a move whose size is not known.
+    pub(crate) fn of_unknown_size(partition: TopicPartition, from: Vec<i32>, to: Vec<i32>) -> Move {
+        Move { partition, from, to, size: 0 }
+    }
+
     /// Returns the brokers that get a copy.
     pub(crate) fn added(&self) -> Vec<i32> {
         self.to.iter().copied().filter(|id| !self.from.contains(id)).collect()

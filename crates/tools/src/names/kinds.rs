@@ -123,6 +123,7 @@ fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
         ("certificates", "host") | ("topics", "partitions") | ("schemas", "id") | ("server-stop", "node-id") => Kind::Free,
         ("schema-registry" | "connect" | "mirror-maker", "override") | ("connect", "url" | "user") => Kind::Free,
         ("connect-mirror-maker" | "mirror-maker", "clusters") => Kind::Free,
+        ("ui", "connect" | "connect-user" | "sql" | "sql-user" | "origin") => Kind::Free,
         ("connect", "connect-action") => Kind::ConnectActions,
         ("client-metrics", "name") => Kind::Cluster(Names::ClientMetrics),
         ("cluster", "id") => Kind::Cluster(Names::Brokers),
@@ -197,7 +198,7 @@ fn of_name(program: &str, name: &str) -> Option<Kind> {
         "request-required-acks" => Kind::Words(&["all", "1", "0"]),
         "reset-policy" => Kind::Words(&["earliest", "latest", "none"]),
         "resource-pattern-type" => Kind::Words(&["literal", "prefixed", "any", "match"]),
-        "with" => Kind::Words(&["schema-registry", "connect", "all"]),
+        "with" => Kind::Words(&["schema-registry", "connect", "ui", "all"]),
         _ => return None,
     })
 }

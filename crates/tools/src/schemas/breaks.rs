@@ -60,6 +60,18 @@ impl Break {
     }
 }
 
+/// Returns a sentence for each cause.
+pub(super) fn sentences(breaks: &[Break]) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for broken @ Break { reader, writer, .. } in breaks {
+        sentences.extend(broken.causes.iter().map(|cause| {
+            let field = if cause.field.is_empty() { "the schema" } else { &cause.field };
+            format!("Consumers that use {reader} cannot read records written with {writer}: {field}: {}.", broken.reason(cause))
+        }));
+    }
+    sentences
+}
+
 pub(super) fn print(session: &mut Session, breaks: &[Break]) -> io::Result<()> {
     for broken in breaks {
         let (reader, writer) = (printable(&broken.reader), printable(&broken.writer));

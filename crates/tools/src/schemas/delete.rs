@@ -80,6 +80,15 @@ pub(super) async fn run(
     Ok(Exit::SUCCESS)
 }
 
+/// Returns what a soft deletion means for each version, or why it is refused.
+pub(super) async fn consequences(registry: &Registry, subject: &str, version: Option<Version>) -> anyhow::Result<Vec<String>> {
+    let mut lines = Vec::new();
+    for number in choose(registry, subject, version, false).await? {
+        lines.push(consequence(&examine(registry, subject, number, false, version.is_none()).await?, false));
+    }
+    Ok(lines)
+}
+
 /// Asks before something is lost for good. A script needs `--yes`, also in the compatible mode,
 /// because Kafka has no such tool to imitate.
 pub(super) fn confirm_destruction(session: &mut Session, options: &Options, question: &str) -> anyhow::Result<bool> {

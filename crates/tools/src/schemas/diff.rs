@@ -9,7 +9,7 @@ use ottla_schema::Schema;
 use ottla_schema::compatibility::Level;
 use ottla_serdes::internal::{Reference, Registry};
 use serde_json::json;
-use similar::TextDiff;
+use similar::{ChangeTag, TextDiff};
 
 use super::breaks::{self, Named};
 use super::{assessment, file, options, registry};
@@ -91,7 +91,11 @@ async fn side(options: &Options, registry: &Registry, subject: &str, word: &str)
     if !is_version(word) {
         return Ok(Side { name: word.to_owned(), schema: file::load(options, registry, subject, word).await?.parsed, extras: None });
     }
-    let version = registry::fetch(registry, subject, options::version(word)?, options.has("deleted")).await?;
+    stored(registry, subject, word, options.has("deleted")).await
+}
+
+async fn stored(registry: &Registry, subject: &str, word: &str, deleted: bool) -> anyhow::Result<Side> {
+    let version = registry::fetch(registry, subject, options::version(word)?, deleted).await?;
     let mut extras = String::new();
     for Reference { name, subject, version } in &version.schema.references {
         extras.push_str(&format!("reference: {} is {}, version {version}\n", printable(name), printable(subject)));
@@ -103,10 +107,27 @@ async fn side(options: &Options, registry: &Registry, subject: &str, word: &str)
     Ok(Side { name, schema: registry.resolve(version).await?.parse()?, extras: Some(extras) })
 }
 
-fn unified(old: &Side, new: &Side) -> String {
+/// Returns all lines of two versions, each after `-`, `+` or a blank.
+pub(super) async fn lines(registry: &Registry, subject: &str, old: i32, new: i32) -> anyhow::Result<Vec<(char, String)>> {
+    let old = stored(registry, subject, &old.to_string(), false).await?;
+    let (before, after) = texts(&old, &stored(registry, subject, &new.to_string(), false).await?);
+    let diff = TextDiff::configure().timeout(SEARCH_FOR).diff_lines(before.as_str(), after.as_str());
+    let mark = |tag| match tag {
+        ChangeTag::Delete => '-',
+        ChangeTag::Insert => '+',
+        ChangeTag::Equal => ' ',
+    };
+    Ok(diff.iter_all_changes().map(|change| (mark(change.tag()), change.value().trim_end().to_owned())).collect())
+}
+
+fn texts(old: &Side, new: &Side) -> (String, String) {
     let (old_extras, new_extras) = old.extras.as_deref().zip(new.extras.as_deref()).unwrap_or_default();
     let text = |side: &Side, extras: &str| format!("{}\n{extras}", side.schema.pretty().trim_end());
-    let (before, after) = (text(old, old_extras), text(new, new_extras));
+    (text(old, old_extras), text(new, new_extras))
+}
+
+fn unified(old: &Side, new: &Side) -> String {
+    let (before, after) = texts(old, new);
     let diff = TextDiff::configure().timeout(SEARCH_FOR).diff_lines(before.as_str(), after.as_str());
     diff.unified_diff().header(&printable(&old.name), &printable(&new.name)).to_string()
 }

@@ -8,6 +8,7 @@
 mod assessment;
 mod breaks;
 mod check;
+pub(crate) mod decisions;
 mod delete;
 mod diff;
 mod file;

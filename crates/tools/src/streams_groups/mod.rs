@@ -11,7 +11,7 @@
 
 mod delete;
 mod describe;
-mod offsets;
+pub(crate) mod offsets;
 mod options;
 mod reset;
 mod rows;

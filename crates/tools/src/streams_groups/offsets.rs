@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_wire::internal::Collect;
 
 use super::rows::PartitionOffset;
-use crate::client::admin::{Admin, IsolationLevel, OffsetSpec, StreamsGroupDescription, StreamsSubtopology};
+use crate::client::admin::{Admin, IsolationLevel, OffsetSpec, StreamsGroupDescription, StreamsMemberDescription, StreamsSubtopology};
 use crate::common::topic_partition::TopicPartition;
 use crate::group_tools::target::{Committed, committed};
 use crate::java_exception;
@@ -35,7 +35,7 @@ pub(super) async fn committed_in_sources(admin: &Admin, group: &StreamsGroupDesc
 }
 
 /// Returns the offsets that a group has committed for its input topics.
-pub(super) async fn committed_in_inputs(admin: &Admin, group: &StreamsGroupDescription) -> anyhow::Result<Committed> {
+pub(crate) async fn committed_in_inputs(admin: &Admin, group: &StreamsGroupDescription) -> anyhow::Result<Committed> {
     let inputs = input_topics(group);
     let mut committed = committed(admin, &group.group_id).await?;
     committed.retain(|partition, _| inputs.contains(partition.topic.as_str()));
@@ -44,8 +44,13 @@ pub(super) async fn committed_in_inputs(admin: &Admin, group: &StreamsGroupDescr
 
 /// Returns the partitions that the members' active tasks read.
 fn assigned(group: &StreamsGroupDescription) -> BTreeSet<TopicPartition> {
+    group.members.iter().flat_map(|member| assigned_to(group, member)).collect_set()
+}
+
+/// Returns the partitions that one member's active tasks read.
+pub(crate) fn assigned_to(group: &StreamsGroupDescription, member: &StreamsMemberDescription) -> BTreeSet<TopicPartition> {
     let mut partitions = BTreeSet::new();
-    for (subtopology, numbers) in group.members.iter().flat_map(|member| &member.assignment.active) {
+    for (subtopology, numbers) in &member.assignment.active {
         let part = subtopologies(group).iter().find(|part| part.subtopology_id == *subtopology);
         for topic in part.into_iter().flat_map(source_topics) {
             partitions.extend(numbers.iter().map(|number| TopicPartition::new(topic, *number)));

@@ -119,7 +119,7 @@ async fn candidates(session: &Session, admin: &Admin, search: &Search, partition
 }
 
 /// Removes the transactions that a coordinator still knows, because it will end them.
-async fn without_live(session: &Session, admin: &Admin, candidates: Vec<Open>) -> anyhow::Result<Vec<Open>> {
+pub(crate) async fn without_live(session: &Session, admin: &Admin, candidates: Vec<Open>) -> anyhow::Result<Vec<Open>> {
     let producer_ids: BTreeSet<i64> = candidates.iter().map(|(_, state)| state.producer_id).collect_set();
     let filter = ListTransactionsFilter { producer_ids: producer_ids.iter().copied().collect(), ..Default::default() };
     let what = format!("Failed to list transactions for {} producers", producer_ids.len());

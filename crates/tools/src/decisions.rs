@@ -1,0 +1,184 @@
+//! What the tools decide, without their arguments and their output. The console calls it, so that a
+//! click and its command do the same.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::ops::Range;
+use std::rc::Rc;
+
+use ottla_security::acl::Resource;
+use serde_json::Value;
+
+use crate::acls::explain;
+use crate::brokers::Registered;
+use crate::client::admin::{
+    AclBinding, Admin, ElectionType, GroupType, ProducerState, StreamsGroupDescription, StreamsMemberDescription, TopicPartitionInfo,
+};
+use crate::client::{ClientConfig, TopicPartition};
+use crate::exit::Failure;
+use crate::group_tools::partitions::check_partitions;
+use crate::group_tools::target::{self, Committed, Target};
+use crate::moves::guard::{self, Placement};
+use crate::moves::stalls;
+use crate::moves::summary::Move;
+use crate::protocol::acls::ResourceType;
+pub use crate::schemas::decisions::{SchemaVerdict, assess_schema, level_of_subject, schema_deletion, schema_diff};
+use crate::session::Session;
+use crate::streams_groups::offsets::{assigned_to, committed_in_inputs};
+
+/// A transaction that no coordinator knows hangs once it is this old.
+pub const HANGS_AFTER_MS: i64 = crate::health::OLD_AFTER_MS;
+
+/// Keeps what a tool says on standard error.
+#[derive(Clone, Default)]
+struct Notices(Rc<RefCell<Vec<u8>>>);
+
+impl Write for Notices {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.borrow_mut().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Notices {
+    fn session(&self) -> Session {
+        let mut session = Session::unheard(BTreeMap::new());
+        session.err = Box::new(self.clone());
+        session
+    }
+
+    /// Returns the lines without the program's name.
+    fn lines(&self) -> Vec<String> {
+        let text = String::from_utf8_lossy(&self.0.borrow()).into_owned();
+        text.lines().map(|line| line.split_once(": ").map_or(line, |(_, notice)| notice).to_owned()).collect()
+    }
+}
+
+/// Returns what `ottla health --output json` prints.
+pub async fn health(config: &ClientConfig) -> anyhow::Result<Value> {
+    crate::health::look(config).await
+}
+
+/// Keeps those open transactions that no coordinator will end.
+pub async fn uncoordinated(
+    admin: &Admin,
+    open: Vec<(TopicPartition, ProducerState)>,
+) -> anyhow::Result<Vec<(TopicPartition, ProducerState)>> {
+    crate::transactions::hanging::without_live(&Notices::default().session(), admin, open).await
+}
+
+/// Returns the partitions that a member of a streams group reads.
+pub fn streams_assignment(group: &StreamsGroupDescription, member: &StreamsMemberDescription) -> BTreeSet<TopicPartition> {
+    assigned_to(group, member)
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum ResetTo {
+    Earliest,
+    Latest,
+    Offset(i64),
+    ShiftBy(i64),
+    Since(i64),
+}
+
+/// The plan of `--reset-offsets`.
+pub struct Reset {
+    pub old: BTreeMap<TopicPartition, i64>,
+    pub new: BTreeMap<TopicPartition, i64>,
+    pub notices: Vec<String>,
+}
+
+/// Calculates new offsets. Without `named` it takes all partitions in which the group has an offset,
+/// and of a streams group those of its input topics.
+pub async fn plan_reset(
+    admin: &Admin,
+    group: &str,
+    kind: GroupType,
+    named: Option<BTreeSet<TopicPartition>>,
+    to: ResetTo,
+) -> anyhow::Result<Reset> {
+    let mut committed = Committed::new();
+    match kind {
+        GroupType::Share => {
+            for offsets in admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await.into_values() {
+                committed
+                    .extend(offsets?.into_iter().map(|(partition, it)| (partition, it.ok().flatten().map(|it| it.start_offset.into()))));
+            }
+        }
+        GroupType::Streams => {
+            for description in admin.describe_streams_groups(&[group.to_owned()]).await.into_values() {
+                committed = committed_in_inputs(admin, &description?).await?;
+            }
+            if let Some(foreign) = named.iter().flatten().find(|partition| !committed.contains_key(partition)) {
+                return Err(Failure::new(format!("{foreign} is not an input of group '{group}'"))
+                    .advise("choose a topic that it reads")
+                    .into());
+            }
+        }
+        _ => committed = target::committed(admin, group).await?,
+    }
+    let target = match to {
+        ResetTo::Earliest => Target::Earliest,
+        ResetTo::Latest => Target::Latest,
+        ResetTo::Offset(offset) => Target::Offset(offset),
+        ResetTo::ShiftBy(by) => Target::ShiftBy(by),
+        ResetTo::Since(moment) => Target::Since(moment),
+    };
+    let (notices, partitions) = (Notices::default(), named.unwrap_or_else(|| committed.keys().cloned().collect()));
+    let mut session = notices.session();
+    check_partitions(&session, admin, &partitions).await?;
+    let new = target::new_offsets(&mut session, admin, group, &partitions, &target, &committed).await?;
+    let old = committed.into_iter().filter_map(|(partition, committed)| Some((partition, committed?.offset))).collect();
+    Ok(Reset { old, new, notices: notices.lines() })
+}
+
+/// Returns the offsets that `kafka-delete-records` would remove. -1 stands for a partition's end.
+pub async fn plan_deletion(admin: &Admin, before: BTreeMap<TopicPartition, i64>) -> anyhow::Result<Vec<(TopicPartition, Range<i64>)>> {
+    let notices = Notices::default();
+    let doomed = crate::delete_records::doomed(&mut notices.session(), admin, before).await?;
+    Ok(doomed.ok_or_else(|| Failure::new(notices.lines().into_iter().next().unwrap_or_default()))?)
+}
+
+/// Returns what an election would do to a partition, or `None` if it needs none.
+pub fn election_outlook(election_type: ElectionType, partition: &TopicPartitionInfo) -> Option<String> {
+    crate::leader_election::outlook(election_type, partition)
+}
+
+/// Refuses moves that would lose a replica, and returns the warnings about the others. A move
+/// without targets is cancelled.
+pub async fn check_moves(admin: &Admin, moves: &[(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)]) -> anyhow::Result<Vec<String>> {
+    let (registered, running) = (Registered::of(admin).await?, admin.list_partition_reassignments(None).await?);
+    let mut copies = Vec::new();
+    for (partition, TopicPartitionInfo { leader, replicas, isr, .. }, targets) in moves {
+        let placement = Placement { partition: partition.clone(), leader: *leader, replicas: replicas.clone(), isr: isr.clone() };
+        match (targets, running.get(partition)) {
+            (Some(targets), _) => {
+                guard::check_targets(&registered, replicas, targets)?;
+                copies.push(Move::of_unknown_size(placement.partition, placement.replicas, targets.clone()));
+            }
+            (None, Some(running)) => guard::check_cancel(&placement, &running.adding_replicas)?,
+            (None, None) => return Err(Failure::new(format!("{partition} is not being moved")).into()),
+        }
+    }
+    let notices = Notices::default();
+    stalls::warn(&mut notices.session(), admin, &copies).await;
+    Ok(notices.lines())
+}
+
+/// Returns what `kafka-acls --explain --output json` prints about the access that `asked` would allow.
+pub fn explain_access(acls: Vec<AclBinding>, asked: AclBinding, program: &str) -> anyhow::Result<Value> {
+    Ok(explain::answer(acls, asked, program)?)
+}
+
+/// Returns the arguments with which `--add` and `--remove` name exactly this ACL.
+pub fn acl_arguments(acl: &AclBinding) -> String {
+    explain::arguments(&explain::acl_of(acl.clone()))
+}
+
+pub fn acl_is_about_topic(acl: &AclBinding, name: &str) -> bool {
+    explain::acl_of(acl.clone()).is_about(Resource { resource_type: ResourceType::Topic, name })
+}

@@ -1,0 +1,42 @@
+//! What `ottla schemas` decides, for the console.
+
+use ottla_serdes::internal::{LocalSchema, Registry, Version};
+
+use super::assessment::{self, Candidate, Verdict};
+use super::{breaks, delete, diff, registry};
+
+/// What a registry would do with a new schema.
+pub enum SchemaVerdict {
+    Accepted,
+    /// The subject has the schema as this version.
+    Registered(i32),
+    Refused(Vec<String>),
+}
+
+/// Holds a schema against a subject, as `check` does.
+pub async fn assess_schema(registry: &Registry, subject: &str, schema: &LocalSchema) -> anyhow::Result<SchemaVerdict> {
+    let versions = registry::numbers(registry, subject, false).await?;
+    let assessment = Candidate { registry, subject, path: "the new schema", schema, normalize: false }.assess(&versions, None).await?;
+    Ok(match assessment.verdict {
+        Verdict::Compatible | Verdict::Unconfirmed => SchemaVerdict::Accepted,
+        Verdict::Registered(version) => SchemaVerdict::Registered(version),
+        Verdict::Closed(mode) => SchemaVerdict::Refused(vec![format!("The subject is in the mode {mode}, and takes no new version.")]),
+        Verdict::Incompatible if assessment.breaks.is_empty() => SchemaVerdict::Refused(assessment.messages),
+        Verdict::Incompatible => SchemaVerdict::Refused(breaks::sentences(&assessment.breaks)),
+    })
+}
+
+/// Returns the name of the level of compatibility that applies to a subject.
+pub async fn level_of_subject(registry: &Registry, subject: &str) -> anyhow::Result<&'static str> {
+    Ok(assessment::rules(registry, subject).await?.0.name())
+}
+
+/// Returns all lines of two versions, each after `-`, `+` or a blank.
+pub async fn schema_diff(registry: &Registry, subject: &str, old: i32, new: i32) -> anyhow::Result<Vec<(char, String)>> {
+    diff::lines(registry, subject, old, new).await
+}
+
+/// Returns what a soft deletion means for each version, or why it is refused.
+pub async fn schema_deletion(registry: &Registry, subject: &str, version: Option<i32>) -> anyhow::Result<Vec<String>> {
+    delete::consequences(registry, subject, version.map(Version::Number)).await
+}
