@@ -59,6 +59,7 @@
 //! | how metrics and the log get out | `broker/metrics/`, then `crates/service` |
 //! | how a schema gets its id | `crates/registry/src/rest/`, `rules/register.rs`, `writer.rs` |
 //! | when a connector's offsets are stored | `crates/connect-api/src/lib.rs`, then `crates/connect/src/worker/` |
+//! | what a click in the console does | `crates/console/src/routes.rs`, then its file in `api/` |
 //! | what a tool does | `crates/tools/src/lib.rs`, then the tool's own module |
 //! | what a short command means | `crates/tools/src/short/` |
 //! | why a copy has no duplicates | `crates/record-tools/src/relay/topic_sink.rs` |
@@ -72,6 +73,7 @@
 //!
 //! | Crate | Modules |
 //! |---|---|
+//! | `crates/console` | not re-exported: the web console |
 //! | `crates/tools` | `tools` |
 //! | `crates/record-tools` | none: it holds the tools that do work for each record |
 //! | `crates/registry` | not re-exported: the Schema Registry |

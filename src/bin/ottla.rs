@@ -1,5 +1,5 @@
-//! All programs in one: `ottla serve` is the broker, `ottla schema-registry` and `ottla connect` are
-//! services for it, and the other commands are tools.
+//! All programs in one: `ottla serve` is the broker, `ottla schema-registry`, `ottla connect` and
+//! `ottla ui` are services for it, and the other commands are tools.
 
 use ottla::broker::container;
 use ottla::connect::plugins;
@@ -14,16 +14,19 @@ const COMPANIONS: &[Companion] = &[
         default_port: ottla_connect_cli::DEFAULT_PORT,
         // Its connectors read and write files.
         stays_on_localhost: true,
-        is_in_all: false,
+        is_in_all: true,
         start: |surroundings| ottla_connect_cli::start_beside(surroundings, plugins()),
     },
+    // It comes last, because it shows the others.
+    ottla_console::COMPANION,
 ];
 
-const SERVERS: [OwnCommand; 5] = [
+const SERVERS: [OwnCommand; 6] = [
     OwnCommand { command: || serve_command(COMPANIONS), run: |words| serve_main(words, COMPANIONS) },
     OwnCommand { command: container::command, run: container::main },
     OwnCommand { command: ottla_registry::command, run: ottla_registry::main },
     OwnCommand { command: ottla_connect_cli::command, run: |words| ottla_connect_cli::main("ottla connect", words, plugins()) },
+    OwnCommand { command: ottla_console::command, run: ottla_console::main },
     OwnCommand { command: ottla_connector_mirror::command, run: |words| ottla_connector_mirror::main(words, plugins()) },
 ];
 

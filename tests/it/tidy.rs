@@ -9,7 +9,7 @@ use ottla::broker::dispatch::SERVED;
 use ottla::common::loggers;
 
 /// Each folder in `crates`, and the others on which it may depend. Only the tools, the node's crates and the simulator use `log`, and only
-/// the facade uses `node` and `tools`: a service reaches a cluster as a client, and builds without the broker.
+/// the facade uses `node`, and only it and the console use `tools`: a service reaches a cluster as a client, and builds without the broker.
 const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("wire", &[]),
     ("kerberos", &["wire"]),
@@ -50,7 +50,14 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("sql", &["sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
     ("sql-server", &["client", "security", "serdes", "service", "sql", "sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
     ("sql-cases", &["client", "service", "sql", "sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
-    ("sql-cli", &["cli", "client", "security", "service", "sql", "sql-cases", "sql-formats", "sql-functions", "sql-language", "sql-server", "wire"]),
+    (
+        "sql-cli",
+        &["cli", "client", "security", "service", "sql", "sql-cases", "sql-formats", "sql-functions", "sql-language", "sql-server", "wire"],
+    ),
+    (
+        "console",
+        &["cli", "client", "connect-cli", "record-tools", "schema", "security", "serdes", "service", "sql-language", "tools", "wire"],
+    ),
     ("simulator", &["wire", "security", "log", "client"]),
 ];
 

@@ -299,7 +299,7 @@ export const alterConfigs = route('configs/alter');
 
 /**
  * Each event adds `records`. Without a filter they come in the order to show; hits of a filter come
- * as they are found. The other fields replace those of the event before.
+ * as they are found, and live records oldest first. The other fields replace those of the event before.
  * @typedef {object} ScanEvent
  * @property {KafkaRecord[]} records
  * @property {Long} scanned Records that this request has looked at.

@@ -1,1 +1,44 @@
-//! The web console: a server for its page, and the JSON API behind that page.
+//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//!
+//! It is the web console: a server for the page in `assets`, and the JSON API that `assets/api.js`
+//! describes.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `command`, `beside`, `settings` | `ottla ui`, `ottla serve --with ui`, and what they choose |
+//! | `server`, `assets`, `sessions` | who gets an answer |
+//! | `routes`, `dispatch` | the table of routes, and the rules that hold for all of them |
+//! | `api` | one file for each page |
+//! | `call`, `fields`, `list`, `plan`, `problem` | what a route gets, and what it answers |
+//! | `snapshot` | the lists of one principal, renewed in the background |
+//! | `records` | scans, filters, and records as text |
+//! | `clients`, `rest`, `work` | the connections of one principal, and the threads that use them |
+//!
+//! Invariant: addresses and client settings come only from [`settings`], never from a request.
+//! Invariant: a route reaches a cluster or a service only through its visitor's `Clients`, which
+//! have that visitor's login and refuse changes if the console is read-only.
+//! Invariant: it sends no request before the first visitor, or an hour after the last.
+
+mod api;
+mod assets;
+mod beside;
+mod call;
+mod clients;
+mod command;
+mod dispatch;
+mod fields;
+mod list;
+mod plan;
+mod problem;
+mod records;
+mod rest;
+mod routes;
+mod server;
+mod sessions;
+mod settings;
+mod snapshot;
+mod work;
+
+pub use beside::COMPANION;
+pub use command::{command, main};
+pub use routes::{Kind, ROUTES, Route};

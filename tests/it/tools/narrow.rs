@@ -58,8 +58,17 @@ async fn all_configs_keep_their_names_values_and_meanings() {
 async fn examples_can_be_pasted() {
     let mut continued = 0;
     for line in tools().into_iter().filter(|tool| tool != "ottla").chain(
-        ["ottla profile", "ottla completion", "ottla copy", "ottla health", "ottla browse", "ottla connect", "ottla mirror-maker"]
-            .map(str::to_owned),
+        [
+            "ottla profile",
+            "ottla completion",
+            "ottla copy",
+            "ottla health",
+            "ottla browse",
+            "ottla ui",
+            "ottla connect",
+            "ottla mirror-maker",
+        ]
+        .map(str::to_owned),
     ) {
         let help = shown(&format!("{line} --help"), 80).await;
         let Some((_, examples)) = help.split_once("\nExample") else { continue };
@@ -114,7 +123,7 @@ async fn the_long_overview_has_every_command_once() {
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
     expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
     expected.extend(["connect", "connect-distributed", "connect-mirror-maker", "connect-standalone", "mirror-maker"]);
-    expected.extend(["produce", "consume", "lag", "browse"]);
+    expected.extend(["produce", "consume", "lag", "browse", "ui"]);
     expected.sort_unstable();
     let mut commands = commands_in(&overview);
     commands.sort_unstable();

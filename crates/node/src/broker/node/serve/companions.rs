@@ -2,7 +2,8 @@
 //! when it is ready, and stop before it does.
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
+use std::net::TcpListener;
 
 use anyhow::{Context, anyhow, bail};
 use clap::{Arg, ArgAction, Command};
@@ -20,10 +21,9 @@ pub(super) fn add_option(serve: Command, known: &[Companion]) -> Command {
         return serve;
     }
     let help = format!(
-        "Also run these services: {}, or all, which is only {}. NAME=PORT or NAME=HOST:PORT says where one listens, and --override \
-         NAME.KEY=VALUE sets its properties",
-        names(known),
-        names(&of_all(known))
+        "Also run these services: {}, or all. NAME=PORT or NAME=HOST:PORT says where one listens, and --override NAME.KEY=VALUE sets \
+         its properties. A service that only all asks for takes a free port if its own is taken",
+        names(known)
     );
     serve.arg(Arg::new("with").long("with").value_name("SERVICES").help(help).action(ArgAction::Append).value_delimiter(','))
 }
@@ -42,6 +42,8 @@ pub(super) struct Chosen {
     companion: Companion,
     /// `HOST:PORT`.
     listen: String,
+    /// Whether the command line has its name, and not only `all`.
+    is_named: bool,
     properties: BTreeMap<String, String>,
 }
 
@@ -78,9 +80,28 @@ pub(super) fn choose(
         let prefix = format!("{}.", companion.name);
         let own = overrides.extract_if(.., |(key, _)| key.starts_with(&prefix));
         let properties = own.map(|(key, value)| (key[prefix.len()..].to_owned(), value)).collect();
-        chosen.push(Chosen { companion: *companion, listen, properties });
+        let is_named = words.iter().any(|word| word.split('=').next() == Some(companion.name));
+        chosen.push(Chosen { companion: *companion, listen, is_named, properties });
     }
     Ok(chosen)
+}
+
+impl Chosen {
+    /// Returns where the service listens, and the port that it leaves to another program.
+    fn place(&self, in_container: bool) -> (String, Option<&str>) {
+        let Some((host, port)) = self.listen.rsplit_once(':').filter(|_| !self.is_named) else { return (self.listen.clone(), None) };
+        let addresses: &[&str] = match host {
+            "" => &["0.0.0.0"],
+            "localhost" => &["127.0.0.1", "[::1]"],
+            host => &[host],
+        };
+        let is_taken = |host: &&str| TcpListener::bind(format!("{host}:{port}")).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+        let has_own_port = self.properties.contains_key("listeners") || self.properties.contains_key("port");
+        let taken = (!has_own_port && addresses.iter().any(is_taken)).then_some(port);
+        // In a container a service takes "localhost" for all addresses. Only its name may ask for that.
+        let host = if in_container && self.companion.stays_on_localhost && host == "localhost" { "127.0.0.1" } else { host };
+        (format!("{host}:{}", if taken.is_some() { "0" } else { port }), taken)
+    }
 }
 
 /// The services that run.
@@ -96,16 +117,21 @@ impl Companions {
         certificates: Option<&Directory>,
     ) -> anyhow::Result<()> {
         let mut siblings = BTreeMap::new();
-        for Chosen { companion, listen, properties } in chosen {
+        let in_container = std::env::var_os(IN_CONTAINER).is_some();
+        for service @ Chosen { companion, properties, .. } in chosen {
+            let (listen, taken) = service.place(in_container);
             let surroundings = Surroundings {
                 bootstrap_servers: bootstrap_servers.to_owned(),
-                listen: listen.clone(),
+                listen,
                 security: certificates.map(security).transpose()?,
                 properties: properties.clone(),
-                in_container: std::env::var_os(IN_CONTAINER).is_some(),
+                in_container,
                 siblings: siblings.clone(),
             };
-            let running = (companion.start)(surroundings).await.map_err(|problem| anyhow!("{}: {problem}", companion.name))?;
+            let mut running = (companion.start)(surroundings).await.map_err(|problem| anyhow!("{}: {problem}", companion.name))?;
+            if let Some(port) = taken {
+                running.ready += &format!(" (a free port, because {port} is taken)");
+            }
             siblings.insert(companion.name, running.url.clone());
             self.0.push(running);
         }
@@ -162,6 +188,22 @@ mod tests {
         assert_eq!(listens(&["one=a:7"], ":0"), Ok(vec!["a:7".to_owned()]));
         assert_eq!(listens(&["two"], ":0"), Err("--with takes one or all, not 'two'".to_owned()));
         assert!(listens(&["one=x"], ":0").is_err());
+    }
+
+    #[test]
+    fn only_a_service_without_a_name_leaves_a_taken_port_or_keeps_to_a_containers_loopback() {
+        let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let port = taken.local_addr().expect("bound").port();
+        let known = [Companion { default_port: port, stays_on_localhost: true, ..KNOWN[0] }];
+        let place = |words: &str, in_container| {
+            let words: Vec<String> = words.split(',').map(str::to_owned).collect();
+            let chosen = choose(&known, &words, "0.0.0.0:9092", &mut Vec::new()).expect("valid").remove(0);
+            let (listen, taken) = chosen.place(in_container);
+            (listen, taken.is_some())
+        };
+        assert_eq!(place("all", false), ("localhost:0".to_owned(), true));
+        assert_eq!(place("all", true), ("127.0.0.1:0".to_owned(), true));
+        assert_eq!(place("all,one", true), (format!("localhost:{port}"), false));
     }
 
     #[test]

@@ -1,0 +1,245 @@
+//! ACLs, SCRAM users and quotas.
+
+use std::collections::BTreeMap;
+
+use ottla_client::admin::{
+    AccessControlEntry, AclBinding, AclBindingFilter, ClientQuotaAlteration, ClientQuotaFilter, ResourcePattern,
+    UserScramCredentialAlteration,
+};
+use ottla_security::principal::Principal;
+use ottla_tools::internal::{acl_arguments, acl_is_about_topic, explain_access};
+use ottla_wire::common::scram::Mechanism;
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::fields::{Fields, items_in, text_in, wrong};
+use crate::list::{self, Key};
+use crate::plan::{Plan, counted, flag, joined};
+use crate::problem::{Cause, Result, all, only, sentence};
+
+const MAX_ACLS: usize = 100;
+const CLUSTER: &str = "kafka-cluster";
+
+fn cells(AclBinding { pattern, entry }: &AclBinding) -> [&str; 7] {
+    let (resource_type, pattern_type) = (pattern.resource_type.name(), pattern.pattern_type.name());
+    [&entry.principal, &entry.host, resource_type, &pattern.name, pattern_type, entry.operation.name(), entry.permission_type.name()]
+}
+
+const FIELDS: [&str; 7] = ["principal", "host", "resourceType", "name", "pattern", "operation", "permission"];
+
+fn row(acl: &AclBinding) -> Value {
+    FIELDS.into_iter().zip(cells(acl)).collect()
+}
+
+/// Reads one exact ACL. Words such as ANY are refused, because a deletion would take them as wildcards.
+fn binding(acl: &Value, pattern: &str, permission: &str) -> Result<AclBinding> {
+    let resource_type = ResourceType::parse(acl.text("resourceType")?).filter(|it| !it.operations().is_empty());
+    let resource_type = resource_type.ok_or_else(|| wrong("resourceType", "a type such as TOPIC, GROUP, CLUSTER or TRANSACTIONAL_ID"))?;
+    let operation =
+        AclOperation::parse(acl.text("operation")?).filter(|it| *it == AclOperation::All || resource_type.operations().contains(it));
+    let names: Vec<&str> = resource_type.operations().iter().map(|it| it.name()).collect();
+    let pattern_type = PatternType::parse(pattern).filter(|it| matches!(it, PatternType::Literal | PatternType::Prefixed));
+    let permission_type =
+        AclPermissionType::parse(permission).filter(|it| matches!(it, AclPermissionType::Allow | AclPermissionType::Deny));
+    let is_the_cluster = resource_type == ResourceType::Cluster && acl.maybe_text("name")?.is_none_or(str::is_empty);
+    Ok(AclBinding {
+        pattern: ResourcePattern {
+            resource_type,
+            name: if is_the_cluster { CLUSTER } else { acl.name("name")? }.to_owned(),
+            pattern_type: pattern_type.ok_or_else(|| wrong("pattern", "LITERAL or PREFIXED"))?,
+        },
+        entry: AccessControlEntry {
+            principal: Some(acl.name("principal")?)
+                .filter(|it| Principal::parse(it).is_some())
+                .ok_or_else(|| wrong("principal", "as in User:alice"))?
+                .to_owned(),
+            host: acl.maybe_text("host")?.filter(|host| !host.is_empty()).unwrap_or("*").to_owned(),
+            operation: operation.ok_or_else(|| wrong("operation", &format!("one of {}", names.join(", "))))?,
+            permission_type: permission_type.ok_or_else(|| wrong("permission", "ALLOW or DENY"))?,
+        },
+    })
+}
+
+async fn existing(call: &Call) -> Result<Vec<AclBinding>> {
+    Ok(call.admin().await?.describe_acls(&AclBindingFilter::ANY).await?)
+}
+
+pub(crate) async fn acls(call: &Call) -> Result<Value> {
+    let (mut acls, topic) = (existing(call).await?, call.maybe_name("topic")?);
+    acls.sort_by(|one, other| cells(one).cmp(&cells(other)));
+    // The search looks at both the principal and the resource.
+    let meant = acls.iter().filter(|acl| topic.is_none_or(|topic| acl_is_about_topic(acl, topic)));
+    let meant: Vec<(String, AclBinding)> =
+        meant.map(|acl| (format!("{} {}", acl.entry.principal, acl.pattern.name), acl.clone())).collect();
+    let page = list::page(call, meant.iter().collect(), |(both, acl), field| match field {
+        "name" => Some(Key::Text(both)),
+        _ => Some(Key::Text(cells(acl)[FIELDS.iter().position(|known| *known == field)?])),
+    })?;
+    Ok(page.answer(page.rows.iter().map(|(_, acl)| row(acl)).collect(), acls.len()))
+}
+
+/// Returns the ACLs of a request, their table, and the commands that add or remove them.
+fn wanted(call: &Call, action: &str) -> Result<(Vec<AclBinding>, Vec<Vec<String>>, String)> {
+    let acls =
+        call.items("acls")?.iter().map(|acl| binding(acl, acl.text("pattern")?, acl.text("permission")?)).collect::<Result<Vec<_>>>()?;
+    if acls.is_empty() || acls.len() > MAX_ACLS {
+        return Err(wrong("acls", &format!("a list of 1 to {MAX_ACLS} ACLs")));
+    }
+    let rows = acls.iter().map(|acl| cells(acl).map(str::to_owned).into()).collect();
+    let commands: Vec<String> = acls.iter().map(|acl| format!("{} {action} {}", call.tool("kafka-acls"), acl_arguments(acl))).collect();
+    Ok((acls, rows, commands.join("\n")))
+}
+
+const COLUMNS: [&str; 7] = ["Principal", "Host", "Type", "Name", "Pattern", "Operation", "Permission"];
+
+fn described(acls: &[AclBinding]) -> String {
+    let [principal, _, resource_type, name, pattern, operation, permission] = cells(&acls[0]);
+    format!("{permission} {principal} {operation} on {resource_type} {pattern} {name}{}", if acls.len() > 1 { ", and others" } else { "" })
+}
+
+pub(crate) async fn create_acls(call: &Call) -> Result<Plan<'_>> {
+    let ((acls, rows, command), existing, admin) = (wanted(call, "--add")?, existing(call).await?, call.admin().await?);
+    let is_first = acls.iter().any(|acl| !existing.iter().any(|other| other.pattern == acl.pattern));
+    let warnings = [
+        is_first.then_some("If the brokers have allow.everyone.if.no.acl.found=true, a resource's first ACL shuts out all other users"),
+        acls.iter().any(|acl| acl.entry.permission_type == AclPermissionType::Deny).then_some("DENY wins over every ALLOW"),
+    ];
+    let count = counted(acls.len(), "ACL");
+    let effect = format!("{count} will be added: {}.", described(&acls));
+    let apply = async move { all(admin.create_acls(&acls).await).map(|()| format!("Added {count}.")) };
+    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(warnings.into_iter().flatten()))
+}
+
+pub(crate) async fn delete_acls(call: &Call) -> Result<Plan<'_>> {
+    let ((acls, rows, command), existing, admin) = (wanted(call, "--remove --force")?, existing(call).await?, call.admin().await?);
+    if !acls.iter().all(|acl| existing.contains(acl)) {
+        return Err(Cause::NotFound.because("there is no such ACL"));
+    }
+    let is_last = acls.iter().any(|acl| existing.iter().all(|other| other.pattern != acl.pattern || acls.contains(other)));
+    let warning =
+        is_last.then_some("If the brokers have allow.everyone.if.no.acl.found=true, a resource without ACLs is open to all users");
+    let (count, principal) = (counted(acls.len(), "ACL"), acls[0].entry.principal.clone());
+    let effect = format!("{count} will be removed: {}.", described(&acls));
+    let exact = |AclBinding { pattern, entry }| AclBindingFilter {
+        resource_type: pattern.resource_type,
+        name: Some(pattern.name),
+        pattern_type: pattern.pattern_type,
+        entry: Some(entry),
+    };
+    let filters: Vec<AclBindingFilter> = acls.into_iter().map(exact).collect();
+    let apply = async move { all(admin.delete_acls(&filters).await).map(|()| format!("Removed {count}.")) };
+    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(warning).confirmed_by(principal.as_str()))
+}
+
+pub(crate) async fn may(call: &Call) -> Result<Value> {
+    let asked = binding(&call.body, "LITERAL", "ALLOW")?;
+    if asked.entry.operation == AclOperation::All {
+        return Err(wrong("operation", "one operation, and not ALL"));
+    }
+    let [principal, _, resource_type, name, _, operation, _] = cells(&asked);
+    let answer = explain_access(existing(call).await?, asked.clone(), &call.tool("kafka-acls"))?;
+    let (is_allowed, rule) = (answer["allowed"] == true, &answer["decidedBy"]);
+    let cells = |acl: &Value| {
+        ["principal", "host", "resourceType", "name", "patternType", "operation", "permissionType"].map(|it| text_in(&acl[it]).to_owned())
+    };
+    let mut sentences = vec![format!("{principal} {} {operation} {resource_type} {name}.", if is_allowed { "may" } else { "may not" })];
+    if rule.is_null() {
+        let open = "The resource has no ACL. Brokers with allow.everyone.if.no.acl.found=true allow it.";
+        sentences.push(if answer["resourceHasAcls"] == true { "No ACL allows it." } else { open }.to_owned());
+    }
+    for miss in items_in(&answer["nearMisses"]).iter().take(10) {
+        let [principal, _, resource_type, name, pattern, operation, permission] = cells(&miss["acl"]);
+        sentences.push(sentence(&format!(
+            "{permission} {principal} {operation} on {resource_type} {pattern} {name} nearly applies: {}",
+            text_in(&miss["reason"])
+        )));
+    }
+    sentences.extend((!is_allowed).then(|| "Principals in the brokers' super.users may do everything.".to_owned()));
+    let rules = Vec::from_iter((!rule.is_null()).then(|| FIELDS.into_iter().zip(cells(rule)).collect::<Value>()));
+    Ok(json!({"isAllowed": is_allowed, "sentences": sentences, "rules": rules}))
+}
+
+async fn credentials(call: &Call) -> Result<BTreeMap<String, Vec<(&'static str, i32)>>> {
+    let mut users = BTreeMap::new();
+    for (name, infos) in call.admin().await?.describe_user_scram_credentials(&[]).await? {
+        users.insert(name, infos?.iter().map(|it| (it.mechanism.map_or("UNKNOWN", Mechanism::name), it.iterations)).collect());
+    }
+    Ok(users)
+}
+
+pub(crate) async fn users(call: &Call) -> Result<Value> {
+    let credential = |(mechanism, iterations)| json!({"mechanism": mechanism, "iterations": iterations});
+    let rows = credentials(call)
+        .await?
+        .into_iter()
+        .map(|(name, all)| json!({"name": name, "credentials": all.into_iter().map(credential).collect::<Value>()}));
+    Ok(json!({"rows": rows.collect::<Value>()}))
+}
+
+/// Returns the user, the mechanism, the iterations of that credential if it exists, and the command.
+async fn credential(call: &Call) -> Result<(&str, Mechanism, Option<i32>, String)> {
+    let mechanism = Mechanism::from_name(call.text("mechanism")?).ok_or_else(|| wrong("mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512"))?;
+    let (user, users) = (call.name("user")?, credentials(call).await?);
+    let iterations = users.get(user).into_iter().flatten().find(|(name, _)| *name == mechanism.name()).map(|(_, iterations)| *iterations);
+    Ok((user, mechanism, iterations, format!("{} --alter --entity-type users{}", call.tool("kafka-configs"), flag("entity-name", user))))
+}
+
+pub(crate) async fn set_user(call: &Call) -> Result<Plan<'_>> {
+    let (password, admin) = (call.name("password")?.to_owned(), call.admin().await?);
+    let (user, mechanism, old, command) = credential(call).await?;
+    let (name, iterations) = (mechanism.name(), old.unwrap_or(mechanism.min_iterations()));
+    let request = [(user.to_owned(), vec![UserScramCredentialAlteration::Upsertion { mechanism, iterations, password }])].into();
+    let apply =
+        async move { only(admin.alter_user_scram_credentials(&request).await).map(|()| format!("User '{user}' has the new password.")) };
+    // Without a password in it, the command asks for one.
+    let command = command + &flag("add-config", format!("{name}=[iterations={iterations}]"));
+    let plan = Plan::new(format!("User '{user}' will get a new password for {name}."), command, Box::pin(apply));
+    Ok(plan.warn(old.map(|_| "Clients with the old password cannot log in any more")))
+}
+
+pub(crate) async fn delete_user(call: &Call) -> Result<Plan<'_>> {
+    let ((user, mechanism, old, command), admin) = (credential(call).await?, call.admin().await?);
+    let name = mechanism.name();
+    old.ok_or_else(|| Cause::NotFound.because(format!("user '{user}' has no password for {name}")))?;
+    let request = [(user.to_owned(), vec![UserScramCredentialAlteration::Deletion { mechanism }])].into();
+    let apply =
+        async move { only(admin.alter_user_scram_credentials(&request).await).map(|()| format!("The password of '{user}' was deleted.")) };
+    let plan = Plan::new(
+        format!("The password of user '{user}' for {name} will be deleted."),
+        command + &flag("delete-config", name),
+        Box::pin(apply),
+    );
+    Ok(plan.warn(["Open connections and the user's ACLs stay"]).confirmed_by(user))
+}
+
+pub(crate) async fn quotas(call: &Call) -> Result<Value> {
+    let quotas = call.admin().await?.describe_client_quotas(&ClientQuotaFilter { components: Vec::new(), strict: false }).await?;
+    Ok(json!({"rows": quotas.iter().map(|(entity, values)| json!({"entity": entity, "values": values})).collect::<Value>()}))
+}
+
+pub(crate) async fn alter_quotas(call: &Call) -> Result<Plan<'_>> {
+    let (entity, admin, mut ops) = (call.pairs("entity")?, call.admin().await?, BTreeMap::new());
+    for (name, value) in call.value("changes").as_object().into_iter().flatten() {
+        ops.insert(name.clone(), (!value.is_null()).then(|| value.as_f64().ok_or_else(|| wrong(name, "a number"))).transpose()?);
+    }
+    if entity.is_empty() || ops.is_empty() {
+        return Err(Cause::Invalid.because("a quota needs a user, a client id or an address, and a value"));
+    }
+    let (mut command, mut whom) = (format!("{} --alter", call.tool("kafka-configs")), Vec::new());
+    for (kind, name) in &entity {
+        command += &flag("entity-type", format!("{}s", kind.trim_end_matches("-id")));
+        command += &name.as_ref().map_or_else(|| " --entity-default".to_owned(), |name| flag("entity-name", name));
+        whom.push(name.as_ref().map_or_else(|| format!("each {kind}"), |name| format!("{kind} '{name}'")));
+    }
+    let added: Vec<String> = ops.iter().filter_map(|(name, value)| Some(format!("{name}={}", (*value)?))).collect();
+    let removed: Vec<&String> = ops.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name).collect();
+    command.extend((!added.is_empty()).then(|| flag("add-config", joined(&added))));
+    command.extend((!removed.is_empty()).then(|| flag("delete-config", joined(&removed))));
+    let changes: Vec<String> = added.into_iter().chain(removed.iter().map(|name| format!("no {name}"))).collect();
+    let effect = format!("The quotas of {} will change: {}.", whom.join(" with "), changes.join(", "));
+    let request = [ClientQuotaAlteration { entity, ops }];
+    only(admin.alter_client_quotas(&request, true).await)?;
+    let apply = async move { only(admin.alter_client_quotas(&request, false).await).map(|()| "The quotas were changed.".to_owned()) };
+    Ok(Plan::new(effect, command, Box::pin(apply)))
+}

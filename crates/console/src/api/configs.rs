@@ -1,0 +1,102 @@
+//! The configs of a topic, a broker or a group.
+
+use ottla_cli::secret_text::{HIDDEN, is_secret, shown_value};
+use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource};
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::fields::{Fields, wrong};
+use crate::plan::{Plan, counted, flag, joined};
+use crate::problem::{Cause, Result, only};
+
+/// The words in the names of a broker's configs that make it load a file or a class, or call a host.
+const REACHING_WORDS: [&str; 10] = ["class", "classes", "dirs", "jaas", "listeners", "location", "providers", "reporters", "sasl", "ssl"];
+
+/// Returns the resource, its noun, and the source of its own configs.
+fn resource(call: &Call) -> Result<(ConfigResource, &'static str, ConfigSource)> {
+    let (noun, name) = (call.word("resource", &["topic", "broker", "group"])?, call.text("name")?);
+    let (type_, source) = match (noun, name) {
+        ("broker", "") => (ConfigResourceType::Broker, ConfigSource::DynamicDefaultBrokerConfig),
+        ("broker", _) => call.int("name").map(|_| (ConfigResourceType::Broker, ConfigSource::DynamicBrokerConfig))?,
+        ("topic", _) => call.name("name").map(|_| (ConfigResourceType::Topic, ConfigSource::DynamicTopicConfig))?,
+        _ => call.name("name").map(|_| (ConfigResourceType::Group, ConfigSource::DynamicGroupConfig))?,
+    };
+    Ok((ConfigResource::new(type_, name), noun, source))
+}
+
+async fn describe(call: &Call, resource: &ConfigResource) -> Result<Vec<ConfigEntry>> {
+    let mut entries = only(call.admin().await?.describe_configs(std::slice::from_ref(resource), None, true, true).await)?;
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(entries)
+}
+
+pub(crate) async fn list(call: &Call) -> Result<Value> {
+    let (resource, _, own) = resource(call)?;
+    let row = |entry: &ConfigEntry| {
+        let shown = |value: Option<&String>| value.filter(|_| !entry.is_sensitive).cloned();
+        // This is what holds when the resource's own value is removed.
+        let default = entry.synonyms.iter().find(|synonym| synonym.source != own).map(|synonym| synonym.value.as_ref());
+        json!({
+            "name": entry.name, "value": shown(entry.value.as_ref()), "default": shown(default.unwrap_or(entry.value.as_ref().filter(|_| entry.source != own))),
+            "source": entry.source.name(), "isOwn": entry.source == own, "isSecret": entry.is_sensitive, "isReadOnly": entry.is_read_only,
+            "doc": entry.documentation,
+        })
+    };
+    Ok(json!({"rows": describe(call, &resource).await?.iter().map(row).collect::<Value>()}))
+}
+
+/// Returns whether a new value lets the brokers delete records that they keep now.
+fn deletes_more(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
+    let limit = |value: Option<&str>| value?.trim().parse::<i64>().ok().map(|limit| if limit < 0 { i64::MAX } else { limit });
+    match name.trim_start_matches("log.") {
+        // The default that a removed value uncovers may be lower.
+        "retention.ms" | "retention.bytes" => new.is_none() || limit(new) < limit(old).or(Some(i64::MAX)),
+        "cleanup.policy" => old != new,
+        _ => false,
+    }
+}
+
+pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
+    let ((resource, noun, _), changes, admin) = (resource(call)?, call.pairs("changes")?, call.admin().await?);
+    if changes.is_empty() {
+        return Err(wrong("changes", "at least one config"));
+    }
+    let reaches_out = |name: &&String| name.split('.').any(|word| REACHING_WORDS.contains(&word));
+    if let Some(name) = changes.keys().find(reaches_out).filter(|_| noun == "broker") {
+        let problem = Cause::ReadOnly.because(format!("'{name}' can name a file, a class or a host, so the console does not change it"));
+        return Err(problem.advise("use kafka-configs"));
+    }
+    let entries = describe(call, &resource).await?;
+    let entity = if resource.name.is_empty() { " --entity-default".to_owned() } else { flag("entity-name", &resource.name) };
+    let what = if resource.name.is_empty() { "all brokers".to_owned() } else { format!("{noun} '{}'", resource.name) };
+    let (mut rows, mut added, mut operations, mut warning) = (Vec::new(), Vec::new(), Vec::new(), None);
+    for (name, value) in &changes {
+        let old = entries.iter().find(|entry| entry.name == *name);
+        let is_hidden = old.map_or_else(|| is_secret(name), |old| old.is_sensitive);
+        let old = old.and_then(|old| old.value.as_deref());
+        let shown = value.as_ref().map(|value| if is_hidden { HIDDEN.to_owned() } else { shown_value("", value) });
+        added.extend(shown.as_ref().map(|value| if value.contains(',') { format!("{name}=[{value}]") } else { format!("{name}={value}") }));
+        rows.push(vec![
+            name.clone(),
+            if is_hidden { HIDDEN } else { old.unwrap_or_default() }.to_owned(),
+            shown.unwrap_or_else(|| "(the default)".to_owned()),
+        ]);
+        if deletes_more(name, old, value.as_deref()) {
+            warning = Some(format!("With the new {name} the brokers may delete records that they keep now"));
+        }
+        let type_ = if value.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete };
+        operations.push(AlterConfigOp { name: name.clone(), type_, value: value.clone() });
+    }
+    let removed: Vec<&String> = changes.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name).collect();
+    let mut command = format!("{} --alter --entity-type {noun}s{entity}", call.tool("kafka-configs"));
+    command.extend((!added.is_empty()).then(|| flag("add-config", joined(&added))));
+    command.extend((!removed.is_empty()).then(|| flag("delete-config", joined(&removed))));
+    let effect =
+        format!("{} of {what} will change: {}.", counted(changes.len(), "config"), changes.keys().cloned().collect::<Vec<_>>().join(", "));
+    let request = [(resource, operations)].into();
+    only(admin.incremental_alter_configs(&request, true).await)?;
+    let apply = async move {
+        only(admin.incremental_alter_configs(&request, false).await).map(|()| format!("The configs of {what} were changed."))
+    };
+    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&["Config", "Now", "Then"], rows).warn(warning))
+}

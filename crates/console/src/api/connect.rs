@@ -1,0 +1,337 @@
+//! The connectors of Kafka Connect, and their dead letters.
+//!
+//! Apache's workers show passwords, so the console hides them itself. It sends back the stored config
+//! with only the user's changes, so a secret that was hidden is never saved in its hidden form.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use hyper::Method;
+use ottla_cli::secret_text::HIDDEN;
+use ottla_client::{ClientKind, Consumer};
+use ottla_connect_cli::internal::{
+    CONSUMER_PROPERTIES, Queue, Resending, causes, dead_letter_topic, encoded, group_of, is_named_as_secret, is_reference, says_where,
+    state_of, without_logins,
+};
+use ottla_wire::common::inert::shell_word;
+use serde_json::{Map, Value, json};
+use tokio::time::timeout;
+
+use crate::call::Call;
+use crate::fields::{Fields, items_in, long, text_in, wrong};
+use crate::list::{self, Key, MAX_ROWS};
+use crate::plan::{Plan, counted, flag};
+use crate::problem::{Cause, Result};
+use crate::records::fetch::{Wanted, first};
+use crate::rest::Rest;
+use crate::snapshot::{Group, Snapshot};
+use crate::work::now_ms;
+
+/// The states are worth showing without the lag, above all while the brokers are away.
+const LAG_PATIENCE: Duration = Duration::from_secs(1);
+const DEAD_LETTER_TIME: Duration = Duration::from_secs(60);
+const CLASS: &str = "connector.class";
+
+/// A proxy would resolve a name of dots as a step in the path.
+fn segment(name: &str) -> Result<String> {
+    if name.trim_matches('.').is_empty() { Err(wrong("connector", "more than dots")) } else { Ok(encoded(name).to_string()) }
+}
+
+fn path_of(call: &Call, below: &str) -> Result<String> {
+    Ok(format!("/connectors/{}{below}", segment(call.name("connector")?)?))
+}
+
+fn command(call: &Call, rest: &Rest, words: &str) -> String {
+    let own = call.clients().settings.connect.as_ref().and_then(|service| service.own_login.as_ref());
+    let user = call.clients().login.as_ref().or(own).map(|login| flag("user", &login.user) + " --password-file password");
+    format!("ottla connect {words}{}{}", flag("url", rest.url()), user.unwrap_or_default())
+}
+
+/// Returns the age of the last heartbeat that a mirror has copied.
+async fn mirror_delay(call: &Call, snapshot: &Snapshot, config: &Value) -> Option<i64> {
+    text_in(&config[CLASS]).ends_with("MirrorSourceConnector").then_some(())?;
+    let name = format!("{}.heartbeats", config["source.cluster.alias"].as_str()?);
+    let wanted = Wanted { partition: 0, offset: snapshot.topic(&name)?.partition(0)?.end? - 1, max_bytes: 1, is_stable: false };
+    let (found, _) = timeout(LAG_PATIENCE, first(call.admin().await.ok()?.cluster(), &name, wanted)).await.ok()?.ok()?;
+    Some(snapshot.times.last().copied().unwrap_or_else(now_ms).saturating_sub(found?.0.timestamp).max(0))
+}
+
+async fn snapshot(call: &Call) -> Option<std::sync::Arc<Snapshot>> {
+    Some(timeout(LAG_PATIENCE, call.sampler.view()).await.ok()?.ok()?.snapshot)
+}
+
+fn sink_group<'a>(info: &Value, snapshot: Option<&'a Snapshot>) -> Option<&'a Group> {
+    snapshot.filter(|_| info["type"] == "sink")?.group(&group_of(info))
+}
+
+async fn row(call: &Call, info: &Value, status: &Value, snapshot: Option<&Snapshot>) -> Value {
+    let trace = |part: &Value| part["trace"].as_str().map(without_logins);
+    let task = |it: &Value| json!({"id": it["id"], "state": it["state"], "worker": text_in(&it["worker_id"]), "trace": trace(it)});
+    let group = sink_group(info, snapshot);
+    let delay = async { mirror_delay(call, snapshot?, &info["config"]).await }.await;
+    json!({
+        "name": info["name"], "type": text_in(&info["type"]), "class": text_in(&info["config"][CLASS]), "state": state_of(status),
+        "trace": trace(&status["connector"]), "tasks": items_in(&status["tasks"]).iter().map(task).collect::<Value>(),
+        "lag": long(group.and_then(Group::lag)), "lagSeconds": group.and_then(|group| group.seconds.last()), "delayMs": delay,
+        "deadLetterTopic": dead_letter_topic(info).ok(),
+    })
+}
+
+pub(crate) async fn list(call: &Call) -> Result<Value> {
+    let rest = call.clients().connect().await?;
+    let (names, expanded, snapshot) =
+        tokio::join!(rest.get("/connectors"), rest.get("/connectors?expand=info&expand=status"), snapshot(call));
+    let (names, expanded) = (names?, expanded?);
+    // The expanded list lacks a connector that has no status yet.
+    let both = |name: &Value| {
+        expanded.get(text_in(name)).filter(|both| both.is_object()).cloned().unwrap_or_else(|| json!({"info": {"name": name}}))
+    };
+    let mut all: Vec<Value> = items_in(&names).iter().map(both).collect();
+    all.sort_by(|one, other| text_in(&one["info"]["name"]).cmp(text_in(&other["info"]["name"])));
+    for both in &mut all {
+        both["lag"] = sink_group(&both["info"], snapshot.as_deref()).and_then(Group::lag).into();
+    }
+    let page = list::page(call, all.iter().collect(), |both, field| {
+        Some(match field {
+            "name" | "type" => Key::Text(text_in(&both["info"][field])),
+            "class" => Key::Text(text_in(&both["info"]["config"][CLASS])),
+            "state" => Key::Text(state_of(&both["status"])),
+            "tasks" => Key::count(items_in(&both["status"]["tasks"]).len()),
+            "lag" => Key::of(both["lag"].as_f64()),
+            _ => return None,
+        })
+    })?;
+    let mut rows = Vec::new();
+    for both in &page.rows {
+        rows.push(row(call, &both["info"], &both["status"], snapshot.as_deref()).await);
+    }
+    Ok(page.answer(rows.into(), all.len()))
+}
+
+/// The keys that a connector's plugin declares as passwords.
+struct Secrets(BTreeSet<String>);
+
+impl Secrets {
+    async fn of(rest: &Rest, config: &Value) -> Secrets {
+        let keys =
+            async { rest.get(&format!("/connector-plugins/{}/config", segment(text_in(&config[CLASS]))?)).await }.await.unwrap_or_default();
+        Secrets(items_in(&keys).iter().filter(|key| key["type"] == "PASSWORD").map(|key| text_in(&key["name"]).to_owned()).collect())
+    }
+
+    /// Returns a value as it may be shown, or `None` if it is a secret as a whole.
+    fn shown(&self, name: &str, value: &str) -> Option<String> {
+        let is_secret = (self.0.contains(name) || is_named_as_secret(name)) && !value.trim().is_empty() && !is_reference(value.trim());
+        (!is_secret && value != HIDDEN).then(|| without_logins(value))
+    }
+
+    fn text(&self, name: &str, value: &Value) -> String {
+        self.shown(name, text_in(value)).unwrap_or_else(|| HIDDEN.to_owned())
+    }
+}
+
+pub(crate) async fn one(call: &Call) -> Result<Value> {
+    let (rest, name) = (call.clients().connect().await?, call.name("connector")?);
+    let paths = [path_of(call, "")?, path_of(call, "/status")?, path_of(call, "/topics")?, path_of(call, "/offsets")?];
+    let (info, status, topics, offsets, snapshot) =
+        tokio::join!(rest.get(&paths[0]), rest.get(&paths[1]), rest.get(&paths[2]), rest.get(&paths[3]), snapshot(call));
+    let (info, topics, offsets) = (info?, topics.unwrap_or_default(), offsets.unwrap_or_default());
+    let secrets = Secrets::of(rest, &info["config"]).await;
+    let mut config: Vec<(&String, &Value)> = info["config"].as_object().into_iter().flatten().collect();
+    config.sort_by_key(|(name, _)| *name);
+    let config = config.into_iter().map(|(name, value)| {
+        let shown = secrets.shown(name, text_in(value));
+        json!({"name": name, "isSecret": shown.is_none(), "value": shown})
+    });
+    let offset = |it: &Value| json!({"partition": without_logins(&it["partition"].to_string()), "offset": it["offset"].to_string()});
+    Ok(json!({
+        "connector": row(call, &info, &status.unwrap_or_default(), snapshot.as_deref()).await, "config": config.collect::<Value>(),
+        "topics": items_in(&topics[name]["topics"]), "group": (info["type"] == "sink").then(|| group_of(&info)),
+        "offsets": items_in(&offsets["offsets"]).iter().take(MAX_ROWS).map(offset).collect::<Value>(),
+    }))
+}
+
+pub(crate) async fn plugins(call: &Call) -> Result<Value> {
+    let plugins = call.clients().connect().await?.get("/connector-plugins").await?;
+    let row = |it: &Value| json!({"class": text_in(&it["class"]), "type": text_in(&it["type"]), "version": text_in(&it["version"])});
+    Ok(json!({"rows": items_in(&plugins).iter().map(row).collect::<Value>()}))
+}
+
+/// A connector's stored config, if it has one, and that config with the request's changes.
+struct Edit {
+    stored: Option<Value>,
+    config: Value,
+    secrets: Secrets,
+    /// The worker's answer to the validation.
+    checked: Value,
+}
+
+impl Edit {
+    /// A validation may connect to the hosts that the config names, so it counts as configuring.
+    async fn check(call: &Call, rest: &Rest) -> Result<Edit> {
+        call.clients().require_connectors_allowed()?;
+        let (changing, changes) = (call.clients().changing(rest).await?, call.pairs("changes")?);
+        let stored = match rest.get(&path_of(call, "/config")?).await {
+            Err(problem) if problem.cause == Cause::NotFound => None,
+            stored => Some(stored?),
+        };
+        let old: Map<String, Value> = stored.as_ref().and_then(Value::as_object).cloned().unwrap_or_default();
+        let mut config = old.clone();
+        for (name, value) in &changes {
+            match value {
+                Some(value) if value.contains(HIDDEN) => {
+                    return Err(wrong(name, &format!("typed again, with its secret in the place of {HIDDEN}")));
+                }
+                Some(value) => config.insert(name.clone(), value.as_str().into()),
+                None => config.remove(name),
+            };
+        }
+        config.insert("name".to_owned(), call.name("connector")?.into());
+        let config = Value::from(config);
+        let secrets = Secrets::of(rest, stored.as_ref().unwrap_or(&config)).await;
+        let is_kept_secret = |(name, value): &(&String, &Value)| !changes.contains_key(*name) && secrets.text(name, value).contains(HIDDEN);
+        let moves = |name: &&String| {
+            old.get(*name) != config.get(*name)
+                && [old.get(*name), config.get(*name)].iter().flatten().any(|it| says_where(name, text_in(it)))
+        };
+        if let Some(((secret, _), address)) = old.iter().find(is_kept_secret).zip(changes.keys().find(moves)) {
+            let problem = Cause::Invalid.because(format!("with another '{address}', the stored '{secret}' could reach another server"));
+            return Err(problem.advise("type that secret again"));
+        }
+        let class = Some(text_in(&config[CLASS]).trim()).filter(|class| !class.is_empty()).ok_or_else(|| wrong(CLASS, "given"))?;
+        let checked = changing.send(Method::PUT, &format!("/connector-plugins/{}/config/validate", segment(class)?), Some(&config)).await?;
+        Ok(Edit { stored, config, secrets, checked })
+    }
+
+    fn errors(&self) -> Vec<(&str, String)> {
+        let mut errors = Vec::new();
+        for value in items_in(&self.checked["configs"]).iter().map(|key| &key["value"]) {
+            errors.extend(items_in(&value["errors"]).iter().map(|error| (text_in(&value["name"]), without_logins(text_in(error)))));
+        }
+        errors
+    }
+}
+
+pub(crate) async fn validate(call: &Call) -> Result<Value> {
+    let edit = Edit::check(call, call.clients().connect().await?).await?;
+    let definitions = items_in(&edit.checked["configs"]).iter().map(|key| &key["definition"]).filter(|it| it.is_object());
+    let keys = definitions.map(|it| {
+        let is_secret = it["type"] == "PASSWORD";
+        let default = it["default_value"].as_str().filter(|_| !is_secret);
+        json!({"name": it["name"], "isRequired": it["required"] == true, "isSecret": is_secret, "default": default, "doc": text_in(&it["documentation"])})
+    });
+    let errors = edit.errors().into_iter().map(|(name, message)| json!({"name": name, "message": message}));
+    Ok(json!({"errors": errors.collect::<Value>(), "keys": keys.collect::<Value>()}))
+}
+
+pub(crate) async fn configure(call: &Call) -> Result<Plan<'_>> {
+    let (rest, name, is_new) = (call.clients().connect().await?, call.name("connector")?, call.flag("isNew")?);
+    let (edit, changing, path) = (Edit::check(call, rest).await?, call.clients().changing(rest).await?, path_of(call, "/config")?);
+    match (&edit.stored, edit.errors().first()) {
+        (Some(_), _) if is_new => {
+            return Err(Cause::Failed.because(format!("the connector '{name}' exists")).advise("choose another name"));
+        }
+        (None, _) if !is_new => return Err(Cause::NotFound.because(format!("there is no connector '{name}'"))),
+        (_, Some((key, message))) => return Err(Cause::Invalid.because(format!("'{key}': {message}"))),
+        _ => {}
+    }
+    let Edit { stored, config, secrets, .. } = edit;
+    let (stored, changed) = (stored.unwrap_or_default(), call.pairs("changes")?.into_keys().collect::<Vec<_>>());
+    let rows = changed.iter().map(|key| vec![key.clone(), secrets.text(key, &stored[key]), secrets.text(key, &config[key])]).collect();
+    let shown: Value = config.as_object().into_iter().flatten().map(|(key, value)| (key, secrets.text(key, value))).collect();
+    let words = if is_new { "create /dev/stdin" } else { "apply /dev/stdin" };
+    let command =
+        format!("printf '%s\\n' {} | {}", shell_word(&json!({"name": name, "config": shown}).to_string()), command(call, rest, words));
+    let effect = match is_new {
+        true => format!("Connector '{name}' will be created, and will start."),
+        false => format!("Connector '{name}' will restart with a new {}.", changed.join(", ")),
+    };
+    let apply = async move {
+        match is_new {
+            true => changing.send(Method::POST, "/connectors", Some(&json!({"name": name, "config": config}))).await?,
+            false => changing.send(Method::PUT, &path, Some(&config)).await?,
+        };
+        Ok(format!("Connector '{name}' has the config."))
+    };
+    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&["Key", "Now", "Then"], rows))
+}
+
+pub(crate) async fn control(call: &Call) -> Result<Plan<'_>> {
+    let (rest, name, task) = (call.clients().connect().await?, call.name("connector")?, call.maybe_int("task")?);
+    let (action, changing) =
+        (call.word("action", &["pause", "resume", "stop", "restart", "delete"])?, call.clients().changing(rest).await?);
+    let (method, below, done) = match (action, task) {
+        ("restart", Some(task)) => (Method::POST, format!("/tasks/{task}/restart"), "restarted"),
+        (_, Some(_)) => return Err(wrong("action", "restart for a task")),
+        ("restart", None) => (Method::POST, "/restart?includeTasks=true".to_owned(), "restarted"),
+        ("pause", None) => (Method::PUT, "/pause".to_owned(), "paused"),
+        ("resume", None) => (Method::PUT, "/resume".to_owned(), "resumed"),
+        ("stop", None) => (Method::PUT, "/stop".to_owned(), "stopped"),
+        _ => call.clients().require_connectors_allowed().map(|()| (Method::DELETE, String::new(), "deleted"))?,
+    };
+    rest.get(&path_of(call, "")?).await?;
+    let (path, deletes) = (path_of(call, &below)?, action == "delete");
+    let (what, command) = match task {
+        Some(task) => (format!("Task {task} of '{name}'"), format!("curl -X POST {}", shell_word(&format!("{}{path}", rest.url())))),
+        None => (format!("Connector '{name}'"), command(call, rest, &format!("{action} {}", shell_word(name)))),
+    };
+    let effect = format!("{what} will be {done}.");
+    let apply = async move { changing.send(method, &path, None).await.map(|_| format!("{what} was {done}.")) };
+    Ok(Plan::new(effect, command, Box::pin(apply))
+        .warn(deletes.then_some("Its config is lost, and its offsets stay"))
+        .confirmed_by(deletes.then_some(name)))
+}
+
+/// The visitor's own clients read the dead letters, so the ACLs of their topic hold.
+async fn queue(call: &Call, rest: &Rest) -> Result<Queue> {
+    let (info, admin) = (rest.get(&path_of(call, "")?).await?, call.admin().await?);
+    dead_letter_topic(&info)?;
+    if rest.get("/").await?["kafka_cluster_id"].as_str() != admin.cluster().metadata().cluster_id.as_deref() {
+        return Err(Cause::Failed.because("the worker uses another cluster than the console").advise("start a console for that one"));
+    }
+    let consumer = Consumer::new(&call.clients().config(ClientKind::Consumer, &CONSUMER_PROPERTIES)?).await?;
+    Ok(Queue::of(&info, admin.clone(), consumer).await?)
+}
+
+async fn in_time<T>(work: impl Future<Output = anyhow::Result<T>>) -> Result<T> {
+    let late = |_| Cause::Limit.because("the dead letters take more than a minute to read").advise("use 'ottla connect dead-letters'");
+    Ok(timeout(DEAD_LETTER_TIME, work).await.map_err(late)??)
+}
+
+pub(crate) async fn dead_letters(call: &Call) -> Result<Value> {
+    let mut queue = queue(call, call.clients().connect().await?).await?;
+    let causes = in_time(causes(&mut queue, true)).await?;
+    let rows = causes.iter().map(|it| {
+        json!({
+            "cause": it.message, "stage": it.stage, "message": it.message, "count": it.count, "firstTime": long(it.times.0), "lastTime": long(it.times.1),
+            "example": {"topic": queue.topic, "partition": it.partition, "offset": long(it.offset)},
+        })
+    });
+    Ok(
+        json!({"topic": queue.topic, "waiting": causes.iter().map(|it| it.count).sum::<u64>(), "causes": rows.collect::<Value>(), "notes": []}),
+    )
+}
+
+pub(crate) async fn replay(call: &Call) -> Result<Plan<'_>> {
+    let (rest, name) = (call.clients().connect().await?, call.name("connector")?);
+    let mut resending = in_time(Resending::plan(queue(call, rest).await?)).await?;
+    let total = |resending: &Resending| counted(resending.counts().iter().map(|(_, count)| count).sum::<u64>(), "dead letter");
+    let (counts, warnings, has_duplicates) = (resending.counts(), resending.warnings(), resending.has_duplicates());
+    if counts.is_empty() {
+        return Err(Cause::NotFound.because(format!("no dead letters of '{name}' wait")).advise("all were sent back"));
+    }
+    let words = format!("resend {}{}", shell_word(name), if has_duplicates { " --allow-duplicates" } else { "" });
+    let (effect, command) =
+        (format!("{} of '{name}' will be sent back, each once.", total(&resending)), call.tool(&command(call, rest, &words)));
+    let apply = async move {
+        let producer = call.clients().producer(Some(&resending.queue.group)).await?;
+        let sent = resending.send(&producer).await;
+        producer.cluster().close();
+        sent?;
+        Ok(format!("Sent back {}.", total(&resending)))
+    };
+    let rows = counts.into_iter().map(|(topic, count)| vec![topic, count.to_string()]).collect();
+    Ok(Plan::new(effect, command, Box::pin(apply))
+        .with_table(&["Topic", "Records"], rows)
+        .warn(warnings)
+        .confirmed_by(has_duplicates.then_some(name)))
+}

@@ -1,0 +1,153 @@
+//! The list of groups, one group with its lag, and resets of its offsets.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_client::TopicPartition;
+use ottla_client::admin::{GroupState, GroupType, ListGroupsFilter};
+use ottla_tools::internal::{Reset, ResetTo, plan_reset};
+use ottla_wire::common::topic_partition::by_topic;
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::fields::{Fields, long, wrong};
+use crate::list::{self, Key};
+use crate::plan::{Plan, counted, flag, joined};
+use crate::problem::{Cause, Problem, Result, all, only};
+use crate::snapshot::{Group, Offset, ages};
+use crate::work::now_ms;
+
+const TIME_FOR_AGES: Duration = Duration::from_millis(100);
+
+fn key<'a>(group: &'a Group, field: &str) -> Option<Key<'a>> {
+    Some(match field {
+        "name" => Key::Text(&group.name),
+        "type" => Key::Text(group.kind_name()),
+        "protocol" => Key::Text(&group.protocol),
+        "state" => Key::Text(group.state),
+        "members" => group.members.as_ref().map_or(Key::Unknown, |members| Key::count(members.len())),
+        "topics" => group.topics().next().map_or(Key::Unknown, Key::Text),
+        "lag" => Key::of(group.lag().map(|lag| lag as f64)),
+        "lagSeconds" => Key::of(group.seconds.last()),
+        "catchUpSeconds" => Key::of(group.catch_up_seconds),
+        "rate" => Key::of(group.rate),
+        _ => return None,
+    })
+}
+
+pub(crate) async fn list(call: &Call) -> Result<Value> {
+    let kind = call.maybe_text("type")?.map(|_| call.word("type", &["classic", "consumer", "share", "streams"])).transpose()?;
+    let view = call.sampler.view().await?;
+    let page =
+        list::page(call, view.snapshot.groups.iter().filter(|group| kind.is_none_or(|kind| kind == group.kind_name())).collect(), key)?;
+    Ok(view.dated(page.answer(page.rows.iter().map(|group| group.row()).collect(), view.snapshot.groups.len())))
+}
+
+fn unknown(name: &str) -> Problem {
+    Cause::NotFound.because(format!("there is no group '{name}' that this user may see"))
+}
+
+pub(crate) async fn one(call: &Call) -> Result<Value> {
+    let name = call.name("group")?;
+    let view = call.sampler.view_with(|snapshot| snapshot.group(name).is_some()).await?;
+    let group = view.snapshot.group(name).ok_or_else(|| view.stale.clone().unwrap_or_else(|| unknown(name)))?;
+    let mut offsets = group.offsets.clone();
+    if view.stale.is_none() {
+        ages::look_up(call.admin().await?.cluster(), offsets.iter_mut().collect(), TIME_FOR_AGES).await;
+    }
+    let (members, now_ms) = (group.members.as_deref().unwrap_or_default(), view.snapshot.times.last().copied().unwrap_or_else(now_ms));
+    let offset = |(partition, it): &(TopicPartition, Offset)| {
+        json!({
+            "topic": partition.topic, "partition": partition.partition, "committed": long(it.committed), "end": long(it.end), "lag": long(it.lag),
+            "lagSeconds": it.lag_seconds(now_ms), "member": it.member.map(|at| &members[at].id),
+        })
+    };
+    let history = json!({"times": view.snapshot.times, "lags": group.lags.to_json(), "seconds": group.seconds.to_json()});
+    let mut answer = json!({"group": group.row(), "history": history});
+    answer["offsets"] = offsets.iter().map(offset).collect();
+    answer["members"] = Value::from_iter(members.iter().map(|it| {
+        let assignment = by_topic(it.assignment.iter().map(|partition| (&partition.topic, partition.partition)));
+        let assignment: Value =
+            assignment.into_iter().map(|(topic, partitions)| json!({"topic": topic, "partitions": partitions})).collect();
+        json!({"id": it.id, "clientId": it.client_id, "host": it.host, "instanceId": it.instance_id, "assignment": assignment})
+    }));
+    Ok(view.dated(answer))
+}
+
+/// Returns the type of a group that has no members now, and the beginning of its tool's command.
+async fn inactive(call: &Call, name: &str) -> Result<(GroupType, String)> {
+    let listed = call.admin().await?.list_groups(&ListGroupsFilter::default()).await?;
+    let missing = || listed.errors.first().map_or_else(|| unknown(name), |(_, error)| error.clone().into());
+    let group = listed.groups.iter().find(|group| group.group_id == name).ok_or_else(missing)?;
+    if let Some(state) = group.state.filter(|state| !matches!(state, GroupState::Empty | GroupState::Dead)) {
+        return Err(Cause::Failed
+            .because(format!("group '{name}' is active: its state is {}", state.name()))
+            .advise("stop its members first"));
+    }
+    let kind = group.type_.unwrap_or(GroupType::Classic);
+    let tool = match kind {
+        GroupType::Share => "kafka-share-groups",
+        GroupType::Streams => "kafka-streams-groups",
+        _ => "kafka-consumer-groups",
+    };
+    Ok((kind, format!("{}{}", call.tool(tool), flag("group", name))))
+}
+
+pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
+    let (name, admin) = (call.name("group")?, call.admin().await?);
+    let (to, target) = match call.word("to", &["earliest", "latest", "offset", "shift", "time"])? {
+        "earliest" => (ResetTo::Earliest, " --to-earliest".to_owned()),
+        "latest" => (ResetTo::Latest, " --to-latest".to_owned()),
+        "offset" => call.offset("value").map(|offset| (ResetTo::Offset(offset), flag("to-offset", offset)))?,
+        "shift" => {
+            call.maybe_long("value")?.map(|by| (ResetTo::ShiftBy(by), flag("shift-by", by))).ok_or_else(|| wrong("value", "given"))?
+        }
+        _ => call.offset("value").map(|time| (ResetTo::Since(time), flag("to-datetime", ottla_cli::time::TimeFormat::Utc.text(time))))?,
+    };
+    let (kind, command) = inactive(call, name).await?;
+    if kind == GroupType::Share && matches!(to, ResetTo::Offset(_) | ResetTo::ShiftBy(_)) {
+        return Err(wrong("to", "earliest, latest or time for a share group"));
+    }
+    let (noun, mut numbers) = (if kind == GroupType::Streams { "input-topic" } else { "topic" }, call.ints("partitions")?);
+    let (named, scope) = match call.maybe_name("topic")? {
+        None if numbers.is_empty() => (None, format!(" --all-{noun}s")),
+        None => return Err(wrong("topic", "given with partitions")),
+        Some(topic) => {
+            let scope = flag(noun, if numbers.is_empty() { topic.to_owned() } else { format!("{topic}:{}", joined(&numbers)) });
+            if numbers.is_empty() {
+                numbers.extend(call.topic(topic).await?.partitions.iter().map(|it| it.partition));
+            }
+            (Some(numbers.into_iter().map(|partition| TopicPartition::new(topic, partition)).collect::<BTreeSet<_>>()), scope)
+        }
+    };
+    let Reset { old, new, notices } = plan_reset(admin, name, kind, named, to).await?;
+    if new.is_empty() {
+        return Err(Cause::Failed.because(format!("group '{name}' has no offsets")).advise("name a topic"));
+    }
+    let shifts = || new.iter().filter_map(|(partition, offset)| Some(offset.saturating_sub(*old.get(partition)?)));
+    let [skipped, repeated] = [1, -1].map(|sign: i64| shifts().map(|shift| shift.saturating_mul(sign).max(0)).fold(0, i64::saturating_add));
+    let warnings = [(skipped, "will never be read"), (repeated, "will be read again")];
+    let warnings =
+        warnings.into_iter().filter(|(count, _)| *count > 0).map(|(count, fate)| format!("At most {} {fate}", counted(count, "record")));
+    let now = |partition| old.get(partition).map(i64::to_string).unwrap_or_default();
+    let rows = new.iter().map(|(it, offset)| vec![it.topic.clone(), it.partition.to_string(), now(it), offset.to_string()]).collect();
+    let count = counted(new.len(), "partition");
+    let effect = format!("Group '{name}' will get new offsets in {count}.");
+    let apply = async move {
+        all(match kind {
+            GroupType::Share => admin.alter_share_group_offsets(name, &new).await,
+            _ => admin.alter_group_offsets(name, &new.into_iter().map(|(partition, offset)| (partition, offset.into())).collect()).await,
+        })?;
+        Ok(format!("Group '{name}' has new offsets in {count}."))
+    };
+    let plan = Plan::new(effect, format!("{command} --reset-offsets{scope}{target} --execute"), Box::pin(apply));
+    Ok(plan.with_table(&["Topic", "Partition", "Offset", "New offset"], rows).warn(warnings).warn(notices))
+}
+
+pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
+    let (name, admin) = (call.name("group")?, call.admin().await?);
+    let (_, command) = inactive(call, name).await?;
+    let apply = async move { only(admin.delete_groups(&[name.to_owned()]).await).map(|()| format!("Group '{name}' was deleted.")) };
+    let plan = Plan::new(format!("Group '{name}' will be deleted, with its offsets."), format!("{command} --delete"), Box::pin(apply));
+    Ok(plan.warn(["If its members come back, they skip or repeat records, as their auto.offset.reset says"]).confirmed_by(name))
+}

@@ -1,0 +1,144 @@
+//! What is wrong with the cluster, in sentences with links, and the search for any name.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use crate::call::Call;
+use crate::fields::{Fields, items_in, text_in};
+use crate::plan::counted;
+use crate::problem::{Result, sentence};
+use crate::snapshot::{Group, Snapshot, Topic};
+
+const MAX_LINKS: usize = 10;
+const MAX_HITS: usize = 30;
+const TOP: usize = 5;
+/// A service that is slow must not hold up what the snapshot knows.
+const SERVICE_PATIENCE: Duration = Duration::from_secs(1);
+/// From the best to the worst, as in `ottla health`.
+const STATUSES: [&str; 5] = ["n/a", "ok", "warning", "unknown", "problem"];
+
+fn link(page: &str, name: &str) -> Value {
+    json!({"page": page, "name": name})
+}
+
+/// Returns the pages about the items of a finding of `ottla health`.
+fn links(check: &str, items: &[Value]) -> Vec<Value> {
+    let mut links = Vec::new();
+    for item in items.iter().map(text_in) {
+        let first_word = item.split(' ').next().unwrap_or_default();
+        let link = match check {
+            "partitions" => link("topic", item.rsplit_once('-').map_or(item, |(topic, _)| topic)),
+            "internal topics" => link("topic", first_word),
+            "nodes" => link("broker", first_word),
+            "transactions" => link("transactions", ""),
+            _ => link("brokers", ""),
+        };
+        if links.len() < MAX_LINKS && !links.contains(&link) {
+            links.push(link);
+        }
+    }
+    links
+}
+
+fn of_health(check: &Value) -> Value {
+    let finding = |it: &Value| {
+        let (message, advice) = (sentence(text_in(&it["message"])), sentence(text_in(&it["advice"])));
+        json!({"severity": it["severity"], "message": message, "advice": advice, "links": links(text_in(&check["name"]), items_in(&it["items"]))})
+    };
+    let mut shown = check.clone();
+    shown["findings"] = items_in(&check["findings"]).iter().map(finding).collect();
+    shown
+}
+
+/// Returns a check whose one finding is about these `names`. `page` is also their noun.
+fn check(page: &str, total: usize, names: &[&str], [state, advice]: [&str; 2], not_checked: Vec<String>) -> Value {
+    let more = if names.len() > 3 { format!(" and {} more", names.len() - 3) } else { String::new() };
+    let named: Vec<String> = names.iter().take(3).map(ottla_cli::exit::excerpt).collect();
+    let message = format!("{} {state}: {}{more}.", counted(names.len(), page), named.join(", "));
+    let links: Value = names.iter().take(MAX_LINKS).map(|name| link(page, name)).collect();
+    let finding = (!names.is_empty()).then(|| json!({"severity": "problem", "message": message, "advice": advice, "links": links}));
+    let status = if finding.is_some() {
+        "problem"
+    } else if not_checked.is_empty() {
+        "ok"
+    } else {
+        "unknown"
+    };
+    let summary =
+        (status == "ok").then(|| if total == 0 { "none exists yet".to_owned() } else { format!("{}, none {state}", counted(total, page)) });
+    json!({"name": format!("{page}s"), "status": status, "summary": summary, "findings": Vec::from_iter(finding), "notChecked": not_checked})
+}
+
+fn groups_check(snapshot: &Snapshot) -> Value {
+    let stalled: Vec<&str> = snapshot.groups.iter().filter(|group| group.is_stalled()).map(|group| group.name.as_str()).collect();
+    let advice = "Their members have committed nothing for a minute. Look at the record that each is stuck at, and at its log.";
+    check("group", snapshot.groups.len(), &stalled, ["stalled", advice], snapshot.gaps.iter().map(|gap| gap.message.clone()).collect())
+}
+
+async fn connectors_check(call: &Call) -> Value {
+    let asked = timeout(SERVICE_PATIENCE, async { call.clients().connect().await?.get("/connectors?expand=status").await }).await;
+    let asked =
+        asked.map_or_else(|_| Err("Kafka Connect has not answered in time.".to_owned()), |asked| asked.map_err(|problem| problem.message));
+    let all = asked.as_ref().ok().and_then(Value::as_object).into_iter().flatten();
+    let has_failed = |(_, it): &(&String, &Value)| ottla_connect_cli::internal::state_of(&it["status"]) == "FAILED";
+    let failed: Vec<&str> = all.clone().filter(has_failed).map(|(name, _)| name.as_str()).collect();
+    let advice = "Read the trace of each, remove its cause, and restart it.";
+    check("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect())
+}
+
+pub(crate) async fn overview(call: &Call) -> Result<Value> {
+    let connectors = async {
+        call.clients().settings.connect.as_ref()?;
+        Some(connectors_check(call).await)
+    };
+    let (view, health, connectors) = tokio::join!(call.sampler.view(), call.sampler.health(), connectors);
+    let view = view?;
+    let snapshot = &*view.snapshot;
+    let unchecked =
+        |reason: &str| vec![json!({"name": "cluster", "status": "unknown", "summary": null, "findings": [], "notChecked": [reason]})];
+    let mut checks = match health.as_deref() {
+        Some(Ok(report)) => items_in(&report["checks"]).iter().map(of_health).collect(),
+        Some(Err(problem)) => unchecked(&problem.message),
+        None => unchecked("The brokers are being asked."),
+    };
+    checks.extend([groups_check(snapshot)].into_iter().chain(connectors));
+    let status = STATUSES.into_iter().rfind(|status| checks.iter().any(|check| check["status"] == *status));
+    let mut topics: Vec<&Topic> = snapshot.topics.iter().filter(|topic| !topic.is_internal()).collect();
+    let (count, partitions) = (topics.len(), topics.iter().map(|topic| topic.partitions.len()).sum::<usize>());
+    topics.sort_by_cached_key(|topic| std::cmp::Reverse((topic.rates.last().map(|rate| (rate * 100.0) as i64), topic.records())));
+    let mut groups: Vec<&Group> = snapshot.groups.iter().filter(|group| group.lag() > Some(0)).collect();
+    groups.sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
+    let mut answer = view.dated(json!({
+        "status": status, "clusterId": snapshot.cluster_id, "checks": checks, "brokers": snapshot.brokers.len(), "topics": count,
+        "partitions": partitions, "groups": snapshot.groups.len(), "bytes": snapshot.disks.values().flatten().map(|disk| disk.bytes).reduce(i64::saturating_add),
+        "rate": snapshot.rates.last(), "history": {"times": snapshot.times, "rates": snapshot.rates.to_json()},
+    }));
+    answer["busiest"] = topics.into_iter().take(TOP).map(Topic::row).collect();
+    answer["furthestBehind"] = groups.into_iter().take(TOP).map(Group::row).collect();
+    if health.is_none() {
+        answer["isPartial"] = true.into();
+    }
+    Ok(answer)
+}
+
+pub(crate) async fn find(call: &Call) -> Result<Value> {
+    let (text, clients) = (call.text("text")?.trim().to_lowercase(), call.clients());
+    let subjects = timeout(SERVICE_PATIENCE, async { clients.registry().ok()?.subjects(None, false).await.ok() });
+    let connectors = timeout(SERVICE_PATIENCE, async { clients.connect().await.ok()?.get("/connectors").await.ok() });
+    let (view, subjects, connectors) = tokio::join!(call.sampler.view(), subjects, connectors);
+    let (snapshot, subjects, connectors) =
+        (view?.snapshot, subjects.ok().flatten().unwrap_or_default(), connectors.ok().flatten().unwrap_or_default());
+    let brokers: Vec<String> = snapshot.brokers.iter().map(i32::to_string).collect();
+    let mut names: Vec<(&str, &str)> = snapshot.topics.iter().map(|topic| ("topic", topic.name())).collect();
+    names.extend(snapshot.groups.iter().map(|group| ("group", group.name.as_str())));
+    names.extend(subjects.iter().map(|name| ("subject", name.as_str())));
+    names.extend(items_in(&connectors).iter().map(|name| ("connector", text_in(name))));
+    names.extend(brokers.iter().map(|id| ("broker", id.as_str())));
+    let rank =
+        |(page, name): (&'static str, _)| Some(((str::to_lowercase(name).find(&text)? > 0, name.starts_with('_'), name.len()), page, name));
+    let mut hits: Vec<_> = names.into_iter().filter_map(rank).collect();
+    hits.sort_by_key(|(rank, ..)| *rank);
+    Ok(json!({"hits": hits.into_iter().take(MAX_HITS).map(|(_, page, name)| link(page, name)).collect::<Value>()}))
+}

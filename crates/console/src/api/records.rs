@@ -1,0 +1,238 @@
+//! Scans, the live view, the table of keys, single records, and exports.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::metadata::TopicMetadata;
+use ottla_client::{ConsumerRecord, TopicPartition};
+use serde_json::{Value, json};
+
+use crate::call::{Call, Download, Events};
+use crate::fields::{Fields, long, wrong};
+use crate::list::{DEFAULT_ROWS, MAX_ROWS};
+use crate::problem::{Cause, Result};
+use crate::records::fetch::{self, Bounds, Fate, Wanted};
+use crate::records::judge::Judge;
+use crate::records::scan::{Row, Scan};
+
+/// The time between two events.
+const TICK: Duration = Duration::from_millis(200);
+/// After this time a scan ends with its cursor, and a table or an export fails.
+const MAX_TIME: Duration = Duration::from_secs(120);
+/// The most records that the live view sends in one event.
+const LIVE_ROWS: usize = 20;
+const MAX_EXPORTED: usize = 100_000;
+/// An import takes as much.
+const MAX_EXPORTED_BYTES: usize = 16_000_000;
+/// For the keys of a table, each with [`KEY_OVERHEAD`].
+const MAX_TABLE_BYTES: usize = 48 << 20;
+const KEY_OVERHEAD: usize = 96;
+
+fn to_json(rows: impl IntoIterator<Item = String>) -> Value {
+    rows.into_iter().map(|row| serde_json::from_str(&row).unwrap_or(Value::Null)).collect()
+}
+
+/// Returns the scan that a request describes. With `is_committed` it ends before open transactions.
+async fn open<'a>(call: &'a Call, topic: &'a TopicMetadata, limit: usize, is_committed: bool) -> Result<Scan<'a>> {
+    let (admin, from) = (call.admin().await?, call.choice("from", &["newest", "oldest", "offset", "time"])?);
+    let (mut bounds, note) = fetch::bounds(admin, topic, call.maybe_int("partition")?).await?;
+    let mut since = BTreeMap::new();
+    if from == "time" {
+        let spec = OffsetSpec::Timestamp(call.offset("time")?);
+        let specs = bounds.keys().map(|partition| (TopicPartition::new(&topic.name, *partition), spec)).collect();
+        for (partition, listed) in admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await {
+            since.insert(partition.partition, listed?.offset);
+        }
+    }
+    for (partition, Bounds { offsets, stable }) in &mut bounds {
+        offsets.end = if is_committed { *stable } else { offsets.end };
+        let start = match from {
+            "offset" => call.offset("offset")?,
+            "time" => since.get(partition).copied().filter(|offset| *offset >= 0).unwrap_or(offsets.end),
+            _ => offsets.start,
+        };
+        offsets.start = start.clamp(offsets.start, offsets.end);
+    }
+    let mut scan = Scan::new(admin, topic, from == "newest", bounds, limit);
+    scan.notes.extend(note);
+    if let Some(cursor) = call.maybe_text("cursor")? {
+        scan.go_on(cursor)?;
+    }
+    Ok(scan)
+}
+
+pub(crate) async fn scan(call: &Call, events: &Events) -> Result<()> {
+    let (mut judge, limit) = (Judge::read(call)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
+    let topic = call.topic(call.name("topic")?).await?;
+    if call.maybe_text("from")? == Some("live") {
+        return live(call, events, &topic, judge).await;
+    }
+    let mut scan = open(call, &topic, limit, false).await?;
+    let (began, mut told, mut rows, mut taken) = (Instant::now(), Instant::now(), Vec::new(), 0);
+    loop {
+        while taken < limit
+            && let Some(row) = scan.take(!judge.filters())
+        {
+            rows.push(row.text);
+            taken += 1;
+        }
+        let is_last = taken == limit || scan.is_over() || began.elapsed() > MAX_TIME;
+        if is_last || told.elapsed() > TICK {
+            let notes = [scan.notes.clone(), if is_last { judge.remarks() } else { Vec::new() }].concat();
+            let mut event = json!({"scanned": long(scan.scanned), "left": long(scan.left()), "skipped": "0", "cursor": scan.cursor()});
+            (event["records"], event["covered"], event["notes"], event["isLast"]) =
+                (to_json(rows.drain(..)), scan.covered(), notes.into(), is_last.into());
+            events.send(event).await?;
+            told = Instant::now();
+        }
+        if is_last {
+            return Ok(());
+        }
+        scan.read(&mut judge, None).await?;
+    }
+}
+
+/// Scans what is new, again and again. Without a filter it reads only the newest of too many records.
+async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Judge) -> Result<()> {
+    let (admin, chosen) = (call.admin().await?, call.maybe_int("partition")?);
+    // For each partition, the offsets that were covered.
+    let mut covered: BTreeMap<i32, std::ops::Range<i64>> = BTreeMap::new();
+    let (mut scanned, mut skipped, mut told) = (0, 0, None::<Instant>);
+    for round in 1_u64.. {
+        let began = Instant::now();
+        if round % 10 == 0 {
+            admin.cluster().expire_topic(&first.name);
+        }
+        let topic = admin.cluster().topic(&first.name, AutoCreate::Never).await?;
+        if topic.id != first.id {
+            return Err(Cause::NotFound.because("the topic was deleted and created again").advise("start the live view again"));
+        }
+        let (mut bounds, note) = fetch::bounds(admin, &topic, chosen).await?;
+        for (partition, Bounds { offsets, .. }) in &mut bounds {
+            let start = if first.partition(*partition).is_some() { offsets.end } else { offsets.start };
+            let covered = covered.entry(*partition).or_insert(start..start);
+            offsets.start = std::mem::replace(&mut covered.end, offsets.end).clamp(offsets.start, offsets.end);
+        }
+        let (is_backward, mut rows) = (!judge.filters(), VecDeque::<Row>::new());
+        let mut scan = Scan::new(admin, &topic, is_backward, bounds, if is_backward { LIVE_ROWS } else { MAX_EXPORTED });
+        scan.notes.extend(note);
+        loop {
+            while !(is_backward && rows.len() == LIVE_ROWS)
+                && let Some(row) = scan.take(is_backward)
+            {
+                if is_backward {
+                    rows.push_front(row)
+                } else {
+                    rows.push_back(row)
+                }
+                if rows.len() > LIVE_ROWS {
+                    rows.pop_front();
+                    skipped += 1;
+                }
+            }
+            let is_over = scan.is_over() || (is_backward && rows.len() == LIVE_ROWS);
+            skipped += if is_over { scan.left() } else { 0 };
+            // A quiet topic gets an event now and then, which keeps proxies from closing the stream.
+            let pause = if rows.is_empty() && scan.scanned == 0 { 25 * TICK } else { TICK / 2 };
+            if (is_over && !rows.is_empty()) || ((is_over || !is_backward) && told.is_none_or(|told| told.elapsed() > pause)) {
+                let range = |(partition, it): (&i32, &std::ops::Range<i64>)| json!({"partition": partition, "from": long(it.start), "to": long(it.end)});
+                let mut event = json!({"scanned": long(scanned + scan.scanned), "skipped": long(skipped), "cursor": null, "isLast": false});
+                (event["left"], event["notes"]) = (long(if is_over { 0 } else { scan.left() }), scan.notes.clone().into());
+                (event["records"], event["covered"]) = (to_json(rows.drain(..).map(|row| row.text)), covered.iter().map(range).collect());
+                events.send(event).await?;
+                told = Some(Instant::now());
+            }
+            if is_over {
+                break;
+            }
+            scan.read(&mut judge, None).await?;
+        }
+        scanned += scan.scanned;
+        tokio::time::sleep(TICK.saturating_sub(began.elapsed())).await;
+    }
+    Ok(())
+}
+
+/// Compaction works within a partition, so a key that is in two has two rows.
+pub(crate) async fn table(call: &Call, events: &Events) -> Result<()> {
+    let (first, limit) = (call.count("offset", 0, usize::MAX)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
+    let (mut judge, topic, admin) = (Judge::read(call)?, call.topic(call.name("topic")?).await?, call.admin().await?);
+    let (mut bounds, note) = fetch::bounds(admin, &topic, None).await?;
+    bounds.values_mut().for_each(|bounds| bounds.offsets.end = bounds.stable);
+    let mut scan = Scan::new(admin, &topic, false, bounds, limit);
+    scan.notes.extend(note);
+    let (mut latest, mut bytes, mut keyless) = (BTreeMap::<(Box<[u8]>, i32), i64>::new(), 0, false);
+    let event = |scan: &Scan<'_>, keys: usize| json!({"records": [], "keys": keys, "scanned": long(scan.scanned), "left": long(scan.left()), "notes": scan.notes, "isLast": false});
+    let (began, mut told) = (Instant::now(), Instant::now());
+    while !scan.is_over() {
+        let mut observe = |record: &ConsumerRecord, fate: Fate, is_hit: bool| {
+            keyless |= record.key.is_none();
+            let Some(key) = record.key.as_deref().filter(|_| fate != Fate::Aborted && bytes <= MAX_TABLE_BYTES) else { return };
+            let (entry, size) = ((Box::from(key), record.partition), key.len() + KEY_OVERHEAD);
+            if is_hit && record.value.is_some() {
+                bytes += if latest.insert(entry, record.offset).is_none() { size } else { 0 };
+            } else if latest.remove(&entry).is_some() {
+                bytes -= size;
+            }
+        };
+        scan.read(&mut judge, Some(&mut observe)).await?;
+        if bytes > MAX_TABLE_BYTES || began.elapsed() > MAX_TIME {
+            let problem = Cause::Limit.because(format!("the topic is too large for a table: it has {} keys so far", latest.len()));
+            return Err(problem.advise("add a filter, or search for one key among the newest records"));
+        }
+        if told.elapsed() > TICK {
+            events.send(event(&scan, latest.len())).await?;
+            told = Instant::now();
+        }
+    }
+    let mut rows = Vec::new();
+    for (&(_, partition), &offset) in latest.iter().skip(first).take(limit) {
+        let (found, _) = fetch::first(admin.cluster(), &topic.name, Wanted { partition, offset, max_bytes: 1, is_stable: true }).await?;
+        // Compaction may have removed it for a newer record meanwhile.
+        if let Some((record, fate)) = found.filter(|(record, _)| record.offset == offset) {
+            rows.push(judge.row(&record, fate).await);
+        }
+    }
+    scan.notes.extend(keyless.then(|| "Records without a key are left out.".to_owned()));
+    let mut last = event(&scan, latest.len());
+    (last["records"], last["isLast"]) = (to_json(rows), true.into());
+    events.send(last).await
+}
+
+pub(crate) async fn one(call: &Call) -> Result<Value> {
+    let (mut judge, topic) = (Judge::read(call)?, call.topic(call.name("topic")?).await?);
+    let (record, fate) = fetch::exactly(call.admin().await?, &topic, call.int("partition")?, call.offset("offset")?).await?;
+    Ok(judge.detail(&record, fate).await)
+}
+
+/// A file that would silently lack records is refused.
+pub(crate) async fn export(call: &Call) -> Result<Download> {
+    let (mut judge, limit) = (Judge::read(call)?, call.count("limit", MAX_EXPORTED, MAX_EXPORTED)?);
+    if call.maybe_text("from")? == Some("live") {
+        return Err(wrong("from", "newest, oldest, offset or time in an export"));
+    }
+    judge.exports = true;
+    let topic = call.topic(call.name("topic")?).await?;
+    let mut scan = open(call, &topic, limit, true).await?;
+    let (began, mut rows, mut bytes) = (Instant::now(), Vec::new(), 0);
+    while rows.len() < limit && bytes <= MAX_EXPORTED_BYTES && !scan.is_over() && began.elapsed() < MAX_TIME {
+        match scan.take(!judge.filters()) {
+            Some(row) => {
+                bytes += row.text.len();
+                rows.push(row);
+            }
+            None => scan.read(&mut judge, None).await?,
+        }
+    }
+    if let Some(note) = scan.notes.first() {
+        return Err(Cause::Failed.because(note).of("the file would be incomplete"));
+    }
+    let is_too_large = bytes > MAX_EXPORTED_BYTES && rows.len() > 1;
+    rows.truncate(rows.len() - usize::from(is_too_large));
+    // An import must write the records of a key in their order.
+    rows.sort_by_key(|row| (row.partition, row.offset));
+    let (name, content) = (format!("{}.jsonl", topic.name), rows.iter().map(|row| row.text.as_str()).collect::<String>().into_bytes());
+    Ok(Download { name, content, records: rows.len(), is_cut: is_too_large || scan.left() > 0 })
+}

@@ -1,0 +1,147 @@
+//! The subjects of the schema registry, and their versions.
+
+use futures_util::future::join_all;
+use ottla_schema::SchemaType;
+use ottla_schema::compatibility::Level;
+use ottla_serdes::internal::{LocalSchema, Publication, Reference, Version};
+use ottla_tools::internal::{SchemaVerdict, assess_schema, level_of_subject, schema_deletion, schema_diff};
+use ottla_wire::common::inert::shell_word;
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::fields::{Fields, wrong};
+use crate::list::{self, Key};
+use crate::plan::{Plan, flag};
+use crate::problem::{Cause, Result};
+
+const AT_ONCE: usize = 8;
+
+pub(crate) async fn list(call: &Call) -> Result<Value> {
+    let registry = call.clients().registry()?;
+    let mut names = registry.subjects(None, false).await?;
+    names.sort();
+    let page = list::page(call, names.iter().collect(), |name, field| (field == "name").then_some(Key::Text(name)))?;
+    let mut rows = Vec::new();
+    for some in page.rows.chunks(AT_ONCE) {
+        for (name, latest) in some.iter().zip(join_all(some.iter().map(|name| registry.version(name, Version::Latest, false))).await) {
+            let (schema_type, version, id) = latest.map(|it| (Some(it.schema.schema_type.name()), it.version, it.id)).unwrap_or_default();
+            rows.push(json!({"name": name, "type": schema_type, "version": version, "id": id}));
+        }
+    }
+    let mut answer = page.answer(rows.into(), names.len());
+    answer["level"] = registry.config(None, true).await.ok().flatten().unwrap_or_default()["compatibilityLevel"].clone();
+    Ok(answer)
+}
+
+pub(crate) async fn one(call: &Call) -> Result<Value> {
+    let (registry, subject) = (call.clients().registry()?, call.name("subject")?);
+    let version = call.maybe_int("version")?.map_or(Version::Latest, Version::Number);
+    let (mut versions, found) = (registry.versions(subject, false).await?, registry.version(subject, version, false).await?);
+    versions.sort_unstable();
+    let pretty = registry.resolve(found.clone()).await.and_then(|resolved| resolved.parse()).map(|schema| schema.pretty().to_string());
+    let schema = json!({
+        "version": found.version, "id": found.id, "type": found.schema.schema_type.name(), "text": pretty.unwrap_or_else(|_| found.schema.text.to_string()),
+        "references": found.schema.references.iter().map(Reference::to_json).collect::<Value>(),
+    });
+    let has_own_level =
+        registry.config(Some(subject), false).await.ok().flatten().is_some_and(|config| config["compatibilityLevel"].is_string());
+    let (level, referrers) =
+        (level_of_subject(registry, subject).await.ok(), registry.referenced_by(subject, version).await.unwrap_or_default());
+    Ok(json!({"versions": versions, "schema": schema, "level": level, "hasOwnLevel": has_own_level, "referencedBy": referrers}))
+}
+
+pub(crate) async fn diff(call: &Call) -> Result<Value> {
+    let lines = schema_diff(call.clients().registry()?, call.name("subject")?, call.int("from")?, call.int("to")?).await?;
+    let change = |mark| match mark {
+        '-' => "removed",
+        '+' => "added",
+        _ => "same",
+    };
+    Ok(json!({"lines": lines.into_iter().map(|(mark, text)| json!({"change": change(mark), "text": text})).collect::<Value>()}))
+}
+
+fn command(call: &Call, words: &str) -> Result<String> {
+    let user =
+        call.clients().login.as_ref().map(|login| flag("schema-registry-user", &login.user) + " --schema-registry-password-file password");
+    Ok(format!("ottla schemas {words}{}{}", flag("schema-registry", call.clients().registry()?.url()), user.unwrap_or_default()))
+}
+
+fn references(call: &Call) -> Result<Vec<Reference>> {
+    call.items("references")?
+        .iter()
+        .map(|it| Reference::from_json(it).ok_or_else(|| wrong("references", "names with a subject and a version")))
+        .collect()
+}
+
+/// The schema's imports come from the registry alone, and never from a file.
+async fn assess(call: &Call) -> Result<(LocalSchema, SchemaVerdict)> {
+    let (registry, subject) = (call.clients().registry()?, call.name("subject")?);
+    let schema_type = SchemaType::from_name(call.text("type")?).ok_or_else(|| wrong("type", "AVRO, PROTOBUF or JSON"))?;
+    let schema = LocalSchema::new(schema_type, call.text("text")?, registry.references(subject, references(call)?).await?)?;
+    let verdict = assess_schema(registry, subject, &schema).await?;
+    Ok((schema, verdict))
+}
+
+pub(crate) async fn check(call: &Call) -> Result<Value> {
+    let (is_compatible, reasons) = match assess(call).await?.1 {
+        SchemaVerdict::Accepted => (true, Vec::new()),
+        SchemaVerdict::Registered(version) => (true, vec![format!("It is version {version} already.")]),
+        SchemaVerdict::Refused(reasons) => (false, reasons),
+    };
+    Ok(json!({"isCompatible": is_compatible, "reasons": reasons}))
+}
+
+pub(crate) async fn register(call: &Call) -> Result<Plan<'_>> {
+    let (registry, subject) = (call.clients().registry_to_change().await?, call.name("subject")?);
+    let (schema, verdict) = assess(call).await?;
+    let effect = match verdict {
+        SchemaVerdict::Accepted => format!("The schema will become the latest version of '{subject}'."),
+        SchemaVerdict::Registered(version) => format!("The schema is version {version} of '{subject}' already."),
+        SchemaVerdict::Refused(reasons) => {
+            return Err(Cause::Failed
+                .because(reasons.join(" "))
+                .of("the registry would refuse it")
+                .advise("change the schema, or the subject's level"));
+        }
+    };
+    let mut words = format!("register schema.txt{}{}", flag("format", call.text("type")?.to_lowercase()), flag("subject", subject));
+    words.extend(references(call)?.iter().map(|it| flag("reference", format!("{}={}@{}", it.name, it.subject, it.version))));
+    let apply = async move {
+        let registered = schema.publish(registry, subject, Publication::Register, false).await?;
+        Ok(format!("'{subject}' has the schema{}.", registered.id.map(|id| format!(", with the id {id}")).unwrap_or_default()))
+    };
+    Ok(Plan::new(effect, command(call, &words)?, Box::pin(apply)))
+}
+
+pub(crate) async fn set_level(call: &Call) -> Result<Plan<'_>> {
+    let (registry, subject) = (call.clients().registry_to_change().await?, call.name("subject")?);
+    let level = Level::from_name(call.text("level")?)
+        .ok_or_else(|| wrong("level", &format!("one of {}", Level::ALL.map(Level::name).join(", "))))?;
+    // A registry would keep a level for a misspelt subject.
+    registry.versions(subject, false).await?;
+    let (old, new) = (level_of_subject(registry, subject).await?, level.name());
+    let apply = async move { Ok(registry.set_level(Some(subject), level).await.map(|()| format!("'{subject}' has the level {new}."))?) };
+    let command = command(call, &format!("config {} --level {new}", shell_word(subject)))?;
+    let plan = Plan::new(format!("New versions of '{subject}' will be checked as {new} instead of {old}."), command, Box::pin(apply));
+    Ok(plan.warn((level == Level::None).then_some("The registry will accept schemas that break consumers")))
+}
+
+pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
+    let (registry, subject, version) = (call.clients().registry_to_change().await?, call.name("subject")?, call.maybe_int("version")?);
+    let rows = schema_deletion(registry, subject, version).await?.into_iter().map(|line| vec![line]).collect();
+    let what = version.map_or_else(|| format!("Subject '{subject}'"), |version| format!("Version {version} of '{subject}'"));
+    let command =
+        command(call, &format!("delete {}{}", shell_word(subject), version.map(|version| format!(" {version}")).unwrap_or_default()))?;
+    let effect = format!("{what} will be soft deleted.");
+    let apply = async move {
+        match version {
+            Some(version) => registry.delete_version(subject, version, false).await?,
+            None => drop(registry.delete_subject(subject, false).await?),
+        }
+        Ok(format!("{what} was soft deleted."))
+    };
+    Ok(Plan::new(effect, command, Box::pin(apply))
+        .with_table(&["Consequence"], rows)
+        .warn(["Producers no longer find the schema"])
+        .confirmed_by(subject))
+}

@@ -1,0 +1,153 @@
+//! The list of topics, one topic, and the changes of a whole topic.
+
+use std::collections::BTreeMap;
+
+use ottla_client::TopicPartition;
+use ottla_client::admin::{NewPartitions, NewTopic};
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::fields::{Fields, long, wrong};
+use crate::list::{self, Key, MAX_ROWS};
+use crate::plan::{Plan, counted, flag};
+use crate::problem::{Cause, Result, all, only};
+use crate::snapshot::{Group, Topic};
+
+const MAX_PRODUCERS: usize = 1000;
+
+fn key<'a>(topic: &'a Topic, field: &str) -> Option<Key<'a>> {
+    let long = |number: Option<i64>| Key::of(number.map(|number| number as f64));
+    Some(match field {
+        "name" => Key::Text(topic.name()),
+        "partitions" => Key::count(topic.partitions.len()),
+        "replicas" => Key::count(topic.replicas()),
+        "offline" => Key::count(topic.offline()),
+        "underReplicated" => Key::count(topic.under_replicated()),
+        "records" => long(topic.records()),
+        "bytes" => long(topic.bytes()),
+        "rate" => Key::of(topic.rates.last()),
+        "readers" => Key::count(topic.readers),
+        "retentionMs" => long(topic.retention_ms.map(|ms| if ms < 0 { i64::MAX } else { ms })),
+        "cleanupPolicy" => topic.cleanup_policy.as_deref().map_or(Key::Unknown, Key::Text),
+        _ => return None,
+    })
+}
+
+pub(crate) async fn list(call: &Call) -> Result<Value> {
+    let (view, has_internal) = (call.sampler.view().await?, call.flag("internal")?);
+    let topics: Vec<&Topic> = view.snapshot.topics.iter().filter(|topic| has_internal || !topic.is_internal()).collect();
+    let (count, page) = (topics.len(), list::page(call, topics, key)?);
+    Ok(view.dated(page.answer(page.rows.iter().map(|topic| topic.row()).collect(), count)))
+}
+
+pub(crate) async fn one(call: &Call) -> Result<Value> {
+    let name = call.name("topic")?;
+    if call.sampler.view().await?.snapshot.topic(name).is_none() {
+        // The list omits what the user may not see, and this says whether that is the reason.
+        call.topic(name).await?;
+    }
+    let view = call.sampler.view_with(|snapshot| snapshot.topic(name).is_some()).await?;
+    let snapshot = &*view.snapshot;
+    let topic =
+        snapshot.topic(name).ok_or_else(|| Cause::NotFound.because(format!("topic '{name}' is new")).advise("try again in a moment"))?;
+    let partitions = topic.metadata.partitions.iter().zip(&topic.partitions).map(|(it, log)| {
+        json!({"partition": it.partition, "leader": it.leader, "replicas": it.replicas, "isr": it.isr, "start": long(log.start), "end": long(log.end), "bytes": log.bytes})
+    });
+    let largest = topic.partitions.iter().filter_map(|log| Some(log.end? - log.start?)).max();
+    let skew = largest
+        .zip(topic.records().filter(|all| *all > 0))
+        .map(|(largest, all)| largest as f64 * topic.partitions.len() as f64 / all as f64);
+    let mut answer = json!({"topic": topic.row(), "skew": skew, "history": {"times": snapshot.times, "rates": topic.rates.to_json()}});
+    answer["partitions"] = partitions.collect();
+    answer["groups"] = snapshot.groups.iter().filter(|group| group.reads(name)).take(MAX_ROWS).map(Group::row).collect();
+    Ok(view.dated(answer))
+}
+
+/// Lists the producers that have written last.
+pub(crate) async fn producers(call: &Call) -> Result<Value> {
+    let topic = call.topic(call.name("topic")?).await?;
+    let led = topic.partitions.iter().filter(|it| it.leader.is_some()).map(|it| TopicPartition::new(&topic.name, it.partition));
+    let mut producers = Vec::new();
+    for (partition, states) in call.admin().await?.describe_producers(&led.collect::<Vec<_>>()).await {
+        producers.extend(states?.into_iter().map(|state| (partition.partition, state)));
+    }
+    producers.sort_by_key(|(_, state)| std::cmp::Reverse(state.last_timestamp));
+    let rows = producers.iter().take(MAX_PRODUCERS).map(|(partition, it)| {
+        json!({
+            "partition": partition, "producerId": long(it.producer_id), "epoch": it.producer_epoch, "lastSequence": it.last_sequence,
+            "lastTime": long(it.last_timestamp), "transactionStart": long(it.current_transaction_start_offset),
+        })
+    });
+    Ok(json!({"rows": rows.collect::<Value>()}))
+}
+
+pub(crate) async fn create(call: &Call) -> Result<Plan<'_>> {
+    let (name, partitions, admin) = (call.name("topic")?, call.maybe_int("partitions")?, call.admin().await?);
+    let replicas =
+        call.maybe_int("replicas")?.map(i16::try_from).transpose().map_err(|_| wrong("replicas", "at most the number of brokers"))?;
+    let configs: BTreeMap<String, String> = call.pairs("configs")?.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+    let mut command = format!("{} --create{}", call.tool("kafka-topics"), flag("topic", name));
+    command.extend(partitions.map(|count| flag("partitions", count)));
+    command.extend(replicas.map(|count| flag("replication-factor", count)));
+    command.extend(configs.iter().map(|(key, value)| flag("config", format!("{key}={value}"))));
+    let topics =
+        [NewTopic { name: name.to_owned(), num_partitions: partitions, replication_factor: replicas, configs, ..NewTopic::default() }];
+    let checked = only(admin.create_topics(&topics, true).await)?;
+    let size = checked.num_partitions.or(partitions).zip(checked.replication_factor.or(replicas));
+    let size = size
+        .map(|(partitions, replicas)| format!(" with {} and {} of each", counted(partitions, "partition"), counted(replicas, "replica")));
+    let apply = async move { only(admin.create_topics(&topics, false).await).map(|_| format!("Topic '{name}' was created.")) };
+    Ok(Plan::new(format!("Topic '{name}' will be created{}.", size.unwrap_or_default()), command, Box::pin(apply)))
+}
+
+pub(crate) async fn add_partitions(call: &Call) -> Result<Plan<'_>> {
+    let (name, total_count, admin) = (call.name("topic")?, call.int("partitions")?, call.admin().await?);
+    let (now, wanted) =
+        (call.topic(name).await?.partitions.len(), [(name.to_owned(), NewPartitions { total_count, assignments: None })].into());
+    only(admin.create_partitions(&wanted, true).await)?;
+    let command = format!("{} --alter{}{}", call.tool("kafka-topics"), flag("topic", name), flag("partitions", total_count));
+    let apply = async move {
+        only(admin.create_partitions(&wanted, false).await).map(|()| format!("Topic '{name}' has {total_count} partitions."))
+    };
+    let warnings = [
+        "Partitions cannot be removed again",
+        "Many keys will go to another partition, so their new records may be read before their old ones",
+    ];
+    Ok(Plan::new(format!("Topic '{name}' will have {total_count} partitions instead of {now}."), command, Box::pin(apply)).warn(warnings))
+}
+
+pub(crate) async fn truncate(call: &Call) -> Result<Plan<'_>> {
+    let (name, chosen, admin) = (call.name("topic")?, call.maybe_int("partition")?, call.admin().await?);
+    let before = call.maybe_long("before")?.map(|_| call.offset("before")).transpose()?;
+    let numbers = chosen.map_or(call.topic(name).await?.partitions.iter().map(|it| it.partition).collect(), |chosen| vec![chosen]);
+    let wanted = numbers.into_iter().map(|partition| (TopicPartition::new(name, partition), before.unwrap_or(-1))).collect();
+    let doomed = ottla_tools::internal::plan_deletion(admin, wanted).await?;
+    let size = |offsets: &std::ops::Range<i64>| (offsets.end - offsets.start).max(0);
+    let count = counted(doomed.iter().map(|(_, offsets)| size(offsets)).fold(0, i64::saturating_add), "record");
+    let rows = doomed.iter().map(|(it, offsets)| [it.partition.into(), offsets.start, offsets.end.max(offsets.start), size(offsets)]);
+    let rows = rows.map(|row: [i64; 4]| row.map(|number| number.to_string()).into()).collect();
+    let mut command = format!("{}{}", call.tool("kafka-delete-records"), flag("topic", name));
+    command.extend(chosen.map(|partition| flag("partitions", partition)));
+    command += &before.map_or_else(|| " --all".to_owned(), |offset| flag("before-offset", offset));
+    let effect = format!("At most {count} of topic '{name}' will be deleted.");
+    let apply = async move {
+        all(admin.delete_records(&doomed.into_iter().map(|(partition, offsets)| (partition, offsets.end)).collect()).await)?;
+        Ok(format!("At most {count} were deleted."))
+    };
+    let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Partition", "First offset", "New first offset", "Records"], rows);
+    Ok(plan.warn(["They cannot be restored, and groups that have not read them never will"]).confirmed_by(name))
+}
+
+pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
+    let (name, admin) = (call.name("topic")?, call.admin().await?);
+    let (topic, snapshot) = (call.topic(name).await?, call.sampler.view().await?.snapshot);
+    if topic.is_internal {
+        return Err(Cause::Failed.because(format!("the brokers keep their own state in '{name}'")).advise("leave it"));
+    }
+    let readers: Vec<&str> = snapshot.groups.iter().filter(|group| group.reads(name)).map(|group| group.name.as_str()).collect();
+    let readers = readers.first().map(|first| format!("It has the offsets of {}, such as '{first}'", counted(readers.len(), "group")));
+    let effect = format!("Topic '{name}' will be deleted, with all records in its {}.", counted(topic.partitions.len(), "partition"));
+    let command = format!("{} --delete{}", call.tool("kafka-topics"), flag("topic", name));
+    let apply = async move { only(admin.delete_topics(&[name.to_owned()]).await).map(|()| format!("Topic '{name}' was deleted.")) };
+    Ok(Plan::new(effect, command, Box::pin(apply)).warn(["The records cannot be restored"]).warn(readers).confirmed_by(name))
+}

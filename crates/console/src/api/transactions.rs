@@ -1,0 +1,135 @@
+//! Open transactions, what they hold back, and their abortion.
+
+use std::collections::BTreeMap;
+
+use ottla_client::admin::{AbortTransactionSpec, IsolationLevel, ListTransactionsFilter, OffsetSpec, ProducerState, TransactionState};
+use ottla_client::{Admin, TopicPartition};
+use ottla_tools::internal::{HANGS_AFTER_MS, uncoordinated};
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::fields::{Fields, long};
+use crate::list::MAX_ROWS;
+use crate::plan::{Plan, counted, flag};
+use crate::problem::{Cause, Problem, Result, only};
+use crate::work::now_ms;
+
+const BATCH: usize = 5000;
+const OPEN: [TransactionState; 4] =
+    [TransactionState::Ongoing, TransactionState::PrepareAbort, TransactionState::PrepareCommit, TransactionState::PrepareEpochFence];
+
+/// Returns the transactions that the partitions know as open. Only those partitions are asked whose
+/// last stable offset is before the end that they had in the snapshot, or that `named` has.
+async fn in_partitions(
+    call: &Call,
+    admin: &Admin,
+    named: Vec<TopicPartition>,
+    gaps: &mut Vec<Problem>,
+) -> Result<Vec<(TopicPartition, ProducerState)>> {
+    let snapshot = call.sampler.view_with(|snapshot| !snapshot.times.is_empty()).await?.snapshot;
+    let mut filled = Vec::new();
+    for topic in &snapshot.topics {
+        let logs = (0..).zip(&topic.partitions).filter(|(_, log)| log.end > log.start);
+        filled.extend(logs.map(|(partition, log)| (TopicPartition::new(topic.name(), partition), log.end)));
+    }
+    let (mut held, mut failure) = (named, None);
+    for some in filled.chunks(BATCH) {
+        let specs = some.iter().map(|(partition, _)| (partition.clone(), OffsetSpec::Latest)).collect();
+        let mut stables = admin.list_offsets(&specs, IsolationLevel::ReadCommitted).await;
+        for (partition, end) in some {
+            match stables.remove(partition) {
+                Some(Ok(stable)) if Some(stable.offset) < *end => held.push(partition.clone()),
+                Some(Err(error)) => failure = Some(error),
+                _ => {}
+            }
+        }
+    }
+    held.sort();
+    held.dedup();
+    let mut open = Vec::new();
+    for (partition, states) in admin.describe_producers(&held).await {
+        let states = states.map_err(|error| failure = Some(error)).unwrap_or_default();
+        open.extend(states.into_iter().filter(|it| it.current_transaction_start_offset.is_some()).map(|state| (partition.clone(), state)));
+    }
+    gaps.extend(failure.map(|error| Problem::from(error).of("some partitions were not checked")));
+    Ok(open)
+}
+
+pub(crate) async fn list(call: &Call) -> Result<Value> {
+    let (admin, mut gaps, mut ids) = (call.admin().await?, Vec::new(), Vec::new());
+    for listed in admin.list_transactions(&ListTransactionsFilter { states: OPEN.into(), ..Default::default() }).await?.into_values() {
+        match listed {
+            Ok(listed) => ids.extend(listed.into_iter().map(|it| it.transactional_id)),
+            Err(error) if error.is_unsupported_version() => return Err(error.into()),
+            Err(error) => gaps = vec![Problem::from(error).of("transactions may be missing")],
+        }
+    }
+    let described = admin.describe_transactions(&ids).await.into_iter().filter_map(|(id, it)| Some((id, it.ok()?)));
+    let described: Vec<_> = described.filter(|(_, it)| OPEN.contains(&it.state)).collect();
+    let open = in_partitions(call, admin, described.iter().flat_map(|(_, it)| it.topic_partitions.clone()).collect(), &mut gaps).await?;
+    let ends =
+        admin.list_offsets(&open.iter().map(|(it, _)| (it.clone(), OffsetSpec::Latest)).collect(), IsolationLevel::ReadUncommitted).await;
+    let held = |(partition, state): &(TopicPartition, ProducerState)| {
+        let (start, end) = (state.current_transaction_start_offset, ends.get(partition).and_then(|end| end.as_ref().ok()));
+        json!({"topic": partition.topic, "partition": partition.partition, "start": long(start), "heldBack": long(end.zip(start).map(|(end, start)| end.offset - start))})
+    };
+    let mut by_producer: BTreeMap<i64, Vec<(TopicPartition, ProducerState)>> = BTreeMap::new();
+    open.into_iter().for_each(|open| by_producer.entry(open.1.producer_id).or_default().push(open));
+    let (now_ms, mut rows) = (now_ms(), Vec::new());
+    for (id, it) in &described {
+        let own = by_producer.entry(it.producer_id).or_default().extract_if(.., |(partition, _)| it.topic_partitions.contains(partition));
+        let (age, partitions) =
+            (it.transaction_start_time_ms.map(|start| now_ms.saturating_sub(start)), own.map(|it| held(&it)).collect::<Value>());
+        rows.push(json!({
+            "id": id, "producerId": long(it.producer_id), "state": it.state.name(), "ageMs": age, "timeoutMs": it.transaction_timeout_ms,
+            "isHanging": false, "partitions": partitions,
+        }));
+    }
+    let rest: Vec<_> = by_producer.into_values().flatten().collect();
+    let rest = if rest.is_empty() { Ok(rest) } else { uncoordinated(admin, rest).await };
+    for open @ (_, state) in
+        &rest.map_err(|error| gaps.push(Problem::from(error).of("hanging transactions may be missing"))).unwrap_or_default()
+    {
+        let age = now_ms.saturating_sub(state.last_timestamp);
+        rows.push(json!({
+            "id": null, "producerId": long(state.producer_id), "state": "Unknown", "ageMs": age, "timeoutMs": null,
+            "isHanging": age > HANGS_AFTER_MS, "partitions": [held(open)],
+        }));
+    }
+    rows.sort_by_key(|row| std::cmp::Reverse(row["ageMs"].as_i64()));
+    rows.truncate(MAX_ROWS);
+    Ok(json!({"rows": rows, "gaps": gaps.iter().map(Problem::to_json).collect::<Value>()}))
+}
+
+pub(crate) async fn abort(call: &Call) -> Result<Plan<'_>> {
+    const DONE: &str = "The transaction was aborted.";
+    let (admin, tool) = (call.admin().await?, call.tool("kafka-transactions"));
+    if let Some(id) = call.maybe_name("id")? {
+        let described = only(admin.describe_transactions(&[id.to_owned()]).await)?;
+        if !OPEN.contains(&described.state) {
+            return Err(Cause::NotFound.because(format!("'{id}' has no open transaction")).advise("it has ended meanwhile"));
+        }
+        let effect = format!("The transaction of '{id}' will be aborted in {}.", counted(described.topic_partitions.len(), "partition"));
+        let command = format!("{tool} forceTerminateTransaction{}", flag("transactionalId", id));
+        let apply = async move { Ok(admin.force_terminate_transaction(id).await.map(|()| DONE.to_owned())?) };
+        return Ok(Plan::new(effect, command, Box::pin(apply)).warn(["Its producer is fenced, and has to start again"]).confirmed_by(id));
+    }
+    let (topic, partition, start) = (call.name("topic")?, call.int("partition")?, call.offset("start")?);
+    let topic_partition = TopicPartition::new(&call.topic(topic).await?.name, partition);
+    let states = only(admin.describe_producers(std::slice::from_ref(&topic_partition)).await)?;
+    let state = states.into_iter().find(|state| state.current_transaction_start_offset == Some(start));
+    let state =
+        state.ok_or_else(|| Cause::NotFound.because(format!("no open transaction starts at offset {start} of {topic_partition}")))?;
+    // A marker in one partition of a transaction that goes on would break its atomicity.
+    if uncoordinated(admin, vec![(topic_partition.clone(), state.clone())]).await?.is_empty() {
+        return Err(Cause::Failed.because("the transaction does not hang: its coordinator knows it").advise("abort it by its id"));
+    }
+    let effect =
+        format!("The transaction of producer {} that starts at offset {start} of {topic_partition} will be aborted.", state.producer_id);
+    let command = format!("{tool} abort{}{}{}", flag("topic", topic), flag("partition", partition), flag("start-offset", start));
+    let (producer_epoch, coordinator_epoch) = (state.producer_epoch as i16, state.coordinator_epoch.unwrap_or(0));
+    let spec = AbortTransactionSpec { topic_partition, producer_id: state.producer_id, producer_epoch, coordinator_epoch };
+    let apply = async move { Ok(admin.abort_transaction(&spec).await.map(|()| DONE.to_owned())?) };
+    let warning = "If it was committed in other partitions, its records in this one are lost";
+    Ok(Plan::new(effect, command, Box::pin(apply)).warn([warning]).confirmed_by(topic))
+}

@@ -1,0 +1,82 @@
+//! What a route gets, and the ways in which it answers besides one JSON object.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_client::Admin;
+use ottla_client::cluster::AutoCreate;
+use ottla_client::metadata::TopicMetadata;
+use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::topic_name;
+use serde_json::Value;
+use tokio::sync::mpsc;
+
+use crate::clients::Clients;
+use crate::fields::Fields;
+use crate::problem::{Cause, Problem, Result};
+use crate::snapshot::Sampler;
+
+/// A browser that takes no event for this long loses its stream.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(crate) struct Call {
+    pub(crate) body: Value,
+    pub(crate) sampler: Arc<Sampler>,
+}
+
+impl Fields for Call {
+    fn value(&self, field: &str) -> &Value {
+        &self.body[field]
+    }
+}
+
+impl Call {
+    pub(crate) fn clients(&self) -> &Clients {
+        &self.sampler.clients
+    }
+
+    pub(crate) async fn admin(&self) -> Result<&Admin> {
+        self.clients().admin().await
+    }
+
+    /// Returns the partitions that a topic has now.
+    pub(crate) async fn topic(&self, name: &str) -> Result<Arc<TopicMetadata>> {
+        topic_name::validate(name).map_err(|reason| Cause::Invalid.because(reason))?;
+        let cluster = self.admin().await?.cluster();
+        cluster.expire_topic(name);
+        cluster.topic(name, AutoCreate::Never).await.map_err(|error| match Problem::from(error) {
+            Problem { cause: Cause::NotFound, .. } => Cause::NotFound.because(format!("there is no topic '{name}'")),
+            other => other,
+        })
+    }
+
+    /// Returns the beginning of a command that reaches this cluster.
+    pub(crate) fn tool(&self, name: &str) -> String {
+        let Clients { settings, login, .. } = self.clients();
+        if let Some(profile) = settings.profile.as_ref().filter(|_| login.is_none()) {
+            return format!("{name} --profile {}", shell_word(profile));
+        }
+        let is_secured = login.is_some() || settings.client.contains_key("security.protocol");
+        let file = if is_secured { " --command-config client.properties" } else { "" };
+        format!("{name} --bootstrap-server {}{file}", shell_word(settings.bootstrap_servers()))
+    }
+}
+
+/// Server-sent events.
+pub(crate) struct Events(pub(crate) mpsc::Sender<Bytes>);
+
+impl Events {
+    pub(crate) async fn send(&self, event: Value) -> Result<()> {
+        let sent = self.0.send_timeout(format!("data: {event}\n\n").into(), STALL_TIMEOUT).await;
+        sent.map_err(|_| Cause::Limit.because("the browser has stopped reading"))
+    }
+}
+
+/// A file of records.
+pub(crate) struct Download {
+    pub(crate) name: String,
+    pub(crate) content: Vec<u8>,
+    pub(crate) records: usize,
+    pub(crate) is_cut: bool,
+}

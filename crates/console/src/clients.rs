@@ -1,0 +1,237 @@
+//! The connections of one principal, to the cluster and to its services.
+//!
+//! Invariant: with a user's login, none of them has the console's own.
+//! Invariant: if the console is read-only, each of them refuses changes, whichever route asks.
+
+use std::sync::Arc;
+
+use ottla_client::cluster::AutoCreate;
+use ottla_client::conn::AuthenticationError;
+use ottla_client::{Admin, ChangeGuard, ClientConfig, ClientError, ClientKind, Cluster, Producer, Profile};
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{Registry, RegistryConfig, URL, USER_INFO};
+use ottla_wire::common::clock::SystemClock;
+use tokio::sync::OnceCell;
+
+use crate::problem::{Cause, Problem, Result};
+use crate::rest::{Changing, Rest};
+use crate::settings::{Credentials, Properties, Service, Settings};
+
+const CLIENT_ID: &str = "ottla-console";
+const READ_ONLY: &str = "this console is read-only";
+const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
+
+pub(crate) struct Clients {
+    pub(crate) settings: Arc<Settings>,
+    /// `None` if these are the console's own.
+    pub(crate) login: Option<Credentials>,
+    properties: Properties,
+    admin: OnceCell<Admin>,
+    registry: Option<(Registry, Rest)>,
+    connect: Option<Rest>,
+    sql: Option<Rest>,
+}
+
+/// Returns a client of the registry with this login.
+pub(crate) fn registry_at(service: &Service, login: Option<&Credentials>) -> std::result::Result<Registry, SerdesError> {
+    let mut properties: Properties = service.trust.iter().map(|(key, value)| (format!("schema.registry.{key}"), value.clone())).collect();
+    properties.extend([(URL.to_owned(), service.url.clone()), ("max.retries".to_owned(), "1".to_owned())]);
+    if let Some(Credentials { user, password }) = login {
+        properties.insert("basic.auth.credentials.source".to_owned(), "USER_INFO".to_owned());
+        properties.insert(USER_INFO.to_owned(), format!("{user}:{}", password.expose()));
+    }
+    Ok(Registry::new(RegistryConfig::new(&properties)?, None))
+}
+
+/// Returns the console's properties with a user's login in the place of its own.
+fn with_login(own: &Properties, Credentials { user, password }: &Credentials, mechanism: &str) -> Properties {
+    let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r");
+    let module = if mechanism == "PLAIN" { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
+    let (user, password) = (quoted(user), quoted(password.expose()));
+    // An octal escape keeps a config provider from taking typed text for a reference to a file.
+    let jaas =
+        format!("org.apache.kafka.common.security.{module} required username=\"{user}\" password=\"{password}\";").replace('$', "\\044");
+    let mut properties = own.clone();
+    properties.retain(|key, _| !key.starts_with("sasl."));
+    let protocol = if has_tls(own) { "SASL_SSL" } else { "SASL_PLAINTEXT" };
+    for (key, value) in [("security.protocol", protocol), ("sasl.mechanism", mechanism), ("sasl.jaas.config", &jaas)] {
+        properties.insert(key.to_owned(), value.to_owned());
+    }
+    properties
+}
+
+fn has_tls(properties: &Properties) -> bool {
+    properties.get("security.protocol").is_some_and(|protocol| protocol.trim().to_uppercase().ends_with("SSL"))
+}
+
+impl Clients {
+    /// Returns the console's own clients. They connect when they are first used.
+    pub(crate) fn own(settings: &Arc<Settings>) -> Clients {
+        Clients::new(settings, None, settings.client.clone(), settings.registry.as_ref().map(|(own, _)| own.clone()))
+    }
+
+    /// Returns a user's clients, before anybody has checked the password.
+    pub(crate) fn of_user(settings: &Arc<Settings>, login: &Credentials, mechanism: &str) -> Result<Clients> {
+        let registry = settings.registry.as_ref().map(|(_, service)| registry_at(service, Some(login))).transpose()?;
+        Ok(Clients::new(settings, Some(login.clone()), with_login(&settings.client, login, mechanism), registry))
+    }
+
+    fn new(settings: &Arc<Settings>, login: Option<Credentials>, properties: Properties, registry: Option<Registry>) -> Clients {
+        let rest = |name, service: &Service| Rest::new(name, service, login.as_ref().or(service.own_login.as_ref()));
+        Clients {
+            registry: registry.zip(settings.registry.as_ref().map(|(_, service)| rest("the schema registry", service))),
+            connect: settings.connect.as_ref().map(|service| rest("Kafka Connect", service)),
+            sql: settings.sql.as_ref().map(|service| rest("the SQL server", service)),
+            settings: Arc::clone(settings),
+            admin: OnceCell::new(),
+            properties,
+            login,
+        }
+    }
+
+    /// Returns a user's clients if the brokers accept the password.
+    pub(crate) async fn log_in(settings: &Arc<Settings>, login: &Credentials) -> Result<Clients> {
+        let named = settings.client.get("sasl.mechanism").map(|name| name.trim());
+        // PLAIN sends the password as it is, so it is tried without TLS only if the settings name it.
+        let mut mechanisms = Vec::from(MECHANISMS);
+        mechanisms.retain(|it| *it != "PLAIN" || named == Some("PLAIN") || has_tls(&settings.client));
+        mechanisms.sort_by_key(|it| Some(*it) != named);
+        let mut refusal = None;
+        for mechanism in mechanisms {
+            let mut clients = Clients::of_user(settings, login, mechanism)?;
+            let error = match Cluster::connect(&clients.config(ClientKind::Admin, &[])?, CLIENT_ID).await {
+                Ok(cluster) => {
+                    clients.admin = OnceCell::from(Admin::new(cluster));
+                    return Ok(clients);
+                }
+                Err(error) => error,
+            };
+            match error.authentication() {
+                Some(AuthenticationError::Login(_)) => {
+                    refusal = Some(Cause::Login.because("the brokers refuse this user or password").advise("check both, and try again"));
+                }
+                Some(AuthenticationError::Mechanism(_)) => _ = refusal.get_or_insert_with(|| error.into()),
+                _ => return Err(error.into()),
+            }
+        }
+        Err(refusal.unwrap_or_else(|| Cause::Login.because("the brokers take no password")))
+    }
+
+    /// Returns the configuration of a client. `own` are properties that the console decides.
+    pub(crate) fn config(&self, kind: ClientKind, own: &[(&str, &str)]) -> Result<ClientConfig> {
+        let refusing = self.settings.is_read_only.then(|| ChangeGuard::new(|_| Err(READ_ONLY.to_owned())));
+        let profile = Profile { guard: refusing.or_else(|| self.settings.guard.clone()), ..Profile::default() };
+        let mut properties = self.properties.clone();
+        properties.retain(|key, _| key != "group.id" && key != "transactional.id");
+        let builder = own
+            .iter()
+            .fold(ClientConfig::builder(kind).profile(profile).file(properties), |builder, (key, value)| builder.flag(*key, *value));
+        let config = builder.build().map_err(ClientError::from)?;
+        Ok(if kind == ClientKind::Producer { config } else { config.with_call_timeout(self.settings.call_timeout) })
+    }
+
+    pub(crate) async fn admin(&self) -> Result<&Admin> {
+        let connect = || async { Ok(Admin::new(Cluster::connect(&self.config(ClientKind::Admin, &[])?, CLIENT_ID).await?)) };
+        self.admin.get_or_try_init(connect).await
+    }
+
+    /// Returns a producer that creates no topic.
+    pub(crate) async fn producer(&self, transactional_id: Option<&str>) -> Result<Producer> {
+        let mut own = vec![
+            ("acks", "all"),
+            ("buffer.memory", "33554432"),
+            ("delivery.timeout.ms", "20000"),
+            ("linger.ms", "5"),
+            ("max.block.ms", "10000"),
+            ("max.request.size", "20000000"),
+            ("request.timeout.ms", "10000"),
+        ];
+        own.extend(transactional_id.map(|id| ("transactional.id", id)));
+        let config = self.config(ClientKind::Producer, &own)?;
+        Ok(Producer::start(&config, Cluster::connect(&config, CLIENT_ID).await?, AutoCreate::Never, SystemClock::shared())?)
+    }
+
+    pub(crate) fn require_writable(&self) -> Result<()> {
+        if self.settings.is_read_only { Err(Cause::ReadOnly.because(READ_ONLY)) } else { Ok(()) }
+    }
+
+    async fn allow_service_change(&self) -> Result<()> {
+        self.require_writable()?;
+        let Some(guard) = &self.settings.service_guard else { return Ok(()) };
+        let cluster_id = self.admin().await?.cluster().metadata().cluster_id.clone().unwrap_or_default();
+        guard(&cluster_id).map_err(|reason| Cause::ReadOnly.because(reason))
+    }
+
+    /// Returns the registry for reading.
+    pub(crate) fn registry(&self) -> Result<&Registry> {
+        self.registry.as_ref().map(|(registry, _)| registry).ok_or_else(|| absent("a schema registry", "schema-registry"))
+    }
+
+    pub(crate) async fn registry_to_change(&self) -> Result<&Registry> {
+        self.allow_service_change().await?;
+        if let Some((_, rest)) = self.registry.as_ref().filter(|_| self.login.is_some()) {
+            rest.require_login_at("/subjects").await?;
+        }
+        self.registry()
+    }
+
+    pub(crate) async fn connect(&self) -> Result<&Rest> {
+        self.admitted(self.connect.as_ref().ok_or_else(|| absent("Kafka Connect", "connect"))?, "/connectors").await
+    }
+
+    pub(crate) async fn sql(&self) -> Result<&Rest> {
+        self.admitted(self.sql.as_ref().ok_or_else(|| absent("an SQL server", "sql"))?, "/status").await
+    }
+
+    async fn admitted<'a>(&self, rest: &'a Rest, probe: &str) -> Result<&'a Rest> {
+        if self.login.is_some() {
+            rest.require_login_at(probe).await?;
+        }
+        Ok(rest)
+    }
+
+    pub(crate) async fn changing<'a>(&self, rest: &'a Rest) -> Result<Changing<'a>> {
+        self.allow_service_change().await?;
+        Ok(Changing(rest))
+    }
+
+    pub(crate) fn require_connectors_allowed(&self) -> Result<()> {
+        if self.settings.allows_connectors {
+            return Ok(());
+        }
+        let problem = Cause::ReadOnly.because("the configs of connectors name files and hosts, so this console does not change them");
+        Err(problem.advise("start it with --allow-connectors, or beside a broker with --override ui.allow.connectors=true"))
+    }
+}
+
+impl Drop for Clients {
+    fn drop(&mut self) {
+        self.admin.get().inspect(|admin| admin.close());
+    }
+}
+
+fn absent(what: &str, flag: &str) -> Problem {
+    let advice = format!("run 'ottla serve --with all', or start 'ottla ui' with --{flag} URL");
+    Cause::Absent.because(format!("this console was started without {what}")).advise(advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_security::jaas::parse_property;
+    use ottla_security::secret::Secret;
+
+    use super::*;
+
+    #[test]
+    fn a_typed_login_replaces_the_consoles_own_and_stays_text() {
+        let own = [("sasl.jaas.config", "own"), ("sasl.login.class", "own"), ("security.protocol", "ssl")];
+        let own: Properties = own.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        for typed in ["a\" tokenauth=\"true", "${file:/secrets:password}", "back\\$1\n"] {
+            let properties = with_login(&own, &Credentials { user: typed.to_owned(), password: Secret::new(typed) }, "PLAIN");
+            assert!(properties.values().all(|value| value != "own" && !value.contains("${")));
+            assert_eq!(properties["security.protocol"], "SASL_SSL");
+            let module = parse_property(&properties["sasl.jaas.config"]).expect("valid");
+            assert_eq!([module.text("username"), module.text("password"), module.text("tokenauth")], [Some(typed), Some(typed), None]);
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! `ottla ui` serves the console for any cluster.
+//!
+//! Standard output gets one line, with the address to open.
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::{Arg, Command};
+use ottla_cli::args::{self, Options, connection_args, file, flag, value};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::help::{help, version};
+use ottla_cli::profile::{self, Profiles};
+use ottla_cli::session::Session;
+use ottla_cli::{connect, schema_registry, secret};
+use ottla_client::Profile;
+use ottla_security::secret::Secret;
+use ottla_service::http_server::BindError;
+use ottla_service::loggers::{self, LogFormat};
+use ottla_service::signals::StopSignals;
+
+use crate::server;
+use crate::settings::{self, CALL_TIMEOUT, Credentials, DEFAULT_PORT, Login, Properties, Service, ServiceGuard, Settings};
+
+const CONNECT: [&str; 4] = ["connect", "connect-user", "connect-password-file", "connect-ca"];
+const SQL: [&str; 4] = ["sql", "sql-user", "sql-password-file", "sql-ca"];
+
+fn service_args([url, user, password, authority]: [&'static str; 4], what: &'static str) -> [Arg; 4] {
+    [
+        value(url, "URL", what),
+        value(user, "USER", "The console's user there"),
+        file(password, "File with that user's password"),
+        file(authority, "PEM file with the authority that signed its certificate [default: the system's]"),
+    ]
+    .map(|arg| arg.help_heading("Connection"))
+}
+
+pub fn command() -> Command {
+    let command = args::command("ui", "Serve a web console for a cluster")
+        .args([
+            value("listen", "HOST:PORT", "Listen here. Any host but localhost needs --login with --tls-config, or --no-login"),
+            value("port", "PORT", "Listen on this port of localhost; 0 takes a free one [default: 8080]"),
+            flag("login", "Let users log in with their SCRAM or PLAIN password, and work with their own rights"),
+            flag("no-login", "Let in everybody who reaches the port, with the console's rights"),
+            file("tls-config", "Properties file with the ssl.keystore.* of the console's port"),
+            value("origin", "URL", "The address of a proxy through which browsers reach the console; may be repeated"),
+            flag("read-only", "Refuse all changes"),
+            flag("allow-connectors", "Let visitors create, configure and delete connectors, whose configs name files and hosts"),
+            flag("until-stdin-ends", "Stop when standard input ends: then the console does not outlive the program that started it"),
+        ])
+        .args(connection_args())
+        .args(schema_registry::args())
+        .args(service_args(CONNECT, "A worker of Kafka Connect"))
+        .args(service_args(SQL, "A server of ottla's SQL, or of ksqlDB"))
+        .arg(args::wait_limit("The most time that a call to the cluster may take [default: 10000]").help_heading("Connection"))
+        .after_help(
+            "Examples:\n  \
+             ottla ui\n  \
+             ottla ui --profile prod --read-only\n  \
+             ottla ui --bootstrap-server kafka:9092 --schema-registry http://kafka:8081 --connect http://kafka:8083\n  \
+             ottla ui --profile prod --listen 0.0.0.0:8443 --login --tls-config tls.properties",
+        );
+    args::with_general_args(command)
+}
+
+/// Runs the command with the arguments after its name.
+pub fn main(words: Vec<OsString>) -> ExitCode {
+    let mut session = Session::of_process("ottla ui".to_owned(), Exit(2));
+    let result = run(&mut session, words);
+    session.conclude(result).into()
+}
+
+fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
+    let mut words = args::utf8(words)?;
+    session.hide_secrets_of(&words);
+    // A profile that asks before changes does so in the page, and not on this terminal.
+    words.insert(0, "--yes".to_owned());
+    let options = Options::parse(command(), &words, false)?;
+    session.default_to_local_broker();
+    session.choose(&options);
+    if options.has("help") {
+        return help(session, command(), true, true);
+    }
+    if options.has("version") {
+        return version(session);
+    }
+    if let Some(word) = options.stray().first() {
+        return Err(Usage(format!("unexpected argument '{word}'")).into());
+    }
+    for notice in options.notices() {
+        session.warn(notice);
+    }
+    session.warn_of_secrets(&options);
+    session.limit_waits(options.wait_limit()?);
+    ottla_security::allow_commands();
+    loggers::start(LogFormat::Text, std::io::stderr).map_err(anyhow::Error::msg)?;
+    let settings = read(session, &options, words)?;
+    settings.check("--login with --tls-config FILE", "--no-login").map_err(|error| Usage(error.to_string()))?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
+    let result = runtime.block_on(serve(settings, options.has("until-stdin-ends")));
+    runtime.shutdown_background();
+    result.map(|()| Exit::SUCCESS).map_err(|error| match error.downcast_ref() {
+        Some(BindError::InUse(_)) => Failure::new(error.to_string()).advise("stop it, or choose another port with --port PORT").into(),
+        _ => error,
+    })
+}
+
+async fn serve(settings: Settings, until_stdin_ends: bool) -> anyhow::Result<()> {
+    let mut signals = StopSignals::new(until_stdin_ends)?;
+    let running = server::start(settings).await?;
+    let _ = writeln!(std::io::stdout(), "{}", running.ready);
+    signals.received().await;
+    tokio::select! {
+        () = running.stop => {}
+        () = signals.interrupted() => {}
+    }
+    Ok(())
+}
+
+fn read(session: &mut Session, options: &Options, words: Vec<String>) -> anyhow::Result<Settings> {
+    options.conflict("login", &["no-login", CONNECT[1], SQL[1], "schema-registry-user"])?;
+    options.conflict("listen", &["port"])?;
+    options.conflict("read-only", &["allow-connectors"])?;
+    let listen = match options.value("listen")? {
+        Some(address) if address.contains("://") || address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) => {
+            return Err(Usage(format!("--listen takes HOST:PORT, not '{address}'")).into());
+        }
+        Some(address) => address.to_owned(),
+        None => format!("localhost:{}", options.parsed::<u16>("port")?.unwrap_or(DEFAULT_PORT)),
+    };
+    let tls = options.value("tls-config")?.map(|path| connect::properties_file(session, path)).transpose()?;
+    if tls.as_ref().is_some_and(Properties::is_empty) {
+        return Err(Usage::new("the file of --tls-config has no properties").into());
+    }
+    let Profile { name, properties: client, guard, .. } = cluster(session, options)?;
+    let entry = Profiles::load(session)?.profiles.remove(&name).unwrap_or_default();
+    let registry = match schema_registry::find(session, options, &Properties::new())? {
+        None => None,
+        Some(own) => {
+            let mut trust = settings::trust_in(&schema_registry::flag_properties(options)?, "schema.registry.");
+            if trust.is_empty() && options.has("login") {
+                trust = settings::trust_in(&client, "schema.registry.");
+            }
+            let url = own.url().to_string();
+            Some((own, Service::new(&url, trust, None)?))
+        }
+    };
+    Ok(Settings {
+        endpoint: settings::endpoint(&listen, tls.unwrap_or_default())?,
+        login: match (options.has("login"), options.has("no-login")) {
+            (true, _) => Login::Password,
+            (_, true) => Login::None,
+            _ => Login::Token,
+        },
+        origins: options.values("origin").into_iter().map(settings::origin_of).collect::<anyhow::Result<_>>()?,
+        call_timeout: session.wait_limit().unwrap_or(CALL_TIMEOUT),
+        profile: Some(name).filter(|name| !name.is_empty()),
+        service_guard: Some(service_guard(session, words)),
+        asks_first: entry.ask_first,
+        is_read_only: options.has("read-only") || entry.read_only,
+        allows_connectors: options.has("allow-connectors"),
+        connect: service(options, CONNECT)?,
+        sql: service(options, SQL)?,
+        registry,
+        client,
+        guard,
+    })
+}
+
+/// Returns the profile with the properties of all sources, in the tools' order of precedence.
+fn cluster(session: &mut Session, options: &Options) -> anyhow::Result<Profile> {
+    const SERVERS: &str = "bootstrap.servers";
+    let mut given = options.value("command-config")?.map(|path| connect::properties_file(session, path)).transpose()?.unwrap_or_default();
+    given.extend(options.value("bootstrap-server")?.map(|servers| (SERVERS.to_owned(), servers.to_owned())));
+    let variable = connect::environment_unless_compat(session).filter(|servers| !servers.trim().is_empty());
+    let mut profile = connect::profile(session)?(given.get(SERVERS).map(String::as_str), variable.as_deref()).map_err(Failure::new)?;
+    if options.profile().is_none() || !profile.properties.contains_key(SERVERS) {
+        profile.properties.extend(variable.map(|servers| (SERVERS.to_owned(), servers)));
+    }
+    profile.properties.extend(given);
+    if !profile.properties.contains_key(SERVERS) {
+        return Err(Usage::new("name the brokers with --bootstrap-server or --profile").into());
+    }
+    Ok(profile)
+}
+
+fn service_guard(session: &Session, words: Vec<String>) -> ServiceGuard {
+    let variables = session.variables().clone();
+    Box::new(move |cluster_id| {
+        let mut session = Session::unheard(variables.clone());
+        session.choose(&Options::parse(command(), &words, false).map_err(|usage| usage.0)?);
+        profile::allows_service_change(&session, cluster_id, "its services").map_err(|error| error.to_string())
+    })
+}
+
+fn service(options: &Options, [url, user, password, authority]: [&str; 4]) -> anyhow::Result<Option<Service>> {
+    for flag in [user, password, authority] {
+        options.only_with(flag, &[url])?;
+    }
+    let Some(address) = options.value(url)? else { return Ok(None) };
+    let login = match (options.value(user)?, options.value(password)?) {
+        (None, None) => None,
+        (Some(user), Some(path)) => Some(Credentials { user: user.to_owned(), password: Secret::new(secret::from_file(path)?) }),
+        _ => return Err(Usage(format!("give --{user} USER together with --{password} FILE")).into()),
+    };
+    let trust = options.value(authority)?.into_iter().flat_map(|path| [("location", path), ("type", "PEM")]);
+    let trust: Properties = trust.map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())).collect();
+    if !trust.is_empty() && !address.starts_with("https://") {
+        return Err(Usage(format!("--{authority} needs a URL that begins with https://")).into());
+    }
+    Ok(Some(Service::new(address, trust, login).with_context(|| format!("--{url}"))?))
+}

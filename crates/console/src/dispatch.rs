@@ -1,0 +1,223 @@
+//! Calls a route, under the rules that hold for all: a session, limits, previews, confirmations,
+//! and the log of changes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::{Request, Response};
+use ottla_cli::exit::excerpt;
+use ottla_service::streamed::continue_body;
+use ottla_wire::common::inert;
+use serde_json::{Value, json};
+use tokio::sync::{Semaphore, oneshot};
+
+use crate::call::{Call, Events};
+use crate::fields::Fields;
+use crate::plan::Plan;
+use crate::problem::{Cause, Problem, Result};
+use crate::routes::{Handler, Route};
+use crate::sessions::{Sessions, Visitor};
+use crate::settings::Login;
+use crate::work::{Local, Work};
+
+/// A file of 16 MB grows when it becomes a string of JSON.
+pub(crate) const MAX_BODY_BYTES: usize = 24 << 20;
+/// Each item takes far more memory than its text.
+const MAX_ITEMS: usize = 50_000;
+const MAX_REQUESTS: usize = 32;
+const MAX_STREAMS: usize = 16;
+/// How long a request waits for its turn.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) struct Dispatcher {
+    sessions: Sessions,
+    work: Work,
+    requests: Arc<Semaphore>,
+    streams: Arc<Semaphore>,
+}
+
+fn response(body: impl Into<Bytes>, headers: &[(HeaderName, &str)]) -> Response<Bytes> {
+    let mut response = Response::new(body.into());
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    for (name, value) in headers {
+        if let Ok(value) = HeaderValue::from_str(value) {
+            response.headers_mut().insert(name, value);
+        }
+    }
+    response
+}
+
+pub(crate) fn refusal(problem: &Problem) -> Response<Bytes> {
+    let mut response = response(json!({"problem": problem.to_json()}).to_string(), &[]);
+    *response.status_mut() = problem.status();
+    response
+}
+
+/// Returns the number of commas and brackets outside strings.
+fn items_of(json: &[u8]) -> usize {
+    let (mut items, mut in_string, mut is_escaped) = (0, false, false);
+    for &byte in json {
+        items += usize::from(!in_string && matches!(byte, b',' | b'[' | b'{'));
+        in_string ^= byte == b'"' && !is_escaped;
+        is_escaped = in_string && byte == b'\\' && !is_escaped;
+    }
+    items
+}
+
+fn parse(route: &Route, body: &[u8]) -> Result<Value> {
+    if body.len() > route.body_bytes || items_of(body) > MAX_ITEMS {
+        return Err(Cause::Limit.because(format!("the request has more than {} bytes or {MAX_ITEMS} items", route.body_bytes)));
+    }
+    let body: Value = serde_json::from_slice(body).map_err(|error| Cause::Invalid.because(format!("the request is not JSON: {error}")))?;
+    let fields = body.as_object().ok_or_else(|| Cause::Invalid.because("the request is not an object"))?;
+    match fields.keys().find(|field| !route.fields().any(|known| known == *field)) {
+        Some(field) => Err(Cause::Invalid.because(format!("this route takes no '{}'", excerpt(field)))),
+        None => Ok(body),
+    }
+}
+
+impl Dispatcher {
+    pub(crate) fn new(sessions: Sessions, work: Work) -> Dispatcher {
+        Dispatcher { sessions, work, requests: Arc::new(Semaphore::new(MAX_REQUESTS)), streams: Arc::new(Semaphore::new(MAX_STREAMS)) }
+    }
+
+    pub(crate) async fn answer(&self, route: &'static Route, request: Request<Bytes>) -> Result<Response<Bytes>> {
+        let visitor = self.sessions.visitor(request.headers());
+        if let Handler::Entry = route.handler {
+            return self.entry(route, &request, visitor).await;
+        }
+        let visitor = visitor.ok_or_else(|| self.not_logged_in())?;
+        let call = Call { body: parse(route, request.body())?, sampler: visitor.sampler };
+        drop(request);
+        if let Handler::Stream(stream) = route.handler {
+            let too_many = |_| Cause::Limit.because(format!("{MAX_STREAMS} scans are running")).advise("close a live view, and try again");
+            let turn = Arc::clone(&self.streams).try_acquire_owned().map_err(too_many)?;
+            let mut response =
+                response("", &[(header::CONTENT_TYPE, "text/event-stream"), (HeaderName::from_static("x-accel-buffering"), "no")]);
+            let events = Events(continue_body(&mut response));
+            self.work.start(Box::new(move || {
+                Box::pin(async move {
+                    let _turn = turn;
+                    let logged_out = async { visitor.session?.changed().await.err() };
+                    let ended = tokio::select! {
+                        ended = stream(&call, &events) => ended,
+                        () = events.0.closed() => Ok(()),
+                        Some(_) = logged_out => Err(Cause::Login.because("the session has ended")),
+                    };
+                    if let Err(problem) = ended {
+                        let _ = events.send(json!({"problem": problem.to_json()})).await;
+                    }
+                })
+            }));
+            return Ok(response);
+        }
+        let turn = tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(&self.requests).acquire_owned()).await;
+        let turn = turn.map_err(|_| Cause::Limit.because(format!("{MAX_REQUESTS} requests are running")).advise("try again"))?;
+        let (mut answer, answered) = oneshot::channel();
+        let is_change = matches!(route.handler, Handler::Change(_));
+        let make = Box::new(move || -> Local<'static, ()> {
+            Box::pin(async move {
+                let _turn = turn;
+                let result = tokio::select! {
+                    result = run(route, &call) => result,
+                    () = answer.closed(), if !is_change => return,
+                };
+                let _ = answer.send(result);
+            })
+        });
+        if is_change {
+            self.work.start_whole(make)
+        } else {
+            self.work.start(make)
+        }
+        answered.await.unwrap_or_else(|_| Err(Cause::Failed.because("the console has given up the request").advise("read its log")))
+    }
+
+    fn not_logged_in(&self) -> Problem {
+        let problem = Cause::Login.because("you are not logged in");
+        if self.sessions.settings.login == Login::Token { problem.advise("open the link that ottla printed at its start") } else { problem }
+    }
+
+    async fn entry(&self, route: &Route, request: &Request<Bytes>, visitor: Option<Visitor>) -> Result<Response<Bytes>> {
+        let body = parse(route, request.body())?;
+        Ok(match route.name {
+            "login" => {
+                let ticket = self.sessions.log_in(&body).await?;
+                let mut session = self.session(Some(&ticket.visitor));
+                session["key"] = ticket.key.into();
+                response(session.to_string(), &[(header::SET_COOKIE, &ticket.set_cookie)])
+            }
+            "logout" => response("{}", &[(header::SET_COOKIE, &self.sessions.log_out(request.headers()))]),
+            _ => response(self.session(visitor.as_ref()).to_string(), &[]),
+        })
+    }
+
+    /// Tells nothing about the cluster to somebody who is not logged in.
+    fn session(&self, visitor: Option<&Visitor>) -> Value {
+        let (settings, is_in) = (&self.sessions.settings, visitor.is_some());
+        let told = |text: &str| if is_in { text.to_owned() } else { String::new() };
+        let login = match settings.login {
+            Login::Token => "token",
+            Login::Password => "password",
+            Login::None => "none",
+        };
+        json!({
+            "login": login,
+            "isLoggedIn": is_in,
+            "user": visitor.and_then(|visitor| visitor.sampler.clients.login.as_ref()).map(|login| &login.user),
+            "cluster": told(settings.profile.as_deref().unwrap_or(settings.bootstrap_servers())),
+            "bootstrap": told(settings.bootstrap_servers()),
+            "version": told(env!("CARGO_PKG_VERSION")),
+            "isReadOnly": is_in && settings.is_read_only,
+            "allowsConnectors": is_in && settings.allows_connectors && !settings.is_read_only,
+            "services": {
+                "registry": is_in && settings.registry.is_some(),
+                "connect": is_in && settings.connect.is_some(),
+                "sql": is_in && settings.sql.is_some(),
+            },
+        })
+    }
+}
+
+async fn run(route: &Route, call: &Call) -> Result<Response<Bytes>> {
+    match route.handler {
+        Handler::Read(read) => Ok(response(read(call).await?.to_string(), &[])),
+        Handler::Download(download) => {
+            let file = download(call).await?;
+            let headers = [
+                (header::CONTENT_TYPE, "application/octet-stream"),
+                (header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{}\"", file.name)),
+                (HeaderName::from_static("x-ottla-records"), &file.records.to_string()),
+                (HeaderName::from_static("x-ottla-cut"), &file.is_cut.to_string()),
+            ];
+            Ok(response(file.content, &headers))
+        }
+        Handler::Change(plan) => {
+            call.clients().require_writable()?;
+            Ok(response(change(route, call, plan(call).await?).await?.to_string(), &[]))
+        }
+        Handler::Entry | Handler::Stream(_) => Err(Cause::Failed.because("this route has no plain answer")),
+    }
+}
+
+async fn change(route: &Route, call: &Call, mut plan: Plan<'_>) -> Result<Value> {
+    let settings = &call.clients().settings;
+    plan.confirm = plan.confirm.or_else(|| settings.profile.clone().filter(|_| settings.asks_first));
+    let mut effect = plan.to_json();
+    if call.flag("preview")? {
+        return Ok(effect);
+    }
+    if let Some(name) = plan.confirm.filter(|name| call.body["confirm"] != **name) {
+        return Err(Cause::Invalid.because("this change needs a confirmation").advise(format!("type '{name}'")));
+    }
+    let done = plan.apply.await;
+    let principal = call.clients().login.as_ref().map_or_else(|| "the console's principal".to_owned(), |it| format!("User:{}", it.user));
+    // Commands and errors may quote records and secrets, so the log has only what the plan says.
+    let outcome = done.as_ref().map_or_else(|problem| format!("failed ({:?})", problem.cause), |_| "done".to_owned());
+    tracing::info!("{}", inert::line(&format!("{} by {principal}, {outcome}: {}", route.name, excerpt(plan.sentences.join(" ")))));
+    call.sampler.notice_change().await;
+    (effect["sentences"], effect["warnings"], effect["isDone"]) = (json!([done?]), json!([]), true.into());
+    Ok(effect)
+}

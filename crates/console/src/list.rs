@@ -1,0 +1,68 @@
+//! Searches, sorts and pages a list, so that only one page becomes JSON.
+
+use std::cmp::Ordering;
+
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::fields::{Fields, wrong};
+use crate::problem::Result;
+
+pub(crate) const DEFAULT_ROWS: usize = 50;
+pub(crate) const MAX_ROWS: usize = 500;
+
+/// What a row is sorted by.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(crate) enum Key<'a> {
+    /// It comes last in both directions.
+    Unknown,
+    Number(f64),
+    Text(&'a str),
+}
+
+impl Key<'_> {
+    pub(crate) fn of(number: Option<f64>) -> Key<'static> {
+        number.filter(|number| !number.is_nan()).map_or(Key::Unknown, Key::Number)
+    }
+
+    pub(crate) fn count(count: usize) -> Key<'static> {
+        Key::Number(count as f64)
+    }
+}
+
+/// Returns the key of a row's field, or `None` if no list is sorted by that.
+pub(crate) type Keys<T> = for<'a> fn(&'a T, &str) -> Option<Key<'a>>;
+
+pub(crate) struct Page<'a, T> {
+    pub(crate) rows: Vec<&'a T>,
+    total: usize,
+}
+
+/// `rows` are in their default order, and the search looks at their field `name`.
+pub(crate) fn page<'a, T>(call: &Call, mut rows: Vec<&'a T>, key: Keys<T>) -> Result<Page<'a, T>> {
+    if let Some(search) = call.maybe_text("search")?.map(|search| search.trim().to_lowercase()).filter(|search| !search.is_empty()) {
+        rows.retain(|row| matches!(key(row, "name"), Some(Key::Text(name)) if name.to_lowercase().contains(&search)));
+    }
+    let is_descending = call.flag("descending")?;
+    if let Some(field) = call.maybe_text("sort")? {
+        let keyed = rows.iter().map(|row| Some((key(row, field)?, *row))).collect::<Option<Vec<_>>>();
+        let mut keyed = keyed.ok_or_else(|| wrong("sort", "a column of the list"))?;
+        keyed.sort_by(|(one, _), (other, _)| {
+            let order = one.partial_cmp(other).unwrap_or(Ordering::Equal);
+            (*one == Key::Unknown).cmp(&(*other == Key::Unknown)).then(if is_descending { order.reverse() } else { order })
+        });
+        rows = keyed.into_iter().map(|(_, row)| row).collect();
+    } else if is_descending {
+        rows.reverse();
+    }
+    let (offset, limit) = (call.count("offset", 0, usize::MAX)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
+    Ok(Page { total: rows.len(), rows: rows.into_iter().skip(offset).take(limit).collect() })
+}
+
+impl<T> Page<'_, T> {
+    pub(crate) fn answer(&self, rows: Value, all: usize) -> Value {
+        let mut answer = json!({"total": self.total, "all": all});
+        answer["rows"] = rows;
+        answer
+    }
+}

@@ -1,0 +1,67 @@
+//! A change that was checked, and that the user sees before it is made.
+//!
+//! Invariant: making a plan changes nothing. Only `apply` does, and only `dispatch` awaits it.
+
+use ottla_wire::common::inert::shell_word;
+use serde_json::{Value, json};
+
+use crate::problem::{Result, sentence};
+use crate::work::Local;
+
+const MAX_ROWS: usize = 1000;
+
+pub(crate) struct Plan<'a> {
+    /// They go into the log, so they have no secret and no content of a record.
+    pub(crate) sentences: Vec<String>,
+    warnings: Vec<String>,
+    command: String,
+    /// What the user must type.
+    pub(crate) confirm: Option<String>,
+    table: Value,
+    /// Returns what has happened.
+    pub(crate) apply: Local<'a, Result<String>>,
+}
+
+impl<'a> Plan<'a> {
+    pub(crate) fn new(effect: String, command: String, apply: Local<'a, Result<String>>) -> Plan<'a> {
+        Plan { sentences: vec![effect], warnings: Vec::new(), command, confirm: None, table: Value::Null, apply }
+    }
+
+    pub(crate) fn warn(mut self, warnings: impl IntoIterator<Item = impl AsRef<str>>) -> Plan<'a> {
+        self.warnings.extend(warnings.into_iter().take(20).map(|warning| sentence(warning.as_ref())));
+        self
+    }
+
+    pub(crate) fn confirmed_by<'n>(self, name: impl Into<Option<&'n str>>) -> Plan<'a> {
+        Plan { confirm: name.into().map(str::to_owned), ..self }
+    }
+
+    pub(crate) fn with_table(mut self, columns: &[&str], mut rows: Vec<Vec<String>>) -> Plan<'a> {
+        if rows.len() > MAX_ROWS {
+            self.sentences.push(format!("The table has the first {MAX_ROWS} of {} rows.", rows.len()));
+            rows.truncate(MAX_ROWS);
+        }
+        Plan { table: json!({"columns": columns, "rows": rows}), ..self }
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        let Plan { sentences, warnings, command, confirm, table, .. } = self;
+        json!({"sentences": sentences, "warnings": warnings, "command": command, "confirm": confirm, "table": table, "isDone": false})
+    }
+}
+
+/// Returns a flag with its value, after a blank.
+pub(crate) fn flag(name: &str, value: impl ToString) -> String {
+    let value = value.to_string();
+    format!(" --{name}{}{}", if value.starts_with('-') { "=" } else { " " }, shell_word(&value))
+}
+
+/// Returns "1 topic" or "2 topics".
+pub(crate) fn counted(count: impl ToString, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+pub(crate) fn joined(items: impl IntoIterator<Item = impl ToString>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,175 @@
+//! Why a request has failed, and what the user can do.
+
+use hyper::StatusCode;
+use ottla_cli::exit::{Failure, Usage, one_line};
+use ottla_client::conn::RequestError;
+use ottla_client::{ClientError, ConfigError, ConsumerError, ErrorCode};
+use ottla_serdes::SerdesError;
+use serde_json::{Value, json};
+
+pub(crate) type Result<T> = std::result::Result<T, Problem>;
+
+/// `assets/api.js` explains each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Login,
+    Denied,
+    ReadOnly,
+    Unreachable,
+    Absent,
+    Unsupported,
+    NotFound,
+    Limit,
+    Invalid,
+    Failed,
+}
+
+impl Cause {
+    /// Returns its name, its status, and the advice for a problem that has none of its own.
+    fn facts(self) -> (&'static str, u16, &'static str) {
+        match self {
+            Cause::Login => ("login", 401, "Log in again."),
+            Cause::Denied => ("denied", 403, "Ask an administrator for the right. The Access page shows which rule decides."),
+            Cause::ReadOnly => ("readOnly", 403, "Use a console that was started without --read-only or a read-only profile."),
+            Cause::Unreachable => ("unreachable", 502, "Start the brokers, or check their address and advertised.listeners."),
+            Cause::Absent => ("absent", 404, "Name it when you start the console."),
+            Cause::Unsupported => ("unsupported", 501, "It needs a newer version of Kafka."),
+            Cause::NotFound => ("notFound", 404, "Check the name. It may have been deleted."),
+            Cause::Limit => ("limit", 429, "Ask for less, or try again later."),
+            Cause::Invalid => ("invalid", 400, "Correct it, and try again."),
+            Cause::Failed => ("failed", 409, "Remove the cause, and try again."),
+        }
+    }
+
+    pub(crate) fn because(self, message: impl AsRef<str>) -> Problem {
+        Problem { cause: self, message: sentence(message.as_ref()), advice: self.facts().2.to_owned() }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Problem {
+    pub(crate) cause: Cause,
+    pub(crate) message: String,
+    advice: String,
+}
+
+/// Turns a clause of a tool into a sentence. A first word that may be a name keeps its case.
+pub(crate) fn sentence(clause: &str) -> String {
+    let mut text: String = clause.trim().chars().take(2000).collect();
+    if text.split([' ', ',', ';']).next().is_some_and(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase())) {
+        text[..1].make_ascii_uppercase();
+    }
+    if !text.ends_with(['.', '?']) {
+        text.push('.');
+    }
+    text
+}
+
+impl Problem {
+    pub(crate) fn advise(self, advice: impl AsRef<str>) -> Problem {
+        Problem { advice: sentence(advice.as_ref()), ..self }
+    }
+
+    /// Says first what is missing because of this problem.
+    pub(crate) fn of(self, missing: &str) -> Problem {
+        Problem { message: format!("{} {}", sentence(missing), self.message), ..self }
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        StatusCode::from_u16(self.cause.facts().1).unwrap_or(StatusCode::BAD_REQUEST)
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        json!({"kind": self.cause.facts().0, "message": self.message, "advice": self.advice})
+    }
+}
+
+impl From<ClientError> for Problem {
+    fn from(error: ClientError) -> Problem {
+        let text = error.to_string();
+        if error.authentication().is_some() {
+            return Cause::Denied
+                .because(format!("the brokers refuse the connection: {text}"))
+                .advise("check the login and the certificates");
+        }
+        match (&error, error.code()) {
+            (ClientError::Request(RequestError::Guarded { reason, .. }), _) => Cause::ReadOnly.because(reason),
+            (ClientError::Config(ConfigError::Rule { key, message }), _) if key == "profile" => Cause::ReadOnly.because(message),
+            _ if error.is_unsupported_version() => Cause::Unsupported.because(text),
+            (_, Some(code)) if code.name().ends_with("AUTHORIZATION_FAILED") => {
+                let of = code.name().trim_end_matches("_AUTHORIZATION_FAILED").replace('_', " ").to_lowercase();
+                Cause::Denied.because(format!("the ACLs do not give this user the right on the {of}"))
+            }
+            (_, Some(ErrorCode::SecurityDisabled)) => Cause::Unsupported
+                .because("the brokers have no authorizer, so everybody may do everything")
+                .advise("set authorizer.class.name, or run 'ottla serve --secure'"),
+            (_, Some(ErrorCode::UnknownTopicOrPartition)) => Cause::NotFound.because("there is no such topic or partition"),
+            (_, Some(ErrorCode::GroupIdNotFound | ErrorCode::TransactionalIdNotFound | ErrorCode::ResourceNotFound)) => {
+                Cause::NotFound.because(text)
+            }
+            (ClientError::Connect(_) | ClientError::Request(_) | ClientError::TimedOut { .. }, _) => {
+                Cause::Unreachable.because(format!("the cluster does not answer: {text}"))
+            }
+            _ => Cause::Failed.because(text),
+        }
+    }
+}
+
+impl From<ConsumerError> for Problem {
+    fn from(error: ConsumerError) -> Problem {
+        anyhow::Error::from(error).into()
+    }
+}
+
+impl From<SerdesError> for Problem {
+    fn from(error: SerdesError) -> Problem {
+        let text = error.to_string();
+        match error {
+            SerdesError::Unavailable(_) => Cause::Unreachable.because(text).advise("start the schema registry, or check its address"),
+            SerdesError::Registry { status: 401 | 403, .. } => Cause::Denied.because(text).advise("ask for a login at the schema registry"),
+            _ if error.is_not_found() => Cause::NotFound.because(text),
+            SerdesError::Schema(_) | SerdesError::Record(_) => Cause::Invalid.because(text),
+            _ => Cause::Failed.because(text),
+        }
+    }
+}
+
+impl From<Failure> for Problem {
+    fn from(Failure { message, advice }: Failure) -> Problem {
+        // Some tools have turned the brokers' refusal into text.
+        let lower = message.to_lowercase();
+        let cause = if lower.contains("authorization failed") || lower.contains("not authorized") { Cause::Denied } else { Cause::Failed };
+        advice.into_iter().fold(cause.because(message), Problem::advise)
+    }
+}
+
+impl From<anyhow::Error> for Problem {
+    fn from(error: anyhow::Error) -> Problem {
+        if let Some(cause) = error.chain().find_map(|cause| cause.downcast_ref::<ClientError>()) {
+            let problem = Problem::from(cause.clone());
+            return if error.to_string() == cause.to_string() { problem } else { problem.of(&error.to_string()) };
+        }
+        if error.is::<Usage>() {
+            return Cause::Invalid.because(error.to_string());
+        }
+        match error.downcast::<SerdesError>() {
+            Ok(error) => error.into(),
+            Err(error) => error.downcast::<Failure>().unwrap_or_else(|error| Failure::new(one_line(&error))).into(),
+        }
+    }
+}
+
+/// Returns the result of a call that has asked about one thing.
+pub(crate) fn only<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<T> {
+    Ok(results.into_values().next().ok_or_else(|| Cause::Failed.because("the brokers have left the request out of their answer"))??)
+}
+
+/// Fails if a call has failed for one of its items, and says whether others have succeeded.
+pub(crate) fn all<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<()> {
+    let (total, mut errors) = (results.len(), results.into_values().filter_map(|result| result.err()));
+    let Some(first) = errors.next().map(Problem::from) else { return Ok(()) };
+    match total - 1 - errors.count() {
+        0 => Err(first),
+        done => Err(first.of(&format!("only {done} of {total} changes were made"))),
+    }
+}

@@ -1,0 +1,309 @@
+//! Fetches batches from all leaders at once, and finds out what became of their transactions.
+//!
+//! A consumer either hides aborted records or cannot tell them from others. A broker names the
+//! aborted transactions only to a `read_committed` fetch, and answers that only below the last stable
+//! offset. So offsets before it are fetched in that way, and later ones as `read_uncommitted`.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::metadata::TopicMetadata;
+use ottla_client::{Admin, ApiError, ClientError, Cluster, ConsumerRecord, ErrorCode, TopicPartition};
+use ottla_wire::protocol::batch::{BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, Record, TimestampType};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::FetchRequest;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
+use ottla_wire::protocol::records::Records;
+
+use crate::problem::{Cause, Problem, Result, only};
+
+/// The last version of Fetch that has a topic's name instead of its id.
+const LAST_BY_NAME: i16 = 12;
+/// A broker with the records on its disk answers at once. One with tiered storage needs the time.
+const MAX_WAIT_MS: i32 = 2000;
+const DECOMPRESSED: DecompressionLimits = DecompressionLimits { max_record_bytes: 32 << 20, max_batch_bytes: 256 << 20 };
+
+/// What became of the transaction in which a record was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Plain,
+    Committed,
+    Aborted,
+    /// No end of it was seen.
+    Open,
+}
+
+/// The offsets of a partition.
+#[derive(Clone, Debug)]
+pub(crate) struct Bounds {
+    pub(crate) offsets: Range<i64>,
+    /// The first offset of the oldest open transaction, or else the end.
+    pub(crate) stable: i64,
+}
+
+/// Returns the offsets of one partition or all, and a note about those that cannot be read.
+pub(crate) async fn bounds(admin: &Admin, topic: &TopicMetadata, chosen: Option<i32>) -> Result<(BTreeMap<i32, Bounds>, Option<String>)> {
+    if let Some(partition) = chosen.filter(|partition| topic.partition(*partition).is_none()) {
+        return Err(Cause::NotFound.because(format!("topic '{}' has no partition {partition}", topic.name)));
+    }
+    let partitions = || topic.partitions.iter().filter(|it| chosen.is_none_or(|chosen| chosen == it.partition));
+    let list = |spec, isolation| async move {
+        let led = partitions().filter(|it| it.leader.is_some()).map(|it| (TopicPartition::new(&topic.name, it.partition), spec));
+        admin.list_offsets(&led.collect(), isolation).await
+    };
+    let (starts, stables, ends) = tokio::join!(
+        list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted),
+        list(OffsetSpec::Latest, IsolationLevel::ReadCommitted),
+        list(OffsetSpec::Latest, IsolationLevel::ReadUncommitted),
+    );
+    let mut bounds = BTreeMap::new();
+    for (partition, end) in &ends {
+        if let (Some(Ok(start)), Some(Ok(stable)), Ok(end)) = (starts.get(partition), stables.get(partition), end) {
+            let offsets = start.offset.min(end.offset)..end.offset;
+            bounds.insert(partition.partition, Bounds { stable: stable.offset.clamp(offsets.start, offsets.end), offsets });
+        }
+    }
+    let missing: Vec<i32> = partitions().map(|it| it.partition).filter(|partition| !bounds.contains_key(partition)).collect();
+    if bounds.is_empty() {
+        let leaderless = || Cause::Unreachable.because("no partition has a leader").advise("start the brokers that have the replicas");
+        return Err(ends.into_values().find_map(|end| end.err()).map_or_else(leaderless, Problem::from));
+    }
+    let note = missing.first().map(|first| match missing.len() {
+        1 => format!("Partition {first} has no leader that answers, so its records are missing."),
+        count => format!("{count} partitions, such as {first}, have no leader that answers, so their records are missing."),
+    });
+    Ok((bounds, note))
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wanted {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) max_bytes: usize,
+    /// Whether the offset is before the last stable one.
+    pub(crate) is_stable: bool,
+}
+
+/// What a broker has sent of one partition.
+pub(crate) struct Fetched {
+    topic: Arc<str>,
+    partition: i32,
+    bytes: Bytes,
+    /// `None` beyond the last stable offset.
+    aborted: Option<Vec<AbortedTransaction>>,
+}
+
+type Answer = std::result::Result<Fetched, ClientError>;
+
+/// Sends one request to each leader. A partition whose next batch exceeds `max_bytes` comes back
+/// empty, unless it is the first of its request.
+pub(crate) async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Wanted]) -> Vec<(i32, Answer)> {
+    let cluster = &cluster.until(tokio::time::Instant::now() + cluster.call_timeout());
+    let partitions: Vec<TopicPartition> = wanted.iter().map(|it| TopicPartition::new(topic, it.partition)).collect();
+    let (mut requests, mut answers) = (BTreeMap::<(i32, bool), Vec<FetchPartition>>::new(), Vec::new());
+    for (&Wanted { partition, offset, max_bytes, is_stable }, leader) in wanted.iter().zip(cluster.leaders(&partitions).await) {
+        match leader {
+            Ok((broker, current_leader_epoch)) => requests.entry((broker, is_stable)).or_default().push(FetchPartition {
+                partition,
+                current_leader_epoch,
+                fetch_offset: offset,
+                partition_max_bytes: i32::try_from(max_bytes).unwrap_or(i32::MAX),
+                ..Default::default()
+            }),
+            Err(error) => answers.push((partition, Err(error))),
+        }
+    }
+    let sending = requests.into_iter().map(|((broker, is_stable), partitions)| async move {
+        let numbers: Vec<i32> = partitions.iter().map(|it| it.partition).collect();
+        let answers = send(cluster, broker, topic, is_stable, partitions).await;
+        answers.unwrap_or_else(|error| numbers.into_iter().map(|partition| (partition, Err(error.clone()))).collect())
+    });
+    answers.extend(join_all(sending).await.into_iter().flatten());
+    if answers.iter().any(|(_, answer)| answer.is_err()) {
+        cluster.expire_topic(topic);
+    }
+    answers
+}
+
+async fn send(
+    cluster: &Cluster,
+    broker: i32,
+    topic: &str,
+    is_stable: bool,
+    partitions: Vec<FetchPartition>,
+) -> std::result::Result<Vec<(i32, Answer)>, ClientError> {
+    let asked: Vec<i32> = partitions.iter().map(|it| it.partition).collect();
+    let request = FetchRequest {
+        max_wait_ms: MAX_WAIT_MS,
+        min_bytes: 1,
+        max_bytes: partitions.iter().fold(0, |sum: i32, it| sum.saturating_add(it.partition_max_bytes)),
+        isolation_level: i8::from(is_stable),
+        topics: vec![FetchTopic { topic: topic.to_owned(), partitions, ..Default::default() }],
+        ..Default::default()
+    };
+    let connection = cluster.connection(broker, ottla_client::pool::Use::Fetch).await?;
+    let response = connection.send_at(&request, connection.version_up_to::<FetchRequest>(LAST_BY_NAME)?).await?;
+    ApiError::check(response.error_code, None)?;
+    let mut sent: HashMap<_, _> =
+        response.responses.into_iter().flat_map(|topic| topic.partitions).map(|it| (it.partition_index, it)).collect();
+    let topic: Arc<str> = topic.into();
+    let answer = |(place, partition): (usize, i32)| {
+        let data = sent.remove(&partition).unwrap_or_default();
+        let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+        let fetched = Fetched {
+            topic: Arc::clone(&topic),
+            partition,
+            bytes,
+            aborted: is_stable.then(|| data.aborted_transactions.unwrap_or_default()),
+        };
+        let answer = ApiError::check(data.error_code, None).and_then(|()| match place == 0 && fetched.batch_at(0).is_none() {
+            true => Err(ApiError::new(ErrorCode::OffsetNotAvailable, Some(format!("broker {broker} has sent no whole batch"))).into()),
+            false => Ok(fetched),
+        });
+        (partition, answer)
+    };
+    Ok(asked.into_iter().enumerate().map(answer).collect())
+}
+
+enum Content<'a> {
+    Batch(BatchView<'a>),
+    /// The format before Kafka 0.11, which upgraded clusters still have.
+    Old(OldMessage),
+}
+
+pub(crate) struct Batch<'a> {
+    fetched: &'a Fetched,
+    content: Content<'a>,
+    pub(crate) bytes: usize,
+    pub(crate) next_offset: i64,
+    pub(crate) fate: Fate,
+}
+
+impl Fetched {
+    fn batch_at(&self, at: usize) -> Option<Batch<'_>> {
+        let (content, bytes, next_offset) = match BatchView::parse(&self.bytes[at..]) {
+            Ok(view) => (Content::Batch(view), view.bytes().len(), view.header().next_offset()),
+            Err(BatchError::OldMagic { .. }) => {
+                let message = OldMessage::first_of(&self.bytes.slice(at..)).ok()?;
+                let (bytes, next_offset) = (message.size_bytes as usize, message.offset.saturating_add(1));
+                (Content::Old(message), bytes, next_offset)
+            }
+            Err(_) => return None,
+        };
+        Some(Batch { fetched: self, content, bytes, next_offset, fate: Fate::Plain })
+    }
+
+    /// Returns the whole batches.
+    pub(crate) fn batches(&self) -> Vec<Batch<'_>> {
+        let (mut batches, mut at) = (Vec::new(), 0);
+        while let Some(batch) = self.batch_at(at) {
+            at += batch.bytes;
+            batches.push(batch);
+        }
+        match &self.aborted {
+            Some(aborted) => mark_by_index(&mut batches, aborted),
+            None => mark_by_markers(&mut batches),
+        }
+        batches
+    }
+}
+
+/// Source: `CompletedFetch`.
+fn mark_by_index(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction]) {
+    let mut aborted: Vec<(i64, i64)> = aborted.iter().map(|it| (it.first_offset, it.producer_id)).collect();
+    aborted.sort_unstable();
+    let (mut aborted, mut aborting) = (aborted.into_iter().peekable(), HashSet::new());
+    for batch in batches {
+        let Some((producer, marker)) = batch.transaction() else { continue };
+        while let Some((_, producer)) = aborted.next_if(|(first_offset, _)| *first_offset < batch.next_offset) {
+            aborting.insert(producer);
+        }
+        if marker == Some(Fate::Aborted) {
+            aborting.remove(&producer);
+        }
+        batch.fate = if aborting.contains(&producer) { Fate::Aborted } else { Fate::Committed };
+    }
+}
+
+fn mark_by_markers(batches: &mut [Batch<'_>]) {
+    let mut next_markers = HashMap::new();
+    for batch in batches.iter_mut().rev() {
+        let Some((producer, marker)) = batch.transaction() else { continue };
+        next_markers.extend(marker.map(|fate| (producer, fate)));
+        batch.fate = next_markers.get(&producer).copied().unwrap_or(Fate::Open);
+    }
+}
+
+type RecordsOf<'a> = Box<dyn Iterator<Item = std::result::Result<Record, BatchError>> + 'a>;
+
+impl Batch<'_> {
+    /// Returns the producer of a transactional batch, and how its transaction ends if this is the marker.
+    fn transaction(&self) -> Option<(i64, Option<Fate>)> {
+        let Content::Batch(view) = &self.content else { return None };
+        let marker = view.header().is_control().then(|| view.records_within(DECOMPRESSED).next()?.ok()?.key).flatten();
+        let fate = marker
+            .map(|key| if ControlRecordType::parse(&key) == Some(ControlRecordType::Abort) { Fate::Aborted } else { Fate::Committed });
+        view.header().is_transactional().then_some((view.header().producer_id, fate))
+    }
+
+    /// Returns the records, of which a marker has none. After an error the caller must stop.
+    pub(crate) fn records(&self) -> impl Iterator<Item = std::result::Result<ConsumerRecord, BatchError>> {
+        let (timestamp_type, leader_epoch) = match &self.content {
+            Content::Batch(view) => {
+                (view.header().timestamp_type(), Some(view.header().partition_leader_epoch).filter(|epoch| *epoch >= 0))
+            }
+            Content::Old(_) => (TimestampType::CreateTime, None),
+        };
+        let (topic, partition) = (&self.fetched.topic, self.fetched.partition);
+        self.open().unwrap_or_else(|error| Box::new(std::iter::once(Err(error)))).map(move |record| {
+            let Record { offset, timestamp, key, value, headers } = record?;
+            Ok(ConsumerRecord { topic: Arc::clone(topic), partition, offset, leader_epoch, timestamp, timestamp_type, key, value, headers })
+        })
+    }
+
+    fn open(&self) -> std::result::Result<RecordsOf<'_>, BatchError> {
+        Ok(match &self.content {
+            Content::Batch(view) if view.header().is_control() => Box::new(std::iter::empty()),
+            Content::Batch(view) => {
+                view.verify_crc()?;
+                let is_plain = view.header().compression()? == Compression::None;
+                Box::new(if is_plain { view.records_shared(&self.fetched.bytes) } else { view.records_within(DECOMPRESSED) })
+            }
+            Content::Old(message) => {
+                message.verify_crc()?;
+                let messages = message.messages().map_err(BatchError::InvalidBatch)?;
+                Box::new(messages.map(|message| Ok(message.map_err(BatchError::InvalidBatch)?.as_record().to_record())))
+            }
+        })
+    }
+}
+
+/// Returns the first record from an offset on that one fetch brings, and the size of that fetch.
+pub(crate) async fn first(cluster: &Cluster, topic: &str, wanted: Wanted) -> Result<(Option<(ConsumerRecord, Fate)>, usize)> {
+    let fetched = only(fetch(cluster, topic, &[wanted]).await.into_iter().collect())?;
+    for batch in fetched.batches() {
+        for record in batch.records() {
+            let record = record.map_err(|error| Cause::Failed.because(format!("the batch cannot be read: {error}")))?;
+            if record.offset >= wanted.offset {
+                return Ok((Some((record, batch.fate)), fetched.bytes.len()));
+            }
+        }
+    }
+    Ok((None, fetched.bytes.len()))
+}
+
+/// Returns the record at an offset.
+pub(crate) async fn exactly(admin: &Admin, topic: &TopicMetadata, partition: i32, offset: i64) -> Result<(ConsumerRecord, Fate)> {
+    let (bounds, _) = bounds(admin, topic, Some(partition)).await?;
+    let missing = |advice: &str| Cause::NotFound.because(format!("partition {partition} has no record at offset {offset}")).advise(advice);
+    let bounds = bounds.get(&partition).filter(|bounds| bounds.offsets.contains(&offset));
+    let bounds = bounds.ok_or_else(|| missing("it was deleted, or has not been written yet"))?;
+    let wanted = Wanted { partition, offset, max_bytes: 64 << 10, is_stable: offset < bounds.stable };
+    let (found, _) = first(admin.cluster(), &topic.name, wanted).await?;
+    found.filter(|(record, _)| record.offset == offset).ok_or_else(|| missing("it was compacted, or marks the end of a transaction"))
+}

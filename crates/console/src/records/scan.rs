@@ -1,0 +1,372 @@
+//! Reads all partitions of a topic at once, towards older or newer records.
+//!
+//! Kafka only reads forward. So a partition is read backward in chunks, whose lengths follow the
+//! bytes that an offset has taken so far.
+//!
+//! Invariant: a partition's edge is exactly where the rows that were taken end. So a scan that goes
+//! on from a cursor neither repeats nor skips a record.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::time::Duration;
+
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::metadata::TopicMetadata;
+use ottla_client::{Admin, ClientError, ConsumerRecord, ErrorCode, TopicPartition};
+use serde_json::{Value, json};
+
+use super::fetch::{Bounds, Fate, Fetched, Wanted, fetch};
+use super::judge::Judge;
+use crate::fields::{long, wrong};
+use crate::plan::joined;
+use crate::problem::{Cause, Problem, Result, only};
+
+/// The bytes that all partitions together ask for at once.
+const ROUND_BYTES: usize = 8 << 20;
+const FIRST_CHUNK: usize = 8 << 10;
+const LARGEST_CHUNK: usize = 512 << 10;
+/// The number of rows that all partitions together read ahead at first.
+const READ_AHEAD: usize = 1000;
+/// The most bytes of records that one reading of a partition keeps, and of rows that wait.
+const KEPT_BYTES: usize = 8 << 20;
+const WAITING_BYTES: usize = 64 << 20;
+/// After this many records, or 256 times as many bytes, a scan looks whether it was cancelled.
+const YIELD_AFTER: usize = 16 << 10;
+const ATTEMPTS: u8 = 3;
+const MAX_NOTES: usize = 10;
+
+pub(crate) struct Row {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) time: i64,
+    pub(crate) text: String,
+}
+
+/// Sees each record of a forward scan, and whether the filter finds it.
+pub(crate) type Observer<'a> = &'a mut dyn FnMut(&ConsumerRecord, Fate, bool);
+
+/// One partition.
+struct Lane {
+    /// All offsets of the scan, with those that earlier requests have covered.
+    whole: Range<i64>,
+    unread: Range<i64>,
+    stable: i64,
+    /// What was found and not taken yet, with the next row first.
+    rows: VecDeque<Row>,
+    /// The most rows that one reading keeps.
+    keep: usize,
+    chunk_bytes: usize,
+    /// The room that its batches need. A broker leaves out a batch that does not fit.
+    batch_bytes: usize,
+    /// The number of offsets in the next chunk.
+    span: i64,
+    chunk: Option<Chunk>,
+    readings: u32,
+    failures: u8,
+}
+
+/// The last offsets of a lane's unread range, while they are read.
+struct Chunk {
+    from: i64,
+    /// The offset of the next fetch.
+    at: i64,
+    bytes: usize,
+    /// The newest rows, with the newest first.
+    rows: VecDeque<Row>,
+    has_dropped_rows: bool,
+}
+
+impl Lane {
+    fn is_hungry(&self) -> bool {
+        self.rows.is_empty() && !self.unread.is_empty() && self.failures < ATTEMPTS
+    }
+
+    fn next_offset(&self, is_backward: bool) -> i64 {
+        match &self.chunk {
+            Some(chunk) => chunk.at,
+            None if is_backward => self.unread.end.saturating_sub(self.span).max(self.unread.start),
+            None => self.unread.start,
+        }
+    }
+
+    /// Returns the offset between the rows that were taken and all others.
+    fn edge(&self, is_backward: bool) -> i64 {
+        match is_backward {
+            true => self.rows.front().map_or(self.unread.end, |row| row.offset + 1),
+            false => self.rows.front().map_or(self.unread.start, |row| row.offset),
+        }
+    }
+
+    /// Continues or ends the chunk, of which `reading` is the next part.
+    fn add_backward(&mut self, reading: Reading) {
+        let from = self.next_offset(true);
+        let mut chunk = self.chunk.take().unwrap_or(Chunk { from, at: from, bytes: 0, rows: VecDeque::new(), has_dropped_rows: false });
+        if reading.has_dropped_rows {
+            chunk.rows.clear();
+        }
+        reading.rows.into_iter().for_each(|row| chunk.rows.push_front(row));
+        let (mut fitting, mut bytes) = (0, 0);
+        while fitting < chunk.rows.len().min(self.keep) && bytes < KEPT_BYTES {
+            (bytes, fitting) = (bytes + chunk.rows[fitting].text.len(), fitting + 1);
+        }
+        chunk.has_dropped_rows |= reading.has_dropped_rows || fitting < chunk.rows.len();
+        chunk.rows.truncate(fitting);
+        let (advanced, remaining) = (reading.position - chunk.at, self.unread.end - reading.position);
+        (chunk.from, chunk.at, chunk.bytes) = (chunk.from.min(reading.first_offset), reading.position, chunk.bytes + reading.bytes);
+        if remaining <= 0 {
+            let growth = (self.chunk_bytes as f64 / chunk.bytes.max(1) as f64).min(256.0);
+            self.span = (((self.unread.end - chunk.from) as f64 * growth) as i64).max(1);
+            self.unread.end = chunk.rows.back().filter(|_| chunk.has_dropped_rows).map_or(chunk.from, |oldest| oldest.offset);
+            self.keep *= if chunk.has_dropped_rows { 4 } else { 1 };
+            self.rows = chunk.rows;
+        } else if remaining / 8 > advanced {
+            // The chunk was planned in a gap of a compacted log, and reaches into dense records.
+            self.span = remaining / 2;
+        } else {
+            self.chunk = Some(chunk);
+        }
+    }
+}
+
+/// What one response had for a lane.
+struct Reading {
+    /// In the order of their offsets.
+    rows: Vec<Row>,
+    has_dropped_rows: bool,
+    first_offset: i64,
+    /// The offset after all that was read.
+    position: i64,
+    bytes: usize,
+}
+
+pub(crate) struct Scan<'a> {
+    admin: &'a Admin,
+    topic: &'a TopicMetadata,
+    is_backward: bool,
+    lanes: BTreeMap<i32, Lane>,
+    most_kept: usize,
+    pub(crate) scanned: i64,
+    /// Why records may be missing.
+    pub(crate) notes: Vec<String>,
+}
+
+impl<'a> Scan<'a> {
+    /// `limit` is the number of rows that the caller wants.
+    pub(crate) fn new(
+        admin: &'a Admin,
+        topic: &'a TopicMetadata,
+        is_backward: bool,
+        bounds: BTreeMap<i32, Bounds>,
+        limit: usize,
+    ) -> Scan<'a> {
+        let most_kept = limit.clamp(1, 10 * READ_AHEAD);
+        let keep = (READ_AHEAD / bounds.values().filter(|it| !it.offsets.is_empty()).count().max(1)).clamp(1, most_kept);
+        let lane = |Bounds { offsets, stable }| Lane {
+            whole: offsets.clone(),
+            unread: offsets,
+            stable,
+            rows: VecDeque::new(),
+            keep,
+            chunk_bytes: FIRST_CHUNK,
+            batch_bytes: FIRST_CHUNK,
+            span: 1,
+            chunk: None,
+            readings: 0,
+            failures: 0,
+        };
+        let lanes = bounds.into_iter().map(|(partition, bounds)| (partition, lane(bounds))).collect();
+        Scan { admin, topic, is_backward, lanes, most_kept, scanned: 0, notes: Vec::new() }
+    }
+
+    /// Returns the text from which [`Scan::go_on`] continues, or `None` if nothing is left.
+    pub(crate) fn cursor(&self) -> Option<String> {
+        let lane = |(partition, lane): (&i32, &Lane)| {
+            format!("{partition}:{}:{}:{}", lane.whole.start, lane.edge(self.is_backward), lane.whole.end)
+        };
+        (self.left() > 0).then(|| format!("{},{}", self.topic.id, joined(self.lanes.iter().map(lane))))
+    }
+
+    pub(crate) fn go_on(&mut self, cursor: &str) -> Result<()> {
+        let mut parts = cursor.split(',');
+        if parts.next() != Some(self.topic.id.to_string().as_str()) {
+            return Err(Cause::NotFound
+                .because("the cursor is not of this topic, or the topic was created again")
+                .advise("start a new search"));
+        }
+        let mut lanes = BTreeMap::new();
+        for part in parts {
+            let numbers: Option<Vec<i64>> = part.split(':').map(|number| number.parse().ok().filter(|number| *number >= 0)).collect();
+            let Some(&[partition, start, edge, end]) = numbers.as_deref().filter(|it| it.len() == 4 && it[1..].is_sorted()) else {
+                return Err(wrong("cursor", "that of an earlier event"));
+            };
+            // Without this partition's place the new cursor would call its records covered.
+            let lane = i32::try_from(partition).ok().and_then(|partition| self.lanes.remove_entry(&partition));
+            let (partition, mut lane) =
+                lane.ok_or_else(|| Cause::Unreachable.because(format!("partition {partition} cannot be read now")))?;
+            let unread = if self.is_backward { start..edge } else { edge..end };
+            // Retention is found out by the first fetch, but a log can also have been cut.
+            lane.unread = unread.start..unread.end.min(lane.whole.end).max(unread.start);
+            lane.whole = start..end;
+            lanes.insert(partition, lane);
+        }
+        self.lanes = lanes;
+        Ok(())
+    }
+
+    /// Returns the number of offsets that are not behind the edge yet.
+    pub(crate) fn left(&self) -> i64 {
+        self.lanes
+            .values()
+            .fold(0, |sum, lane| sum.saturating_add(lane.unread.end - lane.unread.start).saturating_add(lane.rows.len() as i64))
+    }
+
+    pub(crate) fn covered(&self) -> Value {
+        let covered = |(partition, lane): (&i32, &Lane)| {
+            let edge = lane.edge(self.is_backward);
+            let (from, to) = if self.is_backward { (edge, lane.whole.end) } else { (lane.whole.start, edge) };
+            json!({"partition": partition, "from": long(from), "to": long(to)})
+        };
+        self.lanes.iter().map(covered).collect()
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.lanes.values().all(|lane| lane.rows.is_empty() && !lane.is_hungry())
+    }
+
+    /// Returns the next row by time. With `in_order` it returns none while a partition has to be read.
+    pub(crate) fn take(&mut self, in_order: bool) -> Option<Row> {
+        if in_order && self.lanes.values().any(Lane::is_hungry) {
+            return None;
+        }
+        let (lanes, time) = (self.lanes.values_mut().filter(|lane| !lane.rows.is_empty()), |lane: &&mut Lane| lane.rows[0].time);
+        if self.is_backward { lanes.max_by_key(time) } else { lanes.min_by_key(time) }?.rows.pop_front()
+    }
+
+    fn note(&mut self, note: String) {
+        if self.notes.len() < MAX_NOTES && !self.notes.contains(&note) {
+            self.notes.push(note);
+        }
+    }
+
+    /// Fetches once for the partitions that have no rows, with those first that were read least.
+    pub(crate) async fn read(&mut self, judge: &mut Judge, mut observer: Option<Observer<'_>>) -> Result<()> {
+        let mut hungry: Vec<(&i32, &Lane)> = self.lanes.iter().filter(|(_, lane)| lane.is_hungry()).collect();
+        hungry.sort_by_key(|(_, lane)| lane.readings);
+        let (mut wanted, mut asked) = (Vec::new(), 0);
+        for (&partition, lane) in hungry {
+            let (offset, max_bytes) = (lane.next_offset(self.is_backward), lane.chunk_bytes + lane.chunk_bytes / 4 + lane.batch_bytes);
+            wanted.push(Wanted { partition, offset, max_bytes, is_stable: offset < lane.stable });
+            asked += max_bytes;
+            if asked >= ROUND_BYTES {
+                break;
+            }
+        }
+        let mut has_failed = false;
+        for (partition, answer) in fetch(self.admin.cluster(), &self.topic.name, &wanted).await {
+            let Some(mut lane) = self.lanes.remove(&partition) else { continue };
+            match answer {
+                Ok(fetched) => self.absorb(&mut lane, &fetched, judge, &mut observer).await,
+                Err(error) => {
+                    has_failed = true;
+                    self.suffer(partition, &mut lane, error).await?;
+                }
+            }
+            self.lanes.insert(partition, lane);
+        }
+        if has_failed {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        if self.lanes.values().flat_map(|lane| &lane.rows).map(|row| row.text.len()).sum::<usize>() > WAITING_BYTES {
+            return Err(Cause::Limit.because("the records of all partitions together are too large").advise("choose one partition"));
+        }
+        judge.omission().into_iter().for_each(|note| self.note(note));
+        judge.check()
+    }
+
+    async fn suffer(&mut self, partition: i32, lane: &mut Lane, error: ClientError) -> Result<()> {
+        (lane.failures, lane.chunk) = (lane.failures + 1, None);
+        if error.is(ErrorCode::OffsetOutOfRange) {
+            let spec = [(TopicPartition::new(&self.topic.name, partition), OffsetSpec::Earliest)].into();
+            let start = only(self.admin.list_offsets(&spec, IsolationLevel::ReadUncommitted).await)?.offset;
+            if start > lane.unread.start {
+                (lane.unread.start, lane.failures) = (start.min(lane.unread.end), 0);
+                self.note(format!("Records of partition {partition} were deleted before they were read."));
+            }
+        }
+        let problem = Problem::from(error);
+        if matches!(problem.cause, Cause::Denied | Cause::NotFound) {
+            return Err(problem);
+        }
+        if lane.failures >= ATTEMPTS {
+            self.note(format!("Partition {partition} was not read to its end. {}", problem.message));
+        }
+        Ok(())
+    }
+
+    async fn absorb(&mut self, lane: &mut Lane, fetched: &Fetched, judge: &mut Judge, observer: &mut Option<Observer<'_>>) {
+        let batches = fetched.batches();
+        let Some(first) = batches.first() else {
+            lane.batch_bytes = (lane.batch_bytes * 8).min(ROUND_BYTES);
+            return;
+        };
+        (lane.readings, lane.failures, lane.batch_bytes) = (lane.readings + 1, 0, first.bytes.max(FIRST_CHUNK));
+        lane.keep = lane.keep.min(self.most_kept);
+        let offset = lane.next_offset(self.is_backward);
+        // A new chunk also takes the beginning of its first batch, which has been fetched anyway.
+        let offsets = if self.is_backward && lane.chunk.is_none() { lane.unread.start } else { offset }..lane.unread.end;
+        let mut reading = Reading { rows: Vec::new(), has_dropped_rows: false, first_offset: offset, position: offset, bytes: 0 };
+        let (mut found, mut found_bytes, mut effort) = (VecDeque::<(ConsumerRecord, Fate)>::new(), 0, 0);
+        let size = |record: &ConsumerRecord| record.value.as_ref().map_or(0, |it| it.len()) + record.key.as_ref().map_or(0, |it| it.len());
+        'batches: for batch in &batches {
+            for record in batch.records() {
+                let record = match record {
+                    Ok(record) if record.offset >= offsets.end => break,
+                    Ok(record) if record.offset < offsets.start => continue,
+                    Ok(record) => record,
+                    Err(error) => {
+                        self.note(format!("A batch before offset {} was left out: {error}.", batch.next_offset));
+                        break;
+                    }
+                };
+                effort += 1 + size(&record) / 256;
+                if effort > YIELD_AFTER {
+                    effort = 0;
+                    tokio::task::yield_now().await;
+                }
+                self.scanned += 1;
+                reading.first_offset = reading.first_offset.min(record.offset);
+                let is_hit = judge.finds(&record, batch.fate).await;
+                if let Some(observe) = observer {
+                    observe(&record, batch.fate, is_hit);
+                } else if is_hit {
+                    let next = record.offset + 1;
+                    found_bytes += size(&record);
+                    found.push_back((record, batch.fate));
+                    if !self.is_backward && (found.len() >= lane.keep || found_bytes > KEPT_BYTES) {
+                        (reading.position, lane.keep) = (next, lane.keep * 4);
+                        break 'batches;
+                    }
+                    while found.len() > lane.keep || (found_bytes > KEPT_BYTES && found.len() > 1) {
+                        found_bytes -= found.pop_front().map_or(0, |(record, _)| size(&record));
+                        reading.has_dropped_rows = true;
+                    }
+                }
+            }
+            (reading.position, reading.bytes) = (batch.next_offset.max(reading.position), reading.bytes + batch.bytes);
+            if reading.position >= offsets.end {
+                break;
+            }
+        }
+        for (record, fate) in found {
+            let text = judge.row(&record, fate).await;
+            reading.rows.push(Row { partition: record.partition, offset: record.offset, time: record.timestamp, text });
+        }
+        lane.failures = if reading.position > offset { 0 } else { ATTEMPTS };
+        lane.chunk_bytes = (lane.chunk_bytes * 4).min(LARGEST_CHUNK);
+        if self.is_backward {
+            lane.add_backward(reading);
+        } else {
+            (lane.unread.start, lane.rows) = (reading.position.min(lane.unread.end), reading.rows.into());
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Sends requests to the REST interface of a service, with one visitor's login.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper::{Method, Request, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use ottla_security::internal::Stream;
+use ottla_security::tls::ClientTls;
+use ottla_security::transport::TlsStream;
+use ottla_service::http_client::{HttpClient, Limits};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use tokio::sync::OnceCell;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::fields::text_in;
+use crate::problem::{Cause, Problem, Result};
+use crate::settings::{Credentials, Service};
+
+const LIMITS: Limits =
+    Limits { connect_timeout: Duration::from_secs(5), response_timeout: Duration::from_secs(25), response_bytes: 16 << 20 };
+/// How often a request is repeated that a rebalance of Connect has kept from having any effect.
+const REBALANCE_RETRIES: usize = 25;
+
+pub(crate) struct Rest {
+    /// The service's name in a sentence.
+    name: &'static str,
+    service: Service,
+    http: HttpClient,
+    authorization: Option<String>,
+    checks_logins: OnceCell<()>,
+}
+
+/// The right to change something at a service. Only `Clients` hands it out.
+pub(crate) struct Changing<'a>(pub(crate) &'a Rest);
+
+impl Changing<'_> {
+    pub(crate) async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
+        self.0.send(method, path, body).await
+    }
+}
+
+/// A response that arrives in lines. Dropping it closes its connection.
+pub(crate) struct Lines {
+    body: Incoming,
+    rest: Vec<u8>,
+    _connection: JoinSet<hyper::Result<()>>,
+}
+
+impl Rest {
+    pub(crate) fn new(name: &'static str, service: &Service, login: Option<&Credentials>) -> Rest {
+        let authorization = login.map(|it| format!("Basic {}", STANDARD.encode(format!("{}:{}", it.user, it.password.expose()))));
+        Rest {
+            name,
+            service: service.clone(),
+            http: HttpClient::new(service.tls.clone(), LIMITS),
+            authorization,
+            checks_logins: OnceCell::new(),
+        }
+    }
+
+    pub(crate) fn url(&self) -> &str {
+        &self.service.url
+    }
+
+    /// Fails if the service answers `path` without a login. It works with its own rights in the
+    /// cluster, and would lend them to every user.
+    pub(crate) async fn require_login_at(&self, path: &str) -> Result<()> {
+        let probe = || async {
+            let request = Request::get(format!("{}{path}", self.url())).body(Bytes::new()).map_err(|error| self.unreachable(&error))?;
+            match self.http.send(request).await.map_err(|error| self.unreachable(&error))?.status() {
+                StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Ok(()),
+                _ => Err(Cause::Denied
+                    .because(format!("{} asks for no login, so it cannot hold you to your own rights", self.name))
+                    .advise("give it a password file with the users who may use it")),
+            }
+        };
+        self.checks_logins.get_or_try_init(probe).await.copied()
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Result<Value> {
+        self.send(Method::GET, path, None).await
+    }
+
+    /// Sends a request that has a body, and changes nothing all the same.
+    pub(crate) async fn ask(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
+        self.send(method, path, Some(body)).await
+    }
+
+    fn request(&self, method: Method, url: String, accept: &str) -> hyper::http::request::Builder {
+        let request = Request::builder().method(method).uri(url).header(ACCEPT, accept).header(CONTENT_TYPE, "application/json");
+        self.authorization.iter().fold(request, |request, login| request.header(AUTHORIZATION, login))
+    }
+
+    async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
+        let (body, mut retries) = (body.map(|body| Bytes::from(body.to_string())).unwrap_or_default(), 0);
+        loop {
+            let request = self.request(method.clone(), format!("{}{path}", self.url()), "application/json").body(body.clone());
+            let request = request.map_err(|_| Cause::Invalid.because("the name is too long"))?;
+            let response = self.http.send(request).await.map_err(|error| self.unreachable(&error))?;
+            let (status, answer) = (response.status(), serde_json::from_slice::<Value>(response.body()));
+            if status.is_success() && (answer.is_ok() || response.body().is_empty()) {
+                return Ok(answer.unwrap_or_default());
+            }
+            let answer = answer.unwrap_or_default();
+            retries += 1;
+            if status != StatusCode::CONFLICT || text_in(&answer["message"]).contains("already exists") || retries > REBALANCE_RETRIES {
+                return Err(self.refusal(status, &answer));
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+
+    fn unreachable(&self, error: &dyn std::fmt::Display) -> Problem {
+        Cause::Unreachable
+            .because(format!("{} at {} does not answer: {error}", self.name, self.url()))
+            .advise("start it, or check its address")
+    }
+
+    fn refusal(&self, status: StatusCode, answer: &Value) -> Problem {
+        match (status.as_u16(), answer["message"].as_str()) {
+            (401 | 403, _) => Cause::Denied.because(format!("{} does not admit this user", self.name)).advise("ask for a login there"),
+            (404, Some(message)) => Cause::NotFound.because(message),
+            (400, Some(message)) => Cause::Invalid.because(message),
+            (_, Some(message)) => Cause::Failed.because(message),
+            (_, None) => Cause::Failed
+                .because(format!("{} answers with HTTP {status}", self.url()))
+                .advise(format!("check that it is {}", self.name)),
+        }
+    }
+
+    /// Posts a request that changes nothing, and whose response may never end.
+    pub(crate) async fn stream(&self, path: &str, accept: &str, body: &Value) -> Result<Lines> {
+        let opening = async {
+            let url: Uri = format!("{}{path}", self.url()).parse()?;
+            let (host, is_secure) = (url.host().unwrap_or_default().trim_matches(['[', ']']), url.scheme_str() == Some("https"));
+            let socket = TcpStream::connect((host, url.port_u16().unwrap_or(if is_secure { 443 } else { 80 }))).await?;
+            let stream: Box<dyn Stream> = match (is_secure, &self.service.tls) {
+                (false, _) => Box::new(socket),
+                (true, Some(tls)) => Box::new(TlsStream::connect(socket, host, tls).await?),
+                (true, None) => Box::new(TlsStream::connect(socket, host, &ClientTls::new(&Default::default())?).await?),
+            };
+            let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+            let mut task = JoinSet::new();
+            task.spawn(connection);
+            let request =
+                self.request(Method::POST, url.path().to_owned(), accept).header(HOST, url.authority().map_or("", |it| it.as_str()));
+            anyhow::Ok((sender.send_request(request.body(Full::new(Bytes::from(body.to_string())))?).await?, task))
+        };
+        let opened = timeout(LIMITS.response_timeout, opening).await.map_err(|error| self.unreachable(&error))?;
+        let (response, task) = opened.map_err(|error| self.unreachable(&error))?;
+        let (status, body) = (response.status(), response.into_body());
+        if status.is_success() {
+            return Ok(Lines { body, rest: Vec::new(), _connection: task });
+        }
+        let text = timeout(LIMITS.connect_timeout, Limited::new(body, 1 << 20).collect()).await.ok().and_then(|body| body.ok());
+        Err(self.refusal(status, &text.and_then(|text| serde_json::from_slice(&text.to_bytes()).ok()).unwrap_or_default()))
+    }
+}
+
+impl Lines {
+    /// Returns the whole lines that have arrived next, or `None` at the end. A caller may drop the
+    /// future without losing any.
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>> {
+        while let Some(frame) = self.body.frame().await {
+            let broken = |_| Cause::Unreachable.because("the service has ended the response early").advise("check that it still runs");
+            let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
+            let before = self.rest.len();
+            self.rest.extend_from_slice(&data);
+            if let Some(end) = data.iter().rposition(|byte| *byte == b'\n') {
+                let rest = self.rest.split_off(before + end + 1);
+                return Ok(Some(std::mem::replace(&mut self.rest, rest)));
+            }
+            if self.rest.len() > LIMITS.response_bytes {
+                return Err(Cause::Limit.because("a row is larger than 16 MB").advise("select fewer columns"));
+            }
+        }
+        Ok(Some(std::mem::take(&mut self.rest)).filter(|rest| !rest.is_empty()))
+    }
+}

@@ -1,0 +1,147 @@
+//! The table of all routes. `assets/api.js` describes their requests and answers, and the tests of
+//! the console's rules walk this table.
+
+use serde_json::Value;
+
+use crate::api::{access, brokers, configs, connect, groups, overview, produce, records, schemas, sql, topics, transactions};
+use crate::call::{Call, Download, Events};
+use crate::plan::Plan;
+use crate::problem::Result;
+use crate::work::Local;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// It needs no session, and reads nothing of a cluster.
+    Entry,
+    Read,
+    Stream,
+    Download,
+    Change,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Handler {
+    Entry,
+    Read(for<'a> fn(&'a Call) -> Local<'a, Result<Value>>),
+    Stream(for<'a> fn(&'a Call, &'a Events) -> Local<'a, Result<()>>),
+    Download(for<'a> fn(&'a Call) -> Local<'a, Result<Download>>),
+    Change(for<'a> fn(&'a Call) -> Local<'a, Result<Plan<'a>>>),
+}
+
+pub struct Route {
+    /// The path below `/api/`.
+    pub name: &'static str,
+    pub body_bytes: usize,
+    fields: &'static str,
+    pub(crate) handler: Handler,
+}
+
+impl Route {
+    pub fn kind(&self) -> Kind {
+        match self.handler {
+            Handler::Entry => Kind::Entry,
+            Handler::Read(_) => Kind::Read,
+            Handler::Stream(_) => Kind::Stream,
+            Handler::Download(_) => Kind::Download,
+            Handler::Change(_) => Kind::Change,
+        }
+    }
+
+    /// Returns the fields that a request may have. Any other is refused.
+    pub fn fields(&self) -> impl Iterator<Item = &'static str> {
+        let of_changes = if self.kind() == Kind::Change { "preview confirm" } else { "" };
+        let expanded =
+            self.fields.split_whitespace().map(|field| if field == "PAGING" { "search sort descending offset limit" } else { field });
+        expanded.chain([of_changes]).flat_map(str::split_whitespace)
+    }
+
+    /// Lets a request have records or schemas in it.
+    const fn large(self) -> Route {
+        Route { body_bytes: 24 << 20, ..self }
+    }
+}
+
+pub(crate) fn at(path: &str) -> Option<&'static Route> {
+    let name = path.strip_prefix("/api/")?;
+    ROUTES.iter().find(|route| route.name == name)
+}
+
+macro_rules! route {
+    (Entry $name:literal, $fields:expr) => {
+        Route { name: $name, body_bytes: 16 << 10, fields: $fields, handler: Handler::Entry }
+    };
+    (Stream $name:literal, $handler:path, $fields:expr) => {
+        Route {
+            name: $name,
+            body_bytes: 1 << 20,
+            fields: $fields,
+            handler: Handler::Stream(|call, events| Box::pin($handler(call, events))),
+        }
+    };
+    ($kind:ident $name:literal, $handler:path, $fields:expr) => {
+        Route { name: $name, body_bytes: 1 << 20, fields: $fields, handler: Handler::$kind(|call| Box::pin($handler(call))) }
+    };
+}
+
+const SCAN: &str = "topic partition from offset time filter format limit cursor";
+
+pub static ROUTES: &[Route] = &[
+    route!(Entry "session", ""),
+    route!(Entry "login", "token user password"),
+    route!(Entry "logout", ""),
+    route!(Read "overview", overview::overview, ""),
+    route!(Read "find", overview::find, "text"),
+    route!(Read "topics", topics::list, "PAGING internal"),
+    route!(Read "topic", topics::one, "topic"),
+    route!(Read "topic/producers", topics::producers, "topic"),
+    route!(Change "topic/create", topics::create, "topic partitions replicas configs"),
+    route!(Change "topic/partitions", topics::add_partitions, "topic partitions"),
+    route!(Change "topic/truncate", topics::truncate, "topic partition before"),
+    route!(Change "topic/delete", topics::delete, "topic"),
+    route!(Read "configs", configs::list, "resource name"),
+    route!(Change "configs/alter", configs::alter, "resource name changes"),
+    route!(Stream "records/scan", records::scan, SCAN),
+    route!(Stream "records/table", records::table, "topic filter format offset limit"),
+    route!(Read "record", records::one, "topic partition offset format"),
+    route!(Download "records/export", records::export, SCAN),
+    route!(Change "records/produce", produce::one, "topic partition key value headers").large(),
+    route!(Change "records/resend", produce::resend, "topic partition offset to"),
+    route!(Change "records/import", produce::import, "topic lines keepsPartitions").large(),
+    route!(Read "groups", groups::list, "PAGING type"),
+    route!(Read "group", groups::one, "group"),
+    route!(Change "group/reset", groups::reset, "group topic partitions to value"),
+    route!(Change "group/delete", groups::delete, "group"),
+    route!(Read "brokers", brokers::list, ""),
+    route!(Change "brokers/elect", brokers::elect, "type topic partition"),
+    route!(Change "brokers/reassign", brokers::reassign, "moves"),
+    route!(Read "transactions", transactions::list, ""),
+    route!(Change "transaction/abort", transactions::abort, "id topic partition start"),
+    route!(Read "acls", access::acls, "PAGING topic"),
+    route!(Change "acls/create", access::create_acls, "acls"),
+    route!(Change "acls/delete", access::delete_acls, "acls"),
+    route!(Read "acls/may", access::may, "principal host operation resourceType name"),
+    route!(Read "users", access::users, ""),
+    route!(Change "user/set", access::set_user, "user mechanism password"),
+    route!(Change "user/delete", access::delete_user, "user mechanism"),
+    route!(Read "quotas", access::quotas, ""),
+    route!(Change "quotas/alter", access::alter_quotas, "entity changes"),
+    route!(Read "subjects", schemas::list, "PAGING"),
+    route!(Read "subject", schemas::one, "subject version"),
+    route!(Read "subject/diff", schemas::diff, "subject from to"),
+    route!(Read "subject/check", schemas::check, "subject type text references"),
+    route!(Change "subject/register", schemas::register, "subject type text references"),
+    route!(Change "subject/level", schemas::set_level, "subject level"),
+    route!(Change "subject/delete", schemas::delete, "subject version"),
+    route!(Read "connectors", connect::list, "PAGING"),
+    route!(Read "connector", connect::one, "connector"),
+    route!(Read "connectors/plugins", connect::plugins, ""),
+    route!(Read "connector/validate", connect::validate, "connector changes"),
+    route!(Change "connector/configure", connect::configure, "connector changes isNew"),
+    route!(Change "connector/control", connect::control, "connector action task"),
+    route!(Read "connector/dead-letters", connect::dead_letters, "connector"),
+    route!(Change "connector/replay", connect::replay, "connector"),
+    route!(Read "sql/catalog", sql::catalog, ""),
+    route!(Read "sql/kind", sql::kind, "sql"),
+    route!(Stream "sql/query", sql::query, "sql fromStart"),
+    route!(Change "sql/execute", sql::execute, "sql fromStart"),
+];

@@ -1,0 +1,164 @@
+//! Who is logged in.
+//!
+//! A session has two secrets. The cookie is hidden from scripts, but browsers send a cookie of
+//! localhost to every port, so any other local server learns it. The key is in a header, which only
+//! a page of this origin can send. Invariant: neither opens anything alone.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use hyper::HeaderMap;
+use hyper::header::COOKIE;
+use ottla_security::secret::Secret;
+use serde_json::Value;
+use tokio::sync::{Semaphore, watch};
+
+use crate::clients::Clients;
+use crate::fields::Fields;
+use crate::problem::{Cause, Result};
+use crate::settings::{Credentials, Login, Settings};
+use crate::snapshot::Sampler;
+use crate::work::{Work, lock};
+
+const MAX_SESSIONS: usize = 256;
+/// For one principal. A further login ends the session that was used least recently.
+const MAX_OWN_SESSIONS: usize = 32;
+/// Each has a snapshot.
+const MAX_USERS: usize = 32;
+const EXPIRES_AFTER: Duration = Duration::from_secs(12 * 3600);
+/// With [`LOGINS_AT_ONCE`], this limits how fast anybody can guess.
+const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(500);
+const LOGINS_AT_ONCE: usize = 4;
+
+/// Somebody who is in.
+#[derive(Clone)]
+pub(crate) struct Visitor {
+    pub(crate) sampler: Arc<Sampler>,
+    /// Closes when the session ends.
+    pub(crate) session: Option<watch::Receiver<()>>,
+}
+
+struct Session {
+    cookie: Secret,
+    key: Secret,
+    used: Instant,
+    sampler: Arc<Sampler>,
+    alive: watch::Sender<()>,
+}
+
+/// What a login hands to the browser.
+pub(crate) struct Ticket {
+    pub(crate) set_cookie: String,
+    pub(crate) key: String,
+    pub(crate) visitor: Visitor,
+}
+
+pub(crate) struct Sessions {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) token: Secret,
+    work: Work,
+    /// It has the port, so that two consoles do not replace each other's cookie.
+    cookie_name: String,
+    /// The console's own principal, unless users log in.
+    own: Option<Arc<Sampler>>,
+    open: Mutex<Vec<Session>>,
+    logins: Semaphore,
+}
+
+fn random() -> Result<Secret> {
+    let mut bytes = [0; 20];
+    getrandom::fill(&mut bytes).map_err(|error| Cause::Failed.because(format!("the system gives no random numbers: {error}")))?;
+    Ok(Secret::new(bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()))
+}
+
+impl Sessions {
+    pub(crate) fn new(settings: Arc<Settings>, work: Work) -> Result<Sessions> {
+        Ok(Sessions {
+            token: random()?,
+            cookie_name: format!("ottla-session-{}", settings.endpoint.port),
+            own: (settings.login != Login::Password).then(|| Sampler::new(Clients::own(&settings), work.clone())),
+            open: Mutex::default(),
+            logins: Semaphore::new(LOGINS_AT_ONCE),
+            settings,
+            work,
+        })
+    }
+
+    fn is_named(&self, session: &Session, headers: &HeaderMap) -> bool {
+        let cookies = headers.get_all(COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        let mut own = cookies.filter_map(|cookie| cookie.trim_ascii().strip_prefix(self.cookie_name.as_bytes())?.strip_prefix(b"="));
+        headers.get("x-ottla-key").is_some_and(|key| session.key.matches(key.as_bytes()))
+            && own.any(|cookie| session.cookie.matches(cookie))
+    }
+
+    pub(crate) fn visitor(&self, headers: &HeaderMap) -> Option<Visitor> {
+        if self.settings.login == Login::None {
+            return self.own.clone().map(|sampler| Visitor { sampler, session: None });
+        }
+        let mut open = lock(&self.open);
+        open.retain(|session| session.used.elapsed() < EXPIRES_AFTER);
+        let session = open.iter_mut().find(|session| self.is_named(session, headers))?;
+        session.used = Instant::now();
+        Some(Visitor { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) })
+    }
+
+    pub(crate) async fn log_in(&self, request: &Value) -> Result<Ticket> {
+        let _turn = self.logins.try_acquire().map_err(|_| Cause::Limit.because("too many logins are being checked").advise("try again"))?;
+        let sampler = match self.admit(request).await {
+            Ok(sampler) => sampler,
+            Err(problem) => {
+                tracing::warn!("refused a login: {}", problem.message);
+                tokio::time::sleep(PAUSE_AFTER_REFUSAL).await;
+                return Err(problem);
+            }
+        };
+        let session = Session { cookie: random()?, key: random()?, used: Instant::now(), sampler, alive: watch::Sender::new(()) };
+        let ticket = Ticket {
+            set_cookie: self.cookie(session.cookie.expose()),
+            key: session.key.expose().to_owned(),
+            visitor: Visitor { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) },
+        };
+        let mut open = lock(&self.open);
+        open.retain(|session| session.used.elapsed() < EXPIRES_AFTER);
+        open.sort_by_key(|session| session.used);
+        let own: Vec<usize> = (0..open.len()).filter(|at| Arc::ptr_eq(&open[*at].sampler, &session.sampler)).collect();
+        let users = (0..open.len()).filter(|at| !open[..*at].iter().any(|it| Arc::ptr_eq(&it.sampler, &open[*at].sampler))).count();
+        match own.first() {
+            Some(oldest) if own.len() >= MAX_OWN_SESSIONS || open.len() >= MAX_SESSIONS => drop(open.remove(*oldest)),
+            None if users >= MAX_USERS || open.len() >= MAX_SESSIONS => {
+                return Err(Cause::Limit
+                    .because("too many users are logged in")
+                    .advise("wait until one logs out, or start another console"));
+            }
+            _ => {}
+        }
+        open.push(session);
+        Ok(ticket)
+    }
+
+    async fn admit(&self, request: &Value) -> Result<Arc<Sampler>> {
+        if let Some(own) = &self.own {
+            if self.settings.login == Login::None || self.token.matches(request.text("token")?.as_bytes()) {
+                return Ok(Arc::clone(own));
+            }
+            return Err(Cause::Login.because("this link is not the console's").advise("open the one that ottla printed at its last start"));
+        }
+        let login = Credentials { user: request.name("user")?.to_owned(), password: Secret::new(request.name("password")?) };
+        let clients = Clients::log_in(&self.settings, &login).await?;
+        let is_same = |other: &Credentials| other.user == login.user && other.password.matches(login.password.expose().as_bytes());
+        let known = lock(&self.open).iter().map(|it| &it.sampler).find(|it| it.clients.login.as_ref().is_some_and(is_same)).cloned();
+        Ok(known.unwrap_or_else(|| Sampler::new(clients, self.work.clone())))
+    }
+
+    /// Ends a session, and returns the `Set-Cookie` that removes its cookie.
+    pub(crate) fn log_out(&self, headers: &HeaderMap) -> String {
+        lock(&self.open).retain(|session| !self.is_named(session, headers));
+        self.cookie("; Max-Age=0")
+    }
+
+    /// Without a `Path` the cookie is for the API's folder, also below a proxy's path.
+    fn cookie(&self, value: &str) -> String {
+        let secure = if self.settings.endpoint.tls.is_some() { "; Secure" } else { "" };
+        format!("{}={value}; HttpOnly; SameSite=Strict{secure}", self.cookie_name)
+    }
+}

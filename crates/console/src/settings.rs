@@ -1,0 +1,139 @@
+//! What the person who starts the console chooses. No request changes any of it.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use hyper::Uri;
+use ottla_client::ChangeGuard;
+use ottla_security::secret::Secret;
+use ottla_security::tls::ClientTls;
+use ottla_serdes::internal::Registry;
+use ottla_service::rest_config::keys::Keys;
+use ottla_service::rest_config::listeners::{self, Endpoint};
+
+pub(crate) const DEFAULT_PORT: u16 = 8080;
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) type Properties = BTreeMap<String, String>;
+
+/// Fails if a profile forbids changes to the services of the cluster with this id.
+pub(crate) type ServiceGuard = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
+
+/// How a visitor gets in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Login {
+    /// By the token in the printed link, and then with the console's own credentials.
+    Token,
+    /// As a user of the cluster.
+    Password,
+    None,
+}
+
+#[derive(Clone)]
+pub(crate) struct Credentials {
+    pub(crate) user: String,
+    pub(crate) password: Secret,
+}
+
+/// The REST interface of a service.
+#[derive(Clone)]
+pub(crate) struct Service {
+    /// Without a slash at its end.
+    pub(crate) url: String,
+    /// The `ssl.truststore.*` properties. A client certificate would be a login, so it has none.
+    pub(crate) trust: Properties,
+    pub(crate) tls: Option<Arc<ClientTls>>,
+    pub(crate) own_login: Option<Credentials>,
+}
+
+impl Service {
+    pub(crate) fn new(url: &str, trust: Properties, own_login: Option<Credentials>) -> anyhow::Result<Service> {
+        if url.contains('@') {
+            bail!("give the login of a service with its flags for user and password, not in its URL");
+        }
+        origin_of(url)?;
+        let tls = (!trust.is_empty()).then(|| ClientTls::new(&trust.clone().into_iter().collect())).transpose()?.map(Arc::new);
+        Ok(Service { url: url.trim_end_matches('/').to_owned(), trust, tls, own_login })
+    }
+}
+
+pub(crate) struct Settings {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) login: Login,
+    /// Where browsers reach the console through a proxy, as in `https://kafka.example`.
+    pub(crate) origins: Vec<String>,
+    /// The properties of the console's own client, with `bootstrap.servers`.
+    pub(crate) client: Properties,
+    pub(crate) call_timeout: Duration,
+    pub(crate) profile: Option<String>,
+    pub(crate) guard: Option<ChangeGuard>,
+    pub(crate) service_guard: Option<ServiceGuard>,
+    /// Whether the user confirms each change with the name of the profile.
+    pub(crate) asks_first: bool,
+    pub(crate) is_read_only: bool,
+    pub(crate) allows_connectors: bool,
+    /// The registry with the console's own login, and its address for the logins of users.
+    pub(crate) registry: Option<(Registry, Service)>,
+    pub(crate) connect: Option<Service>,
+    pub(crate) sql: Option<Service>,
+}
+
+impl Settings {
+    pub(crate) fn bootstrap_servers(&self) -> &str {
+        self.client.get("bootstrap.servers").map_or("", String::as_str)
+    }
+
+    /// Refuses a console that others could reach without a login, and passwords that would cross a
+    /// network as plain text. `login` and `no_login` are how the user chooses these two.
+    pub(crate) fn check(&self, login: &str, no_login: &str) -> anyhow::Result<()> {
+        let is_safe = self.login == Login::None || (self.login == Login::Password && self.endpoint.tls.is_some());
+        if !is_safe && !is_loopback(&self.endpoint.host) {
+            bail!("other machines reach {}; use {login}, or {no_login} to let everybody in", self.endpoint.url());
+        }
+        let services = self.registry.iter().map(|(_, service)| service).chain(&self.connect).chain(&self.sql);
+        for service in services.filter(|_| self.login == Login::Password) {
+            let url: Uri = service.url.parse()?;
+            if url.scheme_str() != Some("https") && !is_loopback(url.host().unwrap_or_default()) {
+                bail!("the users' passwords would go to {} as plain text; give it an https:// address", service.url);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// Returns a URL as browsers name it in `Origin`.
+pub(crate) fn origin_of(url: &str) -> anyhow::Result<String> {
+    let parts = url.parse::<Uri>().ok().and_then(|url| Some((url.scheme_str()?.to_owned(), url.authority()?.as_str().to_lowercase())));
+    let parts = parts.filter(|(scheme, _)| scheme == "http" || scheme == "https");
+    let (scheme, address) = parts.with_context(|| format!("'{url}' is not a URL such as https://HOST:PORT"))?;
+    Ok(format!("{scheme}://{}", address.trim_end_matches(if scheme == "http" { ":80" } else { ":443" })))
+}
+
+/// Returns the port at `HOST:PORT`, which has TLS if there are `ssl.*` properties.
+pub(crate) fn endpoint(listen: &str, tls: Properties) -> anyhow::Result<Endpoint> {
+    let scheme = if tls.is_empty() { "http" } else { "https" };
+    let mut keys = Keys(tls);
+    keys.0.insert("listeners".to_owned(), format!("{scheme}://{listen}"));
+    let mut warnings = Vec::new();
+    let endpoint = listeners::read(&mut keys, "localhost", DEFAULT_PORT, &mut warnings)?.pop().context("there is no port")?;
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    match keys.0.keys().next() {
+        Some(key) => bail!("{key} is not a property of the console's TLS"),
+        None => Ok(endpoint),
+    }
+}
+
+/// Returns the `ssl.truststore.*` properties that begin with `prefix`, without it.
+pub(crate) fn trust_in(properties: &Properties, prefix: &str) -> Properties {
+    let own = properties.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
+    own.filter(|(key, _)| key.starts_with("ssl.truststore.")).collect()
+}

@@ -1,0 +1,52 @@
+//! Looks up the timestamps of unread records, which give a lag in seconds.
+//!
+//! Each costs the fetch of a batch, so one call has limits of number, bytes and time.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use ottla_client::{Cluster, TopicPartition};
+
+use super::model::Offset;
+use crate::problem::Cause;
+use crate::records::fetch::{Wanted, first};
+
+const AT_ONCE: usize = 16;
+const MAX_LOOKUPS: usize = 2000;
+const MAX_BYTES: usize = 16 << 20;
+
+/// Fills in `oldest_ms` where it is missing, in the given order, until a limit is reached.
+pub(crate) async fn look_up(cluster: &Cluster, offsets: Vec<&mut (TopicPartition, Offset)>, time: Duration) {
+    let mut offsets: Vec<_> = offsets.into_iter().filter(|(_, it)| it.lag > Some(0) && it.oldest_ms.is_none()).take(MAX_LOOKUPS).collect();
+    let (began, mut bytes) = (Instant::now(), 0);
+    // Groups often wait at the same record.
+    let mut known: BTreeMap<(TopicPartition, i64), Option<i64>> = BTreeMap::new();
+    for some in offsets.chunks_mut(AT_ONCE) {
+        let mut places: Vec<(TopicPartition, i64)> =
+            some.iter().filter_map(|(partition, it)| Some((partition.clone(), it.first_unread?))).collect();
+        places.retain(|place| !known.contains_key(place));
+        places.sort();
+        places.dedup();
+        let fetches = places.iter().map(|(it, offset)| {
+            first(cluster, &it.topic, Wanted { partition: it.partition, offset: *offset, max_bytes: 1024, is_stable: false })
+        });
+        let Ok(answers) = tokio::time::timeout(time.saturating_sub(began.elapsed()), join_all(fetches)).await else { return };
+        for (place, answer) in places.into_iter().zip(answers) {
+            match answer {
+                Ok((record, size)) => {
+                    bytes += size;
+                    known.insert(place, record.map(|(record, _)| record.timestamp).filter(|timestamp| *timestamp >= 0));
+                }
+                Err(problem) if problem.cause == Cause::Denied => _ = known.insert(place, None),
+                Err(_) => {}
+            }
+        }
+        for (partition, offset) in some.iter_mut().map(|it| (&it.0, &mut it.1)) {
+            offset.oldest_ms = offset.first_unread.and_then(|first| known.get(&(partition.clone(), first)).copied());
+        }
+        if bytes > MAX_BYTES {
+            return;
+        }
+    }
+}

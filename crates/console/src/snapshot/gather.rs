@@ -1,0 +1,178 @@
+//! Asks a cluster for the next snapshot. What it does not tell becomes a gap, and the rest goes on.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_client::admin::{ConfigResource, IsolationLevel, OffsetSpec};
+use ottla_client::{Admin, ErrorCode, TopicPartition};
+
+use super::model::{self, Disk, Partition, Series, Snapshot, Topic, sum};
+use super::{ages, groups};
+use crate::problem::{Problem, Result};
+use crate::work::now_ms;
+
+/// The number of topics in one request, which bounds the memory of its answer.
+const BATCH: usize = 1000;
+/// A cluster with more topics is asked for sizes and configs only every [`DETAILS_EVERY`].
+const SMALL: usize = 1000;
+const DETAILS_EVERY: Duration = Duration::from_secs(60);
+const TIME_FOR_AGES: Duration = Duration::from_secs(1);
+
+/// Returns a snapshot with nothing but the names of topics and groups.
+pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
+    let began = Instant::now();
+    let mut listings = admin.list_topics().await?;
+    listings.sort_by(|one, other| one.name.cmp(&other.name));
+    let metadata = admin.cluster().metadata();
+    let topics = listings.iter().filter_map(|listing| metadata.topic(&listing.name)).map(|metadata| Topic {
+        metadata: Arc::clone(metadata),
+        partitions: vec![Partition::default(); metadata.partitions.len()],
+        retention_ms: None,
+        cleanup_policy: None,
+        rates: Series::default(),
+        readers: 0,
+    });
+    let mut gaps = Vec::new();
+    Ok(Snapshot {
+        began,
+        sampled: began,
+        detailed: None,
+        cluster_id: metadata.cluster_id.clone(),
+        brokers: metadata.brokers.keys().copied().collect(),
+        disks: BTreeMap::new(),
+        topics: topics.collect(),
+        groups: groups::list(admin, &mut gaps).await,
+        times: Vec::new(),
+        rates: Series::default(),
+        gaps,
+        detail_gaps: Vec::new(),
+    })
+}
+
+/// Returns a whole snapshot. After a change of the user's it takes nothing over from `old` unasked.
+pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change: bool) -> Result<Snapshot> {
+    let mut new = names(admin).await?;
+    // Committed offsets come first, so that none is beyond the end of its partition.
+    groups::fill(admin, &mut new.groups, &mut new.gaps).await;
+    offsets(admin, &mut new).await;
+    let same = |topic: &Topic| old?.topic(topic.name()).filter(|old| old.metadata.id == topic.metadata.id);
+    let is_recent = |old: &&Snapshot| old.detailed.is_some_and(|detailed| detailed.elapsed() < DETAILS_EVERY);
+    match old.filter(is_recent).filter(|_| new.topics.len() > SMALL && !follows_change) {
+        Some(old) => {
+            (new.detailed, new.disks, new.detail_gaps) = (old.detailed, old.disks.clone(), old.detail_gaps.clone());
+            for topic in &mut new.topics {
+                let Some(old) = same(topic) else { continue };
+                (topic.retention_ms, topic.cleanup_policy) = (old.retention_ms, old.cleanup_policy.clone());
+                topic.partitions.iter_mut().zip(&old.partitions).for_each(|(new, old)| new.bytes = old.bytes);
+            }
+        }
+        None => {
+            sizes(admin, &mut new).await;
+            configs(admin, &mut new).await;
+            new.detailed = Some(Instant::now());
+        }
+    }
+    let (old_times, seconds) = old.map_or((&[][..], 1.0), |old| (&old.times, (new.sampled - old.sampled).as_secs_f64().max(0.001)));
+    let now_ms = now_ms().max(old_times.last().map_or(0, |last| last + 1));
+    let kept = model::kept(old_times, now_ms);
+    new.times = old_times.iter().zip(&kept).filter_map(|(time, is_kept)| is_kept.then_some(*time)).chain([now_ms]).collect();
+    for topic in &mut new.topics {
+        let old = same(topic);
+        let written =
+            old.and_then(|old| sum(topic.partitions.iter().zip(&old.partitions).map(|(new, old)| Some((new.end? - old.end?).max(0)))));
+        topic.rates = Series::next(old.map(|old| &old.rates), &kept, written.map(|records| records as f64 / seconds));
+    }
+    let rate =
+        new.topics.iter().filter(|topic| !topic.is_internal()).filter_map(|topic| topic.rates.last()).fold(0.0, |sum, rate| sum + rate);
+    new.rates = Series::next(old.map(|old| &old.rates), &kept, (!old_times.is_empty()).then_some(rate));
+    for group in &mut new.groups {
+        let old = old.and_then(|old| old.group(&group.name));
+        groups::measure(group, old, &mut new.topics, seconds);
+    }
+    // Each group's largest lag comes before any group's second largest.
+    let mut ranked = Vec::new();
+    for group in &mut new.groups {
+        let mut own: Vec<_> = group.offsets.iter_mut().collect();
+        own.sort_by_key(|(_, offset)| std::cmp::Reverse(offset.lag));
+        ranked.extend(own.into_iter().enumerate());
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ages::look_up(admin.cluster(), ranked.into_iter().map(|(_, offset)| offset).collect(), TIME_FOR_AGES).await;
+    for group in &mut new.groups {
+        groups::record(group, old, &kept, &new.times);
+    }
+    Ok(new)
+}
+
+fn partition_mut<'a>(topics: &'a mut [Topic], partition: &TopicPartition) -> Option<&'a mut Partition> {
+    let at = topics.binary_search_by(|topic| topic.name().cmp(&partition.topic)).ok()?;
+    topics[at].partitions.get_mut(usize::try_from(partition.partition).ok()?)
+}
+
+async fn offsets(admin: &Admin, new: &mut Snapshot) {
+    // All batches share one time limit, so that a silent broker costs it once.
+    let admin = Admin::new(admin.cluster().until(tokio::time::Instant::now() + 2 * admin.cluster().call_timeout()));
+    let mut failure = None;
+    for spec in [OffsetSpec::Latest, OffsetSpec::Earliest] {
+        for topics in new.topics.chunks_mut(BATCH) {
+            let mut specs = BTreeMap::new();
+            for topic in topics.iter() {
+                let led = topic.metadata.partitions.iter().filter(|it| it.leader.is_some());
+                specs.extend(led.map(|it| (TopicPartition::new(topic.name(), it.partition), spec)));
+            }
+            for (partition, listed) in admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await {
+                match (listed, partition_mut(topics, &partition)) {
+                    (Ok(listed), Some(partition)) if spec == OffsetSpec::Latest => partition.end = Some(listed.offset),
+                    (Ok(listed), Some(partition)) => partition.start = Some(listed.offset),
+                    (Err(error), _) if !error.is(ErrorCode::UnknownTopicOrPartition) => _ = failure.get_or_insert(error),
+                    _ => {}
+                }
+            }
+        }
+        if spec == OffsetSpec::Latest {
+            new.sampled = Instant::now();
+        }
+    }
+    new.gaps.extend(failure.map(|error| Problem::from(error).of("some partitions lack their offsets")));
+}
+
+async fn sizes(admin: &Admin, new: &mut Snapshot) {
+    let mut failure = None;
+    for (broker, directories) in admin.describe_log_dirs(&new.brokers, None).await {
+        for (path, directory) in directories.map_err(|error| failure = Some(error)).unwrap_or_default() {
+            for (partition, replica) in &directory.replicas {
+                if let Some(partition) = partition_mut(&mut new.topics, partition) {
+                    partition.bytes = partition.bytes.max(Some(replica.size));
+                }
+            }
+            new.disks.entry(broker).or_default().push(Disk {
+                path,
+                bytes: sum(directory.replicas.values().map(|replica| Some(replica.size))).unwrap_or(0),
+                total_bytes: directory.total_bytes,
+                usable_bytes: directory.usable_bytes,
+                is_offline: directory.error.is_some(),
+            });
+        }
+    }
+    new.detail_gaps.extend(failure.map(|error| Problem::from(error).of("sizes are missing")));
+}
+
+async fn configs(admin: &Admin, new: &mut Snapshot) {
+    let (keys, mut failure) = (["retention.ms", "cleanup.policy"].map(str::to_owned), None);
+    for topics in new.topics.chunks_mut(BATCH) {
+        let resources: Vec<ConfigResource> = topics.iter().map(|topic| ConfigResource::topic(topic.name())).collect();
+        let mut described = admin.describe_configs(&resources, Some(&keys), false, false).await;
+        for (topic, resource) in topics.iter_mut().zip(&resources) {
+            match described.remove(resource) {
+                Some(Ok(entries)) => {
+                    let [retention, policy] = keys.each_ref().map(|key| entries.iter().find(|entry| entry.name == *key)?.value.clone());
+                    (topic.retention_ms, topic.cleanup_policy) = (retention.and_then(|text| text.parse().ok()), policy);
+                }
+                Some(Err(error)) if !error.is(ErrorCode::UnknownTopicOrPartition) => failure = Some(error),
+                _ => {}
+            }
+        }
+    }
+    new.detail_gaps.extend(failure.map(|error| Problem::from(error).of("some topics lack their retention")));
+}

@@ -1,0 +1,267 @@
+//! What a snapshot holds, and its rows as JSON.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_client::TopicPartition;
+use ottla_client::admin::GroupType;
+use ottla_client::metadata::TopicMetadata;
+use serde_json::{Value, json};
+
+use crate::fields::long;
+use crate::problem::Problem;
+
+/// The number of recent samples that are all kept, and that a small chart shows.
+const RECENT: usize = 30;
+/// Older samples are this far apart, so a series has at most 150 values.
+const THINNED_MS: i64 = 30_000;
+const HISTORY_MS: i64 = 3_600_000;
+const STALLED_AFTER: Duration = Duration::from_secs(60);
+
+/// A value for each of a snapshot's times. One that is not known is NaN.
+#[derive(Clone, Default)]
+pub(crate) struct Series(pub(crate) Vec<f32>);
+
+impl Series {
+    /// Returns the values that `kept` marks, and a new one.
+    pub(super) fn next(old: Option<&Series>, kept: &[bool], value: Option<f64>) -> Series {
+        let old = |at: usize| old.and_then(|old| old.0.get(at)).copied().unwrap_or(f32::NAN);
+        let mut values = Vec::with_capacity(kept.len() + 1);
+        values.extend((0..kept.len()).filter(|at| kept[*at]).map(old));
+        values.push(value.map_or(f32::NAN, |value| value as f32));
+        Series(values)
+    }
+
+    pub(crate) fn last(&self) -> Option<f64> {
+        self.0.last().and_then(known)
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        self.0.iter().map(known).collect()
+    }
+
+    fn trend(&self) -> Value {
+        self.0[self.0.len().saturating_sub(RECENT)..].iter().filter_map(known).collect()
+    }
+}
+
+fn known(value: &f32) -> Option<f64> {
+    value.is_finite().then(|| (f64::from(*value) * 100.0).round() / 100.0)
+}
+
+/// Returns which of these times the next snapshot keeps.
+pub(super) fn kept(times: &[i64], now_ms: i64) -> Vec<bool> {
+    let mut last = i64::MIN;
+    let is_kept = |(at, &time): (usize, &i64)| {
+        let is_kept = time > now_ms - HISTORY_MS && (at + RECENT > times.len() || time >= last.saturating_add(THINNED_MS));
+        last = if is_kept { time } else { last };
+        is_kept
+    };
+    times.iter().enumerate().map(is_kept).collect()
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Partition {
+    pub(crate) start: Option<i64>,
+    pub(crate) end: Option<i64>,
+    pub(crate) bytes: Option<i64>,
+}
+
+pub(crate) struct Topic {
+    pub(crate) metadata: Arc<TopicMetadata>,
+    /// By their numbers.
+    pub(crate) partitions: Vec<Partition>,
+    pub(crate) retention_ms: Option<i64>,
+    pub(crate) cleanup_policy: Option<String>,
+    pub(crate) rates: Series,
+    pub(crate) readers: usize,
+}
+
+/// Returns the sum of the values that are known, if one is.
+pub(super) fn sum(values: impl Iterator<Item = Option<i64>>) -> Option<i64> {
+    values.flatten().reduce(i64::saturating_add)
+}
+
+impl Topic {
+    pub(crate) fn name(&self) -> &str {
+        &self.metadata.name
+    }
+
+    pub(crate) fn partition(&self, partition: i32) -> Option<&Partition> {
+        self.partitions.get(usize::try_from(partition).ok()?)
+    }
+
+    pub(crate) fn records(&self) -> Option<i64> {
+        sum(self.partitions.iter().map(|it| Some((it.end? - it.start?).max(0))))
+    }
+
+    pub(crate) fn bytes(&self) -> Option<i64> {
+        sum(self.partitions.iter().map(|it| it.bytes))
+    }
+
+    pub(crate) fn replicas(&self) -> usize {
+        self.metadata.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0)
+    }
+
+    pub(crate) fn offline(&self) -> usize {
+        self.metadata.partitions.iter().filter(|it| it.leader.is_none()).count()
+    }
+
+    pub(crate) fn under_replicated(&self) -> usize {
+        self.metadata.partitions.iter().filter(|it| it.leader.is_some() && it.isr.len() < it.replicas.len()).count()
+    }
+
+    /// Returns whether the brokers or a service keep the topic for themselves.
+    pub(crate) fn is_internal(&self) -> bool {
+        self.metadata.is_internal || self.name().starts_with('_')
+    }
+
+    pub(crate) fn row(&self) -> Value {
+        json!({
+            "name": self.name(), "isInternal": self.is_internal(), "partitions": self.partitions.len(), "replicas": self.replicas(),
+            "offline": self.offline(), "underReplicated": self.under_replicated(), "records": long(self.records()), "bytes": self.bytes(),
+            "rate": self.rates.last(), "trend": self.rates.trend(), "readers": self.readers, "retentionMs": long(self.retention_ms),
+            "cleanupPolicy": self.cleanup_policy,
+        })
+    }
+}
+
+pub(crate) struct Member {
+    pub(crate) id: String,
+    pub(crate) client_id: String,
+    pub(crate) host: String,
+    pub(crate) instance_id: Option<String>,
+    pub(crate) assignment: BTreeSet<TopicPartition>,
+}
+
+/// A group's place in one partition.
+#[derive(Clone, Default)]
+pub(crate) struct Offset {
+    pub(crate) committed: Option<i64>,
+    pub(crate) end: Option<i64>,
+    pub(crate) lag: Option<i64>,
+    /// The committed offset, or the start of the log if retention has passed that.
+    pub(crate) first_unread: Option<i64>,
+    /// The timestamp there, once it was looked up. It is `Some(None)` if no record has one.
+    pub(crate) oldest_ms: Option<Option<i64>>,
+    /// An index of the members.
+    pub(crate) member: Option<usize>,
+    /// Since when a member has had lag here without committing.
+    pub(super) stuck_since: Option<Instant>,
+}
+
+impl Offset {
+    pub(crate) fn lag_seconds(&self, now_ms: i64) -> Option<f64> {
+        if self.lag? == 0 { Some(0.0) } else { Some(now_ms.saturating_sub(self.oldest_ms??).max(0) as f64 / 1000.0) }
+    }
+}
+
+pub(crate) struct Group {
+    pub(crate) name: String,
+    pub(crate) kind: GroupType,
+    pub(crate) protocol: String,
+    pub(crate) state: &'static str,
+    pub(crate) members: Option<Vec<Member>>,
+    pub(crate) offsets: Vec<(TopicPartition, Offset)>,
+    pub(crate) rate: Option<f64>,
+    pub(crate) catch_up_seconds: Option<f64>,
+    pub(crate) lags: Series,
+    pub(crate) seconds: Series,
+}
+
+impl Group {
+    pub(crate) fn kind_name(&self) -> &'static str {
+        match self.kind {
+            GroupType::Consumer => "consumer",
+            GroupType::Share => "share",
+            GroupType::Streams => "streams",
+            _ => "classic",
+        }
+    }
+
+    pub(crate) fn lag(&self) -> Option<i64> {
+        sum(self.offsets.iter().map(|(_, offset)| offset.lag))
+    }
+
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &str> {
+        self.offsets.chunk_by(|(one, _), (other, _)| one.topic == other.topic).map(|same| same[0].0.topic.as_str())
+    }
+
+    pub(crate) fn reads(&self, topic: &str) -> bool {
+        self.topics().any(|own| own == topic)
+    }
+
+    /// A lag of one without a record is only the marker that ends a transaction.
+    pub(crate) fn is_stalled(&self) -> bool {
+        let has_record = |offset: &Offset| offset.lag > Some(1) || matches!(offset.oldest_ms, Some(Some(_)));
+        self.offsets.iter().any(|(_, offset)| offset.stuck_since.is_some_and(|since| since.elapsed() > STALLED_AFTER) && has_record(offset))
+    }
+
+    pub(crate) fn row(&self) -> Value {
+        json!({
+            "name": self.name, "type": self.kind_name(), "protocol": self.protocol, "state": self.state,
+            "members": self.members.as_ref().map(Vec::len), "topics": self.topics().take(10).collect::<Value>(), "lag": long(self.lag()),
+            "lagSeconds": self.seconds.last(), "catchUpSeconds": self.catch_up_seconds, "rate": self.rate, "isStalled": self.is_stalled(),
+            "trend": self.lags.trend(),
+        })
+    }
+}
+
+/// A log directory, without its replicas.
+#[derive(Clone)]
+pub(crate) struct Disk {
+    pub(crate) path: String,
+    pub(crate) bytes: i64,
+    pub(crate) total_bytes: Option<i64>,
+    pub(crate) usable_bytes: Option<i64>,
+    pub(crate) is_offline: bool,
+}
+
+pub(crate) struct Snapshot {
+    /// When its first request was sent.
+    pub(crate) began: Instant,
+    /// When its end offsets came.
+    pub(super) sampled: Instant,
+    /// When its sizes and configs came. `None` if it has nothing but names.
+    pub(super) detailed: Option<Instant>,
+    pub(crate) cluster_id: Option<String>,
+    pub(crate) brokers: Vec<i32>,
+    pub(crate) disks: BTreeMap<i32, Vec<Disk>>,
+    /// Both are sorted by name.
+    pub(crate) topics: Vec<Topic>,
+    pub(crate) groups: Vec<Group>,
+    pub(crate) times: Vec<i64>,
+    pub(crate) rates: Series,
+    pub(crate) gaps: Vec<Problem>,
+    /// What is missing of the sizes and configs.
+    pub(super) detail_gaps: Vec<Problem>,
+}
+
+impl Snapshot {
+    pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
+        self.topics.binary_search_by(|topic| topic.name().cmp(name)).ok().map(|at| &self.topics[at])
+    }
+
+    pub(crate) fn group(&self, name: &str) -> Option<&Group> {
+        self.groups.binary_search_by(|group| group.name.as_str().cmp(name)).ok().map(|at| &self.groups[at])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_history_keeps_an_hour_in_a_fixed_size() {
+        let (mut times, mut series) = (Vec::new(), Series::default());
+        for now_ms in (0..3 * HISTORY_MS).step_by(5000) {
+            let kept = kept(&times, now_ms);
+            series = Series::next(Some(&series), &kept, Some((now_ms / 1000) as f64));
+            times = times.into_iter().zip(kept).filter_map(|(time, is_kept)| is_kept.then_some(time)).chain([now_ms]).collect();
+            assert!(times.len() <= 150, "{}", times.len());
+        }
+        assert!(times[times.len() - 1] - times[0] > HISTORY_MS - 2 * THINNED_MS);
+        assert!(times.iter().zip(&series.0).all(|(time, value)| (time / 1000) as f32 == *value));
+    }
+}

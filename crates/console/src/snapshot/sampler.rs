@@ -1,0 +1,214 @@
+//! Renews one principal's snapshot while somebody looks at it, and its findings of `ottla health`.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use ottla_client::ClientKind;
+use serde_json::Value;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use super::gather;
+use super::model::Snapshot;
+use crate::clients::Clients;
+use crate::problem::{Cause, Problem, Result};
+use crate::work::{Work, lock};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The pause is at least this many times as long as a renewal, so large clusters are asked less often.
+const REST_FACTOR: u32 = 4;
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const IDLE_AFTER: Duration = Duration::from_secs(3600);
+/// How long a list waits for the details of the first snapshot, and the overview for its findings.
+const PATIENCE: Duration = Duration::from_millis(150);
+/// How long a change, or a name that is not in the snapshot, waits for the next one.
+const RENEWAL_PATIENCE: Duration = Duration::from_secs(3);
+/// The brokers hear of a change shortly after the controller has answered.
+const SPREADING: Duration = Duration::from_millis(50);
+
+#[derive(Clone, Default)]
+struct State {
+    snapshot: Option<Arc<Snapshot>>,
+    /// Why the last renewal has failed, and when it began.
+    failure: Option<(Problem, Instant)>,
+}
+
+/// When somebody has looked last, and whether the renewals run.
+struct Visits {
+    last: Instant,
+    is_running: bool,
+}
+
+impl Visits {
+    /// Returns whether the caller must start the renewals.
+    fn visit(&mut self, now: Instant) -> bool {
+        self.last = now;
+        !std::mem::replace(&mut self.is_running, true)
+    }
+
+    fn goes_on(&mut self, now: Instant) -> bool {
+        self.is_running = now.saturating_duration_since(self.last) < IDLE_AFTER;
+        self.is_running
+    }
+}
+
+/// The findings of `ottla health`, and until when nobody looks again.
+type Health = Option<(Arc<Result<Value>>, Instant)>;
+
+pub(crate) struct Sampler {
+    pub(crate) clients: Clients,
+    work: Work,
+    visits: Mutex<Visits>,
+    state: watch::Sender<State>,
+    wake: Arc<Notify>,
+    has_changed: AtomicBool,
+    health: watch::Sender<Health>,
+    is_checking: AtomicBool,
+}
+
+/// A snapshot, and how good it is.
+pub(crate) struct View {
+    pub(crate) snapshot: Arc<Snapshot>,
+    pub(crate) stale: Option<Problem>,
+}
+
+impl View {
+    /// Adds the fields of `Freshness` to an answer.
+    pub(crate) fn dated(&self, mut answer: Value) -> Value {
+        let Snapshot { sampled, gaps, detail_gaps, detailed, .. } = &*self.snapshot;
+        answer["ageMs"] = (sampled.elapsed().as_millis() as u64).into();
+        answer["stale"] = self.stale.as_ref().map(Problem::to_json).into();
+        answer["gaps"] = gaps.iter().chain(detail_gaps).map(Problem::to_json).collect();
+        answer["isPartial"] = (detailed.is_none() && self.stale.is_none()).into();
+        answer
+    }
+}
+
+impl Sampler {
+    pub(crate) fn new(clients: Clients, work: Work) -> Arc<Sampler> {
+        Arc::new(Sampler {
+            clients,
+            work,
+            visits: Mutex::new(Visits { last: Instant::now(), is_running: false }),
+            state: watch::Sender::default(),
+            wake: Arc::default(),
+            has_changed: AtomicBool::new(false),
+            health: watch::Sender::default(),
+            is_checking: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns the newest snapshot. Only a visit that starts the renewals waits for the cluster.
+    pub(crate) async fn view(self: &Arc<Self>) -> Result<View> {
+        let mut states = self.state.subscribe();
+        if lock(&self.visits).visit(Instant::now()) {
+            let (sampler, wake) = (Arc::downgrade(self), Arc::clone(&self.wake));
+            self.work.start(Box::new(move || Box::pin(keep_renewing(sampler, wake))));
+            self.wait_for_renewal(Instant::now() - SPREADING, PATIENCE).await;
+        }
+        let state = states.wait_for(|state| state.snapshot.is_some() || state.failure.is_some()).await.map(|state| state.clone());
+        match state.unwrap_or_default() {
+            State { snapshot: Some(snapshot), failure } => Ok(View { snapshot, stale: failure.map(|(problem, _)| problem) }),
+            State { failure, .. } => Err(failure.map_or_else(|| Cause::Failed.because("the console is stopping"), |(problem, _)| problem)),
+        }
+    }
+
+    /// Returns a snapshot for which `has` holds, if the next one does.
+    pub(crate) async fn view_with(self: &Arc<Self>, has: impl Fn(&Snapshot) -> bool) -> Result<View> {
+        let view = self.view().await?;
+        if has(&view.snapshot) || view.stale.is_some() {
+            return Ok(view);
+        }
+        self.renew_now().await;
+        self.view().await
+    }
+
+    /// Lets the next list show a change that the user has just made.
+    pub(crate) async fn notice_change(&self) {
+        if lock(&self.visits).is_running {
+            sleep(SPREADING).await;
+            self.has_changed.store(true, Ordering::Relaxed);
+            self.health.send_modify(|health| health.iter_mut().for_each(|(_, until)| *until = Instant::now()));
+            self.renew_now().await;
+        }
+    }
+
+    async fn renew_now(&self) {
+        let now = Instant::now();
+        self.wake.notify_one();
+        self.wait_for_renewal(now, RENEWAL_PATIENCE).await;
+    }
+
+    async fn wait_for_renewal(&self, since: Instant, patience: Duration) {
+        let is_renewed = |state: &State| {
+            state.snapshot.as_ref().is_some_and(|it| it.began >= since && it.detailed.is_some())
+                || state.failure.as_ref().is_some_and(|(_, began)| *began >= since)
+        };
+        let _ = timeout(patience, self.state.subscribe().wait_for(is_renewed)).await;
+    }
+
+    async fn renew(&self) -> Result<()> {
+        let (admin, old) = (self.clients.admin().await?, self.state.borrow().snapshot.clone());
+        let publish = |snapshot| _ = self.state.send_replace(State { snapshot: Some(Arc::new(snapshot)), failure: None });
+        if old.is_none() {
+            publish(gather::names(admin).await?);
+        }
+        publish(gather::whole(admin, old.as_deref(), self.has_changed.swap(false, Ordering::Relaxed)).await?);
+        Ok(())
+    }
+
+    /// Returns what `ottla health` has found last, and lets it look again if that is old.
+    pub(crate) async fn health(self: &Arc<Self>) -> Option<Arc<Result<Value>>> {
+        let mut looks = self.health.subscribe();
+        let is_old = looks.borrow().as_ref().is_none_or(|(_, until)| *until <= Instant::now());
+        if is_old && !self.is_checking.swap(true, Ordering::Relaxed) {
+            let sampler = Arc::clone(self);
+            self.work.start(Box::new(move || Box::pin(async move { sampler.check_health().await })));
+            let _ = timeout(PATIENCE, looks.changed()).await;
+        }
+        self.health.borrow().as_ref().map(|(found, _)| Arc::clone(found))
+    }
+
+    async fn check_health(&self) {
+        let began = Instant::now();
+        let found: Result<Value> = async { Ok(ottla_tools::internal::health(&self.clients.config(ClientKind::Admin, &[])?).await?) }.await;
+        self.health.send_replace(Some((Arc::new(found), Instant::now() + pause_after(began))));
+        self.is_checking.store(false, Ordering::Relaxed);
+    }
+}
+
+fn pause_after(began: Instant) -> Duration {
+    (began.elapsed() * REST_FACTOR).clamp(INTERVAL, LONGEST_PAUSE)
+}
+
+/// Ends an hour after the last visit, or when the principal's last session has ended.
+async fn keep_renewing(sampler: Weak<Sampler>, wake: Arc<Notify>) {
+    while let Some(sampler) = sampler.upgrade().filter(|sampler| lock(&sampler.visits).goes_on(Instant::now())) {
+        let began = Instant::now();
+        let pause = match sampler.renew().await {
+            Ok(()) => pause_after(began),
+            Err(problem) => {
+                sampler.state.send_modify(|state| state.failure = Some((problem, began)));
+                INTERVAL / 2
+            }
+        };
+        drop(sampler);
+        let _ = timeout(pause, wake.notified()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn renewals_end_an_hour_after_the_last_visit_and_begin_with_the_next() {
+        let start = Instant::now();
+        let after = |minutes: u64| start + Duration::from_secs(60 * minutes);
+        let mut visits = Visits { last: start, is_running: false };
+        assert!(visits.visit(after(0)) && !visits.visit(after(30)));
+        assert!(visits.goes_on(after(89)) && !visits.goes_on(after(90)));
+        assert!(visits.visit(after(91)));
+    }
+}

@@ -1,0 +1,58 @@
+//! Runs each request and each renewal on a thread of its own.
+//!
+//! A scan keeps a processor busy, and must not hold up a broker in the same process. The tools'
+//! futures and the filters also cannot move between threads.
+
+use std::pin::Pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_wire::common::clock::{Clock, SystemClock};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+/// A future that stays on its thread.
+pub(crate) type Local<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+
+type Make = Box<dyn FnOnce() -> Local<'static, ()> + Send>;
+
+#[derive(Clone, Default)]
+pub(crate) struct Work(watch::Sender<bool>);
+
+impl Work {
+    /// Starts work that ends when the console stops.
+    pub(crate) fn start(&self, make: Make) {
+        let mut stopping = self.0.subscribe();
+        self.start_whole(Box::new(move || {
+            Box::pin(async move {
+                tokio::select! {
+                    biased;
+                    _ = stopping.wait_for(|is_stopping| *is_stopping) => {}
+                    () = make() => {}
+                }
+            })
+        }));
+    }
+
+    /// Starts work for which a stop waits.
+    pub(crate) fn start_whole(&self, make: Make) {
+        let running = self.0.subscribe();
+        tokio::task::spawn_blocking(move || {
+            Handle::current().block_on(make());
+            drop(running);
+        });
+    }
+
+    pub(crate) async fn stop(&self) {
+        self.0.send_replace(true);
+        let _ = tokio::time::timeout(Duration::from_secs(30), self.0.closed()).await;
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) fn now_ms() -> i64 {
+    SystemClock::new().now_ms()
+}

@@ -1,0 +1,278 @@
+//! What the tests share: processes, a browser's requests, and a stand-in for ksqlDB.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
+use ottla::security::tls::ClientTls;
+use ottla::security::transport::TlsStream;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// Long enough that only a hang reaches it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Returns `ottla` with these arguments. It reads no profile of the user who runs the tests.
+pub(crate) fn ottla(words: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    command.args(words).env("XDG_CONFIG_HOME", "/nonexistent").stdin(Stdio::null());
+    command
+}
+
+pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(result) = attempt() {
+            return result;
+        }
+        assert!(began.elapsed() < PATIENCE, "waited too long until {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(future)
+}
+
+/// A server in a folder of its own. It is killed when it is dropped.
+pub(crate) struct Process {
+    pub(crate) child: Child,
+    pub(crate) folder: TempDir,
+}
+
+impl Process {
+    pub(crate) fn start(command: &mut Command) -> Process {
+        let folder = tempfile::tempdir().expect("a folder");
+        let [out, log] = ["out", "log"].map(|name| File::create(folder.path().join(name)).expect("a file"));
+        Process { child: command.current_dir(&folder).stdout(out).stderr(log).spawn().expect("it starts"), folder }
+    }
+
+    /// Starts a broker whose groups begin at once.
+    pub(crate) fn serve(words: &[&str]) -> Process {
+        let mut command = ottla(&["serve", "--listen", "127.0.0.1:0", "--override", "group.initial.rebalance.delay.ms=0"]);
+        Process::start(command.args(words))
+    }
+
+    pub(crate) fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.folder.path().join(name)).expect("readable")
+    }
+
+    /// Waits for the line that begins with `name`, and returns the address in it.
+    pub(crate) fn address(&self, name: &str) -> String {
+        eventually(&format!("{name} is ready"), || {
+            let out = self.read("out");
+            let line =
+                out.split_inclusive('\n').find(|line| line.starts_with(name) && line.contains(" ready on ") && line.ends_with('\n'))?;
+            Some(line.split_once(" ready on ")?.1.split([' ', ',', '\n']).next()?.to_owned())
+        })
+    }
+
+    pub(crate) fn broker(&self) -> String {
+        self.address("")
+    }
+
+    /// Runs a tool on this broker, and returns its output.
+    pub(crate) fn tool(&self, words: &[&str]) -> String {
+        let output = ottla(words).args(["--bootstrap-server", &self.broker()]).output().expect("it runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Writes values in a transaction, which `commits` ends or leaves open.
+    pub(crate) fn transaction(&self, id: &str, topic: &str, value: &str, commits: Option<bool>) {
+        block_on(async {
+            let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", self.broker()).flag("transactional.id", id);
+            let producer =
+                Producer::connect(&config.flag("transaction.timeout.ms", "900000").build().expect("valid")).await.expect("connected");
+            producer.init_transactions().await.expect("initialized");
+            producer.begin_transaction().expect("begun");
+            let record = ProducerRecord { topic, partition: Some(0), key: Some(b"k"), value: Some(value.as_bytes()), ..Default::default() };
+            producer.send(record).await.expect("sent").wait().await.expect("stored");
+            match commits {
+                Some(true) => producer.commit_transaction().await.expect("committed"),
+                Some(false) => producer.abort_transaction().await.expect("aborted"),
+                None => {}
+            }
+        });
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        if std::thread::panicking() {
+            let _ = writeln!(std::io::stderr(), "{}", self.read("log").lines().rev().take(5).collect::<Vec<_>>().join("\n"));
+        }
+    }
+}
+
+pub(crate) struct Reply {
+    pub(crate) status: u16,
+    pub(crate) head: String,
+    pub(crate) body: String,
+}
+
+impl Reply {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    }
+
+    pub(crate) fn events(&self) -> Vec<Value> {
+        self.body.lines().filter_map(|line| line.strip_prefix("data: ")).map(|event| serde_json::from_str(event).expect("JSON")).collect()
+    }
+
+    /// Returns the answer, or the last event of a stream.
+    pub(crate) fn json(&self) -> Value {
+        self.events().pop().or_else(|| serde_json::from_str(&self.body).ok()).unwrap_or_default()
+    }
+
+    /// Returns the kind of its problem, or "" for a success.
+    pub(crate) fn problem(&self) -> String {
+        self.json()["problem"]["kind"].as_str().unwrap_or_default().to_owned()
+    }
+}
+
+/// A browser with its session. It speaks HTTP/1.0, so that a stream comes without chunks.
+#[derive(Clone)]
+pub(crate) struct Browser {
+    pub(crate) address: String,
+    pub(crate) cookie: String,
+    pub(crate) key: String,
+    tls: Option<Arc<ClientTls>>,
+}
+
+impl Browser {
+    /// Opens the console's link. `authority` is the file of one with TLS.
+    pub(crate) fn open(console: &Process, authority: Option<&Path>) -> Browser {
+        let link = console.address("ui");
+        let (url, token) = link.split_once("/#token=").unwrap_or((&link, ""));
+        let trust = |path: &Path| {
+            [("ssl.truststore.type", "PEM"), ("ssl.truststore.location", path.to_str().expect("text"))]
+                .map(|(k, v)| (k.to_owned(), v.to_owned()))
+        };
+        let tls = authority.map(|path| Arc::new(ClientTls::new(&trust(path).into_iter().collect()).expect("valid")));
+        let mut browser =
+            Browser { address: url.split_once("://").expect("a URL").1.to_owned(), cookie: String::new(), key: String::new(), tls };
+        if !token.is_empty() {
+            assert_eq!(browser.log_in(&json!({"token": token})).status, 200);
+        }
+        browser
+    }
+
+    pub(crate) fn log_in(&mut self, request: &Value) -> Reply {
+        let reply = self.post("login", request);
+        self.cookie = reply.header("set-cookie").and_then(|cookie| cookie.split(';').next()).unwrap_or_default().to_owned();
+        self.key = reply.json()["key"].as_str().unwrap_or_default().to_owned();
+        reply
+    }
+
+    /// Returns a request. `headers` replace the usual ones.
+    fn request(&self, line: &str, headers: &[(&str, &str)], body: &str) -> String {
+        let usual =
+            [("Host", self.address.as_str()), ("Content-Type", "application/json"), ("Cookie", &self.cookie), ("X-Ottla-Key", &self.key)];
+        let all = usual.iter().filter(|(name, _)| !headers.iter().any(|(own, _)| own == name)).chain(headers);
+        let head: String = all.map(|(name, value)| [name, ": ", value, "\r\n"].concat()).collect();
+        format!("{line} HTTP/1.0\r\n{head}Content-Length: {}\r\n\r\n{body}", body.len())
+    }
+
+    fn connect(&self, request: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(&self.address).expect("connected");
+        stream.set_read_timeout(Some(PATIENCE)).expect("set");
+        stream.write_all(request.as_bytes()).expect("sent");
+        stream
+    }
+
+    pub(crate) fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Reply {
+        let (request, mut bytes) = (self.request(line, headers, body), Vec::new());
+        match &self.tls {
+            None => drop(self.connect(&request).read_to_end(&mut bytes).expect("answered")),
+            Some(tls) => block_on(async {
+                let socket = tokio::net::TcpStream::connect(&self.address).await.expect("connected");
+                let mut stream = TlsStream::connect(socket, "127.0.0.1", tls).await.expect("a handshake");
+                stream.write_all(request.as_bytes()).await.expect("sent");
+                stream.flush().await.expect("sent");
+                let _ = stream.read_to_end(&mut bytes).await;
+            }),
+        }
+        let text = String::from_utf8(bytes).expect("text");
+        let (head, body) = text.split_once("\r\n\r\n").expect("a response");
+        Reply { status: head[9..12].parse().expect("a status"), head: head.to_owned(), body: body.to_owned() }
+    }
+
+    pub(crate) fn post(&self, route: &str, request: &Value) -> Reply {
+        self.send(&format!("POST /api/{route}"), &[], &request.to_string())
+    }
+
+    /// Returns the answer to a request that must succeed.
+    pub(crate) fn ask(&self, route: &str, request: Value) -> Value {
+        let reply = self.post(route, &request);
+        assert!(reply.status == 200 && reply.problem().is_empty(), "{route}: {}", reply.body);
+        reply.json()
+    }
+
+    /// Previews a change, and makes it.
+    pub(crate) fn change(&self, route: &str, mut request: Value) -> Value {
+        request["preview"] = true.into();
+        let preview = self.ask(route, request.clone());
+        (request["preview"], request["confirm"]) = (false.into(), preview["confirm"].clone());
+        assert_eq!(self.ask(route, request)["isDone"], true);
+        preview
+    }
+
+    /// Returns the events of a stream as they come.
+    pub(crate) fn follow(&self, route: &str, request: &Value) -> impl Iterator<Item = Value> + use<> {
+        let lines = BufReader::new(self.connect(&self.request(&format!("POST /api/{route}"), &[], &request.to_string()))).lines();
+        lines.filter_map(|line| {
+            let line = line.expect("a line");
+            Some(line.trim_start_matches("data: "))
+                .filter(|json| json.starts_with('{'))
+                .map(|json| serde_json::from_str(json).expect("JSON"))
+        })
+    }
+}
+
+/// Answers as ksqlDB does, to anybody with a login, and keeps the requests.
+pub(crate) struct Ksql {
+    pub(crate) url: String,
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl Ksql {
+    pub(crate) fn start(needs_login: bool) -> Ksql {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let ksql = Ksql { url: format!("http://{}", listener.local_addr().expect("bound")), requests: Arc::default() };
+        let requests = Arc::clone(&ksql.requests);
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let (mut reader, mut request) = (BufReader::new(&stream), String::new());
+                while !request.ends_with("\r\n\r\n") && reader.read_line(&mut request).is_ok_and(|count| count > 0) {}
+                let length = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+                let _ = reader.take(length).read_to_string(&mut request);
+                let (status, body) = match &request {
+                    it if needs_login && !it.contains("authorization: ") => (401, ""),
+                    it if it.contains("/query-stream") => {
+                        (200, "{\"columnNames\":[\"N\",\"S\"],\"columnTypes\":[\"BIGINT\",\"STRING\"]}\n[9223372036854775807,null]\n")
+                    }
+                    it if it.contains("SHOW STREAMS") => {
+                        (200, r#"[{"@type":"streams","streams":[{"name":"S","topic":"s","valueFormat":"JSON"}]}]"#)
+                    }
+                    _ => (200, "[]"),
+                };
+                requests.lock().expect("not poisoned").push(request);
+                let _ = write!(&stream, "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            }
+        });
+        ksql
+    }
+
+    pub(crate) fn requests(&self) -> String {
+        self.requests.lock().expect("not poisoned").join("\n")
+    }
+}

@@ -1,0 +1,81 @@
+//! What the pages show, and that the command beside a change does the same.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::examples::{MARKUP, Stage, guarded, record_schema};
+use crate::fixture::{Process, eventually, ottla};
+
+fn names(list: &Value) -> Vec<&str> {
+    list["rows"].as_array().expect("rows").iter().filter_map(|row| row["name"].as_str()).collect()
+}
+
+#[test]
+fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
+    let stage = Stage::start();
+    let (_console, browser) = stage.console(&[]);
+    browser.change("records/import", json!({"topic": "orders", "lines": "{\"value\":\"v\"}\n".repeat(9)}));
+    let complete = |route: &str, request: Value| {
+        eventually("it is whole", || Some(browser.ask(route, request.clone())).filter(|it| it["isPartial"] == false))
+    };
+    let page = complete("topics", json!({"search": "D", "sort": "records", "descending": true, "limit": 1}));
+    assert_eq!((names(&page), &page["rows"][0]["records"], &page["rows"][0]["readers"]), (vec!["orders"], &json!("10"), &json!(1)));
+    assert_eq!(names(&complete("topics", json!({"search": "d", "offset": 1, "limit": 1}))), ["doomed"]);
+
+    let group = complete("group", json!({"group": MARKUP}));
+    assert!(group["group"]["lag"] == "10" && group["offsets"][0]["lagSeconds"].as_f64() > Some(0.0), "{group}");
+    let preview = browser.change("group/reset", json!({"group": MARKUP, "to": "shift", "value": "99"}));
+    assert_eq!(preview["table"]["rows"], json!([["orders", "0", "0", "10"]]));
+    let lags = eventually("the lag is gone", || {
+        Some(browser.ask("group", json!({"group": MARKUP}))).filter(|it| it["group"]["lag"] == "0")
+    })["history"]["lags"]
+        .clone();
+    assert_eq!((lags.as_array().and_then(|all| all.last()), &lags[0]), (Some(&json!(0.0)), &json!(10.0)));
+
+    let _member = Process::start(
+        ottla(&["console-share-consumer", "--group", "shared", "--topic", "orders"]).args(["--bootstrap-server", &stage.serve.broker()]),
+    );
+    let share = eventually("it reads", || {
+        Some(browser.post("group", &json!({"group": "shared"})).json()).filter(|it| it["members"][0].is_object())
+    });
+    assert_eq!(share["group"]["type"], "share");
+    assert_eq!(browser.post("group/reset", &json!({"group": "shared", "to": "earliest"})).problem(), "failed");
+
+    let overview = complete("overview", json!({}));
+    assert_eq!((&overview["checks"][0]["name"], &overview["checks"][8]["summary"]), (&json!("nodes"), &json!("1 connector, none failed")));
+    assert_eq!(browser.ask("find", json!({"text": "TYPED"}))["hits"], json!([{"page": "subject", "name": "typed-value"}]));
+    let may = |name: &str| {
+        browser.ask("acls/may", json!({"principal": "User:ann", "operation": "DESCRIBE", "resourceType": "TOPIC", "name": name}))
+    };
+    assert_eq!((&may("other")["rules"][0]["permission"], &may("orders")["isAllowed"]), (&json!("ALLOW"), &json!(false)));
+    let check = browser.ask("subject/check", record_schema(json!([{"name": "more", "type": "int"}])));
+    assert!(check["isCompatible"] == false && check["reasons"][0].as_str().is_some_and(|reason| reason.contains("more")), "{check}");
+    assert_eq!(browser.ask("sql/query", json!({"sql": "SELECT * FROM s;"}))["rows"], json!([["9223372036854775807", null]]));
+    assert_eq!(browser.ask("sql/query", json!({"sql": "SHOW STREAMS"}))["rows"], json!([["S", "s", "JSON"]]));
+}
+
+#[test]
+fn the_command_of_a_change_runs_in_a_shell() {
+    let stage = Stage::start();
+    let (_console, browser) = stage.console(&["--allow-connectors"]);
+    // These commands read a file of the user's, ask for a password, or need a real SQL server.
+    let need_more = ["records/import", "user/set", "subject/register", "sql/execute"];
+    let tools = r#"for tool in $TOOLS; do alias "kafka-$tool=\"$OTTLA\" $tool --yes"; done; ottla() { "$OTTLA" "$@" --yes; }"#;
+    for (route, mut request) in
+        guarded().filter(|(route, _)| route.kind() == ottla_console::Kind::Change && !need_more.contains(&route.name))
+    {
+        request["preview"] = true.into();
+        let command = browser.ask(route.name, request)["command"].as_str().expect("a command").to_owned();
+        let names: Vec<&str> = command.split_whitespace().filter_map(|word| word.strip_prefix("kafka-")).collect();
+        let mut shell = Command::new("bash");
+        shell.args(["-O", "expand_aliases", "-c", &format!("{tools}\n{command}")]).env("TOOLS", names.join(" "));
+        let output = shell.env("OTTLA", env!("CARGO_BIN_EXE_ottla")).env("XDG_CONFIG_HOME", "/nonexistent").output().expect("it runs");
+        assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+    assert_eq!(stage.serve.tool(&["get-offsets", "--topic", "new|doomed|orders"]), "new:0:0\nnew:1:0\norders:0:3\n");
+    assert_eq!(
+        [&browser.ask("acls", json!({}))["rows"][0]["name"], &browser.ask("subjects", json!({}))["all"]],
+        [&json!("another"), &json!(0)]
+    );
+}

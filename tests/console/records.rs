@@ -1,0 +1,135 @@
+//! Scans find each record once, and tell what became of its transaction.
+
+use std::collections::BTreeSet;
+
+use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
+use ottla::common::random::Random;
+use serde_json::{Value, json};
+
+use crate::examples::record_schema;
+use crate::fixture::{Browser, Process, block_on, eventually};
+
+fn start(topic: &str, partitions: i32) -> (Process, Browser) {
+    let serve = Process::serve(&["--ephemeral", "--with", "schema-registry,ui", "--override", "message.max.bytes=6000000"]);
+    let browser = Browser::open(&serve, None);
+    browser.change("topic/create", json!({"topic": topic, "partitions": partitions, "configs": {"retention.ms": "-1"}}));
+    (serve, browser)
+}
+
+/// Returns the records of a scan, and its last event.
+fn scan(browser: &Browser, request: &Value) -> (Vec<Value>, Value) {
+    let reply = browser.post("records/scan", request);
+    assert_eq!(reply.json()["isLast"], true, "{}", reply.body);
+    (reply.events().iter().flat_map(|event| event["records"].as_array().cloned().unwrap_or_default()).collect(), reply.json())
+}
+
+fn field(records: &[Value], name: &str) -> Vec<String> {
+    records.iter().map(|record| record[name]["text"].as_str().or(record[name].as_str()).unwrap_or("-").to_owned()).collect()
+}
+
+#[test]
+fn scans_that_go_on_neither_skip_nor_repeat_a_record() {
+    const COUNT: i64 = 3000;
+    const FIRST_MS: i64 = 1_600_000_000_000;
+    let (serve, browser) = start("t", 5);
+    let mut random = Random::new(31);
+    let values: Vec<String> = (0..COUNT).map(|number| format!("{number} {}", if random.one_in(7) { "needle" } else { "hay" })).collect();
+    block_on(async {
+        for (half, codec) in values.chunks(values.len() / 2).zip(["none", "zstd"]) {
+            let config =
+                ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", serve.broker()).flag("compression.type", codec);
+            let producer = Producer::connect(&config.build().expect("valid")).await.expect("connected");
+            for value in half {
+                // Large keys make batches that do not fit into a first fetch. One partition stays empty.
+                let key = vec![b'x'; if random.one_in(100) { 100_000 } else { 50 }];
+                let timestamp = value.split(' ').next().and_then(|number| number.parse().ok()).map(|number: i64| FIRST_MS + number);
+                let partition = Some((random.below(10) as i32 - 6).max(0));
+                let record =
+                    ProducerRecord { topic: "t", partition, timestamp, key: Some(&key), value: Some(value.as_bytes()), headers: &[] };
+                producer.send(record).await.expect("sent");
+            }
+            producer.flush().await;
+        }
+    });
+    for (from, text, limit) in [("newest", "", 450), ("oldest", "", 450), ("newest", "needle", 37), ("oldest", "needle", 37)] {
+        let (mut found, mut last) = (Vec::new(), Value::Null);
+        while last.is_null() || last["cursor"].is_string() {
+            let records;
+            (records, last) =
+                scan(&browser, &json!({"topic": "t", "from": from, "filter": {"text": text}, "limit": limit, "cursor": last["cursor"]}));
+            found.extend(field(&records, "value"));
+        }
+        let mut expected: Vec<String> = values.iter().filter(|value| value.contains(text)).cloned().collect();
+        if !text.is_empty() {
+            found.sort();
+            expected.sort();
+        } else if from == "newest" {
+            expected.reverse();
+        }
+        assert_eq!(found, expected, "{from} {text}");
+        let covered = last["covered"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|it| [&it["from"], &it["to"]].map(|it| it.as_str().and_then(|it| it.parse::<i64>().ok())));
+        assert_eq!(covered.map(|[from, to]| to.expect("text") - from.expect("text")).sum::<i64>(), COUNT);
+    }
+    let since = scan(&browser, &json!({"topic": "t", "from": "time", "time": FIRST_MS + COUNT - 2})).0;
+    assert_eq!(field(&since, "value"), values[values.len() - 2..]);
+}
+
+#[test]
+fn aborted_and_open_records_are_marked_and_are_in_no_table_or_file() {
+    let (serve, browser) = start("t", 1);
+    for (id, value, commits) in [("a", "1", Some(true)), ("a", "2", Some(false)), ("b", "3", None), ("a", "4", Some(false))] {
+        serve.transaction(id, "t", value, commits);
+    }
+    let fates = || field(&scan(&browser, &json!({"topic": "t", "from": "oldest"})).0, "transaction");
+    eventually("the last marker is there", || (fates() == ["committed", "aborted", "open", "aborted"]).then_some(()));
+    let open = browser.ask("transactions", json!({}))["rows"][0].clone();
+    assert_eq!((&open["id"], &open["partitions"][0]["start"], &open["partitions"][0]["heldBack"]), (&json!("b"), &json!("4"), &json!("3")));
+    assert_eq!(browser.post("transaction/abort", &json!({"topic": "t", "partition": 0, "start": "4", "confirm": "t"})).problem(), "failed");
+    browser.change("transaction/abort", json!({"id": "b"}));
+    eventually("it is aborted", || (fates()[2] == "aborted").then_some(()));
+    assert_eq!(field(&scan(&browser, &json!({"topic": "t"})).0, "transaction"), ["aborted", "aborted", "aborted", "committed"]);
+    assert_eq!(browser.ask("records/table", json!({"topic": "t"}))["records"][0]["value"]["text"], "1");
+    assert_eq!(browser.post("records/export", &json!({"topic": "t"})).body.lines().count(), 1);
+}
+
+#[test]
+fn records_keep_their_bytes_and_their_digits() {
+    let (serve, browser) = start("typed", 1);
+    let produce =
+        |key: &str, value: Value| browser.change("records/produce", json!({"topic": "typed", "key": {"text": key}, "value": value}));
+    browser.change("subject/register", record_schema(json!([{"name": "n", "type": "long"}])));
+    let mut live = browser.follow("records/scan", &json!({"topic": "typed", "from": "live"}));
+    live.next();
+    produce("avro", json!({"text": r#"{"n":9223372036854775807}"#, "as": "schema"}));
+    let first = live.find(|event| event["records"][0].is_object()).expect("a record")["records"][0]["value"].clone();
+    assert_eq!((&first["text"], &first["schema"]), (&json!(r#"{"n":9223372036854775807}"#), &json!("1")));
+    produce("bytes", json!({"text": "ff 00", "as": "hex"}));
+    produce("gone", json!({"text": "x".repeat(5_000_000)}));
+    produce("gone", Value::Null);
+    browser.change("records/resend", json!({"topic": "typed", "partition": 0, "offset": "1"}));
+
+    let found = |filter: Value| field(&scan(&browser, &json!({"topic": "typed", "from": "oldest", "filter": filter})).0, "offset");
+    assert_eq!(found(json!({"field": {"path": "n", "is": ">", "value": "9223372036854775806"}})), ["0"]);
+    assert_eq!(
+        [found(json!({"key": "bytes"})), found(json!({"key": "byte"})), found(json!({"regex": "^g.ne$"}))],
+        [vec!["1", "4"], vec![], vec!["2", "3"]]
+    );
+    let table = browser.ask("records/table", json!({"topic": "typed"}));
+    assert_eq!(field(table["records"].as_array().expect("a list"), "key"), ["avro", "bytes"]);
+    let large = browser.post("record", &json!({"topic": "typed", "partition": 0, "offset": 2}));
+    assert!(large.json()["isCut"] == true && large.body.len() < 300_000);
+
+    let file = browser.post("records/export", &json!({"topic": "typed"})).body;
+    browser.change("topic/create", json!({"topic": "copy"}));
+    browser.change("records/import", json!({"topic": "copy", "lines": file}));
+    let consumed =
+        |topic| serve.tool(&["console-consumer", "--topic", topic, "--from-beginning", "--max-messages", "5", "--output", "json"]);
+    assert!(consumed("typed") == file && consumed("copy").replace("\"topic\":\"copy\"", "\"topic\":\"typed\"") == file);
+    let values: BTreeSet<&str> =
+        file.lines().filter(|line| line.contains("bytes")).filter_map(|line| line.split("\"value\":").nth(1)).collect();
+    assert_eq!(values, [r#"{"base64":"/wA="}}"#].into());
+}

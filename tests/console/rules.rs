@@ -1,0 +1,290 @@
+//! The eight rules of docs/console.md. Each test walks the table of routes.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla::common::properties;
+use ottla_console::{Kind, ROUTES};
+use serde_json::{Value, json};
+
+use crate::examples::{MARKUP, SECRET, Stage, admin_file, example, fill, guarded};
+use crate::fixture::{Browser, Ksql, Process, eventually, ottla};
+
+fn with(mut request: Value, field: &str, value: impl Into<Value>) -> Value {
+    request[field] = value.into();
+    request
+}
+
+/// Returns a console whose routes are refused before they need a cluster.
+fn lone_console() -> (Process, Browser) {
+    let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
+    let browser = Browser::open(&serve, None);
+    (serve, browser)
+}
+
+#[test]
+fn the_page_has_a_function_for_each_route_and_no_other() {
+    let client = include_str!("../../crates/console/assets/api.js");
+    let calls = regex::Regex::new(r"\b(?:route|stream|post)\('([^']+)'").expect("valid");
+    let mut named: Vec<&str> = calls.captures_iter(client).filter_map(|call| Some(call.get(1)?.as_str())).collect();
+    let mut served: Vec<&str> = ROUTES.iter().map(|route| route.name).collect();
+    named.sort_unstable();
+    served.sort_unstable();
+    assert_eq!(named, served);
+}
+
+#[test]
+fn rule_1_a_filter_is_data_and_never_code() {
+    let (_serve, browser) = lone_console();
+    browser.change("topic/create", json!({"topic": "orders"}));
+    browser.change("records/produce", json!({"topic": "orders", "key": {"text": "k"}, "value": {"text": r#"{"a":"found"}"#}}));
+    for (route, request) in guarded().filter(|(route, _)| route.fields().any(|field| field == "filter")) {
+        let filtered = |filter: Value| browser.post(route.name, &with(request.clone(), "filter", filter));
+        let field = |path: &str, is: &str, value: &str| json!({"field": {"path": path, "is": is, "value": value}});
+        assert!(filtered(field("a", "==", "found")).body.contains("found\\\"}"), "{}", route.name);
+        for code in
+            [field("a\"] or true or .[\"a", "==", "1"), field("a", "==", "1 or true"), field("a", "==", "\\(.a)"), json!({"text": ".a"})]
+        {
+            let reply = filtered(code);
+            assert!(reply.problem().is_empty() && !reply.body.contains("found\\\"}"), "{}: {}", route.name, reply.body);
+        }
+        for refused in [json!({"where": "true"}), field("a", "or", "true"), json!({"regex": r"(a*)*\1"})] {
+            assert_eq!(filtered(refused).problem(), "invalid", "{}", route.name);
+        }
+    }
+}
+
+#[test]
+fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
+    let stage = Stage::start();
+    let ((_console, browser), before) = (stage.console(&[]), stage.state());
+    for (route, request) in guarded() {
+        for word in ["address", "bootstrap", "file", "path", "properties", "url"] {
+            assert!(route.fields().all(|field| !field.to_lowercase().contains(word)), "{}", route.name);
+            assert_eq!(browser.post(route.name, &with(request.clone(), word, "x")).problem(), "invalid", "{}", route.name);
+        }
+        if request.to_string().contains("CONNECTOR")
+            || (route.name.starts_with("connector") && route.fields().any(|field| field == "changes"))
+        {
+            assert_eq!(browser.post(route.name, &request).problem(), "readOnly", "{}", route.name);
+        }
+    }
+    assert_eq!(
+        browser.post("connector/control", &json!({"connector": "sink", "action": "delete", "confirm": "sink"})).problem(),
+        "readOnly"
+    );
+    let keystore = json!({"resource": "broker", "name": "1", "changes": {"listener.name.a.ssl.keystore.location": "x"}});
+    assert_eq!(browser.post("configs/alter", &keystore).problem(), "readOnly");
+    for sql in ["SET 'bootstrap.servers'='x';", "ALTER SYSTEM 'a'='b';", "DEFINE a='b';", "RUN SCRIPT 'x';", "EXPLAIN DROP CONNECTOR c;"] {
+        assert_eq!(["sql/execute", "sql/query"].map(|route| browser.post(route, &json!({"sql": sql})).problem()), ["invalid"; 2], "{sql}");
+    }
+    assert_eq!((stage.state(), stage.ksql.requests()), (before, String::new()));
+}
+
+#[test]
+fn rule_3_nothing_is_open_without_both_halves_of_a_session() {
+    let (serve, browser) = lone_console();
+    let mut other = Browser::open(&serve, None);
+    for (route, request) in guarded() {
+        for headers in
+            [&[("Cookie", ""), ("X-Ottla-Key", "")][..], &[("Cookie", "")], &[("X-Ottla-Key", "")], &[("X-Ottla-Key", &other.key)]]
+        {
+            assert_eq!(browser.send(&format!("POST /api/{}", route.name), headers, &request.to_string()).status, 401, "{}", route.name);
+        }
+    }
+    browser.change("topic/create", json!({"topic": "t"}));
+    let mut live = other.follow("records/scan", &json!({"topic": "t", "from": "live"}));
+    assert_eq!(live.next().expect("an event")["isLast"], false);
+    other.ask("logout", json!({}));
+    assert_eq!(live.last().expect("an event")["problem"]["kind"], "login");
+    assert_eq!((other.post("topics", &json!({})).status, other.log_in(&json!({"token": "wrong"})).status), (401, 401));
+    assert_eq!(other.ask("session", json!({}))["bootstrap"], "");
+
+    for more in [&[][..], &["--login"]] {
+        let output = ottla(&["ui", "--bootstrap-server", &serve.broker(), "--listen", "0.0.0.0:0"]).args(more).output().expect("it runs");
+        assert!(output.status.code() == Some(2) && String::from_utf8_lossy(&output.stderr).contains("--no-login"), "{output:?}");
+    }
+}
+
+#[test]
+fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
+    let serve = Process::serve(&["--secure", "--data", "data", "--with", "all", "--override", "ui.allow.connectors=true"]);
+    serve.address("ui");
+    let file = admin_file(serve.folder.path()).expect("the administrator's file");
+    let own = properties::parse(&std::fs::read_to_string(&file).expect("readable")).expect("valid");
+    let password = own["sasl.jaas.config"].split("password=\"").nth(1).and_then(|rest| rest.split('"').next()).expect("a password");
+    let authority = &own["ssl.truststore.location"];
+    let mut admin = Browser::open(&serve, Some(authority.as_ref()));
+    let cookie = admin.log_in(&json!({"user": "admin", "password": password})).header("set-cookie").map(str::to_owned);
+    assert!(cookie.expect("a session").ends_with("; HttpOnly; SameSite=Strict; Secure"));
+    fill(&admin);
+
+    // This console has the administrator's file, and must not use the login in it.
+    let (ksql, open_ksql) = (Ksql::start(true), Ksql::start(false));
+    let [console, with_open_sql] = [&ksql, &open_ksql].map(|ksql| {
+        let mut command =
+            ottla(&["ui", "--port", "0", "--login", "--allow-connectors", "--bootstrap-server", &serve.broker(), "--sql", &ksql.url]);
+        command.args(["--connect", &serve.address("connect"), "--connect-ca", authority, "--command-config"]).arg(&file);
+        Process::start(command.args(["--schema-registry", &serve.address("schema-registry"), "--schema-registry-ca", authority]))
+    });
+    for (mut ann, has_own_sql) in
+        [(admin.clone(), false), (Browser::open(&console, None), true), (Browser::open(&with_open_sql, None), false)]
+    {
+        assert_eq!(ann.log_in(&json!({"user": "ann", "password": SECRET})).json()["user"], "ann");
+        assert!(admin.ask("topics", json!({})).to_string().contains("orders"));
+        for (route, request) in guarded() {
+            let preview =
+                if route.kind() == Kind::Change { ann.post(route.name, &with(request.clone(), "preview", true)).json() } else { json!({}) };
+            let reply = ann.post(
+                route.name,
+                &if preview["confirm"].is_string() { with(request, "confirm", preview["confirm"].clone()) } else { request },
+            );
+            let (problem, name) = (reply.problem(), route.name);
+            // These show what the user may see, which is nothing, or need no right.
+            let is_free = ["overview", "find", "topics", "groups", "brokers", "brokers/elect", "transactions", "sql/kind"].contains(&name);
+            if is_free || (has_own_sql && name.starts_with("sql/")) {
+                assert!(problem.is_empty() && !reply.body.contains("orders") && !reply.body.contains("sink"), "{name}: {}", reply.body);
+            } else {
+                let is_hidden = problem == "notFound" && name.starts_with("group");
+                assert!(problem == "denied" || is_hidden || (problem == "absent" && name.starts_with("sql/")), "{name}: {}", reply.body);
+            }
+        }
+    }
+    assert_eq!(Browser::open(&console, None).log_in(&json!({"user": "admin", "password": SECRET})).problem(), "login");
+    let (requests, anns) = (ksql.requests(), format!("authorization: Basic {}", STANDARD.encode(format!("ann:{SECRET}"))));
+    assert!(requests.contains(&anns) && requests.lines().all(|line| !line.starts_with("authorization") || line == anns));
+    assert!(!open_ksql.requests().contains("POST"));
+    assert!(serve.read("log").contains("topic/create by User:admin, done"));
+}
+
+#[test]
+fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
+    let stage = Stage::start();
+    let home = tempfile::tempdir().expect("a folder");
+    let mut profile = ottla(&["profile", "add", "prod", "--read-only", "--bootstrap-server", &stage.serve.broker()]);
+    assert!(profile.env("XDG_CONFIG_HOME", home.path()).output().expect("it runs").status.success());
+    let mut command = ottla(&["ui", "--port", "0", "--profile", "prod", "--allow-connectors", "--sql", &stage.ksql.url]);
+    command.args(["--schema-registry", &stage.serve.address("schema-registry"), "--connect", &stage.serve.address("connect")]);
+    let by_profile = Process::start(command.env("XDG_CONFIG_HOME", home.path()));
+    let ((_by_flag, browser), before) = (stage.console(&["--read-only"]), stage.state());
+    for browser in [browser, Browser::open(&by_profile, None)] {
+        for (route, request) in guarded() {
+            let reply = browser.post(route.name, &request);
+            let changes = route.kind() == Kind::Change || route.name == "connector/validate";
+            assert_eq!(reply.problem(), if changes { "readOnly" } else { "" }, "{}: {}", route.name, reply.body);
+            if request.get("topic").is_some() {
+                assert_ne!(browser.post(route.name, &with(request, "topic", "absent")).problem(), "", "{}", route.name);
+            }
+        }
+        for sql in ["INSERT INTO s (a) VALUES (1);", "SHOW STREAMS; INSERT INTO s SELECT * FROM t;"] {
+            assert_eq!(browser.post("sql/query", &json!({"sql": sql})).problem(), "invalid");
+        }
+    }
+    assert_eq!(stage.state(), before);
+}
+
+#[test]
+fn rule_6_other_sites_get_nothing() {
+    let (_serve, browser) = lone_console();
+    let own = format!("http://{}", browser.address);
+    for route in ROUTES {
+        let (path, body) = (format!("/api/{}", route.name), example(route).to_string());
+        // The other ports of this host are the same site, and their pages send the cookie too.
+        for (method, header, status) in [
+            ("POST", ("Origin", "http://127.0.0.1:1"), 403),
+            ("POST", ("Origin", "null"), 403),
+            ("OPTIONS", ("Origin", "https://other.example"), 403),
+            ("POST", ("Host", "other.example"), 403),
+            ("POST", ("Content-Type", "text/plain"), 400),
+            ("GET", ("Origin", own.as_str()), 400),
+        ] {
+            let reply = browser.send(&format!("{method} {path}"), &[header], &body);
+            assert!(reply.status == status && !reply.head.contains("access-control"), "{method} {path} {header:?}: {}", reply.head);
+        }
+    }
+    assert_eq!(browser.send("POST /api/topics", &[("Origin", &own)], "{}").status, 200);
+    assert_eq!(browser.send("GET /api.js", &[("Host", "other.example")], "").status, 403);
+}
+
+#[test]
+fn rule_7_records_are_hostile_text() {
+    let stage = Stage::start();
+    let (_console, browser) = stage.console(&["--read-only"]);
+    let replies = guarded().map(|(route, request)| (Some(route), browser.post(route.name, &request)));
+    for (route, reply) in replies.chain(["/", "/api.js", "/absent"].map(|path| (None, browser.send(&format!("GET {path}"), &[], "")))) {
+        let policy = reply.header("content-security-policy").expect("a policy");
+        for part in ["default-src 'none'", "script-src 'self'", "frame-ancestors 'none'", "require-trusted-types-for 'script'"] {
+            assert!(policy.contains(part) && !policy.contains("unsafe"), "{policy}");
+        }
+        assert_eq!(reply.header("x-content-type-options"), Some("nosniff"));
+        let Some(route) = route else { continue };
+        let media_type = reply.header("content-type").expect("a type");
+        if route.kind() == Kind::Download {
+            assert!(
+                reply.header("content-disposition").expect("a download").starts_with("attachment")
+                    && media_type == "application/octet-stream"
+            );
+        } else {
+            assert!(["application/json", "text/event-stream"].contains(&media_type), "{}", route.name);
+            if route.name.starts_with("record") && route.kind() != Kind::Change {
+                assert!(
+                    reply.body.contains("<img") && reply.body.contains(r"\u202e") && !reply.body.contains('\u{202e}'),
+                    "{}",
+                    reply.body
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn rule_8_everything_has_a_limit() {
+    let (_serve, browser) = lone_console();
+    for route in ROUTES {
+        let send = |body: String| browser.send(&format!("POST /api/{}", route.name), &[], &body).problem();
+        assert_eq!(
+            send(format!("{{}}{}", " ".repeat(route.body_bytes.min(2 << 20)))) == "limit",
+            route.body_bytes <= 2 << 20,
+            "{}",
+            route.name
+        );
+        assert_eq!(send(format!("[{}0]", "0,".repeat(60_000))), "limit", "{}", route.name);
+        assert_eq!(send("[".repeat(5000)), "invalid", "{}", route.name);
+    }
+    browser.change("topic/create", json!({"topic": "orders"}));
+    for (route, request) in guarded().filter(|(route, _)| route.fields().any(|field| field == "limit")) {
+        assert_ne!(browser.post(route.name, &with(request, "limit", 100_001)).problem(), "", "{}", route.name);
+    }
+    let follow = || {
+        let mut events = browser.follow("records/scan", &json!({"topic": "orders", "from": "live"}));
+        events.next().expect("an answer")["problem"].is_null().then_some(events)
+    };
+    let mut tabs: Vec<_> = std::iter::from_fn(follow).take(100).collect();
+    assert_eq!(tabs.len(), 16);
+    tabs.pop();
+    drop(eventually("the closed tab has ended its scan", follow));
+}
+
+#[test]
+fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown() {
+    let stage = Stage::start();
+    let ((console, browser), before) = (stage.console(&["--allow-connectors"]), stage.state());
+    for (route, request) in guarded().filter(|(route, _)| route.kind() == Kind::Change) {
+        let preview = browser.ask(route.name, with(request.clone(), "preview", true));
+        assert!(preview["isDone"] == false && preview["sentences"][0].is_string() && !preview.to_string().contains(SECRET), "{preview}");
+        assert!(["kafka-", "ottla "].iter().any(|tool| preview["command"].as_str().is_some_and(|it| it.contains(tool))), "{preview}");
+        if route.name.ends_with("delete") {
+            assert_eq!(browser.post(route.name, &with(request, "confirm", "something")).problem(), "invalid", "{}", route.name);
+        }
+    }
+    assert_eq!((stage.state(), console.read("log")), (before, String::new()));
+    for (route, request) in guarded() {
+        let answer = if route.kind() == Kind::Change { browser.change(route.name, request) } else { browser.ask(route.name, request) };
+        assert!(!answer.to_string().contains(SECRET), "{}", route.name);
+        assert_eq!(
+            console.read("log").contains(&format!(" {} by the console's principal, done", route.name)),
+            route.kind() == Kind::Change
+        );
+    }
+    let log = console.read("log");
+    assert!(!log.contains(SECRET) && !log.contains(MARKUP) && !log.contains(&browser.key), "{log}");
+}
