@@ -1,0 +1,108 @@
+// The steps on consoles of their own: logins, missing rights, an empty cluster, a lost broker.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { LARGEST } from './data.mjs';
+import { LINK, serve, ui } from './servers.mjs';
+import { Visitor } from './visitor.mjs';
+
+/** @type {import('./cluster.mjs').Steps} */
+export const stateSteps = {
+  async 'read-only console'({ address }) {
+    const visitor = await Visitor.of(await ui(address, '--read-only'));
+    await visitor.open('topics/orders');
+    await visitor.sees('Read-only', 'customer-');
+    assert.ok(await visitor.page.getByRole('button', { name: 'Delete topic' }).isDisabled());
+    await visitor.refused(async () => {
+      await visitor.open('topics/orders?do=delete');
+      await visitor.dialog.getByRole('alert').getByText('read-only').first().waitFor();
+      for (const [page, flag] of [['schemas', '--schema-registry'], ['connectors', '--connect'], ['sql', '--sql']]) {
+        await visitor.open(page);
+        await visitor.sees('Not set up', flag);
+      }
+      await visitor.open('topics/no-such-topic');
+      await visitor.sees('Not found');
+    });
+    await visitor.close();
+  },
+
+  async 'token, empty cluster and lost broker'() {
+    const broker = await serve([]);
+    const link = await ui(broker.address, '--timeout', '2000');
+    const visitor = await Visitor.of(link.split('#')[0]);
+    visitor.isRefusalExpected = true;
+    await visitor.fill({ 'Link or token': 'wrong' });
+    await visitor.click('Log in');
+    await visitor.page.getByRole('alert').waitFor();
+    await visitor.fill({ 'Link or token': link });
+    await visitor.click('Log in');
+    await visitor.sees('This cluster has no topics yet', 'The cluster is healthy');
+    await visitor.look('empty');
+    await visitor.open('groups');
+    await visitor.sees('There are no groups yet');
+    await visitor.open('access');
+    await visitor.sees('This cluster cannot tell');
+    broker.child.kill('SIGKILL');
+    await visitor.open('transactions');
+    await visitor.sees('No answer');
+    await visitor.open('');
+    await visitor.sees('The state of the cluster is unknown', 'This page shows the cluster as it was');
+    await visitor.look('broker-gone');
+    await visitor.close();
+  },
+
+  async 'passwords and missing rights'() {
+    const broker = await serve(['--secure', '--with', 'ui=0']);
+    const properties = readFileSync(await broker.printed(/--command-config (\S+)\n/), 'utf8');
+    const visitor = await Visitor.of(`${await broker.printed(LINK)}/#/access/users`);
+    visitor.isRefusalExpected = true;
+    const logIn = async (/** @type {string} */ User, /** @type {string} */ Password) => {
+      await visitor.fill({ User, Password });
+      await visitor.click('Log in');
+    };
+    await logIn('admin', 'wrong');
+    await visitor.page.getByRole('alert').waitFor();
+    await visitor.look('login');
+    await logIn('admin', /password="([^"]+)"/.exec(properties)[1]);
+    await visitor.change('Add user', { fields: { User: 'alice', Password: 'alice-secret' }, command: /kafka-configs/ });
+    await visitor.row('alice').waitFor();
+    await visitor.click('Log out');
+    await logIn('alice', 'alice-secret');
+    await visitor.sees('You lack the right to see this');
+    await visitor.look('forbidden');
+    await visitor.open('topics');
+    await visitor.sees('There is no topic that you may see');
+    await visitor.close();
+  },
+
+  // One broker cannot get into these states within a test's time, so the test edits the server's
+  // answers, and checks what the page shows and would send.
+  async 'states with edited answers'({ visitor, page }) {
+    /** @type {(route: string, edit: (answer: any) => object) => Promise<unknown>} */
+    const edited = (route, edit) => page.route(`**/api/${route}`, async (it) => {
+      const response = await it.fetch();
+      const answer = await response.json();
+      await it.fulfill({ response, json: { ...answer, ...edit(answer) } });
+    });
+    const previewOf = async (/** @type {string} */ route, /** @type {string} */ button) => {
+      const [request] = await Promise.all([page.waitForRequest(`**/api/${route}`), visitor.click(button)]);
+      await visitor.dialog.locator('.sentence, [role=alert]').first().waitFor();
+      return request.postDataJSON();
+    };
+    const partitions = [{ topic: 'payments', partition: 0, start: LARGEST, heldBack: LARGEST }];
+    await edited('transactions', () => ({ rows: [{ id: null, producerId: LARGEST, state: 'Ongoing', ageMs: 9e6, timeoutMs: null, isHanging: true, partitions }] }));
+    await edited('brokers', () => ({ moves: [{ topic: 'orders', partition: 2, replicas: [1, 2], adding: [2], removing: [1] }] }));
+    await edited('group', ({ group }) => ({ group: { ...group, isStalled: true } }));
+    await visitor.refused(async () => {
+      await visitor.open('transactions');
+      await visitor.sees('A hanging transaction never ends', '9,223,372,036,854,775,807 records');
+      assert.deepEqual(await previewOf('transaction/abort', 'Abort'), { topic: 'payments', partition: 0, start: LARGEST, preview: true });
+      await visitor.open('brokers');
+      assert.deepEqual((await previewOf('brokers/reassign', 'Cancel')).moves, [{ topic: 'orders', partition: 2, replicas: null }]);
+      await visitor.open('groups/shipping');
+      await visitor.sees('This group is stalled', 'The oldest unread record');
+      await page.locator('canvas').first().waitFor();
+      await visitor.look('stalled');
+    }).finally(() => page.unrouteAll({ behavior: 'wait' }));
+  },
+};
