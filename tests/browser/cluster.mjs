@@ -204,7 +204,7 @@ export const clusterSteps = {
     await visitor.look('partitions');
     await visitor.change('Move', { fields: {}, command: /kafka-reassign-partitions/ });
     await visitor.click('Configs');
-    await visitor.change('Edit', { within: visitor.row('3600000'), fields: { Value: '7200000' }, command: /retention\.ms=7200000/ });
+    await visitor.change('Edit', { within: visitor.row('Set here'), fields: { Value: '7200000' }, command: /retention\.ms=7200000/ });
     await visitor.row('7200000').waitFor();
     await visitor.look('configs');
     await visitor.change('Reset', { within: visitor.row('7200000'), command: /--delete-config retention\.ms/ });

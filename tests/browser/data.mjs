@@ -42,7 +42,9 @@ export async function clientOf(/** @type {string} */ address) {
     },
     /** Writes a record in a transaction, and leaves that open. */
     async begin(/** @type {string} */ transactionalId, /** @type {string} */ topic, /** @type {string} */ value) {
-      const transaction = await kafka.producer({ transactionalId, transactionTimeout: 900_000, maxInFlightRequests: 1, idempotent: true }).transaction();
+      const writer = kafka.producer({ transactionalId, transactionTimeout: 900_000, maxInFlightRequests: 1, idempotent: true });
+      await writer.connect();
+      const transaction = await writer.transaction();
       await transaction.send({ topic, messages: [{ value }] });
       return transaction;
     },
@@ -70,7 +72,7 @@ export async function fill({ create, send, join, begin }) {
   await (await begin('refund', 'payments', 'this was taken back')).abort();
   await Promise.all([[HOSTILE_GROUP, false], ['billing', false], ['shipping', true]].map(async ([name, stays]) => {
     const member = await join(name, 'orders');
-    await member.commit(stays ? [38, 40, 39] : [10, 20, 30]);
+    await member.commit(stays ? [40, 40, 40] : [10, 20, 30]);
     if (!stays) await member.leave();
   }));
   await send('customers', [{ key: 'dee', value: 'rolls the segment' }]);

@@ -13,7 +13,7 @@ import { parseArgs, promisify } from 'node:util';
 
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 /** Long enough that only a hang reaches it. */
-export const PATIENCE_MS = 60_000;
+export const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 60_000);
 
 export const { values: options } = parseArgs({
   options: { bin: { type: 'string' }, only: { type: 'string' }, screenshots: { type: 'string' }, kafka: { type: 'boolean' } },

@@ -99,7 +99,7 @@ export const stateSteps = {
       assert.deepEqual(await previewOf('transaction/abort', 'Abort'), { topic: 'payments', partition: 0, start: LARGEST, preview: true });
       await visitor.open('brokers');
       assert.deepEqual((await previewOf('brokers/reassign', 'Cancel')).moves, [{ topic: 'orders', partition: 2, replicas: null }]);
-      await visitor.open('groups/shipping');
+      await visitor.open('groups/billing');
       await visitor.sees('This group is stalled', 'The oldest unread record');
       await page.locator('canvas').first().waitFor();
       await visitor.look('stalled');

@@ -50,8 +50,8 @@ function Plot({ label, times, values, format }) {
     };
   }, []);
   useLayoutEffect(() => {
-    // A series that began later than the sampler is shorter, and ends with the same sample.
-    const length = Math.min(times.length, values.length);
+    // The line begins at its first value. Both series end with the same sample.
+    const length = Math.min(times.length, values.length - values.findIndex((it) => it !== null));
     plot.current?.setData([times.slice(-length), values.slice(-length)]);
   }, [times, values]);
   const last = values.findLast((it) => it !== null) ?? 0;
@@ -65,13 +65,19 @@ export const chart = (series) => html`
     ${series.values.filter((it) => it !== null).length > 1 ? h(Plot, series) : html`<p class="plot waiting">The chart begins after a few samples.</p>`}
   </figure>`;
 
-/** @type {(values: number[], isBad?: boolean) => View} */
-export function trend(values, isBad = false) {
+/** @type {(values: number[], isBad: boolean) => View} */
+function line(values, isBad) {
   const top = Math.max(...values);
-  if (values.length < 2 || top <= 0) return html`<svg class="trend flat" viewBox="0 0 64 18" aria-hidden="true"><path d="M0 16H64" /></svg>`;
-  const line = values.map((it, at) => `${((at * 64) / (values.length - 1)).toFixed(1)} ${(16 - (it / top) * 14).toFixed(1)}`).join('L');
-  return html`<svg class="trend ${isBad ? 'problem' : ''}" viewBox="0 0 64 18" aria-hidden="true"><path class="area" d="M0 18L${line}L64 18" /><path d="M${line}" /></svg>`;
+  if (values.length < 2 || top <= 0) return html`<svg class="trend" aria-hidden="true" />`;
+  const points = values.map((it, at) => `${((at * 64) / (values.length - 1)).toFixed(1)} ${(16 - (it / top) * 14).toFixed(1)}`).join('L');
+  return html`<svg class="trend ${isBad ? 'problem' : ''}" viewBox="0 0 64 18" aria-hidden="true"><path class="area" d="M0 18L${points}L64 18" /><path d="M${points}" /></svg>`;
 }
+
+/**
+ * A number with the line of its recent values.
+ * @type {(now: string, values: number[], isBad?: boolean) => View}
+ */
+export const trend = (now, values, isBad = false) => html`${line(values, isBad)}<span class="now">${now}</span>`;
 
 /** A bar that is filled to a share between 0 and 1. */
 export const share = (/** @type {number} */ part) => html`

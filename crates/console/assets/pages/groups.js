@@ -29,7 +29,7 @@ export function groupColumns(isSorted) {
     ['Members', (it) => count(it.members), 'number wide', by('members')],
     ['Topics', (it) => html`${commas(it.topics.slice(0, 2).map((name) => link('topics', name)))}${it.topics.length > 2 && ', …'}`, 'wrap wide'],
     ['Behind', (it) => seconds(it.lagSeconds), 'number wide', by('lagSeconds')],
-    ['Lag', (it) => html`${count(it.lag)}${trend(it.trend, it.isStalled)}`, 'number', by('lag')],
+    ['Lag', (it) => trend(count(it.lag), it.trend, it.isStalled), 'number', by('lag')],
   ];
 }
 

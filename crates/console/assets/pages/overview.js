@@ -43,14 +43,14 @@ const activity = ({ history, busiest, furthestBehind, groups }) => html`
     ${section('Busiest topics', table('Busiest topics', busiest, [
       ['Topic', (it) => link('topics', it.name), 'main'],
       ['Size', (it) => bytes(it.bytes), 'number wide'],
-      ['Records/s', (it) => html`${rate(it.rate)}${trend(it.trend)}`, 'number'],
+      ['Records/s', (it) => trend(rate(it.rate), it.trend), 'number'],
     ]))}
     ${section('Groups furthest behind', furthestBehind.length === 0
       ? empty(groups === 0 ? 'No group reads yet' : 'No group is behind')
       : table('Groups furthest behind', furthestBehind, [
         ['Group', (it) => link('groups', it.name), 'main'],
         ['Behind', (it) => seconds(it.lagSeconds), 'number wide'],
-        ['Lag', (it) => html`${count(it.lag)}${trend(it.trend, it.isStalled)}`, 'number'],
+        ['Lag', (it) => trend(count(it.lag), it.trend, it.isStalled), 'number'],
       ]))}
   </div>`;
 

@@ -66,7 +66,7 @@ function cell(datum, sought, missing) {
   const at = sought ? (sought === sought.toLowerCase() ? text.replace(/[A-Z]/g, (it) => it.toLowerCase()) : text).indexOf(sought) : -1;
   if (at < 0) return text;
   // A hit far into the line would be out of sight.
-  const before = at > 48 ? `…${text.slice(at - 24, at)}` : text.slice(0, at);
+  const before = at > 64 ? `…${text.slice(at - 32, at)}` : text.slice(0, at);
   return html`${before}<mark>${text.slice(at, at + sought.length)}</mark>${text.slice(at + sought.length)}`;
 }
 

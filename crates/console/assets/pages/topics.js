@@ -57,7 +57,7 @@ export function Topics() {
       ['Replicas', (it) => count(it.replicas), 'number wide', 'replicas'],
       ['Records, at most', (it) => count(it.records), 'number wide', 'records'],
       ['Size', (it) => bytes(it.bytes), 'number', 'bytes'],
-      ['Records/s', (it) => html`${rate(it.rate)}${trend(it.trend)}`, 'number', 'rate'],
+      ['Records/s', (it) => trend(rate(it.rate), it.trend), 'number', 'rate'],
       ['Groups', (it) => count(it.readers), 'number wide', 'readers'],
       ['Retention', retention, 'wide', 'retentionMs'],
     ], noTopics()))}
