@@ -64,6 +64,7 @@ async fn examples_can_be_pasted() {
             "ottla copy",
             "ottla health",
             "ottla browse",
+            "ottla ui",
             "ottla connect",
             "ottla mirror-maker",
             "ottla sql",
@@ -124,7 +125,7 @@ async fn the_long_overview_has_every_command_once() {
     expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
     expected.extend(["connect", "connect-distributed", "connect-mirror-maker", "connect-standalone", "mirror-maker"]);
     expected.extend(["sql", "ksql", "ksql-server-start", "ksql-server-stop", "ksql-test-runner", "run-ksql-test"]);
-    expected.extend(["produce", "consume", "lag", "browse"]);
+    expected.extend(["produce", "consume", "lag", "browse", "ui"]);
     expected.sort_unstable();
     let mut commands = commands_in(&overview);
     commands.sort_unstable();
