@@ -61,6 +61,7 @@
 //! | how a schema gets its id | `crates/registry/src/rest/`, `rules/register.rs`, `writer.rs` |
 //! | when a connector's offsets are stored | `crates/connect-api/src/lib.rs`, then `crates/connect/src/worker/` |
 //! | what Streams does with a record | `crates/streams/src/task.rs`, then `dsl/` |
+//! | what a statement of SQL does | `crates/sql/src/lib.rs`, then `crates/sql-server/src/lib.rs` |
 //! | what a click in the console does | `crates/console/src/routes.rs`, then its file in `api/` |
 //! | what a tool does | `crates/tools/src/lib.rs`, then the tool's own module |
 //! | what a short command means | `crates/tools/src/short/` |
@@ -79,6 +80,10 @@
 //! | `crates/tools` | `tools` |
 //! | `crates/record-tools` | none: it holds the tools that do work for each record |
 //! | `crates/registry` | not re-exported: the Schema Registry |
+//! | `crates/sql-cli`, `crates/sql-cases` | none: they hold `ottla sql`, and the runner of its tests |
+//! | `crates/sql-server` | not re-exported: ksqlDB's REST API, the command topic, the queries that run |
+//! | `crates/sql` | not re-exported: it checks statements and compiles them onto `streams` |
+//! | `crates/sql-functions`, `crates/sql-formats`, `crates/sql-language` | not re-exported: expressions; records as rows; types and grammar |
 //! | `crates/connect-cli` | none: it holds `ottla connect` |
 //! | `crates/connector-*` | none: each holds the connectors for one system, or what several of them share |
 //! | `crates/connect` | not re-exported: the worker of Kafka Connect |

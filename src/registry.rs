@@ -25,7 +25,7 @@ impl TemporaryRegistry {
             security: None,
             properties: BTreeMap::new(),
             in_container: false,
-            siblings: Default::default(),
+            siblings: BTreeMap::new(),
         });
         let (sender, receiver) = mpsc::channel();
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;

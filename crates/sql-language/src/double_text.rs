@@ -49,6 +49,7 @@ fn digits(value: f64) -> (String, i32) {
         return with_point((value as u128 + unit / 2) / unit, dropped as i32);
     }
     let leading = mantissa as f64 / (1u64 << mantissa.ilog2()) as f64;
+    #[allow(clippy::approx_constant, reason = "the digits must be Java's, so its rounded constants are too")]
     let estimate = ((leading - 1.5) * 0.289_529_654 + 0.176_091_259 + f64::from(top) * 0.301_029_995_663_981).floor() as i32;
     // All three count in quarters of a step: what is left of the number, a unit of the next digit, and
     // how far a text may be off. At a power of two Java takes the narrower side for both.
