@@ -266,7 +266,7 @@ fn the_shell_completes_follows_and_remembers() {
     shell.type_until("", "sql>");
     shell.type_until("select * from no\t", "from notes");
     shell.type_until("\rwhere len(headl\t", "len(headline");
-    shell.type_until(") > 0 emit changes;\r", &format!("{}\n{}", "x".repeat(10), "x".repeat(r"\x1b[2J".len())));
+    shell.type_until(") > 0 emit changes;\r", &format!("HEADLINE\n\\u001b[2J{}\n{}", "x".repeat(51), "x".repeat(9)));
     place.ok(r#"echo '{"headline": "news"}' | ottla produce notes"#);
     shell.type_until("", "news");
     shell.type_until("\x03", "(2 rows)\nsql>");

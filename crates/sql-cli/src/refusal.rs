@@ -26,7 +26,8 @@ pub(crate) fn show(error: &SqlError, statement: &str) -> String {
     let message = error.message.trim_end();
     // The places of a masked text would be wrong, so a statement with secrets is not repeated.
     match error.place.filter(|_| mask_secrets(statement) == statement).and_then(|place| excerpt(statement, place)) {
-        Some(excerpt) => format!("{message}\n{excerpt}\n"),
+        // The line with the mark says more than ksqlDB's repetition of the statement.
+        Some(excerpt) => format!("{}\n{excerpt}\n", message.split("\nStatement: ").next().unwrap_or(message)),
         None => format!("{message}\n"),
     }
 }

@@ -29,7 +29,7 @@ fn a_command_ends_with_its_line_and_a_statement_with_its_semicolon() {
 #[test]
 fn only_the_names_of_topics_get_quotes() {
     let typed = "SELECT a IS DISTINCT FROM b-1, 'FROM x.y' FROM app.orders-eu o JOIN users--all\nON o.id = users.id";
-    assert_eq!(with_quoted_topics(typed), typed.replace("app.orders-eu", "`app.orders-eu`"));
+    assert_eq!(with_quoted_topics(typed), typed.replace("app.orders-eu", "`app_orders-eu`"));
 }
 
 #[test]

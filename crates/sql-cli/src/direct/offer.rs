@@ -156,13 +156,14 @@ pub(super) fn source_words(statement: &str) -> Vec<std::ops::Range<usize>> {
     (1..words.len()).filter(names_source).map(range).collect()
 }
 
-/// Puts quotes around the names of topics that have dots or hyphens, which no other statement has there.
+/// Makes a name of each topic with dots or hyphens. A source cannot have a dot in its name, so it gets an
+/// underscore, which Kafka does not tell apart from a dot either.
 pub(crate) fn with_quoted_topics(statement: &str) -> String {
     let mut statement = statement.to_owned();
     for range in source_words(&statement).into_iter().rev() {
         let word = &statement[range.clone()];
-        if word.contains(['.', '-']) && !word.starts_with(['`', '"']) {
-            let name = quoted(word);
+        if word.contains(['.', '-']) {
+            let name = if word.starts_with(['`', '"']) { word.to_owned() } else { quoted(word) }.replace('.', "_");
             statement.replace_range(range, &name);
         }
     }

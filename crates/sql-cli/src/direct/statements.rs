@@ -72,8 +72,8 @@ impl Direct {
             return Ok(None);
         }
         let typed = statement.get(name.place.start as usize..name.place.end as usize).unwrap_or(&name.name).trim_matches(['`', '"']);
-        let alike: Vec<&String> = topics.iter().filter(|topic| topic.eq_ignore_ascii_case(&name.name)).collect();
-        let topic = match (alike.iter().find(|topic| **topic == typed), &alike[..]) {
+        let alike: Vec<&String> = topics.iter().filter(|topic| topic.replace('.', "_").eq_ignore_ascii_case(&name.name)).collect();
+        let topic = match (alike.iter().find(|topic| topic.replace('.', "_") == typed), &alike[..]) {
             (Some(topic), _) | (None, [topic]) => (*topic).clone(),
             (None, _) => {
                 let near = alike.first().map(|topic| topic.as_str()).or_else(|| closest(typed, topics.iter().map(String::as_str)));

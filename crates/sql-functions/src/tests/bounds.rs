@@ -15,7 +15,7 @@ fn a_value_that_would_be_too_large_is_a_failure() {
         ARRAY_JOIN(GENERATE_SERIES(1, 9000), LPAD('', 9000, 'a')) ==> null !limit of 16 MiB
         REDUCE(GENERATE_SERIES(1, 99), 'a', (X, Y) => X + X) ==> null !limit of 16 MiB
         REDUCE(GENERATE_SERIES(1, 99), ARRAY[LPAD('', 9000, 'a')], (X, Y) => ARRAY_CONCAT(X, X)) ==> null !limit of 16 MiB
-        TRANSFORM(GENERATE_SERIES(1, 9000), X => GENERATE_SERIES(1, 9000)) ==> null !limit of 16 MiB
+        TRANSFORM(ARRAY[LPAD('', 9000, 'a')], X => TRANSFORM(GENERATE_SERIES(1, 9000), Y => X))[1] ==> null !limit of 16 MiB
         JSON_CONCAT('[1e999999999]') ==> null !Not a decimal
         JSON_KEYS(LPAD('', 9000, '[')) ==> null !levels
         REGEXP_EXTRACT('(?=a)(a|aa)+\\1b', LPAD('', 200, 'a')) ==> null !backtracking",

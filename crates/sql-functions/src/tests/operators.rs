@@ -112,7 +112,7 @@ fn casts_round_cut_or_fail() {
         CAST('on' AS BOOLEAN) ==> false
         CAST(ARRAY['1', NULL] AS ARRAY<INT>) ==> [1, null]
         CAST(STRUCT(X := 1, Y := 2) AS STRUCT<Z INT, Y DOUBLE>) ==> Struct{Y=2.0}
-        MAP('b' := 1, 'a' := 2) ==> {b=1, a=2}
+        MAP('b' := 1, 'a' := 2) ==> {a=2, b=1}
         CAST(TRUE AS INT) ==> refused: Cast of BOOLEAN to INTEGER is not supported",
     );
 }
