@@ -58,12 +58,10 @@ export const serviceSteps = {
     await page.locator('.chip', { hasText: 'archive' }).click();
 
     await visitor.click('Edit config');
-    await visitor.fill({ Config: `${config}\nerrors.tolerance=some` }, visitor.dialog);
+    const before = await visitor.dialog.getByLabel('Config', { exact: true }).inputValue();
+    await visitor.fill({ Config: `${before}\nerrors.tolerance=some` }, visitor.dialog);
     await visitor.click('Preview');
     await visitor.dialog.getByRole('alert').getByText('errors.tolerance').waitFor();
-    await visitor.click('Cancel');
-    await visitor.click('Edit config');
-    const before = await visitor.dialog.getByLabel('Config').inputValue();
     await visitor.click('Cancel');
     const added = { 'errors.tolerance': 'all', 'errors.deadletterqueue.topic.name': 'archive-dead', 'errors.deadletterqueue.context.headers.enable': 'true' };
     const sent = page.waitForRequest('**/connector/configure');

@@ -7,13 +7,17 @@ import { html } from './html.js';
 import { useEvent } from './state.js';
 
 /** @typedef {import('./html.js').View} View */
-/** @typedef {{label: string, times: number[], values: (number|null)[], format: (value: number) => string}} Series */
+/** @typedef {{label: string, times: number[], values: (number|null)[], format: (value: number) => string, steps?: number[]}} Series */
+
+/** The distances between the lines of an axis in seconds. */
+export const SECOND_STEPS = [0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600, 7200, 21_600, 43_200]
+  .concat([1, 2, 5, 10, 30, 100, 300, 1000, 3000, 10_000].map((days) => days * 86_400));
 
 const HEIGHT = 150;
 const FONT = '11px system-ui, sans-serif';
 
 /** @param {Series} series */
-function Plot({ label, times, values, format }) {
+function Plot({ label, times, values, format, steps }) {
   const element = useRef(/** @type {HTMLElement|null} */ (null));
   const readout = useRef(/** @type {HTMLElement|null} */ (null));
   const plot = useRef(/** @type {import('uplot')|null} */ (null));
@@ -32,7 +36,7 @@ function Plot({ label, times, values, format }) {
       series: [{}, { stroke: colour('caret-color'), fill: colour('text-decoration-color'), width: 1.75, points: { show: false } }],
       axes: [
         { ...axis, size: 26, space: 90, grid: { show: false }, values: (_, ticks, __, ___, step) => ticks.map((it) => time(it).slice(11, step < 60_000 ? 19 : 16)) },
-        { ...axis, size: 58, space: 32, grid: { stroke: colour('outline-color'), width: 1 }, values: (_, ticks) => ticks.map(format) },
+        { ...axis, ...(steps && { incrs: steps }), size: 58, space: 32, grid: { stroke: colour('outline-color'), width: 1 }, values: (_, ticks) => ticks.map(format) },
       ],
       hooks: {
         setCursor: [({ cursor: { idx }, data }) => {

@@ -28,7 +28,7 @@ function escaped(child, keepsLines) {
 }
 
 export const html = htm.bind((type, props, ...children) => {
-  for (const name of ['title', 'aria-label', 'placeholder']) {
+  for (const name of ['title', 'aria-label', 'placeholder', 'data-label']) {
     if (typeof props?.[name] === 'string') props[name] = inert(props[name]);
   }
   return h(type, props, escaped(children, type === 'pre' || type === 'samp'));

@@ -37,9 +37,9 @@ function columnHead([title, , classes = '', sort]) {
  * @returns {View}
  */
 export const table = (label, rows, columns) => html`
-  <div class="table" role="group" aria-label=${label} tabindex="0"><table>
+  <div class="table ${columns.at(-1)?.[2] === 'end' ? 'cards' : ''}" role="group" aria-label=${label} tabindex="0"><table>
     <thead><tr>${columns.map(columnHead)}</tr></thead>
-    <tbody>${rows.map((row) => html`<tr>${columns.map(([, cell, classes]) => html`<td class=${classes}>${cell(row)}</td>`)}</tr>`)}</tbody>
+    <tbody>${rows.map((row) => html`<tr>${columns.map(([title, cell, classes]) => html`<td class=${classes} data-label=${title}>${cell(row)}</td>`)}</tr>`)}</tbody>
   </table></div>`;
 
 export const firstRow = (name = 'page') => Math.max(0, (intParam(name) ?? 1) - 1) * PAGE_ROWS;

@@ -90,7 +90,7 @@ function Check() {
       <span>May</span><input name="principal" aria-label="Principal" placeholder="User:alice" defaultValue=${param('principal')} required />
       ${choice('operation', OPERATIONS, operation)}${choice('resource', RESOURCES, resourceType)}
       <input name="name" aria-label="Name" placeholder="orders" defaultValue=${param('name')} />
-      <span>from</span><input name="host" class="short" aria-label="Host" placeholder="any host" defaultValue=${param('host')} />
+      <span>from</span><input name="host" aria-label="Host" placeholder="any host" defaultValue=${param('host')} />
       <button class="primary">Check</button>
     </form>
     ${param('principal') ? h(Verdict, { question, key: `${location.hash} verdict` }) : empty('Ask what a user may do', 'The answer names the ACLs that decide.')}`;

@@ -44,7 +44,7 @@ export function Configs({ resource, name }) {
         ${found.length === 0 ? empty(rows.length === 0 ? 'No config is set here' : 'Nothing matches') : pagedTable('Configs', found, [
           ['Name', (it) => (it.isOwn ? html`<strong>${it.name}</strong>` : it.name), 'mono wrap'],
           ['Value', shown, 'mono main'],
-          ['Source', (it) => (it.isOwn ? badge('Set here', 'ok') : faint(words(it.source))), 'wide'],
+          ['Source', (it) => (it.isOwn ? badge('Set here', 'ok') : faint(words(it.source).replace(/ config$/, ''))), 'wide'],
           ['Default', (it) => it.default !== it.value && it.default, 'mono wrap wide'],
           ['Actions', (it) => !it.isReadOnly && html`${it.isOwn && rowAction('reset-config', 'Reset', it.name)}${rowAction('set-config', 'Edit', it.name)}`, 'end'],
         ])}

@@ -3,7 +3,7 @@
 import { h } from 'preact';
 import * as api from '../api.js';
 import { action, change, dialogs, wholes } from '../lib/change.js';
-import { chart, trend } from '../lib/chart.js';
+import { chart, SECOND_STEPS, trend } from '../lib/chart.js';
 import { compact, count, counted, rate, seconds, time, UNKNOWN } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
@@ -88,7 +88,7 @@ function lagTab({ group, offsets, members, history: { times, lags, seconds: ages
   return html`
     <div class="columns">
       ${chart({ label: 'Lag in records', times, values: lags, format: compact })}
-      ${chart({ label: 'Lag in time', times, values: ages, format: seconds })}
+      ${chart({ label: 'Lag in time', times, values: ages, format: seconds, steps: SECOND_STEPS })}
     </div>
     ${isStill && oldest?.committed && h(NextRecord, { topic: oldest.topic, partition: oldest.partition, offset: oldest.committed, key: JSON.stringify([oldest.topic, oldest.partition]) })}
     ${section('Partitions', pagedTable('Offsets', offsets, [

@@ -75,6 +75,8 @@ function list(records) {
   const [chosen, sought] = [param('at'), filter()?.text ?? ''];
   const base = hereWith({ at: null });
   const today = time(Date.now()).slice(0, 11);
+  // Tab stops at one row and then reaches the open record. The arrow keys move between rows.
+  const stop = records.find((it) => idOf(it) === chosen) ?? records[0];
   const row = (/** @type {api.KafkaRecord} */ it) => {
     const address = `${base}${base.includes('?') ? '&' : '?'}at=${idOf(it)}`;
     const open = (/** @type {Event} */ event) => event.target instanceof HTMLAnchorElement || String(getSelection()) || go(address);
@@ -82,7 +84,7 @@ function list(records) {
       <tr key=${idOf(it)} class=${it.transaction} aria-current=${idOf(it) === chosen ? 'true' : null} onClick=${open}>
         <td class="when">${time(it.time).replace(today, '')}</td>
         <td class="number partition">${it.partition}</td>
-        <td class="number"><a href=${address}>${it.offset}</a></td>
+        <td class="number"><a href=${address} tabindex=${it === stop ? 0 : -1}>${it.offset}</a></td>
         <td class="key">${cell(it.key, sought, 'null')}</td>
         <td class="value">${recordBadges(it)}${cell(it.value, sought, 'tombstone')}</td>
       </tr>`;
