@@ -130,7 +130,7 @@ pub(crate) fn fill(owner: &Browser) {
     let config = json!({
         "connector.class": "FileStreamSink", "topics": "in", "file": "sunk", "key.converter": "StringConverter", "value.converter": "JsonConverter",
         "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead", "errors.deadletterqueue.context.headers.enable": "true",
-        "some.password": SECRET,
+        "consumer.override.ssl.key.password": SECRET,
     });
     owner.change("connector/configure", json!({"connector": "sink", "isNew": true, "changes": config}));
     eventually("the record is a dead letter", || {

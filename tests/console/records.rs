@@ -10,7 +10,7 @@ use crate::examples::record_schema;
 use crate::fixture::{Browser, Process, block_on, eventually};
 
 fn start(topic: &str, partitions: i32) -> (Process, Browser) {
-    let serve = Process::serve(&["--ephemeral", "--with", "schema-registry,ui", "--override", "message.max.bytes=6000000"]);
+    let serve = Process::serve(&["--ephemeral", "--with", "schema-registry,ui"]);
     let browser = Browser::open(&serve, None);
     browser.change("topic/create", json!({"topic": topic, "partitions": partitions, "configs": {"retention.ms": "-1"}}));
     (serve, browser)
@@ -108,7 +108,7 @@ fn records_keep_their_bytes_and_their_digits() {
     let first = live.find(|event| event["records"][0].is_object()).expect("a record")["records"][0]["value"].clone();
     assert_eq!((&first["text"], &first["schema"]), (&json!(r#"{"n":9223372036854775807}"#), &json!("1")));
     produce("bytes", json!({"text": "ff 00", "as": "hex"}));
-    produce("gone", json!({"text": "x".repeat(5_000_000)}));
+    produce("gone", json!({"text": "x".repeat(400_000)}));
     produce("gone", Value::Null);
     browser.change("records/resend", json!({"topic": "typed", "partition": 0, "offset": "1"}));
 

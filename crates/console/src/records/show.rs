@@ -38,13 +38,10 @@ impl Pieces {
                 "plain",
                 &inert::escaped(&String::from_utf8_lossy(beginning), if layout == Layout::Indented { &['\n', '\t'][..] } else { &[] }),
             );
-        } else if format == Format::Hex || readable::as_text(bytes).is_none() {
-            let mut digits = b"0x".to_vec();
-            readable::append_hex(beginning, &mut digits);
-            pieces.kind = "hex";
-            pieces.add("hex", &String::from_utf8_lossy(&digits));
-        } else {
-            readable::pieces(bytes, layout, &mut |kind, text| {
+        } else if let Some(text) = readable::as_text(bytes).filter(|_| format != Format::Hex) {
+            // Only the whole of a text shows whether it is JSON.
+            let end = if text.trim_ascii_start().starts_with(['{', '[']) { text.len() } else { text.floor_char_boundary(room + 4) };
+            readable::pieces(&bytes[..end], layout, &mut |kind, text| {
                 let name = match kind {
                     Kind::Name => "name",
                     Kind::String => "string",
@@ -59,6 +56,11 @@ impl Pieces {
                 }
                 pieces.add(name, text);
             });
+        } else {
+            let mut digits = b"0x".to_vec();
+            readable::append_hex(beginning, &mut digits);
+            pieces.kind = "hex";
+            pieces.add("hex", &String::from_utf8_lossy(&digits));
         }
         pieces
     }
