@@ -102,39 +102,58 @@ pub(super) fn without_logins(text: &str) -> String {
 }
 
 /// Returns where the passwords of URLs are, in order: `//user:password@`, and `?password=…`.
+///
+/// It hides too much rather than too little, because drivers take passwords that are not escaped.
 fn logins(text: &str) -> Vec<Range<usize>> {
-    let starts: Vec<usize> = text.match_indices("://").map(|(at, _)| at + 3).collect();
+    // A JDBC URL is never one of a list, so a second `://` may be part of its password.
+    let is_jdbc = text.trim_start().starts_with("jdbc:");
+    let starts: Vec<usize> = text.match_indices("://").map(|(at, _)| at + 3).take(if is_jdbc { 1 } else { usize::MAX }).collect();
     let mut found: Vec<Range<usize>> = Vec::new();
     for (index, &start) in starts.iter().enumerate() {
         let url = &text[start..starts.get(index + 1).map_or(text.len(), |next| next - 3)];
-        let before_host = password_before_host(url);
-        let mut at = before_host.as_ref().map_or(0, |range| range.end);
-        found.extend(before_host.map(|range| start + range.start..start + range.end));
-        for parameter in url[at..].split_inclusive(['?', '&', ';']) {
-            if let Some((name, value)) = parameter.split_once('=').filter(|(name, _)| is_named_as_secret(name)) {
-                // A question mark ends a path, but not a value.
-                let from = at + name.len() + 1;
-                let length = if value.ends_with('?') { url[from..].find(['&', ';']) } else { value.find(['&', ';']) };
-                let range = start + from..start + length.map_or(url.len(), |length| from + length);
-                if found.last().is_none_or(|last| last.end <= range.start) {
-                    found.push(range);
-                }
-            }
-            at += parameter.len();
-        }
+        let ranges = password_before_host(url, is_jdbc).into_iter().chain(secret_parameters(url));
+        found.extend(ranges.map(|range| start + range.start..start + range.end));
     }
     found.retain(|range| !range.is_empty() && !is_reference(&text[range.clone()]));
+    found.sort_by_key(|range| range.start);
+    found.dedup_by(|next, last| {
+        let overlaps = next.start <= last.end;
+        if overlaps {
+            last.end = last.end.max(next.end);
+        }
+        overlaps
+    });
     found
 }
 
-fn password_before_host(url: &str) -> Option<Range<usize>> {
+/// A question mark or a semicolon may begin a parameter, but only `&` ends its value.
+fn secret_parameters(url: &str) -> Vec<Range<usize>> {
+    let (mut found, mut at) = (Vec::new(), 0);
+    for pair in url.split('&') {
+        let end = at + pair.len();
+        for part in pair.split_inclusive(['?', ';']) {
+            if let Some((name, _)) = part.split_once('=').filter(|(name, _)| is_named_as_secret(name)) {
+                found.push(at + name.len() + 1..end);
+                break;
+            }
+            at += part.len();
+        }
+        at = end + 1;
+    }
+    found
+}
+
+fn password_before_host(url: &str, is_jdbc: bool) -> Option<Range<usize>> {
+    let ends_authority = |c: char| c == '?' || c == '/' && !is_jdbc;
     let user_start = if url.starts_with("${") { url.find('}')? } else { 0 };
-    let colon = user_start + url[user_start..].find([':', '/', '?'])?;
+    let colon = user_start + url[user_start..].find(|c| c == ':' || ends_authority(c))?;
     let rest = url[colon..].strip_prefix(':')?;
     let after_digits = rest.trim_start_matches(|c: char| c.is_ascii_digit());
+    let has_login = rest.split(ends_authority).next().is_some_and(|authority| authority.contains('@'));
     let is_port = after_digits.len() < rest.len() && after_digits.starts_with(['/', ',', '?', ';']);
+    let is_in_path = url[user_start..colon].contains('/');
     // People do not always escape their passwords, so the last `@` counts.
-    rest.rfind('@').filter(|_| !is_port).map(|length| colon + 1..colon + 1 + length)
+    rest.rfind('@').filter(|_| has_login || !is_port && !is_in_path).map(|length| colon + 1..colon + 1 + length)
 }
 
 #[cfg(test)]
@@ -156,6 +175,13 @@ mod tests {
             ("redis://:secret@cache", "redis://:[hidden]@cache"),
             ("http://${env:USER}:${env:PASSWORD}@host", "http://${env:USER}:${env:PASSWORD}@host"),
             ("http://host/a:b@c", "http://host/a:b@c"),
+            ("jdbc:mysql://db/${env:DB}?user=a@b", "jdbc:mysql://db/${env:DB}?user=a@b"),
+            ("http://host:80/a@b", "http://host:80/a@b"),
+            ("mongodb://a:1,b:2/db?appName=x@y", "mongodb://a:1,b:2/db?appName=x@y"),
+            ("mongodb://app:2024,x@a/db", "mongodb://app:[hidden]@a/db"),
+            ("jdbc:mysql://a/b:12/x@db/shop", "jdbc:mysql://a/b:[hidden]@db/shop"),
+            ("jdbc:mysql://db/shop?password=a;b://c&ssl", "jdbc:mysql://db/shop?password=[hidden]&ssl"),
+            ("jdbc:postgresql://app:a@db/shop?sslpassword=b@c", "jdbc:postgresql://app:[hidden]"),
         ] {
             assert_eq!(without_logins(url), shown);
         }
