@@ -57,10 +57,11 @@ impl<'a> Run<'a> {
         Run { topic, table: id.clone(), operation: change.operation, targets, key_count: change.key_count, unfilled, rows: Vec::new() }
     }
 
-    /// Refuses fields that differ only in letter case and have one column. SQLite would drop a value.
+    /// Refuses fields that differ only in letter case and have one column. SQLite would drop a value,
+    /// which may be the record's key.
     pub(super) fn check_distinct(&self, change: &Change) -> Result<()> {
         let mut columns = HashSet::new();
-        let Some(Target { column, .. }) = self.targets[self.key_count..].iter().find(|it| !columns.insert(&it.column.name)) else {
+        let Some(Target { column, .. }) = self.targets.iter().find(|it| !columns.insert(&it.column.name)) else {
             return Ok(());
         };
         let message = format!("two fields have the column {}; rename one with ReplaceField", column.name);
@@ -284,9 +285,11 @@ mod tests {
         use crate::driver::TableKind;
         let table =
             Table { kind: TableKind::Table, columns: vec![Column::new("a", SqlType::Any)], has_transactions: true, unique_keys: None };
-        let entries = ["a", "A"].map(|name| Entry { name, schema: None, value: std::borrow::Cow::Owned(1.into()) });
-        let change = Change { operation: Operation::Insert, entries: entries.into(), key_count: 0 };
-        let run = Run::new("t", &TableId::new(None, "t"), &table, &change);
-        assert_eq!(run.check_distinct(&change).unwrap_err().kind(), ErrorKind::Data);
+        for key_count in 0..=2 {
+            let entries = ["a", "A"].map(|name| Entry { name, schema: None, value: std::borrow::Cow::Owned(1.into()) });
+            let change = Change { operation: Operation::Insert, entries: entries.into(), key_count };
+            let run = Run::new("t", &TableId::new(None, "t"), &table, &change);
+            assert_eq!(run.check_distinct(&change).unwrap_err().kind(), ErrorKind::Data);
+        }
     }
 }
