@@ -258,6 +258,44 @@ def unchanged_before_visible(suite):
         assert found == [0.5, 1.5, 1.5], found
 
 
+def created_before_visible(suite):
+    """A table that queries do not see yet must still get its key and its types."""
+    standby = ["synchronous_standby_names=absent", "synchronous_commit=local"]
+    with Scene(suite, "pg-invisible-table", *standby) as it:
+        it.run()
+        wait_for(lambda: it.slot("active") == "t", "the stream")
+        change = """SET synchronous_commit = on; SET client_min_messages = error;
+            CREATE DOMAIN amount AS int; CREATE TABLE young (id int PRIMARY KEY, n amount);
+            ALTER TABLE young REPLICA IDENTITY FULL; INSERT INTO young VALUES (1, 5)"""
+        with subprocess.Popen([*it.server.psql(), "-c", change]):
+            try:
+                reads = "SELECT 1 FROM pg_stat_activity WHERE query ~ 'used[(]id|txid[_]visible'"
+                wait_for(lambda: it.sql(reads), "the connector's query", pause=0.05)
+            finally:
+                waiting = "pg_stat_activity WHERE wait_event = 'SyncRep'"
+                it.sql(f"SELECT pg_cancel_backend(pid) FROM {waiting}")
+        it.sql("INSERT INTO young VALUES (2, 6)")
+        wait_for(lambda: len(it.values("young")) == 2, "both rows", pause=0.05)
+        events = read_events(suite, it.broker, "db.public.young")["db.public.young"]
+        found = [(event["key"], event["value"]["after"]["n"]) for event in events]
+        assert found == [({"id": 1}, 5), ({"id": 2}, 6)], found
+
+
+def published_schema(suite):
+    """A new table of a published schema misses nothing, so it gets no warning."""
+    with Scene(suite, "pg-schema") as it:
+        it.sql("CREATE SCHEMA other")
+        it.sql("CREATE PUBLICATION dbz_publication FOR TABLES IN SCHEMA public")
+        it.run(publication_autocreate_mode="filtered", status_update_interval_ms=200)
+        wait_for(lambda: it.slot("active") == "t", "the stream")
+        it.sql("CREATE TABLE inside (id int PRIMARY KEY); INSERT INTO inside VALUES (1)")
+        it.sql("CREATE TABLE other.outside (id int PRIMARY KEY)")
+        wait_for(lambda: "other.outside has joined" in it.worker.said(), "a warning", pause=0.05)
+        wait_for(lambda: it.values("inside"), "the row", pause=0.05)
+        assert "public.inside has joined" not in it.worker.said(), it.worker.said()[-600:]
+        assert it.sql("SELECT prrelid::regclass FROM pg_publication_rel") == "other.outside"
+
+
 def unchanged_in_flat_memory(suite):
     """The values that are read from the table count towards the size of a batch."""
     with Scene(suite, "pg-unchanged-memory") as it:
@@ -658,6 +696,7 @@ def connect_postgres(suite):
     tests += [snapshot_modes, killed_under_load, tls, flat_memory, as_debezium, after_debezium]
     tests += [prepared_by_administrator, rewritten_in_snapshot, shared_publication, unseen_changes]
     tests += [unchanged_values, unchanged_before_visible, unchanged_in_flat_memory, partitions]
+    tests += [created_before_visible, published_schema]
     cases = {test.__name__.replace("_", "-"): (test,) for test in tests}
     cases["killed-in-snapshot"] = (killed_in_snapshot, False)
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)

@@ -105,11 +105,12 @@ fn list(tables: &[&Listed]) -> String {
 /// Returns the statements that give a publication the captured tables. It keeps its other tables if
 /// another slot may read it, because that one would silently lose their changes.
 async fn alteration(session: &mut Session, settings: &Settings, tables: &[Listed], oid: i64) -> Result<Option<String>> {
-    let members = members(session, oid).await?;
+    let (members, in_schemas) = (members(session, oid).await?, in_published_schemas(session, oid).await?);
     // Without any slot this is null: a connector that starts beside us may not have its slot yet.
     let slots = "pg_replication_slots WHERE database = current_database() AND NOT temporary";
     let is_alone = session.query_one(&format!("SELECT bool_and(slot_name = {}) FROM {slots}", literal(settings.slot()))).await?.flag(0);
-    let added: Vec<&Listed> = tables.iter().filter(|it| it.is_captured && it.is_logged && !members.contains(&it.oid)).collect();
+    let is_missing = |it: &&Listed| !members.contains(&it.oid) && !in_schemas.contains(&it.oid);
+    let added: Vec<&Listed> = tables.iter().filter(|it| it.is_captured && it.is_logged).filter(is_missing).collect();
     let dropped: Vec<&Listed> = tables.iter().filter(|it| is_alone && !it.is_captured && members.contains(&it.oid)).collect();
     let steps = [("ADD", added), ("DROP", dropped)].into_iter().filter(|(_, tables)| !tables.is_empty());
     let steps = steps.map(|(verb, tables)| format!("ALTER PUBLICATION {} {verb} TABLE {}", quoted(settings.publication()), list(&tables)));
@@ -156,15 +157,26 @@ fn report(context: &Context, mut names: Vec<String>, problem: &str) {
     }
 }
 
-/// Returns the captured tables that a publication of single tables lacks. It locks none of them.
+/// Returns the captured tables that a publication of tables and schemas lacks. It locks none of them.
 async fn unpublished<'a>(session: &mut Session, settings: &Settings, tables: &'a [Listed]) -> Result<Vec<&'a Listed>> {
     let Some(found) = look_up(session, settings).await?.filter(|found| !found.flag(4)) else { return Ok(Vec::new()) };
-    let members = members(session, found.number(5)).await?;
+    let mut members = members(session, found.number(5)).await?;
+    members.extend(in_published_schemas(session, found.number(5)).await?);
     Ok(tables.iter().filter(|it| it.is_captured && it.is_logged && !members.contains(&it.oid) && !members.contains(&it.root)).collect())
 }
 
 async fn members(session: &mut Session, oid: i64) -> Result<HashSet<i64>> {
     let rows = session.query(&format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {oid}")).await?;
+    Ok(rows.iter().map(|row| row.number(0)).collect())
+}
+
+/// Returns the tables that a publication has through `TABLES IN SCHEMA`, which came with PostgreSQL 15.
+async fn in_published_schemas(session: &mut Session, oid: i64) -> Result<HashSet<i64>> {
+    if !session.query_one("SELECT to_regclass('pg_catalog.pg_publication_namespace') IS NOT NULL").await?.flag(0) {
+        return Ok(HashSet::new());
+    }
+    let tables = "pg_class c JOIN pg_publication_namespace ON pnnspid = relnamespace";
+    let rows = session.query(&format!("SELECT c.oid FROM {tables} WHERE pnpubid = {oid} AND relkind IN ('r', 'p')")).await?;
     Ok(rows.iter().map(|row| row.number(0)).collect())
 }
 

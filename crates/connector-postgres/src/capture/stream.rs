@@ -15,7 +15,7 @@ use super::position::Lsn;
 use super::publication;
 use super::session::Session;
 use super::tables::{Captured, attributes_then};
-use super::unchanged::{Found, Lookup};
+use super::unchanged::{Found, Lookup, wait_until_visible};
 
 /// The least time between batches that only move the offset.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -171,7 +171,14 @@ impl Stream<'_> {
     /// Returns the columns of now, those of the change's time, and their types.
     async fn look_up(&mut self, relation: &Relation) -> Result<(Vec<Attribute>, Vec<Attribute>, Types)> {
         let mut session = self.take_catalog().await?;
-        let now = catalog::attributes(&mut session, relation.oid.into()).await?;
+        let mut now = catalog::attributes(&mut session, relation.oid.into()).await?;
+        // The catalog may be older than the change, as when one transaction creates and fills a table.
+        // Its key and types would then be missing for as long as the task runs.
+        let differs = relation.columns.iter().any(|sent| !now.iter().any(|it| it.name == sent.name && it.type_oid == sent.type_oid));
+        if let Some(xid) = self.changes.xid().filter(|_| differs) {
+            wait_until_visible(&mut session, xid).await?;
+            now = catalog::attributes(&mut session, relation.oid.into()).await?;
+        }
         let attributes = attributes_then(relation, &now);
         let types = catalog::types(&mut session, &attributes).await?;
         self.catalog = Some(session);

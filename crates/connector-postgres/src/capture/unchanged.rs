@@ -83,7 +83,7 @@ impl Lookup {
 
 /// The stream has a transaction as soon as its commit is in the log. Queries see it later, and with
 /// synchronous replication only after a standby has confirmed it.
-async fn wait_until_visible(session: &mut Session, xid: u32) -> Result<()> {
+pub(super) async fn wait_until_visible(session: &mut Session, xid: u32) -> Result<()> {
     // The stream has only the low 32 bits of the id. The snapshot's end supplies the others.
     let query = format!(
         "SELECT txid_visible_in_snapshot(edge + ({xid} - edge)::bit(32)::int, now)
