@@ -1,5 +1,7 @@
 //! A topology without a group, as a push query runs it.
 
+use std::collections::BTreeMap;
+
 use ottla::client::admin::{ListGroupsFilter, NewPartitions};
 use ottla::streams::prelude::*;
 use tokio::sync::mpsc;
@@ -47,4 +49,35 @@ async fn it_starts_at_the_latest_record_pauses_and_finds_new_partitions() {
 
     let missing = kafka.streams(|app| app.stream(Topic::<(), String>::new("nowhere")).for_each(|(), _, _| {})).without_group();
     assert_says(&failure(missing).await, "the topic nowhere does not exist");
+}
+
+/// Counts the keys of `other` together with the values of `words`, and returns the last counts.
+async fn merged_counts(kafka: &Fixture, max_task_idle_ms: u32) -> Vec<i64> {
+    let (sender, mut results) = mpsc::unbounded_channel();
+    let merged = |app: &Topology| {
+        let words = app.stream(WORDS).key_by(String::clone).repartition("by-word");
+        let counts = words.merge(&app.stream(Topic::new("other"))).group_by_key().count("counts");
+        counts.changes().for_each(move |word, count, _| sender.send((word, count)).expect("a receiver"));
+    };
+    let app = kafka.streams(merged).until_end().property("max.task.idle.ms", max_task_idle_ms).start().await.expect("started");
+    app.ended().await.expect("the end");
+    BTreeMap::from_iter(std::iter::from_fn(|| results.try_recv().ok())).into_values().flatten().collect()
+}
+
+#[tokio::test]
+async fn it_does_not_end_while_a_task_waits_with_records_in_memory() {
+    let kafka = Fixture::new(1).await;
+    kafka.create("other", 1, &[]).await;
+    kafka.say("a a b").await;
+    assert_eq!(merged_counts(&kafka, 500).await, [2, 1]);
+}
+
+#[tokio::test]
+async fn a_repartitioned_key_meets_the_same_key_of_a_merged_topic() {
+    let kafka = Fixture::new(3).await;
+    kafka.create("other", 3, &[]).await;
+    for topic in ["words", "other"] {
+        kafka.say_to(topic, "a b c d e f").await;
+    }
+    assert_eq!(merged_counts(&kafka, 0).await, [2; 6]);
 }

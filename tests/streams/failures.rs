@@ -14,6 +14,8 @@ use crate::fixture::{COUNTS, Fixture, QUICK, WORDS, assert_says, eventually, fai
 use crate::group::count_by_key;
 use crate::proxy::{Loses, broker_behind_proxy};
 
+const DEAD_LETTERS: &str = "errors.dead.letter.queue.topic.name";
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
     let loses = Arc::new(Mutex::new(Loses::Nothing));
@@ -113,6 +115,47 @@ async fn a_result_that_is_too_large_fails_or_goes_to_the_handler() {
     });
     let kept = kept.bootstrap(kafka.broker.address()).property("state.dir", kafka.state.path().display());
     assert_says(&failure(kept.property("production.exception.handler", "resume")).await, "cannot write to kept-rows-changelog");
+}
+
+#[tokio::test]
+async fn a_dead_letter_that_is_too_large_goes_without_its_value() {
+    let kafka = Fixture::new(1).await;
+    kafka.create("out", 1, &[]).await;
+    kafka.create("dead", 1, &[]).await;
+    kafka.say("1 2000000 2").await;
+    let streams = kafka.streams(|app| app.stream(WORDS).map(|size| "x".repeat(size.parse().unwrap_or(0))).to(Topic::new("out")));
+    let streams = streams.property("production.exception.handler", "resume").property(DEAD_LETTERS, "dead");
+    let app = streams.start().await.expect("started");
+    eventually("the commit", async || app.error().is_some() || app.counters().processed == 3).await;
+    app.stop().await.expect("stopped");
+    assert_eq!(kafka.texts("out", 2).await, ["x", "xx"]);
+    assert_eq!(kafka.texts("dead", 1).await, [""]);
+}
+
+#[tokio::test]
+async fn the_dead_letter_of_a_global_table_can_be_read() {
+    let kafka = Fixture::new(1).await;
+    kafka.create("dead", 1, &[]).await;
+    kafka.say("no-number").await;
+    let streams = kafka.streams(|app| drop(app.global_table(Topic::<String, i64>::new("words"), "numbers")));
+    let app = running(streams.property("deserialization.exception.handler", "resume").property(DEAD_LETTERS, "dead")).await;
+    app.stop().await.expect("stopped");
+    assert_eq!(kafka.texts("dead", 0).await, ["no-number"]);
+}
+
+#[tokio::test]
+async fn a_property_that_would_be_ignored_or_would_loop_is_refused() {
+    let kafka = Fixture::new(1).await;
+    for (name, value) in [
+        (DEAD_LETTERS, "words"),
+        ("production.exception.handler", "retry"),
+        ("restore.consumer.isolation.level", "read_uncommitted"),
+        ("global.consumer.auto.offset.reset", "latest"),
+        ("restore.consumer.max.poll.interval.ms", "1000"),
+    ] {
+        let error = kafka.streams(word_count).property(name, value).start().await.err();
+        assert_says(&error.map(|error| error.to_string()).unwrap_or_default(), name);
+    }
 }
 
 #[tokio::test]

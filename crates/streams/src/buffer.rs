@@ -93,7 +93,7 @@ pub(crate) struct State {
     registers: Vec<i64>,
     journal: Vec<Undo>,
     order: u64,
-    /// Estimates, which an undo does not lower.
+    /// Estimates, which an undo does not correct. So 0 does not mean that there is nothing.
     pub written_bytes: usize,
     pub held_bytes: usize,
 }
@@ -185,6 +185,11 @@ impl State {
         self.order += 1;
         slot.held = Some(Held { old, new: slot.value.clone(), record, order: self.order });
         self.journal.push(Undo::Held { store, at, held });
+    }
+
+    /// Returns whether any store may hold a change.
+    pub(crate) fn is_holding(&self) -> bool {
+        self.buffers.iter().any(|buffer| !buffer.holding.is_empty())
     }
 
     /// Takes the changes that one store holds, in the order of their last writes.

@@ -249,10 +249,9 @@ impl Cx {
         self.calls.truncate(mark.3);
         (self.record.timestamp, self.record.headers) = (timestamp, headers);
         match error.downcast::<Unreadable>() {
-            Ok(unreadable) => self.handle(Stage::Deserialization, row, &unreadable.0, false),
-            Err(error) => self.handle(Stage::Processing, row, &error, false),
+            Ok(unreadable) => self.handle(Stage::Deserialization, row, &unreadable.0),
+            Err(error) => self.handle(Stage::Processing, row, &error),
         }
-        .map(drop)
     }
 
     /// Forwards a row that a store has released. Its failure is its own: if it undid the record
@@ -269,14 +268,8 @@ impl Cx {
         RecordContext { timestamp, ..self.record.clone() }
     }
 
-    /// Asks the stage's handler. Returns `Resume`, or `Retry` if `may_retry`.
-    pub(crate) fn handle(
-        &mut self,
-        stage: Stage,
-        row: Option<(&[u8], Option<&[u8]>)>,
-        error: &BoxError,
-        may_retry: bool,
-    ) -> Result<Response, StreamsError> {
+    /// Asks the stage's handler. Fails unless it skips the record.
+    pub(crate) fn handle(&mut self, stage: Stage, row: Option<(&[u8], Option<&[u8]>)>, error: &BoxError) -> Result<(), StreamsError> {
         if error.is::<Unavailable>() {
             return Err(self.stop(StreamsError::Unavailable(error.to_string())));
         }
@@ -292,8 +285,7 @@ impl Cx {
         let message = error.to_string();
         match catch_unwind(AssertUnwindSafe(|| handler(&failure))).unwrap_or(Response::Fail) {
             Response::Resume => *skipped += 1,
-            Response::Retry if may_retry => return Ok(Response::Retry),
-            _ => return Err(self.stop(StreamsError::Record { stage, topic: topic.to_string(), partition, offset, message })),
+            Response::Fail => return Err(self.stop(StreamsError::Record { stage, topic: topic.to_string(), partition, offset, message })),
         }
         tracing::warn!("cannot {stage} the record at offset {offset} of {topic}-{partition}, and skips it: {}", inert::line(&message));
         if settings.dead_letter_topic.is_some() {
@@ -312,6 +304,6 @@ impl Cx {
             let to = (Destination::DeadLetters, Placement::ByKey { ignored: 0, otherwise: self.partition });
             self.outputs.push(to, key, value, if timestamp < 0 { self.now_ms } else { timestamp }, headers(all));
         }
-        Ok(Response::Resume)
+        Ok(())
     }
 }

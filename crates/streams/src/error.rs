@@ -52,7 +52,7 @@ pub enum Stage {
     Deserialization,
     /// A closure returned an error or panicked.
     Processing,
-    /// A result cannot be turned into bytes, or the broker refused it.
+    /// A result cannot be turned into bytes, or is too large.
     Production,
 }
 

@@ -56,12 +56,6 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         Ok(StoreReader { description: description.clone(), store: at, key, value, parts: parts(subtopology)? })
     }
 
-    /// Reads only these partitions.
-    pub fn in_partitions(mut self, partitions: &[i32]) -> Self {
-        self.parts.retain(|(partition, _)| partitions.contains(partition));
-        self
-    }
-
     pub fn get(&self, key: &K) -> Result<Option<V>, StreamsError> {
         Ok(self.entry(key)?.map(|entry| entry.value))
     }

@@ -26,8 +26,6 @@ pub enum Response {
     /// Count the record, log it, send it to the dead letter queue if there is one, and go on.
     #[doc(alias = "continue")]
     Resume,
-    /// Send the record again, if the broker's error may pass. Otherwise this means `Fail`.
-    Retry,
 }
 
 pub(crate) type Handler = Arc<dyn Fn(&Failure<'_>) -> Response + Send + Sync>;
@@ -77,12 +75,10 @@ impl Settings {
             let class = value.rsplit('.').next().unwrap_or_default();
             if class == "resume" || class.starts_with("LogAndContinue") {
                 Ok(Arc::new(|_| Response::Resume))
-            } else if class == "fail" || class.starts_with("LogAndFail") {
+            } else if class == "fail" || class.starts_with("LogAndFail") || class == "DefaultProductionExceptionHandler" {
                 Ok(Arc::new(|_| Response::Fail))
-            } else if class == "retry" || class == "DefaultProductionExceptionHandler" {
-                Ok(Arc::new(|_| Response::Retry))
             } else {
-                Err(wrong("fail, resume, retry or one of Kafka's own handlers"))
+                Err(wrong("fail, resume or one of Kafka's own handlers"))
             }
         };
         match name {

@@ -28,7 +28,7 @@ use crate::error::{BoxError, Stage, StreamsError};
 use crate::layout::{logged_key, unstamped};
 use crate::plan::Plan;
 use crate::record::{Output, Outputs, RecordContext, headers};
-use crate::settings::{Counters, Response, Settings};
+use crate::settings::{Counters, Settings};
 use crate::{background, offset_metadata, stores};
 
 /// `process` returns when the outputs have this size, so that the owner can send them.
@@ -152,7 +152,7 @@ impl Task {
         let Some(key) = key else { return Ok(()) };
         let result = match &self.plan.stores[store].read_source {
             None => stores::restore(&mut self.cx, store, key, value, timestamp),
-            Some(read) => match read(key, value) {
+            Some(read) => match std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| read(key, value))).unwrap_or(Ok(None)) {
                 Ok(Some((key, value))) if timestamp >= 0 => stores::restore(&mut self.cx, store, &key, value.as_deref(), timestamp),
                 Err(error) if error.is::<crate::error::Unavailable>() => Err(StreamsError::Unavailable(error.to_string())),
                 // The record is behind the committed offset, so its handler has skipped it.
@@ -206,6 +206,11 @@ impl Task {
         self.inputs[input].queue.len()
     }
 
+    /// Returns whether records of any input wait.
+    pub(crate) fn has_records(&self) -> bool {
+        self.inputs.iter().any(|input| !input.queue.is_empty())
+    }
+
     /// Fires the timers that are due, and takes at most `limit` steps, most of which are records.
     /// Returns the number of steps. After 0, nothing happens before the next `push`, `set_lag`,
     /// wake-up or `deadline`.
@@ -244,7 +249,7 @@ impl Task {
         let timers = entries.timers.iter().filter(|timer| timer.by_clock).map(|timer| self.cx.state.register(timer.next));
         let idle = entries.waiting.iter().zip(&self.idle_given);
         let idle = idle.filter_map(|(waiting, given)| Some(self.busy_at.saturating_add(waiting.idle_ms?.max(given + IDLE_STEP_MS))));
-        let has_records = self.inputs.iter().any(|input| !input.queue.is_empty());
+        let has_records = self.has_records();
         let patience = self.inputs.iter().filter_map(|input| Some(input.empty_since?.saturating_add(self.cx.settings.max_task_idle_ms)));
         timers.chain(idle).chain(patience.filter(|end| has_records && *end > self.cx.now_ms)).min()
     }
@@ -277,14 +282,13 @@ impl Task {
         &mut self.cx.outputs
     }
 
-    /// Asks the production handler about an output that the broker refused, and writes its dead
-    /// letter. Returns `Resume`, or `Retry` if `retriable`. A changelog's record or a dead letter
-    /// must never be skipped, so do not ask about those.
-    pub(crate) fn refused(&mut self, topic: &str, output: &Output<'_>, error: BoxError, retriable: bool) -> Result<Response, StreamsError> {
+    /// Asks the production handler about an output that is too large, and writes its dead letter.
+    /// A changelog's record or a dead letter must never be skipped, so do not ask about those.
+    pub(crate) fn refused(&mut self, topic: &str, output: &Output<'_>, error: BoxError) -> Result<(), StreamsError> {
         let record = RecordContext::of_timer(self.cx.partition, output.timestamp);
         self.cx.record = RecordContext { topic: topic.into(), headers: headers(output.headers.to_vec()), ..record };
         self.cx.source = (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
-        self.cx.handle(Stage::Production, None, &error, retriable)
+        self.cx.handle(Stage::Production, None, &error)
     }
 
     /// Something has happened since the last `take_writes`.
@@ -490,7 +494,7 @@ impl Task {
     /// Logs and forwards the changes that the cache holds. Those may fill the cache of another store.
     fn flush_cache(&mut self) -> Result<(), StreamsError> {
         let plan = self.plan.clone();
-        while std::mem::take(&mut self.cx.state.held_bytes) > 0 {
+        while self.cx.state.is_holding() {
             for &store in &plan.description.subtopologies[self.subtopology].stores {
                 let kind = plan.description.stores[store].kind;
                 for (key, held) in self.cx.state.release(store) {
@@ -508,6 +512,7 @@ impl Task {
                 }
             }
         }
+        self.cx.state.held_bytes = 0;
         Ok(())
     }
 }

@@ -171,7 +171,8 @@ impl<K, V> Store<K, V> {
     }
 
     /// Restores the table from the topic that it reads, which must be compacted, and writes no
-    /// changelog. Java does so with `topology.optimization=all`.
+    /// changelog. Java does so with `topology.optimization=all`. A restore also brings back a row that
+    /// the processing handler has skipped, so do not let that handler resume.
     pub fn source_as_changelog(mut self) -> Store<K, V> {
         self.options.source_as_changelog = true;
         self

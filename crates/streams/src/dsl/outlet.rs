@@ -75,7 +75,7 @@ impl Sink {
         match key(&self.topic, &mut key_bytes).and_then(|has_key| Ok((has_key, value(&self.topic, &mut value_bytes)?))) {
             Ok((false, _)) if !null_keys => cx.drop_null()?,
             Ok((has_key, has_value)) => self.send_bytes(cx, None, has_key.then_some(&key_bytes), has_value.then_some(&value_bytes)),
-            Err(error) => drop(cx.handle(Stage::Production, None, &error, false)?),
+            Err(error) => cx.handle(Stage::Production, None, &error)?,
         }
         cx.scratch = (key_bytes, value_bytes);
         Ok(())

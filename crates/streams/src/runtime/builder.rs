@@ -167,6 +167,11 @@ impl Streams {
         if let Some(topic) = offset_resets.keys().find(|topic| !is_read(topic)) {
             return Err(StreamsError::Config(format!("offset_reset names {topic}, which no stream or table reads")));
         }
+        let is_input = |topic: &&String| subtopologies.iter().flat_map(|it| &it.inputs).any(|input| input.name == **topic);
+        if let Some(topic) = settings.dead_letter_topic.as_ref().filter(is_input) {
+            let problem = "which the application reads, so a record could fail for ever; choose another topic";
+            return Err(StreamsError::Config(format!("errors.dead.letter.queue.topic.name is {topic}, {problem}")));
+        }
         let own_clients = ClientConfigs::default();
         let mut config = Config::new(&id, &given, pool.as_ref().map_or(&own_clients, |pool| &pool.clients))?;
         let workers = match mode {

@@ -87,7 +87,7 @@ impl Works {
         if local.len() < work.task.outputs().len() {
             let writer = match &mut self.writer {
                 Some(writer) => writer,
-                none => none.insert(Writer::start(&self.app, self.thread).await?),
+                none => none.insert(Writer::start(&self.app, self.thread, self.seat.as_deref()).await?),
             };
             writer.send(work, |destination| Works::local_reader(app, destination).is_some()).await?;
         }

@@ -225,6 +225,14 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
             let hint = near.map(|near| format!("; did you mean {prefix}{near}?")).unwrap_or_default();
             return Err(StreamsError::Config(format!("{} is not a property of Streams{hint}", line(key))));
         }
+        let is_ignored = match name {
+            "auto.offset.reset" | "max.poll.interval.ms" => ["restore.consumer.", "global.consumer."].contains(&prefix),
+            "isolation.level" => prefix == "restore.consumer." && value.trim() != "read_committed",
+            _ => false,
+        };
+        if is_ignored {
+            return Err(StreamsError::Config(format!("{key} is not supported: set main.consumer.{name} for the inputs")));
+        }
         if !prefix.is_empty() && name.starts_with("bootstrap.") {
             return Err(StreamsError::Config(format!("{key} is not supported: an application works on one cluster")));
         }
@@ -257,7 +265,8 @@ impl Config {
         let no_reset = ("auto.offset.reset", "none");
         // A reader must not bring back a deleted topic, least of all a changelog without its configs.
         let no_creation = ("allow.auto.create.topics", "false");
-        let (input, global) = (consumer("main.consumer.", &[no_reset, no_creation])?, consumer("global.consumer.", &[no_reset, no_creation])?);
+        let (input, global) =
+            (consumer("main.consumer.", &[no_reset, no_creation])?, consumer("global.consumer.", &[no_reset, no_creation])?);
         let restore = consumer("restore.consumer.", &[no_reset, no_creation, ("isolation.level", "read_committed")])?;
         let reset = ["main.consumer.", "consumer.", ""].iter().find_map(|prefix| given.get(&format!("{prefix}auto.offset.reset")));
         let offset_reset = offset_reset(reset.map_or("earliest", |text| text.trim()))?;

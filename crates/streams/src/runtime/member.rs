@@ -292,7 +292,7 @@ impl Member {
         if target.is_some() {
             if self.works.writer.is_none() {
                 // This ends the open transaction of a predecessor, for which a restore would wait.
-                self.works.writer = Some(Writer::start(&self.app, self.works.thread).await?);
+                self.works.writer = Some(Writer::start(&self.app, self.works.thread, Some(&seat)).await?);
             }
             let list = |ids: &std::collections::BTreeSet<TaskId>| ids.iter().map(TaskId::to_string).collect::<Vec<_>>().join(" ");
             tracing::info!(
@@ -409,11 +409,13 @@ impl Member {
             }
         } else if !is_busy && !self.works.need_commit() && self.app.may_process() {
             self.failures = None;
-            if self.app.mode == Mode::UntilEnd && self.endings < self.app.plan.endings {
+            // Records that were repartitioned in memory may still wait for `max.task.idle.ms`.
+            let is_at_end = self.app.mode == Mode::UntilEnd && !self.works.all.values().any(|work| work.task.has_records());
+            if is_at_end && self.endings < self.app.plan.endings {
                 self.works.all.values_mut().try_for_each(|work| work.task.end_input(self.endings))?;
                 self.endings += 1;
                 return Ok(true);
-            } else if self.app.mode == Mode::UntilEnd {
+            } else if is_at_end {
                 self.app.stop();
             }
         }

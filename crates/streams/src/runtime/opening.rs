@@ -59,11 +59,13 @@ fn missing(topic: &str) -> StreamsError {
 }
 
 /// Returns all tasks of the global sub-topologies or of the others, for a member without a group.
-/// There a repartition topic is a queue in memory, with as many partitions as its joins need.
+/// There a repartition topic is a queue in memory, with as many partitions as the topics that it is joined
+/// or merged with, so that equal keys meet.
 pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, StreamsError> {
     let partitions = &mut app.status().partitions;
     let mut tasks = Tasks::default();
     for (id, subtopology) in app.description().subtopologies.iter().enumerate().filter(|(_, it)| it.global == global) {
+        let widest = subtopology.inputs.iter().filter_map(|input| partitions.get(&input.name).copied()).max().unwrap_or(1);
         for group in &subtopology.copartitioned {
             let joined = || group.iter().map(|input| &subtopology.inputs[*input]);
             let counts: BTreeSet<usize> = joined().filter_map(|input| partitions.get(&input.name).copied()).collect();
@@ -71,9 +73,9 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
                 let names: Vec<&str> = joined().map(|input| input.name.as_str()).collect();
                 return Err(StreamsError::Cluster(format!("the joined topics {} need the same number of partitions", names.join(", "))));
             }
-            partitions.extend(joined().map(|input| (input.name.clone(), counts.first().copied().unwrap_or(1))));
+            partitions.extend(joined().map(|input| (input.name.clone(), counts.first().copied().unwrap_or(widest))));
         }
-        let count = subtopology.inputs.iter().map(|input| *partitions.entry(input.name.clone()).or_insert(1)).max().unwrap_or(0);
+        let count = subtopology.inputs.iter().map(|input| *partitions.entry(input.name.clone()).or_insert(widest)).max().unwrap_or(0);
         tasks.active.extend((0..count as i32).map(|partition| TaskId::new(id, partition)));
     }
     Ok(tasks)

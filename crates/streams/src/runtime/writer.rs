@@ -13,7 +13,7 @@ use ottla_client::cluster::AutoCreate;
 use ottla_client::pool::Use;
 use ottla_client::{ApiError, ClientConfig, ClientError, ErrorCode, Producer, ProducerRecord};
 
-use super::application::{Application, Mode};
+use super::application::Application;
 use super::fault::failed;
 use super::membership::Seat;
 use super::offsets;
@@ -41,8 +41,9 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) async fn start(app: &Arc<Application>, thread: usize) -> Result<Writer, StreamsError> {
-        let is_transactional = app.config.exactly_once && app.mode == Mode::Grouped;
+    /// Only a member of the group has transactions, since each is committed with its offsets.
+    pub(super) async fn start(app: &Arc<Application>, thread: usize, seat: Option<&Seat>) -> Result<Writer, StreamsError> {
+        let is_transactional = app.config.exactly_once && seat.is_some();
         let transactional_id = is_transactional.then(|| format!("{}-{}-{thread}", app.id, app.directory.process_id));
         let mut config = ClientConfig::clone(&app.config.producer);
         if let Some(id) = &transactional_id {
@@ -88,7 +89,7 @@ impl Writer {
                 }
                 let topic = &self.topics[tag].1;
                 let Output { key, value, headers, timestamp, .. } = output;
-                let record = ProducerRecord {
+                let mut record = ProducerRecord {
                     topic,
                     partition: Some(output.partition(partitions)),
                     timestamp: Some(timestamp),
@@ -96,11 +97,16 @@ impl Writer {
                     value,
                     headers,
                 };
-                if let Err(error) = self.producer.check_size(&record).and_then(|()| check_limit(&record, limit)) {
+                let check_size = |record: &ProducerRecord<'_>| self.producer.check_size(record).and_then(|()| check_limit(record, limit));
+                if output.destination == Destination::DeadLetters && check_size(&record).is_err() {
+                    tracing::warn!(application = self.app.id, "a dead letter is too large for {topic}, and goes without its value");
+                    record.value = None;
+                }
+                if let Err(error) = check_size(&record) {
                     if !matches!(output.destination, Destination::Sink(_)) {
                         return Err(failed(format_args!("cannot write to {topic}"), &error));
                     }
-                    work.task.refused(topic, &output, error.into(), false)?;
+                    work.task.refused(topic, &output, error.into())?;
                     continue;
                 }
                 match (self.producer.send_tagged(record, tag as u64).await, output.destination) {

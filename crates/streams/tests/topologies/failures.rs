@@ -51,6 +51,32 @@ fn an_error_or_a_panic_undoes_the_whole_record() {
 }
 
 #[test]
+fn a_change_in_the_cache_survives_failed_records_that_would_have_shrunk_it() {
+    const COPY: Topic<String, String> = Topic::new("copy");
+    let topology = |app: &Topology| {
+        let input = app.stream(TEXTS);
+        input.to_table("rows").to(COPY);
+        input.try_filter(|text| if text == "bad" { Err("bad") } else { Ok(true) });
+    };
+    let mut test = resuming(topology, Stage::Processing).property("statestore.cache.max.bytes", "1000000").commit_every(100);
+    let long = "x".repeat(1000);
+    [long.as_str(), "bad", "bad"].into_iter().for_each(|text| test.send(TEXTS, "k", text));
+    assert_eq!(rows(&mut test, COPY), format!("k={long}"));
+    assert_eq!(test.records("test-rows-changelog").len(), 1);
+}
+
+#[test]
+fn a_restore_from_the_source_passes_a_skipped_record_whose_format_panics() {
+    let careless = Format::new(|_, number: &i64, out| number.encode(out), |_, bytes| Ok(i64::decode(bytes).unwrap()));
+    let topology = |app: &Topology| drop(app.table_in(IN.value_format(careless), Store::named("rows").source_as_changelog()));
+    let mut test = resuming(topology, Stage::Processing);
+    test.send(IN, "k", 1);
+    test.pipe("in", record(b"abc", 0)).unwrap();
+    test.crash_and_restore();
+    assert_eq!(test.store::<String, i64>("rows").unwrap().get(&"k".into()), Ok(Some(1)));
+}
+
+#[test]
 fn a_final_result_that_fails_takes_no_other_record_with_it() {
     let topology = |app: &Topology| {
         let counts = app.stream(IN).group_by_key().window(tens()).count("counts").when_closed();
