@@ -313,7 +313,6 @@ const CIRCLES: &[(&str, &[&str], &str)] = &[
         "the log defines the types that its parts share",
     ),
     ("log", &["raft/election", "raft/engine", "raft/fetching"], "the methods of one engine are in files by their subject"),
-    ("sql-functions", &["compile/builder", "compile/calls"], "the methods of one builder, in which calls and operators nest"),
     ("connect-api", &["schema", "value"], "a schema has a default value, and a struct has a schema"),
     ("node", &["broker/dispatch", "broker/handlers/envelope"], "an Envelope carries a request of another API"),
     ("coordinator", &["group"], "one state machine: each kind of group can become another"),

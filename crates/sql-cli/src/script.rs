@@ -1,4 +1,5 @@
-//! Cuts a text into statements, which end with a semicolon, and the shell's commands, which end with their line.
+//! Cuts a text into statements, which end with a semicolon, and the shell's commands, which end
+//! with their line.
 
 use anyhow::Context;
 use ottla_sql_language::lexer::{TokenKind, tokens};

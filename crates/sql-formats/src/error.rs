@@ -54,7 +54,7 @@ impl RecordError {
     }
 }
 
-/// Why a registry did not do what it was asked. A subject or an id that it lacks is no error.
+/// Why a registry did not do what it was asked. A subject or an id that it lacks is not an error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryError {
     /// It gave no answer, and may give one later.

@@ -6,7 +6,8 @@ use crate::aliases::{Aliases, joined};
 use crate::engine::Engine;
 
 impl Engine {
-    /// Formats a statement. In its query, each column gets its source, each selected expression an alias, and EMIT its default.
+    /// Formats a statement. In its query, each column gets its source, each selected expression an
+    /// alias, and EMIT its default.
     pub fn spelled_out(&self, statement: &Statement) -> String {
         let mut statement = statement.clone();
         if let Statement::CreateAsSelect(CreateAsSelect { query, .. }) | Statement::InsertInto(InsertInto { query, .. }) = &mut statement {

@@ -24,7 +24,7 @@ const EVERYDAY: &[(&str, &[Row])] = &[
             ("groups", "List, describe, reset, delete", "kafka-consumer-groups"),
             ("configs", "Get, set, unset", "kafka-configs"),
             ("acls", "List, allow, deny, remove", "kafka-acls"),
-            ("browse", "Look through topics and groups by keyboard; 'ottla ui' in a browser", ""),
+            ("browse", "Look through a cluster by keyboard, or in a browser by 'ottla ui'", ""),
             ("copy", "Copy a topic to another topic, a cluster or a file", ""),
         ],
     ),

@@ -187,7 +187,7 @@ pub(super) async fn add_new_tables(session: &mut Session, settings: &Settings, e
     for table in unpublished(session, settings, &tables).await? {
         let (id, statement) = (&table.id, format!("ALTER PUBLICATION {} ADD TABLE ONLY {}", quoted(name), sql_name(&table.id)));
         let lost = format!("{id} is not in the publication {name}, so its changes are lost");
-        // The server would begin to refuse the updates of whoever is filling the table.
+        // The server would begin to refuse the updates of the application that fills the table.
         if keyless.contains(&table.root) {
             events.warn_once(&format!("{lost} until it has a primary key or a REPLICA IDENTITY, or you run {statement}"));
             continue;

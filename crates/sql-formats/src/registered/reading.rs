@@ -23,7 +23,8 @@ pub(super) enum Reading {
 }
 
 impl Reading {
-    /// `is_own_avro` stands for Avro without a schema id, which fits decimals and has `_` for a dot in a name.
+    /// `is_own_avro` stands for Avro without a schema id, which fits decimals and has `_` for a dot
+    /// in a name.
     pub(super) fn new(sql_type: &SqlType, schema: &Schema, is_own_avro: bool, path: &str) -> Reading {
         let below = |sql_type, schema, step: &str| Reading::new(sql_type, schema, is_own_avro, &format!("{path}->{step}"));
         let is_decimal = schema.logical() == Some(Logical::Decimal);

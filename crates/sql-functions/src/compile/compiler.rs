@@ -133,7 +133,8 @@ impl Compiled {
     }
 }
 
-/// A call of an aggregate function, whose state is a value of [`Aggregate::state_type`]. It is cheap to clone.
+/// A call of an aggregate function, whose state is a value of [`Aggregate::state_type`]. It is
+/// cheap to clone.
 #[derive(Clone)]
 pub struct Aggregate {
     folding: Folding,

@@ -39,7 +39,8 @@ fn run(sql: &str) -> String {
     run_with(sql, &[], &Settings::default())
 }
 
-/// Each line is an expression, ` ==> ` and what it gives. After `!` and `refused: ` stands a part of the message.
+/// Each line is an expression, ` ==> ` and what it gives. After `!` and `refused: ` stands a part
+/// of the message.
 #[track_caller]
 fn check(lines: &str) {
     let wrong = |line: &str| {
