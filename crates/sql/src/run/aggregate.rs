@@ -6,7 +6,6 @@ use ottla_streams::{Hopping, Sessions};
 
 use super::flow::{Flow, through};
 use super::records::{self, Key, Values, duration};
-use super::rows;
 use crate::processing_log::Logger;
 use crate::step::Aggregation;
 
@@ -17,14 +16,14 @@ pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, log: Logger) -> F
         move |_: &Option<Key>, state: &mut Values, row: &Values| aggregation.update(&mut state.0, &row.0, adds, &log)
     };
     let (this, group_log) = (aggregation.clone(), log.clone());
-    let group = move |row: &Values| rows::group(&this.by, &row.0, &group_log);
+    let group = move |row: &Values| this.group(&row.0, &group_log);
     let this = aggregation.clone();
     let result = move |state: Values, window| Values(this.result(state.0, window));
 
     let mut stream = match (input, &aggregation.repartition) {
         (Flow::Table(table), Some(topic)) => {
-            let groups = table.value_format(records::value_format(&topic.value, Some(&log))).group_by(group);
-            let groups = groups.named(&topic.layout.name).key_format(records::key_format(topic, Some(&log)).nullable());
+            let groups = table.value_format(records::internal_value_format(topic, &log)).group_by(group);
+            let groups = groups.named(&topic.layout.name).key_format(records::internal_key_format(topic, &log).nullable());
             return Flow::Table(groups.try_fold(store, empty, update(true), update(false)).map(move |state| result(state, None)));
         }
         (input, _) if aggregation.by.is_empty() => input.into_stream(),

@@ -32,8 +32,8 @@ impl Flow {
 /// Gives a stream the formats of `channel`.
 pub(crate) fn formatted(stream: &Rows, channel: &Channel, log: &Logger) -> Rows {
     stream
-        .key_format(records::key_format(channel, Some(log)).nullable())
-        .value_format(records::value_format(&channel.value, Some(log)).nullable())
+        .key_format(records::internal_key_format(channel, log).nullable())
+        .value_format(records::internal_value_format(channel, log).nullable())
 }
 
 pub(crate) fn through(stream: &Rows, topic: &Channel, log: &Logger) -> Rows {

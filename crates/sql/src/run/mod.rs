@@ -2,6 +2,7 @@
 //! here fails.
 
 mod aggregate;
+mod capacity;
 mod flow;
 mod join;
 mod read;

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_sql_formats::{RecordError, Serde};
-use ottla_sql_language::{Row, Value};
+use ottla_sql_formats::{Format as SqlFormat, RecordError, Serde};
+use ottla_sql_language::{Column, Row, Value};
 use ottla_streams::{BoxError, Data, Format, Store, Unavailable, Windowed};
 
+use super::capacity;
 use crate::processing_log::{IncidentKind, Logger, row_text};
 use crate::step::Channel;
 
@@ -93,6 +94,51 @@ pub(crate) fn value_format(serde: &Serde, log: Option<&Logger>) -> Format<Values
     format(serde.clone(), false, log, Values, |values| &values.0)
 }
 
+/// Makes `plain` write NULL for each column that `format` cannot hold, and log it.
+fn within_capacity<'a, T: Clone + 'static>(
+    plain: Format<T>,
+    format: SqlFormat,
+    columns: impl Iterator<Item = &'a Column>,
+    log: &Logger,
+    row_of: fn(&mut T) -> &mut Row,
+) -> Format<T> {
+    let limited: Vec<_> = columns.cloned().enumerate().filter(|(_, column)| capacity::is_limited(format, &column.sql_type)).collect();
+    if limited.is_empty() {
+        return plain;
+    }
+    let log = log.clone();
+    let held = move |whole: &T| {
+        let mut whole = whole.clone();
+        let row = row_of(&mut whole);
+        for (index, Column { name, sql_type, .. }) in &limited {
+            if let Some(Err(cause)) = row.get(*index).map(|value| capacity::check(format, value, sql_type)) {
+                log.failed(format_args!("Error keeping column {name}, which becomes NULL: {cause}"), row);
+                row[*index] = Value::Null;
+            }
+        }
+        whole
+    };
+    plain.map(|read| read, held)
+}
+
+/// The format in which an operator writes the keys of a store or an internal topic.
+pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key> {
+    let layout = &channel.layout;
+    within_capacity(key_format(channel, Some(log)), layout.key_format.format, layout.schema.key(), log, |key| &mut key.columns)
+}
+
+/// The format in which an operator writes the rows of a store or an internal topic.
+pub(crate) fn internal_value_format(channel: &Channel, log: &Logger) -> Format<Values> {
+    let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
+    let mut plain = value_format(&channel.value, Some(log));
+    if format == SqlFormat::Delimited && schema.value().count() == 1 {
+        // A lone NULL would be an empty line, which cannot be read. An empty text is quoted, and
+        // is read as NULL.
+        plain = plain.map(|read| read, |row| if row.0 == [Value::Null] { Values(vec!["".into()]) } else { row.clone() });
+    }
+    within_capacity(plain, format, schema.value(), log, |row| &mut row.0)
+}
+
 /// A store as a query reads it.
 pub(crate) fn store(channel: &Channel) -> Store<Key, Values> {
     Store::named(channel.layout.name.clone()).key_format(key_format(channel, None)).value_format(value_format(&channel.value, None))
@@ -101,6 +147,6 @@ pub(crate) fn store(channel: &Channel) -> Store<Key, Values> {
 /// A store as an operator fills it, which drops the rows without a key.
 pub(crate) fn nullable_store(channel: &Channel, log: &Logger) -> Store<Option<Key>, Values> {
     Store::named(channel.layout.name.clone())
-        .key_format(key_format(channel, Some(log)).nullable())
-        .value_format(value_format(&channel.value, Some(log)))
+        .key_format(internal_key_format(channel, log).nullable())
+        .value_format(internal_value_format(channel, log))
 }

@@ -1,11 +1,14 @@
 //! What each step does to one row. An expression that fails gives NULL, and the processing log
 //! hears of it.
 
-use ottla_sql_functions::{Failure, TableFunction};
+use std::fmt::Display;
+
+use ottla_sql_functions::{Aggregate, Failure, TableFunction};
 use ottla_sql_language::ast::Expr;
-use ottla_sql_language::{Name, Namespace, Row, Value};
+use ottla_sql_language::{Column, Name, Namespace, Row, Value};
 use ottla_streams::{BoxError, RecordContext};
 
+use super::capacity;
 use super::records::Key;
 use crate::processing_log::Logger;
 use crate::source::Source;
@@ -99,23 +102,6 @@ pub(crate) fn explode(functions: &[TableFunction], row: Row, log: &Logger) -> im
         .map(move |index| row.iter().cloned().chain(lists.iter().map(|list| list.get(index).cloned().unwrap_or_default())).collect())
 }
 
-/// The key of a row's group. A row with NULL in it belongs to none.
-pub(crate) fn group(by: &[Term], row: &[Value], log: &Logger) -> Option<Key> {
-    const EXCLUDED: &str = "The source row will be excluded from the table.";
-    let column = |(index, term): (usize, &Term)| {
-        let mut has_failed = false;
-        let value = term.code.evaluate(row, &mut |failure| {
-            has_failed = true;
-            log.failed(format_args!("Error calculating group-by column with index {index}. {EXCLUDED}: {failure}"), row);
-        });
-        if value.is_null() && !has_failed {
-            log.failed(format_args!("Group-by column with index {index} resolved to null. {EXCLUDED}"), row);
-        }
-        (!value.is_null()).then_some(value)
-    };
-    by.iter().enumerate().map(column).collect::<Option<_>>().map(Key::of)
-}
-
 /// Logs the failure of an aggregate call. One after which every later result would be wrong also
 /// stops the query.
 fn note(failure: Failure, call: &Expr, row: &[Value], log: &Logger, outcome: &mut Result<(), BoxError>) {
@@ -127,22 +113,65 @@ fn note(failure: Failure, call: &Expr, row: &[Value], log: &Logger, outcome: &mu
 }
 
 impl Aggregation {
+    /// The key of a row's group. A row belongs to none if the key has a NULL in it, or cannot be
+    /// stored.
+    pub(crate) fn group(&self, row: &[Value], log: &Logger) -> Option<Key> {
+        const EXCLUDED: &str = "The source row will be excluded from the table.";
+        let layout = &self.store.layout;
+        let column = |(index, (term, column)): (usize, (&Term, &Column))| {
+            let report = |cause: &dyn Display| {
+                log.failed(format_args!("Error calculating group-by column with index {index}. {EXCLUDED}: {cause}"), row);
+            };
+            let mut has_failed = false;
+            let value = term.code.evaluate(row, &mut |failure| {
+                has_failed = true;
+                report(&failure);
+            });
+            if value.is_null() && !has_failed {
+                log.failed(format_args!("Group-by column with index {index} resolved to null. {EXCLUDED}"), row);
+            }
+            capacity::check(layout.key_format.format, &value, &column.sql_type).map_err(|cause| report(&cause)).ok()?;
+            (!value.is_null()).then_some(value)
+        };
+        self.by.iter().zip(layout.schema.key()).enumerate().map(column).collect::<Option<_>>().map(Key::of)
+    }
+
     pub(crate) fn empty_state(&self) -> Row {
         self.kept.iter().map(|_| Value::Null).chain(self.calls.iter().map(|(_, call)| call.init())).collect()
     }
 
-    /// Adds a row to the state of its group, or takes it out.
+    /// Adds a row to the state of its group, or takes it out. A call leaves out a row after which
+    /// its state could not be stored. Such a value is never in a state, so taking its row out
+    /// changes nothing either.
     pub(crate) fn update(&self, state: &mut [Value], row: &[Value], adds: bool, log: &Logger) -> Result<(), BoxError> {
         let (kept, states) = state.split_at_mut(self.kept.len().min(state.len()));
         for (slot, &index) in kept.iter_mut().zip(&self.kept) {
             *slot = row[index].clone();
         }
-        let mut outcome = Ok(());
+        let (format, mut outcome) = (self.store.layout.value_format.format, Ok(()));
         for (state, (expression, call)) in states.iter_mut().zip(&self.calls) {
+            let before = capacity::is_limited(format, call.state_type()).then(|| state.clone());
             let report = &mut |failure| note(failure, expression, row, log, &mut outcome);
-            if adds { call.add(state, row, report) } else { call.undo(state, row, report) }
+            if adds {
+                call.add(state, row, report)
+            } else {
+                call.undo(state, row, report)
+            }
+            if let Some(before) = before
+                && let Err(cause) = self.check(call, state)
+            {
+                log.failed(format_args!("Error computing {expression}, which leaves out the row: {cause}"), row);
+                *state = before;
+            }
         }
         outcome
+    }
+
+    /// The result counts too, because it would fail each later write of its group.
+    fn check(&self, call: &Aggregate, state: &Value) -> Result<(), String> {
+        let format = self.store.layout.value_format.format;
+        capacity::check(format, state, call.state_type())?;
+        if call.result_type() == call.state_type() { Ok(()) } else { capacity::check(format, &call.result(state), call.result_type()) }
     }
 
     /// Joins the state of a later session to `state`.

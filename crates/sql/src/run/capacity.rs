@@ -1,0 +1,56 @@
+//! The values that a query can compute, but that the format of its stores and internal topics
+//! cannot hold. Writing one would stop the query at the same record after every restart.
+
+use std::ops::RangeInclusive;
+
+use ottla_sql_formats::Format;
+use ottla_sql_formats::internal::fit;
+use ottla_sql_language::{SqlType, Value};
+
+/// The days of the years -9999 to 9999.
+const PROTOBUF_DAYS: RangeInclusive<i32> = -4_371_587..=2_932_896;
+
+fn is_protobuf(format: Format) -> bool {
+    matches!(format, Format::Protobuf | Format::ProtobufNoSr)
+}
+
+fn checks_precision(format: Format) -> bool {
+    matches!(format, Format::Avro | Format::Delimited | Format::Json)
+}
+
+/// Whether [`check`] can refuse any value of the type.
+pub(super) fn is_limited(format: Format, sql_type: &SqlType) -> bool {
+    match sql_type {
+        SqlType::Decimal { .. } => checks_precision(format),
+        SqlType::Date | SqlType::Timestamp => is_protobuf(format),
+        SqlType::Array(item) => is_protobuf(format) || is_limited(format, item),
+        SqlType::Map(_, value) => is_limited(format, value),
+        SqlType::Struct(fields) => fields.iter().any(|field| is_limited(format, &field.sql_type)),
+        _ => false,
+    }
+}
+
+/// Says why the format cannot write the value and read it back.
+pub(super) fn check(format: Format, value: &Value, sql_type: &SqlType) -> Result<(), String> {
+    match (value, sql_type) {
+        // Rounding up can add a digit that the type lacks.
+        (Value::Decimal(number), SqlType::Decimal { precision, scale }) if checks_precision(format) => {
+            fit((**number).clone(), *precision, *scale).map(drop)
+        }
+        (Value::Date(days), _) if is_protobuf(format) && !PROTOBUF_DAYS.contains(days) => {
+            Err(format!("{format} cannot hold a date whose year has more than four digits"))
+        }
+        (Value::Timestamp(ms), _) if is_protobuf(format) && ms.div_euclid(1000).checked_mul(1000).is_none() => {
+            Err(format!("{format} cannot hold the second in which the timestamp {ms} lies"))
+        }
+        (Value::Array(items), _) if is_protobuf(format) && items.iter().any(Value::is_null) => {
+            Err(format!("{format} cannot hold a NULL in an array"))
+        }
+        (Value::Array(items), SqlType::Array(of_items)) => items.iter().try_for_each(|item| check(format, item, of_items)),
+        (Value::Map(entries), SqlType::Map(_, of_values)) => entries.values().try_for_each(|entry| check(format, entry, of_values)),
+        (Value::Struct(values), SqlType::Struct(fields)) => {
+            values.iter().zip(fields.iter()).try_for_each(|(value, field)| check(format, value, &field.sql_type))
+        }
+        _ => Ok(()),
+    }
+}
