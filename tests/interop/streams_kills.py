@@ -254,7 +254,7 @@ def quickstart(suite):
     ):
         sh(suite.tool("kafka-console-producer"), *at, "--topic", INPUT, input=f"{line}\n".encode())
         wanted += results.split()
-        wait_for(lambda: len(shown.read_text().split()) >= len(wanted), f"the counts of {line!r}", pause=0.05)
+        wait_for(lambda wanted=wanted: len(shown.read_text().split()) >= len(wanted), f"the counts of {line!r}", pause=0.05)
         assert shown.read_text().split() == wanted, shown.read_text()
     consumer.terminate()
     app.send_signal(signal.SIGINT)

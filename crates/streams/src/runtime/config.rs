@@ -257,7 +257,8 @@ impl Config {
         let no_reset = ("auto.offset.reset", "none");
         // A reader must not bring back a deleted topic, least of all a changelog without its configs.
         let no_creation = ("allow.auto.create.topics", "false");
-        let (input, global) = (consumer("main.consumer.", &[no_reset, no_creation])?, consumer("global.consumer.", &[no_reset, no_creation])?);
+        let (input, global) =
+            (consumer("main.consumer.", &[no_reset, no_creation])?, consumer("global.consumer.", &[no_reset, no_creation])?);
         let restore = consumer("restore.consumer.", &[no_reset, no_creation, ("isolation.level", "read_committed")])?;
         let reset = ["main.consumer.", "consumer.", ""].iter().find_map(|prefix| given.get(&format!("{prefix}auto.offset.reset")));
         let offset_reset = offset_reset(reset.map_or("earliest", |text| text.trim()))?;
