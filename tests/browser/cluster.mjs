@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { HOSTILE_GROUP_SHOWN, LARGEST, MARKUP, ORDERS } from './data.mjs';
+import { HOSTILE_GROUP_SHOWN, LARGEST, MARKUP, NO_PROBLEM, ORDERS } from './data.mjs';
 import { eventually, tool, work } from './servers.mjs';
 
 /**
@@ -23,7 +23,7 @@ const hasRecords = (page, count) =>
 export const clusterSteps = {
   async overview({ visitor }) {
     await visitor.open('');
-    await visitor.sees('The cluster is healthy', 'Busiest topics', HOSTILE_GROUP_SHOWN);
+    await visitor.sees(NO_PROBLEM, 'Busiest topics', HOSTILE_GROUP_SHOWN);
     await visitor.look('overview');
   },
 

@@ -1,11 +1,13 @@
 // What the cluster holds during a walk: a small shop, and records and names that are hostile.
 
-import { installed, PATIENCE_MS } from './servers.mjs';
+import { eventually, installed, PATIENCE_MS } from './servers.mjs';
 
 export const MARKUP = '<img src=x onerror=alert(1)>';
 export const LARGEST = '9223372036854775807';
 export const HOSTILE_GROUP = `${MARKUP}/?#%\u202egnp\u001b`;
 export const HOSTILE_GROUP_SHOWN = `${MARKUP}/?#%\\u202egnp\\u001b`;
+/** The disk of the machine may be full enough for a warning. */
+export const NO_PROBLEM = /The cluster is healthy|The cluster works, with 1 warning/;
 export const ORDERS = 120;
 
 const CITIES = ['Lisbon', 'Oslo', 'Kyoto', 'Quito', 'Accra', 'Perth'];
@@ -33,8 +35,11 @@ export async function clientOf(/** @type {string} */ address) {
     /** Joins a group, and commits only what `commit` is given. */
     async join(/** @type {string} */ groupId, /** @type {string} */ topic) {
       const consumer = kafka.consumer({ groupId, maxWaitTimeInMs: 500 });
+      let hasJoined = false;
+      consumer.on(consumer.events.GROUP_JOIN, () => (hasJoined = true));
       await consumer.subscribe({ topic });
       await consumer.run({ autoCommit: false, eachBatch: async () => {} });
+      await eventually(`a member has joined ${groupId}`, () => hasJoined);
       return {
         commit: (/** @type {number[]} */ offsets) => consumer.commitOffsets(offsets.map((it, partition) => ({ topic, partition, offset: String(it) }))),
         leave: () => consumer.disconnect(),
@@ -44,7 +49,8 @@ export async function clientOf(/** @type {string} */ address) {
     async begin(/** @type {string} */ transactionalId, /** @type {string} */ topic, /** @type {string} */ value) {
       const writer = kafka.producer({ transactionalId, transactionTimeout: 900_000, maxInFlightRequests: 1, idempotent: true });
       await writer.connect();
-      const transaction = await writer.transaction();
+      // KafkaJS gives up early on a coordinator that is still loading.
+      const transaction = await eventually('a transaction begins', () => writer.transaction().catch(() => null));
       await transaction.send({ topic, messages: [{ value }] });
       return transaction;
     },

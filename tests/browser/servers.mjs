@@ -16,7 +16,7 @@ export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 export const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 60_000);
 
 export const { values: options } = parseArgs({
-  options: { bin: { type: 'string' }, only: { type: 'string' }, screenshots: { type: 'string' }, kafka: { type: 'boolean' } },
+  options: { bin: { type: 'string' }, only: { type: 'string' }, screenshots: { type: 'string' }, kafka: { type: 'boolean' }, readme: { type: 'boolean' } },
 });
 /** Loads a package that `run` has installed. */
 export const installed = createRequire(join(ROOT, 'target/browser/'));

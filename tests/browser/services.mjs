@@ -76,7 +76,9 @@ export const serviceSteps = {
     await visitor.sees('1 dead letter waiting');
     await visitor.look('dead-letters');
     await visitor.change('Send back', { command: /connect/ });
-    await eventually('it is back', async () => (await client.admin.fetchTopicOffsets('archive'))[0].high === '3');
+    await visitor.open('topics/archive');
+    await visitor.row(MARKUP).nth(1).waitFor();
+    await page.goBack();
 
     await visitor.click('Tasks');
     await visitor.change('Restart task', { command: /restart/ });

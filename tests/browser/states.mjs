@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { LARGEST } from './data.mjs';
+import { LARGEST, NO_PROBLEM } from './data.mjs';
 import { LINK, serve, ui } from './servers.mjs';
 import { Visitor } from './visitor.mjs';
 
@@ -36,7 +36,7 @@ export const stateSteps = {
     await visitor.page.getByRole('alert').waitFor();
     await visitor.fill({ 'Link or token': link });
     await visitor.click('Log in');
-    await visitor.sees('This cluster has no topics yet', 'The cluster is healthy');
+    await visitor.sees('This cluster has no topics yet', NO_PROBLEM);
     await visitor.look('empty');
     await visitor.open('groups');
     await visitor.sees('There are no groups yet');

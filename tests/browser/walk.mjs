@@ -11,6 +11,7 @@ import { called, closeBrowser, faults, Visitor } from './visitor.mjs';
 
 const PROPERTIES = [
   'authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer', 'super.users=User:ANONYMOUS', 'log.cleaner.backoff.ms=200',
+  'offsets.topic.num.partitions=2', 'transaction.state.log.num.partitions=2',
 ];
 const ROUTES_OF = { registry: 'subject', connect: 'connector', sql: 'sql' };
 

@@ -99,7 +99,7 @@ function input(field, value, set) {
 const effectView = (effect) => html`
   ${effect.sentences.map((it) => html`<p class="sentence">${it}</p>`)}
   ${effect.warnings.map((it) => note('warning', it))}
-  ${effect.table && table('Details', effect.table.rows, effect.table.columns.map((title, at) => [title, (row) => row[at], 'mono']))}
+  ${effect.table && table('Details', effect.table.rows, effect.table.columns.map((title, at) => [title, (row) => row[at], 'mono wrap']))}
   ${effect.command && html`<h3>The same from a terminal</h3>${command(effect.command)}`}`;
 
 /** @param {{route: import('../api.js').Change<any>, spec: Spec<any>}} props */

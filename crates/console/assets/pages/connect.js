@@ -127,7 +127,7 @@ function DeadLetters({ connector }) {
     </div>
     ${notes.map((it) => note('warning', it))}
     ${causes.length === 0 ? empty('No dead letter is waiting') : pagedTable('Causes', causes, [
-      ['Cause', (it) => html`<strong>${shortClass(it.cause)}</strong><div class="faint">${it.message}</div>`, 'main'],
+      ['Cause', (it) => html`<strong>${it.cause}</strong>${it.message !== it.cause && html`<div class="faint">${it.message}</div>`}`, 'main'],
       ['Stage', (it) => words(it.stage), 'wide'],
       ['Records', (it) => count(it.count), 'number'],
       ['Newest', ({ example: it, lastTime }) => html`<a href=${href(['topics', it.topic], { at: `${it.partition}-${it.offset}` })}>${time(lastTime).slice(0, 19)}</a>`, 'mono'],

@@ -30,7 +30,7 @@ function diagnosis({ checks, status, stale, isPartial }) {
       <h2 class=${tone}><span class="seal">${icon(tone)}</span>${verdict}</h2>
       ${[...problems, ...warnings].map((it) => note(it.severity, it.message, html`${it.advice}${links(it)}`))}
       <ul class="checks">
-        ${checks.filter((it) => it.status !== 'n/a' && (it.findings.length === 0 || it.notChecked.length > 0)).map((it) => html`
+        ${checks.filter((it) => it.status !== 'n/a' && !(stale && it.status === 'ok') && (it.findings.length === 0 || it.notChecked.length > 0)).map((it) => html`
           <li class=${it.status}>${icon(it.status)}<span><strong>${words(it.name)}</strong> ${faint([it.summary, ...it.notChecked].filter(Boolean).join(' '))}</span></li>`)}
       </ul>
     </section>`;
