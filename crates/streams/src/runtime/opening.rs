@@ -131,7 +131,9 @@ impl Opening {
                 if known.is_none() || !(first..=end).contains(&start.offset) {
                     let is_active = work.role != TaskRole::Standby;
                     let offset = if is_active { self.reset(work.id, index, &partition, known, (first, end)).await? } else { first };
-                    work.must_commit |= known.is_some() || offset != first;
+                    // Even in an empty partition: a second reset to the end would skip what has come since.
+                    let may_skip = is_active && self.seat.is_some() && self.policy(work.id, index, &partition) != OffsetReset::Earliest;
+                    work.must_commit |= known.is_some() || offset != first || may_skip;
                     start = OffsetAndMetadata { offset, leader_epoch: None, ..start };
                 }
                 // The epoch is Java's, or belongs to an offset that has just been checked.
@@ -215,6 +217,14 @@ impl Opening {
         }
     }
 
+    fn policy(&self, id: TaskId, input: usize, partition: &TopicPartition) -> OffsetReset {
+        let subtopology = &self.app.description().subtopologies[id.subtopology];
+        match self.app.offset_resets.get(&partition.topic) {
+            _ if subtopology.global || subtopology.inputs[input].internal || self.are_new => OffsetReset::Earliest,
+            own => own.copied().unwrap_or(self.app.config.offset_reset),
+        }
+    }
+
     /// Returns where an input starts that has no committed offset, or one out of range.
     async fn reset(
         &self,
@@ -225,15 +235,10 @@ impl Opening {
         (first, end): (i64, i64),
     ) -> Result<i64, StreamsError> {
         let app = &self.app;
-        let subtopology = &app.description().subtopologies[id.subtopology];
-        let policy = match app.offset_resets.get(&partition.topic) {
-            _ if subtopology.global || subtopology.inputs[input].internal || self.are_new => OffsetReset::Earliest,
-            own => own.copied().unwrap_or(app.config.offset_reset),
-        };
         let problem = known.map(|it| format!("the committed offset {} of {partition} is outside its offsets {first} to {end}", it.offset));
         let listed =
             async |spec| offsets::list(app, [(partition.clone(), spec)], self.isolation()).await.map(|it| offset_in(&it, partition));
-        let offset = match policy {
+        let offset = match self.policy(id, input, partition) {
             OffsetReset::Earliest => first,
             OffsetReset::Latest if self.seat.is_none() => end,
             OffsetReset::Latest => listed(OffsetSpec::Latest).await?,
