@@ -139,3 +139,18 @@ fn other_sites_and_strangers_get_nothing() {
     assert_eq!(guarded.send("GET /info", &["Authorization: Basic YW5uOnNlY3JldA=="], "").status, 200);
     assert_eq!(guarded.send("GET /healthcheck", &[], "").status, 200);
 }
+
+#[test]
+fn an_open_stream_of_inserts_takes_a_column_that_was_added() {
+    let broker = Broker::start();
+    let server = broker.server(&[]);
+    server.run(CLICKS);
+    let mut stream = server.connect();
+    stream.write_all(b"POST /inserts-stream HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n").unwrap();
+    let mut send = |lines: &str| write!(stream, "{:x}\r\n{lines}\r\n", lines.len()).unwrap();
+    send("{\"target\":\"clicks\"}\n{\"name\":\"a\",\"n\":1}\n");
+    server.await_rows("SELECT * FROM clicks;", &json!([["a", 1]]));
+    server.run("ALTER STREAM clicks ADD COLUMN page STRING;");
+    send("{\"name\":\"b\",\"n\":2,\"page\":\"home\"}\n");
+    server.await_rows("SELECT * FROM clicks;", &json!([["a", 1, null], ["b", 2, "home"]]));
+}

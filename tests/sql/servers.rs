@@ -64,3 +64,17 @@ fn termination_ends_all_servers_and_deletes_only_results() {
     assert_eq!(broker.tool("topics --list --exclude-internal", ""), "clicks\n");
     assert_eq!(broker.server(&[]).listed("streams", "name"), json!([]));
 }
+
+#[test]
+fn two_servers_may_run_the_same_script_at_once() {
+    let broker = Broker::start();
+    let servers = [broker.server(&[]), broker.server(&[])];
+    for round in 0..10 {
+        let create = format!("CREATE STREAM IF NOT EXISTS s{round} (a INT) WITH (KAFKA_TOPIC='t{round}', FORMAT='JSON', PARTITIONS=1);");
+        std::thread::scope(|scope| {
+            scope.spawn(|| servers[0].run(&create));
+            servers[1].run(&create);
+        });
+    }
+    assert_eq!(servers[0].listed("topics", "name").as_array().unwrap().len(), 10);
+}

@@ -24,7 +24,7 @@ impl Drop for Running {
 
 /// A broker with its services, and a home for the user.
 struct Place {
-    _node: Running,
+    node: Running,
     brokers: String,
     registry: String,
     server: String,
@@ -48,10 +48,14 @@ fn eventually(what: impl Fn() -> String, mut is_met: impl FnMut() -> bool) {
 
 impl Place {
     fn with(services: &[&str]) -> Place {
+        Place::started(services, &[])
+    }
+
+    fn started(services: &[&str], options: &[&str]) -> Place {
         let home = tempfile::tempdir().unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
         command.args(["serve", "--ephemeral", "--listen", "127.0.0.1:0"]).env("KAFKA_LOG", "error").env("HOME", home.path());
-        command.args(services.iter().map(|service| format!("--with={service}=0")));
+        command.args(services.iter().map(|service| format!("--with={service}=0"))).args(options).current_dir(home.path());
         let mut node = Running(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
         let lines = BufReader::new(node.0.stdout.as_mut().unwrap()).lines().map_while(Result::ok);
         let ready: Vec<String> = lines.filter(|line| line.contains(" ready on ")).take(1 + services.len()).collect();
@@ -63,7 +67,7 @@ impl Place {
             brokers: address(&|line| !line.contains("http")).expect("the broker is ready"),
             registry: address(&|line| line.starts_with("schema-registry")).unwrap_or_default(),
             server: address(&|line| line.starts_with("sql")).unwrap_or_default(),
-            _node: node,
+            node,
             home,
         }
     }
@@ -152,6 +156,11 @@ fn a_guessed_column_never_changes_a_value() {
     assert_eq!((ran.code, ran.out.lines().count()), (Some(1), 10_601), "{}", ran.err);
     assert!(ran.err.contains("offset 10001") && ran.err.contains("N DECIMAL(38, 0)") && ran.err.contains("incomplete"), "{}", ran.err);
 
+    let ran = place.run("ottla sql --query-timeout 1 'SELECT COUNT(*) FROM long.one'");
+    assert!(ran.code == Some(1) && ran.err.contains("--query-timeout has ended"), "{ran:?}");
+    let ran = place.ask("SET 'auto.offset.reset' = 'latest'; SELECT * FROM prices");
+    assert!(ran.code == Some(1) && ran.err.contains("is always earliest"), "{ran:?}");
+
     place.topic("names", 1, &[r#"k|{"id": 1, "ID": 2, "rowtime": 3, "ROWOFFSET": 4, "rowkey": 9007199254740993}"#]);
     let ran = place.ask("SELECT * FROM names");
     assert_eq!(ran.out.replace('"', ""), "{ROWKEY_:k,id:1,ID:2,rowtime:3,ROWKEY:9007199254740993}\n");
@@ -212,6 +221,9 @@ fn ksql_runs_scripts_and_prints_ksqldbs_tables() {
     assert!(printed.ends_with(&place.ok("cat copy.txt")));
     let first = r#"ottla sql $SERVER --output json --query-row-limit 1 "SET 'auto.offset.reset'='earliest'; SELECT * FROM s EMIT CHANGES""#;
     assert_eq!(place.ok(first), "{\"ID\":9007199254740993,\"COST\":123456789012345678.10}\n");
+    let twice = "SET 'ksql.streams.auto.offset.reset'='latest'; SET 'auto.offset.reset'='earliest'; SHOW PROPERTIES";
+    let shown = place.ok(&format!("ottla sql $SERVER --output json \"{twice}\" | tail -n 1"));
+    assert!(shown.contains("earliest") && !shown.contains("latest"), "{shown}");
     assert!(place.ok("ksql --output JSON -e 'SHOW STREAMS;' -- $SERVER").contains("\n  \"@type\" : \"streams\",\n"));
 
     let ran = place.run("printf 'DROP STREAM s;\\n\\nSELEKT 1;' >slip.sql; ottla sql $SERVER \"RUN SCRIPT 'slip.sql'\"");
@@ -219,6 +231,32 @@ fn ksql_runs_scripts_and_prints_ksqldbs_tables() {
     let ran = place.run("ottla sql $SERVER 'SELECT id, price FROM s'");
     assert!(ran.code == Some(1) && ran.err.ends_with("\n             ^^^^^\n"), "{ran:?}");
     assert_eq!(place.run("ottla sql $SERVER --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS 'SHOW STREAMS'").code, Some(2));
+}
+
+#[test]
+fn a_print_that_the_server_breaks_off_has_failed() {
+    let place = Place::with(&["sql"]);
+    place.topic("notes", 1, &["hello"]);
+    let ran = place.run(&format!(
+        "ottla sql $SERVER 'PRINT notes FROM BEGINNING' >printed &
+        until grep -qs hello printed; do kill -0 $!; sleep 0.02; done
+        kill {}; wait $!",
+        place.node.0.id()
+    ));
+    assert!(ran.code == Some(1) && ran.err.contains("shutting down"), "{ran:?}");
+}
+
+#[test]
+fn beside_a_secure_broker_the_server_admits_only_the_administrator_and_reaches_its_siblings() {
+    let place = Place::started(&["schema-registry", "connect", "sql"], &["--secure", "certificates"]);
+    let client = std::fs::read_to_string(place.home.path().join("certificates/users/admin/client.properties")).unwrap();
+    let password = client.split_once("password=\"").and_then(|(_, rest)| rest.split('"').next()).unwrap();
+    let sql = "ottla sql $SERVER --ca certificates/users/admin/ca.pem";
+    assert!(place.run(&format!("{sql} 'SHOW STREAMS'")).err.contains("needs a login"));
+    let script = "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='s', PARTITIONS=1, VALUE_FORMAT='AVRO');
+        INSERT INTO s VALUES (7); SHOW CONNECTORS; SHOW PROPERTIES; SELECT n FROM s;";
+    let printed = place.ok(&format!("KSQL_PASSWORD='{password}' {sql} --user admin --output json \"{script}\""));
+    assert!(printed.ends_with("{\"N\":7}\n") && !printed.contains(password), "{printed}");
 }
 
 /// A program on a terminal of 60 columns, in a session of its own, so that Ctrl-C is a signal.

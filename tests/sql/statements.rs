@@ -133,8 +133,55 @@ fn beside_a_broker_the_server_finds_the_registry_and_connect() {
     let class = "org.apache.kafka.connect.file.FileStreamSinkConnector";
     let create = format!("CONNECTOR `a b` WITH ('connector.class'='{class}', 'topics'='none', 'file'='{}/out');", dir.path().display());
     assert!(server.refusal(&format!("CREATE SOURCE {create}")).contains("CREATE SINK CONNECTOR"));
-    server.run(&format!("CREATE SINK {create}"));
+    assert_eq!(server.run(&format!("CREATE SINK {create}"))["info"]["config"]["topics"], "[hidden]");
     eventually("the connector", || (server.listed("connectors", "state") == json!(["RUNNING (1/1 tasks RUNNING)"])).then_some(()));
     assert_eq!(server.run("DESCRIBE CONNECTOR `a b`;")["connectorClass"], class);
     assert_eq!(server.run("DROP CONNECTOR `a b`; DROP CONNECTOR IF EXISTS `a b`;")["@type"], "warning_entity");
+    server.run("CREATE STREAM configs (a INT) WITH (KAFKA_TOPIC='ottla-connect-configs', VALUE_FORMAT='JSON');");
+    assert!(server.refusal("DROP STREAM configs DELETE TOPIC;").contains("read-only"));
+    assert_eq!(server.listed("topics", "name").as_array().unwrap().iter().find(|name| name.to_string().contains("connect")), None);
+}
+
+#[test]
+fn a_query_that_began_at_the_end_of_an_empty_topic_misses_nothing_while_it_is_down() {
+    let broker = Broker::start();
+    let server = broker.server(&["auto.offset.reset=latest"]);
+    server.run(&format!("{CLICKS} {TOTALS}"));
+    server.await_rows("SELECT * FROM totals;", &json!([]));
+    drop(server);
+    broker.tool("console-producer --topic clicks --reader-property parse.key=true", "a\t{\"N\":5}\n");
+    broker.server(&["auto.offset.reset=latest"]).await_rows("SELECT * FROM totals;", &json!([["a", 5]]));
+}
+
+#[test]
+fn a_property_is_obeyed_or_refused_under_each_of_its_names() {
+    let broker = Broker::start();
+    assert!(broker.refused_server(&["auto.offset.reset=erliest"]).contains("earliest, latest"));
+    let server = broker.server(&["ksql.properties.overrides.denylist=max.request.size,cache.max.bytes.buffering"]);
+    for name in ["ksql.streams.producer.max.request.size", "statestore.cache.max.bytes"] {
+        assert!(server.refusal(&format!("SET '{name}'='1';")).contains("prohibited"), "{name}");
+    }
+    let names = ["auto.offset.reset", "ksql.variable.substitution.enable", "auto.ofset.reset", "ksql.service.id", "max.request.size"];
+    assert_eq!(names.map(|name| server.get(&format!("/is_valid_property/{name}")) == true), [true, true, false, false, false]);
+    let shown = server.run("DEFINE a='1'; SET 'ksql.variable.substitution.enable'='false'; DEFINE b='${a}'; SHOW VARIABLES;");
+    assert!(shown["variables"].to_string().contains("${a}"), "{shown}");
+}
+
+#[test]
+fn a_short_request_cannot_ask_for_an_endless_answer() {
+    let broker = Broker::start();
+    let script = format!("DEFINE a='{}'; {}", "x".repeat(900_000), "SHOW VARIABLES;".repeat(40));
+    assert!(broker.server(&[]).refusal(&script).contains("This statement and the later ones have not run"));
+}
+
+#[test]
+fn a_file_gives_way_to_the_command_line_and_its_secrets_stay_hidden() {
+    let broker = Broker::start();
+    let file = broker.dir.path().join("server.properties");
+    let lines = "ksql.streams.bootstrap.servers=nonsense\nksql.streams.auto.offset.reset=latest\n\
+                 sasl.oauthbearer.assertion.private.key.passphrase=hunter2\n";
+    std::fs::write(&file, lines).unwrap();
+    let (process, mut urls) = Process::start(broker.server_command(&[]).arg(&file), "sql ready");
+    let shown = Server { process, url: urls.remove(0) }.run("SHOW PROPERTIES;").to_string();
+    assert!(shown.contains("passphrase") && !shown.contains("hunter2") && !shown.contains("latest"), "{shown}");
 }

@@ -50,7 +50,7 @@ impl Backend {
     pub(crate) async fn check_property(&self, name: &str, value: &str) -> anyhow::Result<()> {
         match self {
             Backend::Remote(server) => server.check_property(name).await,
-            Backend::Direct(_) => Ok(ottla_sql::check_property(name, value)?),
+            Backend::Direct(_) => Ok(Direct::check_property(name, value)?),
         }
     }
 

@@ -233,6 +233,13 @@ impl Remote {
         let Some(printed) = printed else {
             return show(screen, &entry(line).ok_or_else(|| anyhow!("{} sends a row that is not JSON", self.url))?);
         };
+        // An error that comes after the status is the last line.
+        if let Ok(error) = serde_json::from_slice::<Value>(line)
+            && error["@type"].is_string()
+            && error["error_code"].is_number()
+        {
+            return Err(SqlError::new(text(&error["message"])).into());
+        }
         let line = String::from_utf8_lossy(line);
         match screen.format == Format::Json && !screen.is_ksql {
             true => screen.json(&Cell::Text(line.trim_end().to_owned()))?,

@@ -9,9 +9,10 @@ use ottla_cli::connect::{environment_unless_compat, properties_file};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_service::loggers::{self, LogFormat};
+use ottla_service::rest_config::listeners;
 use ottla_service::signals::StopSignals;
 use ottla_service::{open_files, variables};
-use ottla_sql_server::{DEFAULT_PORT, Server, VARIABLES};
+use ottla_sql_server::{DEFAULT_PORT, Server, VARIABLES, overlay};
 
 pub(crate) fn run(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<Exit> {
     let format = if options.last("log-format") == Some("json") { LogFormat::Json } else { LogFormat::Text };
@@ -27,24 +28,24 @@ pub(crate) fn run(session: &mut Session, options: &Options, file: Option<&str>) 
 fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<BTreeMap<String, String>> {
     let mut all = file.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
     if options.has("from-environment") {
-        all.extend(variables::properties(VARIABLES));
+        overlay(&mut all, variables::properties(VARIABLES));
         // Nobody outside a container reaches its loopback address.
         all.entry("listeners".to_owned()).or_insert_with(|| format!("http://0.0.0.0:{DEFAULT_PORT}"));
     }
     if let Some(path) = options.value("command-config")? {
-        all.extend(properties_file(session, path)?);
+        overlay(&mut all, properties_file(session, path)?);
     }
     options.conflict("port", &["listeners"])?;
-    // A port for a test must not turn off the TLS of a file.
-    let scheme = if all.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https://")) { "https" } else { "http" };
-    all.extend(options.parsed::<u16>("port")?.map(|port| ("listeners".to_owned(), format!("{scheme}://localhost:{port}"))));
+    if let Some(port) = options.parsed::<u16>("port")? {
+        all.insert("listeners".to_owned(), listeners::on_port(&all, port));
+    }
     for (flag, key) in [
         ("listeners", "listeners"),
         ("bootstrap-server", "bootstrap.servers"),
         ("schema-registry", "ksql.schema.registry.url"),
         ("queries-file", "ksql.queries.file"),
     ] {
-        all.extend(options.value(flag)?.map(|value| (key.to_owned(), value.to_owned())));
+        overlay(&mut all, options.value(flag)?.map(|value| (key.to_owned(), value.to_owned())));
     }
     if let Some(servers) = environment_unless_compat(session) {
         all.entry("bootstrap.servers".to_owned()).or_insert(servers);
@@ -52,7 +53,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
     for text in options.values("override") {
         let pair = text.split_once('=').filter(|(key, _)| !key.trim().is_empty());
         let (key, value) = pair.ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
-        all.insert(key.trim().to_owned(), value.to_owned());
+        overlay(&mut all, [(key.trim().to_owned(), value.to_owned())]);
     }
     Ok(all)
 }

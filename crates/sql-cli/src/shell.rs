@@ -10,9 +10,11 @@ use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_cli::terminal::own;
-use ottla_sql::Properties;
+use ottla_sql::{Properties, session_property};
 use ottla_sql_language::ast::Statement;
+use ottla_sql_language::lexer::tokens;
 use ottla_sql_language::{Grammar, NoTypes, SqlError, Variables, names_a_secret, parse_statement, split, substitute};
+use ottla_sql_server::SUBSTITUTION;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -24,7 +26,6 @@ use crate::{direct, entities, refusal};
 
 /// How deep scripts may run each other.
 const MAX_NESTING: usize = 16;
-const SUBSTITUTION: &str = "ksql.variable.substitution.enable";
 
 pub(crate) struct Shell<'a> {
     pub(crate) screen: Screen<'a>,
@@ -115,10 +116,16 @@ impl<'a> Shell<'a> {
         }
         let is_query = begins(&["SELECT"]) || begins(&["PRINT"]);
         let limit = self.query_timeout.filter(|_| is_query).unwrap_or(Duration::MAX);
+        let has_end = begins(&["SELECT"]) && !tokens(shown).any(|token| token.is("EMIT"));
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
         let done = tokio::select! {
             is_whole = backend.execute(&mut self.screen, shown, &self.properties) => if is_whole? { Done::Wholly } else { Done::WithGaps },
-            () = tokio::time::sleep(limit) => Done::Wholly,
+            () = tokio::time::sleep(limit) => if has_end {
+                self.screen.warn("the result is incomplete, because --query-timeout has ended the query")?;
+                Done::WithGaps
+            } else {
+                Done::Wholly
+            },
             _ = interrupt.recv() => Done::Stopped(Exit::INTERRUPTED),
         };
         match (&done, &*backend) {
@@ -140,6 +147,8 @@ impl<'a> Shell<'a> {
                 let (to, revert) =
                     (shown(&name, &value), if from.is_empty() { " Use the UNSET command to revert your change." } else { "" });
                 self.screen.remark(&format!("Successfully changed local property '{name}'{from} to '{to}'.{revert}"))?;
+                // A request has no order, so an earlier value under another spelling could win.
+                self.properties.retain(|known, _| session_property(known).is_none_or(|known| Some(known) != session_property(&name)));
                 self.properties.insert(name, value);
             }
             Statement::Unset { name } => {
@@ -222,7 +231,7 @@ impl<'a> Shell<'a> {
 
 enum Done {
     Wholly,
-    /// Records could not be read, which has been reported.
+    /// The result is incomplete, which has been reported.
     WithGaps,
     /// The steps after it must not run.
     Stopped(Exit),
@@ -230,7 +239,7 @@ enum Done {
 
 /// Adds the semicolon that the last statement may lack, and the quotes that a topic's name needs.
 fn as_sent(backend: &Backend, statement: &str) -> String {
-    let end = ottla_sql_language::lexer::tokens(statement).filter(|token| !token.is_trivia() && !token.is(";")).last();
+    let end = tokens(statement).filter(|token| !token.is_trivia() && !token.is(";")).last();
     let whole = format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)]);
     if let Backend::Direct(_) = backend { direct::with_quoted_topics(&whole) } else { whole }
 }

@@ -12,7 +12,9 @@ pub(crate) const CONNECTOR_CLASS: &str = "connector.class";
 /// Whether a property or variable of this name is likely to hold a secret.
 pub fn names_a_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    ["password", "passwd", "secret", "jaas", "user.info", "token", "credential", "keystore.key"].iter().any(|word| name.contains(word))
+    ["passw", "passphrase", "secret", "jaas", "user.info", "token", "credential", "keystore.key", "key.pem", "oauthbearer.config"]
+        .iter()
+        .any(|word| name.contains(word))
 }
 
 /// The text with every value of a connector's config hidden, and every other value whose name

@@ -16,7 +16,7 @@ use ottla_service::logins::Users;
 use ottla_service::rest_config::access;
 use ottla_service::rest_config::keys::Keys;
 use ottla_service::rest_config::listeners::{self, Endpoint};
-use ottla_sql::{Properties, default_properties};
+use ottla_sql::{Properties, SYSTEM_TOPICS, default_properties};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::{config_providers, inert, properties, suggest, topic_name};
 
@@ -26,15 +26,15 @@ pub const VARIABLES: &str = "KSQL_";
 /// The variable in which ksqlDB's scripts take the options for Java.
 pub const JAVA_OPTIONS: &str = "KSQL_OPTS";
 
+/// The property that says whether `${NAME}` stands for a variable. A session may set it too.
+pub const SUBSTITUTION: &str = "ksql.variable.substitution.enable";
+
 pub(crate) const STREAMS: &str = "ksql.streams.";
 pub(crate) const REGISTRY: &str = "ksql.schema.registry.";
 pub(crate) const CONNECT_URL: &str = "ksql.connect.url";
 pub(crate) const CONNECT_USER: &str = "ksql.connect.basic.auth.user.info";
 pub(crate) const PUSH_LIMIT: &str = "ksql.max.concurrent.push.queries";
 pub(crate) const PULL_LIMIT: &str = "ksql.query.pull.max.concurrent.requests";
-
-const HIDDEN_TOPICS: &str = "_confluent.*,__confluent.*,_schemas,__consumer_offsets,__transaction_state,__share_group_state,\
-                             connect-configs,connect-offsets,connect-status,connect-statuses";
 
 /// Keys of common files for parts of ksqlDB that this server has always, or has no use for. They
 /// only earn a warning.
@@ -121,7 +121,7 @@ impl Config {
         let protocol = [&format!("{STREAMS}security.protocol"), "security.protocol"].iter().find_map(|key| keys.0.get(*key));
         let brokers_have_tls = protocol.is_some_and(|protocol| protocol.to_ascii_uppercase().contains("SSL"));
         let ports = ports(keys, users, brokers_have_tls, warnings)?;
-        let hidden = keys.list("ksql.hidden.topics").unwrap_or_else(|| HIDDEN_TOPICS.split(',').map(str::to_owned).collect());
+        let hidden = keys.list("ksql.hidden.topics").unwrap_or_else(|| SYSTEM_TOPICS.split(',').map(str::to_owned).collect());
         let mut config = Config {
             given: shown,
             registry: prefixed(REGISTRY, keys.take(&|key| key.strip_prefix(REGISTRY))),
@@ -139,7 +139,7 @@ impl Config {
             kept_errors: keys.number("ksql.query.error.max.queue.size")?.unwrap_or(10),
             push_limit: keys.number(PUSH_LIMIT)?.unwrap_or(100),
             pull_limit: keys.number(PULL_LIMIT)?.unwrap_or(256),
-            substitutes_variables: keys.boolean("ksql.variable.substitution.enable")?.unwrap_or(true),
+            substitutes_variables: keys.boolean(SUBSTITUTION)?.unwrap_or(true),
             denied_overrides: keys.list("ksql.properties.overrides.denylist").unwrap_or_default(),
             hidden_topics: hidden.iter().map(|it| Pattern::whole(it)).collect::<Result<_, _>>().context("ksql.hidden.topics")?,
             engine: keys.take(&|key| is_of_engine(key).then_some(key)),
@@ -182,6 +182,14 @@ impl Config {
 
 pub(crate) fn prefixed(prefix: &str, properties: Properties) -> Properties {
     properties.into_iter().map(|(key, value)| (format!("{prefix}{key}"), value)).collect()
+}
+
+/// Lays properties over others. A key also replaces its twin with the prefix of Streams, which
+/// would win otherwise. The keys of TLS do not, because without the prefix they are the listeners'.
+pub fn overlay(all: &mut Properties, above: impl IntoIterator<Item = (String, String)>) {
+    let above: Properties = above.into_iter().collect();
+    all.retain(|key, _| !key.strip_prefix(STREAMS).is_some_and(|short| above.contains_key(short) && !short.starts_with("ssl.")));
+    all.extend(above);
 }
 
 fn is_of_engine(key: &str) -> bool {

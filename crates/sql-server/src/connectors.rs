@@ -5,7 +5,7 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
 use ottla_service::http_client::{HttpClient, Limits};
 use ottla_sql_language::ast::{ConnectorKind, Properties};
-use ottla_sql_language::{literal_text, names_a_secret};
+use ottla_sql_language::literal_text;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
@@ -85,10 +85,8 @@ impl Connectors {
         let created = self.call(Method::POST, "/connectors", Some(json!({ "name": name, "config": config })), DOING).await?;
         let mut info = created.ok_or_else(|| Refusal::new(SERVER_ERROR, format!("{DOING}: Connect answers 404.")))?;
         let config = info.get_mut("config").and_then(Value::as_object_mut).into_iter().flatten();
-        // The URL of a database often holds its password.
-        config
-            .filter(|(key, _)| names_a_secret(key) || key.ends_with("url") || key.ends_with("uri"))
-            .for_each(|(_, value)| *value = "[hidden]".into());
+        // As in the statement's text, because any key of a plug-in may hold a secret.
+        config.filter(|(key, _)| !matches!(key.as_str(), "connector.class" | "name")).for_each(|(_, value)| *value = "[hidden]".into());
         Ok(json!({ "@type": "connector_info", "info": info }))
     }
 

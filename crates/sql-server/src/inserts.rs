@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::{Request, Response};
 use ottla_client::ProducerRecord;
 use ottla_service::streamed::{Upload, continue_body};
-use ottla_sql::{Inserter, NewRecord};
+use ottla_sql::{Inserter, NewRecord, Properties};
 use ottla_sql_language::ast::{Identifier, InsertValues};
 use ottla_sql_language::{Column, Namespace, ROWTIME, SqlType, Value};
 use serde_json::json;
@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use crate::answer::{DELIMITED, Media};
 use crate::json::{read_object, read_value, sql_name};
-use crate::node::Node;
+use crate::node::{Node, View};
 use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result, SERVER_ERROR, SHUTTING_DOWN, blocking, response};
 use crate::session::{Arguments, Session, read_body};
 
@@ -106,14 +106,14 @@ pub(crate) async fn stream(node: &Arc<Node>, request: &mut Request<Bytes>) -> Re
     let target =
         sql_name(&arguments.target.ok_or_else(|| Refusal::new(BAD_REQUEST, "The first line must name the stream as \"target\"."))?);
     let view = node.view_with(&target).await;
-    let inserter = blocking(move || Ok(view.engine.inserter(&Identifier::new(target), &session.properties)?)).await?;
+    let inserter = inserter_for(view, &target, &session.properties).await?;
     check_topic(node, &inserter.source().topic).await?;
     let is_array = Media::accepted(request.headers(), false) == Media::Array;
     let mut response = if is_array { response("application/json", "[") } else { response(DELIMITED, "") };
     let mut acks = Acks { body: continue_body(&mut response), is_array, sent: 0, written: 0 };
     let node = Arc::clone(node);
     tokio::spawn(async move {
-        let outcome = take_rows(&node, inserter, rows, &mut lines, &mut acks).await;
+        let outcome = take_rows(&node, inserter, &session.properties, rows, &mut lines, &mut acks).await;
         // A client of HTTP/1.1 may send all its rows before it reads.
         let skip_the_rest = async { while let Ok(Some(_)) = lines.next().await {} };
         tokio::join!(acks.finish(outcome), tokio::time::timeout(node.config.command_timeout, skip_the_rest)).0
@@ -160,11 +160,28 @@ impl Acks {
     }
 }
 
-async fn take_rows(node: &Node, inserter: Inserter, mut rows: Vec<u8>, lines: &mut Lines, acks: &mut Acks) -> Result<()> {
-    let (inserter, mut stopping) = (Arc::new(inserter), node.stopping.subscribe());
+async fn inserter_for(view: Arc<View>, target: &str, properties: &Properties) -> Result<Arc<Inserter>> {
+    let (target, properties) = (Identifier::new(target), properties.clone());
+    blocking(move || Ok(Arc::new(view.engine.inserter(&target, &properties)?))).await
+}
+
+async fn take_rows(
+    node: &Node,
+    mut inserter: Arc<Inserter>,
+    properties: &Properties,
+    mut rows: Vec<u8>,
+    lines: &mut Lines,
+    acks: &mut Acks,
+) -> Result<()> {
+    let mut stopping = node.stopping.subscribe();
     loop {
-        if node.view().engine.source(&inserter.source().name).is_none_or(|source| source.topic != inserter.source().topic) {
-            return Err(Refusal::new(BAD_STATEMENT, format!("{} was dropped.", inserter.source().name)));
+        let (view, known) = (node.view(), Arc::clone(inserter.source()));
+        let Some(source) = view.engine.source(&known.name).filter(|source| source.topic == known.topic) else {
+            return Err(Refusal::new(BAD_STATEMENT, format!("{} was dropped.", known.name)));
+        };
+        // With the old columns and formats, a row would lose its new values, or be unreadable.
+        if !Arc::ptr_eq(source, &known) {
+            inserter = inserter_for(view, &known.name, properties).await?;
         }
         let (inserter, now) = (Arc::clone(&inserter), node.kafka.clock.now_ms());
         let (records, readable) = blocking(move || {

@@ -1,6 +1,7 @@
 //! The server's own clients of the brokers, and topics as the engine sees them.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -111,7 +112,7 @@ impl Kafka {
     }
 
     pub(crate) fn topics(&self) -> BlockingTopics {
-        BlockingTopics { kafka: self.clone(), created: Mutex::default() }
+        BlockingTopics { kafka: self.clone(), created: Mutex::default(), was_overtaken: AtomicBool::new(false) }
     }
 
     async fn info(&self, topic: &str) -> Result<Option<TopicInfo>, ClientError> {
@@ -133,12 +134,18 @@ pub(crate) fn partitions_of(topic: &TopicDescription) -> Vec<TopicPartition> {
 pub(crate) struct BlockingTopics {
     kafka: Kafka,
     created: Mutex<Vec<String>>,
+    was_overtaken: AtomicBool,
 }
 
 impl BlockingTopics {
     /// The topics that were created through this value.
     pub(crate) fn created(&self) -> Vec<String> {
         self.created.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Whether a topic that it was to create was there already.
+    pub(crate) fn was_overtaken(&self) -> bool {
+        self.was_overtaken.load(Ordering::Relaxed)
     }
 }
 
@@ -158,6 +165,7 @@ impl Topics for BlockingTopics {
         self.kafka
             .runtime
             .block_on(self.kafka.create(topic))
+            .inspect_err(|error| self.was_overtaken.store(error.is(ErrorCode::TopicAlreadyExists), Ordering::Relaxed))
             .map_err(|error| format!("Failed to create the Kafka topic {name}: {error}"))?;
         self.created.lock().unwrap_or_else(PoisonError::into_inner).push(name.clone());
         Ok(())

@@ -42,5 +42,5 @@ mod statements;
 mod termination;
 mod transients;
 
-pub use config::{DEFAULT_PORT, JAVA_OPTIONS, VARIABLES};
+pub use config::{DEFAULT_PORT, JAVA_OPTIONS, SUBSTITUTION, VARIABLES, overlay};
 pub use server::{COMPANION, Server, StartError};

@@ -17,7 +17,7 @@ use tracing::{debug, warn};
 
 use crate::node::Node;
 use crate::refusal::{BAD_REQUEST, FORBIDDEN, NOT_FOUND, Refusal, Result, SHUTTING_DOWN, json_response};
-use crate::session::{is_denied, read_body};
+use crate::session::{check_name, read_body};
 use crate::{health, inserts, select, statements, termination};
 
 const POSTED: [&str; 6] = ["/ksql", "/query", "/query-stream", "/inserts-stream", "/close-query", "/ksql/terminate"];
@@ -102,7 +102,7 @@ impl Rest {
             return health::status(node, &id);
         }
         if let Some(name) = below("/is_valid_property/") {
-            return is_denied(&name, &node.config).map_or(Ok(true.into()), |refusal| Err(Refusal::new(BAD_REQUEST, refusal)));
+            return check_name(&name, &node.config).map(|()| true.into());
         }
         Ok(match path {
             "/ksql" => statements::answer(node, body).await?,

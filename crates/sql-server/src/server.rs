@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::commands::Commands;
-use crate::config::{CONNECT_URL, CONNECT_USER, Config, DEFAULT_PORT, Ports, REGISTRY, STREAMS, VARIABLES, prefixed};
+use crate::config::{CONNECT_URL, CONNECT_USER, Config, DEFAULT_PORT, Ports, REGISTRY, STREAMS, VARIABLES, overlay, prefixed};
 use crate::connectors::Connectors;
 use crate::kafka::Kafka;
 use crate::node::{Counts, Node, View};
@@ -260,7 +260,9 @@ async fn finish_removals(node: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn start_beside(surroundings: Surroundings) -> Result<Running, String> {
+/// The properties of a server beside a broker, and who may log in to it. `variables` are those of
+/// its container.
+fn properties_beside(surroundings: Surroundings, variables: Properties) -> (Properties, Option<Users>) {
     let Surroundings { bootstrap_servers, listen, security, properties, in_container, siblings } = surroundings;
     let scheme = if security.is_some() { "https" } else { "http" };
     // Nobody outside a container reaches its loopback address.
@@ -272,28 +274,60 @@ async fn start_beside(surroundings: Surroundings) -> Result<Running, String> {
         (format!("{REGISTRY}url"), sibling("schema-registry")),
         (CONNECT_URL.to_owned(), sibling("connect")),
     ]);
-    let mut users = None;
+    let (mut given, mut users) = (variables, None);
+    overlay(&mut given, properties);
     if let Some(security) = security {
         let trust: Properties = security.client.clone().into_iter().filter(|(key, _)| key.starts_with("ssl.truststore.")).collect();
         let login = format!("{}:{}", security.user, security.password.expose());
-        all.extend([REGISTRY, "ksql.connect.", "listener.name.https."].into_iter().flat_map(|prefix| prefixed(prefix, trust.clone())));
         all.extend(prefixed(STREAMS, security.client).into_iter().chain(prefixed("listener.name.https.", security.tls)));
-        all.insert(format!("{REGISTRY}basic.auth.credentials.source"), "USER_INFO".to_owned());
         // The login goes only to the siblings, and not to servers that the user names.
-        for (url, key) in
-            [(format!("{REGISTRY}url"), format!("{REGISTRY}basic.auth.user.info")), (CONNECT_URL.to_owned(), CONNECT_USER.to_owned())]
-        {
-            all.extend((!properties.contains_key(&url)).then(|| (key, login.clone())));
+        if !given.contains_key(&format!("{REGISTRY}url")) {
+            all.extend(prefixed(REGISTRY, trust.clone()));
+            all.insert(format!("{REGISTRY}basic.auth.credentials.source"), "USER_INFO".to_owned());
+            all.insert(format!("{REGISTRY}basic.auth.user.info"), login.clone());
+        }
+        if !given.contains_key(CONNECT_URL) {
+            all.extend(prefixed("ksql.connect.", trust));
+            all.insert(CONNECT_USER.to_owned(), login);
         }
         users.insert(Users::default()).add(&security.user, security.password);
     }
-    if in_container {
-        all.extend(variables::properties(VARIABLES));
-    }
-    all.extend(properties);
+    overlay(&mut all, given);
+    (all, users)
+}
+
+async fn start_beside(surroundings: Surroundings) -> Result<Running, String> {
+    let variables = if surroundings.in_container { variables::properties(VARIABLES) } else { Properties::new() };
+    let (all, users) = properties_beside(surroundings, variables);
     let server = Server::start_for(all, users).await.map_err(|error| match error.port_in_use {
         Some(_) => format!("{error}; choose another with --with sql=PORT"),
         None => error.message,
     })?;
     Ok(Running { ready: server.ready_line(), url: server.url().to_owned(), stop: Box::pin(server.stop()) })
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_security::secret::Secret;
+    use ottla_service::companion::Security;
+
+    use super::*;
+
+    #[test]
+    fn the_administrators_password_goes_to_no_server_that_a_variable_names() {
+        let logins = |named: &[&str]| {
+            let password = Secret::new("hunter2");
+            let surroundings = Surroundings {
+                bootstrap_servers: String::new(),
+                listen: String::new(),
+                security: Some(Security { client: Properties::new(), tls: Properties::new(), user: "admin".to_owned(), password }),
+                properties: Properties::new(),
+                in_container: true,
+                siblings: BTreeMap::new(),
+            };
+            let variables = named.iter().map(|key| ((*key).to_owned(), "http://other.example".to_owned())).collect();
+            properties_beside(surroundings, variables).0.values().filter(|value| value.contains("hunter2")).count()
+        };
+        assert_eq!([logins(&[]), logins(&[CONNECT_URL]), logins(&[CONNECT_URL, "ksql.schema.registry.url"])], [2, 1, 0]);
+    }
 }

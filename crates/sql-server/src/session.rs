@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use ottla_sql::{Properties, check_property};
+use ottla_sql::{Properties, check_property, session_property};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{Grammar, Piece, Place, SqlError, TypeRegistry, Variables, split, substitute};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::config::{Config, STREAMS};
+use crate::config::{Config, STREAMS, SUBSTITUTION};
 use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result};
 
 const MAX_STATEMENTS: usize = 10_000;
@@ -60,10 +60,24 @@ fn texts(values: &Option<BTreeMap<String, Value>>) -> impl Iterator<Item = (&Str
     values.iter().flatten().filter(|(_, value)| !value.is_null()).map(move |(name, value)| (name, text(value)))
 }
 
-/// Why no request may set this property, if none may.
-pub(crate) fn is_denied(name: &str, config: &Config) -> Option<String> {
-    let short = name.strip_prefix(STREAMS).unwrap_or(name);
-    let is_listed = config.denied_overrides.iter().any(|denied| denied.strip_prefix(STREAMS).unwrap_or(denied) == short);
+fn short_name(name: &str) -> &str {
+    session_property(name).unwrap_or_else(|| name.strip_prefix(STREAMS).unwrap_or(name))
+}
+
+/// Refuses a property that no request may set.
+pub(crate) fn check_name(name: &str, config: &Config) -> Result<()> {
+    match denial(name, config) {
+        Some(denial) => Err(Refusal::new(BAD_REQUEST, denial)),
+        None if name == SUBSTITUTION || session_property(name).is_some() => Ok(()),
+        // No value passes, and the error tells why.
+        None => check_property(name, "").map_err(|error| Refusal::new(BAD_REQUEST, error.message)),
+    }
+}
+
+/// Why the server keeps this property for itself, if it does.
+fn denial(name: &str, config: &Config) -> Option<String> {
+    let short = short_name(name);
+    let is_listed = config.denied_overrides.iter().any(|denied| short_name(denied) == short);
     let is_of_server = !short.starts_with("ksql.") && OF_SERVER.iter().any(|part| short.contains(part));
     (is_listed || is_of_server).then(|| format!("One or more properties overrides set locally are prohibited by the KSQL server: [{name}]"))
 }
@@ -72,6 +86,8 @@ pub(crate) fn is_denied(name: &str, config: &Config) -> Option<String> {
 pub(crate) struct Session {
     pub(crate) properties: Properties,
     pub(crate) variables: Variables,
+    /// `None` leaves it to the server.
+    substitutes: Option<bool>,
     /// The bytes of all values that DEFINE has given, of which each can repeat the ones before.
     defined_bytes: usize,
 }
@@ -87,8 +103,14 @@ impl Session {
     }
 
     fn set(&mut self, name: &str, value: &str, config: &Config) -> Result<()> {
-        if let Some(denial) = is_denied(name, config) {
+        if let Some(denial) = denial(name, config) {
             return Err(Refusal::new(BAD_STATEMENT, denial));
+        }
+        if name == SUBSTITUTION {
+            let invalid =
+                |_| SqlError::new(format!("Invalid value {value} for configuration {name}: Expected value to be either true or false"));
+            self.substitutes = Some(value.trim().to_ascii_lowercase().parse().map_err(invalid)?);
+            return Ok(());
         }
         check_property(name, value)?;
         self.unset(name);
@@ -97,13 +119,14 @@ impl Session {
     }
 
     fn unset(&mut self, name: &str) {
-        let short = name.strip_prefix(STREAMS).unwrap_or(name);
-        self.properties.retain(|known, _| known.strip_prefix(STREAMS).unwrap_or(known) != short);
+        self.substitutes = self.substitutes.filter(|_| name != SUBSTITUTION);
+        self.properties.retain(|known, _| short_name(known) != short_name(name));
     }
 
     /// The text of a statement with its variables filled in, and its tree.
     pub(crate) fn prepare(&self, text: &str, types: &dyn TypeRegistry, config: &Config) -> Result<(String, Statement)> {
-        let filled = if config.substitutes_variables { substitute(text, &self.variables) } else { Ok(text.to_owned()) };
+        let substitutes = self.substitutes.unwrap_or(config.substitutes_variables);
+        let filled = if substitutes { substitute(text, &self.variables) } else { Ok(text.to_owned()) };
         let filled = filled.map_err(|error| Refusal::from(error).about(text))?;
         let parsed = split(&filled).first().map(|piece| piece.parse(types, Grammar::Server));
         let statement = parsed.unwrap_or_else(|| Err(SqlError::new("There is no statement.")));

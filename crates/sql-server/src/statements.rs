@@ -10,7 +10,7 @@ use ottla_sql::{Applied, Engine, Plan, Properties, Sandbox};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::mask_secrets;
 use serde_json::{Value, json};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
 use crate::connectors::warning;
@@ -23,6 +23,10 @@ use crate::{assertions, describe, inserts};
 
 /// How long a statement waits for its query to read its topics.
 const START_WAIT: Duration = Duration::from_secs(5);
+/// The time for the brokers to learn of a topic that another server has made.
+const OVERTAKEN_PAUSE: Duration = Duration::from_millis(20);
+/// A request runs no further statement once its entities have this size.
+const MAX_ANSWER_BYTES: usize = 16 << 20;
 
 pub(crate) async fn answer(node: &Arc<Node>, body: &[u8]) -> Result<Value> {
     let arguments: Arguments = read_body(body)?;
@@ -41,10 +45,21 @@ pub(crate) async fn run(node: &Arc<Node>, script: &str, mut session: Session) ->
         let (node, texts, session) = (Arc::clone(node), texts.clone(), session.clone());
         blocking(move || rehearse(&node, &texts, session)).await?;
     }
-    let mut entities = Vec::new();
+    let (mut entities, mut bytes) = (Vec::new(), 0);
     for text in &texts {
-        match execute(node, text, &mut session).await {
-            Ok(entity) => entities.extend(entity),
+        let outcome = if bytes < MAX_ANSWER_BYTES {
+            execute(node, text, &mut session).await
+        } else {
+            let message = format!(
+                "The answer has reached {MAX_ANSWER_BYTES} bytes. This statement and the later ones have not run: send them again."
+            );
+            Err(Refusal::new(BAD_REQUEST, message).about(text))
+        };
+        match outcome {
+            Ok(entity) => {
+                bytes += entity.as_ref().map_or(0, |entity| entity.to_string().len());
+                entities.extend(entity);
+            }
             Err(mut refusal) => {
                 refusal.entities = entities;
                 return Err(refusal);
@@ -192,16 +207,19 @@ struct Performed {
 }
 
 /// Plans a statement and makes its topic and subjects. The tree is made again, because a type may
-/// have changed.
-fn perform(node: &Node, mut engine: Engine, text: &str, properties: &Properties) -> Result<Performed> {
+/// have changed. Returns `None` if somebody else has made the topic since the plan looked.
+fn perform(node: &Node, mut engine: Engine, text: &str, properties: &Properties) -> Result<Option<Performed>> {
     let topics = node.kafka.topics();
     let plan = engine.plan(&engine.parse(text)?, text, properties, &topics)?;
     if !plan.is_empty() {
         // Every server will do this, and none must fail at it.
         check_id(node, &engine.apply(&plan.command)?, &[])?;
-        plan.perform(&topics)?;
+        match plan.perform(&topics) {
+            Err(_) if topics.was_overtaken() => return Ok(None),
+            performed => performed?,
+        }
     }
-    Ok(Performed { plan: Arc::new(plan), created: topics.created() })
+    Ok(Some(Performed { plan: Arc::new(plan), created: topics.created() }))
 }
 
 async fn command(node: &Arc<Node>, text: &str, properties: &Properties) -> Result<Value> {
@@ -256,7 +274,10 @@ async fn store(node: &Arc<Node>, text: &str, properties: &Properties, performed:
             (ledger.engine.clone(), ledger.counted)
         };
         let (own, text, properties) = (Arc::clone(node), text.to_owned(), properties.clone());
-        let attempt = blocking(move || perform(&own, engine, &text, &properties)).await?;
+        let Some(attempt) = blocking(move || perform(&own, engine, &text, &properties)).await? else {
+            sleep(OVERTAKEN_PAUSE).await;
+            continue;
+        };
         let plan = Arc::clone(&attempt.plan);
         if plan.is_empty() {
             return Ok(Stored::Needless(plan));

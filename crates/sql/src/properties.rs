@@ -80,8 +80,10 @@ properties! {
     THROW_ON_TIMESTAMP: "ksql.timestamp.throw.on.invalid", Some("false"), Flag, Plan;
 }
 
-const SYSTEM_TOPICS: &str = "_confluent.*,__confluent.*,_schemas,__consumer_offsets,__transaction_state,__share_group_state,\
-                             connect-configs,connect-offsets,connect-status,connect-statuses";
+/// The topics of the brokers, the registry, Connect and this server, as regular expressions.
+pub const SYSTEM_TOPICS: &str = "_confluent.*,__confluent.*,_schemas,__consumer_offsets,__transaction_state,__share_group_state,\
+                             connect-configs,connect-offsets,connect-status,connect-statuses,\
+                             ottla-connect-configs,ottla-connect-offsets,ottla-connect-status";
 
 /// The engine's own properties with their defaults, for `SHOW PROPERTIES`.
 pub fn default_properties() -> Vec<(&'static str, Option<&'static str>)> {
@@ -102,6 +104,15 @@ pub fn check_property(name: &str, value: &str) -> SqlResult<()> {
     match streams_name(name) {
         Some(name) => crate::streams_properties::check(name, value),
         None => Err(SqlError::new(format!("Not recognizable as ksql, streams, consumer, or producer property: '{name}'"))),
+    }
+}
+
+/// The one name for all spellings of a property, or `None` if a session may not set it.
+pub fn session_property(name: &str) -> Option<&str> {
+    match find(name) {
+        Some(property) => (property.reach != Reach::Server).then_some(name),
+        None if FUNCTION_PROPERTIES.contains(&name) => Some(name),
+        None => streams_name(name).filter(|name| crate::streams_properties::is_known(name)).map(crate::streams_properties::without_client),
     }
 }
 
@@ -149,7 +160,10 @@ impl Settings {
     pub(crate) fn of_server(properties: &Properties) -> SqlResult<Settings> {
         let streams = STREAMS_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let is_ours = |name: &str| name.starts_with("ksql.") || streams_name(name).is_some_and(crate::streams_properties::is_known);
-        Settings { streams, ..Settings::default() }.with(properties.iter().filter(|(name, _)| is_ours(name)))
+        let settings = Settings { streams, ..Settings::default() }.with(properties.iter().filter(|(name, _)| is_ours(name)))?;
+        // Streams never sees this value, so it cannot refuse a wrong one.
+        settings.streams.get(OFFSET_RESET).map_or(Ok(()), |reset| crate::streams_properties::check(OFFSET_RESET, reset))?;
+        Ok(settings)
     }
 
     /// Lays a session's properties over these.

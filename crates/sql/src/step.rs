@@ -91,6 +91,8 @@ pub(crate) struct Reading {
     pub(crate) channel: Channel,
     pub(crate) time: Option<TimeColumn>,
     pub(crate) from_beginning: bool,
+    /// Whether it leaves out the records whose key is null.
+    pub(crate) needs_key: bool,
 }
 
 /// Where a persistent query writes.
@@ -183,10 +185,14 @@ impl Step {
     }
 
     /// The same steps on only what is written from now on. A table is then a stream of its changes.
+    /// As in ksqlDB's scalable push queries, a source with key columns gives no row without a key.
     pub(crate) fn as_latest_changes(&self) -> Step {
         let op = match &self.op {
             Op::Materialize(_) => return self.inputs[0].as_latest_changes(),
-            Op::Read(reading) => Op::Read(Arc::new(Reading { from_beginning: false, ..Reading::clone(reading) })),
+            Op::Read(reading) => {
+                let needs_key = reading.source.schema.key().next().is_some();
+                Op::Read(Arc::new(Reading { from_beginning: false, needs_key, ..Reading::clone(reading) }))
+            }
             other => other.clone(),
         };
         let inputs = self.inputs.iter().map(Step::as_latest_changes).collect();

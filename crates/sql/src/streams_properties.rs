@@ -35,11 +35,16 @@ const ALLOWED: [(&str, Rule); 19] = [
     ("windowstore.changelog.additional.retention.ms", ANY_COUNT),
 ];
 
-fn rule(name: &str) -> Option<Rule> {
+/// The name without the prefix of the one client that has the property.
+pub(crate) fn without_client(name: &str) -> &str {
     let is_for_consumers = name.contains("fetch.") || name.ends_with("isolation.level");
     let is_for_producers = ["batch.size", "compression.type", "linger.ms", "max.request.size"].iter().any(|end| name.ends_with(end));
     let own = name.strip_prefix("consumer.").filter(|_| is_for_consumers).or(name.strip_prefix("producer.").filter(|_| is_for_producers));
-    ALLOWED.iter().find(|(allowed, _)| *allowed == own.unwrap_or(name)).map(|(_, rule)| *rule)
+    own.unwrap_or(name)
+}
+
+fn rule(name: &str) -> Option<Rule> {
+    ALLOWED.iter().find(|(allowed, _)| *allowed == without_client(name)).map(|(_, rule)| *rule)
 }
 
 pub(crate) fn is_known(name: &str) -> bool {

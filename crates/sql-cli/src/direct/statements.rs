@@ -8,11 +8,12 @@ use ottla_cli::schema_registry;
 use ottla_cli::session::Session;
 use ottla_client::ClientKind;
 use ottla_client::cluster::AutoCreate;
-use ottla_sql::{Engine, MemoryTopics, Properties};
+use ottla_sql::{Engine, MemoryTopics, Properties, check_property, session_property};
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::ast::{Emit, Identifier, Interval, Listing, Query, SourceKind, Statement, TimeUnit, Within};
 use ottla_sql_language::lexer::is_reserved;
-use ottla_sql_language::{SqlError, quoted, quoted_if_needed};
+use ottla_sql_language::{SqlError, SqlResult, quoted, quoted_if_needed};
+use ottla_sql_server::SUBSTITUTION;
 use ottla_wire::common::suggest::closest;
 use serde_json::{Value, json};
 
@@ -25,6 +26,8 @@ use crate::screen::Screen;
 
 /// The window of a join of two streams that states none.
 const ALL_TIME: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
+/// How a question reads its topics, which no session can change.
+const READING: [(&str, &str); 2] = [("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")];
 
 pub(crate) struct Direct {
     cluster: Cluster,
@@ -42,16 +45,29 @@ impl Direct {
         let mut reader = client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
         for (key, value) in [
             ("enable.auto.commit", "false"),
-            ("isolation.level", "read_committed"),
-            ("auto.offset.reset", "earliest"),
             ("allow.auto.create.topics", "false"),
             // A fetch at the end of a partition would hold up the next reading.
             ("fetch.max.wait.ms", "50"),
-        ] {
+        ]
+        .into_iter()
+        .chain(READING)
+        {
             reader = reader.flag(key, value);
         }
         let cluster = Cluster { admin: reach(session, &config).await?, consumer: reach(session, &reader.build()?).await? };
         Ok(Direct { cluster, servers: describe_servers(&config), engine: Engine::new(&Properties::new(), registry.clone())?, registry })
+    }
+
+    /// Refuses a property that a question would not obey.
+    pub(crate) fn check_property(name: &str, value: &str) -> SqlResult<()> {
+        if name == SUBSTITUTION {
+            return Ok(());
+        }
+        check_property(name, value)?;
+        match READING.iter().find(|(fixed, only)| session_property(name) == Some(*fixed) && !value.trim().eq_ignore_ascii_case(only)) {
+            Some((fixed, only)) => Err(SqlError::new(format!("Without a server, {fixed} is always {only}. WHERE can choose the records."))),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn describe(&self) -> String {
@@ -103,6 +119,8 @@ impl Direct {
     /// Returns false if the result lacks records that could not be read.
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, text: &str, properties: &Properties) -> anyhow::Result<bool> {
         let statement = self.engine.parse(text)?;
+        // Those of `--config-file` have not been checked yet.
+        properties.iter().try_for_each(|(name, value)| Direct::check_property(name, value))?;
         let (names, topics) = self.topics().await?;
         let entity = match &statement {
             Statement::Query(query) => return self.select(screen, query, text, properties, (&names, &topics)).await,

@@ -58,7 +58,8 @@ impl<'a> Context<'a> {
         let is_table = source.kind == SourceKind::Table;
         let from_beginning = self.purpose.ends() || (is_table && is_joined) || self.settings.starts_at_beginning().unwrap_or(is_table);
         let time = source.timestamp.as_ref().map(|column| time_column(&source.schema, column)).transpose()?;
-        let reading = Reading { source: source.clone(), channel: channel(source.layout(), &self.registry)?, time, from_beginning };
+        let reading =
+            Reading { source: source.clone(), channel: channel(source.layout(), &self.registry)?, time, from_beginning, needs_key: false };
         let (op, schema) = (Op::Read(Arc::new(reading)), source.query_schema());
         Ok(Step { name: format!("{name}.Source"), op, inputs: Vec::new(), schema, kind: source.kind, key: source.key() })
     }

@@ -44,7 +44,18 @@ pub(super) fn stream(app: &Topology, reading: &Reading, used: &[bool], stops: bo
     }
 
     let (widening, required, log) = (Widening::new(source, used), clock.filter(|_| stops), log.clone());
-    app.stream(topic).map_with_context(move |key, row, record| {
+    let records = app.stream(topic);
+    let records = if reading.needs_key {
+        records.transform(|cx, key: Option<Key>, row: Option<Values>| {
+            if key.is_some() {
+                cx.forward(key, row);
+            }
+            Ok(())
+        })
+    } else {
+        records
+    };
+    records.map_with_context(move |key, row, record| {
         if let Some(Err(cause)) = required.as_ref().map(|clock| clock.read(key.as_ref(), row.as_ref(), record)) {
             report(&cause, row.as_ref(), &log);
             return Err(format!("Fatal user code error in TimestampExtractor callback for record: {cause}").into());

@@ -126,3 +126,12 @@ fn no_record_is_skipped_while_the_registry_is_down() {
     assert!(matches!(outcome, Err(StreamsError::Unavailable(_))), "{outcome:?}");
     assert_eq!((run.driver.counters().unreadable, run.incidents()), (0, vec![]));
 }
+
+#[test]
+fn only_a_scalable_push_query_leaves_out_a_row_without_its_key() {
+    let mut rig = Rig::with(&format!("{SOURCES} CREATE STREAM o AS SELECT * FROM r;"));
+    let count = |rig: &Rig| rig.push("SELECT * FROM o EMIT CHANGES", &["O null=1 k=2"]).len();
+    assert_eq!(count(&rig), 2);
+    rig.session.insert("ksql.query.push.v2.enabled".to_owned(), "true".to_owned());
+    assert_eq!(count(&rig), 1);
+}
