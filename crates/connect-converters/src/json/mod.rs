@@ -8,4 +8,5 @@ pub(crate) mod syntax;
 mod write;
 
 pub use read::read_plain;
+pub(crate) use read::size_of_value;
 pub use write::{Decimals, Style, Times, write_plain};

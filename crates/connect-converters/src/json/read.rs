@@ -98,7 +98,7 @@ fn binary(text: &str) -> Result<Vec<u8>> {
     STANDARD.decode(text).or_else(|_| STANDARD.decode(without_space())).map_err(|_| ConnectError::data("it is not Base64"))
 }
 
-fn size_of_value(value: &Value) -> usize {
+pub(crate) fn size_of_value(value: &Value) -> usize {
     size_of::<Value>()
         + match value {
             Value::String(text) => text.len(),

@@ -10,6 +10,7 @@ use ottla_schema::{Dependency, SchemaType};
 
 use super::options::Options;
 use crate::decimal;
+use crate::json::size_of_value;
 
 /// How deep a schema or a value may nest.
 pub(super) const MAX_DEPTH: usize = 64;
@@ -51,8 +52,14 @@ impl Budget {
     }
 
     pub(super) fn spend(&mut self, count: usize) -> Result<()> {
-        self.0 = self.0.checked_sub(count).ok_or_else(|| ConnectError::data("it stands for too many types or values"))?;
-        Ok(())
+        let rest = self.0.checked_sub(count);
+        self.0 = rest.unwrap_or(0);
+        rest.map(drop).ok_or_else(|| ConnectError::data("it stands for too many types or values"))
+    }
+
+    /// Returns a copy of what a schema has for an absent value. A record may lack it very often.
+    pub(super) fn copy(&mut self, default: &Value) -> Result<Value> {
+        self.spend((size_of_value(default) - size_of::<Value>()) / 64).map(|()| default.clone())
     }
 }
 
@@ -150,6 +157,11 @@ pub(super) fn is_union(schema: &Schema) -> bool {
     format.is_some_and(|name| name == "avro.Union" || name == "json.OneOf" || name.starts_with("protobuf.Union"))
 }
 
+/// Returns whether a union is Protobuf's.
+pub(super) fn is_oneof(schema: &Schema) -> bool {
+    schema.name.as_deref().is_some_and(|name| name.starts_with("io.confluent.connect.protobuf.Union."))
+}
+
 /// Returns the members of a struct or of a map, in the order of a registered schema's fields. A
 /// member that has no place there is an error, because it would be lost.
 pub(super) fn aligned<'a, T>(
@@ -159,10 +171,11 @@ pub(super) fn aligned<'a, T>(
     options: Options,
 ) -> Result<Vec<Option<&'a Value>>> {
     let mut slots = vec![None; fields.len()];
+    let scrubs_names = options.scrubs_names || matches!(value, Value::Struct(own) if is_union(own.schema()));
     let mut place = |index: usize, name: &str, member: &'a Value| {
         let slot = match fields.get_index(index) {
             Some((known, _)) if known == name => Some(index),
-            _ => fields.get_index_of(name).or_else(|| options.scrubs_names.then(|| find_scrubbed(fields, name))?),
+            _ => fields.get_index_of(name).or_else(|| scrubs_names.then(|| find_scrubbed(fields, name))?),
         };
         match slot {
             Some(slot) => slots[slot] = Some(member),
@@ -190,7 +203,7 @@ fn find_scrubbed<T>(fields: &IndexMap<String, T>, name: &str) -> Option<usize> {
 }
 
 /// Replaces what a name must not have as Confluent does: each such byte by `_` and its code.
-fn scrubbed(name: &str) -> String {
+pub(super) fn scrubbed(name: &str) -> String {
     let mut valid = String::from(if name.starts_with(|first: char| first.is_ascii_digit()) { "x" } else { "" });
     for byte in name.bytes() {
         match byte {

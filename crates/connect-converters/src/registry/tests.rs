@@ -138,6 +138,45 @@ fn unions_and_enums_of_other_writers_are_read_and_written_again() {
 }
 
 #[test]
+fn an_avro_file_keeps_the_member_of_any_union() {
+    let cases: [(&Format, &str, &[u8], &str); 5] = [
+        (&protobuf::FORMAT, r#"syntax = "proto3"; message R { oneof u { int32 a = 1; int64 b = 2; } }"#, &[16, 5], "{b=5}"),
+        (&protobuf::FORMAT, r#"syntax = "proto3"; message R { oneof u { string a = 1; string b = 2; } }"#, &[18, 1, b'x'], "{b=x}"),
+        (&json_schema::FORMAT, r#"{"oneOf":[{"type":"string"},{"properties":{"a":{"type":"integer"}}}]}"#, br#"{"a":1}"#, "{a=1}"),
+        (
+            &json_schema::FORMAT,
+            r#"{"oneOf":[{"type":"array","items":{"type":"string"}},{"type":"array","items":{"type":"integer"}}]}"#,
+            b"[7]",
+            "field_1=[7]",
+        ),
+        (&avro::FORMAT, r#"["string",{"type":"enum","name":"a.E","symbols":["A"]}]"#, &[2, 0], "E=A}"),
+    ];
+    for (format, text, bytes, expected) in cases {
+        let data = plan(format, text, Options::default()).expect("a plan").read(Bytes::from_static(bytes)).expect("read");
+        for (is_enhanced, keeps_meta_data) in [(true, true), (false, false)] {
+            let (writer, mut out) =
+                (crate::AvroWriter::new(data.schema.as_deref(), is_enhanced, keeps_meta_data).expect("a writer"), Vec::new());
+            writer.write(&data.value, &mut out).expect("written");
+            let read = plan(&avro::FORMAT, writer.text(), Options::default()).expect("a plan").read(out.into()).expect("read");
+            assert!(read.value.to_string().contains(expected), "{} of {}", read.value, writer.text());
+        }
+    }
+}
+
+#[test]
+fn a_json_union_takes_the_branch_that_keeps_the_nested_members() {
+    let branch = |name: &str| format!(r#"{{"properties":{{"data":{{"properties":{{"{name}":{{"type":"integer"}}}}}}}}}}"#);
+    let text = format!(r#"{{"oneOf":[{},{}]}}"#, branch("paid"), branch("refunded"));
+    let plan = plan(&json_schema::FORMAT, &text, Options::default()).expect("a plan");
+    for (record, expected) in
+        [(r#"{"data":{"refunded":5},"more":1}"#, "field.1=Struct{data=Struct{refunded=5}}"), (r#"{"data":{}}"#, "field.0=")]
+    {
+        let read = plan.read(record.into()).expect("read").value.to_string();
+        assert!(read.contains(expected), "{read}");
+    }
+}
+
+#[test]
 fn what_the_latest_version_cannot_hold_is_refused() {
     let latest = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"string","default":"x"}]}"#;
     let write = |entries: &[(&str, i64)]| {
@@ -148,6 +187,14 @@ fn what_the_latest_version_cannot_hold_is_refused() {
     for entries in [&[("a", 1 << 31)][..], &[("a", 1), ("c", 1)], &[]] {
         assert_eq!(write(entries).map_err(|error| error.kind()), Err(ErrorKind::Data), "{entries:?}");
     }
+}
+
+#[test]
+fn a_message_without_a_required_field_is_not_written() {
+    let text = r#"syntax = "proto2"; message R { required int32 a = 1; optional int32 b = 2; }"#;
+    let latest = plan(&protobuf::FORMAT, text, Options::default()).expect("a plan");
+    let write = |name: &str| latest.write(&Value::Map(vec![(name.into(), Value::Int32(1))]), &mut Vec::new()).map_err(|error| error.kind());
+    assert_eq!((write("a"), write("b")), (Ok(()), Err(ErrorKind::Data)));
 }
 
 #[test]
@@ -180,6 +227,20 @@ fn a_recursive_type_and_an_endless_array_are_refused() {
     }
     let empty = plan(&avro::FORMAT, r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#, Options::default());
     assert!(empty.expect("a plan").read(Bytes::from_static(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f])).is_err());
+}
+
+#[test]
+fn defaults_cannot_multiply_a_small_record() {
+    let long = "A".repeat(50_000);
+    let of_json = format!(r#"{{"type":"array","items":{{"properties":{{"a":{{"type":"string","default":"{long}"}}}}}}}}"#);
+    let cases: [(&Format, &str, Vec<u8>); 2] = [
+        (&json_schema::FORMAT, &of_json, format!("[{}{{}}]", "{},".repeat(2000)).into()),
+        (&json_schema::FORMAT, &of_json, format!("[{}{{}}]", r#"{"a":null},"#.repeat(2000)).into()),
+    ];
+    for (format, text, bytes) in cases {
+        let error = plan(format, text, Options::default()).expect("a plan").read(bytes.into()).err();
+        assert!(error.is_some_and(|error| error.to_string().contains("too many")), "{}", format.schema_type);
+    }
 }
 
 #[test]

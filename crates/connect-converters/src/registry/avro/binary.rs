@@ -223,16 +223,24 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
     }
 }
 
-/// Writes the branch that a union's struct names, or else the first one that can hold the value.
+/// Writes the branch that a union's struct has by name or by place, or else the first one that can
+/// hold the value.
 fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
-    let (name, value) = union_member(value).unwrap_or(("", value));
+    let member = union_member(value).filter(|_| matches!(node.shape, Shape::Union(_)));
+    let field = member.and_then(|(name, _)| match value {
+        Value::Struct(own) if own.schema().fields().len() == node.schema.fields().len() => {
+            node.schema.index_of(name).or_else(|| own.schema().index_of(name))
+        }
+        _ => node.schema.index_of(name),
+    });
+    let value = member.map_or(value, |(_, value)| value);
     let mut typed = branches.iter().enumerate().filter_map(|(index, branch)| Some((index, branch.as_ref()?)));
     if value.is_null() {
         let index = branches.iter().position(Option::is_none).ok_or_else(|| misfit(value, &node.schema))?;
         write_long(index as i64, out);
         return Ok(());
     }
-    let named = node.schema.index_of(name).filter(|_| matches!(node.shape, Shape::Union(_))).and_then(|field| typed.clone().nth(field));
+    let named = field.and_then(|field| typed.clone().nth(field));
     let same_name = |(_, branch): &(usize, &Node)| matches!(value, Value::Struct(own) if own.schema().name == branch.schema.name);
     let (start, mut failure) = (out.len(), None);
     let chosen = named.or_else(|| typed.clone().find(same_name));

@@ -9,7 +9,9 @@ use serde_json::{Value as Json, json};
 use super::{
     ANYTHING_FIELDS, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC,
 };
-use crate::registry::model::{deeper, identifier, is_plain_key, is_union, members, symbols, to_bytes, to_integer, to_real, union_member};
+use crate::registry::model::{
+    deeper, identifier, is_oneof, is_plain_key, is_union, members, scrubbed, symbols, to_bytes, to_integer, to_real, union_member,
+};
 use crate::registry::options::Options;
 
 pub(super) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
@@ -41,7 +43,7 @@ struct Writer {
 impl Writer {
     fn nullable(&mut self, schema: &Schema, depth: usize) -> Result<Json> {
         let depth = deeper(depth)?;
-        if is_union(schema) {
+        if self.suits_a_union(schema) {
             let mut branches = Vec::from_iter(schema.optional.then(|| json!("null")));
             for field in schema.fields() {
                 branches.push(self.required(&field.schema, depth)?);
@@ -55,6 +57,26 @@ impl Writer {
             (true, Some(_)) if schema.fields().is_empty() => json!([ty, "null"]),
             (true, _) => json!(["null", ty]),
         })
+    }
+
+    /// Avro tells the branches of a union apart only by their types. A union with two of one type
+    /// becomes a record, and so does Protobuf's, whose members have names.
+    fn suits_a_union<'a>(&self, schema: &'a Schema) -> bool {
+        let kind = |branch: &'a Schema| match &branch.ty {
+            Type::Int8 | Type::Int16 => (Type::Int32.name(), None, None),
+            Type::Map(key, _) if !is_plain_key(key) => ("ARRAY", None, None),
+            Type::String => (branch.ty.name(), branch.parameters.get(ENUM).filter(|_| self.options.is_enhanced), None),
+            Type::Bytes if branch.logical().is_none() => {
+                (branch.ty.name(), branch.name.as_ref().filter(|_| number(branch, FIXED_SIZE).is_some()), None)
+            }
+            Type::Struct(fields) => (branch.ty.name(), branch.name.as_ref(), Some(fields)),
+            ty => (ty.name(), None, None),
+        };
+        if !is_union(schema) || is_oneof(schema) {
+            return false;
+        }
+        let kinds: Vec<_> = schema.fields().iter().map(|field| kind(&field.schema)).collect();
+        kinds.iter().enumerate().all(|(index, kind)| !kinds[..index].contains(kind))
     }
 
     fn required(&mut self, schema: &Schema, depth: usize) -> Result<Json> {
@@ -107,7 +129,8 @@ impl Writer {
     }
 
     fn record(&mut self, schema: &Schema, depth: usize) -> Result<Json> {
-        let name = schema.name.clone().unwrap_or_else(|| {
+        // Different unions share a name.
+        let name = schema.name.clone().filter(|_| !is_union(schema)).unwrap_or_else(|| {
             let known = self.nameless.iter().position(|known| *known == schema.ty);
             self.nameless.extend(known.is_none().then(|| schema.ty.clone()));
             match known.unwrap_or(self.nameless.len() - 1) {
@@ -120,7 +143,8 @@ impl Writer {
                 ty["doc"] = doc.as_str().into();
             }
             let doc = |name: &str| schema.parameters.get(&format!("{FIELD_DOC}{name}"));
-            let fields = schema.fields().iter().map(|field| writer.field(&field.name, &field.schema, doc(&field.name), depth));
+            let name = |name: &str| if is_union(schema) { scrubbed(name) } else { name.to_owned() };
+            let fields = schema.fields().iter().map(|field| writer.field(&name(&field.name), &field.schema, doc(&field.name), depth));
             ty["fields"] = fields.collect::<Result<_>>()?;
             Ok(())
         })

@@ -43,7 +43,7 @@ impl Plan for JsonPlan {
     fn read(&self, bytes: Bytes) -> Result<Data> {
         self.validate(&bytes)?;
         let json = serde_json::from_slice(&bytes).map_err(|error| ConnectError::data(format!("it is not JSON: {error}")))?;
-        let mut reader = values::Reader { options: self.options, budget: Budget::of_record(bytes.len()) };
+        let mut reader = values::Reader::new(self.options, Budget::of_record(bytes.len()));
         Ok(Data { value: reader.value(self.schema.as_ref(), json, 0)?, schema: self.schema.clone() })
     }
 

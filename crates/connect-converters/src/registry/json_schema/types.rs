@@ -167,7 +167,7 @@ impl<'a> Reader<'a> {
         if let Some(default) = json.get("default").filter(|default| !default.is_null()) {
             let raw = serde_json::value::to_raw_value(default).map_err(ConnectError::data)?;
             self.budget.spend(raw.get().len() / 16)?;
-            let mut reader = values::Reader { options: self.options, budget: Budget::of_record(0) };
+            let mut reader = values::Reader::new(self.options, Budget::of_record(0));
             schema.default = reader.value(Some(&schema.clone().into()), &raw, 0).ok();
         }
         Ok(())

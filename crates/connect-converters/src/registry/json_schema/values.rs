@@ -42,18 +42,24 @@ fn entries(json: &RawValue) -> Result<IndexMap<String, &RawValue>> {
 }
 
 pub(super) struct Reader {
-    pub(super) options: Options,
-    pub(super) budget: Budget,
+    options: Options,
+    budget: Budget,
+    /// The bytes of the members that no field has taken.
+    dropped: usize,
 }
 
 impl Reader {
+    pub(super) fn new(options: Options, budget: Budget) -> Reader {
+        Reader { options, budget, dropped: 0 }
+    }
+
     pub(super) fn value(&mut self, schema: Option<&SchemaRef>, json: &RawValue, depth: usize) -> Result<Value> {
         let depth = deeper(depth)?;
         self.budget.spend(1)?;
         let Some(schema) = schema else { return self.schemaless(json, depth) };
         if json.get() == "null" {
             return match &schema.default {
-                Some(default) if !(self.options.keeps_nulls && schema.optional) => Ok(default.clone()),
+                Some(default) if !(self.options.keeps_nulls && schema.optional) => self.budget.copy(default),
                 _ if schema.optional => Ok(Value::Null),
                 _ => Err(misfit(&Value::Null, schema)),
             };
@@ -79,13 +85,15 @@ impl Reader {
             }
             Type::Struct(_) if is_union(schema) => self.union(schema, json, depth),
             Type::Struct(fields) => {
-                let members: Members<'_> = parse(json, "an object")?;
+                let mut members: Members<'_> = parse(json, "an object")?;
                 self.budget.spend(fields.len())?;
-                let values = fields.iter().map(|field| match members.get(&field.name) {
+                let values = fields.iter().map(|field| match members.remove(&field.name) {
                     Some(json) => self.value(Some(&field.schema), json, depth).map_err(|error| error.context(&field.name)),
-                    None => Ok(field.schema.default.clone().unwrap_or_default()),
+                    None => self.budget.copy(field.schema.default.as_ref().unwrap_or(&Value::Null)),
                 });
-                Ok(Struct::new(schema.clone(), values.collect::<Result<_>>()?).into())
+                let values = values.collect::<Result<_>>()?;
+                self.dropped += members.iter().map(|(name, json)| name.len() + json.get().len()).sum::<usize>();
+                Ok(Struct::new(schema.clone(), values).into())
             }
             _ => from_integer(integer(json)?, schema),
         }
@@ -112,7 +120,8 @@ impl Reader {
         }
     }
 
-    /// Takes the first branch that fits. Structs that have more of an object's members come first.
+    /// Takes a branch that fits and has the most of an object's members. Of several such, it takes the
+    /// first that drops the least, because branches may differ only further down.
     fn union(&mut self, schema: &SchemaRef, json: &RawValue, depth: usize) -> Result<Value> {
         self.budget.spend(schema.fields().len() * (1 + json.get().len() / 64))?;
         let members: Members<'_> = parse(json, "").unwrap_or_default();
@@ -122,8 +131,25 @@ impl Reader {
             _ => branch.fields().iter().filter(|field| members.contains_key(&field.name)).count(),
         };
         branches.sort_by_cached_key(|(_, branch)| std::cmp::Reverse(known(&branch.schema)));
-        let found = branches.iter().find_map(|(index, branch)| Some((*index, self.value(Some(&branch.schema), json, depth).ok()?)));
-        let (index, value) = found.ok_or_else(|| ConnectError::data("no branch of the union fits"))?;
+        let (before, mut best) = (self.dropped, None::<(usize, usize, Value)>);
+        for (index, branch) in branches {
+            if best
+                .as_ref()
+                .is_some_and(|(dropped, best, _)| *dropped == 0 || known(&branch.schema) < known(&schema.fields()[*best].schema))
+            {
+                break;
+            }
+            self.dropped = 0;
+            if let Ok(value) = self.value(Some(&branch.schema), json, depth)
+                && best.as_ref().is_none_or(|(dropped, ..)| self.dropped < *dropped)
+            {
+                best = Some((self.dropped, index, value));
+            }
+        }
+        // A better branch may have failed only because the budget has run out.
+        self.budget.spend(1)?;
+        let (dropped, index, value) = best.ok_or_else(|| ConnectError::data("no branch of the union fits"))?;
+        self.dropped = before + dropped;
         let mut values = vec![Value::Null; index];
         values.push(value);
         Ok(Struct::new(schema.clone(), values).into())

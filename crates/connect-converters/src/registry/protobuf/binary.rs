@@ -310,6 +310,9 @@ fn raw(node: &Node, value: &Value, options: Options) -> Result<Raw> {
             let mut set = Vec::new();
             for ((name, slot), own) in message.slots.iter().zip(aligned(value, schema, &message.slots, options)?) {
                 match (slot, own.filter(|own| !own.is_null())) {
+                    (Slot::Member(index), None) if message.members[*index].is_required => {
+                        return Err(ConnectError::data(format!("the required field {name} has no value")));
+                    }
                     (_, None) => {}
                     (Slot::Member(index), Some(own)) => set.push((name, &message.members[*index], own)),
                     (Slot::Oneof(indexes), Some(own)) => {

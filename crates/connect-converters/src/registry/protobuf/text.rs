@@ -8,8 +8,8 @@ use std::collections::HashSet;
 use indexmap::{IndexMap, IndexSet};
 use ottla_connect_api::{ConnectError, Field, Logical, Result, Schema, Type};
 
-use super::{DATE, DECIMAL, ENUM, PRECISION, TAG, TIME, TIMESTAMP, TYPE, UNION, WRAPPERS};
-use crate::registry::model::{deeper, identifier, is_union, symbols};
+use super::{DATE, DECIMAL, ENUM, PRECISION, TAG, TIME, TIMESTAMP, TYPE, WRAPPERS};
+use crate::registry::model::{deeper, identifier, is_oneof, symbols};
 use crate::registry::options::Options;
 
 pub(super) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
@@ -108,7 +108,8 @@ impl File {
         }
     }
 
-    /// Returns the body of a message.
+    /// Returns the body of a message. The union of another format becomes a message, because its
+    /// members' names may repeat.
     fn message(&mut self, fields: &[Field], depth: usize) -> Result<String> {
         let members =
             fields.iter().flat_map(|field| if is_oneof(&field.schema) { field.schema.fields() } else { std::slice::from_ref(field) });
@@ -192,9 +193,4 @@ impl File {
         };
         Ok(message.declare(if name == field { name + "Message" } else { name }, "message", body))
     }
-}
-
-/// The union of another format becomes a message, because its members' names may repeat.
-fn is_oneof(schema: &Schema) -> bool {
-    is_union(schema) && schema.name.as_deref().is_some_and(|name| name.starts_with(UNION))
 }

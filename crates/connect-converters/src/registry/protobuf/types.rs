@@ -43,6 +43,8 @@ pub(super) struct Member {
     pub(super) number: u32,
     pub(super) node: Node,
     pub(super) count: Count,
+    /// Readers refuse a message without it. Only proto2 has such fields.
+    pub(super) is_required: bool,
     /// The index of its slot.
     pub(super) slot: usize,
 }
@@ -154,6 +156,7 @@ fn member(field: FieldOutline, slot: usize, options: Options) -> Result<(SchemaR
             _ => structure(message, options)?,
         },
     };
+    let is_required = !(field.is_proto3 || field.is_optional || field.is_repeated || field.oneof.is_some());
     let is_scalar = matches!(shape, Shape::Scalar(_) | Shape::Enum(_));
     let has_presence = !is_scalar || field.is_optional || field.oneof.is_some();
     let marks_nulls = options.optional_for_nullables || options.wrapper_for_nullables;
@@ -173,7 +176,7 @@ fn member(field: FieldOutline, slot: usize, options: Options) -> Result<(SchemaR
         let schema = tagged(schema);
         (schema.clone(), schema, Count::One { absent, writes_zero: has_presence || !field.is_proto3 })
     };
-    Ok((own, Member { number: field.number, node: Node { schema: node_schema, shape }, count, slot }))
+    Ok((own, Member { number: field.number, node: Node { schema: node_schema, shape }, count, is_required, slot }))
 }
 
 fn snake_case(name: &str) -> String {
