@@ -9,3 +9,4 @@ mod write;
 
 pub use read::read_plain;
 pub use write::{Decimals, Style, Times, base64, close, integer, string, write_plain};
+pub(crate) use read::size_of_value;
