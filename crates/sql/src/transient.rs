@@ -80,7 +80,7 @@ impl TransientQuery {
             schema: step.schema.value().cloned().collect(),
             sources,
             kind: planned.step.kind,
-            limit: query.limit.and_then(|limit| limit.try_into().ok()),
+            limit: query.limit,
             ends: purpose.ends(),
             is_scalable,
             warnings: planned.warnings,

@@ -8,5 +8,5 @@ pub mod syntax;
 mod write;
 
 pub use read::read_plain;
-pub use write::{Decimals, Style, Times, base64, close, integer, string, write_plain};
 pub(crate) use read::size_of_value;
+pub use write::{Decimals, Style, Times, base64, close, integer, string, write_plain};

@@ -164,7 +164,7 @@ impl Reader {
         }
         let exact = decimals::parse(text)?;
         let number = long_value(&exact);
-        let is_exact = || decimals::fit(exact, 19, 0).is_ok_and(|whole| whole == bigdecimal::BigDecimal::from(number));
+        let is_exact = || decimals::fit(exact, 19, 0).is_ok_and(|whole| whole == number);
         if self.is_strict && !is_exact() { Err(inexact(text, sql_type)) } else { Ok(number) }
     }
 

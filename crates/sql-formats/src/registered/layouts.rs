@@ -60,8 +60,10 @@ impl Target {
 struct Written {
     stored: StoredSchema,
     /// One for each Protobuf message that records have had, and one in all for the other formats.
-    sources: RwLock<Cache<Vec<i32>, Result<Arc<Source>, RecordError>>>,
+    sources: RwLock<Sources>,
 }
+
+type Sources = Cache<Vec<i32>, Result<Arc<Source>, RecordError>>;
 
 /// A format whose records name their schemas.
 pub(crate) struct Registered {

@@ -110,13 +110,11 @@ impl Uses<'_> {
     fn visit<'e>(&mut self, expression: &'e Expr, mut call: Option<&'e Name>, allows_bounds: bool) -> SqlResult<Vec<&'e Expr>> {
         let mut ungrouped = Vec::new();
         match &expression.kind {
-            ExprKind::Column { name, .. } if self.is_windowed && is_window_bound(name) => {
-                if call.is_some() || !allows_bounds {
-                    let rule =
-                        "can only be used in the SELECT clause of windowed aggregations and can not be passed to aggregate functions.";
-                    return refuse(expression.place, format!("Window bounds column {name} {rule}"));
-                }
+            ExprKind::Column { name, .. } if self.is_windowed && is_window_bound(name) && (call.is_some() || !allows_bounds) => {
+                let rule = "can only be used in the SELECT clause of windowed aggregations and can not be passed to aggregate functions.";
+                return refuse(expression.place, format!("Window bounds column {name} {rule}"));
             }
+            ExprKind::Column { name, .. } if self.is_windowed && is_window_bound(name) => {}
             ExprKind::Column { .. } if call.is_none() => ungrouped.push(expression),
             ExprKind::Call { name, .. } if function(name).is_none() => {
                 return refuse(expression.place, format!("Can't find any functions with the name '{name}'"));

@@ -106,7 +106,7 @@ impl PullQuery {
         }
         let key_bytes = key_bytes(&access, query, store)?;
         let lookup = Lookup { query: query.clone(), source: source.clone(), store: store.clone(), access, key_bytes, filter, selects };
-        let limit = statement.limit.and_then(|limit| limit.try_into().ok());
+        let limit = statement.limit;
         Ok(PullQuery { schema, query: query.clone(), store: store.layout.name.clone(), limit, lookup: Arc::new(lookup) })
     }
 
