@@ -45,7 +45,7 @@ async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps()
     }
     let numbers: Vec<String> = (0..3000).map(|number| number.to_string()).collect();
     // Long stretches of one topic, so that the other's responses wait meanwhile.
-    let topic = |number: usize| if number / 700 % 2 == 0 { "words" } else { "other" };
+    let topic = |number: usize| if (number / 700).is_multiple_of(2) { "words" } else { "other" };
     for (time, chunk) in numbers.chunks(100).enumerate().map(|(at, chunk)| (at * 100, chunk)) {
         let record = |(time, text): (usize, &'_ String)| (topic(time), time as i64, text.clone());
         let records: Vec<_> = (time..).zip(chunk).map(record).collect();
