@@ -72,6 +72,11 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
         browser.post("connector/control", &json!({"connector": "sink", "action": "delete", "confirm": "sink"})).problem(),
         "readOnly"
     );
+    let config = json!({"text": r#"{"properties": {"connector.class": "FileStreamSource"}}"#});
+    for (topic, key) in [("orders", "connector-c"), ("ottla-connect-configs", "commit-c")] {
+        let record = json!({"topic": topic, "key": {"text": key}, "value": config});
+        assert_eq!(browser.post("records/produce", &record).problem(), "readOnly", "{topic}");
+    }
     let keystore = json!({"resource": "broker", "name": "1", "changes": {"listener.name.a.ssl.keystore.location": "x"}});
     assert_eq!(browser.post("configs/alter", &keystore).problem(), "readOnly");
     for sql in ["SET 'bootstrap.servers'='x';", "ALTER SYSTEM 'a'='b';", "DEFINE a='b';", "RUN SCRIPT 'x';", "EXPLAIN DROP CONNECTOR c;"] {

@@ -10,7 +10,8 @@ use crate::plan::{Plan, counted, flag, joined};
 use crate::problem::{Cause, Result, only};
 
 /// The words in the names of a broker's configs that make it load a file or a class, or call a host.
-const REACHING_WORDS: [&str; 10] = ["class", "classes", "dirs", "jaas", "listeners", "location", "providers", "reporters", "sasl", "ssl"];
+const REACHING_WORDS: [&str; 11] =
+    ["class", "classes", "dirs", "jaas", "listener", "listeners", "location", "providers", "reporters", "sasl", "ssl"];
 
 /// Returns the resource, its noun, and the source of its own configs.
 fn resource(call: &Call) -> Result<(ConfigResource, &'static str, ConfigSource)> {

@@ -1,5 +1,7 @@
 //! Writes records: a new one, one that was read, or those of a file.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -9,6 +11,7 @@ use ottla_record_tools::record_json::RecordRead;
 use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Encoder, IdPlace, Version};
 use ottla_wire::common::inert::shell_word;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::call::Call;
@@ -70,8 +73,24 @@ fn command(call: &Call, topic: &str, record: &RecordRead) -> String {
     }
 }
 
+/// Returns whether a worker of Connect could take the record for a config. Its config topic may have
+/// any name, so the record's form counts too.
+fn configures_connector(topic: &str, record: &RecordRead) -> bool {
+    fn members(json: &[u8]) -> BTreeMap<String, &RawValue> {
+        serde_json::from_slice(json).unwrap_or_default()
+    }
+    let key: &[u8] = record.key.as_deref().unwrap_or_default();
+    let value: &[u8] = record.value.as_deref().unwrap_or_default();
+    let names_class = |config: &&RawValue| members(config.get().as_bytes()).keys().any(|name| name.ends_with(".class"));
+    let has_config_key = key.starts_with(b"connector-") || key.starts_with(b"task-");
+    topic.ends_with("connect-configs") || (has_config_key && members(value).get("properties").is_some_and(names_class))
+}
+
 /// Checks that the topic and the partitions exist, and returns the plan to write the records.
 async fn plan<'a>(call: &'a Call, topic: &'a str, records: Vec<RecordRead>, what: &str, command: String) -> Result<Plan<'a>> {
+    if records.iter().any(|record| configures_connector(topic, record)) {
+        call.clients().require_connectors_allowed()?;
+    }
     let metadata = call.topic(topic).await?;
     if let Some(partition) = records.iter().filter_map(|record| record.partition).find(|it| metadata.partition(*it).is_none()) {
         return Err(Cause::Invalid

@@ -45,6 +45,8 @@ enum Does {
     Change,
     /// It deletes what has this name.
     Drop(String),
+    /// It deletes the stream or table with this name, and its topic.
+    DropWithTopic(String),
     /// It creates a connector, or drops the one with this name.
     Connector(Option<String>),
 }
@@ -72,6 +74,7 @@ fn judge(statement: &Statement) -> Result<Does> {
         | Statement::Pause(_)
         | Statement::Resume(_) => Does::Change,
         Statement::Terminate(query) => Does::Drop(query.as_ref().map_or_else(|| "ALL".to_owned(), |id| id.name.to_string())),
+        Statement::DropSource { name, delete_topic: true, .. } => Does::DropWithTopic(name.name.to_string()),
         Statement::DropSource { name, .. } | Statement::DropType { name, .. } => Does::Drop(name.name.to_string()),
         Statement::CreateConnector { .. } => Does::Connector(None),
         Statement::DropConnector { name, .. } => Does::Connector(Some(name.name.to_string())),
@@ -224,14 +227,18 @@ pub(crate) async fn query(call: &Call, events: &Events) -> Result<()> {
 
 pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
     let (statements, properties) = (statements(call.text("sql")?)?, properties(call)?);
-    let mut dropped = None;
+    let (mut dropped, mut warnings) = (Vec::<String>::new(), Vec::<String>::new());
     for (_, does) in &statements {
         if let Does::Connector(_) = does {
             call.clients().require_connectors_allowed()?;
         }
         match does {
             Does::Select | Does::Describe => return Err(Cause::Invalid.because("a statement that shows rows must run alone")),
-            Does::Drop(name) | Does::Connector(Some(name)) => dropped = dropped.or(Some(name.clone())),
+            Does::Drop(name) | Does::Connector(Some(name)) => dropped.push(name.clone()),
+            Does::DropWithTopic(name) => {
+                dropped.push(name.clone());
+                warnings.push(format!("DELETE TOPIC deletes all records of the topic of {name}"));
+            }
             Does::Change | Does::Connector(None) => {}
         }
     }
@@ -245,8 +252,7 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
     let beginning =
         |text: &String| text.split(['(', '\'', ';']).next().unwrap_or_default().split_whitespace().take(3).collect::<Vec<_>>().join(" ");
     let effect = format!("{} will run: {}.", counted(shown.len(), "statement"), shown.iter().map(beginning).collect::<Vec<_>>().join(", "));
-    let deletes_topic =
-        shown.iter().any(|text| text.to_uppercase().split_whitespace().collect::<Vec<_>>().join(" ").contains("DELETE TOPIC"));
+    let names = (!dropped.is_empty()).then(|| dropped.join(", "));
     let apply = async move {
         let mut messages = Vec::new();
         for (done, (text, _)) in statements.iter().enumerate() {
@@ -260,5 +266,5 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
         Ok(messages.join(" "))
     };
     let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Statement"], shown.into_iter().map(|text| vec![text]).collect());
-    Ok(plan.warn(deletes_topic.then_some("DELETE TOPIC deletes all records of the topic")).confirmed_by(dropped.as_deref()))
+    Ok(plan.warn(warnings).confirmed_by(names.as_deref()))
 }

@@ -100,12 +100,17 @@ pub(crate) async fn create(call: &Call) -> Result<Plan<'_>> {
     Ok(Plan::new(format!("Topic '{name}' will be created{}.", size.unwrap_or_default()), command, Box::pin(apply)))
 }
 
+/// Apache's `kafka-topics` takes the topic to alter or delete as a regular expression.
+fn only_topic(name: &str) -> String {
+    flag("topic", name.replace('.', "\\."))
+}
+
 pub(crate) async fn add_partitions(call: &Call) -> Result<Plan<'_>> {
     let (name, total_count, admin) = (call.name("topic")?, call.int("partitions")?, call.admin().await?);
     let (now, wanted) =
         (call.topic(name).await?.partitions.len(), [(name.to_owned(), NewPartitions { total_count, assignments: None })].into());
     only(admin.create_partitions(&wanted, true).await)?;
-    let command = format!("{} --alter{}{}", call.tool("kafka-topics"), flag("topic", name), flag("partitions", total_count));
+    let command = format!("{} --alter{}{}", call.tool("kafka-topics"), only_topic(name), flag("partitions", total_count));
     let apply = async move {
         only(admin.create_partitions(&wanted, false).await).map(|()| format!("Topic '{name}' has {total_count} partitions."))
     };
@@ -147,7 +152,7 @@ pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
     let readers: Vec<&str> = snapshot.groups.iter().filter(|group| group.reads(name)).map(|group| group.name.as_str()).collect();
     let readers = readers.first().map(|first| format!("It has the offsets of {}, such as '{first}'", counted(readers.len(), "group")));
     let effect = format!("Topic '{name}' will be deleted, with all records in its {}.", counted(topic.partitions.len(), "partition"));
-    let command = format!("{} --delete{}", call.tool("kafka-topics"), flag("topic", name));
+    let command = format!("{} --delete{}", call.tool("kafka-topics"), only_topic(name));
     let apply = async move { only(admin.delete_topics(&[name.to_owned()]).await).map(|()| format!("Topic '{name}' was deleted.")) };
     Ok(Plan::new(effect, command, Box::pin(apply)).warn(["The records cannot be restored"]).warn(readers).confirmed_by(name))
 }
