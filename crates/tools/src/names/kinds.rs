@@ -201,7 +201,7 @@ fn of_name(program: &str, name: &str) -> Option<Kind> {
         "request-required-acks" => Kind::Words(&["all", "1", "0"]),
         "reset-policy" => Kind::Words(&["earliest", "latest", "none"]),
         "resource-pattern-type" => Kind::Words(&["literal", "prefixed", "any", "match"]),
-        "with" => Kind::Words(&["schema-registry", "connect", "ui", "all"]),
+        "with" => Kind::Words(&["schema-registry", "connect", "sql", "ui", "all"]),
         _ => return None,
     })
 }
