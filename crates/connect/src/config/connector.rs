@@ -58,8 +58,17 @@ impl ConnectorConfig {
         (self.plugin.config_def)().parse(self.values.originals())
     }
 
-    pub(crate) fn topics(&self) -> Vec<&str> {
-        items(self.values.originals(), "topics").collect()
+    /// Returns the `topics` and the `topics.regex` of a sink's task. The connector's config may be
+    /// newer than the task's, which says where the records go, so it counts only if that has neither.
+    pub(crate) fn subscription<'a>(&'a self, task: &'a Properties) -> (Vec<&'a str>, Option<&'a str>) {
+        let of = |config: &'a Properties| {
+            let regex = config.get("topics.regex").map(|regex| regex.trim()).filter(|regex| !regex.is_empty());
+            (items(config, "topics").collect::<Vec<_>>(), regex)
+        };
+        match of(task) {
+            (topics, None) if topics.is_empty() => of(self.values.originals()),
+            own => own,
+        }
     }
 
     pub(crate) fn topic_creation(&self) -> Result<Option<TopicCreation>> {

@@ -92,6 +92,7 @@ async fn what_would_have_no_effect_is_refused_by_name() {
         (SINK, "transforms=a", "\"transforms.a.type\""),
         (SINK, &format!("{filter} transforms.a.field=x"), "Unknown configuration transforms.a.field"),
         (SINK, &format!("{filter} transforms.a.predicate=p"), "which predicates does not list"),
+        (SINK, &format!("{filter} transforms.a.predicate="), "transforms.a.predicate is empty"),
         (SINK, &format!("{filter} transforms.a.negate=true"), "no config 'transforms.a.predicate'"),
         (SINK, "topics.regex=t.*", "mutually exclusive"),
         (SINK, "topics=t.*", "belongs in topics.regex"),
@@ -176,6 +177,14 @@ fn a_stored_secret_does_not_follow_to_another_address() {
 async fn connector(worker: WorkerConfig, text: &str) -> ConnectorConfig {
     let resolved = Resolved::new(&worker, &properties(text)).await.expect("resolved");
     ConnectorConfig::new(&Arc::new(worker), &Arc::new(plugins()), &resolved).expect("a config")
+}
+
+#[tokio::test]
+async fn a_task_reads_the_topics_of_its_own_config_even_if_the_connectors_is_newer() {
+    let config = connector(worker(""), SINK).await;
+    assert_eq!(config.subscription(&properties("topics=old,older")), (vec!["old", "older"], None));
+    assert_eq!(config.subscription(&properties("topics= topics.regex=old.*")), (vec![], Some("old.*")));
+    assert_eq!(config.subscription(&properties("url=u")), (vec!["t"], None));
 }
 
 #[tokio::test]

@@ -202,6 +202,10 @@ impl<'a> Validation<'a> {
                     format!("Config '{negate}' was provided but there is no config '{predicate}' defining a predicate to be negated.");
                 self.refuse(&negate, message);
             }
+            // The transform would apply to all records, and `Filter` would drop them.
+            "" if settings.contains_key("predicate") => {
+                self.refuse(&predicate, format!("{predicate} is empty. Name a predicate, or remove the key to transform every record."));
+            }
             alias if !alias.is_empty() && !items(self.config, "predicates").any(|listed| listed == alias) => {
                 self.refuse(&predicate, format!("{predicate} names {alias}, which predicates does not list."));
             }

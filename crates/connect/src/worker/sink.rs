@@ -44,9 +44,9 @@ pub(super) async fn run(
         let unreadable = |error: ConsumerError| ConnectError::failed(format!("cannot read the topics: {error}"));
         let dead_letters = DeadLetters::open(run, id, config).await?;
         let consumer = Consumer::new(&client).await.map_err(unreadable)?;
-        match config.values.optional("topics.regex") {
-            Some(regex) => consumer.subscribe_pattern(regex).map_err(unreadable)?,
-            None => consumer.subscribe(config.topics()).map_err(unreadable)?,
+        match config.subscription(own.originals()) {
+            (_, Some(regex)) => consumer.subscribe_pattern(regex).map_err(unreadable)?,
+            (topics, None) => consumer.subscribe(topics).map_err(unreadable)?,
         }
         let task = connector.start_task(own, run.context(config, false)?).await?;
         Result::<_>::Ok((consumer, Member::new(run, task, dead_letters)))
