@@ -14,7 +14,7 @@
 //! | `records` | scans, filters, and records as text |
 //! | `clients`, `rest`, `work` | the connections of one principal, and the threads that use them |
 //!
-//! Invariant: addresses and client settings come only from [`settings`], never from a request.
+//! Invariant: addresses and client settings come only from `settings`, never from a request.
 //! Invariant: a route reaches a cluster or a service only through its visitor's `Clients`, which
 //! have that visitor's login and refuse changes if the console is read-only.
 //! Invariant: it sends no request before the first visitor, or an hour after the last.
