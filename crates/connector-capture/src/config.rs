@@ -115,7 +115,7 @@ pub fn problems(config: &Config) -> Vec<ConfigProblem> {
     }
     let (tables, queries) =
         (config.list("snapshot.select.statement.overrides"), config.with_prefix("snapshot.select.statement.overrides."));
-    for table in tables.iter().filter(|table| !queries.contains_key(*table)) {
+    for table in tables.iter().filter(|table| queries.get(*table).is_none_or(|query| query.trim().is_empty())) {
         let message = format!("Set snapshot.select.statement.overrides.{table} to the table's query.");
         problems.push(ConfigProblem::new("snapshot.select.statement.overrides", message));
     }

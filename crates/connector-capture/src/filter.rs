@@ -101,13 +101,23 @@ pub struct Filter {
     namespaces: Selection,
     tables: Selection,
     snapshot: Patterns,
+    /// The tables that have a query of their own, without quotation marks, and those queries.
+    queries: Vec<(String, String)>,
 }
 
 impl Filter {
     /// `namespace` is `schema` or `database`, the first word of the keys that list them.
     pub fn new(config: &Config, namespace: &str) -> Result<Filter> {
         let snapshot = Patterns::of(config, "snapshot.include.collection.list")?;
-        Ok(Filter { namespaces: Selection::of(config, namespace)?, tables: Selection::of(config, "table")?, snapshot })
+        let queries = config.with_prefix("snapshot.select.statement.overrides.");
+        let queries = queries.into_iter().map(|(table, query)| (unquoted(&table), query)).collect();
+        Ok(Filter { namespaces: Selection::of(config, namespace)?, tables: Selection::of(config, "table")?, snapshot, queries })
+    }
+
+    /// Returns the query that the user has given for a table's snapshot.
+    pub fn own_query(&self, table: &TableId) -> Option<&str> {
+        let name = table.to_string();
+        self.queries.iter().find(|(listed, _)| *listed == name).map(|(_, query)| query.as_str())
     }
 
     pub fn includes_namespace(&self, namespace: &str) -> Result<bool> {
@@ -127,6 +137,21 @@ impl Filter {
     pub fn snapshots(&self, table: &TableId) -> Result<bool> {
         Ok(self.includes(table)? && (self.snapshot.is_empty() || self.snapshot.matches(&table.to_string())?))
     }
+}
+
+/// Removes the quotation marks around the parts of a name. Inside them, a doubled mark is one.
+///
+/// Source: `TableIdParser`.
+fn unquoted(name: &str) -> String {
+    let (mut plain, mut open, mut characters) = (String::new(), None, name.chars().peekable());
+    while let Some(character) = characters.next() {
+        match open {
+            None if "\"'`".contains(character) && (plain.is_empty() || plain.ends_with('.')) => open = Some(character),
+            Some(mark) if character == mark && characters.next_if_eq(&mark).is_none() => open = None,
+            _ => plain.push(character),
+        }
+    }
+    plain
 }
 
 /// A column in `message.key.columns`.
@@ -153,6 +178,12 @@ pub(crate) fn key_columns(text: &str) -> Result<Vec<KeyColumn>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_table_with_a_query_of_its_own_may_be_quoted() {
+        let names = [r#"public."Orders""#, "`shop`.`a``b`", "shop.it's"].map(unquoted);
+        assert_eq!(names, ["public.Orders", "shop.a`b", "shop.it's"]);
+    }
 
     #[test]
     fn a_list_matches_whole_names_in_any_case() {

@@ -93,6 +93,9 @@ impl RestConfig<'_> {
         if self.text(RESPONSE_HEADERS).is_some() {
             bail!("{RESPONSE_HEADERS} is not supported; remove it, and let a proxy set the headers");
         }
+        if self.0.contains_key(PASSWORD_FILE) && self.text(PASSWORD_FILE).is_none() {
+            bail!("{PASSWORD_FILE} is empty; name the file of the users, or remove the key");
+        }
         if let Some(key) = self.0.keys().find(|key| key.starts_with("authentication.") && *key != PASSWORD_FILE) {
             bail!("{key} is not supported; for a login, set {PASSWORD_FILE} or {EXTENSIONS}={BASIC_AUTH}");
         }

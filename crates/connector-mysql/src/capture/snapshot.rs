@@ -193,8 +193,8 @@ impl Snapshot {
         let (table, limit) = (&layout.table, self.server.timeout);
         let needed = table.columns.iter().enumerate().filter(|(place, _)| table.needs(*place)).map(|(_, column)| quote(&column.name));
         let columns = Some(needed.collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty()).unwrap_or_else(|| "1".to_owned());
-        let own = self.settings.config.originals().get(&format!("snapshot.select.statement.overrides.{}", table.id));
-        let sql = own.cloned().unwrap_or_else(|| format!("SELECT {columns} FROM {}", quoted(&table.id)));
+        let own = self.settings.filter.own_query(&table.id);
+        let sql = own.map(str::to_owned).unwrap_or_else(|| format!("SELECT {columns} FROM {}", quoted(&table.id)));
         // A prepared statement returns numbers in binary. As text, a FLOAT would lose digits.
         let mut result = within(limit, self.server.connection().exec_iter(sql, ())).await?;
         let place = |name: &str| result.columns_ref().iter().position(|column| same_name(&column.name_str(), name));

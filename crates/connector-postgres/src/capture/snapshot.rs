@@ -78,7 +78,7 @@ impl Reading<'_> {
         let needed: Vec<usize> = (0..captured.attributes.len()).filter(|&index| captured.table.needs(index)).collect();
         let columns: Vec<String> = needed.iter().map(|&index| quoted(&captured.attributes[index].name)).collect();
         let select = format!("SELECT {} FROM {}", columns.join(", "), sql_name(&listed.id));
-        let own_query = self.settings.config.originals().get(&format!("snapshot.select.statement.overrides.{}", listed.id));
+        let own_query = self.settings.filter.own_query(&listed.id);
         self.check_unchanged(listed).await?;
         self.session.begin(own_query.unwrap_or(&select)).await?;
 
