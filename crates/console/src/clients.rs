@@ -226,7 +226,7 @@ mod tests {
     fn a_typed_login_replaces_the_consoles_own_and_stays_text() {
         let own = [("sasl.jaas.config", "own"), ("sasl.login.class", "own"), ("security.protocol", "ssl")];
         let own: Properties = own.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        for typed in ["a\" tokenauth=\"true", "${file:/secrets:password}", "back\\$1\n"] {
+        for typed in ["a\" tokenauth=\"true", "${file:/secrets:password}", "back\\$1\nline"] {
             let properties = with_login(&own, &Credentials { user: typed.to_owned(), password: Secret::new(typed) }, "PLAIN");
             assert!(properties.values().all(|value| value != "own" && !value.contains("${")));
             assert_eq!(properties["security.protocol"], "SASL_SSL");
