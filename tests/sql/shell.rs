@@ -142,6 +142,13 @@ fn the_commands_of_the_first_page_print_what_it_shows() {
 }
 
 #[test]
+fn a_server_that_lacks_a_source_points_to_the_topic() {
+    let place = Place::with(&["sql"]);
+    let ran = place.run(&format!("ottla sql {} 'SELECT * FROM orders'", place.server));
+    assert!(ran.code == Some(1) && ran.err.contains("ORDERS does not exist. Declare it with CREATE STREAM"), "{ran:?}");
+}
+
+#[test]
 fn a_guessed_column_never_changes_a_value() {
     let place = Place::with(&[]);
     let around = |odd: &str, usual: &str, before: usize| {

@@ -4,6 +4,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 use ottla_sql::Properties;
+use ottla_sql_language::SqlError;
 use ottla_sql_server::DEFAULT_PORT;
 
 use crate::direct::Direct;
@@ -65,8 +66,20 @@ impl Backend {
     /// Returns false if the result lacks records that could not be read.
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<bool> {
         match self {
-            Backend::Remote(server) => server.execute(screen, statement, properties).await.map(|()| true),
+            Backend::Remote(server) => server.execute(screen, statement, properties).await.map(|()| true).map_err(with_way_to_topics),
             Backend::Direct(direct) => direct.execute(screen, statement, properties).await,
         }
     }
+}
+
+/// A server knows only what was declared, and it gets the questions about topics while it runs on
+/// this machine.
+fn with_way_to_topics(mut error: anyhow::Error) -> anyhow::Error {
+    let is_unknown_source =
+        |message: &str| message.lines().next().is_some_and(|line| line.split_once(' ').is_some_and(|(_, rest)| rest == "does not exist."));
+    if let Some(refusal) = error.downcast_mut::<SqlError>().filter(|refusal| is_unknown_source(&refusal.message)) {
+        let advice = "does not exist. Declare it with CREATE STREAM, or query the topic without the server: ottla sql -b HOST:PORT";
+        refusal.message = refusal.message.replacen("does not exist.", advice, 1);
+    }
+    error
 }
