@@ -21,6 +21,7 @@ SCRIPTS = {
         "sums of three nodes",
     ),
     "benches/replication": ("--short --only ottla --rounds 1 --gigabytes 0.05", "a request"),
+    "benches/sql": ("--parts filter --records 200", "peak MB"),
     "benches/streams": ("--only ottla --parts count --records 200", "CPU"),
 }
 
