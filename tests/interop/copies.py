@@ -6,7 +6,7 @@ import random
 import subprocess
 import time
 
-from harness import Apache, Broker, Kcat, Ottla, Suite, sh
+from harness import Apache, Broker, Kcat, Ottla, Suite, sh, wait_for
 
 ROWS = 200_000
 
@@ -35,13 +35,20 @@ def copies(suite: Suite) -> None:
         producer = ["kcat", "-P", "-b", broker.bootstrap, "-t", "t", "-K", "\t", "-H", "h=1"]
         sh(*producer, "-X", "batch.size=16384", *words, input=lines)
 
+    def commit(broker: Broker, codec: str, total: int) -> None:
+        """Writes a transaction and waits for its markers, which follow the coordinator's answer."""
+        write(broker, 1000, "-z", codec, "-X", f"transactional.id={codec}")
+        reader = ["kcat", "-C", "-b", broker.bootstrap, "-t", "t", "-e", "-q", "-f", "."]
+        committed = ["-X", "isolation.level=read_committed"]
+        wait_for(lambda: len(sh(*reader, *committed)) == total, "the markers", pause=0.1)
+
     def body() -> None:
         suite.client(Kcat)
         ours, apache = Ottla(suite, "copy-ottla"), Apache(suite, "copy-apache")
         stamped = ["--config", "message.timestamp.type=LogAppendTime"]
         sh(*tool("topics", ours, "--create", "--topic", "t", "--partitions", "3"))
         write(ours, ROWS)
-        write(ours, 1000, "-z", "zstd", "-X", "transactional.id=ours")
+        commit(ours, "zstd", ROWS + 1000)
         reset = ["--reset-offsets", "--execute", "--group", "g", "--topic", "t:0"]
         sh(*tool("consumer-groups", ours, *reset, "--to-offset", "1234"))
 
@@ -61,7 +68,7 @@ def copies(suite: Suite) -> None:
         assert offset(apache, "t") == "1234"
         assert "LogAppendTime" in sh(*tool("topics", apache, "--describe", "--topic", "t"))
 
-        write(apache, 1000, "-z", "lz4", "-X", "transactional.id=theirs")
+        commit(apache, "lz4", ROWS + 2000)
         path = os.path.join(suite.work, "t.ottla")
         assert json.loads(sh(*copy(apache, "t", "--to-file", path)))["copied"]["records"] > ROWS
         sh(*copy(ours, "--from-file", path, "back"))
