@@ -6,6 +6,7 @@ import json
 import re
 import ssl
 import threading
+import time
 from pathlib import Path
 from urllib.parse import parse_qsl
 
@@ -97,6 +98,20 @@ def bad_records(rig):
         rig.expect_committed("picky", 7)
         assert ",".join(bodies(got)()) == "a,b,c,d,e"
         assert rig.consume("picky-dead", 2) == ["BAD", "BAD"]
+        # The sink would skip these records before the worker could write their dead letters.
+        skipping = {"behavior.on.error": "log", "errors.deadletterqueue.topic.name": "unused"}
+        assert "errors.tolerance=all" in rig.worker.refusal("skipping", keys | skipping)
+
+
+def slow_server(rig):
+    """The records of one poll take longer than the group waits for a member."""
+    values = [str(number) for number in range(40)]
+    rig.produce("slow", [(None, value) for value in values])
+    with receiver(lambda _: time.sleep(0.2) or False) as (server, got):
+        keys = {"consumer.override.max.poll.interval.ms": "6000"}
+        rig.worker.run("slow", config("slow", server.url, keys))
+        rig.expect(lambda: len(got) > len(values) or bool(rig.worker.offsets("slow")), True)
+        assert bodies(got)() == values, bodies(got)()
 
 
 def logins(rig):
@@ -249,6 +264,7 @@ def connect_http(suite: Suite) -> None:
         lambda: Rig(suite, "http"),
         batches,
         bad_records,
+        slow_server,
         logins,
         tls,
         outages,

@@ -11,7 +11,7 @@ use ottla_connector_http::client::{Reply, excerpt};
 use ottla_connector_http::keys::{Checked, NO_PROXY, choice, lacking, number, problem, refusal, text, with_confluent_keys};
 use ottla_connector_http::retries::Retries;
 use ottla_connector_http::url::escape;
-use ottla_connector_http::{json, tls_keys};
+use ottla_connector_http::{json, time_slice, tls_keys};
 use ottla_security::internal::ServerCredentials;
 use serde_json::Value;
 
@@ -45,7 +45,8 @@ pub(crate) struct LambdaSink;
 #[async_trait]
 impl Connector for LambdaSink {
     async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
-        Function::new(config, Context::new("", None, |_| {})).err().into_iter().collect()
+        let hidden = OnBadRecord::new(config, config.string("behavior.on.error")).hides_dead_letters(config, "behavior.on.error");
+        Function::new(config, Context::new("", None, |_| {})).err().into_iter().chain(hidden).collect()
     }
 
     async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
@@ -58,7 +59,7 @@ impl SinkConnector for LambdaSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let function = Function::new(config, context.clone()).map_err(refusal)?;
         let bytes = if function.waits { MAX_SYNC_BYTES } else { MAX_ASYNC_BYTES };
-        let limits = BatchLimits { records: config.count("aws.lambda.batch.size"), bytes };
+        let limits = BatchLimits { records: config.count("aws.lambda.batch.size"), bytes, time_slice: time_slice::of(config) };
         Ok(Box::new(BatchTask::new(Box::new(function), limits, OnBadRecord::new(config, config.string("behavior.on.error")), context)))
     }
 }

@@ -1,6 +1,10 @@
 //! What a sink does with a record that the other system will never take.
 
-use ottla_connect_api::{Config, ConnectError, Context, Data, Rejection, Schema, SinkOffsets, SinkRecord, TopicPartition, Type};
+use ottla_connect_api::{
+    Config, ConfigProblem, ConnectError, Context, Data, Rejection, Schema, SinkOffsets, SinkRecord, TopicPartition, Type,
+};
+
+use crate::keys::problem;
 
 /// The meaning of a key such as `behavior.on.error`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +27,14 @@ impl OnBadRecord {
             "warn" | "log" => OnBadRecord::Warn,
             _ => OnBadRecord::Fail,
         }
+    }
+
+    /// Returns the problem of a `key` by which the sink skips records although the config names a dead
+    /// letter queue. The worker never sees those records, so the queue would silently lack them.
+    pub fn hides_dead_letters(self, config: &Config, key: &str) -> Option<ConfigProblem> {
+        let has_queue = config.originals().get("errors.deadletterqueue.topic.name").is_some_and(|name| !name.trim().is_empty());
+        (has_queue && matches!(self, OnBadRecord::Warn | OnBadRecord::Ignore))
+            .then(|| problem(key, "the records that it skips reach the dead letter queue only with errors.tolerance=all"))
     }
 
     /// Returns what the worker must be told about the record at `index`.

@@ -3,8 +3,11 @@
 //!
 //! Invariant: while the task lives, it never repeats a request that the server has accepted.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
-use ottla_connect_api::{Context, ErrorKind, Origin, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+use ottla_connect_api::{ConnectError, Context, ErrorKind, Origin, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+use tokio::time::Instant;
 
 use crate::bad_records::{OnBadRecord, Stops};
 
@@ -31,6 +34,8 @@ pub struct BatchLimits {
     pub records: usize,
     /// A record that is larger is sent alone.
     pub bytes: usize,
+    /// After this time a `put` asks to be called again, and the worker polls in between.
+    pub time_slice: Duration,
 }
 
 pub struct BatchTask {
@@ -84,10 +89,12 @@ impl BatchTask {
             }
         }
         // The ends of the batches that are being halved. The innermost one comes last.
-        let (mut start, mut ends) = (0, Vec::new());
+        let (mut start, mut ends, began) = (0, Vec::new(), Instant::now());
         while start < items.len() {
             let end = ends.pop().unwrap_or_else(|| start + self.batch_length(&items[start..]));
-            match self.receiver.send(&items[start..end]).await {
+            let is_late = start > 0 && began.elapsed() >= self.limits.time_slice;
+            let sent = if is_late { Err(too_slow(places[start], records.len())) } else { self.receiver.send(&items[start..end]).await };
+            match sent {
                 Ok(()) => {}
                 Err(error) if error.kind() != ErrorKind::Data => {
                     progress.done = records[..places[start]].iter().map(|record| record.origin.clone()).collect();
@@ -114,11 +121,22 @@ impl BatchTask {
     }
 }
 
+fn too_slow(done: usize, all: usize) -> ConnectError {
+    ConnectError::retriable(format!(
+        "only {done} of the {all} records of a poll are sent after half of max.poll.interval.ms, \
+         so lower consumer.override.max.poll.records to commit more often"
+    ))
+}
+
 #[async_trait]
 impl SinkTask for BatchTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let is_repeated = |it: &Progress| records.iter().map(|record| &record.origin).take(it.done.len()).eq(&it.done);
-        let mut progress = self.interrupted.take().filter(is_repeated).unwrap_or(Progress { done: Vec::new(), rejections: Vec::new() });
+        let mut progress = self.interrupted.take().filter(is_repeated).unwrap_or_else(|| {
+            // A stop whose rejection the worker never got would hold its partition for ever.
+            self.stops = Stops::default();
+            Progress { done: Vec::new(), rejections: Vec::new() }
+        });
         if let Err(error) = self.deliver(records, &mut progress).await {
             self.interrupted = Some(progress);
             return Err(error);
@@ -142,7 +160,7 @@ impl SinkTask for BatchTask {
 mod tests {
     use std::sync::{Arc, Mutex};
 
-    use ottla_connect_api::{ConnectError, Data, Record};
+    use ottla_connect_api::{Data, Record};
 
     use super::*;
 
@@ -177,17 +195,26 @@ mod tests {
     /// Puts a record for each letter until that succeeds. Capitals are in another partition. It
     /// returns the requests and the rejections.
     async fn put(letters: &str, on_error: OnBadRecord) -> (String, Vec<usize>) {
+        let (requests, rejections, _) = put_in_slices(letters, on_error, Duration::MAX).await;
+        (requests, rejections)
+    }
+
+    /// As `put`, and also returns the number of calls.
+    async fn put_in_slices(letters: &str, on_error: OnBadRecord, time_slice: Duration) -> (String, Vec<usize>, usize) {
         let accepted = Arc::default();
         let receiver = Box::new(Picky { accepted: Arc::clone(&accepted), was_away: false });
-        let mut task = BatchTask::new(receiver, BatchLimits { records: 4, bytes: 100 }, on_error, Context::new("c", None, |_| {}));
+        let mut task =
+            BatchTask::new(receiver, BatchLimits { records: 4, bytes: 100, time_slice }, on_error, Context::new("c", None, |_| {}));
         let record = |(offset, letter): (i64, char)| SinkRecord {
             record: Record::new("t", Data::default(), Data::schemaless(letter.to_string())),
             origin: Origin::new(TopicPartition::new("t", letter.is_uppercase().into()), offset),
         };
         let records: Vec<SinkRecord> = (0..).zip(letters.chars()).map(record).collect();
+        let mut calls = 0;
         loop {
+            calls += 1;
             if let Ok(rejections) = task.put(&records).await {
-                return (accepted.lock().unwrap().join(" "), rejections.iter().map(|it| it.index).collect());
+                return (accepted.lock().unwrap().join(" "), rejections.iter().map(|it| it.index).collect(), calls);
             }
         }
     }
@@ -196,6 +223,12 @@ mod tests {
     async fn only_bad_records_are_rejected_and_nothing_is_sent_twice() {
         assert_eq!(put("auxbcdwuef", OnBadRecord::Report).await, ("a bc dwef".to_owned(), vec![1, 2, 7]));
         assert_eq!(put("auxb", OnBadRecord::Ignore).await, ("a b".to_owned(), vec![]));
+    }
+
+    #[tokio::test]
+    async fn a_slow_put_returns_to_the_worker_and_continues_where_it_was() {
+        assert_eq!(put_in_slices("abcduefghi", OnBadRecord::Report, Duration::ZERO).await, ("abcd efgh i".to_owned(), vec![4], 3));
+        assert_eq!(put_in_slices("abxcDeF", OnBadRecord::Fail, Duration::ZERO).await, ("ab DF".to_owned(), vec![2], 3));
     }
 
     #[tokio::test]

@@ -11,6 +11,7 @@ pub mod json;
 pub mod keys;
 pub mod retries;
 mod sink;
+pub mod time_slice;
 pub mod tls;
 pub mod url;
 

@@ -41,7 +41,11 @@ struct SearchSink(Original);
 impl Connector for SearchSink {
     async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
         let cluster = Cluster::new(config, self.0, Context::new("", None, |_| {}));
-        cluster.err().into_iter().chain(Settings::new(config, self.0).err()).collect()
+        let hidden = |settings: Settings| {
+            let keys = [(settings.on_malformed, "behavior.on.malformed.documents"), (settings.on_invalid, "drop.invalid.message")];
+            keys.into_iter().find_map(|(on_bad, key)| on_bad.hides_dead_letters(config, key))
+        };
+        cluster.err().into_iter().chain(Settings::new(config, self.0).map_or_else(Some, hidden)).collect()
     }
 
     async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {

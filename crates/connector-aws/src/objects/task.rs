@@ -6,11 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use jiff::Timestamp;
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
 use ottla_connector_http::bad_records::{OnBadRecord, Stops, null_value};
+use ottla_connector_http::time_slice;
 
 use super::format::{Format, is_same_schema};
 use super::layout::Layout;
@@ -48,6 +50,7 @@ pub(super) struct ObjectTask {
     max_objects: usize,
     skips_nulls: bool,
     checks_existing: bool,
+    time_slice: Duration,
     on_bad: OnBadRecord,
     stops: Stops,
     open: BTreeMap<TopicPartition, Open>,
@@ -66,6 +69,7 @@ impl ObjectTask {
             max_objects: positive("partitioner.max.open.files").map_or(MAX_OPEN_OBJECTS, |number| number as usize),
             skips_nulls: config.string("behavior.on.null.values") == "ignore",
             checks_existing: config.boolean("enable.conditional.writes"),
+            time_slice: time_slice::of(config),
             on_bad: OnBadRecord::new(config, "fail"),
             stops: Stops::default(),
             open: BTreeMap::new(),
@@ -165,9 +169,16 @@ impl ObjectTask {
 impl SinkTask for ObjectTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let now_ms = Timestamp::now().as_millisecond();
-        let due: Vec<TopicPartition> = self.open.iter().filter(|(_, open)| open.due_ms <= now_ms).map(|(key, _)| key.clone()).collect();
-        for partition in &due {
+        let began = Instant::now();
+        let mut due: Vec<_> =
+            self.open.iter().filter(|(_, open)| open.due_ms <= now_ms).map(|(key, open)| (open.due_ms, key.clone())).collect();
+        due.sort();
+        for (_, partition) in &due {
             self.cut(partition).await?;
+            // A schedule makes all partitions due at once. The next call cuts the others.
+            if began.elapsed() >= self.time_slice {
+                break;
+            }
         }
         let (mut rejections, mut bytes) = (Vec::new(), Vec::new());
         for (index, record) in records.iter().enumerate() {

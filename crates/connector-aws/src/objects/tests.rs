@@ -88,3 +88,15 @@ async fn records_that_exceed_the_memory_come_back_in_order() {
     let (files, expected) = (files(root.path()), (0..5).map(value).collect::<String>());
     assert!(files.len() == 3 && files.values().all(|bytes| bytes == expected.as_bytes()));
 }
+
+#[tokio::test]
+async fn slow_cuts_by_the_clock_are_spread_over_several_calls() {
+    let root = tempfile::tempdir().unwrap();
+    let mut task = task(root.path(), &[("rotate.interval.ms", "1"), ("consumer.override.max.poll.interval.ms", "1")]).await;
+    task.put(&[0, 1, 2].map(|partition| record(partition, 0, "a"))).await.unwrap();
+    std::thread::sleep(std::time::Duration::from_millis(2));
+    for written in 1..=3 {
+        task.put(&[]).await.unwrap();
+        assert_eq!(files(root.path()).len(), written);
+    }
+}

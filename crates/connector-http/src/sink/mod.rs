@@ -17,6 +17,7 @@ use crate::bad_records::{null_value, place};
 use crate::batches::{BatchLimits, BatchTask, Item, Receiver};
 use crate::client::{Reply, is_passing};
 use crate::keys::{Checked, refusal};
+use crate::time_slice;
 
 /// A batch ends at this size, even if it could take more records.
 const MAX_BATCH_BYTES: usize = 16 << 20;
@@ -35,7 +36,7 @@ struct HttpSink(fn(&Config) -> Checked<Settings>);
 #[async_trait]
 impl Connector for HttpSink {
     async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
-        self.0(config).err().into_iter().collect()
+        Vec::from_iter(self.0(config).map_or_else(Some, |settings| settings.on_error.hides_dead_letters(config, "behavior.on.error")))
     }
 
     async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
@@ -47,7 +48,8 @@ impl Connector for HttpSink {
 impl SinkConnector for HttpSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let settings = self.0(config).map_err(refusal)?;
-        let (limits, on_error) = (BatchLimits { records: settings.batch_size, bytes: MAX_BATCH_BYTES }, settings.on_error);
+        let limits = BatchLimits { records: settings.batch_size, bytes: MAX_BATCH_BYTES, time_slice: time_slice::of(config) };
+        let on_error = settings.on_error;
         Ok(Box::new(BatchTask::new(Box::new(Endpoint { settings, context: context.clone() }), limits, on_error, context)))
     }
 }
