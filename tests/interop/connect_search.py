@@ -31,6 +31,7 @@ class SearchRig(Rig):
         limits = ["thread_pool.write.size: 1", "thread_pool.write.queue_size: 1"]
         self.search = OpenSearch(suite, "opensearch", *limits, "http.max_content_length: 1mb")
         self.relay, self.bulks = Scripted(self.forward), []
+        self.shard_is_away = False
         super().__init__(suite, "search")
 
     def forward(self, request):
@@ -39,6 +40,9 @@ class SearchRig(Rig):
             != "Basic " + base64.b64encode(b"kafka:s3cret").decode()
         ):
             return Response(401)
+        if self.shard_is_away and request.path == "/_mget":
+            error = {"type": "no_shard_available_action_exception"}
+            return Response(200, {"docs": [{"error": error}]})
         response = fetch(self.search.port, request)
         if request.path.startswith("/_bulk"):
             self.bulks.append((request.body, response.body))
@@ -180,6 +184,39 @@ def data_streams(rig):
     rig.expect_failure("events-anew", "has another document with the id events+0+0")
 
 
+def stream_of_days(rig):
+    rig.search.call("PUT", "/_index_template/m", {"index_patterns": ["m-*"], "data_stream": {}})
+    day = {"field": "day", "type": "int32", "name": "org.apache.kafka.connect.data.Date"}
+    schema = {"type": "struct", "fields": [day]}
+    rig.produce("days", [(None, {"schema": schema, "payload": {"day": 20000}})])
+    stream = {"data.stream.type": "m", "data.stream.dataset": "app", "key.ignore": "true"}
+    typed = {"data.stream.timestamp.field": "day", "value.converter.schemas.enable": "true"}
+    rig.worker.run("days", rig.config("days", stream, typed))
+    rig.expect_committed("days", 1)
+    expected = {"days+0+0": dict.fromkeys(["day", "@timestamp"], 20000 * 86_400_000)}
+    assert rig.search.documents("m-app-days") == expected, rig.search.documents("m-app-days")
+
+
+def enriched_replays(rig):
+    """An ingest pipeline has added fields to the document that a replay meets."""
+    rig.search.call("PUT", "/_index_template/n", {"index_patterns": ["n-*"], "data_stream": {}})
+    value = {"@timestamp": 5, "event": {"kind": "a"}}
+    stored = value | {"event": {"kind": "a", "ingested": 6}}
+    rig.search.call("PUT", "/n-app-rich/_create/rich%2B0%2B0", stored)
+    rig.produce("rich", [(None, value)])
+    stream = {"data.stream.type": "n", "data.stream.dataset": "app", "key.ignore": "true"}
+    rig.worker.put("rich", rig.config("rich", stream))
+    rig.expect_committed("rich", 1)
+    assert rig.search.documents("n-app-rich") == {"rich+0+0": stored}
+    # A shard that cannot be read does not make a record a replay.
+    rig.shard_is_away = True
+    try:
+        rig.worker.put("unread", rig.config("rich", stream))
+        rig.expect_failure("unread", "no_shard_available_action_exception")
+    finally:
+        rig.shard_is_away = False
+
+
 def busy_shards(rig):
     rig.search.call("PUT", "/busy", {"settings": {"number_of_shards": 6, "number_of_replicas": 0}})
     rig.produce("busy", [(number % 40, {"n": number}) for number in range(1000)])
@@ -241,5 +278,6 @@ def kills(rig):
 
 
 def connect_search(suite: Suite) -> None:
-    tests = [documents, mappings, bad_records, versions, data_streams, busy_shards, outages, kills]
+    tests = [documents, mappings, bad_records, versions, data_streams, stream_of_days]
+    tests += [enriched_replays, busy_shards, outages, kills]
     run_tests(suite, "connect-search", lambda: SearchRig(suite), *tests)

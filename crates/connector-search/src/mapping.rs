@@ -3,7 +3,7 @@
 use ottla_connect_api::{Logical, Schema, Type, Value};
 use serde_json::{Map, json};
 
-const DAY_MS: i64 = 86_400_000;
+pub(crate) const DAY_MS: i64 = 86_400_000;
 
 /// Returns whether a map with such keys is written as a list of `{"key":…,"value":…}`.
 fn is_listed(keys: &Schema, has_compact_maps: bool) -> bool {

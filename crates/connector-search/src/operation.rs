@@ -7,7 +7,7 @@ use ottla_connect_api::{ConnectError, Data, Origin, Record, Result, SinkRecord, 
 use ottla_connector_http::bad_records::{misshapen, null_value};
 use ottla_connector_http::json;
 
-use crate::mapping::{needs_reshaping, reshaped};
+use crate::mapping::{DAY_MS, needs_reshaping, reshaped};
 use crate::settings::{Ids, Settings, TIMESTAMP, Time};
 
 /// A longer id would fail the whole request.
@@ -147,6 +147,8 @@ fn document_of<'a>(settings: &Settings, record: &'a Record) -> Result<Cow<'a, Da
         Time::Fields(names) => names.iter().find_map(|name| present(name)).or_else(|| present(TIMESTAMP)).cloned(),
     };
     let time = time.ok_or_else(|| ConnectError::data("the record has no time for @timestamp; check data.stream.timestamp.field"))?;
+    // The server reads a number as milliseconds.
+    let time = if let Value::Date(days) = time { Value::Int64(i64::from(days) * DAY_MS) } else { time };
     let mut entries = match data.into_owned().value {
         Value::Struct(whole) => {
             let schema = whole.schema().clone();

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use crate::bulk::{self, Outcome};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, explain, refusal};
 use crate::index;
 use crate::operation::{Action, Address, Operation, Version};
 use crate::settings::Settings;
@@ -131,13 +131,19 @@ impl SearchTask {
             // A hundred documents fit into a response.
             let some: Vec<_> = existing.drain(..existing.len().min(100)).collect();
             let wanted: Vec<Value> = some.iter().map(|(operation, index)| json!({"_index": index, "_id": operation.address.1})).collect();
-            let found = self.cluster.call(Method::POST, "/_mget", Some(&json!({"docs": wanted}))).await?.json();
-            let mut unread = None;
+            let reply = self.cluster.call(Method::POST, "/_mget", Some(&json!({"docs": wanted}))).await?;
+            if !reply.status.is_success() && reply.status != 403 {
+                return Err(refusal(&reply));
+            }
+            let (found, mut unread) = (reply.json(), None);
             for (place, (operation, _)) in some.into_iter().enumerate() {
-                let stored = &found["docs"][place]["_source"];
-                if stored.is_null() {
+                let (stored, error) = (&found["docs"][place]["_source"], &found["docs"][place]["error"]);
+                if !error.is_null() && error["type"] != "security_exception" {
+                    let (stream, cause) = (operation.address.0, excerpt(&explain(error)));
+                    return Err(ConnectError::failed(format!("Cannot compare a record with its document in {stream}: {cause}")));
+                } else if stored.is_null() {
                     unread = Some(operation.address.0);
-                } else if serde_json::from_slice::<Value>(&operation.document).ok().as_ref() != Some(stored) {
+                } else if !serde_json::from_slice(&operation.document).is_ok_and(|own| includes(stored, &own)) {
                     differing.push(operation);
                 }
             }
@@ -148,6 +154,14 @@ impl SearchTask {
             }
         }
         Ok(differing)
+    }
+}
+
+/// Returns whether a stored document has all that a record has. An ingest pipeline may have added fields.
+fn includes(stored: &Value, own: &Value) -> bool {
+    match (stored, own) {
+        (Value::Object(stored), Value::Object(own)) => own.iter().all(|(name, own)| stored.get(name).is_some_and(|it| includes(it, own))),
+        _ => stored == own,
     }
 }
 
@@ -188,7 +202,7 @@ impl SinkTask for SearchTask {
             }
         }
         for Operation { address: (stream, id), place, .. } in self.differing(existing).await? {
-            const CAUSES: &str = "a key occurs twice, or the topic was made again";
+            const CAUSES: &str = "a key occurs twice, the topic was made again, or an ingest pipeline changes fields";
             let error = ConnectError::data(format!("the data stream {stream} has another document with the id {}: {CAUSES}", excerpt(&id)));
             rejections.push(Rejection { index: place, error });
         }
