@@ -122,6 +122,15 @@ def logins(rig: Rig) -> None:
     assert "not-this-one" not in rig.worker.said()
 
 
+def missing_replica(rig: Rig) -> None:
+    """A task that keeps failing for want of a replica does not fill a list with copies."""
+    rig.produce("unconfirmed", "a 1")
+    more = {"redis.wait.replicas": "1", "redis.wait.timeout": "10"}
+    rig.worker.put("unconfirmed", rig.config("unconfirmed", "LIST", more))
+    rig.expect_trace("unconfirmed", "fewer replicas")
+    assert rig.redis.call("LLEN", "unconfirmed") == ["0"], rig.redis.call("LLEN", "unconfirmed")
+
+
 def tls(rig: Rig) -> None:
     folder, port = rig.suite.folder("redis-certificates"), free_port()
     sh(rig.suite.tool("ottla"), "certificates", folder)
@@ -192,7 +201,7 @@ def connect_redis(suite: Suite) -> None:
             for name in used[0].worker.ask("GET", "/connectors"):
                 used[0].worker.delete(name)
 
-    for test in (types, bad_records, logins, tls, outages, silent_from_the_start):
+    for test in (types, bad_records, logins, missing_replica, tls, outages, silent_from_the_start):
         suite.test(f"connect-redis-{test.__name__.replace('_', '-')}", partial(run, test))
     for rig in used:
         rig.worker.stop()

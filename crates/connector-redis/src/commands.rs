@@ -124,6 +124,8 @@ fn score(data: &Data) -> Result<f64> {
     let score = str::from_utf8(&bytes(&data.value)).ok().and_then(|text| text.parse::<f64>().ok());
     score.filter(|score| !score.is_nan()).ok_or_else(|| match data.value {
         Value::Array(_) | Value::Map(_) | Value::Struct(_) => misshapen(data, "the value must be a number; extract one with ExtractField"),
+        Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => misshapen(data, "the value must be a number; use TimestampConverter"),
+        Value::Boolean(_) => misshapen(data, "the value must be a number"),
         _ => ConnectError::data("the value is not a number, so it cannot be a score"),
     })
 }
@@ -176,6 +178,13 @@ mod tests {
         let data = Data::new(schema.clone(), Struct::new(schema, vec![Value::Null]));
         assert!(fields(&data).unwrap()[0].1.is_null());
         assert_eq!(&*json(&data).unwrap(), br#"{"a":null}"#);
+    }
+
+    #[test]
+    fn a_schema_whose_values_are_never_scores_does_not_make_bad_records() {
+        use ottla_connect_api::{ErrorKind, Schema, SchemaRef};
+        let time = Data::new(SchemaRef::from(Schema::timestamp()), Value::Timestamp(1));
+        assert_eq!([time, Data::schemaless(true)].map(|data| score(&data).unwrap_err().kind()), [ErrorKind::Failed, ErrorKind::Data]);
     }
 
     #[test]

@@ -126,7 +126,12 @@ impl Task {
     async fn attempt(&mut self, records: &[SinkRecord]) -> Result<()> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => Connection::open(&self.server).await?,
+            None => {
+                let mut connection = Connection::open(&self.server).await?;
+                // While a replica is missing, each try would otherwise append its records once more.
+                connection.wait_for_replicas(&self.server).await?;
+                connection
+            }
         };
         let foreign = self.foreign_keys(&mut connection, records).await;
         // A bad record leaves the connection as it was, and the worker's search for it comes next.

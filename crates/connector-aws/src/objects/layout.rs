@@ -109,13 +109,15 @@ impl Layout {
             Extractor::Wallclock => Ok(now_ms),
             Extractor::Record => given.record.timestamp.ok_or_else(|| ConnectError::data("the record has no timestamp")),
             Extractor::Field(name) => {
+                let unfit = || format!("the field {name} holds neither milliseconds nor a time of ISO 8601");
                 let time_ms = match field(&given.record.value, name)? {
                     Value::Timestamp(ms) => Some(*ms),
                     Value::Date(days) => Some(i64::from(*days) * 24 * HOUR_MS),
                     Value::String(text) => self.parse_time(text),
-                    value => value.as_i64(),
+                    Value::Null => None,
+                    value => Some(value.as_i64().ok_or_else(|| misshapen(&given.record.value, unfit()))?),
                 };
-                time_ms.ok_or_else(|| ConnectError::data(format!("the field {name} holds neither milliseconds nor a time of ISO 8601")))
+                time_ms.ok_or_else(|| ConnectError::data(unfit()))
             }
         }
     }
@@ -274,6 +276,17 @@ mod tests {
             let layout = layout(&[("partitioner.class", "FieldPartitioner"), ("partition.field.name", "f")]).unwrap();
             let folder = layout.folder(&record(&topic, &value), 0).unwrap();
             prop_assert!(clean(&folder) == Ok(folder.clone()) && folder.split('/').count() == 3 && !folder.contains(['\0', '\\']));
+        }
+    }
+
+    #[test]
+    fn a_time_of_the_wrong_type_by_its_schema_is_not_a_bad_record() {
+        use ottla_connect_api::{Field, SchemaRef, Struct};
+        let (layout, mut record) = (layout(&[("timestamp.extractor", "RecordField"), ("timestamp.field", "f")]).unwrap(), record("t", ""));
+        let schema: SchemaRef = Schema::structure(vec![Field::new("f", Schema::new(Type::Float64).with_optional(true))]).into();
+        for (value, kind) in [(Value::Float64(1.5), ErrorKind::Failed), (Value::Null, ErrorKind::Data)] {
+            record.record.value = Data::new(schema.clone(), Struct::new(schema.clone(), vec![value]));
+            assert_eq!(layout.time_of(&record, 0).unwrap_err().kind(), kind);
         }
     }
 
