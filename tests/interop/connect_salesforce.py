@@ -203,6 +203,18 @@ def limits_and_outages(rig):
         assert names(rig, "limited", 2) == ["a", "b"]
 
 
+def silent_from_the_start(rig):
+    """The status has the cause long before the request's time is up."""
+    with an_org() as org:
+        released = threading.Event()
+        org.faults.append(lambda: released.wait() and None)
+        try:
+            rig.worker.put("silent", config(org, "silent"))
+            rig.worker.wait_for_status("silent", lambda it: "not answered" in str(it), "warned")
+        finally:
+            released.set()
+
+
 def exactly_once(rig):
     """A worker that is killed in the middle of rows with one time reads each row once."""
     worker = Worker(
@@ -232,5 +244,6 @@ def exactly_once(rig):
 
 
 def connect_salesforce(suite: Suite) -> None:
-    tests = [changes, empty_pages, fields_change, logins, limits_and_outages, exactly_once]
+    tests = [changes, empty_pages, fields_change, logins, limits_and_outages]
+    tests += [silent_from_the_start, exactly_once]
     run_tests(suite, "connect-salesforce", lambda: Rig(suite, "salesforce"), *tests)

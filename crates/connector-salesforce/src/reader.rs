@@ -14,7 +14,7 @@ use ottla_connector_http::client::Reply;
 use ottla_connector_http::retries::Retries;
 use ottla_connector_http::url::escape;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::keys;
 use crate::object::Object;
@@ -25,6 +25,8 @@ use crate::session::{Session, error_code, refusal};
 const MAX_ROWS: usize = 2000;
 const MAX_EMPTY_RESPONSES: usize = 100;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
+/// A request may take minutes, so the status says after this time what the task waits for.
+const SILENCE: Duration = Duration::from_secs(10);
 
 pub(crate) struct Reader {
     session: Session,
@@ -44,7 +46,7 @@ impl Reader {
         let position = stored.or(since.map(|day| Position { time: day.timestamp(), id: None }));
         let topic = keys::topic(config).map_err(ottla_connector_http::keys::refusal)?.into();
         let mut reader = Reader { session, config: config.clone(), context, topic, object: None, position };
-        let reply = reader.session.get(&reader.describe_path()).await?;
+        let reply = reader.get_once(&reader.describe_path()).await?;
         if !is_at_limit(&reply) {
             reader.take_description(&reply)?;
         }
@@ -88,6 +90,16 @@ impl Reader {
         self.take_description(&reply)
     }
 
+    async fn get_once(&mut self, path: &str) -> Result<Reply> {
+        let mut request = std::pin::pin!(self.session.get(path));
+        if let Ok(reply) = timeout(SILENCE, &mut request).await {
+            return reply;
+        }
+        let (silence, limit) = (SILENCE.as_millis(), self.config.millis("connection.timeout").as_millis());
+        self.context.warn(&format!("Salesforce has not answered for {silence} ms; waiting up to connection.timeout, {limit} ms"));
+        request.await
+    }
+
     /// Sends a request when the org's limit allows it, and repeats it while Salesforce is away.
     async fn get(&mut self, path: &str) -> Result<Reply> {
         let (backoff, percent) =
@@ -100,7 +112,7 @@ impl Reader {
                     .warn(&format!("The org has used {used} of its {limit} requests, which is over {percent} %; pausing for {pause} ms"));
                 sleep(backoff).await;
             }
-            let error = match self.session.get(path).await {
+            let error = match self.get_once(path).await {
                 Ok(reply) if is_at_limit(&reply) => {
                     self.context.warn(&format!("The org has reached its limit of requests; trying again in {} ms", backoff.as_millis()));
                     self.session.usage = None;
