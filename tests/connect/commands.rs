@@ -68,6 +68,27 @@ fn kafkas_launchers_take_kafkas_command_lines() {
 }
 
 #[test]
+fn what_has_piled_up_follows_the_file_with_which_a_worker_starts() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    // A worker applies its files in turn, and this one takes its validation a second.
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let slow = json!({
+        "name": "slow", "connector.class": "MirrorSourceConnector", "source.cluster.alias": "A", "topics": "none",
+        "source.cluster.bootstrap.servers": silent.local_addr().expect("an address").to_string(), "admin.timeout.ms": "1000",
+    });
+    std::fs::write(dir.path().join("slow.json"), slow.to_string()).expect("written");
+    for (value, files) in [("a", &["sink.json"][..]), ("b", &["slow.json", "sink.json"])] {
+        broker.produce("in", &[value]);
+        let sink = json!({"name": "sink", "connector.class": "FileStreamSink", "topics": "in", "file": value, "value.converter": "String"});
+        std::fs::write(dir.path().join("sink.json"), sink.to_string()).expect("written");
+        let mut command = ottla(&["connect", "--port", "0", "--bootstrap-server", &broker.address]);
+        let (mut worker, _) = Process::start(command.args(files).current_dir(&dir).env("KAFKA_LOG", "off"), READY);
+        assert_eq!(wait_for_lines(&dir.path().join(value), 1), [value]);
+        assert_eq!(worker.end(Signal::TERM), Some(0));
+    }
+}
+
+#[test]
 fn a_worker_that_cannot_start_says_why_and_creates_no_topic() {
     let (broker, taken) = (Broker::start(), TcpListener::bind("127.0.0.1:0").expect("a port"));
     let port = taken.local_addr().expect("an address").port().to_string();
@@ -78,6 +99,12 @@ fn a_worker_that_cannot_start_says_why_and_creates_no_topic() {
         (&["--port", "0", "--override", "rest.extension.classes=com.example.Login"], "Java plug-ins do not run"),
         (&["--port", "0", "--override", "authentication.password.file=/dev/null"], "needs at least one line"),
         (&["--port", "0", "--override", "authentication.method=BASIC"], "authentication.method is not supported"),
+        (&["--port", "0", "--override", "authentication.password.file="], "authentication.password.file is empty"),
+        (&["--port", "0", "--override", "listeners.https.ssl.client.auth="], "listeners.https.ssl.client.auth is empty"),
+        (
+            &["--listeners=https://127.0.0.1:0", "--override=listeners.https.ssl.keystore.type=PEM", "--override=ssl.client.auth=required"],
+            "would admit everybody; set listeners.https.ssl.client.auth",
+        ),
     ] {
         assert_refused(ottla(&["connect", "--bootstrap-server", &broker.address]).args(words), expected);
     }
@@ -163,6 +190,10 @@ fn the_status_has_state_lag_and_last_error() {
     assert_eq!(status(&Broker::start())[1]["lag"], Value::Null, "the offsets of another cluster mean nothing");
     output_of(&mut action(&worker, &["pause", "good"]));
     eventually("it pauses", || (status(&broker)[1]["state"] == "PAUSED").then_some(()));
+
+    let other = Broker::start();
+    worker.ask("PATCH", "/connectors/bad/config", Some(&json!({"consumer.override.bootstrap.servers": other.address})));
+    assert_eq!(status(&broker)[0]["lag"], Value::Null, "nor do these for a sink that reads another");
 }
 
 fn with_dead_letters(broker: &Broker, worker: &Worker, name: &str, topic: &str, more: &Value) {

@@ -206,6 +206,7 @@ fn lost_records_and_a_topic_that_was_made_again_are_in_the_status() {
         json!({"connector.class": "MirrorSourceConnector", "source.cluster.alias": "A", "source.cluster.bootstrap.servers": a.address});
     worker.put("m", &config);
     worker.wait_for_state("m", "RUNNING", 1);
+    says("the copies differ from their originals, as Base64 for example; set header.converter to");
     assert_eq!(b.consume("A.t", 5), numbers(0..5));
     while_stopped(&|| {
         produce(&a, "t", 5..10);

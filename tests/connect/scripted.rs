@@ -188,7 +188,7 @@ impl Stage {
         };
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
         let (server, line) = runtime.block_on(async {
-            let mut server = Server::start(settings).await.expect("it starts");
+            let mut server = Server::start(settings, &[]).await.expect("it starts");
             server.ready().await.expect("it gets ready");
             let line = server.ready_line().await;
             (server, line)

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use ottla::connect::{ConnectError, Rejection};
 use serde_json::json;
 
-use crate::fixture::eventually;
+use crate::fixture::{Broker, Worker, eventually, lines_of, wait_for_lines};
 use crate::scripted::{Judge, Stage};
 
 fn refuses_batches_with_bad() -> Judge {
@@ -209,4 +209,38 @@ fn a_record_that_fails_the_task_right_after_a_commit_gets_its_dead_letter() {
     assert!(stage.trace().contains("cannot write a bad record to the dead letter queue dead"));
     stage.broker.tool(&["configs", "--alter", "--topic", "dead", "--delete-config", "max.message.bytes"]);
     assert_eq!(stage.broker.consume("dead", 1), ["bad"]);
+}
+
+#[test]
+fn a_task_that_refuses_every_record_loses_none_without_a_dead_letter_queue() {
+    let stage = Stage::new(&[]);
+    stage.script().judge = Some(rejects_bad());
+    stage.broker.produce("in", &["bad 1", "bad 2"]);
+    stage.broker.produce("other", &["a"]);
+    stage.create(json!({"topics": "in,other", "errors.tolerance": "all"}));
+    let offsets = || {
+        let all = stage.ask("GET", "/offsets", None);
+        [0, 1].map(|index| all["offsets"][index]["offset"]["kafka_offset"].as_i64())
+    };
+    assert_eq!(eventually("both commits", || Some(offsets()).filter(|offsets| offsets[1].is_some())), [Some(0), Some(1)]);
+    stage.script().judge = Some(Box::new(|values| rejects_bad()(values).map(|all| all.into_iter().take(1).collect())));
+    stage.ask("POST", "/tasks/0/restart", None);
+    eventually("a record that is taken ends the wait", || (offsets()[0] == Some(2)).then_some(()));
+    assert_eq!(stage.script().written, ["a", "bad 2"]);
+}
+
+#[test]
+fn what_piles_up_during_a_pause_follows_the_config_that_was_set_meanwhile() {
+    let broker = Broker::start();
+    let worker = Worker::distributed(&broker, &[]);
+    broker.produce("in", &["a"]);
+    worker.put("s", &json!({"connector.class": "FileStreamSink", "topics": "in", "file": "old"}));
+    wait_for_lines(&worker.path("old"), 1);
+    worker.ask("PUT", "/connectors/s/pause", None);
+    worker.wait_for_state("s", "PAUSED", 1);
+    broker.produce("in", &["b"]);
+    worker.ask("PATCH", "/connectors/s/config", Some(&json!({"file": "new"})));
+    worker.ask("PUT", "/connectors/s/resume", None);
+    eventually("it arrives", || (lines_of(&worker.path("old")).len() + lines_of(&worker.path("new")).len() > 1).then_some(()));
+    assert_eq!([lines_of(&worker.path("old")), lines_of(&worker.path("new"))], [["a"], ["b"]]);
 }

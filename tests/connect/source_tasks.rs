@@ -164,3 +164,13 @@ fn tasks_restart_with_their_connector_if_a_secret_has_changed() {
         assert_eq!(stage.script().starts, 3);
     }
 }
+
+#[test]
+fn the_offsets_of_a_transaction_stay_in_one_partition_whatever_partitions_the_records() {
+    let stage = Stage::new(&EXACTLY_ONCE);
+    play(&stage, &[(&[], Some(1)), (&[], Some(2)), (&[], Some(3))]);
+    stage.create(json!({"producer.override.partitioner.class": "org.apache.kafka.clients.producer.RoundRobinPartitioner"}));
+    stage.wait_until("the last commit", |script| script.committed == Some(3));
+    let ends = stage.broker.tool(&["get-offsets", "--topic", "offsets"]);
+    assert_eq!(ends.lines().filter(|line| line.ends_with(":0")).count(), 1, "{ends}");
+}

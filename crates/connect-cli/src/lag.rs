@@ -33,6 +33,9 @@ pub(crate) async fn measure(
     let topics = tokio::time::timeout(limit, admin.list_topics()).await.map_err(late)??;
     for info in sinks {
         let subscription = Subscription::of(info);
+        if subscription.has_own_brokers || subscription.has_references {
+            continue;
+        }
         let topics: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).filter(|topic| subscription.has(topic)).collect();
         let lag = tokio::time::timeout(limit, of_group(&admin, &subscription.group, &topics)).await.map_err(late)??;
         lags.insert(text(&info["name"]).to_owned(), lag);

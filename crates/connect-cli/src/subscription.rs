@@ -9,6 +9,8 @@ pub(crate) struct Subscription {
     pub(crate) group: String,
     /// Whether it names its own brokers, which may be of another cluster than the worker's.
     pub(crate) has_own_brokers: bool,
+    /// Whether its topics or its group come from a reference, which only the worker can resolve.
+    pub(crate) has_references: bool,
     names: Vec<String>,
     pattern: Option<Pattern>,
 }
@@ -20,6 +22,10 @@ impl Subscription {
         Subscription {
             group: config("consumer.override.group.id").map_or_else(|| format!("connect-{}", text(&info["name"])), str::to_owned),
             has_own_brokers: config("consumer.override.bootstrap.servers").is_some(),
+            has_references: ["topics", "topics.regex", "consumer.override.group.id"]
+                .into_iter()
+                .filter_map(config)
+                .any(|it| it.contains("${")),
             names: config("topics").into_iter().flat_map(|names| names.split(',')).map(|name| name.trim().to_owned()).collect(),
             pattern: config("topics.regex").and_then(|pattern| Pattern::whole(pattern).ok()),
         }

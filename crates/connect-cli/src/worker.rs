@@ -69,7 +69,7 @@ fn start(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_ka
     let settings = Settings { is_standalone, properties, plugins, user: None, broker_timeout, kafka_version: KAFKA_VERSION, like_kafka };
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(settings, files.iter().zip(&connectors).collect(), options.has("until-stdin-ends")));
+    let result = runtime.block_on(serve(settings, files, &connectors, options.has("until-stdin-ends")));
     runtime.shutdown_background();
     result
 }
@@ -111,12 +111,12 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
     Ok(all)
 }
 
-async fn serve(settings: Settings, connectors: Vec<(&String, &NewConnector)>, until_stdin_ends: bool) -> anyhow::Result<()> {
+async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector], until_stdin_ends: bool) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(until_stdin_ends)?;
-    let mut server = Server::start(settings).await?;
+    let mut server = Server::start(settings, connectors).await?;
     let work = async {
         server.ready().await?;
-        for (path, connector) in connectors {
+        for (path, connector) in files.iter().zip(connectors) {
             server.apply(connector).await.map_err(|error| OfFile(format!("{path}: {}", one_line(&error))))?;
         }
         let ready = server.ready_line().await;
@@ -140,7 +140,7 @@ pub fn start_beside(surroundings: Surroundings, plugins: Vec<Plugin>) -> Pending
         false => one_line(&error),
     };
     Box::pin(async move {
-        let mut server = Server::start(settings_beside(surroundings, plugins)).await.map_err(explained)?;
+        let mut server = Server::start(settings_beside(surroundings, plugins), &[]).await.map_err(explained)?;
         server.ready().await.map_err(explained)?;
         Ok(Running { ready: server.ready_line().await, url: server.url().to_owned(), stop: server.stop() })
     })

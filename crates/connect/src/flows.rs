@@ -71,7 +71,8 @@ impl Flows {
                 let set_log_level: SetLogLevel = Arc::new(|logger, level| _ = rest::set_level(logger, level));
                 let leader_client = ports.as_ref().map(|ports| ports.leader_client(&[&flow.source, &flow.target]));
                 let worker_id = format!("{process}/{}", flow.name());
-                let surroundings = Surroundings { worker_id, url: url.to_owned(), leader_client, set_log_level };
+                let announced = flow.connectors.iter().cloned().collect();
+                let surroundings = Surroundings { worker_id, url: url.to_owned(), leader_client, set_log_level, announced };
                 let herder = Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), surroundings).with_context(|| flow.name())?;
                 herders.insert((flow.source.clone(), flow.target.clone()), Arc::clone(&herder));
                 prepared.push((flow, config, herder));
@@ -156,8 +157,11 @@ async fn keep_configured(flow: &FlowSettings, herder: &Herder, started: &mut Opt
     herder.ready().await;
     loop {
         match configure(flow, herder).await {
-            Ok(true) => *started = None,
-            Ok(false) => {}
+            Ok(true) if started.is_some() => {
+                flow.connectors.iter().for_each(|(name, _)| herder.withdraw(name));
+                *started = None;
+            }
+            Ok(_) => {}
             Err(error) => return error,
         }
         sleep(if started.is_some() { PAUSE / 10 } else { PAUSE }).await;

@@ -53,7 +53,11 @@ pub struct Server {
 impl Server {
     /// Returns when the ports are open. They come first, so that a start that cannot succeed creates no
     /// topic.
-    pub fn start(settings: Settings) -> Pending<'static, anyhow::Result<Server>> {
+    ///
+    /// The caller goes on to [`Server::apply`] each of `connectors`. Until then, their tasks do no
+    /// work with another config.
+    pub fn start(settings: Settings, connectors: &[NewConnector]) -> Pending<'static, anyhow::Result<Server>> {
+        let announced = connectors.iter().map(|connector| (connector.name.clone(), connector.config.clone())).collect();
         Box::pin(async move {
             let mode = if settings.is_standalone { Mode::Standalone } else { Mode::Distributed };
             let config = Arc::new(WorkerConfig::new(mode, settings.properties, &rest::is_rest_key, settings.like_kafka)?);
@@ -63,7 +67,7 @@ impl Server {
             let worker_id = url.split('/').nth(2).unwrap_or_default().to_owned();
             let set_log_level: SetLogLevel = Arc::new(|logger, level| _ = rest::set_level(logger, level));
             let surroundings =
-                Surroundings { worker_id: worker_id.clone(), url, leader_client: Some(ports.leader_client(&[])), set_log_level };
+                Surroundings { worker_id: worker_id.clone(), url, leader_client: Some(ports.leader_client(&[])), set_log_level, announced };
             let herder = match mode {
                 Mode::Standalone => Herder::standalone(Arc::clone(&config), Arc::clone(&plugins), surroundings),
                 Mode::Distributed => Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), surroundings)?,
@@ -105,7 +109,7 @@ impl Server {
             loop {
                 let stored = self.backend.herder.connector_info(&connector.name).await.ok();
                 if stored.as_ref().is_some_and(|stored| stored.config == connector.config) {
-                    return Ok(());
+                    break;
                 }
                 match self.serving.store(connector, stored.is_some()).await {
                     Ok(()) if stored.is_some() => info!("replaced the config of the connector {} by that of its file", connector.name),
@@ -117,8 +121,10 @@ impl Server {
                     Err((StatusCode::UNAUTHORIZED, _)) => bail!("the leader needs a login; send the file with 'ottla connect apply'"),
                     Err((_, message)) => bail!(message),
                 }
-                return Ok(());
+                break;
             }
+            self.backend.herder.withdraw(&connector.name);
+            Ok(())
         })
     }
 

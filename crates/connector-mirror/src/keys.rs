@@ -11,6 +11,7 @@ pub(crate) const SOURCE_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorSou
 pub(crate) const CHECKPOINT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorCheckpointConnector";
 pub(crate) const HEARTBEAT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorHeartbeatConnector";
 pub(crate) const IDENTITY_POLICY: &str = "org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
+pub(crate) const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 const DEFAULT_POLICY: &str = "org.apache.kafka.connect.mirror.DefaultReplicationPolicy";
 
 /// The beginnings of the keys of clients.

@@ -82,6 +82,14 @@ impl ConnectorConfig {
         make(&Part::converter(&self.plugins, key, ty, values.string(key)), values.originals()).map_err(|error| error.context(key))
     }
 
+    /// Returns the class of each converter, whether the connector or the worker names it.
+    pub(crate) fn converter_classes(&self) -> impl Iterator<Item = (String, String)> {
+        CONVERTERS.into_iter().filter_map(|(key, ty)| {
+            let values = if self.values.is_set(key) { &self.values } else { self.worker.values() };
+            Some((key.to_owned(), self.plugins.find(ty, values.string(key)).ok()?.class.to_owned()))
+        })
+    }
+
     /// `key` is `key.converter` or `value.converter`.
     pub(crate) fn converter(&self, key: &str) -> Result<Stage<dyn Converter>> {
         match self.any_converter(key, PluginType::Converter)? {

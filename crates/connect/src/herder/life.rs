@@ -70,13 +70,14 @@ impl Herder {
 
     async fn start(&self) -> Result<(Arc<Core>, Notices, Option<Cluster>)> {
         let (sender, notices) = mpsc::unbounded_channel();
-        let (cluster, (configs, statuses), schedule, leader) = match &self.cluster {
+        let (cluster, (configs, statuses), mut schedule, leader) = match &self.cluster {
             None => (None, (ConfigStore::in_memory(sender), StatusStore::in_memory()), Schedule::standalone(), Leader::This { term: 0 }),
             Some(settings) => {
                 let leader = Leader::Unknown(format!("this worker is joining the group {}", settings.group.group_id));
                 (Some(self.connect().await?), self.open_stores(settings, sender).await?, Schedule::distributed(), leader)
             }
         };
+        schedule.announce(self.surroundings.announced.clone());
         let membership = watch::Sender::new(Membership::new(leader));
         let (configs, statuses, worker_id) = (Arc::new(configs), Arc::new(statuses), self.surroundings.worker_id.clone());
         let reports = Arc::new(Reports::new(worker_id, Arc::clone(&configs), Arc::clone(&statuses), membership.subscribe()));

@@ -102,6 +102,13 @@ impl Herder {
         let _ = core.membership.subscribe().wait_for(|group| group.is_member()).await;
     }
 
+    /// Ends the wait for the config in a connector's file, which is stored now or never will be.
+    pub(crate) fn withdraw(&self, connector: &str) {
+        if let Some(core) = self.started() {
+            core.reschedule(&mut |schedule| schedule.withdraw(connector));
+        }
+    }
+
     pub(crate) fn health(&self) -> Health {
         match &*self.phase.borrow() {
             Phase::Starting(reason) => Health::Starting(reason.clone()),

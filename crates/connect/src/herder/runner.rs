@@ -7,7 +7,7 @@ use super::core::Core;
 use super::fencing::Gate;
 use super::schedule::{Schedule, Step};
 use crate::storage::{ConfigState, Job};
-use crate::worker::{SourceGate, TaskId};
+use crate::worker::{SourceGate, TargetState, TaskId};
 
 impl Core {
     /// Changes the schedule, and starts and stops what it then calls for.
@@ -17,9 +17,9 @@ impl Core {
             let configs = self.configs.snapshot();
             for step in schedule.plan(&configs) {
                 match step {
-                    Step::Start(job) => self.start(&job, &configs),
+                    Step::Start(job) => self.start(&job, &configs, schedule.target_state(&job)),
                     Step::Stop(job) => self.stop(job),
-                    Step::SetTargetState(connector, state) => self.worker.set_target_state(&connector, state),
+                    Step::SetTargetState(job, state) => self.worker.set_target_state(&job.connector, job.task, state),
                 }
             }
         });
@@ -31,13 +31,13 @@ impl Core {
         let _ = self.schedule.subscribe().wait_for(|schedule| !schedule.stopping().any(is_chosen)).await;
     }
 
-    fn start(self: &Arc<Core>, job: &Job, configs: &ConfigState) {
-        let (connector, state) = (&configs.connectors[&job.connector], configs.target_state(&job.connector));
+    fn start(self: &Arc<Core>, job: &Job, configs: &ConfigState, state: TargetState) {
+        let connector = &configs.connectors[&job.connector];
         let Some(task) = job.task else { return self.worker.start_connector(&job.connector, connector.config.clone(), state) };
         let is_fenced = self.worker.config().exactly_once() && self.is_source(connector);
         let gate = is_fenced.then(|| Arc::new(Gate::new(self, job.clone(), connector.tasks_revision)) as Arc<dyn SourceGate>);
         let config = connector.tasks[task as usize].clone();
-        self.worker.start_task(&TaskId::new(&job.connector, task), connector.config.clone(), config, state, gate);
+        self.worker.start_task(&TaskId::new(&job.connector, task), connector.config_of_tasks().clone(), config, state, gate);
     }
 
     fn stop(self: &Arc<Core>, job: Job) {

@@ -13,6 +13,7 @@ use ottla_client::internal::GroupSettings;
 
 use super::group::protocol::Protocol;
 use super::leader_client::LeaderClient;
+use super::schedule::Announced;
 use super::signing::Signing;
 use crate::config::WorkerConfig;
 
@@ -29,6 +30,8 @@ pub(crate) struct Surroundings {
     /// of the group may have the same `worker_id`.
     pub(crate) leader_client: Option<Arc<dyn LeaderClient>>,
     pub(crate) set_log_level: SetLogLevel,
+    /// Tasks that have other configs wait until the program calls `Herder::withdraw`.
+    pub(crate) announced: Announced,
 }
 
 pub(super) struct ClusterSettings {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail};
 use hyper::header::HeaderValue;
+use ottla_client::ClientKind;
 use ottla_connect_api::Properties;
 use ottla_security::internal::{jaas_section, read_text};
 use ottla_security::secret::Secret;
@@ -18,6 +19,7 @@ use ottla_security::tls::{ClientTls, ServerTls};
 use ottla_service::http_server::{self, Cors, Listener};
 use ottla_service::logins::{Logins, Users};
 use ottla_wire::common::properties;
+use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use tracing::warn;
 
@@ -29,6 +31,7 @@ const EXTENSIONS: &str = "rest.extension.classes";
 const BASIC_AUTH: &str = "org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension";
 /// Our own key. It saves the JAAS file, whose only purpose here is to name the password file.
 const PASSWORD_FILE: &str = "authentication.password.file";
+const CLIENT_AUTH: &str = "ssl.client.auth";
 const REALM: &str = "KafkaConnect";
 const RESPONSE_HEADERS: &str = "response.http.headers.config";
 
@@ -40,7 +43,7 @@ const KEYS: [&str; 11] = [
     "rest.advertised.host.name",
     "rest.advertised.listener",
     "rest.advertised.port",
-    "ssl.client.auth",
+    CLIENT_AUTH,
     EXTENSIONS,
     PASSWORD_FILE,
     RESPONSE_HEADERS,
@@ -58,10 +61,16 @@ pub(super) struct Endpoint {
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) is_loopback: bool,
+    pub(super) requires_certificates: bool,
     pub(super) listener: Listener,
 }
 
 impl Endpoint {
+    /// Returns whether other machines reach it, and only a login could keep them out.
+    pub(super) fn needs_login(&self) -> bool {
+        !self.is_loopback && !self.requires_certificates
+    }
+
     fn scheme(&self) -> &'static str {
         if self.listener.tls.is_some() { "https" } else { "http" }
     }
@@ -93,6 +102,12 @@ impl RestConfig<'_> {
         if self.text(RESPONSE_HEADERS).is_some() {
             bail!("{RESPONSE_HEADERS} is not supported; remove it, and let a proxy set the headers");
         }
+        for key in ["", TLS_PREFIX, ADMIN_TLS_PREFIX].map(|prefix| format!("{prefix}{CLIENT_AUTH}")) {
+            if self.0.contains_key(&key) && self.text(&key).is_none() {
+                bail!("{key} is empty; it takes required, requested or none");
+            }
+        }
+        self.warn_of_unknown_tls_keys();
         if self.0.contains_key(PASSWORD_FILE) && self.text(PASSWORD_FILE).is_none() {
             bail!("{PASSWORD_FILE} is empty; name the file of the users, or remove the key");
         }
@@ -103,6 +118,29 @@ impl RestConfig<'_> {
             Some(class) => bail!("{EXTENSIONS} has {class}, but Java plug-ins do not run in ottla; there is only {BASIC_AUTH}"),
             None => Ok(()),
         }
+    }
+
+    fn warn_of_unknown_tls_keys(&self) {
+        let known: Vec<&str> = ottla_client::internal::properties(ClientKind::Admin).iter().map(|key| key.0).chain([CLIENT_AUTH]).collect();
+        for key in self.0.keys() {
+            let own = [TLS_PREFIX, ADMIN_TLS_PREFIX].into_iter().find_map(|prefix| key.strip_prefix(prefix));
+            if let Some(own) = own.filter(|own| own.starts_with("ssl.") && !known.contains(own)) {
+                let advice = closest(own, known.iter().copied()).map(|similar| format!("; did you mean {similar}?")).unwrap_or_default();
+                warn!("{key} has no effect{advice}");
+            }
+        }
+    }
+
+    /// Returns whether the TLS behind a prefix admits only clients with a certificate.
+    ///
+    /// Differs: beside keys that have the prefix, Java ignores a plain `ssl.client.auth=required`.
+    fn requires_certificates(&self, prefix: &str) -> anyhow::Result<bool> {
+        let is_required = |key: &str| self.text(key).is_some_and(|value| value.eq_ignore_ascii_case("required"));
+        let key = format!("{}{CLIENT_AUTH}", self.prefix_in_use(prefix));
+        if is_required(CLIENT_AUTH) && !self.0.contains_key(&key) {
+            bail!("{CLIENT_AUTH}=required has no effect beside {prefix}*, so the port would admit everybody; set {key}");
+        }
+        Ok(is_required(&key))
     }
 
     /// Binds the ports of `listeners`, of which there is at least one.
@@ -131,6 +169,7 @@ impl RestConfig<'_> {
             });
             let (scheme, host, port) =
                 parts.with_context(|| format!("{key} has {given:?}; expected a URL such as http://localhost:8083"))?;
+            let requires_certificates = scheme == "https" && self.requires_certificates(tls_prefix)?;
             let tls = (scheme == "https").then(|| ServerTls::new(&self.tls_settings(tls_prefix), SecurityProtocol::Ssl));
             let tls = tls.transpose().with_context(|| format!("the listener {given}"))?.map(Arc::new);
             tls.iter().flat_map(|tls| tls.warnings()).for_each(|warning| warn!("{warning}"));
@@ -140,15 +179,20 @@ impl RestConfig<'_> {
                 host,
                 port: bound.port(),
                 is_loopback: bound.ip().is_loopback(),
+                requires_certificates,
                 listener: Listener { socket, tls },
             });
         }
         Ok(endpoints)
     }
 
+    fn prefix_in_use<'p>(&self, prefix: &'p str) -> &'p str {
+        if self.0.keys().any(|key| key.starts_with(prefix)) { prefix } else { "" }
+    }
+
     /// Returns the `ssl.*` properties behind a prefix, or if there are none, those without it.
     fn tls_settings(&self, prefix: &str) -> Settings {
-        let prefix = if self.0.keys().any(|key| key.starts_with(prefix)) { prefix } else { "" };
+        let prefix = self.prefix_in_use(prefix);
         let own = self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
         own.filter(|(key, _)| key.starts_with("ssl.")).collect()
     }
@@ -237,4 +281,22 @@ fn read_users(file: &str) -> anyhow::Result<Users> {
     let mut users = Users::default();
     entries.into_iter().for_each(|(user, password)| users.add(&user, Secret::new(password)));
     Ok(users)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_certificates_that_are_required_stand_for_a_login() {
+        let requires = |text: &str| {
+            let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+            let properties = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+            RestConfig(&properties).requires_certificates(TLS_PREFIX).ok()
+        };
+        assert_eq!(["ssl.client.auth=required", "listeners.https.ssl.client.auth=REQUIRED"].map(requires), [Some(true); 2]);
+        let open = ["", "listeners.https.ssl.client.auth=requested", "ssl.client.auth=required listeners.https.ssl.client.auth=none"];
+        assert_eq!(open.map(requires), [Some(false); 3]);
+        assert_eq!(requires("ssl.client.auth=required listeners.https.ssl.keystore.type=PEM"), None);
+    }
 }

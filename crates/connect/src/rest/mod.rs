@@ -102,7 +102,7 @@ impl Ports {
         let mut serve = |Group { endpoints, options, browsers }, scope| {
             let scheme = if endpoints.iter().all(|endpoint| endpoint.listener.tls.is_some()) { "https" } else { "http" };
             let is_protected = options.logins.is_some() || matches!(scope, Scope::Flows(_) | Scope::Admin(_));
-            for open in endpoints.iter().filter(|it| !is_protected && !it.is_loopback && it.listener.tls.is_none()) {
+            for open in endpoints.iter().filter(|it| !is_protected && it.needs_login()) {
                 warn!("{} has no login, so all who reach it can read and write files here; set authentication.password.file", open.url());
             }
             let api = Arc::new(Rest { scope, peers: self.peers.clone(), browsers, scheme });

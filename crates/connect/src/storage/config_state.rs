@@ -29,9 +29,24 @@ pub(crate) struct StoredConnector {
     /// Of the last commit; zero if there is none.
     pub(crate) tasks_revision: Revision,
     is_incomplete: bool,
+    /// The config at the last commit, if another has followed.
+    earlier_config: Option<Properties>,
 }
 
 impl StoredConnector {
+    /// Returns the config that goes with the configs of the tasks.
+    pub(crate) fn config_of_tasks(&self) -> &Properties {
+        self.earlier_config.as_ref().unwrap_or(&self.config)
+    }
+
+    /// Returns whether the tasks were made for another config. A commit may arrive after the next
+    /// config, and then only the class in a task's config tells.
+    pub(crate) fn has_outdated_tasks(&self) -> bool {
+        let class = self.tasks.first().and_then(|task| task.get("connector.class"));
+        self.earlier_config.as_ref().is_some_and(|earlier| *earlier != self.config)
+            || class.is_some_and(|class| Some(class) != self.config.get("connector.class"))
+    }
+
     pub(crate) fn task_count(&self) -> u32 {
         u32::try_from(self.tasks.len()).unwrap_or(u32::MAX)
     }
@@ -68,7 +83,9 @@ impl ConfigState {
                     self.rebalance_revision = revision;
                 }
                 let connector = Arc::make_mut(self.connectors.entry(name).or_default());
-                (connector.config, connector.revision) = (config, revision);
+                let earlier = std::mem::replace(&mut connector.config, config);
+                connector.earlier_config.get_or_insert(earlier);
+                connector.revision = revision;
             }
             ConfigRecord::Connector(name, None) => {
                 self.uncommitted.remove(&name);
@@ -94,6 +111,7 @@ impl ConfigState {
         connector.is_incomplete = tasks.is_none();
         connector.tasks = tasks.unwrap_or_default();
         connector.tasks_revision = self.revision;
+        connector.earlier_config = None;
         self.rebalance_revision = self.revision;
     }
 

@@ -213,6 +213,6 @@ fn encode(records: &[ConfigRecord]) -> Vec<KeyValue> {
 
 async fn write_in_transaction(producer: &Producer, topic: &str, records: &[KeyValue]) -> Result<(), ClientError> {
     producer.begin_transaction()?;
-    send_all(producer, topic, records).await?;
+    send_all(producer, topic, 1, records).await?;
     producer.commit_transaction().await
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
+use ottla_client::producer::partition_for_key;
 use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, Consumer, ConsumerError, ConsumerRecord};
 use ottla_client::{ErrorCode, Producer, ProducerRecord, TopicPartition};
 use ottla_connect_api::{ConnectError, ErrorKind, Properties, Result};
@@ -128,7 +129,7 @@ impl TopicLog {
     /// Writes keys and values in this order, and waits until the brokers have them all.
     pub(crate) async fn write(&self, records: &[KeyValue]) -> Result<()> {
         let producer = self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} is only read here", self.name)))?;
-        send_all(producer, &self.name, records)
+        send_all(producer, &self.name, self.partitions.len(), records)
             .await
             .map_err(|error| failure(format_args!("cannot write to the topic {}", self.name), &error))
     }
@@ -151,10 +152,17 @@ pub(super) async fn start_producer(config: &ClientConfig) -> Result<Producer, Cl
     Producer::start(config, Cluster::connect(config, "connect").await?, AutoCreate::Never, SystemClock::shared())
 }
 
-pub(super) async fn send_all(producer: &Producer, topic: &str, records: &[KeyValue]) -> Result<(), ClientError> {
+/// Returns a record for a topic with so many partitions. It names its partition, because a user's
+/// `partitioner.*` would scatter the values of a key, and a reader could not tell the last one.
+pub(crate) fn keyed<'a>(topic: &'a str, partitions: usize, (key, value): &'a KeyValue) -> ProducerRecord<'a> {
+    let partition = Some(partition_for_key(key, partitions.max(1)));
+    ProducerRecord { topic, partition, key: Some(key), value: value.as_deref(), ..Default::default() }
+}
+
+pub(super) async fn send_all(producer: &Producer, topic: &str, partitions: usize, records: &[KeyValue]) -> Result<(), ClientError> {
     let mut deliveries = Vec::new();
-    for (key, value) in records {
-        deliveries.push(producer.send(ProducerRecord { topic, key: Some(key), value: value.as_deref(), ..Default::default() }).await?);
+    for record in records {
+        deliveries.push(producer.send(keyed(topic, partitions, record)).await?);
     }
     for delivery in deliveries {
         delivery.wait().await?;

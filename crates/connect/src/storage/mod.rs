@@ -17,7 +17,7 @@ pub(crate) use self::config_state::{ConfigState, Revision, StoredConnector};
 pub(crate) use self::config_store::{ConfigStore, Notice, Writer};
 pub(crate) use self::failure::failure;
 pub(crate) use self::job::{Job, Jobs};
-pub(crate) use self::log::{LogClients, TopicLog};
+pub(crate) use self::log::{LogClients, TopicLog, keyed};
 pub(crate) use self::status_record::{Discovery, State, Status, StatusRecord};
 pub(crate) use self::status_store::StatusStore;
 pub(crate) use self::topic::InternalTopic;

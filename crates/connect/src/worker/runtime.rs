@@ -114,10 +114,10 @@ impl Worker {
         });
     }
 
-    /// Applies to the connector and its tasks on this worker. `Stopped` only pauses tasks, which
-    /// the herder then stops.
-    pub(crate) fn set_target_state(&self, connector: &str, target: TargetState) {
-        for (_, running) in self.running().iter().filter(|(subject, _)| subject.connector() == connector) {
+    /// Applies to one task, or without one to the connector itself.
+    pub(crate) fn set_target_state(&self, connector: &str, task: Option<u32>, target: TargetState) {
+        let subject = task.map_or_else(|| Subject::Connector(connector.to_owned()), |task| Subject::Task(TaskId::new(connector, task)));
+        if let Some(running) = self.running().get(&subject) {
             running.orders.send_replace(Order::Have(target));
         }
     }

@@ -3,8 +3,10 @@
 //! Source: `WorkerSinkTask`.
 //!
 //! Differs: Java fails the task over a batch with a bad record, whatever `errors.tolerance` says.
+//! So a mistake in the config that makes the task refuse every record loses none there. Here a task
+//! without a dead letter queue commits no such record until it has taken one of the same topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +30,7 @@ use crate::plugins::guarded;
 /// How often a task without records gets an empty `put`.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const SHORTEST_POLL: Duration = Duration::from_millis(10);
+const TASK_PUT: &str = "TASK_PUT";
 const LEAVE_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
@@ -62,6 +65,7 @@ pub(super) async fn run(
         starts_at_earliest: client.string("auto.offset.reset").is_some_and(|reset| reset.eq_ignore_ascii_case("earliest")),
         first_records: None,
         is_stepping: false,
+        proven_topics: BTreeSet::new(),
         commit_tries: Tries::of_task(),
         history,
     };
@@ -116,6 +120,8 @@ struct Sink<'a> {
     first_records: Option<Instant>,
     /// Whether each record is put alone, and none after a dead letter before the brokers have that.
     is_stepping: bool,
+    /// The topics of which the task has taken a record, if it drops bad ones.
+    proven_topics: BTreeSet<String>,
     commit_tries: Tries,
     history: &'a mut History,
 }
@@ -293,7 +299,7 @@ impl Sink<'_> {
             if self.is_stepping {
                 self.advance(batch, places[range.start]).await?;
             }
-            let bad = |error| StageError { stage: "TASK_PUT", class: self.class, error };
+            let bad = |error| StageError { stage: TASK_PUT, class: self.class, error };
             match self.member.task.put(&records[range.clone()]).await {
                 Ok(rejections) => {
                     for rejection in rejections {
@@ -315,9 +321,28 @@ impl Sink<'_> {
                 }
             }
             tries = Tries::of_task();
+            self.note_taken(batch, &places[range.clone()]);
             self.advance(batch, places[range.end - 1] + 1).await?;
         }
         Ok(())
+    }
+
+    /// Returns whether a bad record is skipped without a copy.
+    fn drops_records(&self) -> bool {
+        self.errors.tolerates && self.member.dead_letters.is_none()
+    }
+
+    /// A record that the task has taken shows that its config suits the topic.
+    fn note_taken(&mut self, batch: &Batch, places: &[usize]) {
+        if !self.drops_records() {
+            return;
+        }
+        for topic in places.iter().filter(|place| !batch.bad.contains_key(place)).map(|place| &*batch.raw[*place].topic) {
+            if !self.proven_topics.contains(topic) {
+                self.proven_topics.insert(topic.to_owned());
+                self.member.ceilings.retain(|partition, _| partition.topic != topic);
+            }
+        }
     }
 
     /// Returns the ranges to put, the first one last. A record that has failed the task stands
@@ -359,6 +384,9 @@ impl Sink<'_> {
         let mut origin = Origin::new(partition_of(raw), raw.offset);
         origin.timestamp_type = raw.timestamp_type;
         let is_new = !self.history.bad_records.contains(&origin);
+        if failure.stage == TASK_PUT && self.drops_records() && !self.proven_topics.contains(&*raw.topic) {
+            self.member.ceilings.entry(partition_of(raw)).or_insert(raw.offset);
+        }
         if self.is_stepping {
             self.member.current.insert(partition_of(raw), raw.offset);
             self.member.commit(self.consumer).await?;

@@ -28,6 +28,8 @@ pub(super) struct Member<'a> {
     /// For each such partition, the offset before which the task has confirmed all, or has got none.
     pub(super) confirmed: SinkOffsets,
     committed: SinkOffsets,
+    /// No commit passes these. Each is a refused record of a topic of which the task has taken none.
+    pub(super) ceilings: SinkOffsets,
     /// The partitions that were taken from the task since the caller has cleared this.
     pub(super) taken: Vec<TopicPartition>,
     /// Whether another consumer has taken this one's `group.instance.id`.
@@ -50,8 +52,8 @@ impl From<ConsumerError> for PollError {
 
 impl<'a> Member<'a> {
     pub(super) fn new(run: &'a Run, task: Box<dyn SinkTask>, dead_letters: Option<DeadLetters>) -> Member<'a> {
-        let (current, confirmed, committed, taken, is_in_task) = Default::default();
-        Member { run, task, dead_letters, current, confirmed, committed, taken, is_fenced: false, is_holding: false, is_in_task }
+        let (current, confirmed, committed, ceilings, taken, is_in_task) = Default::default();
+        Member { run, task, dead_letters, current, confirmed, committed, ceilings, taken, is_fenced: false, is_holding: false, is_in_task }
     }
 
     /// Returns the next records. It returns none after `limit`, or if `order` no longer holds.
@@ -115,6 +117,17 @@ impl<'a> Member<'a> {
         if let Some(dead_letters) = &mut self.dead_letters {
             dead_letters.confirm().await?;
         }
+        for (partition, ceiling) in &self.ceilings {
+            let Some(offset) = offsets.get_mut(partition).filter(|offset| **offset > *ceiling) else { continue };
+            *offset = *ceiling;
+            if self.committed.get(partition) != Some(ceiling) {
+                self.run.reporter.warn(&format!(
+                    "it has refused each record of {} so far, so {partition} stays at the offset {ceiling} until it writes one; if its \
+                     config is the cause, correct that and it gets them again",
+                    partition.topic
+                ));
+            }
+        }
         offsets.retain(|partition, offset| {
             self.current.get(partition).is_some_and(|current| (0..=*current).contains(offset))
                 && self.committed.get(partition) != Some(offset)
@@ -173,6 +186,7 @@ impl<'a> Member<'a> {
             self.current.remove(partition);
             self.confirmed.remove(partition);
             self.committed.remove(partition);
+            self.ceilings.remove(partition);
         }
         self.taken.extend_from_slice(partitions);
         if partitions.is_empty() { Ok(()) } else { self.task.close(partitions).await }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ottla_client::{Producer, ProducerRecord};
+use ottla_client::Producer;
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Offsets, Result, SourceBatch, SourceConnector, SourceTask};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -20,6 +20,7 @@ use super::source_writer::{Writer, in_transaction};
 use super::status::{RunState, TargetState, TaskId};
 use crate::config::{ConnectorConfig, WorkerConfig};
 use crate::plugins::guarded;
+use crate::storage::keyed;
 
 /// The least time between two polls that return nothing, for a task that does not wait itself.
 const SHORTEST_IDLE: Duration = Duration::from_millis(5);
@@ -183,7 +184,9 @@ impl Source<'_> {
             return Ok(false);
         }
         if let Some(transaction) = &mut self.transaction {
-            if let Some(record) = encoded.iter().flatten().find(|record| Some(&*record.topic) == self.store.topic()) {
+            if let Some(record) =
+                encoded.iter().flatten().find(|record| self.store.topic().is_some_and(|(topic, _)| *topic == *record.topic))
+            {
                 return Err(ConnectError::config(format!(
                     "an exactly-once source cannot write to {}, which has its offsets",
                     record.topic
@@ -288,17 +291,14 @@ impl Source<'_> {
     }
 
     async fn commit_transaction(&mut self) -> Result<()> {
-        let (Some(transaction), Some(topic)) = (&mut self.transaction, self.store.topic()) else { return Ok(()) };
+        let (Some(transaction), Some((topic, partitions))) = (&mut self.transaction, self.store.topic()) else { return Ok(()) };
         let (producer, failed) = (&self.writer.producer, |error| in_transaction("cannot commit a transaction", &error));
         if !std::mem::replace(&mut transaction.is_open, true) {
             producer.begin_transaction().map_err(failed)?;
         }
-        for (key, value) in self.store.records(&self.unstored) {
+        for record in self.store.records(&self.unstored) {
             // The commit fails unless the brokers have this record.
-            producer
-                .send(ProducerRecord { topic, key: Some(&key), value: value.as_deref(), ..Default::default() })
-                .await
-                .map_err(failed)?;
+            producer.send(keyed(topic, partitions, &record)).await.map_err(failed)?;
         }
         producer.commit_transaction().await.map_err(failed)?;
         (transaction.is_open, transaction.is_complete, transaction.records) = (false, false, 0);

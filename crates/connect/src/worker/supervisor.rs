@@ -60,6 +60,7 @@ async fn attempt(run: &Run, history: &mut History) -> Result<()> {
     let mut resolved = Resolved::new(&config.worker, &run.task_config).await?.complete()?;
     resolved.redactor.extend(&config.redactor);
     run.reporter.set_redactor(resolved.redactor);
+    resolved.properties.extend(config.converter_classes());
     let own = (config.plugin.config_def)().parse(&resolved.properties)?;
     match &config.plugin.factory {
         Factory::Source(make) => Box::pin(source::run(run, id, &config, &*make(), &own, history)).await,

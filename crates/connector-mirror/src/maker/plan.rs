@@ -15,10 +15,9 @@ use ottla_wire::common::config_providers::resolve_strictly;
 use ottla_wire::common::suggest::closest;
 
 use crate::flow::{Flow, Side, why_unused};
-use crate::keys::{CHECKPOINT_CLASS, HEARTBEAT_CLASS, SOURCE_CLASS, definition, is_of_connection, is_own};
+use crate::keys::{BYTES, CHECKPOINT_CLASS, HEARTBEAT_CLASS, SOURCE_CLASS, definition, is_of_connection, is_own};
 
 const INTERNAL_REST: &str = "dedicated.mode.enable.internal.rest";
-const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 const ROLES: [&str; 3] = ["consumer.", "producer.", "admin."];
 /// The beginnings of the keys without a prefix that all workers get.
 #[rustfmt::skip]

@@ -21,6 +21,7 @@ use self::target::{Clusters, PartitionCounts};
 use self::task::{ASSIGNED, Task};
 use crate::flow::{Flow, Side, interval};
 use crate::formats::check_offsets;
+use crate::keys::BYTES;
 use crate::topics::ensure_offset_syncs;
 
 const TOPICS: &str = "refresh.topics";
@@ -113,6 +114,11 @@ impl Connector for MirrorSource {
 #[async_trait]
 impl SourceConnector for MirrorSource {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+        let keys = ["key.converter", "value.converter", "header.converter"].into_iter();
+        let others: Vec<_> = keys.filter(|key| config.originals().get(*key).is_some_and(|class| class != BYTES)).collect();
+        if !others.is_empty() {
+            context.warn(&format!("the copies differ from their originals, as Base64 for example; set {} to {BYTES}", others.join(", ")));
+        }
         Ok(Box::new(Task::start(Flow::new(config, &context.admin)?, context, &offsets).await?))
     }
 

@@ -25,6 +25,24 @@ const LIMIT: Duration = Duration::from_secs(80);
 /// The entries of each connector.
 type Table = Arc<Mutex<HashMap<String, Entries>>>;
 
+/// The partition and the timestamp of the last record of each key.
+#[derive(Default)]
+struct Places(HashMap<Vec<u8>, (i32, i64)>);
+
+impl Places {
+    /// A key moves when its topic gets more partitions. Only the timestamps then order its records.
+    ///
+    /// Differs: Java takes the one that it happens to read last.
+    fn is_newest(&mut self, key: &[u8], partition: i32, timestamp: i64) -> bool {
+        match self.0.get_mut(key) {
+            Some(last) if last.0 != partition && last.1 > timestamp => return false,
+            Some(last) => *last = (partition, timestamp),
+            None => _ = self.0.insert(key.to_vec(), (partition, timestamp)),
+        }
+        true
+    }
+}
+
 enum Backing {
     File(OffsetFile),
     Topic { name: String, log: Box<TopicLog>, table: Table },
@@ -33,11 +51,14 @@ enum Backing {
 impl Backing {
     async fn topic(topic: &InternalTopic, clients: &LogClients) -> Result<Backing> {
         let table = Table::default();
-        let shared = table.clone();
+        let (shared, mut places) = (table.clone(), Places::default());
         let apply = move |records: &[ConsumerRecord]| {
             let mut table = shared.lock().unwrap_or_else(PoisonError::into_inner);
             for record in records {
                 let Some((key, (connector, _))) = record.key.as_deref().and_then(|key| Some((key, parse_key(key)?))) else { continue };
+                if !places.is_newest(key, record.partition, record.timestamp) {
+                    continue;
+                }
                 let entries = table.entry(connector).or_default();
                 match &record.value {
                     Some(value) => entries.insert(key.to_vec(), value.to_vec()),
@@ -128,9 +149,9 @@ impl ConnectorOffsets<'_> {
         self.own.as_ref().unwrap_or(self.of_worker)
     }
 
-    /// Returns the topic that counts, unless the offsets are in a file.
-    pub(in crate::worker) fn topic(&self) -> Option<&str> {
-        if let Backing::Topic { name, .. } = self.primary() { Some(name) } else { None }
+    /// Returns the topic that counts and its number of partitions, unless the offsets are in a file.
+    pub(in crate::worker) fn topic(&self) -> Option<(&str, usize)> {
+        if let Backing::Topic { name, log, .. } = self.primary() { Some((name, log.partition_count())) } else { None }
     }
 
     async fn load(&mut self) -> Result<()> {
@@ -181,5 +202,17 @@ impl ConnectorOffsets<'_> {
         // of an offset that the connector's topic has lost.
         self.of_worker.write(changes.clone(), LIMIT).await?;
         if let Some(own) = &self.own { own.write(changes, LIMIT).await } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timestamps_order_the_records_of_a_key_only_across_partitions() {
+        let mut places = Places::default();
+        let taken = [(3, 20), (0, 10), (3, 15), (0, 16)].map(|(partition, timestamp)| places.is_newest(b"k", partition, timestamp));
+        assert_eq!(taken, [true, false, true, true]);
     }
 }
