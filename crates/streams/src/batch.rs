@@ -30,6 +30,7 @@ pub struct Batch {
     tasks: Vec<(Task, Arc<MemoryStore>)>,
     /// The records of repartition topics, each with the index of its sink.
     pending: VecDeque<(usize, Record)>,
+    stored_bytes: usize,
 }
 
 impl Batch {
@@ -54,7 +55,7 @@ impl Batch {
             task.set_async(None, thread_waker());
             (task, store)
         };
-        Ok(Batch { tasks: (0..description.subtopologies.len()).map(task).collect(), plan, pending: VecDeque::new() })
+        Ok(Batch { tasks: (0..description.subtopologies.len()).map(task).collect(), plan, pending: VecDeque::new(), stored_bytes: 0 })
     }
 
     /// Processes a record and all that follows from it.
@@ -74,6 +75,11 @@ impl Batch {
             }
         }
         Ok(())
+    }
+
+    /// Returns about how much memory the state takes. A batch sets no limit on it.
+    pub fn state_bytes(&self) -> usize {
+        self.stored_bytes + self.tasks.iter().map(|(task, _)| task.written_bytes()).sum::<usize>()
     }
 
     fn deliver(&mut self, topic: &str, partition: i32, record: Record) -> Result<(), StreamsError> {
@@ -110,7 +116,7 @@ impl Batch {
             }
         }
         if task.written_bytes() > BUFFERED_BYTES {
-            store.apply(task.take_writes());
+            self.stored_bytes = self.stored_bytes.saturating_add_signed(store.apply(task.take_writes()));
         }
         Ok(())
     }

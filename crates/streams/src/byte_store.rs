@@ -33,24 +33,33 @@ pub(crate) fn bounds<'a>(from: &'a [u8], to: Option<&'a [u8]>) -> (Bound<&'a [u8
     (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded))
 }
 
+/// What an entry of a [`MemoryStore`] takes besides its bytes.
+const ENTRY_BYTES: usize = 112;
+
 /// State that lives in memory only.
 #[derive(Default)]
 pub(crate) struct MemoryStore(RwLock<Vec<BTreeMap<Blob, Blob>>>);
 
 impl MemoryStore {
-    pub(crate) fn apply(&self, all: Vec<StoreWrites>) {
+    /// Returns about how many bytes the store has grown by.
+    pub(crate) fn apply(&self, all: Vec<StoreWrites>) -> isize {
+        let mut growth = 0;
         let mut maps = self.0.write().unwrap_or_else(PoisonError::into_inner);
         for StoreWrites { store, writes } in all {
             if maps.len() <= store {
                 maps.resize_with(store + 1, BTreeMap::new);
             }
             for (key, value) in writes {
-                match value {
+                let fixed = key.len() + ENTRY_BYTES;
+                let bytes = |value: &Option<Blob>| value.as_ref().map_or(0, |value| fixed + value.len()) as isize;
+                growth += bytes(&value);
+                growth -= bytes(&match value {
                     Some(value) => maps[store].insert(key, value),
                     None => maps[store].remove(&key),
-                };
+                });
             }
         }
+        growth
     }
 }
 

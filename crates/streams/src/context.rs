@@ -206,7 +206,7 @@ impl Cx {
             let RecordContext { topic, partition, offset, .. } = &cx.record;
             format!(
                 "the record at offset {offset} of {topic}-{partition} is dropped, because a key or value is null where it cannot be. \
-                 A topic shows nulls if its type is an Option. Further ones are only counted"
+                 Further ones are only counted"
             )
         });
         Ok(())
@@ -224,7 +224,7 @@ impl Cx {
             };
             format!(
                 "{name} drops the late record at offset {offset} of {topic}-{partition}: it has the timestamp {timestamp}, and stream \
-                 time was moved to {} {cause}. Lengthen the grace period, or keep such records with late_to. Further ones are only counted",
+                 time was moved to {} {cause}. A longer grace period keeps such records. Further ones are only counted",
                 cx.stream_time
             )
         });
