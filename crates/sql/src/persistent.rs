@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use ottla_sql_language::{SqlError, SqlResult};
-use ottla_streams::Topology;
+use ottla_streams::{Store, Topology};
 use ottla_wire::common::topic_name;
 
 use crate::explain::Explanation;
 use crate::processing_log::{Logger, ProcessingLog};
 use crate::properties::{PERSISTENT_PREFIX, Properties, SERVICE_ID, Settings, THROW_ON_TIMESTAMP};
 use crate::run::Builder;
+use crate::run::records::{self, Key, Values};
 use crate::source::{QueryTopic, Source};
 use crate::step::{Channel, How, Op, Sink, Step};
 
@@ -93,6 +94,16 @@ impl PersistentQuery {
     /// The sink, and the repartition topics and changelogs that hold rows.
     pub fn topics(&self) -> Vec<QueryTopic> {
         self.sink.iter().map(|sink| sink.layout()).chain(self.internal_topics()).collect()
+    }
+
+    /// The store of its windows, and how many ms the time must be past the end of one to close it.
+    pub fn windows(&self) -> Option<(Store<Key, Values>, i64)> {
+        self.step.walk().into_iter().find_map(|step| {
+            let Op::Aggregate(aggregation) = &step.op else { return None };
+            let window = aggregation.window?;
+            let gap = if window.advance.is_none() { window.size + 1 } else { 0 };
+            Some((records::store(&aggregation.store), window.grace + gap))
+        })
     }
 
     pub fn explain(&self) -> Explanation {

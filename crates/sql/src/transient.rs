@@ -53,6 +53,26 @@ pub struct OutputRow {
     pub window: Option<(i64, i64)>,
 }
 
+impl OutputRow {
+    /// About how much memory the row takes.
+    pub fn bytes(&self) -> usize {
+        size_of::<OutputRow>() + bytes_of(&self.columns) + bytes_of(&self.key)
+    }
+}
+
+fn bytes_of(values: &[Value]) -> usize {
+    const ALLOCATION: usize = 32;
+    let behind = |value: &Value| match value {
+        Value::String(text) => ALLOCATION + text.len(),
+        Value::Bytes(bytes) => ALLOCATION + bytes.len(),
+        Value::Decimal(_) => 3 * ALLOCATION,
+        Value::Array(values) | Value::Struct(values) => bytes_of(values),
+        Value::Map(entries) => entries.iter().map(|(key, value)| bytes_of(&[key.clone(), value.clone()])).sum::<usize>() + 3 * ALLOCATION,
+        _ => 0,
+    };
+    ALLOCATION + size_of_val(values) + values.iter().map(behind).sum::<usize>()
+}
+
 /// What a transient query is planned against.
 #[derive(Clone, Copy)]
 pub(crate) struct Surroundings<'a> {
@@ -151,14 +171,27 @@ fn is_scalable(query: &Query, analysis: &Analysis, around: Surroundings<'_>) -> 
 /// Keeps the last row of each key of a one-off query whose `kind` is a table, in the order in which
 /// the keys first came.
 #[derive(Default)]
-pub struct FinalRows(IndexMap<Key, Option<Row>>);
+pub struct FinalRows {
+    rows: IndexMap<Key, Option<Row>>,
+    bytes: usize,
+}
 
 impl FinalRows {
     pub fn add(&mut self, row: OutputRow) {
-        self.0.insert(Key { columns: row.key, window: row.window }, (!row.tombstone).then_some(row.columns));
+        let (key_bytes, columns) = (size_of::<OutputRow>() + bytes_of(&row.key), (!row.tombstone).then_some(row.columns));
+        self.bytes += columns.as_deref().map_or(0, bytes_of);
+        match self.rows.insert(Key { columns: row.key, window: row.window }, columns) {
+            Some(old) => self.bytes -= old.as_deref().map_or(0, bytes_of),
+            None => self.bytes += key_bytes,
+        }
+    }
+
+    /// About how much memory the rows take.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub fn into_rows(self) -> Vec<Row> {
-        self.0.into_values().flatten().collect()
+        self.rows.into_values().flatten().collect()
     }
 }

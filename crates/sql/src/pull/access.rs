@@ -22,8 +22,9 @@ const MAX_COMPARISONS: usize = 100_000;
 /// The first and the last start of a window.
 pub(crate) type Starts = (i64, i64);
 
-const ALL_STARTS: Starts = (i64::MIN, i64::MAX);
+pub(crate) const ALL_STARTS: Starts = (i64::MIN, i64::MAX);
 
+#[derive(Clone)]
 pub(crate) enum Access {
     Keys(Vec<(Row, Starts)>),
     /// Of a key with one column, whose bytes are in the order of its values.

@@ -8,11 +8,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use ottla_sql_formats::Format;
-use ottla_sql_language::ast::Query;
+use ottla_sql_language::ast::{ComparisonOperator, ExprKind, Query};
 use ottla_sql_language::{Column, LogicalSchema, Name, Row, SqlError, SqlResult, Value, is_window_bound, quoted};
 use ottla_streams::{Entry, Store, StoreReader, StreamsError};
 
-use self::access::{Access, Finder};
+use self::access::{ALL_STARTS, Access, Finder};
+use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, Item, Purpose};
 use crate::catalog::Catalog;
 use crate::explain::Explanation;
@@ -38,9 +39,12 @@ pub struct PullQuery {
     pub query: Arc<PersistentQuery>,
     pub store: String,
     pub limit: Option<u32>,
+    /// The key, if WHERE is only `key = literal` and [`PullQuery::with_key`] can put another there.
+    pub only_key: Option<Value>,
     lookup: Arc<Lookup>,
 }
 
+#[derive(Clone)]
 struct Lookup {
     query: Arc<PersistentQuery>,
     source: Arc<Source>,
@@ -105,9 +109,18 @@ impl PullQuery {
             access = Access::Scan;
         }
         let key_bytes = key_bytes(&access, query, store)?;
+        let only_key = only_key(statement, &access, store);
         let lookup = Lookup { query: query.clone(), source: source.clone(), store: store.clone(), access, key_bytes, filter, selects };
         let limit = statement.limit;
-        Ok(PullQuery { schema, query: query.clone(), store: store.layout.name.clone(), limit, lookup: Arc::new(lookup) })
+        Ok(PullQuery { schema, query: query.clone(), store: store.layout.name.clone(), limit, only_key, lookup: Arc::new(lookup) })
+    }
+
+    /// The same query for another value of the type of `only_key`, without the cost of a plan.
+    pub fn with_key(&self, key: Value) -> SqlResult<PullQuery> {
+        let access = Access::Keys(vec![(vec![key.clone()], ALL_STARTS)]);
+        let key_bytes = key_bytes(&access, &self.query, &self.lookup.store)?;
+        let lookup = Arc::new(Lookup { access, key_bytes, filter: None, ..Lookup::clone(&self.lookup) });
+        Ok(PullQuery { only_key: Some(key), lookup, ..self.clone() })
     }
 
     /// The keys' bytes, which murmur2 maps to partitions, or `None` if a row may be in any
@@ -149,6 +162,19 @@ impl PullQuery {
         let source = &self.lookup.source;
         Explanation { schema: self.schema.clone(), window: source.window, sources: vec![source.name.clone()], sink: None, execution_plan }
     }
+}
+
+/// In these formats two strings or whole numbers are equal exactly if their bytes are, so the
+/// look-up leaves nothing for the condition to decide.
+fn only_key(statement: &Query, access: &Access, store: &Channel) -> Option<Value> {
+    let (ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right }, Access::Keys(keys)) =
+        (&statement.filter.as_ref()?.kind, access)
+    else {
+        return None;
+    };
+    let key @ (Value::String(_) | Value::Integer(_) | Value::BigInt(_)) = keys.first()?.0.first()? else { return None };
+    let is_exact = matches!(store.layout.key_format.format, Format::Kafka | Format::Json);
+    (is_exact && column_name(left).is_some() && matches!(right.kind, ExprKind::Literal(_))).then(|| key.clone())
 }
 
 /// A store that is fed straight from a topic has each key where its producer has put it, by any
