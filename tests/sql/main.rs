@@ -1,6 +1,7 @@
 //! The server and the shell of ottla's SQL, on real processes.
 
 mod fixture;
+mod pulls;
 mod routes;
 mod servers;
 mod shell;

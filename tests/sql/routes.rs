@@ -154,3 +154,22 @@ fn an_open_stream_of_inserts_takes_a_column_that_was_added() {
     send("{\"name\":\"b\",\"n\":2,\"page\":\"home\"}\n");
     server.await_rows("SELECT * FROM clicks;", &json!([["a", 1, null], ["b", 2, "home"]]));
 }
+
+#[test]
+fn an_inserted_field_finds_a_column_in_lower_case() {
+    let broker = Broker::start();
+    let server = broker.server(&[]);
+    server.run("CREATE STREAM s (`id` INT, `pair` INT, PAIR INT, s STRUCT<`x` INT>) WITH (KAFKA_TOPIC='s', FORMAT='JSON', PARTITIONS=1);");
+    server.send("POST /inserts-stream", &[], "{\"target\":\"s\"}\n{\"id\":1,\"`pair`\":2,\"pair\":3,\"s\":{\"x\":4}}\n").text();
+    assert_eq!(server.rows("SELECT * FROM s;"), Ok(json!([[1, 2, 3, {"x": 4}]])));
+}
+
+#[test]
+fn a_push_query_fails_when_its_topic_is_deleted() {
+    let broker = Broker::start();
+    let server = broker.server(&[]);
+    server.run(CLICKS);
+    let mut lines = server.query("SELECT * FROM clicks EMIT CHANGES;").lines();
+    broker.tool("topics --delete --topic clicks", "");
+    assert!(lines.nth(1).unwrap()["message"].as_str().unwrap().contains("does not exist any more"));
+}

@@ -78,3 +78,21 @@ fn two_servers_may_run_the_same_script_at_once() {
     }
     assert_eq!(servers[0].listed("topics", "name").as_array().unwrap().len(), 10);
 }
+
+#[test]
+fn another_service_at_the_address_of_a_dead_server_gives_no_rows() {
+    let broker = Broker::start();
+    let (stays, dies) = (broker.server(&SHORT_SESSIONS[1..]), broker.server(&SHORT_SESSIONS[1..]));
+    let setup = format!("{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1);");
+    stays.run(&setup);
+    eventually("rows from both servers", || {
+        let before = stays.metric("ottla_sql_forwarded_pull_queries_total");
+        (stays.rows("SELECT * FROM totals;").is_ok() && stays.metric("ottla_sql_forwarded_pull_queries_total") > before).then_some(())
+    });
+    let listeners = format!("listeners={}", dies.url);
+    drop(dies);
+    let other = broker.server(&[&listeners, "ksql.service.id=other"]);
+    other.run(&setup);
+    other.await_rows("SELECT * FROM totals;", &json!([["a", 2]]));
+    assert_eq!(stays.rows("SELECT * FROM totals;").unwrap_err()["error_code"], 50302);
+}

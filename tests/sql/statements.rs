@@ -80,6 +80,17 @@ fn a_command_topic_that_is_gone_or_foreign_is_refused_and_left_alone() {
 }
 
 #[test]
+fn a_stray_record_in_the_command_topic_stops_no_server() {
+    let broker = Broker::start();
+    let server = broker.server(&[]);
+    server.run(CLICKS);
+    broker.tool(&format!("console-producer --topic {COMMANDS}"), "oops\n{\"n\":1}\n");
+    server.run(TOTALS);
+    drop(server);
+    assert_eq!(broker.server(&[]).listed("tables", "name"), json!(["TOTALS"]));
+}
+
+#[test]
 fn an_unreadable_record_is_counted_logged_and_kept_or_it_stops_the_query() {
     let broker = Broker::start();
     let server = broker.server(&[
@@ -115,6 +126,9 @@ fn a_queries_file_runs_without_a_port_and_a_wrong_one_changes_nothing() {
     let _server = Process::start(&mut broker.server_command(&[&property]), "sql runs");
     broker.tool("console-producer --topic clicks", "{\"N\":4}\n");
     assert_eq!(broker.tool("console-consumer --topic TWICE --from-beginning --max-messages 1", ""), "{\"N\":8}\n");
+    let queries = "CREATE STREAM new AS SELECT * FROM clicks; CREATE STREAM twice AS SELECT name, n * 2 n FROM clicks;";
+    std::fs::write(&file, format!("{CLICKS} {queries}")).unwrap();
+    assert!(broker.refused_server(&[&property]).contains("the query CSAS_TWICE_1 has changed its place"));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use ottla_sql_language::{Column, LogicalSchema, Row};
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use crate::json::{fields, write_row, write_string};
+use crate::json::{fields, write_list, write_row, write_string};
 use crate::refusal::{BAD_STATEMENT, Refusal, Result, SERVER_ERROR, response};
 
 /// So many events wait for a slow reader before its query must wait too.
@@ -108,24 +108,19 @@ impl Writer {
     fn new(media: Media, head: Option<(String, Arc<LogicalSchema>)>) -> Result<Writer> {
         let mut writer = Writer { media, schema: None, protobuf: None, is_separated: true, is_ended: false, out: Vec::with_capacity(512) };
         let Some((id, schema)) = head else { return Ok(Writer { media: Media::Delimited, ..writer }) };
-        let head = match media {
-            Media::Delimited | Media::Array => {
-                let names: Vec<_> = schema.columns.iter().map(|column| &*column.name).collect();
-                let types: Vec<_> = schema.columns.iter().map(|column| column.sql_type.to_string()).collect();
-                json!({ "queryId": id, "columnNames": names, "columnTypes": types })
-            }
-            Media::Objects => json!({ "header": { "queryId": id, "schema": schema.to_string() } }),
+        writer.out.extend((media != Media::Delimited).then_some(b'['));
+        match media {
+            Media::Delimited | Media::Array => writer.element(|out| write_columns(out, &id, &schema.columns)),
+            Media::Objects => writer.json(&json!({ "header": { "queryId": id, "schema": schema.to_string() } })),
             Media::Protobuf => {
                 let columns: Vec<_> =
                     schema.columns.iter().map(|column| Column::value(column.name.clone(), column.sql_type.clone())).collect();
                 writer.protobuf = Some(Serde::new(&FormatSpec::new(Format::ProtobufNoSr), Part::Value, &columns, None)?);
                 let text = schema_of(&FormatSpec::new(Format::Protobuf), &columns)?.map(|schema| schema.text.to_string());
-                json!({ "header": { "queryId": id, "schema": schema.to_string(), "protoSchema": text } })
+                writer.json(&json!({ "header": { "queryId": id, "schema": schema.to_string(), "protoSchema": text } }));
             }
-        };
+        }
         writer.schema = Some(schema);
-        writer.out.extend((media != Media::Delimited).then_some(b'['));
-        writer.element(|out| _ = serde_json::to_writer(out, &head));
         Ok(writer)
     }
 
@@ -181,6 +176,16 @@ impl Writer {
         }
         std::mem::take(&mut self.out).into()
     }
+}
+
+fn write_columns(out: &mut Vec<u8>, id: &str, columns: &[Column]) {
+    out.extend(br#"{"queryId":"#);
+    write_string(out, id);
+    out.extend(br#","columnNames":"#);
+    write_list(out, b"[]", columns.iter(), |out, column| write_string(out, &column.name));
+    out.extend(br#","columnTypes":"#);
+    write_list(out, b"[]", columns.iter(), |out, column| write_string(out, &column.sql_type.to_string()));
+    out.push(b'}');
 }
 
 fn write_object(out: &mut Vec<u8>, row: &Row, columns: &[Column], is_tombstone: bool) {

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
-use ottla_client::admin::{ListGroupsFilter, NewTopic};
+use ottla_client::admin::NewTopic;
 use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition};
 use ottla_client::{ErrorCode, Producer, ProducerRecord};
 use ottla_sql::Engine;
@@ -117,7 +117,7 @@ impl Commands {
     }
 
     async fn read(&self, position: &mut ReadPosition, wait: Duration) -> std::result::Result<(), ReadError> {
-        let mut taken = Ok(());
+        let (mut taken, strays) = (Ok(()), self.ledger().strays);
         let mut take = |_: &BatchHeader, records: &[Record]| {
             if taken.is_ok() {
                 taken =
@@ -125,6 +125,12 @@ impl Commands {
             }
         };
         self.topic.read(position, wait, &mut take).await?;
+        if let count @ 1.. = self.ledger().strays - strays {
+            warn!(
+                "Passed over {count} records of the command topic {} that are no statements; only servers should write to it",
+                self.name()
+            );
+        }
         taken.map_err(ReadError::Broken)
     }
 
@@ -233,7 +239,7 @@ fn degraded(trouble: &str) -> Refusal {
 /// A group or an internal topic of this service's queries, if there is one.
 async fn leftover(kafka: &Kafka, config: &Config) -> anyhow::Result<Option<String>> {
     let prefix = config.query_prefix();
-    let groups = kafka.admin.list_groups(&ListGroupsFilter::default()).await?.groups.into_iter().map(|group| ("group", group.group_id));
+    let groups = kafka.groups().await?.into_iter().map(|group| ("group", group));
     let topics = kafka.admin.list_topics().await?.into_iter().map(|topic| ("topic", topic.name));
     Ok(groups.chain(topics).find(|(_, name)| name.starts_with(&prefix)).map(|(kind, name)| format!("the {kind} {name}")))
 }

@@ -16,9 +16,10 @@ use crate::json::{fields, schema_info};
 use crate::kafka::partitions_of;
 use crate::node::Node;
 use crate::persistent::Seen;
-use crate::refusal::{Refusal, Result, SERVER_ERROR};
+use crate::refusal::{Refusal, Result, SERVER_ERROR, blocking};
 use crate::session::Session;
 use crate::transients::Transient;
+use crate::windows;
 
 fn failed(error: impl std::fmt::Display) -> Refusal {
     Refusal::new(SERVER_ERROR, format!("Failed to ask the brokers: {error}"))
@@ -185,6 +186,11 @@ async fn source(node: &Node, engine: &Engine, source: &Source, extended: bool, w
         for query in writers.iter().chain(readers.iter().filter(|query| query.sink.is_none())) {
             let seen = node.persistent.seen(&query.id);
             statistics += &format!("{}: {}\n", query.id, progress(&seen));
+            if let Some(streams) = seen.streams.clone() {
+                let own = Arc::clone(query);
+                let windows = blocking(move || Ok(windows::describe(&own, &streams))).await;
+                statistics.extend(windows.ok().flatten().map(|windows| format!("{}: {windows}\n", query.id)));
+            }
             errors += &format!("{}: {}\n", query.id, losses(&seen));
             warnings.extend(
                 seen.streams.iter().flat_map(|it| it.tasks()).flat_map(|task| task.warnings).map(|message| json!({ "message": message })),

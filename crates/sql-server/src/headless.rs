@@ -1,5 +1,6 @@
 //! A server without a port or a command topic, which runs the statements of a file.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{anyhow, bail};
@@ -15,8 +16,8 @@ use crate::session::{Session, statements_of};
 
 type Step<'a> = &'a dyn Fn(&mut Engine, &Statement, &str, &Properties) -> SqlResult<ottla_sql::Applied>;
 
-/// Checks the whole file, and then carries it out. It blocks.
-pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Config) -> anyhow::Result<Engine> {
+/// Checks the whole file, and then carries it out. `groups` are those of the cluster. It blocks.
+pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Config, groups: &BTreeSet<String>) -> anyhow::Result<Engine> {
     let script = read_text(Path::new(file)).map_err(anyhow::Error::msg)?;
     let pieces = statements_of(&script).map_err(|refusal| anyhow!("{file}: {refusal}"))?;
     let (topics, mut rehearsed) = (kafka.topics(), engine.clone());
@@ -27,9 +28,25 @@ pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Confi
     if rehearsed.queries().next().is_none() {
         bail!("{file} has no persistent query; add CREATE ... AS SELECT or INSERT INTO ... SELECT");
     }
+    if let Some((id, group)) = renumbered(&rehearsed, groups) {
+        bail!(
+            "{file}: the query {id} has changed its place in the file, and would lose its offsets and state; \
+             restore the order, or delete the group {group} to start it anew"
+        );
+    }
     run(&pieces, &mut engine, config, &|engine, statement, text, session| engine.execute(statement, text, session, &topics))
         .map_err(in_file)?;
     Ok(engine)
+}
+
+/// A query without a group, and a group without a query, whose names differ only in their numbers.
+fn renumbered<'a>(engine: &'a Engine, groups: &'a BTreeSet<String>) -> Option<(&'a str, &'a str)> {
+    let stem = |name: &'a str| name.trim_end_matches(|last: char| last.is_ascii_digit());
+    let is_orphan = |group: &&String| engine.queries().all(|query| query.application_id != **group);
+    engine.queries().filter(|query| !groups.contains(&query.application_id)).find_map(|query| {
+        let group = groups.iter().filter(|group| stem(group) == stem(&query.application_id)).find(is_orphan)?;
+        Some((query.id.as_str(), group.as_str()))
+    })
 }
 
 /// An error comes with the line of its statement.

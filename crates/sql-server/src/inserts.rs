@@ -212,7 +212,9 @@ async fn take_rows(
 
 fn record(inserter: &Inserter, line: &[u8], now: i64) -> Result<NewRecord> {
     let refuse = |message: String| Refusal::new(BAD_REQUEST, message);
-    let given = str::from_utf8(line).ok().and_then(|line| read_object(line, sql_name));
+    let schema = &inserter.source().schema;
+    let is_column = |name: &str| schema.columns.iter().any(|column| &*column.name == name);
+    let given = str::from_utf8(line).ok().and_then(|line| read_object(line, sql_name, &is_column));
     let mut given = given.ok_or_else(|| refuse("Invalid JSON in inserts stream".to_owned()))?;
     let mut take =
         |Column { name, sql_type, namespace }: &Column| match given.remove(&**name).map(|json| read_value(json, sql_type, sql_name)) {
@@ -220,7 +222,6 @@ fn record(inserter: &Inserter, line: &[u8], now: i64) -> Result<NewRecord> {
             None => Ok(Value::Null),
             Some(value) => value.ok_or_else(|| refuse(format!("Can't coerce a field into type {sql_type}: {name}"))),
         };
-    let schema = &inserter.source().schema;
     let key: Vec<_> = schema.key().map(&mut take).collect::<Result<_>>()?;
     let value: Vec<_> = schema.value().map(&mut take).collect::<Result<_>>()?;
     let timestamp = take(&Column::value(ROWTIME, SqlType::BigInt))?.as_i64().unwrap_or(now);

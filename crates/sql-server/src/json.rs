@@ -16,7 +16,7 @@ pub(crate) fn write_string(out: &mut Vec<u8>, text: &str) {
     let _ = serde_json::to_writer(out, text);
 }
 
-fn write_list<T>(out: &mut Vec<u8>, brackets: &[u8; 2], items: impl Iterator<Item = T>, mut write: impl FnMut(&mut Vec<u8>, T)) {
+pub(crate) fn write_list<T>(out: &mut Vec<u8>, brackets: &[u8; 2], items: impl Iterator<Item = T>, mut write: impl FnMut(&mut Vec<u8>, T)) {
     out.push(brackets[0]);
     for (index, item) in items.enumerate() {
         out.extend((index > 0).then_some(b','));
@@ -102,7 +102,7 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, name_of: fn(&str) 
                 .map(Value::map)
         }
         SqlType::Struct(fields) => {
-            let given = read_object(text, name_of)?;
+            let given = read_object(text, name_of, &|name| sql_type.field(name).is_some())?;
             let read = |name: &str, sql_type| given.get(name).map_or(Some(Value::Null), |value| read_value(value, sql_type, name_of));
             fields.iter().map(|field| read(&field.name, &field.sql_type)).collect::<Option<_>>().map(Value::Struct)
         }
@@ -120,8 +120,17 @@ impl<'a> serde::Deserialize<'a> for InOrder<'a> {
     }
 }
 
-pub(crate) fn read_object(text: &str, name_of: fn(&str) -> String) -> Option<BTreeMap<String, &RawValue>> {
-    Some(serde_json::from_str::<InOrder<'_>>(text).ok()?.0.into_iter().map(|(key, value)| (name_of(&key), value)).collect())
+/// The members of an object by their names. A key that is spelled as a known name, and stands for
+/// no other, keeps its spelling.
+///
+/// Differs: ksqlDB wants backquotes around such a key, and silently drops its value without them.
+pub(crate) fn read_object<'a>(
+    text: &'a str,
+    name_of: fn(&str) -> String,
+    is_known: &dyn Fn(&str) -> bool,
+) -> Option<BTreeMap<String, &'a RawValue>> {
+    let name = |key: String| Some(name_of(&key)).filter(|name| is_known(name) || !is_known(&key)).unwrap_or(key);
+    Some(serde_json::from_str::<InOrder<'_>>(text).ok()?.0.into_iter().map(|(key, value)| (name(key), value)).collect())
 }
 
 fn read_decimal(text: &str, precision: u32, scale: u32) -> Option<Value> {

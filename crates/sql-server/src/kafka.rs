@@ -1,11 +1,11 @@
 //! The server's own clients of the brokers, and topics as the engine sees them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use ottla_client::admin::{self, ConfigResource, IsolationLevel, OffsetSpec, TopicDescription};
+use ottla_client::admin::{self, ConfigResource, IsolationLevel, ListGroupsFilter, OffsetSpec, TopicDescription};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::internal::is_property_of;
 use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode, Producer, TopicPartition};
@@ -73,6 +73,10 @@ impl Kafka {
             Some(Err(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(None),
             described => described.transpose(),
         }
+    }
+
+    pub(crate) async fn groups(&self) -> Result<BTreeSet<String>, ClientError> {
+        Ok(self.admin.list_groups(&ListGroupsFilter::default()).await?.groups.into_iter().map(|group| group.group_id).collect())
     }
 
     /// Creates a topic, and waits until a broker knows it.

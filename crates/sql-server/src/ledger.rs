@@ -57,18 +57,37 @@ pub(crate) struct Ledger {
     /// The application ids of the queries that have ended for good.
     pub(crate) retired: BTreeSet<String>,
     pub(crate) is_terminated: bool,
+    /// The number of records that are no entries.
+    pub(crate) strays: u64,
     fates: VecDeque<(String, Fate)>,
 }
 
 impl Ledger {
     pub(crate) fn new(engine: Engine) -> Ledger {
-        Ledger { engine, counted: 0, statuses: BTreeMap::new(), retired: BTreeSet::new(), is_terminated: false, fates: VecDeque::new() }
+        Ledger {
+            engine,
+            counted: 0,
+            statuses: BTreeMap::new(),
+            retired: BTreeSet::new(),
+            is_terminated: false,
+            strays: 0,
+            fates: VecDeque::new(),
+        }
     }
 
     /// Takes the next record. An error is a predicate for the topic, and means that no later record
     /// may be taken.
+    ///
+    /// A stray record among the entries is passed over. It cannot be deleted, so it would end the
+    /// service for good; and if it stands in the place of an entry, the next one shows the gap.
     pub(crate) fn take(&mut self, offset: i64, value: &[u8]) -> Result<(), String> {
-        let entry = read(offset, value)?;
+        let Some(entry) = read(offset, value)? else {
+            if self.counted == 0 {
+                return Err(format!("has a record at offset {offset} that is no statement; choose another ksql.service.id"));
+            }
+            self.strays += 1;
+            return Ok(());
+        };
         if entry.follows > self.counted {
             return Err(format!("has lost statements before offset {offset}; restore it from a backup, or choose another ksql.service.id"));
         }
@@ -110,18 +129,18 @@ impl Ledger {
     }
 }
 
-fn read(offset: i64, value: &[u8]) -> Result<Entry, String> {
+fn read(offset: i64, value: &[u8]) -> Result<Option<Entry>, String> {
     let fields: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
     match fields["ottla"].as_u64() {
         Some(format) if format > u64::from(FORMAT) => {
             Err(format!("has a record of a later release of ottla at offset {offset}; upgrade this server"))
         }
-        Some(_) => serde_json::from_value(fields).map_err(|_| format!("has a damaged record at offset {offset}")),
+        Some(_) => serde_json::from_value(fields).map(Some).map_err(|_| format!("has a damaged record at offset {offset}")),
         None if fields["statement"].is_string() => Err(format!(
             "has a statement of ksqlDB at offset {offset}, whose plans and state ottla cannot take over; choose another ksql.service.id, \
              and run the statements again"
         )),
-        None => Err(format!("has a record at offset {offset} that is no statement; choose another ksql.service.id")),
+        None => Ok(None),
     }
 }
 

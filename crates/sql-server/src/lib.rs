@@ -6,8 +6,8 @@
 //! |---|---|
 //! | `server`, `config`, `headless` | the start and the end, and the properties |
 //! | `rest`, `health`, `refusal`, `session` | routes, errors, and what a request sets |
-//! | `statements`, `describe`, `connectors`, `assertions`, `termination` | what `/ksql` does |
-//! | `select`, `pull`, `push`, `print`, `answer`, `json`, `inserts` | rows out and in |
+//! | `statements`, `describe`, `windows`, `connectors`, `assertions`, `termination` | what `/ksql` does |
+//! | `select`, `plans`, `pull`, `push`, `print`, `answer`, `json`, `inserts` | rows out and in |
 //! | `node`, `commands`, `ledger` | what requests share, the command topic, and what follows from it |
 //! | `persistent`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
 //!
@@ -29,6 +29,7 @@ mod ledger;
 mod leftovers;
 mod node;
 mod persistent;
+mod plans;
 mod print;
 mod processing_log;
 mod pull;
@@ -41,6 +42,7 @@ mod session;
 mod statements;
 mod termination;
 mod transients;
+mod windows;
 
 pub use config::{DEFAULT_PORT, JAVA_OPTIONS, SUBSTITUTION, VARIABLES, overlay};
 pub use server::{COMPANION, Server, StartError};

@@ -1,14 +1,12 @@
 //! What the requests of one server share.
 
-use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use ottla_client::Producer;
 use ottla_service::http_client::HttpClient;
-use ottla_sql::{Engine, Properties, PullQuery};
+use ottla_sql::Engine;
 use ottla_sql_formats::SchemaRegistry;
-use ottla_sql_language::LogicalSchema;
 use tokio::sync::{Semaphore, watch};
 
 use crate::commands::Commands;
@@ -17,45 +15,20 @@ use crate::connectors::Connectors;
 use crate::kafka::Kafka;
 use crate::ledger::Ledger;
 use crate::persistent::{Persistent, declared_topics};
+use crate::plans::Plans;
 use crate::processing_log;
 use crate::refusal::{BAD_STATEMENT, Refusal};
 use crate::transients::Transients;
 
-const KEPT_PLANS: usize = 4_096;
-const LONGEST_KEPT_TEXT: usize = 1_024;
-
-pub(crate) struct Pull {
-    pub(crate) query: PullQuery,
-    pub(crate) schema: Arc<LogicalSchema>,
-    /// With its variables filled in.
-    pub(crate) text: String,
-    pub(crate) properties: Properties,
-}
-
 /// The streams, tables and queries between two commands.
 pub(crate) struct View {
     pub(crate) engine: Engine,
-    /// The plans of pull queries, by the bodies of their requests.
-    plans: Mutex<HashMap<Box<[u8]>, Arc<Pull>>>,
+    pub(crate) plans: Plans,
 }
 
 impl View {
     pub(crate) fn new(engine: Engine) -> Arc<View> {
-        Arc::new(View { engine, plans: Mutex::default() })
-    }
-
-    pub(crate) fn plan(&self, request: &[u8]) -> Option<Arc<Pull>> {
-        self.plans.lock().unwrap_or_else(PoisonError::into_inner).get(request).cloned()
-    }
-
-    pub(crate) fn keep(&self, request: &[u8], pull: &Arc<Pull>) {
-        if request.len() <= LONGEST_KEPT_TEXT && pull.text.len() <= LONGEST_KEPT_TEXT {
-            let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
-            if plans.len() == KEPT_PLANS {
-                plans.clear();
-            }
-            plans.insert(request.into(), Arc::clone(pull));
-        }
+        Arc::new(View { engine, plans: Plans::default() })
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::{Consumer, ConsumerRecord};
+use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Decoded, Decoder, Part};
 use ottla_sql::WindowInfo;
 use ottla_sql_formats::{SchemaRegistry, SchemaType};
@@ -47,9 +48,10 @@ pub(crate) async fn start(node: &Arc<Node>, print: Print, text: &str) -> Result<
         consumer.position(partition).await.map_err(failed)?;
     }
     let window = node.view().engine.sources().find(|source| source.topic == print.topic).and_then(|source| source.window);
+    let options = CodecOptions { plain_json: true, bare_values: true, ..Default::default() };
     let mut sides = [(Part::Key, window), (Part::Value, None)].map(|(part, window)| Side {
         window,
-        registry: node.decoding.clone().map(|client| Decoder::new(client, part, Default::default())).zip(node.registry.clone()),
+        registry: node.decoding.clone().map(|client| Decoder::new(client, part, options.clone())).zip(node.registry.clone()),
         last_schema: None,
         format: None,
     });

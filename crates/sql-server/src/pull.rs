@@ -21,15 +21,41 @@ use tokio::task::JoinSet;
 use crate::answer::{Answer, DELIMITED, Event, WAITING};
 use crate::config::PULL_LIMIT;
 use crate::json::read_row;
-use crate::node::{Node, Pull};
-use crate::refusal::{NOT_READY, Refusal, Result, SERVER_ERROR, TOO_MANY_REQUESTS};
+use crate::node::Node;
+use crate::plans::Pull;
+use crate::refusal::{BAD_REQUEST, NOT_READY, Refusal, Result, SERVER_ERROR, TOO_MANY_REQUESTS};
+use crate::session::Arguments;
 
 /// The request property by which one server asks another for some partitions, and forbids it to ask
 /// further.
-pub(crate) const PARTITIONS: &str = "request.ksql.query.pull.partitions";
+const PARTITIONS: &str = "request.ksql.query.pull.partitions";
+/// The request property that says whose partitions they are. The address of a server that has died
+/// may soon be that of another service, with a table of the same name.
+const APPLICATION: &str = "request.ksql.query.pull.application";
 
 /// A query for so many keys, or with so many rows, leaves the thread of its request.
 const QUICK: usize = 64;
+
+/// The part of a query for which another server asks.
+pub(crate) struct Share {
+    partitions: Vec<i32>,
+    application: Option<String>,
+}
+
+impl Share {
+    pub(crate) fn of(arguments: &Arguments) -> Result<Option<Share>> {
+        let property = |name| arguments.request_properties.as_ref()?.get(name);
+        let Some(list) = property(PARTITIONS) else { return Ok(None) };
+        let numbers = list.as_str().and_then(|list| list.split(',').map(|number| number.parse().ok()).collect());
+        let partitions = numbers.ok_or_else(|| Refusal::new(BAD_REQUEST, format!("{PARTITIONS} must be numbers between commas.")))?;
+        Ok(Some(Share { partitions, application: property(APPLICATION).and_then(|it| it.as_str()).map(str::to_owned) }))
+    }
+}
+
+/// Names the query that keeps the table, among all services and clusters.
+fn application(node: &Node, pull: &Pull) -> String {
+    format!("{}/{}", node.kafka.cluster_id, pull.query.query.application_id)
+}
 
 fn unavailable(cause: impl std::fmt::Display) -> Refusal {
     Refusal::new(NOT_READY, format!("Unable to execute pull query: {cause}. Try again in a moment."))
@@ -45,9 +71,8 @@ fn permit(node: &Node) -> Result<OwnedSemaphorePermit> {
     Arc::clone(&node.slow_pulls).try_acquire_owned().map_err(busy)
 }
 
-/// `only` are the partitions for which another server asks. `login` is the client's, with which
-/// this one asks others.
-pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, only: Option<Vec<i32>>, login: Option<&HeaderValue>) -> Result<Answer> {
+/// `login` is the client's, with which this server asks others.
+pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, login: Option<&HeaderValue>) -> Result<Answer> {
     let number = node.counts.pull_queries.fetch_add(1, Ordering::Relaxed);
     let query = &pull.query;
     let streams = node.persistent.streams(&query.query).ok_or_else(|| {
@@ -55,8 +80,11 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, only: Option<Vec<i32>>, l
         unavailable(format_args!("the query {} does not run{}", query.query.id, error.unwrap_or_default()))
     })?;
     let mut remote = BTreeMap::<String, Vec<i32>>::new();
-    let local = match only {
-        Some(partitions) => partitions,
+    let local = match share {
+        Some(share) if share.application.as_ref().is_some_and(|wanted| *wanted != application(node, pull)) => {
+            return Err(unavailable("another query keeps its table of that name"));
+        }
+        Some(share) => share.partitions,
         None => {
             let mut owners = streams.owners(&query.store).map_err(refusal)?;
             if let Some(keys) = query.keys() {
@@ -102,7 +130,8 @@ async fn ask_all(node: &Node, pull: &Arc<Pull>, remote: BTreeMap<String, Vec<i32
     for (server, partitions) in remote {
         node.counts.forwarded.fetch_add(1, Ordering::Relaxed);
         let partitions = partitions.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-        let body = json!({ "sql": pull.text, "properties": pull.properties, "requestProperties": { PARTITIONS: partitions } });
+        let share = json!({ PARTITIONS: partitions, APPLICATION: application(node, pull) });
+        let body = json!({ "sql": pull.text, "properties": pull.properties, "requestProperties": share });
         let request = Request::post(format!("{}://{server}/query-stream", node.scheme))
             .header(ACCEPT, DELIMITED)
             .header(CONTENT_TYPE, "application/json");

@@ -3,16 +3,20 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use ottla_sql::{OutputRow, TransientQuery};
+use ottla_sql::{OutputRow, Source, TransientQuery};
 use ottla_streams::{Streams, StreamsError};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::answer::{Answer, COMPLETED, Event, LIMIT_REACHED, WAITING};
+use crate::kafka::Kafka;
 use crate::node::Node;
 use crate::refusal::{BAD_STATEMENT, NOT_READY, Refusal, Result, SERVER_ERROR};
+
+const TOPIC_CHECK: Duration = Duration::from_secs(2);
 
 fn refusal(error: StreamsError) -> Refusal {
     let code = match error {
@@ -51,15 +55,34 @@ impl Outlet {
     }
 }
 
+async fn check_topics(kafka: &Kafka, sources: &[Arc<Source>]) -> Result<()> {
+    for source in sources {
+        if kafka.describe(&source.topic).await.map_err(|error| Refusal::new(NOT_READY, error))?.is_none() {
+            return Err(Refusal::new(BAD_STATEMENT, format!("The topic {} of {} does not exist any more.", source.topic, source.name)));
+        }
+    }
+    Ok(())
+}
+
+/// Returns when a topic has been deleted. To the client, the query would only seem quiet.
+async fn topic_deleted(kafka: &Kafka, sources: &[Arc<Source>]) -> Refusal {
+    loop {
+        sleep(TOPIC_CHECK).await;
+        // One broker that is behind, as after its start, must not end the query.
+        if check_topics(kafka, sources).await.is_err() {
+            sleep(TOPIC_CHECK).await;
+            if let Err(gone @ Refusal { code: BAD_STATEMENT, .. }) = check_topics(kafka, sources).await {
+                return gone;
+            }
+        }
+    }
+}
+
 pub(crate) async fn start(node: &Arc<Node>, query: TransientQuery, text: &str) -> Result<Answer> {
     let name = query.sources.first().map(|source| source.name.to_string()).unwrap_or_default();
     let kind = if query.is_scalable { "SCALABLE_PUSH_QUERY".to_owned() } else { format!("transient_{name:.64}") };
     let seat = node.transients.admit(&kind, text, Some(query.clone()), node.config.push_limit)?;
-    for source in &query.sources {
-        if node.kafka.describe(&source.topic).await.map_err(|error| Refusal::new(NOT_READY, error))?.is_none() {
-            return Err(Refusal::new(BAD_STATEMENT, format!("The topic {} of {} does not exist any more.", source.topic, source.name)));
-        }
-    }
+    check_topics(&node.kafka, &query.sources).await?;
     let (events, more) = mpsc::channel(WAITING);
     let left = AtomicU64::new(query.limit.map_or(u64::MAX, u64::from));
     let outlet = Arc::new(Outlet { events, left, is_full: OnceLock::new(), filled: Notify::new() });
@@ -80,12 +103,14 @@ pub(crate) async fn start(node: &Arc<Node>, query: TransientQuery, text: &str) -
     }
     seat.transient.set_running();
     let head = Some((seat.transient.id.clone(), Arc::new(query.schema)));
+    let (kafka, sources) = (node.kafka.clone(), query.sources);
     tokio::spawn(async move {
         let ended = tokio::select! {
             () = outlet.events.closed() => return,
             () = outlet.filled.notified() => Ok(()),
             ended = streams.ended() => ended.map_err(refusal),
             ended = seat.transient.must_end() => ended,
+            gone = topic_deleted(&kafka, &sources) => Err(gone),
         };
         outlet.left.store(0, Ordering::Relaxed);
         drop(streams);

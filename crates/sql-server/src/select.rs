@@ -12,7 +12,9 @@ use ottla_sql_language::ast::{Query, SourceKind, Statement};
 use percent_encoding::percent_decode_str;
 
 use crate::answer::{Answer, Media, fail};
-use crate::node::{Node, Pull};
+use crate::node::Node;
+use crate::plans::Pull;
+use crate::pull::Share;
 use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result, blocking};
 use crate::session::{Arguments, Session, read_body, statements_of};
 use crate::{print, pull, push};
@@ -40,7 +42,7 @@ pub(crate) fn over_websocket(node: &Arc<Node>, request: &mut Request<Bytes>) -> 
 
 /// The answer, and whether it will end with a final message.
 async fn start(node: &Arc<Node>, body: &[u8], login: Option<&HeaderValue>) -> Result<(Answer, bool)> {
-    if let Some(pull) = node.view().plan(body) {
+    if let Some(pull) = node.view().plans.of_request(body) {
         return pull::run(node, &pull, None, login).await.map(|answer| (answer, false)).map_err(|refusal| refusal.about(&pull.text));
     }
     // Boxed, so that a query with a plan does not pay for the size of this future.
@@ -51,6 +53,13 @@ async fn plan_and_start(node: &Arc<Node>, body: &[u8], login: Option<&HeaderValu
     let arguments: Arguments = read_body(body)?;
     let session = Session::of(&arguments, &node.config)?;
     let script = arguments.sql.as_deref().unwrap_or_default();
+    let share = Share::of(&arguments)?;
+    if let Some(offset) = arguments.command_sequence_number {
+        node.commands.await_offset(offset).await?;
+    }
+    if let Some(pull) = node.view().plans.of_statement(script.trim_ascii(), &session.properties) {
+        return pull::run(node, &pull, share, login).await.map(|answer| (answer, false)).map_err(|refusal| refusal.about(&pull.text));
+    }
     let text = match &statements_of(script)?[..] {
         [only] => only.text,
         all => {
@@ -59,12 +68,9 @@ async fn plan_and_start(node: &Arc<Node>, body: &[u8], login: Option<&HeaderValu
             );
         }
     };
-    if let Some(offset) = arguments.command_sequence_number {
-        node.commands.await_offset(offset).await?;
-    }
     let (text, statement) = session.prepare(text, &node.view().engine, &node.config)?;
     let started = match statement {
-        Statement::Query(query) => select(node, body, &arguments, session, query, &text, login).await,
+        Statement::Query(query) => select(node, body, share, session, query.into(), &text, login).await,
         Statement::Print(print) => print::start(node, print, &text).await.map(|answer| (answer, false)),
         _ => return Err(Refusal::new(BAD_STATEMENT, "Statement type not supported for this resource: send it to /ksql.").about(&text)),
     };
@@ -79,12 +85,13 @@ async fn plan_and_start(node: &Arc<Node>, body: &[u8], login: Option<&HeaderValu
 async fn select(
     node: &Arc<Node>,
     body: &[u8],
-    arguments: &Arguments,
+    share: Option<Share>,
     session: Session,
-    query: Box<Query>,
+    statement: Arc<Query>,
     text: &str,
     login: Option<&HeaderValue>,
 ) -> Result<(Answer, bool)> {
+    let query = Arc::clone(&statement);
     for join in &query.joins {
         node.view_with(&join.relation.source.name).await;
     }
@@ -102,12 +109,6 @@ async fn select(
         Select::Pull(query) => query,
     };
     let pull = Arc::new(Pull { schema: Arc::new(query.schema.clone()), query, text: text.to_owned(), properties });
-    let only = arguments.request_properties.as_ref().and_then(|properties| properties.get(pull::PARTITIONS)).map(|list| {
-        let numbers = list.as_str().and_then(|list| list.split(',').map(|number| number.parse().ok()).collect());
-        numbers.ok_or_else(|| Refusal::new(BAD_REQUEST, format!("{} must be numbers between commas.", pull::PARTITIONS)))
-    });
-    if only.is_none() {
-        view.keep(body, &pull);
-    }
-    pull::run(node, &pull, only.transpose()?, login).await.map(|answer| (answer, false))
+    view.plans.keep(Some(body).filter(|_| share.is_none()), &statement, &pull);
+    pull::run(node, &pull, share, login).await.map(|answer| (answer, false))
 }

@@ -1,10 +1,9 @@
 //! The start and the end of a server, by itself or beside a broker.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
 
 use anyhow::{Context, bail};
-use ottla_client::admin::ListGroupsFilter;
 use ottla_service::browsers::Browsers;
 use ottla_service::companion::{Companion, Running, Surroundings};
 use ottla_service::http_client::{self, HttpClient};
@@ -206,7 +205,8 @@ async fn start(properties: Properties, users: Option<Users>) -> anyhow::Result<S
                 config.service_id
             );
         }
-        let load = move || headless::load(config.queries_file.as_deref().unwrap_or_default(), engine, &kafka, &config);
+        let groups = kafka.groups().await?;
+        let load = move || headless::load(config.queries_file.as_deref().unwrap_or_default(), engine, &kafka, &config, &groups);
         let engine = tokio::task::spawn_blocking(load).await??;
         server.persistent.reconcile(engine.queries().map(|query| (Arc::clone(query), false)).collect(), &declared_topics(&engine));
         return Ok(server);
@@ -248,8 +248,7 @@ async fn start(properties: Properties, users: Option<Users>) -> anyhow::Result<S
 /// Cleans up after the queries that were terminated while this server was away, or just before it went.
 async fn finish_removals(node: &Node) -> anyhow::Result<()> {
     let (retired, declared) = (node.commands.ledger().retired.clone(), declared_topics(&node.view().engine));
-    let groups: BTreeSet<_> =
-        node.kafka.admin.list_groups(&ListGroupsFilter::default()).await?.groups.into_iter().map(|it| it.group_id).collect();
+    let groups = node.kafka.groups().await?;
     for application in retired {
         if groups.contains(&application) {
             node.persistent.remove_later(application, Arc::clone(&declared));

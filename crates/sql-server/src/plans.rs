@@ -1,0 +1,97 @@
+//! The plans of recent pull queries. Planning costs more than the look-up itself, and most clients
+//! repeat a request, or change only the key in it.
+//!
+//! Invariant: a kept plan gives the rows that a new one would.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use ottla_sql::{Properties, PullQuery};
+use ottla_sql_language::ast::{ExprKind, Query};
+use ottla_sql_language::{LogicalSchema, Value};
+
+const KEPT_PLANS: usize = 4_096;
+const LONGEST_KEPT_TEXT: usize = 1_024;
+
+pub(crate) struct Pull {
+    pub(crate) query: PullQuery,
+    pub(crate) schema: Arc<LogicalSchema>,
+    /// With its variables filled in.
+    pub(crate) text: String,
+    pub(crate) properties: Properties,
+}
+
+#[derive(Default)]
+struct Shelf(Mutex<HashMap<Box<[u8]>, Arc<Pull>>>);
+
+impl Shelf {
+    fn get(&self, label: &[u8]) -> Option<Arc<Pull>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(label).cloned()
+    }
+
+    fn put(&self, label: &[u8], pull: &Arc<Pull>) {
+        if label.len().max(pull.text.len()) <= LONGEST_KEPT_TEXT {
+            let mut plans = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            if plans.len() == KEPT_PLANS {
+                plans.clear();
+            }
+            plans.insert(label.into(), Arc::clone(pull));
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Plans {
+    by_request: Shelf,
+    /// By the text before the key, for statements that end with `WHERE key = literal;`.
+    by_beginning: Shelf,
+}
+
+impl Plans {
+    pub(crate) fn of_request(&self, body: &[u8]) -> Option<Arc<Pull>> {
+        self.by_request.get(body)
+    }
+
+    /// A plan for a statement that differs from an earlier one only in its key.
+    pub(crate) fn of_statement(&self, text: &str, properties: &Properties) -> Option<Arc<Pull>> {
+        let (beginning, literal) = split_literal(text)?;
+        let like = self.by_beginning.get(beginning.as_bytes()).filter(|like| like.properties == *properties)?;
+        let query = like.query.with_key(read_key(literal, like.query.only_key.as_ref()?)?).ok()?;
+        Some(Arc::new(Pull { query, schema: Arc::clone(&like.schema), text: text.to_owned(), properties: properties.clone() }))
+    }
+
+    /// `body` is `None` if more than the plan depends on the request.
+    pub(crate) fn keep(&self, body: Option<&[u8]>, statement: &Query, pull: &Arc<Pull>) {
+        let filter = statement.filter.as_ref();
+        if let Some(((beginning, literal), key)) = split_literal(&pull.text).zip(pull.query.only_key.as_ref())
+            && filter.is_some_and(|filter| filter.walk().any(|part| part.place.start as usize == beginning.len()))
+            && read_key(literal, key).as_ref() == Some(key)
+        {
+            self.by_beginning.put(beginning.as_bytes(), pull);
+        }
+        // A plan holds the keys and window bounds as values, and a function such as UNIX_TIMESTAMP
+        // gives others the next time.
+        let calls = filter.is_some_and(|filter| filter.walk().any(|part| matches!(part.kind, ExprKind::Call { .. })));
+        body.filter(|_| !calls).into_iter().for_each(|body| self.by_request.put(body, pull));
+    }
+}
+
+/// Splits a statement before the plain string or the digits with which it ends.
+fn split_literal(text: &str) -> Option<(&str, &str)> {
+    let text = text.strip_suffix(';').filter(|text| text.len() < LONGEST_KEPT_TEXT && !text.contains("${"))?.trim_ascii_end();
+    let start = match text.strip_suffix('\'') {
+        Some(open) => open.rfind('\'')?,
+        None => text.trim_end_matches(|last: char| last.is_ascii_digit()).len(),
+    };
+    Some(text.split_at(start))
+}
+
+/// The value of a literal, if it has the type of `like` without a conversion.
+fn read_key(literal: &str, like: &Value) -> Option<Value> {
+    match like {
+        Value::String(_) => literal.strip_prefix('\'')?.strip_suffix('\'').map(Value::from),
+        Value::Integer(_) => literal.parse().ok().map(Value::Integer),
+        Value::BigInt(_) => literal.parse().ok().map(Value::BigInt),
+        _ => None,
+    }
+}

@@ -1,0 +1,40 @@
+//! The open windows of a query, which tell its user why a final result has not come.
+
+use std::collections::BTreeMap;
+
+use ottla_sql::PersistentQuery;
+use ottla_sql_functions::timestamp_text;
+use ottla_streams::{RunningStreams, StreamsError};
+
+/// A description reads at most so many windows, open or closed.
+const MOST_READ: usize = 200_000;
+
+/// Describes the open windows in this server's partitions, if the query has windows. It blocks.
+pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Option<String> {
+    let (store, delay) = query.windows()?;
+    let count = || -> Result<String, StreamsError> {
+        let (mut read, mut open, mut next) = (0, 0, None::<(i64, i32, i64)>);
+        for owner in streams.owners(store.name())?.into_iter().filter(|owner| owner.is_local) {
+            // The windows have a time of their own, which a record that WHERE drops does not move.
+            let (mut time, mut closings) = (i64::MIN, BTreeMap::<i64, usize>::new());
+            for entry in streams.store_in(store.clone(), &[owner.partition])?.all_windows(..)? {
+                let entry = entry?;
+                time = time.max(entry.timestamp);
+                *closings.entry(entry.key.end.saturating_add(delay)).or_default() += 1;
+                read += 1;
+                if read > MOST_READ {
+                    return Ok(format!("not counted among more than {MOST_READ}"));
+                }
+            }
+            closings.retain(|closing, _| *closing > time);
+            open += closings.values().sum::<usize>();
+            next = next.into_iter().chain(closings.keys().next().map(|closing| (*closing, owner.partition, time))).min();
+        }
+        let next = next.map(|(closing, partition, time)| {
+            let [closing, time] = [closing, time].map(timestamp_text);
+            format!(", next-close: when partition {partition} gets a row of {closing} or later (its newest is of {time})")
+        });
+        Ok(format!("{open}{}", next.unwrap_or_default()))
+    };
+    Some(format!("open-windows: {}", count().unwrap_or_else(|error| format!("unknown, because {error}"))))
+}
