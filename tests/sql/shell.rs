@@ -149,6 +149,33 @@ fn a_server_that_lacks_a_source_points_to_the_topic() {
 }
 
 #[test]
+fn a_question_that_outgrows_its_memory_is_refused() {
+    let place = Place::with(&[]);
+    let records: Vec<_> = (0..2_000).map(|n| format!(r#"{{"n": {n}, "same": 1, "text": "{n:01000}"}}"#)).collect();
+    place.topic("wide", 1, &records);
+    place.topic("one", 1, &[r#"{"same": 1}"#]);
+    let ask = |query: &str| place.run(&format!("ottla sql --max-memory 1 --output json 'SELECT {query}'"));
+    for query in [
+        "text, COUNT(*) FROM wide GROUP BY text",
+        "text FROM wide a JOIN one b ON a.same = b.same WHERE n < b.same - 1",
+        "EXPLODE(GENERATE_SERIES(1, 20000)) FROM one",
+    ] {
+        let ran = ask(query);
+        assert!(ran.code == Some(1) && ran.out.is_empty() && ran.err.contains("needs more than 1 MB of memory"), "{query}: {ran:?}");
+    }
+    assert_eq!(ask("same, MAX(text) FROM wide GROUP BY same").out.lines().count(), 1);
+    assert_eq!(ask("* FROM wide").out.lines().count(), 2_000);
+}
+
+#[test]
+fn print_shows_avro_without_the_names_of_its_branches() {
+    let place = Place::with(&["schema-registry", "sql"]);
+    let create = "CREATE STREAM s (n INT, d DECIMAL(4, 2)) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO', PARTITIONS=1);";
+    let out = place.ok(&format!(r#"ottla sql $SERVER "{create} INSERT INTO s VALUES (1, 23.41); PRINT 's' FROM BEGINNING LIMIT 1""#));
+    assert!(out.contains(r#"{"N":1,"D":"#) && out.contains("23.41"), "{out}");
+}
+
+#[test]
 fn a_guessed_column_never_changes_a_value() {
     let place = Place::with(&[]);
     let around = |odd: &str, usual: &str, before: usize| {

@@ -4,10 +4,12 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 use ottla_sql::Properties;
-use ottla_sql_language::SqlError;
+use ottla_sql_language::ast::Statement;
+use ottla_sql_language::lexer::tokens;
+use ottla_sql_language::{Name, NoTypes, SqlError, parse_statement};
 use ottla_sql_server::DEFAULT_PORT;
 
-use crate::direct::Direct;
+use crate::direct::{Direct, with_quoted_topics};
 use crate::options::{DIRECT_FLAGS, REMOTE_FLAGS};
 use crate::remote::Remote;
 use crate::screen::Screen;
@@ -33,12 +35,41 @@ impl Backend {
         }
         let url = url.or(session.variable("KSQL_URL").filter(|url| !url.is_empty())).map(str::to_owned);
         if direct.is_none() && (url.is_some() || wants_server || !names_brokers) {
-            let server = Remote::new(session, options, url.as_deref().unwrap_or(&format!("localhost:{DEFAULT_PORT}")))?;
-            if url.is_some() || wants_server || server.is_there().await {
+            let mut server = Remote::new(session, options, url.as_deref().unwrap_or(&format!("localhost:{DEFAULT_PORT}")))?;
+            let is_named = url.is_some() || wants_server;
+            if is_named || server.is_there().await {
+                server.found_with = (!is_named && !options.has("as-ksql")).then(|| Box::new(options.clone()));
                 return Ok(Backend::Remote(server));
             }
         }
         Ok(Backend::Direct(Box::new(Direct::connect(session, options).await?)))
+    }
+
+    /// Returns the topics, if the user has named no server and asks only about topics that the one
+    /// on this machine does not know. So starting a server breaks no question that worked before.
+    ///
+    /// A name that the server knows always means its stream or table, and in any doubt the server answers.
+    pub(crate) async fn topics_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
+        let Backend::Remote(server) = self else { return None };
+        let (options, names) = (server.found_with.as_ref()?, asked_about(statement)?);
+        let known = server.sources().await.ok()?;
+        if names.iter().any(|name| known.iter().any(|(known, _)| known.eq_ignore_ascii_case(name))) {
+            return None;
+        }
+        let direct = Direct::connect(session, options).await.ok()?;
+        direct.has_topics(&server.cluster_id().await.ok()?, &names).await.ok()?.then(|| Backend::Direct(Box::new(direct)))
+    }
+
+    /// Returns a statement in the form whose syntax can be checked before it is known who will answer.
+    pub(crate) fn as_checked(&self, statement: &str) -> String {
+        match self {
+            Backend::Remote(server) if server.found_with.is_some() && asked_about(statement).is_some() => for_topics(statement),
+            _ => self.as_sent(statement),
+        }
+    }
+
+    pub(crate) fn as_sent(&self, statement: &str) -> String {
+        if let Backend::Direct(_) = self { for_topics(statement) } else { terminated(statement) }
     }
 
     pub(crate) async fn describe(&self) -> anyhow::Result<String> {
@@ -72,8 +103,29 @@ impl Backend {
     }
 }
 
-/// A server knows only what was declared, and it gets the questions about topics while it runs on
-/// this machine.
+/// Adds the semicolon that the last statement may lack.
+fn terminated(statement: &str) -> String {
+    let end = tokens(statement).filter(|token| !token.is_trivia() && !token.is(";")).last();
+    format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)])
+}
+
+fn for_topics(statement: &str) -> String {
+    with_quoted_topics(&terminated(statement))
+}
+
+/// Returns the sources of a `SELECT` or `DESCRIBE`.
+fn asked_about(statement: &str) -> Option<Vec<Name>> {
+    match parse_statement(&for_topics(statement), &NoTypes).ok()? {
+        Statement::Query(query) => {
+            let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
+            Some(relations.map(|relation| relation.source.name.clone()).collect())
+        }
+        Statement::Describe { name, .. } => Some(vec![name.name]),
+        _ => None,
+    }
+}
+
+/// A server knows only what was declared.
 fn with_way_to_topics(mut error: anyhow::Error) -> anyhow::Error {
     let is_unknown_source =
         |message: &str| message.lines().next().is_some_and(|line| line.split_once(' ').is_some_and(|(_, rest)| rest == "does not exist."));

@@ -11,6 +11,7 @@ pub(crate) const DIRECT_FLAGS: &[&str] = &[
     "bootstrap-server",
     "command-config",
     "profile",
+    "max-memory",
     "schema-registry",
     "schema-registry-user",
     "schema-registry-password-file",
@@ -57,6 +58,7 @@ pub fn command() -> Command {
             value("define", "NAME=VALUE", "Define a variable for ${NAME}; may be repeated").short('d'),
             value("query-row-limit", "COUNT", "End each query after so many rows"),
             value("query-timeout", "MS", "End each query after this time"),
+            value("max-memory", "MB", "Without a server: end a query whose groups, joins and tables need more [default: 1024]"),
             file("config-file", "Properties file with ssl.* for the server's port, and properties for each statement"),
             flag("as-ksql", "Print what ksqlDB's programs print").hide(true),
         ])
@@ -91,8 +93,8 @@ pub fn command() -> Command {
         .after_help(
             "With a URL, statements go to that server. With brokers or a profile, a SELECT\n\
              reads topics from their start to their present end, and changes nothing. With\n\
-             neither, it takes the server on localhost:8088 if one runs, and otherwise the\n\
-             broker on localhost:9092.\n\n\
+             neither, it takes the server on localhost:8088 if one runs, and the broker on\n\
+             localhost:9092 otherwise, or for topics that this server does not know.\n\n\
              Examples:\n  \
              ottla sql 'SELECT * FROM orders LIMIT 10'\n  \
              ottla sql 'SELECT item, SUM(price) FROM orders GROUP BY item' -b broker:9092\n  \

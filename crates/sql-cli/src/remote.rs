@@ -42,6 +42,8 @@ pub(crate) struct Remote {
     authorization: Option<String>,
     /// The last command of this session, for which another server behind the same URL must wait.
     sequence: Option<i64>,
+    /// The command line, if it names no server and this one was found on the default port.
+    pub(crate) found_with: Option<Box<Options>>,
 }
 
 impl Remote {
@@ -75,7 +77,7 @@ impl Remote {
             response_timeout: limit.unwrap_or(RESPONSE_TIMEOUT),
             response_bytes: MAX_LINE_BYTES,
         };
-        Ok(Remote { http: HttpClient::new(tls, limits), url, authorization, sequence: None })
+        Ok(Remote { http: HttpClient::new(tls, limits), url, authorization, sequence: None, found_with: None })
     }
 
     fn request(&self, path: &str, body: Option<Value>) -> Result<Request<Bytes>, Failure> {
@@ -147,6 +149,10 @@ impl Remote {
     pub(crate) async fn describe(&self) -> anyhow::Result<String> {
         let info = &self.ask("/info", None, "").await?["KsqlServerInfo"];
         Ok(format!("Statements go to the server {}, of the service {}.", self.url, text(&info["ksqlServiceId"])))
+    }
+
+    pub(crate) async fn cluster_id(&self) -> anyhow::Result<String> {
+        Ok(text(&self.ask("/info", None, "").await?["KsqlServerInfo"]["kafkaClusterId"]))
     }
 
     pub(crate) async fn check_property(&self, name: &str) -> anyhow::Result<()> {

@@ -22,7 +22,7 @@ use crate::backend::Backend;
 use crate::history::History;
 use crate::screen::Screen;
 use crate::script::{self, COMMANDS, Step, begins_with};
-use crate::{direct, entities, refusal};
+use crate::{entities, refusal};
 
 /// How deep scripts may run each other.
 const MAX_NESTING: usize = 16;
@@ -59,7 +59,7 @@ impl<'a> Shell<'a> {
         for (line, step) in steps.iter().filter(|_| steps.len() > 1) {
             if let Step::Statement { text, .. } = step
                 && !text.contains("${")
-                && let text = as_sent(backend, text)
+                && let text = backend.as_checked(text)
                 && let Some(error) = split(&text).iter().find_map(|piece| piece.check_syntax(Grammar::Server).err())
             {
                 return self.fail(&error.into(), &text, file, *line);
@@ -106,7 +106,16 @@ impl<'a> Shell<'a> {
         typed.clone_into(shown);
         let substitutes = self.properties.get(SUBSTITUTION).is_none_or(|value| !value.eq_ignore_ascii_case("false"));
         let filled = if substitutes { substitute(typed, &self.variables)? } else { typed.to_owned() };
-        *shown = as_sent(backend, &filled);
+        let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
+        let mut topics = tokio::select! {
+            topics = backend.topics_for(self.screen.session, &filled) => topics,
+            _ = interrupt.recv() => return Ok(Done::Stopped(Exit::INTERRUPTED)),
+        };
+        if topics.is_some() {
+            self.screen.notice("the server on this machine has no such stream or table, so the answer is from the topic")?;
+        }
+        let backend = topics.as_mut().unwrap_or(backend);
+        *shown = backend.as_sent(&filled);
         let begins = |words: &[&str]| begins_with(shown, words);
         if ["SET", "UNSET", "DEFINE", "UNDEFINE"].iter().any(|word| begins(&[word]))
             || begins(&["SHOW", "VARIABLES"])
@@ -117,7 +126,6 @@ impl<'a> Shell<'a> {
         let is_query = begins(&["SELECT"]) || begins(&["PRINT"]);
         let limit = self.query_timeout.filter(|_| is_query).unwrap_or(Duration::MAX);
         let has_end = begins(&["SELECT"]) && !tokens(shown).any(|token| token.is("EMIT"));
-        let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
         let done = tokio::select! {
             is_whole = backend.execute(&mut self.screen, shown, &self.properties) => if is_whole? { Done::Wholly } else { Done::WithGaps },
             () = tokio::time::sleep(limit) => if has_end {
@@ -235,11 +243,4 @@ enum Done {
     WithGaps,
     /// The steps after it must not run.
     Stopped(Exit),
-}
-
-/// Adds the semicolon that the last statement may lack, and the quotes that a topic's name needs.
-fn as_sent(backend: &Backend, statement: &str) -> String {
-    let end = tokens(statement).filter(|token| !token.is_trivia() && !token.is(";")).last();
-    let whole = format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)]);
-    if let Backend::Direct(_) = backend { direct::with_quoted_topics(&whole) } else { whole }
 }

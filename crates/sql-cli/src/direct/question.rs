@@ -3,9 +3,11 @@
 //! Tables are read first and whole, so a join sees their present rows. A record that does not fit the
 //! guessed columns widens them, and the query starts again, unless rows have been printed by then.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use ottla_cli::exit::Failure;
 use ottla_client::ConsumerRecord;
 use ottla_sql::{Engine, FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, Properties, Source, TransientQuery};
 use ottla_sql_formats::SchemaRegistry;
@@ -19,9 +21,9 @@ use super::reader::{Cluster, Spans};
 use crate::cell::Cell;
 use crate::screen::Screen;
 
-/// The first rows are held back until there are so many or this time has passed, so that a query can
-/// start again unseen.
+/// The first rows are held back until one of these is reached, so that a query can start again unseen.
 const HELD_ROWS: usize = 10_000;
+const HELD_BYTES: usize = 64 << 20;
 const HELD_FOR: Duration = Duration::from_secs(1);
 /// After so many records that did not fit, the columns stay as they are.
 const MAX_GUESSES: usize = 50;
@@ -37,6 +39,8 @@ pub(super) struct Question<'a> {
     pub(super) query: &'a Query,
     /// The query has `EMIT CHANGES`.
     pub(super) follows: bool,
+    /// For the state, and the rows that cannot be printed yet.
+    pub(super) max_bytes: usize,
 }
 
 /// An offered topic in one attempt.
@@ -91,12 +95,20 @@ impl Question<'_> {
         let log: ProcessingLog = Arc::new(move |incident| _ = incident_sender.send(incident));
         let properties = query.streams_properties();
         let properties = properties.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let task = Batch::new(properties, |app| query.build(app, &log, Arc::new(move |row| _ = row_sender.send(row))))?;
+        let (waiting_bytes, max_bytes) = (Arc::new(AtomicUsize::new(0)), self.max_bytes);
+        let waiting = Arc::clone(&waiting_bytes);
+        // One record can give any number of rows in a join. A row that is dropped here fails the query.
+        let take = move |row: OutputRow| {
+            if waiting.fetch_add(row.bytes(), Ordering::Relaxed) <= max_bytes {
+                let _ = row_sender.send(row);
+            }
+        };
+        let task = Batch::new(properties, |app| query.build(app, &log, Arc::new(take)))?;
         Ok(Attempt {
             question: self,
             finals: (query.kind == SourceKind::Table).then(FinalRows::default),
             left: query.limit.map_or(u64::MAX, u64::from).min(screen.row_limit.unwrap_or(u64::MAX)),
-            held: Some(Held { since: Instant::now(), rows: Vec::new(), warnings: Vec::new() }),
+            held: Some(Held { since: Instant::now(), rows: Vec::new(), bytes: 0, warnings: Vec::new() }),
             counts: Counts::default(),
             screen,
             guessed,
@@ -104,6 +116,7 @@ impl Question<'_> {
             query,
             task,
             rows,
+            waiting_bytes,
             incidents,
         })
     }
@@ -134,6 +147,7 @@ fn with_columns(mut error: SqlError, guessed: &[Guessed]) -> SqlError {
 struct Held {
     since: Instant,
     rows: Vec<OutputRow>,
+    bytes: usize,
     warnings: Vec<String>,
 }
 
@@ -153,6 +167,8 @@ struct Attempt<'a, 's> {
     query: TransientQuery,
     task: Batch,
     rows: mpsc::Receiver<OutputRow>,
+    /// The size of `rows`.
+    waiting_bytes: Arc<AtomicUsize>,
     incidents: mpsc::Receiver<Incident>,
     /// The rows of a table, until the present end is reached.
     finals: Option<FinalRows>,
@@ -269,6 +285,11 @@ impl Attempt<'_, '_> {
     }
 
     fn collect(&mut self) -> anyhow::Result<()> {
+        let kept = self.task.state_bytes() + self.finals.as_ref().map_or(0, FinalRows::bytes);
+        if kept + self.waiting_bytes.swap(0, Ordering::Relaxed) > self.question.max_bytes {
+            let failure = Failure::new(format!("the query needs more than {} MB of memory", self.question.max_bytes >> 20));
+            return Err(failure.advise("narrow it with WHERE, raise --max-memory, or use a server, which keeps state on disk").into());
+        }
         while let Ok(row) = self.rows.try_recv() {
             match &mut self.finals {
                 Some(finals) => finals.add(row),
@@ -284,8 +305,9 @@ impl Attempt<'_, '_> {
         }
         self.left -= 1;
         let Some(held) = &mut self.held else { return self.print(&row) };
+        held.bytes += row.bytes();
         held.rows.push(row);
-        if held.rows.len() < HELD_ROWS { Ok(()) } else { self.release() }
+        if held.rows.len() < HELD_ROWS && held.bytes < HELD_BYTES { Ok(()) } else { self.release() }
     }
 
     fn print(&mut self, row: &OutputRow) -> anyhow::Result<()> {

@@ -11,8 +11,8 @@ use ottla_client::{Admin, Consumer, ConsumerRecord, TopicPartition};
 use tokio::time::Instant;
 
 const POLL: Duration = Duration::from_millis(100);
-/// A partition with so many waiting records is not fetched, until the others have caught up in time.
-const MAX_WAITING: usize = 2000;
+/// A partition with so many bytes of waiting records is not fetched, until the others have caught up in time.
+const MAX_WAITING_BYTES: usize = 1 << 20;
 
 pub(super) type Spans = BTreeMap<TopicPartition, Range<i64>>;
 
@@ -46,7 +46,7 @@ impl Cluster {
     pub(super) fn read(&self, spans: &Spans) -> anyhow::Result<Reading<'_>> {
         let spans = || spans.iter().filter(|(_, span)| !span.is_empty());
         self.assign(spans().map(|(partition, span)| (partition.clone(), span.start)).collect())?;
-        let lane = |end| Lane { end, waiting: VecDeque::new(), is_fetched: false, is_paused: false };
+        let lane = |end| Lane { end, waiting: VecDeque::new(), bytes: 0, is_fetched: false, is_paused: false };
         Ok(Reading { cluster: self, lanes: spans().map(|(partition, span)| (partition.clone(), lane(span.end))).collect() })
     }
 
@@ -70,8 +70,14 @@ impl Cluster {
 struct Lane {
     end: i64,
     waiting: VecDeque<ConsumerRecord>,
+    /// The size of `waiting`.
+    bytes: usize,
     is_fetched: bool,
     is_paused: bool,
+}
+
+fn bytes_of(record: &ConsumerRecord) -> usize {
+    size_of::<ConsumerRecord>() + record.key.iter().chain(&record.value).map(|bytes| bytes.len()).sum::<usize>()
 }
 
 /// Gives the records of several partitions in the order of their timestamps, so that a result does not
@@ -92,7 +98,7 @@ impl Reading<'_> {
                 let position = self.cluster.consumer.position(partition).await?;
                 positions += i128::from(position);
                 lane.is_fetched = position >= lane.end;
-                let pauses = lane.is_fetched || lane.waiting.len() >= MAX_WAITING;
+                let pauses = lane.is_fetched || lane.bytes >= MAX_WAITING_BYTES;
                 match (std::mem::replace(&mut lane.is_paused, pauses), pauses) {
                     (false, true) => self.cluster.consumer.pause(std::slice::from_ref(partition))?,
                     (true, false) => self.cluster.consumer.resume(std::slice::from_ref(partition))?,
@@ -112,6 +118,7 @@ impl Reading<'_> {
                 if let Some(lane) =
                     self.lanes.get_mut(&TopicPartition::new(&*record.topic, record.partition)).filter(|lane| record.offset < lane.end)
                 {
+                    lane.bytes += bytes_of(&record);
                     lane.waiting.push_back(record);
                 }
             }
@@ -127,7 +134,9 @@ impl Reading<'_> {
         let head = |lane: &Lane, index: usize| lane.waiting.front().map(|record| std::cmp::Reverse((record.timestamp, index)));
         let mut heads: std::collections::BinaryHeap<_> = lanes.iter().enumerate().filter_map(|(index, lane)| head(lane, index)).collect();
         while let Some(std::cmp::Reverse((_, index))) = heads.pop() {
-            merged.extend(lanes[index].waiting.pop_front());
+            let record = lanes[index].waiting.pop_front();
+            lanes[index].bytes -= record.as_ref().map_or(0, bytes_of);
+            merged.extend(record);
             match head(lanes[index], index) {
                 None if !lanes[index].is_fetched => break,
                 next => heads.extend(next),

@@ -12,7 +12,7 @@ use ottla_sql::{Engine, MemoryTopics, Properties, check_property, session_proper
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::ast::{Emit, Identifier, Interval, Listing, Query, SourceKind, Statement, TimeUnit, Within};
 use ottla_sql_language::lexer::is_reserved;
-use ottla_sql_language::{SqlError, SqlResult, quoted, quoted_if_needed};
+use ottla_sql_language::{Name, SqlError, SqlResult, quoted, quoted_if_needed};
 use ottla_sql_server::SUBSTITUTION;
 use ottla_wire::common::suggest::closest;
 use serde_json::{Value, json};
@@ -26,8 +26,14 @@ use crate::screen::Screen;
 
 /// The window of a join of two streams that states none.
 const ALL_TIME: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
+/// The default of `--max-memory`.
+const MAX_MEMORY_MB: u32 = 1024;
 /// How a question reads its topics, which no session can change.
 const READING: [(&str, &str); 2] = [("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")];
+
+fn stands_for(name: &str, topic: &str) -> bool {
+    topic.replace('.', "_").eq_ignore_ascii_case(name)
+}
 
 pub(crate) struct Direct {
     cluster: Cluster,
@@ -35,10 +41,12 @@ pub(crate) struct Direct {
     registry: Option<Arc<dyn SchemaRegistry>>,
     /// Knows what the session has declared.
     engine: Engine,
+    max_bytes: usize,
 }
 
 impl Direct {
     pub(crate) async fn connect(session: &mut Session, options: &Options) -> anyhow::Result<Direct> {
+        let megabytes = options.parsed::<std::num::NonZeroU32>("max-memory")?.map_or(MAX_MEMORY_MB, u32::from);
         let config = admin_config(session, options, None)?;
         let registry = schema_registry::find(session, options, &Default::default())?;
         let registry = registry.map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
@@ -55,7 +63,14 @@ impl Direct {
             reader = reader.flag(key, value);
         }
         let cluster = Cluster { admin: reach(session, &config).await?, consumer: reach(session, &reader.build()?).await? };
-        Ok(Direct { cluster, servers: describe_servers(&config), engine: Engine::new(&Properties::new(), registry.clone())?, registry })
+        let (engine, max_bytes) = (Engine::new(&Properties::new(), registry.clone())?, (megabytes as usize).saturating_mul(1 << 20));
+        Ok(Direct { cluster, servers: describe_servers(&config), engine, registry, max_bytes })
+    }
+
+    /// Returns whether this is the cluster with that id, and has a topic for each name.
+    pub(crate) async fn has_topics(&self, cluster_id: &str, names: &[Name]) -> anyhow::Result<bool> {
+        let (id, (topics, _)) = (self.cluster.admin.describe_cluster(false).await?.cluster_id, self.topics().await?);
+        Ok(id.as_deref() == Some(cluster_id) && names.iter().all(|name| topics.iter().any(|topic| stands_for(name, topic))))
     }
 
     /// Refuses a property that a question would not obey.
@@ -88,7 +103,7 @@ impl Direct {
             return Ok(None);
         }
         let typed = statement.get(name.place.start as usize..name.place.end as usize).unwrap_or(&name.name).trim_matches(['`', '"']);
-        let alike: Vec<&String> = topics.iter().filter(|topic| topic.replace('.', "_").eq_ignore_ascii_case(&name.name)).collect();
+        let alike: Vec<&String> = topics.iter().filter(|topic| stands_for(&name.name, topic)).collect();
         let topic = match (alike.iter().find(|topic| topic.replace('.', "_") == typed), &alike[..]) {
             (Some(topic), _) | (None, [topic]) => (*topic).clone(),
             (None, _) => {
@@ -195,6 +210,8 @@ impl Direct {
             join.within.get_or_insert(Within { before: ALL_TIME, after: ALL_TIME, grace: None });
         }
         let (cluster, engine, registry) = (&self.cluster, &self.engine, self.registry.as_deref());
-        Question { cluster, engine, registry, topics, properties, query: &query, follows }.answer(screen, offers).await
+        Question { cluster, engine, registry, topics, properties, query: &query, follows, max_bytes: self.max_bytes }
+            .answer(screen, offers)
+            .await
     }
 }
