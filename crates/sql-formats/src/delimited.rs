@@ -16,6 +16,8 @@ pub(crate) struct Delimited {
     columns: Vec<Column>,
     delimiter: char,
     is_strict: bool,
+    /// Whether only a field without quotes is NULL, and an empty line is one such field.
+    is_internal: bool,
 }
 
 impl Delimited {
@@ -31,7 +33,7 @@ impl Delimited {
                 sql_type.base_name()
             )));
         }
-        Ok(Delimited { columns: columns.to_vec(), delimiter, is_strict: spec.is_strict })
+        Ok(Delimited { columns: columns.to_vec(), delimiter, is_strict: spec.is_strict, is_internal: spec.is_internal })
     }
 
     /// Takes a field from the front of `rest`, and leaves what ends it.
@@ -59,7 +61,6 @@ impl Delimited {
     fn value(&self, text: &str, sql_type: &SqlType, is_used: bool) -> Result<Value, String> {
         let unfit = || format!("Cannot read \"{text}\" as {sql_type}");
         Ok(match sql_type {
-            _ if text.is_empty() => Value::Null,
             SqlType::Boolean if text.eq_ignore_ascii_case("true") => Value::Boolean(true),
             SqlType::Boolean if self.is_strict && !text.eq_ignore_ascii_case("false") => return Err(unfit()),
             SqlType::Boolean => Value::Boolean(false),
@@ -78,7 +79,7 @@ impl Delimited {
 
     fn needs_quotes(&self, text: &str, is_first: bool) -> bool {
         match text.chars().next() {
-            None => is_first,
+            None => is_first || self.is_internal,
             Some(first) => {
                 (is_first && !first.is_ascii_alphanumeric())
                     || first <= '#'
@@ -94,14 +95,16 @@ impl Layout for Delimited {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
         let text = String::from_utf8_lossy(input.bytes);
         let mut rest = text.trim_start_matches(['\n', '\r']);
-        if rest.is_empty() {
+        if rest.is_empty() && !self.is_internal {
             return Err(RecordError::record("No fields in record"));
         }
         let (mut row, mut count) = (Vec::with_capacity(self.columns.len()), 0);
         loop {
+            let is_text = self.is_internal && rest.starts_with('"');
             let field = self.field(&mut rest).map_err(RecordError::record)?;
             if let Some(column) = self.columns.get(count) {
-                let value = self.value(&field, &column.sql_type, input.uses(count));
+                let value =
+                    if field.is_empty() && !is_text { Ok(Value::Null) } else { self.value(&field, &column.sql_type, input.uses(count)) };
                 row.push(value.map_err(|reason| RecordError::record(format!("{reason}, column: `{}`", column.name)))?);
             }
             count += 1;

@@ -179,11 +179,14 @@ pub struct FormatSpec {
     /// For columns that were guessed: a value that does not fit its type exactly makes its record
     /// unreadable, where ksqlDB would cut or wrap it.
     pub is_strict: bool,
+    /// For a store or an internal topic, which must give back what it got: DELIMITED then tells an
+    /// empty text from NULL.
+    pub is_internal: bool,
 }
 
 impl FormatSpec {
     pub fn new(format: Format) -> FormatSpec {
-        FormatSpec { format, properties: BTreeMap::new(), wrapping: None, is_strict: false }
+        FormatSpec { format, properties: BTreeMap::new(), wrapping: None, is_strict: false, is_internal: false }
     }
 
     #[must_use]

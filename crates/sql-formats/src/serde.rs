@@ -12,7 +12,7 @@ use crate::format::{Format, FormatSpec};
 use crate::json::Json;
 use crate::kafka::Kafka;
 use crate::layout::{Input, Layout, contains, listed};
-use crate::registered::{Registered, Unregistered};
+use crate::registered::{Registered, Unchecked, Unregistered};
 use crate::registry::SchemaRegistry;
 use crate::schemas::spec_for_insert;
 
@@ -80,6 +80,14 @@ impl Serde {
     #[must_use]
     pub fn only(self, used: &[bool]) -> Serde {
         Serde { used: used.into(), ..self }
+    }
+
+    /// Returns a reader that takes JSON_SR as the JSON behind the schema's id, and asks no registry.
+    /// It reads any other format as before. The arguments are those of [`Serde::new`].
+    #[must_use]
+    pub fn ignoring_json_schemas(self, spec: &FormatSpec, columns: &[Column]) -> Serde {
+        let Some(writer) = self.layout.clone().filter(|_| spec.format == Format::JsonSr) else { return self };
+        Serde { layout: Some(Arc::new(Unchecked { reader: Json::new(spec, columns), writer, part: self.part })), ..self }
     }
 
     /// Reads bytes that are not null. The row is `None` if the format is NONE, or KAFKA without a column.

@@ -58,6 +58,7 @@ properties! {
     FAIL_ON_UNREADABLE: "ksql.fail.on.deserialization.error", Some("false"), Flag, Plan;
     HEADERS: "ksql.headers.columns.enabled", Some("true"), Flag, Request;
     INSERT_VALUES: "ksql.insert.into.values.enabled", Some("true"), Flag, Server;
+    JSON_SCHEMAS: "ksql.json_sr.converter.deserializer.enabled", Some("true"), Flag, Plan;
     LAMBDAS: "ksql.lambdas.enabled", Some("true"), Flag, Request;
     NESTED_ERRORS: "ksql.nested.error.set.null", Some("true"), Flag, Plan;
     NEW_PLANNER: "ksql.new.query.planner.enabled", Some("false"), Flag, Plan;
@@ -68,6 +69,7 @@ properties! {
     PERSISTENT_PREFIX: "ksql.persistent.prefix", Some("query_"), Text, Server;
     PULL_QUERIES: "ksql.pull.queries.enable", Some("true"), Flag, Server;
     QUERY_LIMIT: "ksql.query.persistent.active.limit", Some("2147483647"), Count, Server;
+    PULL_INTERPRETER: "ksql.query.pull.interpreter.enabled", Some("true"), Flag, Request;
     PULL_LIMIT: "ksql.query.pull.limit.clause.enabled", Some("true"), Flag, Request;
     RANGE_SCANS: "ksql.query.pull.range.scan.enabled", Some("true"), Flag, Request;
     STREAM_PULLS: "ksql.query.pull.stream.enabled", Some("true"), Flag, Request;

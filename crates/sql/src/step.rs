@@ -141,7 +141,8 @@ pub(crate) struct Joining {
     pub(crate) kind: JoinKind,
     pub(crate) is_swapped: bool,
     pub(crate) how: How,
-    pub(crate) appends_key: bool,
+    /// The position in the row that gets the key, if no column of a source holds it.
+    pub(crate) copies_key_to: Option<usize>,
 }
 
 pub(crate) enum How {

@@ -161,8 +161,7 @@ impl Registered {
 
 impl Layout for Registered {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
-        let unframed = || RecordError::record("Unknown magic byte! It names no schema of a registry");
-        let frame = Framed::read(self.part, input.headers, input.bytes).ok_or_else(unframed)?;
+        let frame = framed(self.part, input)?;
         let written = self.written(input.topic, frame.id)?;
         let mut buffer = [0; limits::DEPTH];
         let (path, data) = match written.stored.schema.schema_type {
@@ -183,6 +182,28 @@ impl Layout for Registered {
         let target = self.target(topic)?;
         out.extend_from_slice(target.physical.prefix());
         target.write(row, out).map(|()| true)
+    }
+}
+
+fn framed(part: Part, input: Input<'_>) -> Result<Framed<'_>, RecordError> {
+    Framed::read(part, input.headers, input.bytes)
+        .ok_or_else(|| RecordError::record("Unknown magic byte! It names no schema of a registry"))
+}
+
+/// JSON_SR that is read by the columns alone, with the coercions of JSON.
+pub(crate) struct Unchecked {
+    pub(crate) reader: Json,
+    pub(crate) writer: Arc<dyn Layout>,
+    pub(crate) part: Part,
+}
+
+impl Layout for Unchecked {
+    fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
+        self.reader.read(Input { bytes: framed(self.part, input)?.data(), ..input })
+    }
+
+    fn write(&self, topic: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError> {
+        self.writer.write(topic, row, out)
     }
 }
 

@@ -7,7 +7,7 @@ mod physical;
 mod reading;
 mod writing;
 
-pub(crate) use self::layouts::{Registered, Unregistered};
+pub(crate) use self::layouts::{Registered, Unchecked, Unregistered};
 pub(crate) use self::own::{DEFAULT_PRECISION, PRECISION, own_schema};
 pub use self::own::{message_name, options_of, unregistered_schema};
 pub use self::physical::Physical;

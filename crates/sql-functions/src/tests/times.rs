@@ -51,6 +51,10 @@ fn patterns_read_as_in_java() {
         PARSE_TIMESTAMP('2024-13-01', 'yyyy-MM-dd') ==> null !Invalid value
         PARSE_TIMESTAMP('Tue 2024-01-01', 'E yyyy-MM-dd') ==> null !Conflict
         PARSE_TIMESTAMP('2024-07-01 12 PST', 'yyyy-MM-dd HH z') ==> 2024-07-01T19:00:00.000
+        PARSE_TIMESTAMP('2024-11-03 01 PDT', 'yyyy-MM-dd HH z') ==> 2024-11-03T08:00:00.000
+        PARSE_TIMESTAMP('2024-11-03 01 PST', 'yyyy-MM-dd HH z') ==> 2024-11-03T09:00:00.000
+        PARSE_TIMESTAMP('2024-01-01 12 IST', 'yyyy-MM-dd HH z') ==> 2024-01-01T06:30:00.000
+        PARSE_TIMESTAMP('2024-01-01 12 CST', 'yyyy-MM-dd HH z') ==> 2024-01-01T18:00:00.000
         PARSE_TIMESTAMP('2024-07-01 12+02', 'yyyy-MM-dd HHX', 'Asia/Tokyo') ==> 2024-07-01T10:00:00.000
         PARSE_TIME('1:02 PM', 'h:mm a') ==> 13:02
         PARSE_TIME('1:02', 'h:mm') ==> null !hour

@@ -5,8 +5,9 @@ use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
 use crate::failure::{Failure, Outcome};
 
-/// The short name, the long name, and the region that the name stands for when it is read.
-const NAMES: [(&str, &str, &str); 30] = [
+/// The short name, the long name, and the region that the name stands for when it is read. Of two
+/// with one short name the later counts.
+const NAMES: [(&str, &str, &str); 32] = [
     ("UTC", "Coordinated Universal Time", "UTC"),
     ("GMT", "Greenwich Mean Time", "GMT"),
     ("BST", "British Summer Time", "Europe/London"),
@@ -18,6 +19,8 @@ const NAMES: [(&str, &str, &str); 30] = [
     ("EEST", "Eastern European Summer Time", "Europe/Bucharest"),
     ("MSK", "Moscow Standard Time", "Europe/Moscow"),
     ("SAST", "South Africa Standard Time", "Africa/Johannesburg"),
+    ("IST", "India Standard Time", "Asia/Kolkata"),
+    ("CST", "China Standard Time", "Asia/Shanghai"),
     ("HKT", "Hong Kong Standard Time", "Asia/Hong_Kong"),
     ("JST", "Japan Standard Time", "Asia/Tokyo"),
     ("KST", "Korean Standard Time", "Asia/Seoul"),
@@ -45,11 +48,13 @@ const MAX_OFFSET: i64 = 18 * 3600;
 pub(crate) struct Zone {
     pub(crate) id: String,
     rules: TimeZone,
+    /// The short name by which a text has called it, which tells the two passes through an hour apart.
+    called: Option<&'static str>,
 }
 
 impl Zone {
     pub(crate) fn utc() -> Zone {
-        Zone { id: "UTC".to_owned(), rules: TimeZone::UTC }
+        Zone { id: "UTC".to_owned(), rules: TimeZone::UTC, called: None }
     }
 
     /// Reads `Z`, `+01:00`, `UTC`, `GMT+1` or `Europe/Paris`.
@@ -59,7 +64,7 @@ impl Zone {
             "Z" if prefix.is_empty() => Zone::fixed("", 0),
             "" if !prefix.is_empty() => Zone::fixed(prefix, 0),
             offset if offset.starts_with(['+', '-']) => seconds_of(offset).and_then(|seconds| Zone::fixed(prefix, seconds)),
-            _ => TimeZone::get(id).ok().filter(|rules| !rules.is_unknown()).map(|rules| Zone { id: id.to_owned(), rules }),
+            _ => TimeZone::get(id).ok().filter(|rules| !rules.is_unknown()).map(|rules| Zone { id: id.to_owned(), rules, called: None }),
         };
         found.ok_or_else(|| Failure::new(format!("Unknown time-zone ID: {id}")))
     }
@@ -71,15 +76,15 @@ impl Zone {
             (_, 0) => prefix.to_owned(),
             _ => format!("{prefix}{}", offset_text(seconds, ":", 2, 3)),
         };
-        Some(Zone { id, rules: TimeZone::fixed(offset) })
+        Some(Zone { id, rules: TimeZone::fixed(offset), called: None })
     }
 
     /// Reads the name with which `text` begins, and returns its length too.
     pub(crate) fn named(text: &str) -> Option<(Zone, usize)> {
         let begins = |name: &str| text.get(..name.len()).is_some_and(|front| front.eq_ignore_ascii_case(name));
-        let names = NAMES.iter().flat_map(|(short, long, region)| [(short, region), (long, region)]);
-        let (name, region) = names.filter(|(name, _)| begins(name)).max_by_key(|(name, _)| name.len())?;
-        Some((Zone::of(region).ok()?, name.len()))
+        let names = NAMES.iter().flat_map(|(short, long, region)| [(short, *short, region), (long, *short, region)]);
+        let (name, short, region) = names.filter(|(name, ..)| begins(name)).max_by_key(|(name, ..)| name.len())?;
+        Some((Zone { called: Some(short), ..Zone::of(region).ok()? }, name.len()))
     }
 
     /// Returns the seconds east of Greenwich at an instant.
@@ -87,10 +92,15 @@ impl Zone {
         self.rules.to_offset(instant(ms)).seconds().into()
     }
 
-    /// Returns the offset of a local time. In a gap and in an overlap it is the one before the change.
+    /// Returns the offset of a local time. In a gap and in an overlap it is the one before the change,
+    /// unless the zone was called by its name after the overlap.
     pub(crate) fn offset_of_local(&self, local_ms: i64) -> i64 {
+        let is_meant = |offset: Offset| {
+            self.called == Some(self.rules.to_offset_info(instant(local_ms - i64::from(offset.seconds()) * 1000)).abbreviation())
+        };
         match self.rules.to_ambiguous_timestamp(Offset::UTC.to_datetime(instant(local_ms))).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset,
+            AmbiguousOffset::Fold { after, .. } if is_meant(after) => after,
             AmbiguousOffset::Gap { before, .. } | AmbiguousOffset::Fold { before, .. } => before,
         }
         .seconds()

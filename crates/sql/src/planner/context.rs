@@ -5,12 +5,14 @@ use std::sync::Arc;
 use ottla_sql_formats::{Format, FormatSpec, MemoryRegistry, Part, SchemaRegistry, Serde, property};
 use ottla_sql_functions::{Compiler, TimestampFormat, parse_partial_timestamp};
 use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, SourceKind};
-use ottla_sql_language::{Column, LogicalSchema, Name, Quoting, ROWTIME, SqlError, SqlResult, SqlType, Value, is_window_bound, quoted};
+use ottla_sql_language::{
+    Column, LogicalSchema, Name, Namespace, Quoting, ROWTIME, SqlError, SqlResult, SqlType, Value, is_window_bound, quoted,
+};
 
-use crate::aliases::Aliases;
+use crate::aliases::{Aliases, SYNTHETIC_KEY};
 use crate::analysis::Purpose;
 use crate::analysis::scope::column_name;
-use crate::properties::Settings;
+use crate::properties::{JSON_SCHEMAS, PULL_INTERPRETER, Settings};
 use crate::source::{KeyFormat, QueryTopic, Source, TimestampColumn, in_value};
 use crate::step::{Channel, KeyPart, Op, Reading, Step, Term, TimeColumn};
 use crate::wording::refuse;
@@ -38,14 +40,20 @@ impl<'a> Context<'a> {
 
     pub(crate) fn compiler(&self, schema: &LogicalSchema) -> Compiler<'a> {
         let compiler = Compiler::new(schema, &self.settings.functions);
-        if self.purpose == Purpose::Pull { compiler.for_pull_query() } else { compiler }
+        if self.purpose == Purpose::Pull && self.settings.is_on(PULL_INTERPRETER) { compiler.for_pull_query() } else { compiler }
     }
 
     /// The layout of an internal topic or a store for the keys and rows of `schema`.
     pub(crate) fn internal(&self, name: &str, schema: &LogicalSchema, key: &KeyFormat, value: &FormatSpec) -> SqlResult<Channel> {
-        let own = |spec: &FormatSpec| FormatSpec { is_strict: false, ..spec.clone().without(property::SCHEMA_ID) };
+        let own = |spec: &FormatSpec| FormatSpec { is_strict: false, is_internal: true, ..spec.clone().without(property::SCHEMA_ID) };
         let (key_format, value_format) = (own(&key.spec), own(value).with_wrapping(None));
-        let layout = QueryTopic { name: name.to_owned(), schema: schema.clone(), key_format, window: key.window, value_format };
+        let mut schema = schema.clone();
+        if key_format.format == Format::Protobuf && schema.key().count() == 1 {
+            // The column's name is part of the schema, whose id is part of the bytes that choose a
+            // partition. So both sides of a join, and the store that a pull query reads, use one name.
+            schema.columns.iter_mut().filter(|column| column.namespace == Namespace::Key).for_each(|key| key.name = SYNTHETIC_KEY.into());
+        }
+        let layout = QueryTopic { name: name.to_owned(), schema, key_format, window: key.window, value_format };
         if self.purpose == Purpose::OneOff {
             // Nobody sees these bytes, so they take the format that holds the most.
             return channel(QueryTopic { value_format: FormatSpec::new(Format::Json), ..layout }, &self.internal_registry);
@@ -58,8 +66,12 @@ impl<'a> Context<'a> {
         let is_table = source.kind == SourceKind::Table;
         let from_beginning = self.purpose.ends() || (is_table && is_joined) || self.settings.starts_at_beginning().unwrap_or(is_table);
         let time = source.timestamp.as_ref().map(|column| time_column(&source.schema, column)).transpose()?;
-        let reading =
-            Reading { source: source.clone(), channel: channel(source.layout(), &self.registry)?, time, from_beginning, needs_key: false };
+        let mut channel = channel(source.layout(), &self.registry)?;
+        if !self.settings.is_on(JSON_SCHEMAS) {
+            channel.key = channel.key.ignoring_json_schemas(&source.key_format, &Vec::from_iter(source.schema.key().cloned()));
+            channel.value = channel.value.ignoring_json_schemas(&source.value_format, &Vec::from_iter(source.schema.value().cloned()));
+        }
+        let reading = Reading { source: source.clone(), channel, time, from_beginning, needs_key: false };
         let (op, schema) = (Op::Read(Arc::new(reading)), source.query_schema());
         Ok(Step { name: format!("{name}.Source"), op, inputs: Vec::new(), schema, kind: source.kind, key: source.key() })
     }
@@ -67,14 +79,20 @@ impl<'a> Context<'a> {
     /// Keeps the rows of a table in the store `name`, unless they can be computed from one. A
     /// stream stays as it is.
     pub(crate) fn materialize(&self, step: Step, name: &str) -> SqlResult<Step> {
+        let format = value_format(&step);
+        self.materialize_as(step, name, &format)
+    }
+
+    /// As [`Context::materialize`], with the values in `format` if it can hold them, else in JSON. The
+    /// rows have more than their source's values, such as the key and the time.
+    pub(crate) fn materialize_as(&self, step: Step, name: &str, format: &FormatSpec) -> SqlResult<Step> {
         if step.kind == SourceKind::Stream || step.store().is_some() {
             return Ok(step);
         }
-        let mut format = value_format(&step);
-        if format.format == Format::Kafka {
-            format = FormatSpec::new(Format::Json);
-        }
-        let (store, schema) = (self.internal(name, &step.schema, &step.key, &format)?, step.schema.clone());
+        let store = |format: &FormatSpec| self.internal(name, &step.schema, &step.key, format);
+        let in_json = || store(&FormatSpec::new(Format::Json));
+        let store = if format.format == Format::Kafka { in_json() } else { store(format).or_else(|error| in_json().map_err(|_| error)) }?;
+        let schema = step.schema.clone();
         Ok(step.then(name, Op::Materialize(store), schema))
     }
 
@@ -147,13 +165,26 @@ pub(crate) fn channel(layout: QueryTopic, registry: &Registry) -> SqlResult<Chan
     Ok(Channel { layout: Arc::new(layout), key, value })
 }
 
-/// The value format of a step's internal topics: that of its leftmost source.
+/// The value format of a step's leftmost source.
+pub(crate) fn source_format(step: &Step) -> FormatSpec {
+    step.sources().first().map_or_else(|| FormatSpec::new(Format::Json), |source| source.value_format.clone())
+}
+
+/// The value format of a step's internal topics: that of its leftmost source, but with NULL where
+/// one can come from elsewhere than that source's values.
 pub(crate) fn value_format(step: &Step) -> FormatSpec {
-    fn has_outer_join(step: &Step) -> bool {
-        matches!(&step.op, Op::Join(joining) if joining.kind != JoinKind::Inner) || step.inputs.iter().any(has_outer_join)
-    }
-    let spec = step.sources().first().map_or_else(|| FormatSpec::new(Format::Json), |source| source.value_format.clone());
-    if has_outer_join(step) { keeping_nulls(spec) } else { spec }
+    let adds_nulls = |step: &&Step| match &step.op {
+        Op::Join(joining) => joining.kind != JoinKind::Inner || !step.inputs.iter().all(lacks_nulls),
+        Op::Read(reading) => reading.source.schema.key().count() > 1 || reading.source.schema.headers().next().is_some(),
+        _ => false,
+    };
+    if step.walk().iter().any(adds_nulls) { keeping_nulls(source_format(step)) } else { source_format(step) }
+}
+
+/// Whether the values of a step's leftmost source are in a Protobuf that has no NULL.
+fn lacks_nulls(step: &Step) -> bool {
+    let spec = source_format(step);
+    keeping_nulls(spec.clone()) != spec
 }
 
 /// Protobuf reads a NULL back as 0, which `COUNT` would count and `MIN` would keep for ever.

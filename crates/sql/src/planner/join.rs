@@ -158,8 +158,13 @@ impl Site<'_> {
             std::mem::swap(&mut left, &mut right);
         }
         let mut columns: Vec<Column> = self.keyed.columns.iter().chain(left.schema.value()).chain(right.schema.value()).cloned().collect();
-        let appends_key = !columns[self.keyed.columns.len()..].iter().any(|column| column.name == self.keyed.columns[0].name);
-        columns.extend(appends_key.then(|| in_value(&self.keyed.columns[0])));
+        let copies_key_to = matches!(self.keyed.key, JoinKey::Synthetic).then(|| {
+            // The key of an earlier join may have this name, and must give way.
+            let copy = in_value(&self.keyed.columns[0]);
+            let position = columns[1..].iter().position(|column| column.name == copy.name).unwrap_or(columns.len() - 1);
+            columns.splice(1 + position..columns.len().min(2 + position), [copy]);
+            position
+        });
         let schema = columns.into_iter().collect();
         let how = match info.within {
             Some(within) => {
@@ -186,7 +191,7 @@ impl Site<'_> {
             }
             None => How::Tables,
         };
-        let op = Op::Join(Arc::new(Joining { kind: kind_of_join, is_swapped: info.kind == JoinKind::Right, how, appends_key }));
+        let op = Op::Join(Arc::new(Joining { kind: kind_of_join, is_swapped: info.kind == JoinKind::Right, how, copies_key_to }));
         Ok(Step { name: name.clone(), op, inputs: vec![left, right], schema, kind, key })
     }
 

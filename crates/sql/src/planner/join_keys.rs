@@ -79,8 +79,9 @@ impl Keys<'_> {
         let right_side = keying(&own_key(right), without_sources(&info.right)?);
         let pair = vec![info.left.clone(), info.right.clone()];
         if is_foreign {
-            let has_struct = right.source.schema.key().any(|column| matches!(column.sql_type, SqlType::Struct(_)));
-            let sides = [None, Some(right_side).filter(|_| has_struct && right.source.key_format.format.uses_registry())];
+            // A foreign key goes to the partition of its bytes, which have another schema's id than
+            // those of the right table's producer.
+            let sides = [None, Some(right_side).filter(|_| right.source.key_format.format.uses_registry())];
             let columns = prefixed(first, &first.source.schema).key().cloned().collect();
             return Ok(KeyedJoin { key: JoinKey::Foreign, columns, sides, equal: Vec::new() });
         }

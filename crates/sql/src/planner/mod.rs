@@ -11,7 +11,7 @@ use ottla_sql_functions::FunctionKind;
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, SqlError, SqlResult, Value, WINDOWEND, WINDOWSTART, quoted};
 
-use self::context::{Context, WINDOWED_REPARTITION, changes_key, read_times, time_column};
+use self::context::{Context, WINDOWED_REPARTITION, changes_key, keeping_nulls, read_times, source_format, time_column};
 pub(crate) use self::join::Copartitioned;
 use self::join_keys::JoinKey;
 use self::projection::{NO_VALUE, Select, check_distinct, fit_literals, missing_join_key, missing_keys, star, star_of_source, take_key};
@@ -29,6 +29,8 @@ pub(crate) struct Target<'a> {
     /// The columns of the stream that `INSERT INTO` names.
     pub(crate) existing: Option<&'a LogicalSchema>,
     pub(crate) timestamp: Option<&'a TimestampColumn>,
+    /// Whether a table that is made from Protobuf is itself in a Protobuf that has no NULL.
+    pub(crate) loses_nulls: bool,
 }
 
 pub(crate) struct Planned {
@@ -188,7 +190,12 @@ fn project(
     target.and_then(|target| target.timestamp).map(|timestamp| time_column(&step.schema, timestamp)).transpose()?;
     match target {
         Some(target) if !missing.is_empty() => Err(missing_key(target.name, &missing, &own_key, analysis, join_key).at(analysis.place)),
-        _ => context.materialize(step, "Project-Last"),
+        // A pull query reads this store, and shows a NULL as the table's topic does.
+        _ => {
+            let own = source_format(&step);
+            let format = if target.is_some_and(|target| target.loses_nulls) { own } else { keeping_nulls(own) };
+            context.materialize_as(step, "Project-Last", &format)
+        }
     }
 }
 

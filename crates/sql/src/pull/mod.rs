@@ -102,8 +102,8 @@ impl PullQuery {
             return refuse(statement.from.source.place, problem + PULL_HELP);
         };
         // Only KAFKA writes a string as its own bytes, and only for ASCII is their order that of
-        // SQL's comparison.
-        let is_plain = |bound: &Bound<Value>| !matches!(bound, Bound::Included(Value::String(text)) if !text.is_ascii());
+        // SQL's comparison. SQL gives BYTES a sign, and a store does not.
+        let is_plain = |bound: &Bound<Value>| !matches!(bound, Bound::Included(value) if !value.as_str().is_some_and(str::is_ascii));
         if matches!(&access, Access::Range(from, to) if store.layout.key_format.format != Format::Kafka || !is_plain(from) || !is_plain(to))
         {
             access = Access::Scan;

@@ -73,13 +73,15 @@ pub(super) fn add(step: &Step, joining: &Joining, left: Flow, right: Flow, log: 
         }),
         (_, _, Flow::Stream(_) | Flow::Windows(_)) => unreachable!("the planner gives every join with a stream on its right a WITHIN"),
     };
-    let append = |key: &Option<Key>, mut row: Values| {
-        row.0.push(key.as_ref().and_then(|key| key.columns.first()).cloned().unwrap_or_default());
+    let Some(position) = joining.copies_key_to else { return joined };
+    let copy = move |key: &Option<Key>, mut row: Values| {
+        row.0.resize(row.0.len().max(position + 1), Value::Null);
+        row.0[position] = key.as_ref().and_then(|key| key.columns.first()).cloned().unwrap_or_default();
         row
     };
     match joined {
-        Flow::Stream(stream) if joining.appends_key => Flow::Stream(stream.map_with_key(move |key, row| row.map(|row| append(key, row)))),
-        Flow::Table(table) if joining.appends_key => Flow::Table(table.map_with_key(append)),
-        other => other,
+        Flow::Stream(stream) => Flow::Stream(stream.map_with_key(move |key, row| row.map(|row| copy(key, row)))),
+        Flow::Table(table) => Flow::Table(table.map_with_key(copy)),
+        windows @ Flow::Windows(_) => windows,
     }
 }

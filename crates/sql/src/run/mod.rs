@@ -12,7 +12,7 @@ pub(crate) mod rows;
 use std::sync::Arc;
 
 use ottla_sql_language::ast::SourceKind;
-use ottla_sql_language::{Name, Row};
+use ottla_sql_language::{Name, Row, Value};
 use ottla_streams::{Topic, Topology};
 
 use self::flow::{Flow, Rows, through};
@@ -85,7 +85,11 @@ impl Builder<'_> {
                 let explode = move |row: Option<Values>| row.map(|row| rows::explode(&functions, row.0, &log));
                 Flow::Stream(stream.flat_map(move |row| explode(row).into_iter().flatten().map(|row| Some(Values(row)))))
             }
-            Op::Repartition(topic) => Flow::Stream(through(&input(used).into_stream(), topic, &log)),
+            Op::Repartition(topic) => {
+                // A NULL matches nothing, but Protobuf would read it back as 0, and DELIMITED as a key.
+                let stream = input(used).into_stream().key_by_with_key(|key, _| key.filter(|key| key.columns != [Value::Null]));
+                Flow::Stream(through(&stream, topic, &log))
+            }
             Op::Materialize(channel) => {
                 // An upgraded query may select a column of a row that was stored before.
                 let flow = input(if self.is_persistent { vec![true; width] } else { used });

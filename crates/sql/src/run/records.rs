@@ -130,13 +130,7 @@ pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key
 /// The format in which an operator writes the rows of a store or an internal topic.
 pub(crate) fn internal_value_format(channel: &Channel, log: &Logger) -> Format<Values> {
     let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
-    let mut plain = value_format(&channel.value, Some(log));
-    if format == SqlFormat::Delimited && schema.value().count() == 1 {
-        // A lone NULL would be an empty line, which cannot be read. An empty text is quoted, and
-        // is read as NULL.
-        plain = plain.map(|read| read, |row| if row.0 == [Value::Null] { Values(vec!["".into()]) } else { row.clone() });
-    }
-    within_capacity(plain, format, schema.value(), log, |row| &mut row.0)
+    within_capacity(value_format(&channel.value, Some(log)), format, schema.value(), log, |row| &mut row.0)
 }
 
 /// A store as a query reads it.

@@ -28,9 +28,12 @@ pub(crate) fn create(create: &CreateAsSelect, situation: Situation<'_>) -> SqlRe
         return Ok(needless);
     }
     let with = WithClause::of_create(&create.properties, false)?;
+    let loses_nulls = with.format(Part::Value)?.is_none_or(|format| matches!(format, Format::Protobuf | Format::ProtobufNoSr))
+        && !with.has("VALUE_PROTOBUF_NULLABLE_REPRESENTATION")
+        && !with.has("VALUE_SCHEMA_ID");
     let planned = plan(
         &create.query,
-        Target { name, existing: None, timestamp: with.timestamp()?.as_ref() },
+        Target { name, existing: None, timestamp: with.timestamp()?.as_ref(), loses_nulls },
         &format!("CREATE {} AS SELECT", create.kind.keyword()),
         situation,
     )?;
@@ -87,7 +90,12 @@ pub(crate) fn insert(insert: &InsertInto, situation: Situation<'_>) -> SqlResult
     if target.is_source {
         return refuse(place, format!("Cannot insert into read-only stream: {name}"));
     }
-    let planned = plan(&insert.query, Target { name, existing: Some(&target.schema), timestamp: None }, "INSERT INTO", situation)?;
+    let planned = plan(
+        &insert.query,
+        Target { name, existing: Some(&target.schema), timestamp: None, loses_nulls: false },
+        "INSERT INTO",
+        situation,
+    )?;
     let step = &planned.step;
     if step.kind == SourceKind::Table {
         return refuse(

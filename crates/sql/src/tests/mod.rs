@@ -1,5 +1,6 @@
 //! Tests of the engine, from statements to records.
 
+mod inside;
 mod pulls;
 mod queries;
 mod reports;
