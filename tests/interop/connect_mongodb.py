@@ -2,6 +2,7 @@
 
 import json
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from harness import Ottla, Skip, sh, wait_for
@@ -115,6 +116,72 @@ def bad_records(rig):
     assert rig.mongo.documents("d") == [{"_id": 1, "n": 1}, {"_id": 5, "n": 5}]
 
 
+def ids(rig):
+    """Records do not share a document for a null id, or for the same offset in two topics."""
+    for topic in ("e1", "e2"):
+        lines = f'{{"_id": null, "from": "{topic}"}}\n'
+        rig.tool("console-producer", "--topic", topic, lines=lines)
+    keys = {"document.id.strategy": "KafkaMetaDataStrategy", "delete.on.null.values": "false"}
+    keys |= {"transforms": "one", "transforms.one.regex": ".*", "transforms.one.replacement": "e"}
+    keys["transforms.one.type"] = "org.apache.kafka.connect.transforms.RegexRouter"
+    rig.worker.run("to-e", rig.sink("e1,e2", "e", keys))
+    expected = [{"_id": f"{topic}#0#0", "from": topic} for topic in ("e1", "e2")]
+    wait_for(lambda: rig.mongo.documents("e") == expected, "two documents")
+
+
+def unsuitable_schema(rig):
+    schema = {"type": "struct", "fields": [{"field": "id", "type": "int32"}]}
+    line = json.dumps({"schema": schema, "payload": {"id": 1}})
+    rig.tool("console-producer", "--topic", "f", lines=f"{line}\n")
+    keys = {"document.id.strategy": "ProvidedInValueStrategy", "delete.on.null.values": "false"}
+    keys |= {"value.converter": "org.apache.kafka.connect.json.JsonConverter"}
+    rig.worker.put("to-f", rig.sink("f", "f", keys | {"errors.tolerance": "all"}))
+    assert "the field _id is missing" in rig.worker.wait_for_failure("to-f")
+    rig.worker.delete("to-f")
+
+
+def no_silent_new_start(rig):
+    """Neither a failure over the first event nor other hosts make the source skip changes."""
+    rig.insert("g", range(500))
+    slowly = {"q": {"$where": "sleep(20) || true"}, "u": {"$inc": {"n": 1}}, "multi": True}
+    with ThreadPoolExecutor() as pool:
+        changes = pool.submit(rig.mongo.run, {"update": "g", "updates": [slowly]})
+        wait_for(lambda: rig.mongo.documents("g")[0]["n"], "the first change")
+        failing = {"topic.prefix": "not a topic", "errors.restart.enable": "false"}
+        rig.worker.put("from-g", rig.source("g", failing))
+        assert "not a topic" in rig.worker.wait_for_failure("from-g")
+        assert changes.result()["nModified"] == 500
+    [stored] = rig.worker.offsets("from-g")
+    moved = rig.source("g", {"connection.uri": rig.mongo.uri.replace("127.0.0.1", "localhost")})
+    rig.worker.put("from-g", moved)
+    rig.worker.wait_for_status("from-g", lambda it: "for other hosts" in str(it), "refused")
+    rig.worker.put("from-g", moved | {"offset.partition.name": stored["partition"]["ns"]})
+    assert json.loads(rig.values("shop.g", 1))["operationType"] == "update"
+    at = {"startup.mode.timestamp.start.at.operation.time": "1"}
+    assert "needs startup.mode=timestamp" in rig.worker.refusal("at", rig.source("g", at))
+
+
+def failing_copy(rig):
+    """A copy that meets a document too large for a record does not begin again by itself."""
+    documents = [{"_id": it, "text": "x" * (2_000_000 if it == 5 else 1)} for it in range(10)]
+    rig.mongo.run({"insert": "h", "documents": documents})
+    worker = Worker(rig.suite, "mongodb-standalone", rig.broker)
+    keys = {"startup.mode": "copy_existing", "poll.max.batch.size": "2"}
+    worker.put("from-h", rig.source("h", keys))
+    trace = worker.wait_for_failure("from-h")
+    assert "does not restart by itself" in trace, trace
+    worker.stop()
+
+
+def dollar_names(rig):
+    """A field of the user's that is named as in Extended JSON stays a field."""
+    rig.insert("i", [1])
+    rig.worker.run("from-i", rig.source("i", {"publish.full.document.only": "true"}))
+    inner = {"$setField": {"field": {"$literal": "$oid"}, "input": {"a": 1}, "value": "text"}}
+    rig.mongo.run({"update": "i", "updates": [{"q": {}, "u": [{"$set": {"x": inner}}]}]})
+    assert json.loads(rig.values("shop.i", 1))["x"] == {"a": 1, "$oid": "text"}
+
+
 def wrong_password(rig):
     uri = rig.mongo.uri.replace(PASSWORD, "wrong-secret")
     refusal = rig.worker.refusal("wrong", rig.sink("d", "d", {"connection.uri": uri}))
@@ -123,6 +190,7 @@ def wrong_password(rig):
 
 
 def connect_mongodb(suite):
-    for test in (bad_records, wrong_password, exactly_once, copy_and_follow):
+    tests = [bad_records, ids, unsuitable_schema, no_silent_new_start, failing_copy, dollar_names]
+    for test in (*tests, wrong_password, exactly_once, copy_and_follow):
         name = f"connect-mongodb-{test.__name__.replace('_', '-')}"
         suite.test(name, partial(lambda test: test(rig_of(suite)), test))

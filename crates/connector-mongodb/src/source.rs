@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use mongodb::Cursor;
-use mongodb::bson::{Bson, Document, Timestamp, deserialize_from_document, doc, serialize_to_document};
+use mongodb::bson::{Bson, Document, RawDocumentBuf, Timestamp, deserialize_from_document, doc, serialize_to_document};
 use mongodb::change_stream::ChangeStream;
 use mongodb::options::{ChangeStreamOptions, FullDocumentBeforeChangeType, FullDocumentType};
 use ottla_connect_api::{
@@ -117,6 +117,24 @@ fn partition(config: &Config) -> JsonMap {
     JsonMap::from_iter([("ns".to_owned(), config.optional("offset.partition.name").map_or(own, str::to_owned).into())])
 }
 
+/// Refuses to begin anew if there is an offset for the same data under other hosts. A user who has
+/// only replaced a member in the URI would silently miss the changes since that offset.
+fn check_hosts(config: &Config, offsets: &Offsets) -> Result<()> {
+    fn data_of(partition: &JsonMap) -> Option<&str> {
+        Some(partition.get("ns")?.as_str()?.split_once("://")?.1.split_once('/')?.1)
+    }
+    let own = partition(config);
+    let is_unnamed = config.optional("offset.partition.name").is_none();
+    match offsets.iter().find(|(other, _)| is_unnamed && data_of(other) == data_of(&own)) {
+        None => Ok(()),
+        Some((other, _)) => Err(ConnectError::config(format!(
+            "the stored offset is for other hosts than those in {URI}; to continue from it, set offset.partition.name to {}, \
+             and to begin anew, stop the connector and reset its offsets",
+            other["ns"]
+        ))),
+    }
+}
+
 /// Returns an offset's resume token. An offset from the middle of the original's copy has none.
 fn token(offset: &JsonMap) -> Option<Document> {
     parse(offset.get("_id")?.as_str()?).ok()?.as_document().filter(|token| token.contains_key("_data")).cloned()
@@ -135,14 +153,20 @@ impl Connector for MongoSource {
         if config.optional("collection").is_some() && config.optional("database").is_none() {
             return vec![ConfigProblem::new("database", "collection needs a database")];
         }
+        if config.optional(START_TIME).is_some() && config.string("startup.mode") != "timestamp" {
+            return vec![ConfigProblem::new(START_TIME, format!("{START_TIME} needs startup.mode=timestamp"))];
+        }
         connection::validate(config).await
     }
 }
 
 #[async_trait]
 impl SourceConnector for MongoSource {
-    async fn start_task(&self, config: &Config, _: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
         let stored = offsets.get(&partition(config));
+        if stored.is_none() {
+            check_hosts(config, &offsets)?;
+        }
         let is_copying = copies(config) && stored.is_none_or(|offset| offset.contains_key("copy"));
         let token = stored.and_then(token);
         if stored.is_some() && token.is_none() && !is_copying {
@@ -151,17 +175,26 @@ impl SourceConnector for MongoSource {
         let connection = Connection::open(config).await?;
         let formatter = Formatter::of_class(simple_name(config.string("output.json.formatter"))).unwrap_or(Formatter::Default);
         let topics = topic_map(config.string("topic.namespace.map"))?;
-        let mut task = Task { connection, config: config.clone(), formatter, topics, token, reported: None, stream: None, copy: None };
-        let stream = task.watch().await?;
-        if is_copying {
-            // A stream that has events at once has no token yet, and its first event has one.
-            let mut stream = stream;
-            while task.token.is_none() {
-                task.token = stream.resume_token().and_then(|token| serialize_to_document(&token).ok());
-                if task.token.is_none() {
-                    task.connection.call(stream.next_if_any()).await?;
-                }
+        let mut task = Task {
+            connection,
+            config: config.clone(),
+            is_transactional: context.exactly_once,
+            formatter,
+            topics,
+            token,
+            reported: None,
+            stream: None,
+            copy: None,
+        };
+        let mut stream = task.watch().await?;
+        // A stream that has events at once has no token yet, and its first event has one.
+        while task.token.is_none() && (is_copying || config.optional(START_TIME).is_none()) {
+            task.token = stream.resume_token().and_then(|token| serialize_to_document(&token).ok());
+            if task.token.is_none() {
+                task.connection.call(stream.next_if_any()).await?;
             }
+        }
+        if is_copying {
             task.copy = Some(Copy { waiting: task.namespaces().await?, cursor: None });
         } else {
             task.stream = Some(stream);
@@ -184,12 +217,14 @@ impl SourceConnector for MongoSource {
 struct Task {
     connection: Connection,
     config: Config,
+    is_transactional: bool,
     formatter: Formatter,
     topics: Document,
     /// The stream continues after this.
     token: Option<Document>,
     reported: Option<JsonMap>,
-    stream: Option<ChangeStream<Document>>,
+    /// Its events are raw, because serde would take a user's field such as `$oid` for Extended JSON.
+    stream: Option<ChangeStream<RawDocumentBuf>>,
     copy: Option<Copy>,
 }
 
@@ -201,7 +236,7 @@ struct Copy {
 }
 
 impl Task {
-    async fn watch(&mut self) -> Result<ChangeStream<Document>> {
+    async fn watch(&mut self) -> Result<ChangeStream<RawDocumentBuf>> {
         let (config, client, mut options) = (&self.config, &self.connection.client, ChangeStreamOptions::default());
         // Without the lookup an update may have no document, and so would not be published.
         let full = if config.boolean(ONLY_DOCUMENTS) { "updateLookup" } else { config.string("change.stream.full.document") };
@@ -295,7 +330,7 @@ impl Task {
             Some(stream) => stream,
             None => self.watch().await?,
         };
-        let event = self.connection.call(stream.next_if_any()).await?;
+        let event = self.connection.call(stream.next_if_any()).await?.map(Document::try_from).transpose().map_err(ConnectError::failed)?;
         let own = event.as_ref().and_then(|event| event.get_document("_id").ok().cloned());
         self.token = own.or_else(|| serialize_to_document(&stream.resume_token()?).ok()).or(self.token.take());
         self.stream = (event.is_some() || stream.is_alive()).then_some(stream);
@@ -348,7 +383,10 @@ impl Task {
 impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let (mut batch, mut bytes, start) = (SourceBatch::default(), 0, Instant::now());
-        while batch.records.len() < self.config.count("poll.max.batch.size") && bytes < BATCH_BYTES && start.elapsed() < WAIT {
+        // The first batch has only an offset. Otherwise a task that fails over its first records would
+        // have stored none, and the next one would begin after them.
+        let most = if self.reported.is_none() && self.token.is_some() { 0 } else { self.config.count("poll.max.batch.size") };
+        while batch.records.len() < most && bytes < BATCH_BYTES && start.elapsed() < WAIT {
             let Some(event) = self.next().await? else { break };
             if let Some(record) = self.record(&event)? {
                 bytes +=
@@ -359,7 +397,10 @@ impl SourceTask for Task {
         if let Some(token) = &self.token {
             let mut offset = JsonMap::from_iter([("_id".to_owned(), Formatter::Default.text(token).into())]);
             offset.extend(self.copy.is_some().then(|| ("copy".to_owned(), "true".into())));
-            if !batch.records.is_empty() || self.reported.as_ref() != Some(&offset) {
+            // No offset covers the records of a copy, so the worker does not repeat a failing one without
+            // end. But a transaction needs an offset to end within its time limit.
+            let is_covered = self.copy.is_none() || self.is_transactional;
+            if (is_covered && !batch.records.is_empty()) || self.reported.as_ref() != Some(&offset) {
                 batch.offsets.insert(partition(&self.config), offset.clone());
                 self.reported = Some(offset);
             }

@@ -110,7 +110,11 @@ impl Strategy {
         };
         match self.id {
             Id::Generated => Ok(ObjectId::new().into()),
-            Id::Coordinates => Ok(format!("{}#{}#{}", record.record.topic, record.origin.partition.partition, record.origin.offset).into()),
+            // Topics that a transform has given one name have the same offsets.
+            Id::Coordinates => {
+                let origin = &record.origin;
+                Ok(format!("{}#{}#{}", origin.partition.topic, origin.partition.partition, origin.offset).into())
+            }
             Id::FullKey => key().map(Bson::Document),
             Id::InKey => field(&key()?, "_id"),
             Id::InValue => field(value, "_id"),
@@ -138,7 +142,8 @@ impl Strategy {
             return self.deletes.then(delete).transpose();
         }
         let mut value = without_operators(document_of(&record.record.value).map_err(|error| error.context("the value"))?)?;
-        let id = match value.get("_id").filter(|_| !self.overwrites) {
+        // MongoDB takes null for an id, so all records without one would share a document.
+        let id = match value.get("_id").filter(|id| !self.overwrites && **id != Bson::Null) {
             Some(id) => id.clone(),
             None if self.model == Model::ReplaceByBusinessKey
                 && matches!(self.id, Id::Generated | Id::Coordinates)
