@@ -308,6 +308,19 @@ def unavailable_arrays(rig: Rig) -> None:
     rig.expect("SELECT n, a, u, h FROM toasted", [f"2|{kept}|{{}}"])
 
 
+def rare_values_of_postgres(rig: Rig) -> None:
+    """Years before Christ pass both ways, and an array of JSON can be kept."""
+    for table in ("old", "old_copy"):
+        rig.sql(f"CREATE TABLE {table} (id SERIAL PRIMARY KEY, d DATE, z TIMESTAMPTZ, j JSONB[])")
+    rig.sql("INSERT INTO old VALUES (1, '0044-03-15 BC', '0001-12-31 10:00+00 BC', '{5}')")
+    rig.worker.run("old-in", rig.source("old", "incrementing", {}))
+    rig.worker.run("old-out", rig.sink("old", UPSERT | {"table.name.format": "old_copy"}))
+    rig.expect("SELECT * FROM old_copy", rig.sql("SELECT * FROM old"))
+    kept = ("j", {"type": "array", "items": TEXT}, ["__debezium_unavailable_value"])
+    rig.produce("old", [(None, struct(("id", INT, 1), ("d", TEXT, "2000-01-01"), kept))])
+    rig.expect("SELECT d, j FROM old_copy", ["2000-01-01|{5}"])
+
+
 def padded_keys(rig: Rig) -> None:
     rig.produce("padded", [(None, struct(("id", TEXT, key))) for key in ("a", "a ", "last")])
     rig.worker.run("padded", rig.sink("padded", UPSERT | {"auto.create": "true"}))
@@ -564,7 +577,7 @@ def connect_jdbc(suite: Suite) -> None:
 
     for kind in KINDS:
         used: list[Rig] = []
-        for test in TESTS:
+        for test in [*TESTS, rare_values_of_postgres] if kind == "postgres" else TESTS:
             name = f"connect-jdbc-{kind}-{test.__name__.replace('_', '-')}"
             suite.test(name, partial(run, kind, test, used))
         for rig in used:

@@ -23,7 +23,20 @@ pub(crate) enum Moment {
 
 impl Moment {
     /// Reads ISO 8601, where a space may stand for the `T`, and the time and offset may be absent.
+    /// It also reads PostgreSQL's years before Christ.
     pub(crate) fn parse(text: &str) -> Option<Moment> {
+        if let Some((year, rest)) = text.strip_suffix(" BC").and_then(|text| text.split_once('-')) {
+            let year = 1 - i32::from(year.parse::<u16>().ok().filter(|year| *year > 0)?);
+            return Moment::parse_iso(&format!("{year:+07}-{rest}"));
+        }
+        // Change capture gives a negative year four digits, and jiff reads only six.
+        match text.strip_prefix('-').filter(|rest| rest.find('-') == Some(4)) {
+            Some(rest) => Moment::parse_iso(&format!("-00{rest}")),
+            None => Moment::parse_iso(text),
+        }
+    }
+
+    fn parse_iso(text: &str) -> Option<Moment> {
         let pieces = Pieces::parse(text).ok()?;
         let local = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
         match pieces.to_numeric_offset() {
@@ -73,6 +86,14 @@ pub(crate) fn sql_text(local: DateTime) -> String {
     format!("{} {}", local.date(), local.time())
 }
 
+/// Rewrites a text that begins with a date of this year for PostgreSQL, whose year 0 is 1 BC.
+pub(crate) fn with_era(text: String, year: i16) -> String {
+    match text.trim_start_matches('-').split_once('-') {
+        Some((_, rest)) if year <= 0 => format!("{:04}-{rest} BC", 1 - year),
+        _ => text,
+    }
+}
+
 /// Reads a name such as `Europe/Paris`, or one of Java's offsets such as `GMT+8` and `+05:30`.
 pub(crate) fn zone(name: &str) -> Result<TimeZone, String> {
     let offset = name.strip_prefix("GMT").or_else(|| name.strip_prefix("UTC")).unwrap_or(name);
@@ -103,6 +124,8 @@ mod tests {
         assert_eq!(millis("1970-01-01T00:00:01Z", "GMT+8"), Some(1000));
         assert_eq!(millis("1970-01-01 00:53:28+00:53:28", "-05:30"), Some(0));
         assert_eq!(millis("1969-12-31 23:59:59.9995", "UTC"), Some(-1));
+        assert_eq!(millis("0044-03-15 00:00:00+00 BC", "UTC"), Some(-735_160 * 86_400_000));
+        assert_eq!(millis("0001-12-31 BC", "UTC"), Some(-719_163 * 86_400_000));
         assert_eq!(millis("tomorrow", "UTC"), None);
     }
 

@@ -15,7 +15,7 @@ use ottla_connect_api::{Schema, Type, Value};
 use super::datum::Datum;
 use crate::dialect::Dialect;
 use crate::driver::{Cell, SqlType};
-use crate::time::{Moment, count, sql_text};
+use crate::time::{Moment, count, sql_text, with_era};
 
 /// The most digits of a number, and the largest exponent. Arithmetic on more takes too long.
 const MAX_DIGITS: usize = 20_000;
@@ -189,13 +189,14 @@ impl Fitter<'_> {
             SqlType::ZonedTimestamp(_) => (utc(moment.instant(self.zone))?, "+00"),
             _ => (moment.local(self.zone).ok_or(OUT_OF_RANGE)?, ""),
         };
-        match ty {
+        let text = match ty {
             SqlType::Timestamp(digits) | SqlType::ZonedTimestamp(digits) => {
                 check_digits(local.subsec_nanosecond(), *digits).map(|()| sql_text(local) + suffix)
             }
             _ if local.time() == Time::midnight() => Ok(local.date().to_string()),
             _ => Err(Misfit::Value("has a time of day, which the column does not keep")),
-        }
+        }?;
+        Ok(if self.dialect == Dialect::Postgres { with_era(text, local.year()) } else { text })
     }
 
     fn text(&self, schema: Option<&Schema>, datum: &Datum) -> Result<String, Misfit> {

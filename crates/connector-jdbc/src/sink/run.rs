@@ -85,6 +85,8 @@ impl<'a> Run<'a> {
             let is_json = || column.ty == SqlType::Json || entry.schema.and_then(debezium_name) == Some("data.Json");
             let cell = if *is_kept && is_json() {
                 Ok(Cell::Text(format!("\"{UNAVAILABLE}\"")))
+            } else if *is_kept && matches!(&column.ty, SqlType::Array(element) if **element == SqlType::Json) {
+                Ok(Cell::Text(format!(r#"{{"\"{UNAVAILABLE}\""}}"#)))
             } else {
                 fitter.cell(entry.schema, &entry.value, &column.ty)
             };

@@ -57,6 +57,13 @@ fn the_infinite_times_of_change_capture_stay_infinite() {
 }
 
 #[test]
+fn postgres_gets_a_year_before_christ_with_its_era() {
+    assert_eq!(fit_in(Dialect::Postgres, "time.Date", -735_160, SqlType::Date), text("0044-03-15 BC"));
+    assert_eq!(fit_in(Dialect::Postgres, "time.Date", -719_163, SqlType::Date), text("0001-12-31 BC"));
+    assert_eq!(fit("-0043-03-15T10:00:00Z", SqlType::ZonedTimestamp(6)), text("0044-03-15 10:00:00+00 BC"));
+}
+
+#[test]
 fn only_instants_move_into_the_zone() {
     let debezium = |name, count: i64, ty| fit_in(Dialect::Postgres, name, count, ty);
     assert_eq!(fit(Value::Timestamp(1500), SqlType::Timestamp(3)), text("1970-01-01 02:00:01.5"));
