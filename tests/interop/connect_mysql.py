@@ -314,6 +314,26 @@ def every_type(suite, kind):
         assert list(events[0]["payload"]["after"].values()) == wanted, events[0]["payload"]
 
 
+def statements_that_mislead(suite, kind):
+    """The server does not always make the table that its statement describes."""
+    tables = {
+        "copy": """CREATE TEMPORARY TABLE brief (id BIGINT, v VARCHAR(9)) CHARSET utf16;
+            CREATE TABLE copy LIKE brief""",
+        "labels": """CREATE TABLE labels (id BIGINT, v ENUM('é') NOT NULL) CHARSET utf8mb4;
+            ALTER TABLE labels CONVERT TO CHARACTER SET latin1""",
+    }
+    if kind is MySql:
+        tables["keyed"] = """SET sql_generate_invisible_primary_key = ON;
+            CREATE TABLE keyed (v VARCHAR(9)); ALTER TABLE keyed ADD id BIGINT FIRST"""
+    with Scene(suite, kind) as it:
+        it.run()
+        for name, statements in tables.items():
+            value = "1" if name == "labels" else "'é'"
+            it.sql(f"{statements}; INSERT INTO {name} (id, v) VALUES (7, {value})")
+            found = [[str(row["id"]), row["v"]] for row in it.rows(name)]
+            assert found == it.sql(f"SELECT id, v FROM {name}"), (name, found)
+
+
 def every_character(suite, kind):
     """Each code of each character set must become the character that the server makes of it."""
     single = ["latin1", "latin2", "latin5", "latin7", "greek", "hebrew", "tis620", "cp1250"]
@@ -704,6 +724,7 @@ def connect_mysql(suite):
     tests = [first_run, tables_change, every_type, odd_transactions, binlog_is_gone, failover]
     tests += [server_trouble, snapshot_modes, killed_in_snapshot, killed_in_snapshot_exactly_once]
     tests += [killed_under_load, flat_memory, tls, as_debezium, every_character]
+    tests += [statements_that_mislead]
     for kind in (MariaDb, MySql):
         for test in tests:
             name = f"connect-{kind.kind}-capture-{test.__name__.replace('_', '-')}"

@@ -93,12 +93,24 @@ impl Catalog {
         let is_versioned = changes.is_versioned.unwrap_or(old.is_versioned);
         let mut table = TableDefinition { charset, is_versioned, is_sequence: old.is_sequence, ..TableDefinition::default() };
         let new_names = change_columns(old, changes, &mut table)?;
+        // MySQL keeps the key that it has generated in the first place, whatever FIRST says. A
+        // definition does not tell that column from a user's of the same name.
+        let row_id = |table: &TableDefinition| table.place_of("my_row_id");
+        if row_id(old) == Some(0) && row_id(&table) > Some(0) {
+            return Err("a statement puts a column before my_row_id, which the server may keep first".to_owned());
+        }
         for column in table.columns.iter_mut().filter(|column| column.kind.has_charset()) {
             let charset = match &changes.converted {
                 Some(_) if column.charset.as_deref() != Some("binary") => resolved(&changes.converted),
                 _ => column.charset.clone().or_else(|| table.charset.clone()),
             };
-            column.set_charset(&charset.ok_or("the character set of its database is unknown")?);
+            let charset = charset.ok_or("the character set of its database is unknown")?;
+            // The server keeps the bytes of the labels, which then spell something else.
+            let is_recoded = |old: &String| *old != charset && !(old.starts_with("utf8") && charset.starts_with("utf8"));
+            if column.charset.as_ref().is_some_and(is_recoded) && !column.labels.iter().all(|label| label.is_ascii()) {
+                return Err(format!("a statement converts the values of {} to another character set", column.name));
+            }
+            column.set_charset(&charset);
         }
         if changes.converted.is_some() {
             // MariaDB's JSON is text, and is converted too. MySQL's has a binary form, which needs no
@@ -242,6 +254,20 @@ mod tests {
             ("DROP PARTITION b, modify", "a b c / a"),
         ] {
             assert_eq!(names(&format!("{create} ALTER TABLE t {alter}")), expected, "{alter}");
+        }
+    }
+
+    #[test]
+    fn a_result_that_depends_on_the_server_is_unknown() {
+        for (statements, is_known) in [
+            ("(my_row_id SERIAL, a INT); ALTER TABLE t ADD b BIGINT FIRST", false),
+            ("(my_row_id SERIAL, a INT); ALTER TABLE t MODIFY a BIGINT FIRST", false),
+            ("(my_row_id SERIAL, a INT); ALTER TABLE t DROP my_row_id, ADD b BIGINT FIRST", true),
+            ("(a ENUM('é')); ALTER TABLE t CONVERT TO CHARSET utf8mb4", false),
+            ("(a ENUM('e')); ALTER TABLE t CONVERT TO CHARSET utf8mb4", true),
+            ("(a ENUM('é')) CHARSET utf8; ALTER TABLE t CONVERT TO CHARSET utf8mb4", true),
+        ] {
+            assert_eq!(after(&format!("CREATE TABLE t {statements}")).is_ok(), is_known, "{statements}");
         }
     }
 

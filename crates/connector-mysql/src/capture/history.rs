@@ -34,6 +34,7 @@ impl Entry {
             "databaseName": self.sql.database,
             "ddl": self.sql.text,
             "session": {"sql_mode": self.sql.sql_mode, "character_set_server": self.sql.charset},
+            "may_copy_temporary": self.sql.may_copy_temporary,
         });
         entry.to_string()
     }
@@ -48,6 +49,7 @@ impl Entry {
         let mut sql = Sql::new(entry["databaseName"].as_str().unwrap_or_default(), entry["ddl"].as_str().unwrap_or_default());
         (sql.sql_mode, sql.charset) =
             (session["sql_mode"].as_u64().unwrap_or(0), session["character_set_server"].as_str().map(str::to_owned));
+        sql.may_copy_temporary = entry["may_copy_temporary"] == true;
         Ok(Some(Entry { place: Offset::parse(position)?, sql, is_debeziums: session.is_null() }))
     }
 

@@ -78,6 +78,10 @@ pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &Facts) ->
             return Err(format!("its column {} is not the {} that the schema history has", column.name, column.type_name));
         }
         column.is_optional |= mapped.is_optional;
+        // MySQL's maps always have this. Its statement for a copy of a temporary table does not.
+        if let Some(charset) = mapped.collation.and_then(|number| facts.charsets.get(&number)).filter(|_| column.kind.has_charset()) {
+            column.set_charset(charset);
+        }
     }
     Ok(table)
 }

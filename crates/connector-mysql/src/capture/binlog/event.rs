@@ -10,6 +10,8 @@ pub(in crate::capture) struct Query {
     pub(in crate::capture) text: Vec<u8>,
     pub(in crate::capture) database: String,
     pub(in crate::capture) thread: u32,
+    /// Whether it has used something of its session, such as a temporary table.
+    pub(in crate::capture) is_thread_specific: bool,
     pub(in crate::capture) sql_mode: u64,
     /// The numbers of the client's collation and of the server's.
     pub(in crate::capture) collations: Option<[usize; 2]>,
@@ -51,11 +53,14 @@ pub(in crate::capture) enum Content {
 }
 
 pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
+    const THREAD_SPECIFIC: u16 = 0x04;
     const IGNORABLE: u16 = 0x80;
     let (header, mut cursor) = (event.header(), Cursor(event.data()));
     Ok(match header.event_type_raw() {
         code if operation(code).is_some() => Content::Rows,
-        code @ (2 | 18 | 165) => Content::Query(query(code, cursor)?),
+        code @ (2 | 18 | 165) => {
+            Content::Query(Query { is_thread_specific: header.flags_raw() & THREAD_SPECIFIC != 0, ..query(code, cursor)? })
+        }
         4 => {
             let (position, name) = (cursor.little(8)?, cursor.0);
             // The first one comes before the driver knows whether events end with a checksum.
@@ -119,7 +124,7 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
     let database = String::from_utf8_lossy(cursor.take(name_length.into())?).into_owned();
     cursor.byte()?;
     let text = if code == COMPRESSED { cursor.inflate()? } else { cursor.0.to_vec() };
-    let mut query = Query { text, database, thread, sql_mode: 0, collations: None };
+    let mut query = Query { text, database, thread, is_thread_specific: false, sql_mode: 0, collations: None };
     // The variables that matter come first.
     loop {
         match status.byte() {

@@ -23,6 +23,9 @@ pub(super) struct Sql {
     pub(super) sql_mode: u64,
     /// The session's `character_set_server`.
     pub(super) charset: Option<String>,
+    /// MariaDB logs a copy of a temporary table without the table's character set, and by default
+    /// its rows do not name one either.
+    pub(super) may_copy_temporary: bool,
 }
 
 impl Sql {
@@ -103,7 +106,14 @@ pub(super) fn folded(name: &str, folds: bool) -> String {
 
 /// It fails only if the statement may change a table and does not say which.
 pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statement> {
-    Parser { tokens: Tokens::new(&sql.text, sql.sql_mode, is_mariadb), database: &sql.database, folds }.statement()
+    let mut statement = Parser { tokens: Tokens::new(&sql.text, sql.sql_mode, is_mariadb), database: &sql.database, folds }.statement()?;
+    if let Statement::CreateTable { body: Body::Changes(changes), .. } = &mut statement {
+        let lacks_charset = |new: &NewColumn| new.column.kind.has_charset() && new.column.charset.is_none();
+        if sql.may_copy_temporary && changes.as_ref().is_ok_and(|it| it.charset.is_none() && it.columns.iter().any(lacks_charset)) {
+            *changes = Err("it copies a temporary table, whose character set it leaves out".to_owned());
+        }
+    }
+    Ok(statement)
 }
 
 struct Parser<'a> {
