@@ -329,6 +329,52 @@ def partitions(suite):
         it.assert_mirrored()
 
 
+def partial_identities(suite):
+    """What the log lacks of an old row must not remove or empty anything in a sink."""
+    with Scene(suite, "pg-identities") as it:
+        it.sql("""
+            CREATE TABLE other (id int PRIMARY KEY, u int NOT NULL UNIQUE);
+            ALTER TABLE other REPLICA IDENTITY USING INDEX other_u_key;
+            CREATE TABLE set (id int PRIMARY KEY, n int, f float8[]) PARTITION BY RANGE (id);
+            CREATE TABLE claims (id int PRIMARY KEY, n int, f float8[]) PARTITION BY RANGE (id);
+            ALTER TABLE claims REPLICA IDENTITY FULL, ALTER f SET STORAGE EXTERNAL;
+            CREATE TABLE set_1 PARTITION OF set DEFAULT;
+            CREATE TABLE claims_1 PARTITION OF claims DEFAULT;
+            INSERT INTO other VALUES (0, 0), (1, 1); INSERT INTO set VALUES (1, 1);
+            INSERT INTO claims VALUES (1, 1, array_fill(0.5, '{900}'))""")
+        keys = {"replica_identity_autoset_values": "public.set:FULL", "snapshot_mode": "no_data"}
+        it.run(**keys, publish_via_partition_root="true", table_exclude_list=".*_1")
+        it.sql("DELETE FROM other WHERE id = 1; UPDATE claims SET n = 2; DELETE FROM set")
+        wait_for(lambda: it.values("set"), "the delete", pause=0.05)
+        it.wait_until_confirmed()
+        [events] = read_events(suite, it.broker, "db.public.other").values()
+        assert [(event["key"], event["value"]["before"]["u"]) for event in events] == [(None, 1)]
+        assert it.values("claims")[0]["after"]["f"] == [0.5] * 900
+        assert it.values("set")[0]["before"]["n"] == 1
+        assert "have only the key: public.claims_1\n" in it.worker.said()
+
+
+def own_queries(suite):
+    """A snapshot never publishes the rows that a query was meant to leave out."""
+    with Scene(suite, "pg-queries") as it:
+        it.sql("""CREATE TABLE "Orders" AS SELECT generate_series(1, 2) id;
+            CREATE TABLE "ä" (id int PRIMARY KEY DEFERRABLE); CREATE TABLE "ö" (id int);
+            CREATE PUBLICATION dbz_publication FOR TABLE "Orders" WHERE (id = 2), "ä", "ö", t""")
+
+        def listing(name, query='SELECT * FROM "Orders" WHERE id = 2'):
+            key = "snapshot.select.statement.overrides"
+            return config(it.server) | {key: name, f"{key}.{name}": query}
+
+        assert "to the table's query" in it.worker.refusal("db", listing("public.t", " "))
+        it.worker.put("db", listing("public.orders"))
+        it.fails_with("write the table's name as public.Orders")
+        it.worker.run("db", listing('public."Orders"'))
+        it.wait_until_confirmed()
+        assert [event["after"] for event in it.values("Orders")] == [{"id": 2}]
+        for words in ("share the topic db.public._", "deferrable key", "leaves out rows"):
+            assert words in it.worker.said(), words
+
+
 def gaps(suite):
     with Scene(suite, "pg-gaps", "max_slot_wal_keep_size=32MB") as it:
         fill = "SELECT pg_switch_wal(); CREATE TABLE x (); DROP TABLE x;" * 5 + "CHECKPOINT"
@@ -696,7 +742,7 @@ def connect_postgres(suite):
     tests += [snapshot_modes, killed_under_load, tls, flat_memory, as_debezium, after_debezium]
     tests += [prepared_by_administrator, rewritten_in_snapshot, shared_publication, unseen_changes]
     tests += [unchanged_values, unchanged_before_visible, unchanged_in_flat_memory, partitions]
-    tests += [created_before_visible, published_schema]
+    tests += [created_before_visible, published_schema, partial_identities, own_queries]
     cases = {test.__name__.replace("_", "-"): (test,) for test in tests}
     cases["killed-in-snapshot"] = (killed_in_snapshot, False)
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)

@@ -2,7 +2,7 @@
 //!
 //! Source: `EventDispatcher`, `RelationalChangeRecordEmitter`, `Envelope`, `HeartbeatImpl`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -24,6 +24,8 @@ pub struct Flavor {
     pub connector: &'static str,
     /// The fields of `source` that follow `ts_ns`.
     pub source_fields: Vec<Field>,
+    /// What stands for a value that the log lacks, or nothing if it has all.
+    pub placeholder: Vec<u8>,
 }
 
 /// A row's place in a snapshot.
@@ -53,6 +55,8 @@ pub enum Change {
     /// The old row, if the log has it, and the new one.
     Update(Option<Vec<Value>>, Vec<Value>),
     Delete(Vec<Value>),
+    /// The old row lacks a part of the key, so the record has no key and no tombstone.
+    DeleteWithoutKey(Vec<Value>),
     Truncate,
 }
 
@@ -71,6 +75,8 @@ pub struct Events {
     transactions: Transactions,
     on_failure: String,
     warned: HashSet<String>,
+    /// The first table that has used each topic.
+    topics: HashMap<Arc<str>, TableId>,
     heartbeat_topic: Arc<str>,
     heartbeat_schemas: [SchemaRef; 2],
     heartbeat_interval: Duration,
@@ -99,7 +105,7 @@ impl Events {
             context: context.clone(),
             connector: flavor.connector,
             prefix: prefix.to_owned(),
-            rules: TableRules::new(config)?,
+            rules: TableRules::new(config, flavor.placeholder.into())?,
             source,
             envelope,
             headers: if config.boolean("extended.headers.enabled") { facts.into() } else { Vec::new() },
@@ -110,6 +116,7 @@ impl Events {
             transactions,
             on_failure: config.string("event.converting.failure.handling.mode").to_owned(),
             warned: HashSet::new(),
+            topics: HashMap::new(),
             heartbeat_topic: config.optional("topic.heartbeat.name").unwrap_or(&heartbeat_topic).into(),
             heartbeat_schemas: [
                 named("io.debezium.connector.common.ServerNameKey", vec![text("serverName")]).into(),
@@ -125,7 +132,13 @@ impl Events {
         for name in self.rules.missing_key_columns(&id, columns)? {
             self.warn_once(&format!("{id} has no column {name}, which message.key.columns names, so different rows may share a key"));
         }
-        self.rules.table(id, columns, primary_key, &self.envelope)
+        let table = self.rules.table(id, columns, primary_key, &self.envelope)?;
+        let first = self.topics.entry(table.topic.clone()).or_insert_with(|| table.id.clone());
+        if *first != table.id {
+            let problem = format!("{first} and {} share the topic {}, so their keys may collide", table.id, table.topic);
+            self.warn_once(&format!("{problem}: capture one of them with another connector and topic.prefix"));
+        }
+        Ok(table)
     }
 
     pub fn includes_column(&self, table: &TableId, column: &str) -> Result<bool> {
@@ -184,6 +197,7 @@ impl Events {
             Change::Read(row) => self.emit(table, event("r", table.key(&row), Value::Null, table.value(row), source), out),
             Change::Create(row) => self.emit(table, event("c", table.key(&row), Value::Null, table.value(row), source), out),
             Change::Delete(row) => self.emit(table, event("d", table.key(&row), table.value(row), Value::Null, source), out),
+            Change::DeleteWithoutKey(row) => self.emit(table, event("d", Value::Null, table.value(row), Value::Null, source), out),
             Change::Truncate => self.emit(table, event("t", Value::Null, Value::Null, Value::Null, source), out),
             Change::Update(None, row) => self.emit(table, event("u", table.key(&row), Value::Null, table.value(row), source), out),
             Change::Update(Some(old), new) => {
@@ -210,10 +224,11 @@ impl Events {
         let (now, block) = (now_nanos(), self.transactions.count(&table.name));
         let value =
             data(&table.envelope, vec![before, after, source, block, op.into(), (now / 1_000_000).into(), (now / 1000).into(), now.into()]);
-        let key = Data { schema: table.key_schema.clone().filter(|_| op != "t"), value: key };
+        let lacks_key = key.is_null() && table.key_schema.is_some();
+        let key = Data { schema: table.key_schema.clone().filter(|_| !lacks_key), value: key };
         let mut record = Record::new(table.topic.clone(), key, value);
         record.headers = header.into_iter().chain(self.headers.iter().cloned()).collect();
-        let tombstone = (op == "d" && self.has_tombstones).then(|| {
+        let tombstone = (op == "d" && self.has_tombstones && !lacks_key).then(|| {
             let mut tombstone = Record::new(table.topic.clone(), record.key.clone(), Data::default());
             tombstone.headers = record.headers.clone();
             tombstone

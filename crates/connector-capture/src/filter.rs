@@ -5,6 +5,7 @@
 use std::fmt::{self, Display};
 
 use ottla_connect_api::{Config, ConnectError, Result};
+use ottla_wire::common::inert;
 use ottla_wire::common::pattern::Pattern;
 
 /// A table in PostgreSQL's schema or MySQL's database. It is shown as `namespace.name`.
@@ -118,6 +119,21 @@ impl Filter {
     pub fn own_query(&self, table: &TableId) -> Option<&str> {
         let name = table.to_string();
         self.queries.iter().find(|(listed, _)| *listed == name).map(|(_, query)| query.as_str())
+    }
+
+    /// Reports the queries that belong to none of the captured tables. A name that nearly fits is an
+    /// error, because the snapshot would publish the rows that its query is to leave out.
+    pub fn check_queries(&self, captured: &[&TableId], mut warn: impl FnMut(&str)) -> Result<()> {
+        for (listed, _) in self.queries.iter().filter(|(listed, _)| captured.iter().all(|table| table.to_string() != *listed)) {
+            let (problem, lower) = (format!("snapshot.select.statement.overrides has {listed}"), listed.to_lowercase());
+            let is_near =
+                |table: &TableId| lower == table.name.to_lowercase() || format!(".{lower}").ends_with(&format!(".{table}").to_lowercase());
+            match captured.iter().find(|table| is_near(table) && self.own_query(table).is_none()) {
+                Some(table) => return Err(ConnectError::config(inert::line(&format!("{problem}: write the table's name as {table}")))),
+                None => warn(&inert::line(&format!("{problem}, which is not a captured table, so its query has no effect"))),
+            }
+        }
+        Ok(())
     }
 
     pub fn includes_namespace(&self, namespace: &str) -> Result<bool> {

@@ -58,10 +58,11 @@ pub(crate) struct TableRules {
     masks: Vec<(Patterns, Mask)>,
     typed_columns: Patterns,
     typed_types: Patterns,
+    placeholder: Arc<[u8]>,
 }
 
 impl TableRules {
-    pub(crate) fn new(config: &Config) -> Result<TableRules> {
+    pub(crate) fn new(config: &Config, placeholder: Arc<[u8]>) -> Result<TableRules> {
         Ok(TableRules {
             prefix: config.string("topic.prefix").to_owned(),
             delimiter: config.string("topic.delimiter").to_owned(),
@@ -72,6 +73,7 @@ impl TableRules {
             masks: mask_rules(config).map_err(|problem| ConnectError::config(problem.message))?,
             typed_columns: Patterns::of(config, "column.propagate.source.type")?,
             typed_types: Patterns::of(config, "datatype.propagate.source.type")?,
+            placeholder,
         })
     }
 
@@ -117,6 +119,7 @@ impl TableRules {
             columns: columns.to_vec(),
             name: id.to_string(),
             topic: topic.into(),
+            placeholder: self.placeholder.clone(),
             id,
             key_columns,
             has_chosen_key,
@@ -205,6 +208,7 @@ pub struct Table {
     is_needed: Vec<bool>,
     /// Whether a row is the value as it stands.
     is_plain: bool,
+    placeholder: Arc<[u8]>,
 }
 
 impl Table {
@@ -222,7 +226,7 @@ impl Table {
 
     pub(crate) fn value(&self, mut row: Vec<Value>) -> Value {
         if !self.is_plain {
-            row = self.slots.iter().map(|&(index, mask)| masked(std::mem::take(&mut row[index]), mask)).collect();
+            row = self.slots.iter().map(|&(index, mask)| masked(std::mem::take(&mut row[index]), mask, &self.placeholder)).collect();
         }
         fill_required(&self.value_schema, &mut row);
         Struct::new(self.value_schema.clone(), row).into()
@@ -238,11 +242,14 @@ fn fill_required(schema: &Schema, values: &mut [Value]) {
     }
 }
 
-fn masked(value: Value, mask: Option<Mask>) -> Value {
+/// A placeholder stays whole, or a sink would take its beginning for the new value.
+fn masked(value: Value, mask: Option<Mask>, placeholder: &[u8]) -> Value {
     match (mask, value) {
         (Some(Mask::Stars(length)), _) => "*".repeat(length).into(),
-        (Some(Mask::Truncate(limit)), Value::String(text)) => Value::String(text.chars().take(limit).collect()),
-        (Some(Mask::Truncate(limit)), Value::Bytes(bytes)) => Value::Bytes(bytes.slice(..limit.min(bytes.len()))),
+        (Some(Mask::Truncate(limit)), Value::String(text)) if text.as_bytes() != placeholder => {
+            Value::String(text.chars().take(limit).collect())
+        }
+        (Some(Mask::Truncate(limit)), Value::Bytes(bytes)) if bytes != placeholder => Value::Bytes(bytes.slice(..limit.min(bytes.len()))),
         (_, value) => value,
     }
 }

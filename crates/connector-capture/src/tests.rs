@@ -7,10 +7,14 @@ fn properties(lines: &str) -> Properties {
     lines.split_whitespace().filter_map(|line| line.split_once('=')).map(|(key, value)| (key.into(), value.into())).collect()
 }
 
+fn config(keys: &str) -> ottla_connect_api::Result<ottla_connect_api::Config> {
+    config_def().parse(&properties(&format!("topic.prefix=p database.hostname=h database.user=u {keys}")))
+}
+
 /// Returns the records of changes in a table with the key `id` and the optional text `note`.
 fn records(keys: &str, changes: Vec<Change>) -> ottla_connect_api::Result<Vec<Record>> {
-    let config = config_def().parse(&properties(&format!("topic.prefix=p database.hostname=h database.user=u {keys}")))?;
-    let mut events = Events::new(&config, &Context::new("c", Some(0), |_| {}), Flavor { connector: "x", source_fields: Vec::new() })?;
+    let flavor = Flavor { connector: "x", source_fields: Vec::new(), placeholder: b"unavailable".into() };
+    let mut events = Events::new(&config(keys)?, &Context::new("c", Some(0), |_| {}), flavor)?;
     let column = |name: &str, ty, optional| Column {
         name: name.into(),
         schema: Some(Schema::shared(ty, optional)),
@@ -44,6 +48,24 @@ fn a_mask_hides_text_and_refuses_what_it_cannot_hide() {
     let out = records("column.mask.with.2.chars=s.t.note", vec![Change::Create(row(1))]).unwrap();
     assert_eq!(out[0].value.value.get("after").unwrap().to_string(), "Struct{id=1,note=**}");
     assert!(records("column.mask.with.2.chars=s.t.id", Vec::new()).unwrap_err().to_string().contains("cannot be masked"));
+}
+
+#[test]
+fn a_placeholder_is_not_truncated() {
+    let changes = vec![Change::Create(row(1)), Change::Update(None, vec![1.into(), "unavailable".into()])];
+    let out = records("column.truncate.to.2.chars=s.t.note", changes).unwrap();
+    let shown: Vec<_> = out.iter().map(|it| it.value.value.get("after").unwrap().to_string()).collect();
+    assert_eq!(shown, ["Struct{id=1,note=te}", "Struct{id=1,note=unavailable}"]);
+}
+
+#[test]
+fn a_query_for_a_name_that_nearly_fits_is_refused() {
+    for (name, wanted) in [("s.t", Some(0)), ("s.gone", Some(1)), ("xs.t", Some(1)), ("s.T", None), ("t", None), ("d.s.t", None)] {
+        let filter = Filter::new(&config(&format!("snapshot.select.statement.overrides.{name}=query")).unwrap(), "schema").unwrap();
+        let mut warnings = 0;
+        let result = filter.check_queries(&[&TableId::new("s", "t")], |_| warnings += 1);
+        assert_eq!(result.ok().map(|()| warnings), wanted, "{name}");
+    }
 }
 
 #[test]

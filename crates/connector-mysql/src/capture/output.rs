@@ -65,7 +65,7 @@ impl Output {
         ];
         let source_fields = fields.map(|(name, ty, optional)| Field::new(name, Schema::shared(ty, optional))).into();
         let (config, connector) = (&settings.config, settings.connector);
-        let events = Events::new(config, &settings.context, Flavor { connector, source_fields })?;
+        let events = Events::new(config, &settings.context, Flavor { connector, source_fields, placeholder: Vec::new() })?;
         let schema_changes = || SchemaChanges::new(config.string("topic.prefix"), connector, events.source_schema());
         Ok(Output {
             settings: settings.clone(),

@@ -108,6 +108,9 @@ impl Snapshot {
             }
         }
 
+        if settings.snapshot_mode() != "no_data" {
+            settings.filter.check_queries(&captured.iter().map(|(table, _)| table).collect::<Vec<_>>(), |it| settings.context.warn(it))?;
+        }
         if settings.snapshot_mode() != "initial_only" {
             let changed = Changed::since(settings, facts, &mut server, &start).await?;
             if changed.has_any(|table| settings.captures(table).unwrap_or(true)) || captured.iter().any(|(table, _)| changed.has(table)) {

@@ -39,7 +39,8 @@ pub(super) struct Changes {
 impl Changes {
     pub(super) fn new(settings: &Settings, context: &Context) -> Result<Changes> {
         let config = &settings.config;
-        let (events, forms) = (Events::new(config, context, flavor())?, Forms::new(config));
+        let forms = Forms::new(config);
+        let events = Events::new(config, context, flavor(&forms))?;
         let named = |name: &str, fields| {
             SchemaRef::new(Schema::structure(fields).with_name(format!("io.debezium.connector.postgresql.{name}")).with_version(1))
         };
@@ -177,6 +178,10 @@ impl Changes {
             }
         }
         let mut unlogged_keys = captured.table.key_columns.iter().copied().filter(|&index| !captured.attributes[index].in_identity);
+        if kind != "INSERT" && unlogged_keys.clone().next().is_some() {
+            let problem = format!("the key of {} is not in its replica identity", captured.table.id);
+            events.warn_once(&format!("{problem}, so deletes lack it, and a change of it removes no row: set REPLICA IDENTITY FULL"));
+        }
         let change = match change {
             RowChange::Insert(new) => Change::Create(captured.values(&new.cells, forms, events)?),
             RowChange::Update(None, new) => Change::Update(None, captured.values(&new.cells, forms, events)?),
@@ -193,13 +198,13 @@ impl Changes {
                 Change::Update(Some(captured.values(&old.cells, forms, events)?), captured.values(&new.cells, forms, events)?)
             }
             RowChange::Delete(old) => {
-                if old.is_partial && unlogged_keys.next().is_some() {
-                    let id = &captured.table.id;
-                    events.warn_once(&format!(
-                        "deletes in {id} lack their key, which is not in its replica identity: set REPLICA IDENTITY FULL"
-                    ));
-                }
-                Change::Delete(captured.values(&old.cells, forms, events)?)
+                // A zero or a default would stand for the missing column, and name another row.
+                let is_invented = |index: usize| {
+                    let schema = captured.table.columns[index].schema.as_ref();
+                    old.cells[index] == Cell::Null && schema.is_some_and(|schema| !schema.optional || schema.default.is_some())
+                };
+                let row = captured.values(&old.cells, forms, events)?;
+                if unlogged_keys.any(is_invented) { Change::DeleteWithoutKey(row) } else { Change::Delete(row) }
             }
         };
         let source = self.provenance.source(events, Some(&captured.table.id), lsn, Snapshot::False);

@@ -2,7 +2,7 @@
 //!
 //! Source: `PostgresReplicationConnection.initPublication`, `ReplicaIdentityMapper`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use ottla_connect_api::{ConnectError, Context, Result};
 use ottla_connector_capture::{Events, TableId};
@@ -55,15 +55,20 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
     if rules.is_empty() {
         return Ok(());
     }
-    for table in catalog::tables(session, settings).await?.iter().filter(|table| table.is_captured) {
+    let (tables, mut chosen) = (catalog::tables(session, settings).await?, HashMap::new());
+    for table in tables.iter().filter(|table| table.is_captured) {
         for (patterns, identity) in &rules {
             if patterns.matches(&table.id.to_string())? {
-                if table.identity != *identity {
-                    let statement = format!("ALTER TABLE {} REPLICA IDENTITY {identity}", sql_name(&table.id));
-                    session.query(&statement).await.map_err(|error| error.context(inert::line(&statement)))?;
-                }
-                break;
+                chosen.entry(table.oid).or_insert(identity.as_str());
             }
+        }
+    }
+    for table in &tables {
+        // The partitions decide what the log has, and the server does not pass the setting on.
+        let wanted = chosen.get(&table.oid).or(chosen.get(&table.root).filter(|identity| **identity == "FULL"));
+        if let Some(identity) = wanted.filter(|identity| table.identity != **identity) {
+            let statement = format!("ALTER TABLE {} REPLICA IDENTITY {identity}", sql_name(&table.id));
+            session.query(&statement).await.map_err(|error| error.context(inert::line(&statement)))?;
         }
     }
     Ok(())
@@ -140,6 +145,25 @@ async fn warn(session: &mut Session, settings: &Settings, tables: &[Listed], con
     let heirs: HashSet<i64> = links.iter().filter(|link| captured.contains(&link.number(1))).map(|link| link.number(0)).collect();
     let problem = "these tables inherit from a captured one, whose snapshot has their rows, and their changes are not captured";
     report(context, names(&|table| !table.is_captured && heirs.contains(&table.oid)), problem);
+    let full: HashSet<i64> = tables.iter().filter(|it| it.is_captured && it.identity == "FULL").map(|it| it.oid).collect();
+    let problem = "these partitions lack the REPLICA IDENTITY FULL of their table, so their old rows have only the key";
+    report(context, names(&|table| table.identity != "FULL" && full.contains(&table.root)), problem);
+    // Older servers lack both columns.
+    let narrowed = format!(
+        "SELECT prrelid FROM pg_publication_rel r, to_jsonb(r) j WHERE prpubid = {} AND coalesce(j->>'prqual', j->>'prattrs') IS NOT NULL",
+        found.number(5)
+    );
+    let problems = [
+        (narrowed.as_str(), format!("the publication {name} leaves out rows or columns of these tables, and a snapshot does not")),
+        (
+            "SELECT indrelid FROM pg_index WHERE indisprimary AND NOT indimmediate",
+            "these tables have a deferrable key, so a sink loses a row that takes another's key in one transaction".to_owned(),
+        ),
+    ];
+    for (query, problem) in problems {
+        let oids: HashSet<i64> = session.query(query).await?.iter().map(|row| row.number(0)).collect();
+        report(context, names(&|table| table.is_captured && oids.contains(&table.oid)), &problem);
+    }
     let missing = OPERATIONS.iter().enumerate().filter(|(index, (code, _))| is_wanted(settings, code) && !found.flag(*index));
     report(context, missing.map(|(_, (_, word))| (*word).to_owned()).collect(), &format!("the publication {name} does not publish"));
     if !tables.iter().any(|table| table.is_captured) {

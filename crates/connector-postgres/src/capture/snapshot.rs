@@ -24,8 +24,10 @@ use crate::connection::quoted;
 
 /// Reads all tables in the session's open transaction, which sees what was committed before `lsn`.
 pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, changes: &mut Changes, outlet: &Outlet) -> Result<()> {
-    let mut tables = Vec::new();
-    for table in catalog::tables(&mut session, settings).await? {
+    let (listed, mut tables) = (catalog::tables(&mut session, settings).await?, Vec::new());
+    let captured: Vec<_> = listed.iter().filter(|table| table.is_captured).map(|table| &table.id).collect();
+    settings.filter.check_queries(&captured, |warning| changes.events.warn_once(warning))?;
+    for table in listed {
         if table.is_captured && settings.filter.snapshots(&table.id)? {
             tables.push((settings.filter.rank(&table.id)?, table));
         }

@@ -11,12 +11,16 @@ use super::position::Lsn;
 use super::reader::malformed;
 use super::values;
 
-pub(super) fn flavor() -> Flavor {
+pub(super) fn flavor(forms: &Forms) -> Flavor {
     let (text, long) = (Type::String, Type::Int64);
     let fields =
         [("schema", &text), ("table", &text), ("txId", &long), ("lsn", &long), ("xmin", &long), ("origin", &text), ("origin_lsn", &long)];
     let field = |(index, (name, ty)): (usize, (&str, &Type))| Field::new(name, Schema::shared(ty.clone(), index > 1));
-    Flavor { connector: "postgresql", source_fields: fields.into_iter().enumerate().map(field).collect() }
+    Flavor {
+        connector: "postgresql",
+        source_fields: fields.into_iter().enumerate().map(field).collect(),
+        placeholder: forms.placeholder.clone(),
+    }
 }
 
 /// What an event's `source` says besides its table and its own place.

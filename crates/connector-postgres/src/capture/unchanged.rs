@@ -12,7 +12,7 @@ use ottla_connector_capture::{Events, TableId};
 use ottla_wire::common::inert;
 use tokio::time::{Instant, sleep};
 
-use super::catalog::sql_name;
+use super::catalog::{Attribute, sql_name};
 use super::kinds::Forms;
 use super::pgoutput::{Cell, Tuple};
 use super::session::{Session, literal};
@@ -51,8 +51,11 @@ impl Lookup {
             Cell::Text(bytes) => Some(format!("{} = {}", quoted(&attributes[index].name), literal(str::from_utf8(bytes).ok()?))),
             _ => None,
         };
-        let key: Vec<String> =
-            (0..attributes.len()).filter(|&index| attributes[index].in_identity).map(condition).collect::<Option<_>>()?;
+        let conditions = |is_part: fn(&Attribute) -> bool| -> Option<Vec<String>> {
+            (0..attributes.len()).filter(|&index| is_part(&attributes[index])).map(condition).collect()
+        };
+        // A partitioned table may claim a full identity that its partition does not have.
+        let key = conditions(|it| it.in_identity).or_else(|| conditions(|it| it.key_place.is_some()))?;
         let list: Vec<String> = columns.iter().map(|&index| format!("{0}, num_nulls({0})", quoted(&attributes[index].name))).collect();
         let table = captured.table.id.clone();
         let query = format!("SELECT {} FROM {} WHERE {} LIMIT 2", list.join(", "), sql_name(&table), key.join(" AND "));
