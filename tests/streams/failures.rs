@@ -66,6 +66,25 @@ async fn a_member_that_was_stuck_while_another_took_its_task_commits_nothing() {
 }
 
 #[tokio::test]
+async fn without_transactions_a_member_that_was_stuck_logs_no_old_rows() {
+    let kafka = Fixture::new(1).await;
+    let at_least_once = |streams: Streams| streams.property("processing.guarantee", "at_least_once");
+    let (topology, go_on, is_waiting) = waiting_once();
+    let stuck = running(at_least_once(kafka.streams(topology)).property("max.poll.interval.ms", 500)).await;
+    kafka.say("wait").await;
+    eventually("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
+    kafka.say("wait wait").await;
+    let other = at_least_once(kafka.streams(count_by_key)).start().await.expect("started");
+    eventually("the commit", async || other.counters().processed == 3).await;
+    other.stop().await.expect("stopped");
+    drop(go_on);
+    kafka.say("z").await;
+    let count = |word: &str| stuck.store::<String, i64>("counts").and_then(|rows| rows.get(&word.into()));
+    eventually("the member's return", async || count("z") == Ok(Some(1))).await;
+    assert_eq!(count("wait"), Ok(Some(3)));
+}
+
+#[tokio::test]
 async fn a_transaction_that_times_out_under_a_slow_closure_is_repeated() {
     let kafka = Fixture::new(1).await;
     let (topology, go_on, is_waiting) = waiting_once();

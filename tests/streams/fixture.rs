@@ -5,13 +5,16 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use ottla::broker::TemporaryBroker;
-use ottla::client::admin::{IsolationLevel, NewTopic, OffsetSpec};
+use ottla::client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, IsolationLevel, NewTopic, OffsetSpec};
+use ottla::client::consumer::OffsetAndMetadata;
 use ottla::client::{Admin, ClientConfig, ClientKind, Consumer, ConsumerRecord, Producer, ProducerRecord, TopicPartition};
 use ottla::streams::RunningStreams;
 use ottla::streams::prelude::*;
 use tempfile::TempDir;
 
 pub(crate) const WORDS: Topic<(), String> = Topic::new("words");
+/// The same topic with its keys.
+pub(crate) const TEXTS: Topic<String, String> = Topic::new("words");
 pub(crate) const COUNTS: Topic<String, i64> = Topic::new("counts");
 pub(crate) const CHANGELOG: &str = "app-counts-changelog";
 
@@ -66,6 +69,24 @@ impl Fixture {
         self.admin.delete_topics(&[name.to_owned()]).await.into_values().for_each(|deleted| deleted.expect("deleted"));
     }
 
+    pub(crate) async fn config(&self, topic: &str, name: &str) -> String {
+        let described = self.admin.describe_configs(&[ConfigResource::topic(topic)], Some(&[name.to_owned()]), false, false).await;
+        described.into_values().flatten().flatten().find_map(|entry| entry.value).expect("a value")
+    }
+
+    pub(crate) async fn configure(&self, topic: &str, name: &str, value: &str) {
+        let set = AlterConfigOp { name: name.to_owned(), type_: AlterConfigOpType::Set, value: Some(value.to_owned()) };
+        let changes = BTreeMap::from([(ConfigResource::topic(topic), vec![set])]);
+        self.admin.incremental_alter_configs(&changes, false).await.into_values().for_each(|altered| altered.expect("altered"));
+        eventually("the config", async || self.config(topic, name).await == value).await;
+    }
+
+    /// Returns the offsets of the group `app`.
+    pub(crate) async fn committed(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
+        let offsets = self.admin.list_group_offsets("app", None, true).await.expect("listed").into_iter();
+        offsets.map(|(partition, offset)| (partition, offset.expect("read").expect("committed"))).collect()
+    }
+
     pub(crate) async fn topics(&self) -> Vec<String> {
         let listed = self.admin.list_topics().await.expect("listed").into_iter();
         listed.filter(|topic| !topic.is_internal).map(|topic| topic.name).collect()
@@ -103,6 +124,16 @@ impl Fixture {
 
     pub(crate) async fn say(&self, words: &str) {
         self.say_to("words", words).await;
+    }
+
+    /// Writes each word with its timestamp, and waits until the application has committed them.
+    pub(crate) async fn say_at(&self, app: &RunningStreams, words: &[(&str, i64)]) {
+        let processed = app.counters().processed + words.len() as u64;
+        for (word, time) in words {
+            let bytes = Some(word.as_bytes());
+            self.send([ProducerRecord { topic: "words", key: bytes, value: bytes, timestamp: Some(*time), ..Default::default() }]).await;
+        }
+        eventually("the commit", async || app.counters().processed == processed).await;
     }
 
     pub(crate) async fn offset(&self, topic: &str, partition: i32, spec: OffsetSpec) -> i64 {

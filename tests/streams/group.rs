@@ -1,7 +1,5 @@
 //! Several instances in one group, and changes of its topology.
 
-use std::collections::BTreeMap;
-
 use ottla::client::admin::ListGroupsFilter;
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::streams::prelude::*;
@@ -117,8 +115,7 @@ async fn a_change_of_topology_that_was_killed_after_deleting_the_group_loses_no_
     kafka.say("a a").await;
     kafka.counts(2).await;
     app.stop().await.expect("stopped");
-    let offsets = kafka.admin.list_group_offsets("app", None, true).await.expect("listed").into_iter();
-    let offsets: BTreeMap<_, _> = offsets.map(|(partition, offset)| (partition, offset.expect("read").expect("committed"))).collect();
+    let offsets = kafka.committed().await;
     kafka.admin.alter_group_offsets("app-topology-change", &offsets).await.into_values().for_each(|copied| copied.expect("copied"));
     kafka.admin.delete_groups(&["app".to_owned()]).await.into_values().for_each(|deleted| deleted.expect("deleted"));
 

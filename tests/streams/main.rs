@@ -1,10 +1,12 @@
 //! Streams applications against a broker in the same process.
 
 mod alone;
+mod at_least_once;
 mod failures;
 mod fixture;
 mod group;
 mod proxy;
 mod state;
 mod topics;
+mod upgrades;
 mod work;

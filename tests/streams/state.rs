@@ -8,7 +8,7 @@ use ottla::client::TopicPartition;
 use ottla::client::admin::OffsetSpec;
 use ottla::streams::prelude::*;
 
-use crate::fixture::{CHANGELOG, Fixture, assert_says, error_of, eventually, failure, running};
+use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, assert_says, error_of, eventually, failure, running};
 use crate::group::count_by_key;
 
 /// The count with so little memory that every commit goes to the file.
@@ -83,7 +83,7 @@ async fn a_table_is_restored_from_its_source_only_up_to_the_committed_offset() {
     let kafka = Fixture::new(1).await;
     let table = |app: &Topology| {
         let rows = app.table_in(Topic::<String, String>::new("words"), Store::named("rows").source_as_changelog());
-        rows.group_by(|_| "all".to_owned()).count("counts").to(crate::fixture::COUNTS);
+        rows.group_by(|_| "all".to_owned()).count("counts").to(COUNTS);
     };
     let streams = || kafka.streams(table).property("statestore.memory.max.bytes", 1);
     assert_eq!(run_for(&kafka, streams(), "a b", 2).await, "all1 all2");
@@ -106,6 +106,28 @@ async fn state_that_cannot_be_written_ends_the_application_and_loses_nothing() {
     fs::remove_dir(kafka.file("0_0")).expect("out of the way");
     assert_eq!(run_for(&kafka, on_disk(&kafka), "a", 2).await, "a1 a2");
     assert_says(&failure(on_disk(&kafka).property("state.dir", kafka.file("0_0").display())).await, "set state.dir");
+}
+
+#[tokio::test]
+async fn sessions_are_restored_without_those_that_were_merged_or_have_expired() {
+    let kafka = Fixture::new(1).await;
+    let streams = |memory: usize| {
+        let sessions = |app: &Topology| {
+            let counts = app.stream(TEXTS).group_by_key().sessions(Sessions::with_gap(10.millis())).count("counts").when_closed();
+            counts.changes().flat_map(|count| count).key_by_with_key(|session, _| session.key).to(COUNTS);
+        };
+        kafka.streams(sessions).property("statestore.memory.max.bytes", memory)
+    };
+    let rounds = [(1, &[("a", 1), ("b", 50), ("b", 55)][..]), (1, &[("b", 60)]), (1 << 20, &[("b", 62), ("c", 100)])];
+    for (memory, words) in rounds {
+        streams(memory).clean_up().expect("deleted");
+        let app = running(streams(memory)).await;
+        kafka.say_at(&app, words).await;
+        let sessions = app.store::<String, i64>("counts").expect("restored").all_windows(..).expect("sessions");
+        assert_eq!(sessions.count(), 1);
+        app.stop().await.expect("stopped");
+    }
+    assert_eq!(kafka.counts(2).await, "a1 b4");
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ pub trait Codec: Sized {
     /// Appends the value's bytes.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError>;
 
+    /// Reads a value from all its bytes. An error goes to the deserialization handler.
     fn decode(bytes: &[u8]) -> Result<Self, BoxError>;
 }
 

@@ -6,8 +6,6 @@ use std::fmt;
 use crate::error::StreamsError;
 use crate::format::Shape;
 
-const DAY_MS: i64 = 86_400_000;
-
 /// The sub-topologies, topics and stores of an application. All topic names are complete.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Description {
@@ -74,6 +72,13 @@ pub(crate) enum StoreKind {
     Suppression,
 }
 
+impl StoreKind {
+    /// Returns whether each row is dropped once the store's time is far enough past it.
+    pub(crate) fn expires(self) -> bool {
+        matches!(self, StoreKind::Windows { .. } | StoreKind::Sessions | StoreKind::JoinWindows)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Changelog {
     None,
@@ -101,16 +106,19 @@ pub(crate) struct StoreDescription {
 }
 
 impl StoreDescription {
-    /// The configs of the store's own changelog.
+    /// The configs of the store's own changelog, except its retention.
     pub(crate) fn configs(&self) -> Vec<(&'static str, String)> {
-        let kept = self.retention_ms.saturating_add(DAY_MS).to_string();
-        let (policy, more) = match self.kind {
-            StoreKind::KeyValue | StoreKind::Unmatched | StoreKind::Suppression => ("compact", None),
-            StoreKind::Versioned => ("compact", Some(("min.compaction.lag.ms", kept))),
-            StoreKind::Windows { .. } | StoreKind::Sessions => ("compact,delete", Some(("retention.ms", kept))),
-            StoreKind::JoinWindows => ("delete", Some(("retention.ms", kept))),
+        let policy = match self.kind {
+            StoreKind::KeyValue | StoreKind::Unmatched | StoreKind::Suppression | StoreKind::Versioned => "compact",
+            StoreKind::Windows { .. } | StoreKind::Sessions => "compact,delete",
+            StoreKind::JoinWindows => "delete",
         };
-        [("cleanup.policy", policy.to_owned()), ("message.timestamp.type", "CreateTime".to_owned())].into_iter().chain(more).collect()
+        vec![("cleanup.policy", policy.to_owned()), ("message.timestamp.type", "CreateTime".to_owned())]
+    }
+
+    /// The config that keeps old rows in the store's own changelog.
+    pub(crate) fn retention_config(&self) -> Option<&'static str> {
+        if self.kind == StoreKind::Versioned { Some("min.compaction.lag.ms") } else { self.kind.expires().then_some("retention.ms") }
     }
 }
 

@@ -29,9 +29,13 @@ use crate::topology::Topology;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RawRecord {
+    /// `None` is a null key.
     pub key: Option<Bytes>,
+    /// `None` is a null value, which deletes the row of a table.
     pub value: Option<Bytes>,
+    /// Milliseconds since 1970.
     pub timestamp: i64,
+    /// In their order. A name may come more than once.
     pub headers: Vec<RecordHeader>,
     /// A record that is sent without one goes where murmur2 puts its key, or with a null key to 0.
     pub partition: Option<i32>,
@@ -40,6 +44,7 @@ pub struct RawRecord {
 }
 
 impl RawRecord {
+    /// A record without headers, which goes to the partition of its key.
     pub fn new(key: Option<Bytes>, value: Option<Bytes>, timestamp: i64) -> RawRecord {
         RawRecord { key, value, timestamp, ..RawRecord::default() }
     }
@@ -116,6 +121,7 @@ impl TestDriver {
         or_panic(TestDriver::named("test", topology))
     }
 
+    /// As [`new`](Self::new), with the id that begins the names of internal topics. It returns a wrong topology's error.
     pub fn named(application_id: &str, topology: impl FnOnce(&Topology)) -> Result<TestDriver, StreamsError> {
         Ok(TestDriver {
             plan: Topology::build(application_id, topology)?,
@@ -189,6 +195,7 @@ impl TestDriver {
         self.send_at(topic, key, value, self.now_ms);
     }
 
+    /// Sends a record with this timestamp.
     #[track_caller]
     pub fn send_at<K: Data, V: Data>(&mut self, topic: Topic<K, V>, key: impl Into<K>, value: impl Into<V>, timestamp: i64) {
         self.send_typed(&topic, &key.into(), Some(&value.into()), timestamp);

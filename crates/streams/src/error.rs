@@ -20,7 +20,18 @@ pub enum StreamsError {
     /// A record failed, and its handler did not skip it.
     #[error("cannot {stage} the record at offset {offset} of {topic}-{partition}: {}", inert::line(message))]
     #[non_exhaustive]
-    Record { stage: Stage, topic: String, partition: i32, offset: i64, message: String },
+    Record {
+        /// Where it failed.
+        stage: Stage,
+        /// The topic that it was read from, or for a result that is too large the one that refused it.
+        topic: String,
+        /// The task's partition.
+        partition: i32,
+        /// Its offset, or -1 if it has none.
+        offset: i64,
+        /// Why it failed.
+        message: String,
+    },
     /// A store cannot be read or written, or is full.
     #[error("{0}")]
     State(String),
@@ -39,6 +50,7 @@ pub enum StreamsError {
 pub struct Unavailable(BoxError);
 
 impl Unavailable {
+    /// Marks an error as one that may pass.
     pub fn new(cause: impl Into<BoxError>) -> Unavailable {
         Unavailable(cause.into())
     }

@@ -44,12 +44,16 @@ impl Shape {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Windowed<K> {
+    /// The key without its window.
     pub key: K,
+    /// The window's first millisecond.
     pub start: i64,
+    /// The window's end. For a session it is the timestamp of its last record.
     pub end: i64,
 }
 
 impl<K> Windowed<K> {
+    /// A key in the window from `start` to `end`.
     pub fn new(key: K, start: i64, end: i64) -> Windowed<K> {
         Windowed { key, start, end }
     }

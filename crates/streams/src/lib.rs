@@ -20,6 +20,8 @@
 //! fails leaves nothing behind. Invariant: an operator's state is in a store with a changelog, or in
 //! a register that is committed with the offsets.
 
+#![warn(missing_docs)]
+
 // What programs write.
 mod batch;
 mod codec;

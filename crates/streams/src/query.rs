@@ -19,9 +19,13 @@ const PAGE: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Entry<K, V> {
+    /// The row's key, with its window if it has one.
     pub key: K,
+    /// The row's value.
     pub value: V,
+    /// Milliseconds since 1970.
     pub timestamp: i64,
+    /// The partition of the store that has the row.
     pub partition: i32,
 }
 
@@ -56,6 +60,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         Ok(StoreReader { description: description.clone(), store: at, key, value, parts: parts(subtopology)? })
     }
 
+    /// The value of a key, or `None` if it has no row.
     pub fn get(&self, key: &K) -> Result<Option<V>, StreamsError> {
         Ok(self.entry(key)?.map(|entry| entry.value))
     }
@@ -74,6 +79,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         Ok(None)
     }
 
+    /// All rows of a table. For windows use [`all_windows`](Self::all_windows).
     pub fn all(&self) -> Result<Entries<K, V>, StreamsError> {
         self.range(..)
     }

@@ -35,6 +35,7 @@ impl RecordContext {
         &self.topic
     }
 
+    /// The partition in [`topic`](Self::topic).
     pub fn partition(&self) -> i32 {
         self.partition
     }
@@ -49,6 +50,7 @@ impl RecordContext {
         self.timestamp
     }
 
+    /// The record's headers, which its results inherit.
     pub fn headers(&self) -> &[RecordHeader] {
         self.headers.as_deref().unwrap_or_default()
     }

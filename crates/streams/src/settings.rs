@@ -9,11 +9,15 @@ use crate::record::RecordContext;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Failure<'a> {
+    /// Where it failed.
     pub stage: Stage,
+    /// Its place, timestamp and headers.
     pub record: &'a RecordContext,
     /// The bytes of the source record. If a store released the record, they are the row's bytes.
     pub key: Option<&'a [u8]>,
+    /// The bytes of the value that belongs to [`key`](Self::key).
     pub value: Option<&'a [u8]>,
+    /// Why it failed.
     pub error: &'a (dyn std::error::Error + Send + Sync + 'static),
 }
 
@@ -43,6 +47,8 @@ pub(crate) struct Settings {
     pub compat_in_memory: bool,
     /// False for an application that keeps no changelogs.
     pub logged: bool,
+    /// False without transactions, where a changelog may be ahead of the committed offsets.
+    pub is_log_exact: bool,
     pub dead_letter_topic: Option<String>,
     pub on_deserialization_error: Handler,
     pub on_processing_error: Handler,
@@ -58,6 +64,7 @@ impl Default for Settings {
             compat: false,
             compat_in_memory: false,
             logged: true,
+            is_log_exact: true,
             dead_letter_topic: None,
             on_deserialization_error: fail.clone(),
             on_processing_error: fail.clone(),

@@ -71,16 +71,29 @@ pub(crate) fn timed_rows(cx: &Cx, store: usize, key: &[u8], first: i64, last: i6
 
 /// Moves the store's time, and keeps the index. Returns false if the row has expired already.
 fn admit(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, existed: Option<bool>, exists: bool) -> bool {
-    let (time, oldest) = (cx.description.stores[store].time, cx.description.stores[store].oldest);
-    cx.state.raise(time, key.time);
-    if key.time <= expired(cx, store) {
-        return false;
+    cx.state.raise(cx.description.stores[store].time, key.time);
+    let is_live = key.time > expired(cx, store);
+    if is_live && existed != Some(exists) {
+        index(cx, store, key, existed != Some(false), exists);
     }
-    if existed != Some(exists) {
-        cx.state.put(store, &key.index(), exists.then(Blob::default), existed != Some(false));
-        cx.state.lower(oldest, key.time);
+    is_live
+}
+
+fn index(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, may_exist: bool, exists: bool) {
+    cx.state.put(store, &key.index(), exists.then(Blob::default), may_exist);
+    cx.state.lower(cx.description.stores[store].oldest, key.time);
+}
+
+/// Reads the key of a changelog's record for a store whose rows expire. Returns `None` if this one has.
+///
+/// A changelog that is ahead of the offsets must not move the store's time: the records that are
+/// processed again would find their windows gone.
+pub(crate) fn restored_key<'a>(cx: &mut Cx, store: usize, logged: &'a [u8]) -> Result<Option<TimedKey<&'a [u8]>>> {
+    let key = TimedKey::from_logged(cx.description.stores[store].kind, logged)?;
+    if cx.settings.is_log_exact {
+        cx.state.raise(cx.description.stores[store].time, key.time);
     }
-    true
+    Ok(Some(key).filter(|key| key.time > expired(cx, store)))
 }
 
 /// As `Cx::write`, for windows, sessions and the records of a join. Java logs and forwards a row
@@ -250,8 +263,8 @@ pub(crate) fn restore(cx: &mut Cx, store: usize, key: &[u8], value: Option<&[u8]
         StoreKind::KeyValue => drop(cx.state.put(store, key, stored, true)),
         StoreKind::Versioned => drop(put_version(cx, store, key, timestamp, stored)?),
         StoreKind::Windows { .. } | StoreKind::Sessions | StoreKind::JoinWindows => {
-            let key = TimedKey::from_logged(kind, key)?;
-            if admit(cx, store, &key, None, stored.is_some()) {
+            if let Some(key) = restored_key(cx, store, key)? {
+                index(cx, store, &key, true, stored.is_some());
                 cx.state.put(store, &key.row(), stored, true);
             }
             expire(cx, store)?;

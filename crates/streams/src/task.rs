@@ -2,7 +2,7 @@
 //!
 //! A task does no I/O but to read its committed `ByteStore`. Its owner drives it like this:
 //!
-//! 1. `restore` each changelog record, with `take_writes` now and then. A standby stays here.
+//! 1. `recall_times`, and `restore` each changelog record, with `take_writes` now and then. A standby stays here.
 //! 2. `resume` each input from its committed offset's metadata.
 //! 3. `push` records, `set_lag`, call `process`, and send `outputs`; again and again.
 //! 4. To commit, call `flush` and send `outputs` until it returns true; commit `offsets`; then
@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 
 use crate::byte_store::{ByteStore, StoreWrites};
 use crate::context::{Call, Cx, Flow, Panic, Work};
-use crate::description::{Register, StoreKind};
+use crate::description::{Changelog, Register, StoreDescription, StoreKind};
 use crate::error::{BoxError, Stage, StreamsError};
 use crate::layout::{logged_key, unstamped};
 use crate::plan::Plan;
@@ -161,6 +161,56 @@ impl Task {
         };
         self.cx.state.keep();
         result
+    }
+
+    /// As `restore`, for a store of keys and values or of windows. It passes each entry to `write`,
+    /// so it needs no look at the store, and deletes none that has expired.
+    pub(crate) fn restore_into(
+        &mut self,
+        store: usize,
+        key: &[u8],
+        stored: Option<&[u8]>,
+        mut write: impl FnMut(&[u8], Option<&[u8]>),
+    ) -> Result<(), StreamsError> {
+        if !self.plan.description.stores[store].kind.expires() {
+            write(key, stored);
+        } else if let Some(key) = stores::restored_key(&mut self.cx, store, key)? {
+            write(&key.row(), stored);
+            write(&key.index(), stored.map(|_| &[][..]));
+            self.cx.state.keep();
+        }
+        Ok(())
+    }
+
+    /// Takes the times of the stores from an offset's metadata, so that a restore knows which rows
+    /// have expired. A versioned store needs its old rows.
+    pub(crate) fn recall_times(&mut self, metadata: &str) {
+        let description = &self.plan.description;
+        for (name, time) in offset_metadata::decode(metadata).into_iter().flat_map(|(_, numbers)| numbers) {
+            let is_named = |store: &&StoreDescription| description.registers[store.time.0].name.as_ref() == Some(&name);
+            if let Some(store) = description.stores.iter().filter(|store| store.kind.expires()).find(is_named) {
+                self.cx.state.raise(store.time, time);
+            }
+        }
+        self.cx.state.keep();
+    }
+
+    /// Warns if a store needs records that its changelog keeps only for `kept_ms` after their timestamps.
+    pub(crate) fn check_retention(&mut self, store: usize, kept_ms: i64, now_ms: i64) {
+        let plan = self.plan.clone();
+        let StoreDescription { name, kind, changelog, retention_ms, time, .. } = &plan.description.stores[store];
+        let (Changelog::Own(topic) | Changelog::Source(topic)) = changelog else { return };
+        let newest = self.cx.state.register(*time);
+        let cure = if !kind.expires() {
+            "Set its cleanup.policy to compact"
+        } else if newest >= 0 && (self.cx.stream_time.max(newest) - retention_ms).max(0) < now_ms - kept_ms {
+            "Its windows are that old: raise windowstore.changelog.additional.retention.ms"
+        } else {
+            return;
+        };
+        self.cx.warn_once(&format!("{topic} retention"), |_| {
+            format!("a restore of {name} may lose rows, because {topic} deletes records {kept_ms} ms after their timestamps. {cure}")
+        });
     }
 
     /// Takes an input's committed offset and the times in its metadata. Call it after `restore`.

@@ -4,36 +4,45 @@ use std::time::Duration;
 
 /// Makes a [`Duration`] from a whole number.
 pub trait TimeUnits: Sized {
+    /// So many milliseconds.
     fn millis(self) -> Duration;
 
+    /// So many seconds.
     fn seconds(self) -> Duration {
         self.millis().saturating_mul(1000)
     }
 
+    /// So many minutes.
     fn minutes(self) -> Duration {
         self.seconds().saturating_mul(60)
     }
 
+    /// So many hours.
     fn hours(self) -> Duration {
         self.minutes().saturating_mul(60)
     }
 
+    /// So many times 24 hours.
     fn days(self) -> Duration {
         self.hours().saturating_mul(24)
     }
 
+    /// For `1.second()`.
     fn second(self) -> Duration {
         self.seconds()
     }
 
+    /// For `1.minute()`.
     fn minute(self) -> Duration {
         self.minutes()
     }
 
+    /// For `1.hour()`.
     fn hour(self) -> Duration {
         self.hours()
     }
 
+    /// For `1.day()`.
     fn day(self) -> Duration {
         self.days()
     }

@@ -44,10 +44,12 @@ impl<K: Data, V: Data> Topic<K, V> {
         Topic::named(name).key_format(key).value_format(value)
     }
 
+    /// Gives the keys this format instead of their type's.
     pub fn key_format(self, format: Format<K>) -> Topic<K, V> {
         Topic { key: Some(format), ..self }
     }
 
+    /// Gives the values this format instead of their type's.
     pub fn value_format(self, format: Format<V>) -> Topic<K, V> {
         Topic { value: Some(format), ..self }
     }
@@ -69,6 +71,7 @@ impl<K: Data, V: Data> Topic<K, V> {
         Topic { preview: Some(Arc::new(time)), ..self }
     }
 
+    /// The topic's name.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -129,17 +132,22 @@ pub(crate) struct StoreOptions {
     pub uncached: bool,
     pub if_needed: bool,
     pub source_as_changelog: bool,
+    /// A row stays although a later operator fails at its change, because a restore would bring it back.
+    pub keeps_rows: bool,
 }
 
 impl<K, V> Store<K, V> {
+    /// A store with the default options.
     pub fn named(name: impl Into<String>) -> Store<K, V> {
         Store { name: name.into(), key: None, value: None, options: StoreOptions::default() }
     }
 
+    /// Gives the keys this format, in the store and in its changelog.
     pub fn key_format(self, format: Format<K>) -> Store<K, V> {
         Store { key: Some(format), ..self }
     }
 
+    /// Gives the values this format, in the store and in its changelog.
     pub fn value_format(self, format: Format<V>) -> Store<K, V> {
         Store { value: Some(format), ..self }
     }
@@ -171,13 +179,14 @@ impl<K, V> Store<K, V> {
     }
 
     /// Restores the table from the topic that it reads, which must be compacted, and writes no
-    /// changelog. Java does so with `topology.optimization=all`. A restore also brings back a row that
-    /// the processing handler has skipped, so do not let that handler resume.
+    /// changelog. Java does so with `topology.optimization=all`. A row stays in the table even if the
+    /// processing handler skips what follows from it, so that a restore gives the same rows.
     pub fn source_as_changelog(mut self) -> Store<K, V> {
         self.options.source_as_changelog = true;
         self
     }
 
+    /// The store's name, by which queries find it.
     pub fn name(&self) -> &str {
         &self.name
     }

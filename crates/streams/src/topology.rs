@@ -307,6 +307,7 @@ impl TopologyDescription {
         distinct(self.0.sinks.iter().filter(|topic| topic.internal).map(|topic| &*topic.name).chain(changelogs))
     }
 
+    /// The names of the stores.
     pub fn stores(&self) -> Vec<&str> {
         distinct(self.used().map(|store| &*store.name))
     }

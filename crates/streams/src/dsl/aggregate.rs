@@ -70,7 +70,9 @@ pub struct GroupedStream<K, V> {
 /// A record of one of two streams that are aggregated together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Either<L, R> {
+    /// A record of the stream on which `cogroup` was called.
     Left(L),
+    /// A record of the other stream.
     Right(R),
 }
 
@@ -90,6 +92,7 @@ impl<K: Clone + 'static, V: Data> Stream<K, V> {
         self.key_by(key).group_by_key()
     }
 
+    /// Groups by the key that the records have. The aggregation repartitions only if that key has changed.
     #[doc(alias = "groupByKey")]
     pub fn group_by_key(&self) -> GroupedStream<K, V> {
         GroupedStream { stream: self.clone() }
@@ -112,6 +115,7 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
         left.merge(&right).group_by_key()
     }
 
+    /// Counts the records of each key. Null keys and values are dropped.
     pub fn count(&self, store: impl Into<Store<K, i64>>) -> Table<K, i64> {
         self.fold(store, 0, |count, _| *count += 1)
     }
@@ -183,6 +187,7 @@ impl<K: Data, V: Data> Table<K, V> {
         self.group_by_with_key(move |_, value| key(value))
     }
 
+    /// As [`group_by`](Self::group_by), with the row's key.
     pub fn group_by_with_key<L: Data + PartialEq>(&self, group: impl Fn(&K, &V) -> L + Send + Sync + 'static) -> GroupedTable<L, V> {
         (self.demand)(Demand::Old);
         let changes = self.changes.feed(self.changes.child(), move |cx, key, change, out| {
@@ -232,6 +237,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
         self.try_fold(store, initial, infallible(add), infallible(subtract))
     }
 
+    /// As [`fold`](Self::fold), with the key. After an error the row is as it was.
     pub fn try_fold<A: Data>(
         &self,
         store: impl Into<Store<K, A>>,

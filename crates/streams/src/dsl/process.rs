@@ -40,6 +40,7 @@ impl<K: Clone, V: Clone> ProcessorContext<'_, K, V> {
         context.failed.map_or(result, Err)
     }
 
+    /// The place, timestamp and headers of the current record.
     pub fn record(&self) -> &RecordContext {
         &self.cx.record
     }
@@ -122,15 +123,18 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
         Ok(self.rows.key_bytes(key)?.ok_or("a store cannot have a null key")?)
     }
 
+    /// Returns the key's value, including this task's uncommitted writes.
     pub fn get<A, B>(&self, cx: &mut ProcessorContext<'_, A, B>, key: &K) -> Result<Option<V>, BoxError> {
         let stored = cx.open(self.rows.store)?.get(self.rows.store, &self.key(key)?)?;
         Ok(self.rows.read(stored.as_deref())?.map(|row| row.0))
     }
 
+    /// Sets the key's value. A null value deletes the row, and a null key is an error.
     pub fn put<A, B>(&self, cx: &mut ProcessorContext<'_, A, B>, key: &K, value: &V) -> Result<(), BoxError> {
         self.write(cx.open(self.rows.store)?, key, Some(value))
     }
 
+    /// Deletes the key's row, if it has one.
     pub fn delete<A, B>(&self, cx: &mut ProcessorContext<'_, A, B>, key: &K) -> Result<(), BoxError> {
         self.write(cx.open(self.rows.store)?, key, None)
     }
@@ -198,6 +202,7 @@ impl<K: Data, V: Data> WindowStore<K, V> {
         self.write(cx.open(self.0.rows.store)?, key, start, Some(value))
     }
 
+    /// Deletes the key's window with this start, if it has one.
     pub fn delete<A, B>(&self, cx: &mut ProcessorContext<'_, A, B>, key: &K, start: i64) -> Result<(), BoxError> {
         self.write(cx.open(self.0.rows.store)?, key, start, None)
     }

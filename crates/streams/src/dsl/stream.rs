@@ -146,18 +146,22 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         Stream { value: Some(format), ..self.clone() }
     }
 
+    /// Keeps the records whose value matches.
     pub fn filter(&self, keep: impl Fn(&V) -> bool + Send + Sync + 'static) -> Stream<K, V> {
         self.filter_with_context(move |_, value, _| Ok(keep(value)))
     }
 
+    /// As [`filter`](Self::filter), with the key.
     pub fn filter_with_key(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Stream<K, V> {
         self.filter_with_context(move |key, value, _| Ok(keep(key, value)))
     }
 
+    /// As [`filter`](Self::filter). An error goes to the processing handler.
     pub fn try_filter<E: Into<BoxError>>(&self, keep: impl Fn(&V) -> Result<bool, E> + Send + Sync + 'static) -> Stream<K, V> {
         self.filter_with_context(move |_, value, _| keep(value).map_err(Into::into))
     }
 
+    /// As [`try_filter`](Self::try_filter), with the record's key, place, timestamp and headers.
     pub fn filter_with_context(
         &self,
         keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static,
@@ -172,6 +176,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         self.map_with_context(move |_, value, _| Ok(map(value)))
     }
 
+    /// As [`map`](Self::map), with the key.
     pub fn map_with_key<W: Clone + 'static>(&self, map: impl Fn(&K, V) -> W + Send + Sync + 'static) -> Stream<K, W> {
         self.map_with_context(move |key, value, _| Ok(map(key, value)))
     }
@@ -198,6 +203,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         self.flat_map_with_context(move |_, value, _| Ok(map(value)))
     }
 
+    /// As [`flat_map`](Self::flat_map), with the record's key and context. An error goes to the processing handler.
     pub fn flat_map_with_context<I: IntoIterator<Item: Clone + 'static>>(
         &self,
         map: impl Fn(&K, V, &RecordContext) -> Result<I, BoxError> + Send + Sync + 'static,
@@ -213,6 +219,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         self.key_by_with_key(move |_, value| key(value))
     }
 
+    /// As [`key_by`](Self::key_by), with the old key.
     pub fn key_by_with_key<L: Clone + 'static>(&self, key: impl Fn(K, &V) -> L + Send + Sync + 'static) -> Stream<L, V> {
         self.feed(Stream { value: self.value.clone(), ..self.child() }, move |cx, old, value, out| out.emit(cx, key(old, &value), value))
     }

@@ -29,6 +29,7 @@ pub struct Buffer {
 }
 
 impl Buffer {
+    /// A buffer without limits.
     pub const fn unbounded() -> Buffer {
         Buffer { rows: i64::MAX, bytes: i64::MAX, emits_early: false, idle_ms: None }
     }

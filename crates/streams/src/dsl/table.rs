@@ -73,6 +73,7 @@ pub(super) struct TableStore<K, V> {
     pub out: Outlet<K, Change<V>>,
     pub sends_old: Flag,
     used: Flag,
+    keeps_rows: bool,
 }
 
 impl<K: Data, V: Data> TableStore<K, V> {
@@ -82,10 +83,10 @@ impl<K: Data, V: Data> TableStore<K, V> {
         let mut builder = app.builder();
         store.key = store.key.or(changes.key.clone());
         let (key, value) = (store.key.clone(), store.value.clone());
-        let history_ms = store.options.history_ms.unwrap_or(0);
+        let (history_ms, keeps_rows) = (store.options.history_ms.unwrap_or(0), store.options.keeps_rows);
         let rows = Rows::new(&mut builder, changes.node, store, kind, history_ms);
         let used = Flag::new(true);
-        let this = Arc::new(TableStore { rows, out: changes.out.clone(), sends_old: Flag::default(), used: used.clone() });
+        let this = Arc::new(TableStore { rows, out: changes.out.clone(), sends_old: Flag::default(), used: used.clone(), keeps_rows });
         let (spec, flushed, looked_up, sends_old) =
             (&mut builder.stores[this.rows.store], this.clone(), this.rows.clone(), this.sends_old.clone());
         spec.used = used.clone();
@@ -118,7 +119,11 @@ impl<K: Data, V: Data> TableStore<K, V> {
     /// Writes the row that an aggregation has computed, and forwards it.
     pub(super) fn update(&self, cx: &mut Cx, key: K, bytes: &[u8], was: Option<Blob>, change: Change<V>) -> Flow {
         let stored = self.rows.stored(cx.record.timestamp, change.new.as_ref())?;
-        if cx.write(self.rows.store, bytes, was, stored)? { self.out.emit(cx, key, change) } else { Ok(()) }
+        if cx.write(self.rows.store, bytes, was, stored)? { self.forward(cx, key, change) } else { Ok(()) }
+    }
+
+    fn forward(&self, cx: &mut Cx, key: K, change: Change<V>) -> Flow {
+        if self.keeps_rows { Ok(cx.attempt(None, |cx| self.out.emit(cx, key, change))?) } else { self.out.emit(cx, key, change) }
     }
 
     fn put(&self, cx: &mut Cx, key: K, new: Option<V>, versioned: bool) -> Flow {
@@ -142,7 +147,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
             cx.drop_late(store);
             return Ok(());
         };
-        self.out.emit(cx, key, Change { new, old, latest })
+        self.forward(cx, key, Change { new, old, latest })
     }
 }
 
@@ -206,6 +211,7 @@ impl Topology {
         let (name, by_content) = (topic.name().to_owned(), topic.extractor.is_some());
         let (key, value) = topic.formats(Shape::Plain);
         let reuses_source = std::mem::take(&mut store.options.source_as_changelog);
+        store.options.keeps_rows = reuses_source;
         store.value = store.value.or(value.clone());
         let (table, rows) = self.source(topic, global, Some, |_| None).stored(store, |value| value);
         let mut builder = self.builder();
@@ -264,10 +270,12 @@ impl<K: Data, V: Data> Table<K, V> {
         self.filter_with_context(move |_, value, _| Ok(keep(value)))
     }
 
+    /// As [`filter`](Self::filter), with the key.
     pub fn filter_with_key(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Table<K, V> {
         self.filter_with_context(move |key, value, _| Ok(keep(key, value)))
     }
 
+    /// As [`filter`](Self::filter), with the key and the record's context. An error goes to the processing handler.
     pub fn filter_with_context(
         &self,
         keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static,
@@ -285,10 +293,12 @@ impl<K: Data, V: Data> Table<K, V> {
         self.map_with_context(move |_, value, _| Ok(map(value)))
     }
 
+    /// As [`map`](Self::map), with the key.
     pub fn map_with_key<W: Data>(&self, map: impl Fn(&K, V) -> W + Send + Sync + 'static) -> Table<K, W> {
         self.map_with_context(move |key, value, _| Ok(map(key, value)))
     }
 
+    /// As [`map`](Self::map). An error goes to the processing handler.
     pub fn try_map<W: Data, E: Into<BoxError>>(&self, map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static) -> Table<K, W> {
         self.map_with_context(move |_, value, _| map(value).map_err(Into::into))
     }

@@ -38,6 +38,7 @@ pub struct TimeWindows(Rules);
 pub enum Tumbling {}
 
 impl Tumbling {
+    /// Windows of this size, which include their start but not their end.
     pub const fn of(size: Duration) -> TimeWindows {
         Hopping::of(size, size)
     }
@@ -48,6 +49,7 @@ impl Tumbling {
 pub enum Hopping {}
 
 impl Hopping {
+    /// Windows of this size. `advance` must be from 1 ms up to the size.
     pub const fn of(size: Duration, advance: Duration) -> TimeWindows {
         TimeWindows(Rules { kind: Kind::Hopping { size: millis(size), advance: millis(advance) }, grace_ms: 0, idle_ms: None })
     }
@@ -59,6 +61,7 @@ impl Hopping {
 pub enum Sliding {}
 
 impl Sliding {
+    /// Windows of this size, which include their start and their end.
     pub const fn of(size: Duration) -> TimeWindows {
         TimeWindows(Rules { kind: Kind::Sliding { size: millis(size) }, grace_ms: 0, idle_ms: None })
     }
@@ -83,6 +86,7 @@ impl TimeWindows {
 pub struct Sessions(Rules);
 
 impl Sessions {
+    /// Sessions that end when their key has no record for longer than `gap`.
     pub const fn with_gap(gap: Duration) -> Sessions {
         Sessions(Rules { kind: Kind::Sessions { gap: millis(gap) }, grace_ms: 0, idle_ms: None })
     }
@@ -143,11 +147,13 @@ impl<K: Data, V: Data> WindowedTable<K, V> {
 }
 
 impl<K: Data, V: Data> GroupedStream<K, V> {
+    /// Aggregates each key in windows of a fixed size.
     #[doc(alias = "windowedBy")]
     pub fn window(&self, windows: TimeWindows) -> WindowedStream<K, V> {
         WindowedStream(Pending { grouped: self.clone(), rules: windows.0, late: None })
     }
 
+    /// Aggregates each key in sessions.
     pub fn sessions(&self, sessions: Sessions) -> SessionStream<K, V> {
         SessionStream(Pending { grouped: self.clone(), rules: sessions.0, late: None })
     }
@@ -159,10 +165,12 @@ impl<K: Data, V: Data> WindowedStream<K, V> {
         WindowedStream(Pending { late: Some(topic), ..self.0.clone() })
     }
 
+    /// Counts the records of each key and window.
     pub fn count(&self, store: impl Into<Store<K, i64>>) -> WindowedTable<K, i64> {
         self.fold(store, 0, |count, _| *count += 1)
     }
 
+    /// Starts each window with its first value, and adds the others to it.
     pub fn reduce(&self, store: impl Into<Store<K, V>>, add: impl Fn(&mut V, &V) + Send + Sync + 'static) -> WindowedTable<K, V> {
         self.0.aggregate(self.0.grouped.with_value_format(store.into()), Aggregator::reduce(add), None)
     }
@@ -178,6 +186,7 @@ impl<K: Data, V: Data> WindowedStream<K, V> {
         self.try_fold(store, initial, infallible(add))
     }
 
+    /// As [`fold`](Self::fold), with the key. After an error all the record's windows are as they were.
     pub fn try_fold<A: Data>(
         &self,
         store: impl Into<Store<K, A>>,
@@ -194,6 +203,7 @@ impl<K: Data, V: Data> SessionStream<K, V> {
         SessionStream(Pending { late: Some(topic), ..self.0.clone() })
     }
 
+    /// Counts the records of each session.
     pub fn count(&self, store: impl Into<Store<K, i64>>) -> WindowedTable<K, i64> {
         self.fold(store, 0, |count, _| *count += 1, |count, other| *count += other)
     }
@@ -229,6 +239,7 @@ impl<K: Data, V: Data> SessionStream<K, V> {
         })
     }
 
+    /// As [`fold`](Self::fold), with the key. After an error the sessions are as they were.
     pub fn try_fold<A: Data>(
         &self,
         store: impl Into<Store<K, A>>,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ottla_client::consumer::OffsetReset;
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::protocol::messages::streams_group_heartbeat_request::Topology;
 use ottla_client::protocol::messages::streams_group_heartbeat_response::{EndpointToPartitions, TopicPartition};
 use ottla_client::{Admin, Cluster};
@@ -13,8 +13,9 @@ use ottla_wire::common::clock::Clock;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use super::config::Config;
+use super::config::{Config, OffsetReset};
 use super::directory::Directory;
+use super::fault::failed;
 use super::pool::Pool;
 use super::state::TaskState;
 use super::status::{Endpoint, StreamsState, TaskId, TaskStatus};
@@ -85,6 +86,9 @@ pub(super) struct Application {
     /// The state of tasks that were closed a moment ago, since they often come back at once.
     pub(super) parked: Mutex<BTreeMap<TaskId, (Arc<TaskState>, Instant)>>,
     pub(super) changing_topology: tokio::sync::Mutex<()>,
+    /// The `retention.ms` of each changelog that deletes records by their age, by the index of its
+    /// store. It is known once the internal topics have been checked.
+    pub(super) retentions: tokio::sync::OnceCell<BTreeMap<usize, i64>>,
     /// One for each member.
     pub(super) wakes: Vec<Arc<Notify>>,
     pub(super) status: Mutex<Status>,
@@ -108,6 +112,23 @@ impl Application {
                 _ => None,
             }))
         })
+    }
+
+    /// Returns one offset of each partition.
+    pub(super) async fn list_offsets(
+        &self,
+        partitions: impl IntoIterator<Item = (ottla_client::TopicPartition, OffsetSpec)>,
+        isolation: IsolationLevel,
+    ) -> Result<BTreeMap<ottla_client::TopicPartition, i64>, StreamsError> {
+        let specs: BTreeMap<_, _> = partitions.into_iter().collect();
+        if specs.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let listed = self.admin.list_offsets(&specs, isolation).await.into_iter().map(|(partition, listed)| match listed {
+            Ok(listed) => Ok((partition, listed.offset)),
+            Err(error) => Err(failed(format_args!("cannot list the offsets of {partition}"), &error)),
+        });
+        listed.collect()
     }
 
     pub(super) fn status(&self) -> MutexGuard<'_, Status> {

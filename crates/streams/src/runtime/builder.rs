@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
-use ottla_client::consumer::OffsetReset;
 use ottla_client::internal::is_property_of;
 use ottla_client::{Admin, ClientKind};
 use ottla_wire::common::clock::SystemClock;
@@ -18,7 +17,7 @@ use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
 
 use super::application::{Application, MemberStatus, Mode, Status};
-use super::config::{self, ClientConfigs, Config, Properties};
+use super::config::{self, ClientConfigs, Config, OffsetReset, Properties};
 use super::directory::Directory;
 use super::fault::failed;
 use super::group_topology::group_topology;
@@ -174,6 +173,7 @@ impl Streams {
         }
         let own_clients = ClientConfigs::default();
         let mut config = Config::new(&id, &given, pool.as_ref().map_or(&own_clients, |pool| &pool.clients))?;
+        settings.is_log_exact = config.exactly_once;
         let workers = match mode {
             _ if subtopologies.iter().all(|it| it.global) => 0,
             Mode::Grouped => config.threads,
@@ -216,6 +216,7 @@ impl Streams {
             is_paused: AtomicBool::new(false),
             parked: Mutex::default(),
             changing_topology: tokio::sync::Mutex::default(),
+            retentions: tokio::sync::OnceCell::new(),
             wakes: (0..members).map(|_| Arc::default()).collect(),
             status: Mutex::new(Status { members: (0..members).map(|_| MemberStatus::default()).collect(), ..Status::default() }),
             state: watch::Sender::new(StreamsState::Rebalancing),

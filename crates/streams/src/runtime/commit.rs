@@ -4,9 +4,13 @@
 //! the writes reach the state. Each task that has written anything commits its offsets, so that the
 //! coordinator can refuse the transaction of a member that has lost the task.
 //!
+//! Without transactions a commit may stop half way, and its records are then processed again. State
+//! that has seen them may swallow their results, as a suppression or a filter of duplicates does. So
+//! a changelog is written only when all that follows from its records has been delivered.
+//!
 //! Source: `TaskExecutor`, `StreamTask.prepareCommit`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -23,7 +27,7 @@ use super::topology_change::Offsets;
 use super::work::{MAX_SLICE, Work};
 use super::writer::Writer;
 use crate::error::StreamsError;
-use crate::record::Destination;
+use crate::record::{Destination, Outputs};
 
 /// In a transaction, outputs wait for the commit until they have this size. Nobody could read them
 /// sooner, and so the transaction is not open while a slow closure runs.
@@ -112,6 +116,27 @@ impl Works {
         self.send_if_due(id).await
     }
 
+    /// Sends the records for changelogs that have waited, those of the topology's last store first.
+    async fn log_after_results(&mut self) -> Result<(), StreamsError> {
+        let (mut stores, mut committed) = (BTreeSet::new(), Offsets::new());
+        for work in self.all.values().filter(|work| work.unlogged.len() > 0) {
+            stores.extend(work.logs.iter().flat_map(|log| &log.stores));
+            committed.extend(work.inputs.iter().map(|input| (input.partition.clone(), input.committed.clone())));
+        }
+        let (Some(writer), Some(seat), false) = (&mut self.writer, &self.seat, stores.is_empty()) else { return Ok(()) };
+        // The old offsets change nothing. But the coordinator refuses them from a member that has lost
+        // its tasks, whose old rows would replace those of their new owner.
+        writer.commit(Some((seat, &committed))).await?;
+        for store in stores.into_iter().rev() {
+            for work in self.all.values_mut() {
+                writer.log(work, store).await?;
+            }
+            writer.commit(None).await?;
+        }
+        self.all.values_mut().for_each(|work| work.unlogged = Outputs::default());
+        Ok(())
+    }
+
     /// Commits all tasks that have done anything.
     pub(super) async fn commit(&mut self) -> Result<(), StreamsError> {
         let ids: Vec<TaskId> = self.all.values().filter(|work| work.needs_commit()).map(|work| work.id).collect();
@@ -124,6 +149,7 @@ impl Works {
         for id in &ids {
             self.send(*id).await?;
         }
+        self.log_after_results().await?;
         let (mut offsets, metadata) = (Offsets::new(), self.app.cluster.metadata());
         for work in ids.iter().filter_map(|id| self.all.get(id)) {
             // Offsets and checkpoints name their topics, which must still be the same.

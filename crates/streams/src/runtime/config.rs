@@ -8,7 +8,6 @@ use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use ottla_client::consumer::OffsetReset;
 use ottla_client::internal::{is_property_of, properties};
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::inert::line;
@@ -84,6 +83,21 @@ const REFUSED: &[(&str, &[&str])] = &[
 ];
 
 const CLIENT_PREFIXES: [&str; 6] = ["main.consumer.", "restore.consumer.", "global.consumer.", "consumer.", "producer.", "admin."];
+
+/// Where an input starts that has no committed offset, or one that is out of range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[doc(alias = "AutoOffsetReset")]
+pub enum OffsetReset {
+    /// At its oldest record.
+    Earliest,
+    /// At its end.
+    Latest,
+    /// Nowhere: the application stops.
+    None,
+    /// At the first record that is at most this old.
+    ByDuration(Duration),
+}
 
 /// The valid properties of one application.
 pub(super) struct Config {

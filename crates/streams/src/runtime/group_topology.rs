@@ -65,10 +65,10 @@ fn with_users(own: Vec<(&'static str, String)>, config: &Config) -> Properties {
     own.into_iter().map(|(key, value)| (key.to_owned(), value)).chain(config.topic_configs.clone()).collect()
 }
 
-fn changelog_configs(store: &StoreDescription, config: &Config) -> Properties {
+pub(super) fn changelog_configs(store: &StoreDescription, config: &Config) -> Properties {
     let mut configs = with_users(store.configs(), config);
     // A window must stay in its changelog for as long as it is in the store.
-    for (key, _) in store.configs().into_iter().filter(|(key, _)| ["retention.ms", "min.compaction.lag.ms"].contains(key)) {
+    if let Some(key) = store.retention_config() {
         configs.insert(key.to_owned(), store.retention_ms.saturating_add(config.additional_retention_ms).to_string());
     }
     configs

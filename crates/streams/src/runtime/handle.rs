@@ -19,10 +19,12 @@ use crate::topic::Store;
 pub struct RunningStreams(pub(super) Arc<Application>);
 
 impl RunningStreams {
+    /// Returns the id, which is also the name of the group.
     pub fn application_id(&self) -> &str {
         &self.0.id
     }
 
+    /// Returns what the application is doing in this process.
     pub fn state(&self) -> StreamsState {
         *self.0.state.borrow()
     }
@@ -65,6 +67,7 @@ impl RunningStreams {
         self.0.is_paused.store(true, Ordering::SeqCst);
     }
 
+    /// Lets the tasks take records again after [`pause`](Self::pause).
     pub fn resume(&self) {
         if self.0.is_paused.swap(false, Ordering::SeqCst) {
             self.0.wake_members();

@@ -67,7 +67,7 @@ impl<T: Send + 'static> Job<T> {
 
 /// What the chores have found out.
 struct Findings {
-    /// The committed offsets of source topics that standbys follow.
+    /// The committed offsets that standbys follow.
     committed: Offsets,
     has_spare_group: bool,
 }
@@ -242,8 +242,8 @@ impl Member {
 
     async fn commit_if_due(&mut self) -> Result<bool, StreamsError> {
         let config = &self.app.config;
-        let is_full =
-            self.works.all.values().map(|work| work.task.written_bytes()).sum::<usize>() > config.memory_bytes / 4 / config.threads;
+        let held_bytes: usize = self.works.all.values().map(|work| work.task.written_bytes() + work.unlogged.size_bytes()).sum();
+        let is_full = held_bytes > config.memory_bytes / 4 / config.threads;
         let is_due = self.works.need_commit() && (self.committed_at.is_none_or(|at| at.elapsed() >= self.commit_interval()) || is_full);
         if is_due {
             self.commit().await?;
@@ -430,6 +430,7 @@ impl Member {
             app.close_parked(PARKED_FOR.min(app.config.state_cleanup_delay))?;
             app.directory.remove_unused(app.config.state_cleanup_delay);
         }
+        self.check_retentions();
         if self.chores.is_some() {
             return Ok(());
         }
@@ -445,7 +446,7 @@ impl Member {
             }
         }
         let standbys = self.works.all.values().filter(|work| work.role == TaskRole::Standby);
-        let followed: Vec<_> = standbys.flat_map(|work| &work.logs).filter(|log| log.is_source).map(|log| log.partition.clone()).collect();
+        let followed: Vec<_> = standbys.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
         let (had_spare_group, is_global) = (self.has_spare_group, self.is_global);
         // What fails here is tried again next time.
         let chores = async move {
@@ -463,13 +464,28 @@ impl Member {
         Ok(())
     }
 
-    /// Moves the ends of standbys, and reads partitions that topics have gained.
+    fn check_retentions(&mut self) {
+        for (store, kept_ms) in self.app.retentions.get().into_iter().flatten() {
+            let has_store = |work: &&mut Work| work.logs.iter().any(|log| log.stores.contains(store));
+            for work in self.works.all.values_mut().filter(|work| work.is_running()).filter(has_store) {
+                work.task.check_retention(*store, *kept_ms, self.app.clock.now_ms());
+                self.has_news = true;
+            }
+        }
+    }
+
+    /// Moves the ends and times of standbys, and reads partitions that topics have gained.
     fn heed(&mut self, findings: Findings) -> Result<(), StreamsError> {
         self.has_spare_group = findings.has_spare_group;
         let (app, metadata) = (Arc::clone(&self.app), self.app.cluster.metadata());
         for work in self.works.all.values_mut() {
             for log in work.logs.iter_mut().filter(|_| work.role == TaskRole::Standby) {
                 log.end = log.end.max(findings.committed.get(&log.partition).map_or(0, |committed| committed.offset));
+            }
+            for committed in work.inputs.iter().filter_map(|input| findings.committed.get(&input.partition)) {
+                if work.role == TaskRole::Standby {
+                    work.task.recall_times(&committed.metadata);
+                }
             }
             for (index, input) in app.description().subtopologies[work.id.subtopology].inputs.iter().enumerate() {
                 let is_new = work.is_running() && !input.internal && work.inputs.iter().all(|known| known.index != index);

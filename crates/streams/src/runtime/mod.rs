@@ -6,6 +6,7 @@
 //! | `pool`, `application` | what applications share, and what the threads of one share |
 //! | `member`, `commit` | a thread's loop over its tasks, and how it commits them |
 //! | `membership`, `group_topology`, `topology_change`, `offsets` | the streams group |
+//! | `internal_topics`, `leftovers` | the internal topics that an earlier version has left |
 //! | `opening`, `restore`, `work`, `writer` | a task's start, its restore, its input and its output |
 //! | `state`, `state_file`, `sorter`, `directory` | committed state, in memory and on disk |
 //!
@@ -21,6 +22,8 @@ mod directory;
 mod fault;
 mod group_topology;
 mod handle;
+mod internal_topics;
+mod leftovers;
 mod member;
 mod membership;
 mod offsets;
@@ -36,7 +39,7 @@ mod work;
 mod writer;
 
 pub use builder::Streams;
+pub use config::OffsetReset;
 pub use handle::RunningStreams;
-pub use ottla_client::consumer::OffsetReset;
 pub use pool::StreamsPool;
 pub use status::{Endpoint, InputStatus, Owner, StreamsState, TaskId, TaskRole, TaskStatus};

@@ -1,8 +1,5 @@
-//! Reads and commits the group's offsets as a member, and lists the offsets of partitions.
+//! Reads and commits the group's offsets as a member.
 
-use std::collections::BTreeMap;
-
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::CoordinatorKind;
 use ottla_client::internal::{fetch_committed, offset_commit_topics_by_id};
 use ottla_client::pool::Use;
@@ -66,21 +63,4 @@ pub(super) async fn commit(app: &Application, seat: &Seat, offsets: &Offsets) ->
         })
     };
     retried(app, attempt).await
-}
-
-/// Returns one offset of each partition.
-pub(super) async fn list(
-    app: &Application,
-    partitions: impl IntoIterator<Item = (TopicPartition, OffsetSpec)>,
-    isolation: IsolationLevel,
-) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
-    let specs: BTreeMap<_, _> = partitions.into_iter().collect();
-    if specs.is_empty() {
-        return Ok(BTreeMap::new());
-    }
-    let listed = app.admin.list_offsets(&specs, isolation).await.into_iter().map(|(partition, listed)| match listed {
-        Ok(listed) => Ok((partition, listed.offset)),
-        Err(error) => Err(failed(format_args!("cannot list the offsets of {partition}"), &error)),
-    });
-    listed.collect()
 }

@@ -13,22 +13,24 @@ use std::time::Duration;
 
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::{AutoCreate, Topics};
-use ottla_client::consumer::{OffsetAndMetadata, OffsetReset};
+use ottla_client::consumer::OffsetAndMetadata;
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::{ErrorCode, TopicPartition};
 
 use super::application::{Application, Mode};
+use super::config::OffsetReset;
 use super::fault::failed;
 use super::membership::{Seat, Tasks};
-use super::offsets;
 use super::restore::{Log, logs_of};
 use super::state::TaskState;
 use super::status::{TaskId, TaskRole};
 use super::topology_change::{self, Offsets};
 use super::work::{Input, Work};
+use super::{internal_topics, leftovers, offsets};
 use crate::byte_store::ByteStore;
 use crate::description::Changelog;
 use crate::error::StreamsError;
+use crate::record::Outputs;
 use crate::task::Task;
 
 type Metadata = BTreeMap<String, Arc<TopicMetadata>>;
@@ -98,14 +100,18 @@ impl Opening {
     pub(super) async fn open(self) -> Result<Vec<Work>, StreamsError> {
         let app = &self.app;
         let topics = topics(app, self.is_global, self.seat.is_some()).await?;
+        if self.seat.is_some() {
+            let check = || async { tokio::try_join!(leftovers::refuse(app, &[]), internal_topics::fit(app)).map(|((), found)| found) };
+            app.retentions.get_or_try_init(check).await?;
+        }
         let mut works = Vec::new();
         for (ids, role) in [(&self.tasks.active, TaskRole::Restoring), (&self.tasks.standby, TaskRole::Standby)] {
             for id in ids {
                 works.push(self.work(*id, role, &topics).await?);
             }
         }
-        // A standby needs the offsets only of inputs that are changelogs.
-        for work in works.iter_mut().filter(|work| work.role == TaskRole::Standby) {
+        // A standby needs the offsets of inputs that are changelogs, and without transactions their times.
+        for work in works.iter_mut().filter(|work| work.role == TaskRole::Standby && app.config.exactly_once) {
             work.inputs.retain(|input| work.logs.iter().any(|log| log.partition == input.partition));
         }
         let inputs: Vec<TopicPartition> = works.iter().flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
@@ -120,9 +126,9 @@ impl Opening {
         let logs = works.iter().flat_map(|work| &work.logs).map(|log| log.partition.clone());
         let all: Vec<TopicPartition> = inputs.into_iter().chain(logs).collect();
         let each = |spec: OffsetSpec| all.iter().map(|partition| (partition.clone(), spec)).collect::<Vec<_>>();
-        let firsts = offsets::list(app, each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
+        let firsts = app.list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
         let isolation = if self.seat.is_some() { IsolationLevel::ReadUncommitted } else { self.isolation() };
-        let ends = offsets::list(app, each(OffsetSpec::Latest), isolation).await?;
+        let ends = app.list_offsets(each(OffsetSpec::Latest), isolation).await?;
 
         for work in &mut works {
             for input in std::mem::take(&mut work.inputs) {
@@ -141,6 +147,7 @@ impl Opening {
                 // The epoch is Java's, or belongs to an offset that has just been checked.
                 start.leader_epoch = None;
                 work.must_commit |= known.is_some() && !committed.contains_key(&partition);
+                work.task.recall_times(&start.metadata);
                 work.inputs.push(Input::new(index, partition, topic_id, start, end));
             }
             for log in &mut work.logs {
@@ -190,13 +197,14 @@ impl Opening {
         if self.seat.is_some() && inputs.is_empty() {
             return Err(unknown());
         }
-        let mut logs = if self.seat.is_some() || subtopology.global { logs_of(app.description(), id) } else { Vec::new() };
+        let mut logs =
+            if self.seat.is_some() || subtopology.global { logs_of(app.description(), id, role == TaskRole::Standby) } else { Vec::new() };
         for log in &mut logs {
             log.topic_id = topics.get(&log.partition.topic).ok_or_else(unknown)?.id;
         }
         logs.retain(|log| !log.is_source || inputs.iter().any(|input| input.partition == log.partition));
         let role = if subtopology.global { TaskRole::Global } else { role };
-        Ok(Work { id, role, task, state, inputs, logs, must_commit: false, logged: Vec::new(), slice: 1 })
+        Ok(Work { id, role, task, state, inputs, logs, must_commit: false, logged: Vec::new(), unlogged: Outputs::default(), slice: 1 })
     }
 
     /// Returns the parked state of a task, or opens its file. Another thread may still have it.
@@ -238,8 +246,7 @@ impl Opening {
     ) -> Result<i64, StreamsError> {
         let app = &self.app;
         let problem = known.map(|it| format!("the committed offset {} of {partition} is outside its offsets {first} to {end}", it.offset));
-        let listed =
-            async |spec| offsets::list(app, [(partition.clone(), spec)], self.isolation()).await.map(|it| offset_in(&it, partition));
+        let listed = async |spec| app.list_offsets([(partition.clone(), spec)], self.isolation()).await.map(|it| offset_in(&it, partition));
         let offset = match self.policy(id, input, partition) {
             OffsetReset::Earliest => first,
             OffsetReset::Latest if self.seat.is_none() => end,

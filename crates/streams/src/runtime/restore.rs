@@ -43,7 +43,7 @@ pub(super) struct Log {
 }
 
 /// Returns the logs of a task, without their offsets.
-pub(super) fn logs_of(description: &Description, id: TaskId) -> Vec<Log> {
+pub(super) fn logs_of(description: &Description, id: TaskId, is_standby: bool) -> Vec<Log> {
     let subtopology = &description.subtopologies[id.subtopology];
     let mut logs: Vec<Log> = Vec::new();
     for &store in &subtopology.stores {
@@ -56,7 +56,9 @@ pub(super) fn logs_of(description: &Description, id: TaskId) -> Vec<Log> {
         };
         let at = logs.iter().position(|log| log.partition.topic == *topic).unwrap_or_else(|| {
             let partition = TopicPartition::new(topic, id.partition);
-            let sorter = (!is_source && described.kind == StoreKind::KeyValue).then(Sorter::default);
+            // A standby must delete the rows that expire. An active task does so with its next record.
+            let is_plain = described.kind == StoreKind::KeyValue || described.kind.expires() && !is_standby;
+            let sorter = (!is_source && is_plain).then(Sorter::default);
             let name = partition.to_string();
             logs.push(Log {
                 name,
@@ -72,7 +74,8 @@ pub(super) fn logs_of(description: &Description, id: TaskId) -> Vec<Log> {
             logs.len() - 1
         });
         logs[at].stores.push(store);
-        logs[at].name += &format!(" {} {:?}", described.name, described.kind);
+        // With a longer retention, the store needs rows again that have expired in its file.
+        logs[at].name += &format!(" {} {:?} {}", described.name, described.kind, described.retention_ms);
     }
     logs
 }
@@ -121,7 +124,7 @@ impl Log {
             self.end = batches.end_offset.unwrap_or(self.end);
         }
         if let Some(mut sorter) = self.sorter.take() {
-            let mut stored = Vec::new();
+            let (store, mut stored, mut restored) = (self.stores[0], Vec::new(), Ok(()));
             loop {
                 let more = batches.visit_batch(&mut |lent| {
                     let record = &lent.record;
@@ -129,8 +132,11 @@ impl Log {
                     stored.clear();
                     stored.extend_from_slice(&record.timestamp.to_be_bytes());
                     stored.extend_from_slice(record.value.unwrap_or_default());
-                    record.key.into_iter().for_each(|key| sorter.push(key, record.value.map(|_| stored.as_slice())));
+                    if let (Some(key), Ok(())) = (record.key, &restored) {
+                        restored = task.restore_into(store, key, record.value.map(|_| &stored[..]), |key, value| sorter.push(key, value));
+                    }
                 });
+                restored.clone()?;
                 if !more.map_err(|error| unreadable(&self.partition, batches.position().0, &error))? {
                     break;
                 }
@@ -140,7 +146,7 @@ impl Log {
             }
             self.position = batches.position().0;
             if self.position >= self.end || sorter.runs() >= MAX_RUNS {
-                state.load(self.stores[0], std::mem::take(&mut sorter), self.checkpoint(self.position, now_ms))?;
+                state.load(store, std::mem::take(&mut sorter), self.checkpoint(self.position, now_ms))?;
             }
             self.sorter = Some(sorter);
             return Ok(true);

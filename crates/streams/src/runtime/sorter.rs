@@ -6,6 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt;
@@ -67,11 +68,22 @@ impl Sorter {
 
     /// Passes on the writes in memory in the order of their keys, and forgets them.
     fn drain_memory(&mut self, visit: &mut Visit<'_>) -> io::Result<()> {
-        let (entries, mut index) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.index));
+        let Sorter { entries, index, .. } = self;
         let key = |at: usize| entry(&entries[at..]).0;
-        index.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| key(a.1).cmp(key(b.1))).then(b.1.cmp(&a.1)));
-        index.dedup_by(|a, b| a.0 == b.0 && key(a.1) == key(b.1));
-        index.iter().map(|(_, at)| entry(&entries[*at..])).try_for_each(|(key, value)| visit(key, value))
+        // A comparison of numbers alone lets the sort work without branches.
+        index.sort_unstable_by_key(|([high, low], _)| u128::from(*high) << 64 | u128::from(*low));
+        for alike in index.chunk_by_mut(|a, b| a.0 == b.0) {
+            if alike[1..].iter().any(|(_, at)| key(*at) != key(alike[0].1)) {
+                alike.sort_unstable_by_key(|(_, at)| key(*at));
+            }
+            for writes in alike.chunk_by(|a, b| key(a.1) == key(b.1)) {
+                let (key, value) = entry(&entries[writes.iter().fold(0, |last, (_, at)| last.max(*at))..]);
+                visit(key, value)?;
+            }
+        }
+        entries.clear();
+        index.clear();
+        Ok(())
     }
 
     /// Moves the writes in memory to a file that is created at `path` and loses its name at once.
@@ -103,6 +115,7 @@ impl Sorter {
             return self.drain_memory(visit);
         }
         self.spill(path)?;
+        (self.entries, self.index) = (Vec::new(), Vec::new());
         let Some(file) = &self.file else { return Ok(()) };
         let bounds = [0].into_iter().chain(self.runs.iter().copied()).zip(&self.runs);
         let mut runs: Vec<Run<'_>> = bounds.map(|(at, end)| Run::new(Section { file, at, end: *end })).collect();
@@ -112,12 +125,15 @@ impl Sorter {
             heads.extend(run.advance(Vec::new())?.map(|key| (Reverse(key), number)));
         }
         let mut last: Option<Vec<u8>> = None;
-        while let Some((Reverse(key), number)) = heads.pop() {
-            let run = &mut runs[number];
+        while let Some(mut head) = heads.peek_mut() {
+            let (run, key) = (&mut runs[head.1], std::mem::take(&mut head.0.0));
             if last.as_ref() != Some(&key) {
                 visit(&key, run.has_value.then_some(&run.value))?;
             }
-            heads.extend(run.advance(last.replace(key).unwrap_or_default())?.map(|key| (Reverse(key), number)));
+            match run.advance(last.replace(key).unwrap_or_default())? {
+                Some(next) => head.0.0 = next,
+                None => drop(PeekMut::pop(head)),
+            }
         }
         Ok(())
     }

@@ -32,7 +32,8 @@ pub(super) struct Checkpoint {
     pub(super) at_ms: i64,
 }
 
-/// By a text that names the changelog's partition, and the stores that it fills with their kinds.
+/// By a text that names the changelog's partition, and the stores that it fills with their kinds
+/// and retentions.
 pub(super) type Checkpoints = BTreeMap<String, Checkpoint>;
 
 pub(super) struct StateFile(Database);

@@ -12,7 +12,9 @@ pub enum StreamsState {
     Restoring,
     /// Every task that this process has is at work. It may have none.
     Running,
+    /// It has ended without an error.
     Stopped,
+    /// It has ended with an error.
     Failed,
 }
 
@@ -20,7 +22,9 @@ pub enum StreamsState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct TaskId {
+    /// The number that [`Topology::describe`](crate::Topology::describe) shows.
     pub subtopology: usize,
+    /// The partition that the task reads in each input.
     pub partition: i32,
 }
 
@@ -54,13 +58,15 @@ pub enum TaskRole {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TaskStatus {
+    /// Which task it is.
     pub id: TaskId,
+    /// What this process does with it.
     pub role: TaskRole,
     /// What the task reads: its changelogs while it restores or stands by, and else its inputs.
     pub inputs: Vec<InputStatus>,
     /// The largest timestamp that the task has seen.
     pub stream_time: Option<i64>,
-    /// What the task has logged about late or misplaced records.
+    /// What the task has logged about late or misplaced records, and about changelogs that lose rows.
     pub warnings: Vec<String>,
 }
 
@@ -68,6 +74,7 @@ pub struct TaskStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InputStatus {
+    /// The topic. The partition is the task's.
     pub topic: String,
     /// The offset up to which the task has committed or restored.
     pub offset: i64,
@@ -87,7 +94,9 @@ impl TaskStatus {
 #[non_exhaustive]
 #[doc(alias = "HostInfo")]
 pub struct Endpoint {
+    /// A name or an address, without brackets.
     pub host: String,
+    /// The port at which the program itself serves queries.
     pub port: u16,
 }
 
@@ -103,10 +112,12 @@ impl fmt::Display for Endpoint {
 #[non_exhaustive]
 #[doc(alias = "KeyQueryMetadata")]
 pub struct Owner {
+    /// The store's partition.
     pub partition: i32,
     /// Whether this process has the active task, which may still be restoring.
     pub is_local: bool,
     /// `None` while the task moves, or if its process has no `application.server`.
     pub active: Option<Endpoint>,
+    /// The processes that follow its changelog.
     pub standbys: Vec<Endpoint>,
 }

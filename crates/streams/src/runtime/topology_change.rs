@@ -15,7 +15,7 @@ use ottla_client::protocol::messages::StreamsGroupHeartbeatRequest;
 use ottla_client::{Admin, ClientError, ErrorCode, TopicPartition};
 
 use super::application::Application;
-use super::fault;
+use super::{fault, leftovers};
 use crate::error::StreamsError;
 
 pub(super) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
@@ -70,6 +70,9 @@ pub(super) async fn make_room(app: &Application, is_sure: bool) -> Result<(), St
             other.client_id, other.host
         )));
     }
+    let parts = described.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+    leftovers::refuse(app, &Vec::from_iter(parts.flat_map(|part| &part.repartition_source_topics).map(|topic| topic.name.as_str())))
+        .await?;
     for member in own {
         // The directory is locked, so this member belongs to a predecessor that was killed.
         let member_id = member.member_id.clone();

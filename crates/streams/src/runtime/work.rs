@@ -14,6 +14,7 @@ use super::restore::Log;
 use super::state::TaskState;
 use super::status::{InputStatus, TaskId, TaskRole, TaskStatus};
 use crate::error::StreamsError;
+use crate::record::Outputs;
 use crate::task::Task;
 
 /// The most records that a task takes before the thread looks at the clock and the other tasks.
@@ -88,6 +89,8 @@ pub(super) struct Work {
     pub(super) must_commit: bool,
     /// The last record for each store's changelog since the last commit.
     pub(super) logged: Vec<(usize, Delivery)>,
+    /// Without transactions, the records for changelogs wait here for the commit.
+    pub(super) unlogged: Outputs,
     /// How many records the task takes at once. It starts small, in case a closure is slow.
     pub(super) slice: usize,
 }

@@ -12,6 +12,7 @@ use ottla_client::admin::ConfigResource;
 use ottla_client::cluster::AutoCreate;
 use ottla_client::pool::Use;
 use ottla_client::{ApiError, ClientConfig, ClientError, ErrorCode, Producer, ProducerRecord};
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
 
 use super::application::Application;
 use super::fault::failed;
@@ -21,12 +22,40 @@ use super::topology_change::Offsets;
 use super::work::Work;
 use crate::description::Changelog;
 use crate::error::StreamsError;
-use crate::record::{Destination, Output};
+use crate::record::{Destination, Output, Outputs, headers};
 
 /// How long a writer that is closed may take to abort its transaction.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
-/// The least that a batch with one record has besides the key, the value and the headers.
-const BATCH_OVERHEAD: usize = 68;
+/// An error shows so many bytes of a key.
+const SHOWN_BYTES: usize = 100;
+
+/// A topic that was written.
+struct Target {
+    destination: Destination,
+    name: String,
+    is_internal: bool,
+    /// The size and the key of its largest record, because a broker does not say which one it refuses.
+    largest: (usize, Option<Vec<u8>>),
+    /// The highest size limit that its records were checked against.
+    loosest: usize,
+}
+
+impl Target {
+    /// Returns the error for a record that is too large, with its key and the cure.
+    fn too_large(&self, key: Option<&[u8]>, cause: &str) -> ClientError {
+        let which = key.map_or("without a key".to_owned(), |key| {
+            let (shown, more) = (&key[..key.len().min(SHOWN_BYTES)], if key.len() > SHOWN_BYTES { "..." } else { "" });
+            let text = str::from_utf8(shown).map_or_else(|_| format!("\"{}\"", shown.escape_ascii()), |text| format!("{text:?}"));
+            format!("with the key {text}{more}")
+        });
+        let limit = if self.is_internal { "topic.max.message.bytes" } else { "the topic's max.message.bytes" };
+        let message = format!(
+            "the record {which} is too large for {}. {cause} Raise max.request.size and {limit}, and start the application again.",
+            self.name
+        );
+        ApiError::new(ErrorCode::MessageTooLarge, Some(message)).into()
+    }
+}
 
 pub(super) struct Writer {
     app: Arc<Application>,
@@ -34,8 +63,8 @@ pub(super) struct Writer {
     /// `None` without transactions.
     transactional_id: Option<String>,
     is_in_transaction: bool,
-    /// The topics that were written. A record's tag is the index of its topic.
-    topics: Vec<(Destination, String)>,
+    /// A record's tag is the index of its topic.
+    topics: Vec<Target>,
     /// The first record that was not delivered.
     failure: Arc<OnceLock<(u64, ClientError)>>,
 }
@@ -68,58 +97,101 @@ impl Writer {
         Ok(())
     }
 
-    /// Hands a task's outputs to the producer, except those for which `is_local` is true.
-    pub(super) async fn send(&mut self, work: &mut Work, is_local: impl Fn(Destination) -> bool) -> Result<(), StreamsError> {
+    /// Hands a task's outputs to the producer, except those for which `is_local` is true. Without
+    /// transactions, the records for changelogs wait for [`Writer::log`].
+    pub(super) async fn send(&mut self, work: &mut Work, is_local: impl Fn(Destination) -> bool + Sync) -> Result<(), StreamsError> {
+        let has_transactions = self.transactional_id.is_some();
+        let waits = |destination| !has_transactions && matches!(destination, Destination::Changelog(_));
         // A record that is refused may add a dead letter.
         while work.task.outputs().len() > 0 {
             let outputs = std::mem::take(work.task.outputs());
-            // The tag, the number of partitions and the size limit of each destination.
-            let mut known: Vec<(Destination, (usize, usize, usize))> = Vec::new();
-            for output in outputs.iter().filter(|output| !is_local(output.destination)) {
-                let (tag, partitions, limit) = match known.iter().find(|(destination, _)| *destination == output.destination) {
-                    Some((_, facts)) => *facts,
-                    None => {
-                        let facts = self.look_up(output.destination).await?;
-                        known.push((output.destination, facts));
-                        facts
-                    }
-                };
-                if let Err(error) = self.begin() {
-                    return Err(self.explain("cannot begin a transaction", error).await);
-                }
-                let topic = &self.topics[tag].1;
-                let Output { key, value, headers, timestamp, .. } = output;
-                let mut record = ProducerRecord {
-                    topic,
-                    partition: Some(output.partition(partitions)),
-                    timestamp: Some(timestamp),
-                    key,
-                    value,
-                    headers,
-                };
-                let check_size = |record: &ProducerRecord<'_>| self.producer.check_size(record).and_then(|()| check_limit(record, limit));
-                if output.destination == Destination::DeadLetters && check_size(&record).is_err() {
-                    tracing::warn!(application = self.app.id, "a dead letter is too large for {topic}, and goes without its value");
-                    record.value = None;
-                }
-                if let Err(error) = check_size(&record) {
-                    if !matches!(output.destination, Destination::Sink(_)) {
-                        return Err(failed(format_args!("cannot write to {topic}"), &error));
-                    }
-                    work.task.refused(topic, &output, error.into())?;
-                    continue;
-                }
-                match (self.producer.send_tagged(record, tag as u64).await, output.destination) {
-                    (Err(error), _) => return Err(self.explain(&format!("cannot write to {topic}"), error).await),
-                    (Ok(delivery), Destination::Changelog(store)) => match work.logged.iter_mut().find(|(known, _)| *known == store) {
-                        Some((_, last)) => *last = delivery,
-                        None => work.logged.push((store, delivery)),
-                    },
-                    (Ok(_), _) => {}
+            if !has_transactions {
+                for it in outputs.iter().filter(|output| waits(output.destination)) {
+                    work.unlogged.push((it.destination, it.placement), it.key, it.value, it.timestamp, headers(it.headers.to_vec()));
                 }
             }
+            self.write(work, &outputs, &|destination| !is_local(destination) && !waits(destination)).await?;
         }
         self.check_deliveries().await
+    }
+
+    /// Hands the producer the records that wait for one store's changelog.
+    pub(super) async fn log(&mut self, work: &mut Work, store: usize) -> Result<(), StreamsError> {
+        let unlogged = std::mem::take(&mut work.unlogged);
+        self.write(work, &unlogged, &|destination| destination == Destination::Changelog(store)).await?;
+        work.unlogged = unlogged;
+        Ok(())
+    }
+
+    async fn write(&mut self, work: &mut Work, outputs: &Outputs, goes: &(dyn Fn(Destination) -> bool + Sync)) -> Result<(), StreamsError> {
+        // The tag, the number of partitions and the size limit of each destination.
+        let mut known: Vec<(Destination, (usize, usize, usize))> = Vec::new();
+        for output in outputs.iter().filter(|output| goes(output.destination)) {
+            let (tag, partitions, mut limit) = match known.iter().find(|(destination, _)| *destination == output.destination) {
+                Some((_, facts)) => *facts,
+                None => {
+                    let facts = self.look_up(output.destination).await?;
+                    known.push((output.destination, facts));
+                    facts
+                }
+            };
+            if let Err(error) = self.begin() {
+                return Err(self.explain("cannot begin a transaction", error).await);
+            }
+            let Output { key, value, headers, timestamp, .. } = output;
+            let size = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
+            if size > self.topics[tag].largest.0 {
+                self.topics[tag].largest = (size, key.map(|key| key[..key.len().min(SHOWN_BYTES + 1)].to_vec()));
+            }
+            self.topics[tag].loosest = self.topics[tag].loosest.max(limit);
+            let (target, partition) = (&self.topics[tag], Some(output.partition(partitions)));
+            let topic = &target.name;
+            let mut record = ProducerRecord { topic, partition, timestamp: Some(timestamp), key, value, headers };
+            if limit < usize::MAX && batch_size(&record) > limit {
+                // The limit may have been raised since.
+                limit = self.note_size_limit(topic).await.unwrap_or(limit);
+                known.clear();
+            }
+            if output.destination == Destination::DeadLetters && self.excess(&record, limit).is_some() {
+                tracing::warn!(application = self.app.id, "a dead letter is too large for {topic}, and goes without its value");
+                record.value = None;
+            }
+            if let Some(cause) = self.excess(&record, limit) {
+                let error = target.too_large(key, &cause);
+                if !matches!(output.destination, Destination::Sink(_)) {
+                    return Err(failed(format_args!("cannot write to {topic}"), &error));
+                }
+                work.task.refused(topic, &output, error.into())?;
+                continue;
+            }
+            match (self.producer.send_tagged(record, tag as u64).await, output.destination) {
+                (Err(error), _) => return Err(self.explain(&format!("cannot write to {topic}"), error).await),
+                (Ok(delivery), Destination::Changelog(store)) => match work.logged.iter_mut().find(|(known, _)| *known == store) {
+                    Some((_, last)) => *last = delivery,
+                    None => work.logged.push((store, delivery)),
+                },
+                (Ok(_), _) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns why a record is too large for the producer, or for a topic with this limit.
+    fn excess(&self, record: &ProducerRecord<'_>, limit: usize) -> Option<String> {
+        if let Err(error) = self.producer.check_size(record) {
+            return Some(error.to_string());
+        }
+        let size = (limit < usize::MAX).then(|| batch_size(record)).filter(|size| *size > limit)?;
+        Some(format!("It has {size} bytes, and the topic's max.message.bytes is {limit}."))
+    }
+
+    /// Asks for a topic's `max.message.bytes`, against which its records are checked from now on.
+    async fn note_size_limit(&self, topic: &str) -> Option<usize> {
+        let key = ["max.message.bytes".to_owned()];
+        let described = self.app.admin.describe_configs(&[ConfigResource::topic(topic)], Some(&key), false, false).await;
+        let limit = described.into_values().flatten().flatten().find(|entry| entry.name == key[0])?.value?.parse().ok()?;
+        self.app.status().size_limits.insert(topic.to_owned(), limit);
+        Some(limit)
     }
 
     /// Returns the tag of a destination, its number of partitions and the size that it may refuse.
@@ -141,9 +213,9 @@ impl Writer {
             }
             _ => failed(format_args!("cannot write to {name}"), &error),
         })?;
-        let tag = self.topics.iter().position(|(known, _)| *known == destination).unwrap_or(self.topics.len());
+        let tag = self.topics.iter().position(|known| known.destination == destination).unwrap_or(self.topics.len());
         if tag == self.topics.len() {
-            self.topics.push((destination, name.to_owned()));
+            self.topics.push(Target { destination, name: name.to_owned(), is_internal, largest: (0, None), loosest: 0 });
         }
         Ok((tag, topic.partitions.len(), app.status().size_limits.get(name).copied().unwrap_or(usize::MAX)))
     }
@@ -190,17 +262,16 @@ impl Writer {
     /// large, the topic's limit is noted, and the next attempt asks the production handler instead.
     async fn check_deliveries(&self) -> Result<(), StreamsError> {
         let Some((tag, error)) = self.failure.get() else { return Ok(()) };
-        let topic = self.topics.get(*tag as usize).map_or("a topic", |(_, name)| name);
-        if error.is(ErrorCode::MessageTooLarge) && self.app.config.producer.string("compression.type") == Some("none") {
-            let key = ["max.message.bytes".to_owned()];
-            let described = self.app.admin.describe_configs(&[ConfigResource::topic(topic)], Some(&key), false, false).await;
-            let limit =
-                described.into_values().flatten().flatten().find(|entry| entry.name == key[0]).and_then(|it| it.value?.parse().ok());
-            if limit.is_some_and(|limit| self.app.status().size_limits.insert(topic.to_owned(), limit) != Some(limit)) {
+        let Some(target) = self.topics.get(*tag as usize) else { return Err(failed("cannot write to a topic", error)) };
+        let (topic, mut error) = (&target.name, error.clone());
+        if error.is(ErrorCode::MessageTooLarge) {
+            let is_plain = self.app.config.producer.string("compression.type") == Some("none");
+            if is_plain && self.note_size_limit(topic).await.is_some_and(|limit| limit < target.loosest) {
                 return Err(StreamsError::Unavailable(format!("{topic} has refused a record as too large")));
             }
+            error = target.too_large(target.largest.1.as_deref(), "The broker has refused it, or another that is nearly as large.");
         }
-        Err(failed(format_args!("cannot write to {topic}"), error))
+        Err(failed(format_args!("cannot write to {topic}"), &error))
     }
 
     /// Aborts an open transaction, if that is possible soon.
@@ -212,12 +283,7 @@ impl Writer {
     }
 }
 
-fn check_limit(record: &ProducerRecord<'_>, limit: usize) -> Result<(), ClientError> {
-    let headers = record.headers.iter().map(|header| header.key.len() + header.value.as_ref().map_or(0, |value| value.len()));
-    let size = BATCH_OVERHEAD + [record.key, record.value].iter().flatten().map(|bytes| bytes.len()).chain(headers).sum::<usize>();
-    if size <= limit {
-        return Ok(());
-    }
-    let message = format!("the record has {size} bytes, and the topic's max.message.bytes is {limit}");
-    Err(ApiError::new(ErrorCode::MessageTooLarge, Some(message)).into())
+/// Returns the size of a batch that has only this record.
+fn batch_size(record: &ProducerRecord<'_>) -> usize {
+    BATCH_OVERHEAD + record_size(0, 0, record.key, record.value, record.headers)
 }

@@ -77,6 +77,23 @@ fn a_restore_from_the_source_passes_a_skipped_record_whose_format_panics() {
 }
 
 #[test]
+fn a_table_whose_source_is_its_changelog_has_the_same_rows_after_a_restore() {
+    for store in [Store::named("rows"), Store::named("rows").versioned(1.day())] {
+        let topology = |app: &Topology| {
+            let rows = app.table_in(IN, store.source_as_changelog());
+            rows.changes().try_map(|value| value.filter(|value| *value != 2).ok_or("two")).to(OUT);
+        };
+        let mut test = resuming(topology, Stage::Processing);
+        test.send(IN, "k", 1);
+        test.send(IN, "k", 2);
+        let row = |test: &mut TestDriver| test.store::<String, i64>("rows").unwrap().get(&"k".into()).unwrap();
+        let before = row(&mut test);
+        test.crash_and_restore();
+        assert_eq!((before, row(&mut test), test.records("dead").len()), (Some(2), Some(2), 1));
+    }
+}
+
+#[test]
 fn a_final_result_that_fails_takes_no_other_record_with_it() {
     let topology = |app: &Topology| {
         let counts = app.stream(IN).group_by_key().window(tens()).count("counts").when_closed();

@@ -1,0 +1,88 @@
+//! Refuses a topology that would abandon the records in a repartition topic of its predecessor.
+//!
+//! The inputs' offsets are past those records, so nothing would ever process them. Lag alone does not
+//! tell whether there are any, because markers and aborted records take offsets too.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::cluster::{AutoCreate, Topics};
+use ottla_client::internal::{PartitionReader, Taken};
+use ottla_client::{ErrorCode, TopicPartition};
+
+use super::application::Application;
+use super::fault::{failed, of_reader, unreadable};
+use crate::error::StreamsError;
+
+/// How the names of repartition topics end, in Java too.
+const ENDINGS: [&str; 3] = ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+/// A read may have to wait for the timeout of a killed process's transaction.
+const READ_WITHIN: Duration = Duration::from_secs(90);
+
+/// Checks the repartition topics that the application no longer reads: those in `former`, and those
+/// for which its group has offsets.
+pub(super) async fn refuse(app: &Application, former: &[&str]) -> Result<(), StreamsError> {
+    let committed = match app.admin.list_group_offsets(&app.id, None, false).await {
+        Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+        listed => listed.map_err(|error| failed(format_args!("cannot read the offsets of the group {}", app.id), &error))?,
+    };
+    let committed: BTreeMap<_, _> = committed.into_iter().filter_map(|(partition, it)| Some((partition, it.ok()??.offset))).collect();
+    let is_internal = |name: &&str| name.starts_with(&format!("{}-", app.id)) && ENDINGS.iter().any(|end| name.ends_with(end));
+    let names = committed.keys().map(|partition| partition.topic.as_str()).filter(is_internal).chain(former.iter().copied());
+    let names: BTreeSet<&str> = names.filter(|name| app.topics(false).all(|read| read != *name)).collect();
+    let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    // A failure shows again below.
+    drop(app.cluster.refresh(Topics::Named(&names), AutoCreate::Never).await);
+    let mut partitions = BTreeMap::new();
+    for (name, topic) in app.cluster.topics(&names, AutoCreate::Never).await.map_err(|error| failed("cannot look up the topics", &error))? {
+        let topic = match topic {
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => continue,
+            topic => topic.map_err(|error| failed(format_args!("cannot look up the topic {name}"), &error))?,
+        };
+        let all = (0..topic.partitions.len() as i32).map(|partition| (TopicPartition::new(&name, partition), topic.id));
+        // The offsets of a topic that was given up long ago expire one by one.
+        partitions.extend(all.filter(|(partition, _)| committed.contains_key(partition) || former.contains(&name.as_str())));
+    }
+    let each = |spec: OffsetSpec| partitions.keys().map(|partition| (partition.clone(), spec)).collect::<Vec<_>>();
+    let firsts = app.list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
+    let ends = app.list_offsets(each(OffsetSpec::Latest), IsolationLevel::ReadUncommitted).await?;
+    let reader = PartitionReader::start(&app.config.restore, &app.cluster, &format!("{}-restore-consumer", app.id)).map_err(of_reader)?;
+    for (partition, topic_id) in &partitions {
+        let offset_in = |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(partition).copied().unwrap_or(0);
+        let (start, end) = (offset_in(&firsts).max(offset_in(&committed)), offset_in(&ends));
+        if start >= end {
+            continue;
+        }
+        reader.add(partition, *topic_id, start, None);
+        let found = tokio::time::timeout(READ_WITHIN, first_record(&reader, partition, end)).await;
+        if let Some(offset) = found.map_err(|_| StreamsError::Unavailable(format!("{partition} cannot be read to its end")))?? {
+            return Err(StreamsError::Cluster(format!(
+                "{partition} has records from offset {offset} on that are not processed, and this topology no longer reads it. Run the \
+                 previous version without new input until its lag is 0, or delete the topic {} to give them up.",
+                partition.topic
+            )));
+        }
+        reader.remove(partition);
+    }
+    Ok(())
+}
+
+/// Returns the offset of the partition's next committed record, unless the reader gets to `end` first.
+async fn first_record(reader: &PartitionReader, partition: &TopicPartition, end: i64) -> Result<Option<i64>, StreamsError> {
+    loop {
+        let changed = reader.changed();
+        reader.take_error().map_or(Ok(()), |error| Err(of_reader(error)))?;
+        let Taken::Batches(mut batches) = reader.take(partition) else {
+            changed.await;
+            continue;
+        };
+        let record = batches.next_record().map_err(|error| unreadable(partition, batches.position().0, &error))?;
+        if record.is_some() || batches.position().0 >= end {
+            return Ok(record.map(|record| record.offset));
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Without transactions a failure may repeat records, but it must lose none.
+
+use ottla::client::ProducerRecord;
+use ottla::streams::prelude::*;
+use ottla::streams::{RunningStreams, TaskRole};
+
+use crate::fixture::{COUNTS, Fixture, TEXTS, assert_says, eventually, running};
+
+fn at_least_once(kafka: &Fixture, topology: impl FnOnce(&Topology)) -> Streams {
+    kafka.streams(topology).property("processing.guarantee", "at_least_once")
+}
+
+#[tokio::test]
+async fn a_changelog_never_gets_ahead_of_the_results() {
+    let kafka = Fixture::new(1).await;
+    kafka.create("firsts", 1, &[("max.message.bytes", "200")]).await;
+    let firsts = |app: &Topology| {
+        let seen = app.store::<String, bool>("seen");
+        let firsts = app.stream(TEXTS).process("firsts", &seen, |cx, seen, word, _| {
+            if seen.get(cx, &word)?.is_none() {
+                seen.put(cx, &word, &true)?;
+                cx.forward((), word.repeat(300));
+            }
+            Ok(())
+        });
+        firsts.to(Topic::new("firsts"));
+    };
+    kafka.say("a").await;
+    let app = at_least_once(&kafka, firsts).start().await.expect("started");
+    eventually("the refusal", async || app.error().is_some() || app.counters().processed == 1).await;
+    assert_says(&app.stop().await.expect_err("a has not been passed").to_string(), "max.message.bytes is 200");
+    kafka.configure("firsts", "max.message.bytes", "1000").await;
+    let _app = running(at_least_once(&kafka, firsts)).await;
+    assert_eq!(kafka.texts("firsts", 1).await, ["a".repeat(300)]);
+}
+
+fn final_counts(app: &Topology) {
+    let counts = app.stream(TEXTS).group_by_key().window(Tumbling::of(10.millis())).count("counts").when_closed();
+    counts.changes().flat_map(|count| count).key_by_with_key(|window, _| window.key).to(COUNTS);
+}
+
+#[tokio::test]
+async fn a_window_that_was_open_at_the_last_commit_keeps_its_records() {
+    let kafka = Fixture::new(1).await;
+    let app = running(at_least_once(&kafka, final_counts)).await;
+    kafka.say_at(&app, &[("a", 1), ("a", 2)]).await;
+    let earlier = kafka.committed().await;
+    kafka.say_at(&app, &[("a", 3), ("b", 100)]).await;
+    app.stop().await.expect("stopped");
+    // As if the process had been killed before the last step of its commit.
+    kafka.admin.alter_group_offsets("app", &earlier).await.into_values().for_each(|set| set.expect("set"));
+
+    let app = running(at_least_once(&kafka, final_counts)).await;
+    eventually("the repeated records", async || app.counters().processed == 2).await;
+    assert_eq!(kafka.counts(1).await, "a3 a4");
+}
+
+#[tokio::test]
+async fn a_standby_keeps_a_window_until_its_end_is_committed() {
+    let kafka = Fixture::new(1).await;
+    let instance = || at_least_once(&kafka, final_counts).property("num.standby.replicas", 1);
+    let first = running(instance()).await;
+    kafka.say_at(&first, &[("a", 1), ("a", 2)]).await;
+    let second = running(instance()).await;
+    // What the first process has logged before a commit that it never finishes.
+    let key = [&b"b"[..], &100_i64.to_be_bytes(), &[0; 4]].concat();
+    let row = ProducerRecord { topic: "app-counts-changelog", key: Some(&key), value: Some(&[0; 8]), ..Default::default() };
+    kafka.send([row]).await;
+    let has_followed = |app: &RunningStreams| app.tasks().iter().any(|it| it.role == TaskRole::Standby && it.inputs[0].offset == 3);
+    eventually("the standby", async || has_followed(&second)).await;
+    first.stop().await.expect("stopped");
+    kafka.say_at(&second, &[("a", 3), ("b", 100)]).await;
+    assert_eq!(kafka.counts(1).await, "a3");
+}
