@@ -149,7 +149,6 @@ impl Works {
         for id in &ids {
             self.send(*id).await?;
         }
-        self.log_after_results().await?;
         let (mut offsets, metadata) = (Offsets::new(), self.app.cluster.metadata());
         for work in ids.iter().filter_map(|id| self.all.get(id)) {
             // Offsets and checkpoints name their topics, which must still be the same.
@@ -169,6 +168,7 @@ impl Works {
                 })));
             }
         }
+        self.log_after_results().await?;
         if let Some(writer) = &mut self.writer {
             writer.commit(self.seat.as_deref().map(|seat| (seat, &offsets))).await?;
         }
