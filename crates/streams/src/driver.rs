@@ -121,7 +121,8 @@ impl TestDriver {
         or_panic(TestDriver::named("test", topology))
     }
 
-    /// As [`new`](Self::new), with the id that begins the names of internal topics. It returns a wrong topology's error.
+    /// As [`new`](Self::new), with the id that begins the names of internal topics. It returns a
+    /// wrong topology's error.
     pub fn named(application_id: &str, topology: impl FnOnce(&Topology)) -> Result<TestDriver, StreamsError> {
         Ok(TestDriver {
             plan: Topology::build(application_id, topology)?,

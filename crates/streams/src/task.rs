@@ -2,7 +2,8 @@
 //!
 //! A task does no I/O but to read its committed `ByteStore`. Its owner drives it like this:
 //!
-//! 1. `recall_times`, and `restore` each changelog record, with `take_writes` now and then. A standby stays here.
+//! 1. `recall_times`, and `restore` each changelog record, with `take_writes` now and then. A standby
+//!    stays here.
 //! 2. `resume` each input from its committed offset's metadata.
 //! 3. `push` records, `set_lag`, call `process`, and send `outputs`; again and again.
 //! 4. To commit, call `flush` and send `outputs` until it returns true; commit `offsets`; then

@@ -203,7 +203,8 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         self.flat_map_with_context(move |_, value, _| Ok(map(value)))
     }
 
-    /// As [`flat_map`](Self::flat_map), with the record's key and context. An error goes to the processing handler.
+    /// As [`flat_map`](Self::flat_map), with the record's key and context. An error goes to the
+    /// processing handler.
     pub fn flat_map_with_context<I: IntoIterator<Item: Clone + 'static>>(
         &self,
         map: impl Fn(&K, V, &RecordContext) -> Result<I, BoxError> + Send + Sync + 'static,

@@ -275,7 +275,8 @@ impl<K: Data, V: Data> Table<K, V> {
         self.filter_with_context(move |key, value, _| Ok(keep(key, value)))
     }
 
-    /// As [`filter`](Self::filter), with the key and the record's context. An error goes to the processing handler.
+    /// As [`filter`](Self::filter), with the key and the record's context. An error goes to the
+    /// processing handler.
     pub fn filter_with_context(
         &self,
         keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static,
