@@ -1,15 +1,17 @@
-# Runs the gate on every push to main and on every pull request.
+# Runs the gate on every push to main and on every pull request, and each night with optimized programs.
 name: gate
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: '0 2 * * *'
 permissions:
   contents: read
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     env:
       # Nothing is built twice here, so cargo need not prepare for it.
       CARGO_INCREMENTAL: 0
@@ -17,4 +19,4 @@ jobs:
       - uses: actions/checkout@v4
       # The gate installs these itself only as root.
       - run: sudo apt-get update -q && sudo apt-get install -y -q faketime kcat valgrind
-      - run: .ci/run
+      - run: .ci/run ${{ github.event_name == 'schedule' && '--release' || '' }}
