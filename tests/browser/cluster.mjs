@@ -207,7 +207,7 @@ export const clusterSteps = {
     await visitor.change('Edit', { within: visitor.row('Set here'), fields: { Value: '7200000' }, command: /retention\.ms=7200000/ });
     await visitor.row('7200000').waitFor();
     await visitor.look('configs');
-    await visitor.change('Reset', { within: visitor.row('7200000'), command: /--delete-config retention\.ms/ });
+    await visitor.change('Reset', { within: visitor.row('7200000'), command: /--delete-config retention\.ms/, confirm: 'made' });
     await visitor.row('7200000').waitFor({ state: 'detached' });
 
     await visitor.click('Records');

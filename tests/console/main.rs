@@ -2,7 +2,9 @@
 
 mod examples;
 mod fixture;
+mod kept;
 mod pages;
+mod parsers;
 mod records;
 mod rules;
 mod serving;

@@ -133,3 +133,26 @@ fn records_keep_their_bytes_and_their_digits() {
         file.lines().filter(|line| line.contains("bytes")).filter_map(|line| line.split("\"value\":").nth(1)).collect();
     assert_eq!(values, [r#"{"base64":"/wA="}}"#].into());
 }
+
+#[test]
+fn a_change_destroys_no_more_than_its_preview_has_shown() {
+    let (serve, browser) = start("t", 1);
+    let produce = || browser.change("records/produce", json!({"topic": "t", "value": {"text": "v"}}));
+    serve.tool(&["consumer-groups", "--reset-offsets", "--group", "g", "--topic", "t", "--to-earliest", "--execute"]);
+    produce();
+    let mut changes = [("topic/truncate", json!({"topic": "t"})), ("group/reset", json!({"group": "g", "to": "latest"}))];
+    for (route, request) in &mut changes {
+        request["preview"] = true.into();
+        request["pinned"] = browser.ask(route, request.clone())["pinned"].take();
+    }
+    produce();
+    for (route, request) in changes {
+        browser.change(route, request);
+    }
+    assert_eq!(field(&scan(&browser, &json!({"topic": "t"})).0, "offset"), ["1"]);
+    let committed = || browser.ask("group", json!({"group": "g"}))["offsets"][0]["committed"].as_str().map(str::to_owned);
+    assert_eq!(eventually("the group has its offset", committed), "1");
+
+    let retention = |ms: &str| browser.post("configs/alter", &json!({"resource": "topic", "name": "t", "changes": {"retention.ms": ms}}));
+    assert_eq!([retention("1").problem(), retention("-1").problem()], ["invalid", ""]);
+}

@@ -79,6 +79,8 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
     }
     let keystore = json!({"resource": "broker", "name": "1", "changes": {"listener.name.a.ssl.keystore.location": "x"}});
     assert_eq!(browser.post("configs/alter", &keystore).problem(), "readOnly");
+    let reference = json!({"resource": "broker", "name": "1", "changes": {"message.max.bytes": "${file:x:y}"}});
+    assert_eq!(browser.post("configs/alter", &reference).problem(), "readOnly");
     for sql in ["SET 'bootstrap.servers'='x';", "ALTER SYSTEM 'a'='b';", "DEFINE a='b';", "RUN SCRIPT 'x';", "EXPLAIN DROP CONNECTOR c;"] {
         assert_eq!(["sql/execute", "sql/query"].map(|route| browser.post(route, &json!({"sql": sql})).problem()), ["invalid"; 2], "{sql}");
     }
@@ -160,6 +162,19 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
     assert!(requests.contains(&anns) && requests.lines().all(|line| !line.starts_with("authorization") || line == anns));
     assert!(!open_ksql.requests().contains("POST"));
     assert!(serve.read("log").contains("topic/create by User:admin, done"));
+
+    // The brokers keep the connections of a deleted user open, and the console must not go on using them.
+    let acl = json!({"principal": "User:ann", "resourceType": "TOPIC", "name": "in", "pattern": "LITERAL", "operation": "READ", "permission": "ALLOW"});
+    admin.change("acls/create", json!({"acls": [acl]}));
+    let mut ann = Browser::open(&console, None);
+    ann.log_in(&json!({"user": "ann", "password": SECRET}));
+    let mut live = ann.follow("records/scan", &json!({"topic": "in", "from": "live"}));
+    assert_eq!(live.next().expect("an event")["isLast"], false);
+    admin.change("user/delete", json!({"user": "ann", "mechanism": "SCRAM-SHA-256"}));
+    assert_eq!(live.take(10).last().expect("an event")["problem"]["kind"], "login");
+    for (route, request) in guarded() {
+        assert_eq!(ann.post(route.name, &request).problem(), "login", "{}", route.name);
+    }
 }
 
 #[test]
@@ -291,6 +306,13 @@ fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown
             console.read("log").contains(&format!(" {} by the console's principal, done", route.name)),
             route.kind() == Kind::Change
         );
+    }
+    for (route, request) in guarded().filter(|(route, _)| route.name.starts_with("record") && route.kind() != Kind::Change) {
+        for offset in 0..if request.get("offset").is_some() { 5 } else { 1 } {
+            let request = if request.get("offset").is_some() { with(request.clone(), "offset", offset) } else { request.clone() };
+            let reply = browser.post(route.name, &with(request, "topic", "ottla-connect-configs"));
+            assert!(!reply.body.contains(SECRET), "{}: {}", route.name, reply.body);
+        }
     }
     let log = console.read("log");
     assert!(!log.contains(SECRET) && !log.contains(MARKUP) && !log.contains(&browser.key), "{log}");

@@ -90,6 +90,7 @@ const stream = (name) => async (request, each, signal) => {
 
 /**
  * @typedef {object} Effect
+ * @property {Record<string, Long>} [pinned] The offsets that were shown. A request that has them goes no further.
  * @property {string[]} sentences What will happen, or has happened.
  * @property {string[]} warnings What may be lost or may break.
  * @property {string} command The command that does the same, quoted for a shell.
@@ -186,6 +187,7 @@ export const find = route('find');
  * @typedef {object} TopicRow
  * @property {string} name
  * @property {boolean} isInternal
+ * @property {string|null} purpose What the brokers or a service keep in it.
  * @property {number} partitions
  * @property {number} replicas
  * @property {number} offline Partitions without a leader.
@@ -269,6 +271,7 @@ export const alterConfigs = route('configs/alter');
  * @property {{name: string, value: Datum|null}[]} headers
  * @property {'committed'|'aborted'|'open'|null} transaction
  * @property {string|null} undecoded Why it is not decoded although it names a schema.
+ * @property {boolean} hidesSecrets It is a record of Connect or SQL, and not shown as it is stored.
  */
 
 /**
@@ -360,6 +363,7 @@ export const exportRecords = async (request, signal) => {
  * @typedef {object} GroupRow
  * @property {string} name
  * @property {'classic'|'consumer'|'share'|'streams'} type
+ * @property {boolean} isInternal It only elects the leader of a service.
  * @property {string} protocol Such as "consumer" or "connect".
  * @property {string} state
  * @property {number|null} members
@@ -372,13 +376,13 @@ export const exportRecords = async (request, signal) => {
  * @property {number[]} trend Up to 30 recent lags, the oldest first.
  */
 
-/** @type {Route<Paging & {type?: GroupRow['type']}, List<GroupRow>>} */
+/** @type {Route<Paging & {type?: GroupRow['type'], internal?: boolean}, List<GroupRow>>} */
 export const groups = route('groups');
 
 /**
- * The record that a group is stuck at is `record({topic, partition, offset: committed})`.
+ * The record that a group is stuck at is `record({topic, partition, offset: firstUnread})`.
  * @typedef {{id: string, clientId: string, host: string, instanceId: string|null, assignment: {topic: string, partitions: number[]}[]}} Member
- * @typedef {{topic: string, partition: number, committed: Long|null, end: Long|null, lag: Long|null, lagSeconds: number|null, member: string|null}} GroupOffset
+ * @typedef {{topic: string, partition: number, firstUnread: Long|null, committed: Long|null, end: Long|null, lag: Long|null, lagSeconds: number|null, member: string|null}} GroupOffset
  * @type {Route<{group: string}, Freshness & {
  *   group: GroupRow, members: Member[], offsets: GroupOffset[],
  *   history: {times: number[], lags: (number|null)[], seconds: (number|null)[]}}>}
@@ -399,7 +403,7 @@ export const deleteGroup = route('group/delete');
 
 /**
  * @typedef {{path: string, bytes: number, totalBytes: number|null, usableBytes: number|null, isOffline: boolean}} Disk
- * @typedef {{id: number, address: string|null, rack: string|null, isUp: boolean, leaders: number, replicas: number, notPreferred: number, disks: Disk[]}} Broker
+ * @typedef {{id: number, address: string|null, rack: string|null, isUp: boolean|null, leaders: number, replicas: number, notPreferred: number, disks: Disk[]}} Broker
  * @typedef {{id: number, role: 'leader'|'follower'|'observer', end: Long, lag: Long, lastFetchMs: number|null}} Voter
  * @typedef {{name: string, level: number|null, min: number, max: number}} Feature
  * @typedef {{topic: string, partition: number, replicas: number[], adding: number[], removing: number[]}} Move

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::Admin;
 use ottla_client::cluster::AutoCreate;
 use ottla_client::metadata::TopicMetadata;
+use ottla_client::{Admin, TopicPartition};
 use ottla_wire::common::inert::shell_word;
 use ottla_wire::common::topic_name;
 use serde_json::Value;
@@ -49,6 +49,17 @@ impl Call {
             Problem { cause: Cause::NotFound, .. } => Cause::NotFound.because(format!("there is no topic '{name}'")),
             other => other,
         })
+    }
+
+    /// Holds an offset to the one that the preview has shown, because records arrive while the user
+    /// reads that. Returns `None` for a partition that the preview lacked.
+    pub(crate) fn pinned(&self, partition: &TopicPartition, offset: i64) -> Result<Option<i64>> {
+        let pinned = self.value("pinned");
+        if pinned.is_null() {
+            return Ok(Some(offset));
+        }
+        let name = partition.to_string();
+        pinned.get(&name).map(|_| Ok(pinned.offset(&name)?.min(offset))).transpose()
     }
 
     /// Returns the beginning of a command that reaches this cluster.

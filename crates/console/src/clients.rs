@@ -4,6 +4,8 @@
 //! Invariant: if the console is read-only, each of them refuses changes, whichever route asks.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use ottla_client::cluster::AutoCreate;
 use ottla_client::conn::AuthenticationError;
@@ -11,7 +13,7 @@ use ottla_client::{Admin, ChangeGuard, ClientConfig, ClientError, ClientKind, Cl
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Registry, RegistryConfig, URL, USER_INFO};
 use ottla_wire::common::clock::SystemClock;
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OnceCell};
 
 use crate::problem::{Cause, Problem, Result};
 use crate::rest::{Changing, Rest};
@@ -20,6 +22,10 @@ use crate::settings::{Credentials, Properties, Service, Settings};
 const CLIENT_ID: &str = "ottla-console";
 const READ_ONLY: &str = "this console is read-only";
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
+/// How long the brokers' word on a password holds.
+pub(crate) const LOGIN_HOLDS: Duration = Duration::from_secs(5);
+/// How long a request waits for their next word. It must not hang while they are away.
+const LOGIN_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Clients {
     pub(crate) settings: Arc<Settings>,
@@ -27,6 +33,8 @@ pub(crate) struct Clients {
     pub(crate) login: Option<Credentials>,
     properties: Properties,
     admin: OnceCell<Admin>,
+    login_checked: Mutex<Instant>,
+    is_revoked: Arc<AtomicBool>,
     registry: Option<(Registry, Rest)>,
     connect: Option<Rest>,
     sql: Option<Rest>,
@@ -84,6 +92,8 @@ impl Clients {
             sql: settings.sql.as_ref().map(|service| rest("the SQL server", service)),
             settings: Arc::clone(settings),
             admin: OnceCell::new(),
+            login_checked: Mutex::new(Instant::now()),
+            is_revoked: Arc::default(),
             properties,
             login,
         }
@@ -115,6 +125,30 @@ impl Clients {
             }
         }
         Err(refusal.unwrap_or_else(|| Cause::Login.because("the brokers take no password")))
+    }
+
+    /// Fails once the brokers refuse the user's password. They leave open connections alone when a
+    /// user is deleted or gets another password, so only a new connection shows that.
+    pub(crate) async fn check_login(&self) -> Result<()> {
+        let mut checked = self.login_checked.lock().await;
+        if self.login.is_some() && checked.elapsed() > LOGIN_HOLDS {
+            let (config, is_revoked) = (self.config(ClientKind::Admin, &[])?, Arc::clone(&self.is_revoked));
+            let check = tokio::spawn(async move {
+                match Cluster::connect(&config, CLIENT_ID).await {
+                    Ok(cluster) => cluster.close(),
+                    Err(error) => {
+                        is_revoked.fetch_or(matches!(error.authentication(), Some(AuthenticationError::Login(_))), Ordering::Relaxed);
+                    }
+                }
+            });
+            let _ = tokio::time::timeout(LOGIN_PATIENCE, check).await;
+            *checked = Instant::now();
+        }
+        if self.is_revoked() { Err(Cause::Login.because("the brokers no longer accept your password")) } else { Ok(()) }
+    }
+
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.is_revoked.load(Ordering::Relaxed)
     }
 
     /// Returns the configuration of a client. `own` are properties that the console decides.

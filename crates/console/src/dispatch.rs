@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::call::{Call, Events};
+use crate::clients::LOGIN_HOLDS;
 use crate::fields::Fields;
 use crate::plan::Plan;
 use crate::problem::{Cause, Problem, Result};
@@ -89,6 +90,7 @@ impl Dispatcher {
             return self.entry(route, &request, visitor).await;
         }
         let visitor = visitor.ok_or_else(|| self.not_logged_in())?;
+        visitor.sampler.clients.check_login().await?;
         let call = Call { body: parse(route, request.body())?, sampler: visitor.sampler };
         drop(request);
         if let Handler::Stream(stream) = route.handler {
@@ -101,7 +103,14 @@ impl Dispatcher {
                 Box::pin(async move {
                     let _turn = turn;
                     let logged_out = async { visitor.session?.changed().await.err() };
+                    let revoked = async {
+                        loop {
+                            tokio::time::sleep(LOGIN_HOLDS / 4).await;
+                            call.clients().check_login().await?;
+                        }
+                    };
                     let ended = tokio::select! {
+                        ended = revoked => ended,
                         ended = stream(&call, &events) => ended,
                         () = events.0.closed() => Ok(()),
                         Some(_) = logged_out => Err(Cause::Login.because("the session has ended")),

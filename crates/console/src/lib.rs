@@ -12,6 +12,8 @@
 //! | `call`, `fields`, `list`, `plan`, `problem` | what a route gets, and what it answers |
 //! | `snapshot` | the lists of one principal, renewed in the background |
 //! | `records` | scans, filters, and records as text |
+//! | `keeper` | which topics and groups are a service's own |
+//! | `internal` | the parsers, for property tests and the fuzzer |
 //! | `clients`, `rest`, `work` | the connections of one principal, and the threads that use them |
 //!
 //! Invariant: addresses and client settings come only from `settings`, never from a request.
@@ -27,6 +29,9 @@ mod clients;
 mod command;
 mod dispatch;
 mod fields;
+#[doc(hidden)]
+pub mod internal;
+mod keeper;
 mod list;
 mod plan;
 mod problem;

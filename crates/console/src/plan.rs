@@ -2,9 +2,12 @@
 //!
 //! Invariant: making a plan changes nothing. Only `apply` does, and only `dispatch` awaits it.
 
+use ottla_client::TopicPartition;
 use ottla_wire::common::inert::shell_word;
 use serde_json::{Value, json};
 
+use crate::fields::long;
+use crate::keeper::Keeper;
 use crate::problem::{Result, sentence};
 use crate::work::Local;
 
@@ -18,13 +21,14 @@ pub(crate) struct Plan<'a> {
     /// What the user must type.
     pub(crate) confirm: Option<String>,
     table: Value,
+    pinned: Option<Value>,
     /// Returns what has happened.
     pub(crate) apply: Local<'a, Result<String>>,
 }
 
 impl<'a> Plan<'a> {
     pub(crate) fn new(effect: String, command: String, apply: Local<'a, Result<String>>) -> Plan<'a> {
-        Plan { sentences: vec![effect], warnings: Vec::new(), command, confirm: None, table: Value::Null, apply }
+        Plan { sentences: vec![effect], warnings: Vec::new(), command, confirm: None, table: Value::Null, pinned: None, apply }
     }
 
     pub(crate) fn warn(mut self, warnings: impl IntoIterator<Item = impl AsRef<str>>) -> Plan<'a> {
@@ -36,6 +40,16 @@ impl<'a> Plan<'a> {
         Plan { confirm: name.into().map(str::to_owned), ..self }
     }
 
+    /// Warns first of all that a service keeps the topic, and asks for the topic's name.
+    pub(crate) fn touching(mut self, topic: &str, keeper: Option<Keeper>) -> Plan<'a> {
+        if let Some(keeper) = keeper {
+            let warning = format!("{} If the records of '{topic}' are lost or wrong, {}.", sentence(keeper.purpose()), keeper.risk());
+            self.warnings.insert(0, warning);
+            self.confirm.get_or_insert_with(|| topic.to_owned());
+        }
+        self
+    }
+
     pub(crate) fn with_table(mut self, columns: &[&str], mut rows: Vec<Vec<String>>) -> Plan<'a> {
         if rows.len() > MAX_ROWS {
             self.sentences.push(format!("The table has the first {MAX_ROWS} of {} rows.", rows.len()));
@@ -44,9 +58,19 @@ impl<'a> Plan<'a> {
         Plan { table: json!({"columns": columns, "rows": rows}), ..self }
     }
 
+    /// Hands out the offsets of the preview. The page sends them back, and `Call::pinned` reads them.
+    pub(crate) fn pinning(self, offsets: Vec<(TopicPartition, i64)>) -> Plan<'a> {
+        Plan { pinned: Some(offsets.into_iter().map(|(partition, offset)| (partition.to_string(), long(offset))).collect()), ..self }
+    }
+
     pub(crate) fn to_json(&self) -> Value {
         let Plan { sentences, warnings, command, confirm, table, .. } = self;
-        json!({"sentences": sentences, "warnings": warnings, "command": command, "confirm": confirm, "table": table, "isDone": false})
+        let mut effect =
+            json!({"sentences": sentences, "warnings": warnings, "command": command, "confirm": confirm, "table": table, "isDone": false});
+        if let Some(pinned) = &self.pinned {
+            effect["pinned"] = pinned.clone();
+        }
+        effect
     }
 }
 

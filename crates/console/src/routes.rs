@@ -55,7 +55,7 @@ impl Route {
         expanded.chain([of_changes]).flat_map(str::split_whitespace)
     }
 
-    /// Lets a request have records or schemas in it.
+    /// Lets a request have records, schemas or the offsets of many partitions in it.
     const fn large(self) -> Route {
         Route { body_bytes: 24 << 20, ..self }
     }
@@ -96,7 +96,7 @@ pub static ROUTES: &[Route] = &[
     route!(Read "topic/producers", topics::producers, "topic"),
     route!(Change "topic/create", topics::create, "topic partitions replicas configs"),
     route!(Change "topic/partitions", topics::add_partitions, "topic partitions"),
-    route!(Change "topic/truncate", topics::truncate, "topic partition before"),
+    route!(Change "topic/truncate", topics::truncate, "topic partition before pinned"),
     route!(Change "topic/delete", topics::delete, "topic"),
     route!(Read "configs", configs::list, "resource name"),
     route!(Change "configs/alter", configs::alter, "resource name changes"),
@@ -107,9 +107,9 @@ pub static ROUTES: &[Route] = &[
     route!(Change "records/produce", produce::one, "topic partition key value headers").large(),
     route!(Change "records/resend", produce::resend, "topic partition offset to"),
     route!(Change "records/import", produce::import, "topic lines keepsPartitions").large(),
-    route!(Read "groups", groups::list, "PAGING type"),
+    route!(Read "groups", groups::list, "PAGING type internal"),
     route!(Read "group", groups::one, "group"),
-    route!(Change "group/reset", groups::reset, "group topic partitions to value"),
+    route!(Change "group/reset", groups::reset, "group topic partitions to value pinned").large(),
     route!(Change "group/delete", groups::delete, "group"),
     route!(Read "brokers", brokers::list, ""),
     route!(Change "brokers/elect", brokers::elect, "type topic partition"),

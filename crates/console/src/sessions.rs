@@ -46,6 +46,12 @@ struct Session {
     alive: watch::Sender<()>,
 }
 
+impl Session {
+    fn holds(&self) -> bool {
+        self.used.elapsed() < EXPIRES_AFTER && !self.sampler.clients.is_revoked()
+    }
+}
+
 /// What a login hands to the browser.
 pub(crate) struct Ticket {
     pub(crate) set_cookie: String,
@@ -96,7 +102,7 @@ impl Sessions {
             return self.own.clone().map(|sampler| Visitor { sampler, session: None });
         }
         let mut open = lock(&self.open);
-        open.retain(|session| session.used.elapsed() < EXPIRES_AFTER);
+        open.retain(Session::holds);
         let session = open.iter_mut().find(|session| self.is_named(session, headers))?;
         session.used = Instant::now();
         Some(Visitor { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) })
@@ -119,7 +125,7 @@ impl Sessions {
             visitor: Visitor { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) },
         };
         let mut open = lock(&self.open);
-        open.retain(|session| session.used.elapsed() < EXPIRES_AFTER);
+        open.retain(Session::holds);
         open.sort_by_key(|session| session.used);
         let own: Vec<usize> = (0..open.len()).filter(|at| Arc::ptr_eq(&open[*at].sampler, &session.sampler)).collect();
         let users = (0..open.len()).filter(|at| !open[..*at].iter().any(|it| Arc::ptr_eq(&it.sampler, &open[*at].sampler))).count();
@@ -146,7 +152,12 @@ impl Sessions {
         let login = Credentials { user: request.name("user")?.to_owned(), password: Secret::new(request.name("password")?) };
         let clients = Clients::log_in(&self.settings, &login).await?;
         let is_same = |other: &Credentials| other.user == login.user && other.password.matches(login.password.expose().as_bytes());
-        let known = lock(&self.open).iter().map(|it| &it.sampler).find(|it| it.clients.login.as_ref().is_some_and(is_same)).cloned();
+        let known = lock(&self.open)
+            .iter()
+            .filter(|it| it.holds())
+            .map(|it| &it.sampler)
+            .find(|it| it.clients.login.as_ref().is_some_and(is_same))
+            .cloned();
         Ok(known.unwrap_or_else(|| Sampler::new(clients, self.work.clone())))
     }
 

@@ -141,7 +141,7 @@ function Dialog({ route, spec }) {
     setApplying(true);
     const address = location.hash;
     try {
-      const done = await route({ ...plan.request, confirm: confirm ?? undefined });
+      const done = await route({ ...plan.request, pinned: plan.effect.pinned, confirm: confirm ?? undefined });
       if (location.hash === address) go(spec.next?.(plan.request) ?? hereWith({ do: null, of: null }), true);
       emit('notice', done.sentences.join(' '));
     } catch (error) {

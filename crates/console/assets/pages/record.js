@@ -15,8 +15,8 @@ import { resend } from './produce.js';
 const MAX_COLOURED = 10_000;
 
 /** @param {api.KafkaRecord} record */
-export const recordBadges = ({ transaction, undecoded }) => html`
-  ${transaction === 'aborted' && badge('aborted', 'problem')}${transaction === 'open' && badge('uncommitted', 'warning')}${undecoded && badge('not decoded', 'warning')}`;
+export const recordBadges = ({ transaction, undecoded, hidesSecrets }) => html`
+  ${transaction === 'aborted' && badge('aborted', 'problem')}${transaction === 'open' && badge('uncommitted', 'warning')}${undecoded && badge('not decoded', 'warning')}${hidesSecrets && badge('secrets hidden')}`;
 
 /** @type {(title: string, datum: api.Datum|null, pieces: api.Piece[]) => View} */
 function part(title, datum, pieces) {
@@ -48,7 +48,7 @@ export function RecordPanel({ place, format, close }) {
         ${record.headers.length > 0 && html`
           <header><h3>Headers</h3></header>
           <dl class="headers">${record.headers.map((it) => html`<dt>${it.name}</dt><dd>${it.value ? `${it.value.text}${it.value.isCut ? '…' : ''}` : faint('null')}</dd>`)}</dl>`}
-        <footer>${action('resend', 'Send again')}</footer>
+        <footer>${action('resend', 'Send again', { refusal: record.hidesSecrets ? 'The console copies no passwords.' : undefined })}</footer>
         ${dialogs({ resend: () => resend(place) })}`)}
     </section>`;
 }

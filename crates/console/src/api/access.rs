@@ -210,7 +210,7 @@ pub(crate) async fn delete_user(call: &Call) -> Result<Plan<'_>> {
         command + &flag("delete-config", name),
         Box::pin(apply),
     );
-    Ok(plan.warn(["Open connections and the user's ACLs stay"]).confirmed_by(user))
+    Ok(plan.warn(["The user's ACLs stay, and so do open connections to the brokers"]).confirmed_by(user))
 }
 
 pub(crate) async fn quotas(call: &Call) -> Result<Value> {

@@ -63,7 +63,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
         });
         json!({
             "id": id, "address": broker.map(|it| format!("{}:{}", it.host, it.port)), "rack": broker.and_then(|it| it.rack.as_ref()),
-            "isUp": broker.is_some_and(|it| !it.is_fenced), "leaders": leaders, "replicas": replicas, "notPreferred": not_preferred,
+            "isUp": registered.as_ref().map(|_| broker.is_some_and(|it| !it.is_fenced)), "leaders": leaders, "replicas": replicas, "notPreferred": not_preferred,
             "disks": disks.collect::<Value>(),
         })
     };

@@ -4,6 +4,7 @@ use ottla_cli::secret_text::{HIDDEN, is_secret, shown_value};
 use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource};
 use serde_json::{Value, json};
 
+use super::kept::{self, Touch};
 use crate::call::Call;
 use crate::fields::{Fields, wrong};
 use crate::plan::{Plan, counted, flag, joined};
@@ -51,8 +52,11 @@ fn deletes_more(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
     let limit = |value: Option<&str>| value?.trim().parse::<i64>().ok().map(|limit| if limit < 0 { i64::MAX } else { limit });
     match name.trim_start_matches("log.") {
         // The default that a removed value uncovers may be lower.
-        "retention.ms" | "retention.bytes" => new.is_none() || limit(new) < limit(old).or(Some(i64::MAX)),
+        "retention.ms" | "retention.bytes" | "delete.retention.ms" | "cleaner.delete.retention.ms" => {
+            new.is_none() || limit(new) < limit(old).or(Some(i64::MAX))
+        }
         "cleanup.policy" => old != new,
+        "remote.log.delete.on.disable" | "unclean.leader.election.enable" => new.is_some_and(|new| new.trim().eq_ignore_ascii_case("true")),
         _ => false,
     }
 }
@@ -62,12 +66,16 @@ pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
     if changes.is_empty() {
         return Err(wrong("changes", "at least one config"));
     }
-    let reaches_out = |name: &&String| name.split('.').any(|word| REACHING_WORDS.contains(&word));
-    if let Some(name) = changes.keys().find(reaches_out).filter(|_| noun == "broker") {
+    // A config provider reads the file that a reference in a value names.
+    let reaches_out = |(name, value): &(&String, &Option<String>)| {
+        name.split('.').any(|word| REACHING_WORDS.contains(&word)) || value.as_ref().is_some_and(|value| value.contains("${"))
+    };
+    if let Some((name, _)) = changes.iter().find(reaches_out).filter(|_| noun == "broker") {
         let problem = Cause::ReadOnly.because(format!("'{name}' can name a file, a class or a host, so the console does not change it"));
         return Err(problem.advise("use kafka-configs"));
     }
-    let entries = describe(call, &resource).await?;
+    let (entries, name) = (describe(call, &resource).await?, call.text("name")?);
+    let keeper = if noun == "topic" { kept::guard(call, name, Touch::Alter).await? } else { None };
     let entity = if resource.name.is_empty() { " --entity-default".to_owned() } else { flag("entity-name", &resource.name) };
     let what = if resource.name.is_empty() { "all brokers".to_owned() } else { format!("{noun} '{}'", resource.name) };
     let (mut rows, mut added, mut operations, mut warning) = (Vec::new(), Vec::new(), Vec::new(), None);
@@ -94,10 +102,15 @@ pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
     command.extend((!removed.is_empty()).then(|| flag("delete-config", joined(&removed))));
     let effect =
         format!("{} of {what} will change: {}.", counted(changes.len(), "config"), changes.keys().cloned().collect::<Vec<_>>().join(", "));
+    let confirm = warning.is_some().then_some(if name.is_empty() { "all brokers" } else { name });
     let request = [(resource, operations)].into();
     only(admin.incremental_alter_configs(&request, true).await)?;
     let apply = async move {
         only(admin.incremental_alter_configs(&request, false).await).map(|()| format!("The configs of {what} were changed."))
     };
-    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&["Config", "Now", "Then"], rows).warn(warning))
+    Ok(Plan::new(effect, command, Box::pin(apply))
+        .with_table(&["Config", "Now", "Then"], rows)
+        .warn(warning)
+        .confirmed_by(confirm)
+        .touching(name, keeper))
 }

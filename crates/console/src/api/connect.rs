@@ -17,6 +17,7 @@ use ottla_wire::common::inert::shell_word;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
+use super::kept::{self, Touch};
 use crate::call::Call;
 use crate::fields::{Fields, items_in, long, text_in, wrong};
 use crate::list::{self, Key, MAX_ROWS};
@@ -301,8 +302,9 @@ pub(crate) async fn dead_letters(call: &Call) -> Result<Value> {
     let mut queue = queue(call, call.clients().connect().await?).await?;
     let causes = in_time(causes(&mut queue, true)).await?;
     let rows = causes.iter().map(|it| {
+        let message = without_logins(&it.message);
         json!({
-            "cause": it.message, "stage": it.stage, "message": it.message, "count": it.count, "firstTime": long(it.times.0), "lastTime": long(it.times.1),
+            "cause": message, "stage": it.stage, "message": message, "count": it.count, "firstTime": long(it.times.0), "lastTime": long(it.times.1),
             "example": {"topic": queue.topic, "partition": it.partition, "offset": long(it.offset)},
         })
     });
@@ -318,6 +320,9 @@ pub(crate) async fn replay(call: &Call) -> Result<Plan<'_>> {
     let (counts, warnings, has_duplicates) = (resending.counts(), resending.warnings(), resending.has_duplicates());
     if counts.is_empty() {
         return Err(Cause::NotFound.because(format!("no dead letters of '{name}' wait")).advise("all were sent back"));
+    }
+    for (topic, _) in &counts {
+        kept::guard(call, topic, Touch::Write).await?;
     }
     let words = format!("resend {}{}", shell_word(name), if has_duplicates { " --allow-duplicates" } else { "" });
     let (effect, command) =

@@ -1,6 +1,6 @@
 //! The list of groups, one group with its lag, and resets of its offsets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_client::TopicPartition;
@@ -37,10 +37,10 @@ fn key<'a>(group: &'a Group, field: &str) -> Option<Key<'a>> {
 
 pub(crate) async fn list(call: &Call) -> Result<Value> {
     let kind = call.maybe_text("type")?.map(|_| call.word("type", &["classic", "consumer", "share", "streams"])).transpose()?;
-    let view = call.sampler.view().await?;
-    let page =
-        list::page(call, view.snapshot.groups.iter().filter(|group| kind.is_none_or(|kind| kind == group.kind_name())).collect(), key)?;
-    Ok(view.dated(page.answer(page.rows.iter().map(|group| group.row()).collect(), view.snapshot.groups.len())))
+    let (view, has_internal) = (call.sampler.view().await?, call.flag("internal")?);
+    let groups = || view.snapshot.groups.iter().filter(|group| has_internal || !group.is_internal());
+    let page = list::page(call, groups().filter(|group| kind.is_none_or(|kind| kind == group.kind_name())).collect(), key)?;
+    Ok(view.dated(page.answer(page.rows.iter().map(|group| group.row()).collect(), groups().count())))
 }
 
 fn unknown(name: &str) -> Problem {
@@ -59,7 +59,7 @@ pub(crate) async fn one(call: &Call) -> Result<Value> {
     let offset = |(partition, it): &(TopicPartition, Offset)| {
         json!({
             "topic": partition.topic, "partition": partition.partition, "committed": long(it.committed), "end": long(it.end), "lag": long(it.lag),
-            "lagSeconds": it.lag_seconds(now_ms), "member": it.member.map(|at| &members[at].id),
+            "firstUnread": long(it.first_unread), "lagSeconds": it.lag_seconds(now_ms), "member": it.member.map(|at| &members[at].id),
         })
     };
     let history = json!({"times": view.snapshot.times, "lags": group.lags.to_json(), "seconds": group.seconds.to_json()});
@@ -120,7 +120,15 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
             (Some(numbers.into_iter().map(|partition| TopicPartition::new(topic, partition)).collect::<BTreeSet<_>>()), scope)
         }
     };
-    let Reset { old, new, notices } = plan_reset(admin, name, kind, named, to).await?;
+    let seeks_start = matches!(to, ResetTo::Earliest);
+    let Reset { old, new: planned, notices } = plan_reset(admin, name, kind, named, to).await?;
+    let mut new = BTreeMap::new();
+    for (partition, offset) in planned {
+        // Retention may have passed the start that the preview has shown, and no group may wait there.
+        let skips = !seeks_start && old.get(&partition).is_none_or(|old| offset > *old);
+        new.extend(call.pinned(&partition, offset)?.map(|pinned| (partition, if skips { pinned } else { offset })));
+    }
+    let shown = new.clone().into_iter().collect();
     if new.is_empty() {
         return Err(Cause::Failed.because(format!("group '{name}' has no offsets")).advise("name a topic"));
     }
@@ -129,6 +137,7 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
     let warnings = [(skipped, "will never be read"), (repeated, "will be read again")];
     let warnings =
         warnings.into_iter().filter(|(count, _)| *count > 0).map(|(count, fate)| format!("At most {} {fate}", counted(count, "record")));
+    let forgets = (kind == GroupType::Share).then_some("All records from the new offsets on are delivered again, also acknowledged ones");
     let now = |partition| old.get(partition).map(i64::to_string).unwrap_or_default();
     let rows = new.iter().map(|(it, offset)| vec![it.topic.clone(), it.partition.to_string(), now(it), offset.to_string()]).collect();
     let count = counted(new.len(), "partition");
@@ -141,7 +150,7 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
         Ok(format!("Group '{name}' has new offsets in {count}."))
     };
     let plan = Plan::new(effect, format!("{command} --reset-offsets{scope}{target} --execute"), Box::pin(apply));
-    Ok(plan.with_table(&["Topic", "Partition", "Offset", "New offset"], rows).warn(warnings).warn(notices))
+    Ok(plan.with_table(&["Topic", "Partition", "Offset", "New offset"], rows).warn(warnings).warn(forgets).warn(notices).pinning(shown))
 }
 
 pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {

@@ -1,10 +1,11 @@
-//! The routes, in one file for each page.
+//! The routes, in one file for each page. `kept` guards the topics of services for all of them.
 
 pub(crate) mod access;
 pub(crate) mod brokers;
 pub(crate) mod configs;
 pub(crate) mod connect;
 pub(crate) mod groups;
+mod kept;
 pub(crate) mod overview;
 pub(crate) mod produce;
 pub(crate) mod records;

@@ -71,10 +71,17 @@ fn check(page: &str, total: usize, names: &[&str], [state, advice]: [&str; 2], n
     json!({"name": format!("{page}s"), "status": status, "summary": summary, "findings": Vec::from_iter(finding), "notChecked": not_checked})
 }
 
+fn own_groups(snapshot: &Snapshot) -> usize {
+    snapshot.groups.iter().filter(|group| !group.is_internal()).count()
+}
+
 fn groups_check(snapshot: &Snapshot) -> Value {
     let stalled: Vec<&str> = snapshot.groups.iter().filter(|group| group.is_stalled()).map(|group| group.name.as_str()).collect();
-    let advice = "Their members have committed nothing for a minute. Look at the record that each is stuck at, and at its log.";
-    check("group", snapshot.groups.len(), &stalled, ["stalled", advice], snapshot.gaps.iter().map(|gap| gap.message.clone()).collect())
+    let advice = match stalled.len() {
+        1 => "It has committed nothing for a minute. Look at the record that it is stuck at, and at the logs of its members.",
+        _ => "They have committed nothing for a minute. Look at the record that each is stuck at, and at the logs of their members.",
+    };
+    check("group", own_groups(snapshot), &stalled, ["stalled", advice], snapshot.gaps.iter().map(|gap| gap.message.clone()).collect())
 }
 
 async fn connectors_check(call: &Call) -> Value {
@@ -84,7 +91,11 @@ async fn connectors_check(call: &Call) -> Value {
     let all = asked.as_ref().ok().and_then(Value::as_object).into_iter().flatten();
     let has_failed = |(_, it): &(&String, &Value)| ottla_connect_cli::internal::state_of(&it["status"]) == "FAILED";
     let failed: Vec<&str> = all.clone().filter(has_failed).map(|(name, _)| name.as_str()).collect();
-    let advice = "Read the trace of each, remove its cause, and restart it.";
+    let advice = if failed.len() == 1 {
+        "Read its trace, remove the cause, and restart it."
+    } else {
+        "Read their traces, remove the causes, and restart them."
+    };
     check("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect())
 }
 
@@ -112,7 +123,7 @@ pub(crate) async fn overview(call: &Call) -> Result<Value> {
     groups.sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
     let mut answer = view.dated(json!({
         "status": status, "clusterId": snapshot.cluster_id, "checks": checks, "brokers": snapshot.brokers.len(), "topics": count,
-        "partitions": partitions, "groups": snapshot.groups.len(), "bytes": snapshot.disks.values().flatten().map(|disk| disk.bytes).reduce(i64::saturating_add),
+        "partitions": partitions, "groups": own_groups(snapshot), "bytes": snapshot.disks.values().flatten().map(|disk| disk.bytes).reduce(i64::saturating_add),
         "rate": snapshot.rates.last(), "history": {"times": snapshot.times, "rates": snapshot.rates.to_json()},
     }));
     answer["busiest"] = topics.into_iter().take(TOP).map(Topic::row).collect();
@@ -136,8 +147,14 @@ pub(crate) async fn find(call: &Call) -> Result<Value> {
     names.extend(subjects.iter().map(|name| ("subject", name.as_str())));
     names.extend(items_in(&connectors).iter().map(|name| ("connector", text_in(name))));
     names.extend(brokers.iter().map(|id| ("broker", id.as_str())));
-    let rank =
-        |(page, name): (&'static str, _)| Some(((str::to_lowercase(name).find(&text)? > 0, name.starts_with('_'), name.len()), page, name));
+    let is_internal = |page, name| match page {
+        "topic" => snapshot.topic(name).is_some_and(Topic::is_internal),
+        "group" => snapshot.group(name).is_some_and(Group::is_internal),
+        _ => false,
+    };
+    let rank = |(page, name): (&'static str, _)| {
+        Some(((str::to_lowercase(name).find(&text)? > 0, is_internal(page, name), name.len()), page, name))
+    };
     let mut hits: Vec<_> = names.into_iter().filter_map(rank).collect();
     hits.sort_by_key(|(rank, ..)| *rank);
     Ok(json!({"hits": hits.into_iter().take(MAX_HITS).map(|(_, page, name)| link(page, name)).collect::<Value>()}))

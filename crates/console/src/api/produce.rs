@@ -1,7 +1,5 @@
 //! Writes records: a new one, one that was read, or those of a file.
 
-use std::collections::BTreeMap;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -11,14 +9,16 @@ use ottla_record_tools::record_json::RecordRead;
 use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Encoder, IdPlace, Version};
 use ottla_wire::common::inert::shell_word;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::kept::{self, Touch};
 use crate::call::Call;
 use crate::fields::{Fields, wrong};
+use crate::keeper::Keeper;
 use crate::plan::{Plan, counted, flag};
 use crate::problem::{Cause, Problem, Result};
 use crate::records::fetch::{self, Fate};
+use crate::records::secrets;
 
 const MAX_IMPORTED: usize = 100_000;
 /// A longer record is not quoted in the command.
@@ -73,25 +73,14 @@ fn command(call: &Call, topic: &str, record: &RecordRead) -> String {
     }
 }
 
-/// Returns whether a worker of Connect could take the record for a config. Its config topic may have
-/// any name, so the record's form counts too.
-fn configures_connector(topic: &str, record: &RecordRead) -> bool {
-    fn members(json: &[u8]) -> BTreeMap<String, &RawValue> {
-        serde_json::from_slice(json).unwrap_or_default()
-    }
-    let key: &[u8] = record.key.as_deref().unwrap_or_default();
-    let value: &[u8] = record.value.as_deref().unwrap_or_default();
-    let names_class = |config: &&RawValue| members(config.get().as_bytes()).keys().any(|name| name.ends_with(".class"));
-    let has_config_key = key.starts_with(b"connector-") || key.starts_with(b"task-");
-    topic.ends_with("connect-configs") || (has_config_key && members(value).get("properties").is_some_and(names_class))
-}
-
 /// Checks that the topic and the partitions exist, and returns the plan to write the records.
 async fn plan<'a>(call: &'a Call, topic: &'a str, records: Vec<RecordRead>, what: &str, command: String) -> Result<Plan<'a>> {
-    if records.iter().any(|record| configures_connector(topic, record)) {
+    // A config topic that is empty, or that the visitor may not read, shows only in what is written to it.
+    let keeper_of = |it: &RecordRead| Keeper::by_record(it.key.as_deref()?, it.value.as_deref()?);
+    if records.iter().any(|record| keeper_of(record) == Some(Keeper::ConnectConfigs)) {
         call.clients().require_connectors_allowed()?;
     }
-    let metadata = call.topic(topic).await?;
+    let (keeper, metadata) = (kept::guard(call, topic, Touch::Write).await?, call.topic(topic).await?);
     if let Some(partition) = records.iter().filter_map(|record| record.partition).find(|it| metadata.partition(*it).is_none()) {
         return Err(Cause::Invalid
             .because(format!("topic '{topic}' has no partition {partition}"))
@@ -101,7 +90,7 @@ async fn plan<'a>(call: &'a Call, topic: &'a str, records: Vec<RecordRead>, what
     let warning =
         (tombstones > 0).then(|| format!("In a compacted topic, a record without a value deletes its key. There are {tombstones} here"));
     let effect = format!("{what} will be written to topic '{topic}'.");
-    Ok(Plan::new(effect, command, Box::pin(write(call, topic, records))).warn(warning))
+    Ok(Plan::new(effect, command, Box::pin(write(call, topic, records))).warn(warning).touching(topic, keeper))
 }
 
 async fn write(call: &Call, topic: &str, records: Vec<RecordRead>) -> Result<String> {
@@ -153,6 +142,9 @@ pub(crate) async fn one(call: &Call) -> Result<Plan<'_>> {
 pub(crate) async fn resend(call: &Call) -> Result<Plan<'_>> {
     let (from, partition, offset) = (call.name("topic")?, call.int("partition")?, call.offset("offset")?);
     let (read, fate) = fetch::exactly(call.admin().await?, &*call.topic(from).await?, partition, offset).await?;
+    if secrets::hidden(&read).is_some() {
+        return Err(secrets::not_copied(&read));
+    }
     let to = call.maybe_name("to")?.unwrap_or(from);
     let record = RecordRead {
         partition: (to == from).then_some(partition),

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use hyper::Method;
 use ottla_connect_cli::internal::without_logins;
-use ottla_sql_language::ast::Statement;
+use ottla_sql_language::ast::{Identifier, Properties, Statement};
 use ottla_sql_language::{Grammar, SqlType, TypeRegistry, mask_secrets, names_a_secret, split};
 use ottla_wire::common::inert::{self, shell_word};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::kept::{self, Touch};
 use crate::call::{Call, Events};
 use crate::fields::{Fields, items_in, long, text_in, wrong};
 use crate::plan::{Plan, counted, flag};
@@ -43,12 +44,21 @@ enum Does {
     Select,
     Describe,
     Change,
+    /// It creates a stream or a table on the topic with this name.
+    Declare(String),
     /// It deletes what has this name.
     Drop(String),
     /// It deletes the stream or table with this name, and its topic.
     DropWithTopic(String),
     /// It creates a connector, or drops the one with this name.
     Connector(Option<String>),
+}
+
+fn declares(name: &Identifier, properties: &Properties) -> Does {
+    Does::Declare(match properties.get("KAFKA_TOPIC").map(|property| &property.value) {
+        Some(ottla_sql_language::Value::String(topic)) => topic.to_string(),
+        _ => name.name.to_string(),
+    })
 }
 
 fn judge(statement: &Statement) -> Result<Does> {
@@ -65,9 +75,9 @@ fn judge(statement: &Statement) -> Result<Does> {
             Statement::Query(_) | Statement::CreateAsSelect(_) | Statement::InsertInto(_) => Does::Describe,
             _ => return refused("EXPLAIN of this statement", "explain a query"),
         },
-        Statement::CreateSource(_)
-        | Statement::CreateAsSelect(_)
-        | Statement::InsertInto(_)
+        Statement::CreateSource(it) => declares(&it.name, &it.properties),
+        Statement::CreateAsSelect(it) => declares(&it.name, &it.properties),
+        Statement::InsertInto(_)
         | Statement::InsertValues(_)
         | Statement::AlterSource { .. }
         | Statement::CreateType { .. }
@@ -126,7 +136,7 @@ pub(crate) async fn catalog(call: &Call) -> Result<Value> {
         |it: &Value, kind: &str| json!({"name": it["name"], "type": kind, "topic": it["topic"], "format": text_in(&it["valueFormat"])});
     let (streams, tables) = (items_in(&streams["streams"]).iter(), items_in(&tables["tables"]).iter());
     let sources: Value = streams.map(|it| source(it, "STREAM")).chain(tables.map(|it| source(it, "TABLE"))).collect();
-    let query = |it: &Value| json!({"id": it["id"], "state": text_in(&it["state"]), "text": text_in(&it["queryString"]), "sinks": items_in(&it["sinks"])});
+    let query = |it: &Value| json!({"id": it["id"], "state": text_in(&it["state"]), "text": without_logins(text_in(&it["queryString"])), "sinks": items_in(&it["sinks"])});
     Ok(json!({"sources": sources, "queries": items_in(&queries["queries"]).iter().map(query).collect::<Value>()}))
 }
 
@@ -228,6 +238,7 @@ pub(crate) async fn query(call: &Call, events: &Events) -> Result<()> {
 pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
     let (statements, properties) = (statements(call.text("sql")?)?, properties(call)?);
     let (mut dropped, mut warnings) = (Vec::<String>::new(), Vec::<String>::new());
+    let mut kept = Vec::new();
     for (_, does) in &statements {
         if let Does::Connector(_) = does {
             call.clients().require_connectors_allowed()?;
@@ -239,6 +250,7 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
                 dropped.push(name.clone());
                 warnings.push(format!("DELETE TOPIC deletes all records of the topic of {name}"));
             }
+            Does::Declare(topic) => kept.push((topic.clone(), kept::guard(call, topic, Touch::Declare).await?)),
             Does::Change | Does::Connector(None) => {}
         }
     }
@@ -249,8 +261,11 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
     let mut command = format!("ottla sql{} --execute {}", flag("url", rest.url()), shell_word(&format!("{setting}{}", shown.join(" "))));
     command.extend(call.clients().login.as_ref().map(|login| flag("user", &login.user) + " --password-file password"));
     // The log gets only the first words, because the rest may be the content of a record.
-    let beginning =
-        |text: &String| text.split(['(', '\'', ';']).next().unwrap_or_default().split_whitespace().take(3).collect::<Vec<_>>().join(" ");
+    let beginning = |text: &String| {
+        let words = text.split(['(', '\'', ';']).next().unwrap_or_default().split_whitespace();
+        let is_told = |word: &&str| !["OR", "REPLACE", "IF", "NOT", "EXISTS"].iter().any(|filler| word.eq_ignore_ascii_case(filler));
+        words.filter(is_told).take(3).collect::<Vec<_>>().join(" ")
+    };
     let effect = format!("{} will run: {}.", counted(shown.len(), "statement"), shown.iter().map(beginning).collect::<Vec<_>>().join(", "));
     let names = (!dropped.is_empty()).then(|| dropped.join(", "));
     let apply = async move {
@@ -266,5 +281,5 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
         Ok(messages.join(" "))
     };
     let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Statement"], shown.into_iter().map(|text| vec![text]).collect());
-    Ok(plan.warn(warnings).confirmed_by(names.as_deref()))
+    Ok(kept.iter().fold(plan.warn(warnings).confirmed_by(names.as_deref()), |plan, (topic, keeper)| plan.touching(topic, *keeper)))
 }

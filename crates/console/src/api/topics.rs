@@ -6,6 +6,7 @@ use ottla_client::TopicPartition;
 use ottla_client::admin::{NewPartitions, NewTopic};
 use serde_json::{Value, json};
 
+use super::kept::{self, Touch};
 use crate::call::Call;
 use crate::fields::{Fields, long, wrong};
 use crate::list::{self, Key, MAX_ROWS};
@@ -109,6 +110,7 @@ pub(crate) async fn add_partitions(call: &Call) -> Result<Plan<'_>> {
     let (name, total_count, admin) = (call.name("topic")?, call.int("partitions")?, call.admin().await?);
     let (now, wanted) =
         (call.topic(name).await?.partitions.len(), [(name.to_owned(), NewPartitions { total_count, assignments: None })].into());
+    let keeper = kept::guard(call, name, Touch::Alter).await?;
     only(admin.create_partitions(&wanted, true).await)?;
     let command = format!("{} --alter{}{}", call.tool("kafka-topics"), only_topic(name), flag("partitions", total_count));
     let apply = async move {
@@ -118,7 +120,9 @@ pub(crate) async fn add_partitions(call: &Call) -> Result<Plan<'_>> {
         "Partitions cannot be removed again",
         "Many keys will go to another partition, so their new records may be read before their old ones",
     ];
-    Ok(Plan::new(format!("Topic '{name}' will have {total_count} partitions instead of {now}."), command, Box::pin(apply)).warn(warnings))
+    Ok(Plan::new(format!("Topic '{name}' will have {total_count} partitions instead of {now}."), command, Box::pin(apply))
+        .warn(warnings)
+        .touching(name, keeper))
 }
 
 pub(crate) async fn truncate(call: &Call) -> Result<Plan<'_>> {
@@ -126,7 +130,12 @@ pub(crate) async fn truncate(call: &Call) -> Result<Plan<'_>> {
     let before = call.maybe_long("before")?.map(|_| call.offset("before")).transpose()?;
     let numbers = chosen.map_or(call.topic(name).await?.partitions.iter().map(|it| it.partition).collect(), |chosen| vec![chosen]);
     let wanted = numbers.into_iter().map(|partition| (TopicPartition::new(name, partition), before.unwrap_or(-1))).collect();
-    let doomed = ottla_tools::internal::plan_deletion(admin, wanted).await?;
+    let keeper = kept::guard(call, name, Touch::Alter).await?;
+    let mut doomed = Vec::new();
+    for (partition, offsets) in ottla_tools::internal::plan_deletion(admin, wanted).await? {
+        doomed.extend(call.pinned(&partition, offsets.end)?.map(|end| (partition, offsets.start..end)));
+    }
+    let ends = doomed.iter().map(|(partition, offsets)| (partition.clone(), offsets.end)).collect();
     let size = |offsets: &std::ops::Range<i64>| (offsets.end - offsets.start).max(0);
     let count = counted(doomed.iter().map(|(_, offsets)| size(offsets)).fold(0, i64::saturating_add), "record");
     let rows = doomed.iter().map(|(it, offsets)| [it.partition.into(), offsets.start, offsets.end.max(offsets.start), size(offsets)]);
@@ -140,7 +149,11 @@ pub(crate) async fn truncate(call: &Call) -> Result<Plan<'_>> {
         Ok(format!("At most {count} were deleted."))
     };
     let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Partition", "First offset", "New first offset", "Records"], rows);
-    Ok(plan.warn(["They cannot be restored, and groups that have not read them never will"]).confirmed_by(name))
+    Ok(plan
+        .warn(["They cannot be restored, and groups that have not read them never will"])
+        .pinning(ends)
+        .confirmed_by(name)
+        .touching(name, keeper))
 }
 
 pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
@@ -149,10 +162,15 @@ pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
     if topic.is_internal {
         return Err(Cause::Failed.because(format!("the brokers keep their own state in '{name}'")).advise("leave it"));
     }
+    let keeper = kept::guard(call, name, Touch::Alter).await?;
     let readers: Vec<&str> = snapshot.groups.iter().filter(|group| group.reads(name)).map(|group| group.name.as_str()).collect();
     let readers = readers.first().map(|first| format!("It has the offsets of {}, such as '{first}'", counted(readers.len(), "group")));
     let effect = format!("Topic '{name}' will be deleted, with all records in its {}.", counted(topic.partitions.len(), "partition"));
     let command = format!("{} --delete{}", call.tool("kafka-topics"), only_topic(name));
     let apply = async move { only(admin.delete_topics(&[name.to_owned()]).await).map(|()| format!("Topic '{name}' was deleted.")) };
-    Ok(Plan::new(effect, command, Box::pin(apply)).warn(["The records cannot be restored"]).warn(readers).confirmed_by(name))
+    Ok(Plan::new(effect, command, Box::pin(apply))
+        .warn(["The records cannot be restored"])
+        .warn(readers)
+        .confirmed_by(name)
+        .touching(name, keeper))
 }

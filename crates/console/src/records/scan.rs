@@ -15,10 +15,10 @@ use ottla_client::metadata::TopicMetadata;
 use ottla_client::{Admin, ClientError, ConsumerRecord, ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
+use super::cursor::Cursor;
 use super::fetch::{Bounds, Fate, Fetched, Wanted, fetch};
 use super::judge::Judge;
 use crate::fields::{long, wrong};
-use crate::plan::joined;
 use crate::problem::{Cause, Problem, Result, only};
 
 /// The bytes that all partitions together ask for at once.
@@ -180,29 +180,23 @@ impl<'a> Scan<'a> {
 
     /// Returns the text from which [`Scan::go_on`] continues, or `None` if nothing is left.
     pub(crate) fn cursor(&self) -> Option<String> {
-        let lane = |(partition, lane): (&i32, &Lane)| {
-            format!("{partition}:{}:{}:{}", lane.whole.start, lane.edge(self.is_backward), lane.whole.end)
-        };
-        (self.left() > 0).then(|| format!("{},{}", self.topic.id, joined(self.lanes.iter().map(lane))))
+        let places =
+            self.lanes.iter().map(|(partition, lane)| (*partition, [lane.whole.start, lane.edge(self.is_backward), lane.whole.end]));
+        (self.left() > 0).then(|| Cursor { topic_id: self.topic.id.to_string(), places: places.collect() }.to_string())
     }
 
     pub(crate) fn go_on(&mut self, cursor: &str) -> Result<()> {
-        let mut parts = cursor.split(',');
-        if parts.next() != Some(self.topic.id.to_string().as_str()) {
+        let Cursor { topic_id, places } = Cursor::parse(cursor).ok_or_else(|| wrong("cursor", "that of an earlier event"))?;
+        if topic_id != self.topic.id.to_string() {
             return Err(Cause::NotFound
                 .because("the cursor is not of this topic, or the topic was created again")
                 .advise("start a new search"));
         }
         let mut lanes = BTreeMap::new();
-        for part in parts {
-            let numbers: Option<Vec<i64>> = part.split(':').map(|number| number.parse().ok().filter(|number| *number >= 0)).collect();
-            let Some(&[partition, start, edge, end]) = numbers.as_deref().filter(|it| it.len() == 4 && it[1..].is_sorted()) else {
-                return Err(wrong("cursor", "that of an earlier event"));
-            };
+        for (partition, [start, edge, end]) in places {
             // Without this partition's place the new cursor would call its records covered.
-            let lane = i32::try_from(partition).ok().and_then(|partition| self.lanes.remove_entry(&partition));
-            let (partition, mut lane) =
-                lane.ok_or_else(|| Cause::Unreachable.because(format!("partition {partition} cannot be read now")))?;
+            let lane = self.lanes.remove(&partition);
+            let mut lane = lane.ok_or_else(|| Cause::Unreachable.because(format!("partition {partition} cannot be read now")))?;
             let unread = if self.is_backward { start..edge } else { edge..end };
             // Retention is found out by the first fetch, but a log can also have been cut.
             lane.unread = unread.start..unread.end.min(lane.whole.end).max(unread.start);

@@ -9,7 +9,9 @@ use ottla_client::{Admin, ErrorCode, TopicPartition};
 
 use super::model::{self, Disk, Partition, Series, Snapshot, Topic, sum};
 use super::{ages, groups};
-use crate::problem::{Problem, Result};
+use crate::keeper::Keeper;
+use crate::plan::counted;
+use crate::problem::{Cause, Problem, Result};
 use crate::work::now_ms;
 
 /// The number of topics in one request, which bounds the memory of its answer.
@@ -25,8 +27,10 @@ pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
     let mut listings = admin.list_topics().await?;
     listings.sort_by(|one, other| one.name.cmp(&other.name));
     let metadata = admin.cluster().metadata();
+    let exists = |name: &str| metadata.topic(name).is_some();
     let topics = listings.iter().filter_map(|listing| metadata.topic(&listing.name)).map(|metadata| Topic {
         metadata: Arc::clone(metadata),
+        keeper: Keeper::by_name(&metadata.name, &exists),
         partitions: vec![Partition::default(); metadata.partitions.len()],
         retention_ms: None,
         cleanup_policy: None,
@@ -135,6 +139,11 @@ async fn offsets(admin: &Admin, new: &mut Snapshot) {
         }
     }
     new.gaps.extend(failure.map(|error| Problem::from(error).of("some partitions lack their offsets")));
+    let offline = new.topics.iter().map(Topic::offline).sum::<usize>();
+    new.gaps.extend((offline > 0).then(|| {
+        let problem = Cause::Unreachable.because(format!("counts and lags leave out {} without a leader", counted(offline, "partition")));
+        problem.advise("start the brokers that have the replicas")
+    }));
 }
 
 async fn sizes(admin: &Admin, new: &mut Snapshot) {

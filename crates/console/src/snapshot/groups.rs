@@ -135,7 +135,10 @@ pub(super) fn measure(group: &mut Group, old: Option<&Group>, topics: &mut [Topi
         topics[at].readers += usize::from(last_topic.replace(at) != Some(at));
         let log = topics[at].partition(partition.partition).copied().unwrap_or_default();
         offset.end = log.end;
-        offset.first_unread = offset.committed.map(|committed| committed.max(log.start.unwrap_or(0)));
+        // The brokers store a share group's start offset late, so records after it may be done. Only
+        // such a group has its lag already.
+        let done = log.end.zip(offset.lag).map_or(0, |(end, lag)| end.saturating_sub(lag));
+        offset.first_unread = offset.committed.map(|committed| committed.max(log.start.unwrap_or(0)).max(done));
         // After a topic was created again, the committed offset may be beyond its end.
         offset.lag = offset.lag.or(log.end.zip(offset.committed).map(|(end, committed)| end.saturating_sub(committed).max(0)));
         let before = old.and_then(|old| Some(&old.offsets[old.offsets.binary_search_by(|(other, _)| other.cmp(partition)).ok()?].1));

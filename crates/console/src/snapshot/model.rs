@@ -10,7 +10,8 @@ use ottla_client::metadata::TopicMetadata;
 use serde_json::{Value, json};
 
 use crate::fields::long;
-use crate::problem::Problem;
+use crate::keeper::{self, Keeper};
+use crate::problem::{Problem, sentence};
 
 /// The number of recent samples that are all kept, and that a small chart shows.
 const RECENT: usize = 30;
@@ -70,6 +71,7 @@ pub(crate) struct Partition {
 
 pub(crate) struct Topic {
     pub(crate) metadata: Arc<TopicMetadata>,
+    pub(crate) keeper: Option<Keeper>,
     /// By their numbers.
     pub(crate) partitions: Vec<Partition>,
     pub(crate) retention_ms: Option<i64>,
@@ -114,7 +116,7 @@ impl Topic {
 
     /// Returns whether the brokers or a service keep the topic for themselves.
     pub(crate) fn is_internal(&self) -> bool {
-        self.metadata.is_internal || self.name().starts_with('_')
+        self.metadata.is_internal || self.keeper.is_some() || self.name().starts_with('_')
     }
 
     pub(crate) fn row(&self) -> Value {
@@ -122,7 +124,7 @@ impl Topic {
             "name": self.name(), "isInternal": self.is_internal(), "partitions": self.partitions.len(), "replicas": self.replicas(),
             "offline": self.offline(), "underReplicated": self.under_replicated(), "records": long(self.records()), "bytes": self.bytes(),
             "rate": self.rates.last(), "trend": self.rates.trend(), "readers": self.readers, "retentionMs": long(self.retention_ms),
-            "cleanupPolicy": self.cleanup_policy,
+            "cleanupPolicy": self.cleanup_policy, "purpose": self.keeper.map(|it| sentence(it.purpose())),
         })
     }
 }
@@ -180,6 +182,10 @@ impl Group {
         }
     }
 
+    pub(crate) fn is_internal(&self) -> bool {
+        keeper::is_of_service(&self.protocol)
+    }
+
     pub(crate) fn lag(&self) -> Option<i64> {
         sum(self.offsets.iter().map(|(_, offset)| offset.lag))
     }
@@ -203,7 +209,7 @@ impl Group {
             "name": self.name, "type": self.kind_name(), "protocol": self.protocol, "state": self.state,
             "members": self.members.as_ref().map(Vec::len), "topics": self.topics().take(10).collect::<Value>(), "lag": long(self.lag()),
             "lagSeconds": self.seconds.last(), "catchUpSeconds": self.catch_up_seconds, "rate": self.rate, "isStalled": self.is_stalled(),
-            "trend": self.lags.trend(),
+            "trend": self.lags.trend(), "isInternal": self.is_internal(),
         })
     }
 }

@@ -1,0 +1,42 @@
+//! The console's parsers without a cluster, for property tests and the fuzzer.
+
+use bytes::Bytes;
+use ottla_client::ConsumerRecord;
+use ottla_record_tools::lens::Lens;
+use ottla_wire::protocol::batch::TimestampType;
+use serde_json::Value;
+
+use crate::records::cursor::Cursor;
+use crate::records::{filter, secrets};
+
+fn record(topic: &str, key: &[u8], value: &[u8]) -> ConsumerRecord {
+    ConsumerRecord {
+        topic: topic.into(),
+        partition: 0,
+        offset: 0,
+        leader_epoch: None,
+        timestamp: 0,
+        timestamp_type: TimestampType::CreateTime,
+        key: Some(Bytes::copy_from_slice(key)),
+        value: Some(Bytes::copy_from_slice(value)),
+        headers: Vec::new(),
+    }
+}
+
+/// Returns a cursor as the console would write it, if it is one.
+pub fn cursor(text: &str) -> Option<String> {
+    Cursor::parse(text).map(|cursor| cursor.to_string())
+}
+
+/// Returns whether a filter finds a record, or why it is refused.
+pub fn finds(filter: &Value, key: &[u8], value: &[u8]) -> Result<bool, String> {
+    let (searches, record) = (filter::searches(filter).map_err(|problem| problem.message)?, record("t", key, value));
+    Ok(searches.iter().all(|search| Lens::new(None, Some(search)).finds(&record)))
+}
+
+/// Returns the key and the value of a record as they may be shown.
+pub fn shown(topic: &str, key: &[u8], value: &[u8]) -> [Vec<u8>; 2] {
+    let record = record(topic, key, value);
+    let record = secrets::hidden(&record).unwrap_or(record);
+    [record.key, record.value].map(|part| part.unwrap_or_default().into())
+}

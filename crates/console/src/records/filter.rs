@@ -1,0 +1,63 @@
+//! Reads the filter of a request.
+//!
+//! Invariant: a filter is data. A path and a value reach the tools' conditions only as literals.
+
+use ottla_record_tools::lens::Search;
+use serde_json::Value;
+
+use crate::fields::{Fields, wrong};
+use crate::problem::{Cause, Result};
+
+const MAX_FILTER_BYTES: usize = 10_000;
+
+/// Returns the condition for a comparison of a field.
+///
+/// The page has one box for a path and one for a value, and no way to name a type. So digits in a
+/// path are an index or a name, and a value without quotes also compares with a string that has it.
+fn condition(field: &Value) -> Result<String> {
+    let (steps, text) = (field.text("path")?.trim().split('.').filter(|step| !step.is_empty()), field.text("value")?);
+    let step = |step: &str| match (step.parse::<u32>(), Value::from(step)) {
+        (Ok(index), name) => format!(r#" | if type == "array" then .[{index}] else .[{name}] end | ."#),
+        (_, name) => format!("[{name}]"),
+    };
+    let (string, typed) = (Value::from(text), serde_json::from_str::<Value>(text));
+    let literal = match &typed {
+        // The digits as they were typed, because a float would round them.
+        Ok(Value::Number(_)) => text.trim().to_owned(),
+        Ok(value) => value.to_string(),
+        Err(_) => string.to_string(),
+    };
+    let test = match (field.word("is", &["==", "!=", "<", "<=", ">", ">=", "contains"])?, typed) {
+        ("contains", _) => format!(". != null and (tostring | contains({string}))"),
+        (is @ ("==" | "!="), Ok(Value::String(_)) | Err(_)) => format!(". {is} {literal}"),
+        (is @ ("==" | "!="), _) => format!(r#"if type == "string" then . {is} {string} else . {is} {literal} end"#),
+        (is, Ok(Value::Number(_))) => format!(r#"if type == "string" then tonumber? else . end | type == "number" and . {is} {literal}"#),
+        // In jq a missing field is less than every string.
+        (is, _) => format!(". != null and . {is} {literal}"),
+    };
+    Ok(format!(".{} | {test}", steps.map(step).collect::<String>()))
+}
+
+/// Returns one search for each part of a filter.
+pub(crate) fn searches(filter: &Value) -> Result<Vec<Search>> {
+    let is_known = |part: &String| ["text", "regex", "key", "field"].contains(&part.as_str());
+    if !filter.is_null() && !filter.as_object().is_some_and(|parts| parts.keys().all(is_known)) {
+        return Err(wrong("filter", "an object with text, regex, key or field"));
+    }
+    if filter.to_string().len() > MAX_FILTER_BYTES {
+        return Err(Cause::Limit.because(format!("the filter is longer than {MAX_FILTER_BYTES} bytes")).advise("shorten it"));
+    }
+    let given = |part| filter.maybe_text(part).map(|text| text.filter(|text| !text.is_empty()));
+    let field = (!filter["field"].is_null()).then(|| condition(&filter["field"])).transpose()?;
+    let searches = [
+        given("key")?.map(|key| Ok(Search::key(key))),
+        given("text")?.map(Search::text),
+        given("regex")?.map(Search::expression),
+        field.as_deref().map(Search::condition),
+    ];
+    searches
+        .into_iter()
+        .flatten()
+        .map(|search| search.map_err(|why| Cause::Invalid.because(format!("the filter is not valid: {why}"))))
+        .collect()
+}

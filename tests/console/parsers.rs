@@ -1,0 +1,85 @@
+//! Properties of cursors, filters, and records whose secrets are hidden.
+
+use ottla_console::internal::{cursor, finds, shown};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use crate::examples::SECRET;
+
+fn compares(path: &str, is: &str, typed: &str, value: &Value) -> Result<bool, String> {
+    finds(&json!({"field": {"path": path, "is": is, "value": typed}}), b"", value.to_string().as_bytes())
+}
+
+fn text_of(topic: &str, key: &str, value: &Value) -> String {
+    String::from_utf8_lossy(&shown(topic, key.as_bytes(), value.to_string().as_bytes()).concat()).into_owned()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn a_cursor_is_taken_only_if_its_offsets_ascend(places in prop::collection::btree_map(0..i32::MAX, [0..i64::MAX, 0..i64::MAX, 0..i64::MAX], 1..3)) {
+        let parts: Vec<String> = places.iter().map(|(partition, [start, edge, end])| format!("{partition}:{start}:{edge}:{end}")).collect();
+        let text = format!("id,{}", parts.join(","));
+        prop_assert_eq!(cursor(&text), places.values().all(|offsets| offsets.is_sorted()).then(|| text.clone()));
+        prop_assert_eq!(cursor(&format!("{text},{}", parts[0])), None);
+    }
+
+    #[test]
+    fn a_damaged_cursor_is_refused_or_reads_back(text in "i?(,[-+]?[0-9]{0,2}(:-?[0-9]{1,20}){2,4}){0,2}") {
+        if let Some(written) = cursor(&text) {
+            prop_assert!(!written.contains('-') && cursor(&written).as_ref() == Some(&written));
+        }
+    }
+
+    #[test]
+    fn any_name_and_any_text_are_compared_as_they_are(name in r#"[a-z0-9"\\()\[\]|$é]{1,8}"#, text in r#"[a-z0-9 "\\()|.\n\u{202e}]{0,8}"#) {
+        let (record, quoted) = (json!({"in": {name.as_str(): text}}), Value::from(text.as_str()).to_string());
+        let path = format!("in.{name}");
+        prop_assert_eq!(compares(&path, "==", &quoted, &record), Ok(true));
+        prop_assert_eq!(compares(&path, "contains", &text, &record), Ok(true));
+        prop_assert_eq!(compares(&path, "==", &format!("{text}!"), &record), Ok(false));
+        prop_assert_eq!(compares(&format!("{path}x"), "contains", &text, &record), Ok(false));
+        if !text.contains('"') {
+            prop_assert_eq!(compares(&path, "==", &text, &record), Ok(true));
+        }
+    }
+
+    #[test]
+    fn numbers_are_compared_exactly_also_in_strings(stored in i64::MIN + 1..i64::MAX, step in -1..=1_i64, chosen in 0..5_usize) {
+        let typed = stored + step;
+        for record in [json!({"a": [{"n": stored}]}), json!({"a": {"0": {"n": stored.to_string()}}})] {
+            let all = [("==", stored == typed), ("!=", stored != typed), ("<", stored < typed), ("<=", stored <= typed), (">", stored > typed)];
+            let (is, holds) = all[chosen];
+            prop_assert_eq!(compares("a.0.n", is, &typed.to_string(), &record), Ok(holds), "{} {}", is, record);
+            let (path, is) = [("a.0.absent", "<"), ("a.0", ">")][chosen % 2];
+            prop_assert_eq!(compares(path, is, &typed.to_string(), &record), Ok(false));
+        }
+    }
+
+    #[test]
+    fn a_config_shows_no_value_of_a_key_that_is_not_known(name in "x[a-z.]{0,12}", key in "(connector|task)-.{0,5}") {
+        let config = json!({"properties": {"task.class": "Task", "file": "${file:/a:b}", name.as_str(): SECRET}});
+        for value in [json!({"schema": null, "payload": config}), config] {
+            let text = text_of("any", &key, &value);
+            prop_assert!(!text.contains(SECRET) && text.contains("Task") && text.contains("${file:/a:b}"), "{}", text);
+        }
+    }
+}
+
+#[test]
+fn the_other_records_of_services_lose_their_secrets_and_a_users_stay() {
+    let (commands, url) = ("_confluent-ksql-a__command_topic", format!("jdbc:x://ann:{SECRET}@db/shop"));
+    for (topic, key, value) in [
+        ("any", "session-key".to_owned(), json!({"key": SECRET, "algorithm": "HmacSHA256"})),
+        ("any", "status-task-a-0".to_owned(), json!({"state": "FAILED", "worker_id": "w", "trace": url})),
+        ("any", json!(["a", {"url": url}]).to_string(), json!({"position": 1})),
+        (commands, "k".to_owned(), json!({"streamsProperties": {"ssl.key.password": SECRET}})),
+        (commands, "k".to_owned(), json!({"statement": format!("CREATE SINK CONNECTOR c WITH ('a'='{SECRET}');")})),
+    ] {
+        assert!(!text_of(topic, &key, &value).contains(SECRET), "{key} {value}");
+        assert!(text_of("orders", &format!("my {key}"), &value).contains(SECRET));
+    }
+    assert!(text_of("jobs", "task-1", &json!({"properties": {"password": SECRET}})).contains(SECRET));
+    assert!(text_of(commands, "k", &json!({"token": "identifies it"})).contains("identifies it"));
+}
