@@ -38,7 +38,7 @@ for (let second = 1; second <= SECONDS; second++) {
   await sleep(Math.max(0, began + second * 1000 - Date.now()));
 }
 await visitor.sees('1 group stalled');
-await visitor.page.setViewportSize({ width: 1280, height: 840 });
+await visitor.page.setViewportSize({ width: 1280, height: 810 });
 await sleep(500);
 await visitor.page.screenshot({ path: join(ROOT, 'docs/console.png') });
 await closeBrowser();

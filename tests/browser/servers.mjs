@@ -62,6 +62,9 @@ function start(file, words) {
 
 export const tool = (/** @type {string[]} */ ...words) => promisify(execFile)(program, words, { cwd: work, env });
 
+/** Starts a tool that runs until it is killed. */
+export const background = (/** @type {string[]} */ ...words) => start(program, words).child;
+
 export const LINK = /^ui ready on (\S+)\s/m;
 
 /** @type {(words: string[], properties?: string[]) => Promise<ReturnType<typeof start> & {address: string}>} */

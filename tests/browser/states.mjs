@@ -48,6 +48,8 @@ export const stateSteps = {
     await visitor.open('');
     await visitor.sees('The state of the cluster is unknown', 'This page shows the cluster as it was');
     await visitor.look('broker-gone');
+    await visitor.open('brokers');
+    await visitor.row('Broker 1').getByText('Unknown').waitFor();
     await visitor.close();
   },
 

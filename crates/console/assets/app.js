@@ -89,11 +89,12 @@ function Frame() {
   const content = page
     ? h((name === undefined ? undefined : page[3]) ?? page[2], { key, name: name ?? '', tab })
     : html`${heading('Not found')}${empty('The console has no page at this address', 'Press / to find what you are looking for.')}`;
+  const [cluster, ...others] = session.cluster.split(',');
   const pages = PAGES.map(([it, title]) => ({ name: title, kind: 'page', address: href([it]) }));
   return html`
     <div class="frame">
       <header class="side">
-        <a class="brand" href="#/"><img src="icon.svg" alt="" /><span><strong>ottla</strong><small title=${session.bootstrap}>${session.cluster}</small></span></a>
+        <a class="brand" href="#/"><img src="icon.svg" alt="" /><span><strong>ottla</strong><small title=${session.bootstrap}>${cluster}${others.length > 0 && ` +${others.length}`}</small></span></a>
         <button class="find" onClick=${() => setFinding(true)}>${icon('search')}<span>Find</span><kbd aria-hidden="true">/</kbd></button>
         <nav aria-label="Pages">
           ${PAGES.map((it) => html`<a href=${href([it[0]])} aria-current=${it === page ? 'page' : null}>${icon(it[0])}${it[1]}</a>`)}

@@ -4,13 +4,16 @@ import { h } from 'preact';
 import * as api from '../api.js';
 import { action, change, dialogs, maybeWhole, rowAction, whole, wholes } from '../lib/change.js';
 import { share } from '../lib/chart.js';
-import { bytes, count, UNKNOWN, words } from '../lib/format.js';
+import { bytes, count, millis, UNKNOWN, words } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
 import { badge, faint, figures, heading, link, loaded, section, state } from '../lib/parts.js';
 import { href } from '../lib/place.js';
 import { pagedTable, table } from '../lib/table.js';
 import { Configs } from './configs.js';
+
+/** A follower of the quorum fetches twice a second. */
+const SILENT_MS = 5000;
 
 export const elect = (topic = '', partition = '') => change(api.elect, {
   title: 'Elect leaders',
@@ -49,6 +52,12 @@ function room({ isOffline, totalBytes, usableBytes }) {
   return totalBytes === null || usableBytes === null ? UNKNOWN : html`<div>${bytes(usableBytes)} free${share(1 - usableBytes / totalBytes)}</div>`;
 }
 
+const stateOf = (/** @type {api.Broker} */ { isUp }) => state(isUp === null ? 'Unknown' : isUp ? 'Up' : 'Down');
+
+/** @param {{role: string, lastFetchMs: number|null}} node */
+const role = ({ role: name, lastFetchMs }) => html`
+  ${badge(words(name), name === 'leader' ? 'ok' : 'plain')}${(lastFetchMs ?? 0) > SILENT_MS && badge(`silent for ${millis(lastFetchMs)}`, 'warning')}`;
+
 const stored = (/** @type {api.Broker} */ { disks }) => bytes(disks.length === 0 ? null : disks.reduce((sum, it) => sum + it.bytes, 0));
 
 export function Brokers() {
@@ -59,7 +68,7 @@ export function Brokers() {
     ${loaded(load, ({ rows, quorum, features, moves }) => html`
       ${pagedTable('Brokers', rows, [
         ['Broker', (it) => html`<a class="name" href=${href(['brokers', it.id])}>Broker ${it.id}</a>`],
-        ['State', (it) => state(it.isUp ? 'Up' : 'Down')],
+        ['State', stateOf],
         ['Address', (it) => it.address ?? UNKNOWN, 'mono main wide'],
         ['Rack', (it) => it.rack ?? UNKNOWN, 'wide'],
         ['Leaders', (it) => html`${it.notPreferred > 0 && badge(`${count(it.notPreferred)} not preferred`, 'warning')} ${count(it.leaders)}`, 'number'],
@@ -78,7 +87,7 @@ export function Brokers() {
       <div class="columns">
         ${quorum && section('Quorum', table('Quorum', quorum.nodes, [
           ['Node', (it) => it.id],
-          ['Role', (it) => badge(words(it.role), it.role === 'leader' ? 'ok' : 'plain'), 'main'],
+          ['Role', role, 'main'],
           ['End offset', (it) => it.end, 'number mono'],
           ['Lag', (it) => count(it.lag), 'number'],
         ]), faint(`Epoch ${quorum.epoch}`))}
@@ -95,7 +104,7 @@ export function Brokers() {
 export function Broker({ name }) {
   const broker = useLoad(api.brokers, {}).data?.rows.find((it) => String(it.id) === name);
   return html`
-    ${heading(name ? html`Broker ${name}${broker && state(broker.isUp ? 'Up' : 'Down')}` : 'Configs of all brokers', null, 'Brokers')}
+    ${heading(name ? html`Broker ${name}${broker && stateOf(broker)}` : 'Configs of all brokers', null, 'Brokers')}
     ${broker && figures([
       ['Address', broker.address ?? UNKNOWN], ['Rack', broker.rack ?? UNKNOWN], ['Leaders', count(broker.leaders)], ['Replicas', count(broker.replicas)], ['Stored', stored(broker)],
     ])}

@@ -16,6 +16,9 @@ function shown({ name, value, isSecret }) {
   return html`${value}${format && html` ${faint(format(Number(value)))}`}`;
 }
 
+/** What somebody has chosen comes before hundreds of defaults. */
+const rank = (/** @type {api.Config} */ it) => (it.isOwn ? 0 : it.source === 'DEFAULT_CONFIG' ? 2 : 1);
+
 /** @param {api.Resource} props */
 export function Configs({ resource, name }) {
   const load = useLoad(api.configs, { resource, name }, true);
@@ -39,7 +42,7 @@ export function Configs({ resource, name }) {
   return html`
     ${searchBar('Search configs', action('set-config', 'Set a config'))}
     ${loaded(load, ({ rows }) => {
-      const found = rows.filter((it) => it.name.includes(param('search').trim().toLowerCase())).sort((a, b) => Number(b.isOwn) - Number(a.isOwn));
+      const found = rows.filter((it) => it.name.includes(param('search').trim().toLowerCase())).sort((a, b) => rank(a) - rank(b));
       return html`
         ${found.length === 0 ? empty(rows.length === 0 ? 'No config is set here' : 'Nothing matches') : pagedTable('Configs', found, [
           ['Name', (it) => (it.isOwn ? html`<strong>${it.name}</strong>` : it.name), 'mono wrap'],

@@ -6,14 +6,15 @@ import { action, change, dialogs, mistake, pairs, rowAction, whole } from '../li
 import { count, counted, millis, seconds, time, words } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
-import { commas, empty, failure, faint, figures, heading, link, loaded, note, section, state, tabs } from '../lib/parts.js';
+import { empty, failure, faint, figures, heading, link, loaded, note, section, state, tabs } from '../lib/parts.js';
 import { href } from '../lib/place.js';
 import { session } from '../lib/state.js';
 import { listTable, pagedTable, paging, searchBar, table } from '../lib/table.js';
 
 /** @typedef {Awaited<ReturnType<typeof api.connector>>} Answer */
 
-const TABS = { tasks: 'Tasks', config: 'Config', offsets: 'Offsets', 'dead-letters': 'Dead letters' };
+const SOURCE_TABS = { tasks: 'Tasks', config: 'Config', offsets: 'Offsets' };
+const TABS = { ...SOURCE_TABS, 'dead-letters': 'Dead letters' };
 const LOCKED = 'Connector configs name files and hosts, so the console changes them only with --allow-connectors, or ui.allow.connectors=true beside a broker.';
 
 const refusal = () => (session.allowsConnectors ? undefined : LOCKED);
@@ -21,6 +22,12 @@ const shortClass = (/** @type {string} */ it) => it.slice(it.lastIndexOf('.') + 
 const stateOf = (/** @type {api.ConnectorRow} */ it) => state(it.tasks.some((task) => task.state === 'FAILED') ? 'FAILED' : it.state);
 const running = (/** @type {api.ConnectorRow} */ it) => `${it.tasks.filter((task) => task.state === 'RUNNING').length} of ${it.tasks.length}`;
 const behind = (/** @type {api.ConnectorRow} */ it) => (it.delayMs === null ? seconds(it.lagSeconds) : millis(it.delayMs));
+
+/** @type {(row: api.ConnectorRow) => [string, string][]} Only a sink has lag, and of the sources only a mirror has a delay. */
+function delays(row) {
+  if (row.type !== 'source') return [['Lag', count(row.lag)], ['Behind', behind(row)]];
+  return row.delayMs === null ? [] : [['Age of the last heartbeat', behind(row)]];
+}
 
 /** @param {api.ConnectorChanges} request */
 async function validated(request) {
@@ -107,6 +114,9 @@ const traceView = (who, trace) => trace && html`
   ${note('problem', `${who} has failed.`, trace.split('\n')[0])}
   ${trace.trim().includes('\n') && html`<details><summary>The whole trace</summary><pre class="code" tabindex="0">${trace}</pre></details>`}`;
 
+/** @type {(page: string, names: string[]) => import('../lib/html.js').View} */
+const chips = (page, names) => html`<p class="chips">${names.map((it) => html`<a class="chip" href=${href([page, it])}>${it}</a>`)}</p>`;
+
 /** @param {Answer} answer */
 const tasksTab = ({ connector: { tasks }, topics, group }) => html`
   ${tasks.length === 0 ? empty('This connector has no tasks', 'A connector that is stopped, or has nothing to do yet, has none.') : pagedTable('Tasks', tasks, [
@@ -115,8 +125,8 @@ const tasksTab = ({ connector: { tasks }, topics, group }) => html`
     ['Worker', (it) => it.worker, 'mono main'],
     ['Actions', (it) => rowAction('restart', 'Restart task', it.id), 'end'],
   ])}
-  ${topics.length > 0 && section('Topics', html`<p>${commas(topics.map((it) => link('topics', it)))}</p>`)}
-  ${group !== null && section('Group', html`<p>${link('groups', group)}</p>`)}`;
+  ${topics.length > 0 && section('Topics', chips('topics', topics))}
+  ${group !== null && section('Group', chips('groups', [group]))}`;
 
 /** @param {{connector: string}} props */
 function DeadLetters({ connector }) {
@@ -176,8 +186,8 @@ export function Connector({ name, tab }) {
     ${loaded(load, (it) => html`
       ${traceView('The connector', it.connector.trace)}
       ${it.connector.tasks.map((task) => traceView(`Task ${task.id}`, task.trace))}
-      ${figures([['Class', shortClass(it.connector.class)], ['Tasks running', running(it.connector)], ['Lag', count(it.connector.lag)], ['Behind', behind(it.connector)]])}
-      ${tabs(['connectors', name], TABS, current)}
+      ${figures([['Class', shortClass(it.connector.class)], ['Tasks running', running(it.connector)], ...delays(it.connector)])}
+      ${tabs(['connectors', name], it.connector.type === 'source' ? SOURCE_TABS : TABS, current)}
       <div key=${current}>${content(it, current)}</div>
       ${dialogs({
         pause: control('pause'), resume: control('resume'), stop: control('stop'), restart: control('restart'), delete: control('delete'),

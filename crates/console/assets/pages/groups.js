@@ -7,8 +7,8 @@ import { chart, SECOND_STEPS, trend } from '../lib/chart.js';
 import { compact, count, counted, rate, seconds, time, UNKNOWN } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
-import { commas, empty, faint, figures, heading, link, loaded, note, section, select, state, tabs } from '../lib/parts.js';
-import { choiceParam, go, hereWith, href } from '../lib/place.js';
+import { badge, commas, empty, faint, figures, heading, link, loaded, note, section, select, state, tabs, toggle } from '../lib/parts.js';
+import { choiceParam, go, hereWith, href, param } from '../lib/place.js';
 import { listTable, pagedTable, paging, searchBar } from '../lib/table.js';
 import { Configs } from './configs.js';
 
@@ -19,15 +19,21 @@ const TYPES = { '': 'All types', classic: 'Classic', consumer: 'Consumer', share
 
 const stateOf = (/** @type {api.GroupRow} */ it) => state(it.isStalled ? 'Stalled' : it.state);
 
+/** @param {api.GroupRow} group A streams group also reads topics of its own, whose long names tell nothing new. */
+function topicsOf({ name, type, topics }) {
+  const inputs = topics.filter((it) => type !== 'streams' || !it.startsWith(`${name}-`));
+  return html`${commas(inputs.slice(0, 2).map((it) => link('topics', it)))}${inputs.length > 2 && ', …'}`;
+}
+
 /** @type {(isSorted: boolean) => import('../lib/table.js').Column<api.GroupRow>[]} */
 export function groupColumns(isSorted) {
   const by = (/** @type {string} */ field) => (isSorted ? field : undefined);
   return [
-    ['Group', (it) => link('groups', it.name), 'main', by('name')],
+    ['Group', (it) => html`${link('groups', it.name)}${it.isInternal && badge('internal')}`, 'main', by('name')],
     ['State', stateOf, '', by('state')],
-    ['Type', (it) => faint(it.protocol && it.protocol !== 'consumer' ? it.protocol : it.type), 'wide', by('type')],
+    ['Type', (it) => faint(it.protocol === 'sr' ? 'registry' : it.protocol && it.protocol !== 'consumer' ? it.protocol : it.type), 'wide', by('type')],
     ['Members', (it) => count(it.members), 'number wide', by('members')],
-    ['Topics', (it) => html`${commas(it.topics.slice(0, 2).map((name) => link('topics', name)))}${it.topics.length > 2 && ', …'}`, 'wrap wide'],
+    ['Topics', topicsOf, 'wrap wide'],
     ['Behind', (it) => seconds(it.lagSeconds), 'number wide', by('lagSeconds')],
     ['Lag', (it) => trend(count(it.lag), it.trend, it.isStalled), 'number', by('lag')],
   ];
@@ -35,17 +41,29 @@ export function groupColumns(isSorted) {
 
 export function Groups() {
   const type = choiceParam('type', /** @type {const} */ (['', 'classic', 'consumer', 'share', 'streams']));
-  const load = useLoad(api.groups, { ...paging(), type: type || undefined });
+  const internal = param('internal') !== '';
+  const load = useLoad(api.groups, { ...paging(), type: type || undefined, internal });
   const none = empty('There are no groups yet', 'A group appears when a consumer with a group.id joins it. Looking at records here joins none.');
   return html`
     ${heading(html`Groups <small>${load.data && count(load.data.all)}</small>`)}
-    ${searchBar('Search groups', select('Type', TYPES, type, (it) => go(hereWith({ type: it, page: null }))))}
+    ${searchBar('Search groups', html`
+      ${toggle('Internal groups', internal, (isOn) => go(hereWith({ internal: isOn ? 'yes' : null, page: null })))}
+      ${select('Type', TYPES, type, (it) => go(hereWith({ type: it, page: null })))}`)}
     ${loaded(load, (list) => listTable('Groups', list, groupColumns(true), none))}`;
 }
 
 /** @param {Answer} answer */
-function diagnosis({ group: { lag, lagSeconds, members, isStalled, catchUpSeconds } }) {
+function diagnosis({ group: { lag, lagSeconds, members, isStalled, catchUpSeconds }, offsets }) {
   if (lag === null) return null;
+  const beyond = offsets.filter((it) => it.committed !== null && it.end !== null && BigInt(it.committed) > BigInt(it.end));
+  if (beyond.length > 0) {
+    return note('warning', `This group has committed past the end of ${counted(beyond.length, 'partition')}.`, 'The topic was created again or has lost records, and the group may skip new ones. Reset its offsets.');
+  }
+  const unknown = offsets.filter((it) => it.lag === null && it.end !== '0');
+  if (lag === '0' && unknown.length > 0) {
+    const advice = unknown.some((it) => it.end === null) ? 'A partition has no leader, or you may not see it.' : 'The group has never committed there.';
+    return note('warning', `The lag in ${counted(unknown.length, 'partition')} is unknown, and the others have none.`, advice);
+  }
   if (lag === '0') return note('ok', 'This group has read everything.');
   const behind = `${counted(lag, 'record')}${lagSeconds ? ` and ${seconds(lagSeconds)}` : ''} behind`;
   if (isStalled) return note('problem', `This group is stalled, ${behind}.`, 'Its members have committed nothing for a minute. Look at its next record, and at their logs.');
@@ -82,20 +100,22 @@ function NextRecord({ topic, partition, offset }) {
 /** @param {Answer} answer */
 function lagTab({ group, offsets, members, history: { times, lags, seconds: ages } }) {
   if (offsets.length === 0) return empty('This group has no offsets', 'They appear when a member commits. A reset can also give it some.');
-  const [oldest] = offsets.filter((it) => it.committed !== null && it.lag && it.lag !== '0').sort((a, b) => (b.lagSeconds ?? 0) - (a.lagSeconds ?? 0));
+  const [oldest] = offsets.filter((it) => it.firstUnread !== null && it.lag && it.lag !== '0').sort((a, b) => (b.lagSeconds ?? 0) - (a.lagSeconds ?? 0));
   const isStill = group.isStalled || group.members === 0;
   const clients = new Map(members.map((it) => [it.id, it.clientId]));
+  /** @type {import('../lib/table.js').Column<api.GroupOffset>} The members of a share group read the same partitions, so it lacks this column. */
+  const member = ['Member', (it) => (it.member === null ? faint('none') : clients.get(it.member) ?? it.member), 'wrap wide'];
   return html`
     <div class="columns">
       ${chart({ label: 'Lag in records', times, values: lags, format: compact })}
       ${chart({ label: 'Lag in time', times, values: ages, format: seconds, steps: SECOND_STEPS })}
     </div>
-    ${isStill && oldest?.committed && h(NextRecord, { topic: oldest.topic, partition: oldest.partition, offset: oldest.committed, key: JSON.stringify([oldest.topic, oldest.partition]) })}
+    ${isStill && oldest?.firstUnread && h(NextRecord, { topic: oldest.topic, partition: oldest.partition, offset: oldest.firstUnread, key: JSON.stringify([oldest.topic, oldest.partition]) })}
     ${section('Partitions', pagedTable('Offsets', offsets, [
       ['Topic', (it) => link('topics', it.topic), 'main'],
       ['Partition', (it) => it.partition, 'number'],
-      ['Member', (it) => (it.member === null ? faint('none') : clients.get(it.member) ?? it.member), 'wrap wide'],
-      ['Committed', (it) => (it.committed === null ? UNKNOWN : html`<a href=${recordsFrom({ ...it, offset: it.committed })}>${it.committed}</a>`), 'number mono'],
+      ...(group.type === 'share' ? [] : [member]),
+      [group.type === 'share' ? 'Start offset' : 'Committed', (it) => (it.committed === null ? UNKNOWN : html`<a href=${recordsFrom({ ...it, offset: it.committed })}>${it.committed}</a>`), 'number mono'],
       ['End', (it) => it.end ?? UNKNOWN, 'number mono wide'],
       ['Behind', (it) => seconds(it.lagSeconds), 'number wide'],
       ['Lag', (it) => count(it.lag), 'number'],
@@ -107,7 +127,7 @@ const membersTab = ({ members }) => (members.length === 0
   ? empty('This group has no members', 'Its offsets can be reset while none runs.')
   : pagedTable('Members', members, [
     ['Client', (it) => it.clientId, 'wrap'],
-    ['Host', (it) => it.host, 'mono'],
+    ['Host', (it) => it.host.replace(/^\//, ''), 'mono wide'],
     ['Member id', (it) => html`${it.id}${it.instanceId && faint(` (${it.instanceId})`)}`, 'mono wrap wide'],
     ['Assignment', (it) => it.assignment.map(({ topic, partitions }) => html`<div>${link('topics', topic)} ${faint(partitions.join(', '))}</div>`), 'main'],
   ]));

@@ -24,7 +24,7 @@ function diagnosis({ checks, status, stale, isPartial }) {
   if (warnings.length > 0) [tone, verdict] = ['warning', `The cluster works, with ${counted(warnings.length, 'warning')}`];
   if (problems.length > 0) [tone, verdict] = ['problem', `${counted(problems.length, 'problem')} ${problems.length === 1 ? 'needs' : 'need'} attention`];
   if (stale) [tone, verdict] = ['problem', 'The state of the cluster is unknown'];
-  const links = (/** @type {api.Finding} */ it) => it.links.map((to) => html` <a class="chip" href=${linkTo(to)}>${to.name || words(to.page)}</a>`);
+  const links = (/** @type {api.Finding} */ it) => it.links.map((to) => html` <a class="chip" href=${linkTo(to)}>${to.page === 'broker' ? `Broker ${to.name}` : to.name || words(to.page)}</a>`);
   return html`
     <section class="diagnosis">
       <h2 class=${tone}><span class="seal">${icon(tone)}</span>${verdict}</h2>

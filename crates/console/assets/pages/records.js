@@ -56,7 +56,8 @@ function added(before, event, scan) {
   records.splice(0, dropped);
   // Hits come as each partition finds them.
   if (scan.filter) records.sort((a, b) => Number(BigInt(a.time) - BigInt(b.time)) * (scan.from === 'newest' ? -1 : 1));
-  return { ...before, ...event, records, dropped: before.dropped + dropped };
+  // What an earlier request has missed stays missing, although the next one knows nothing of it.
+  return { ...before, ...event, records, dropped: before.dropped + dropped, notes: [...new Set([...before.notes, ...event.notes])] };
 }
 
 /** @type {(datum: api.Datum|null, sought: string, missing: string) => View} */

@@ -7,7 +7,7 @@ import { chart, share } from '../lib/chart.js';
 import { bytes, compact, count, rate, time, UNKNOWN } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
-import { badge, commas, empty, figures, heading, link, loaded, note, section, tabs } from '../lib/parts.js';
+import { badge, empty, figures, heading, link, loaded, note, section, tabs } from '../lib/parts.js';
 import { href } from '../lib/place.js';
 import { pagedTable } from '../lib/table.js';
 import { Acls } from './access.js';
@@ -28,7 +28,9 @@ const SKEWED = 2;
 function partitionsTab({ topic: { name, records }, partitions, skew, history }) {
   const size = (/** @type {api.Partition} */ { start, end }) => (start === null || end === null ? null : BigInt(end) - BigInt(start));
   const largest = partitions.reduce((most, it) => ((size(it) ?? 0n) > most ? size(it) ?? 0n : most), 1n);
-  const replica = (/** @type {api.Partition} */ it, /** @type {number} */ id) => (it.isr.includes(id) ? id : badge(`${id} out of sync`, 'warning'));
+  const replicas = (/** @type {api.Partition} */ it) =>
+    html`<span>${it.replicas.join(', ')}</span>${it.replicas.filter((id) => !it.isr.includes(id)).map((id) => badge(`broker ${id} is out of sync`, 'warning'))}`;
+  const mayElect = (/** @type {api.Partition} */ { leader, replicas: [preferred], isr }) => leader === null || (leader !== preferred && isr.includes(preferred));
   return html`
     ${chart({ label: 'Records a second', times: history.times, values: history.rates, format: compact })}
     ${skew !== null && skew >= SKEWED && BigInt(records ?? 0) >= 1000n &&
@@ -36,12 +38,12 @@ function partitionsTab({ topic: { name, records }, partitions, skew, history }) 
     ${section('Partitions', pagedTable('Partitions', partitions, [
       ['Partition', (it) => html`<a class="name" href=${href(['topics', name], { partition: it.partition })}>${it.partition}</a>`],
       ['Leader', (it) => (it.leader === null ? badge('offline', 'problem') : link('brokers', it.leader))],
-      ['Replicas', (it) => commas(it.replicas.map((id) => replica(it, id))), 'main'],
+      ['Replicas', replicas, 'main'],
       ['First offset', (it) => it.start ?? UNKNOWN, 'number mono wide'],
       ['End offset', (it) => it.end ?? UNKNOWN, 'number mono wide'],
       ['Records, at most', (it) => html`${count(size(it)?.toString() ?? null)}${share(Number(((size(it) ?? 0n) * 100n) / largest) / 100)}`, 'number'],
       ['Size', (it) => bytes(it.bytes), 'number wide'],
-      ['Actions', (it) => html`${it.leader !== it.replicas[0] && rowAction('elect', 'Elect', it.partition)}${rowAction('move', 'Move', it.partition)}`, 'end'],
+      ['Actions', (it) => html`${mayElect(it) && rowAction('elect', 'Elect', it.partition)}${rowAction('move', 'Move', it.partition)}`, 'end'],
     ]), action('grow', 'Add partitions'))}`;
 }
 
@@ -102,6 +104,7 @@ export function Topic({ name, tab }) {
   return html`
     ${heading(html`${name}${load.data && topicBadges(load.data.topic)}`, load.data && actions, 'Topics')}
     ${loaded(load, (it) => html`
+      ${it.topic.purpose && html`<p class="purpose">${it.topic.purpose}</p>`}
       ${figures([
         ['Records, at most', count(it.topic.records)], ['Records a second', rate(it.topic.rate)], ['Size', bytes(it.topic.bytes)],
         ['Partitions', count(it.topic.partitions)], ['Replicas', count(it.topic.replicas)], ['Retention', retention(it.topic)],
