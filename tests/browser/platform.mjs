@@ -2,6 +2,7 @@
 // mirror, and a cluster of three brokers.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { clientOf, NO_PROBLEM, order } from './data.mjs';
@@ -127,6 +128,8 @@ export const platformSteps = {
     await visitor.open('groups/audit');
     await visitor.sees('The lag in 1 partition is unknown');
     await visitor.close();
+    // The nodes write until they have stopped, and the run removes their folder at its end.
     child.kill();
+    await once(child, 'exit');
   },
 };

@@ -89,8 +89,11 @@ export const serviceSteps = {
     await visitor.look('connectors');
     await visitor.click('archive');
     await visitor.change('Stop', { command: /stop/ });
-    await visitor.change('Delete', { command: /delete/, confirm: 'archive' });
-    await visitor.sees('There are no connectors yet');
+    // The page may renew itself between the deletion and its answer.
+    await visitor.refused(async () => {
+      await visitor.change('Delete', { command: /delete/, confirm: 'archive' });
+      await visitor.sees('There are no connectors yet');
+    });
   },
 
   async sql({ visitor, page, client }) {
