@@ -230,6 +230,18 @@ fn a_task_that_refuses_every_record_loses_none_without_a_dead_letter_queue() {
 }
 
 #[test]
+fn a_tombstone_does_not_show_that_a_config_suits_the_values() {
+    let stage = Stage::new(&[]);
+    stage.script().judge = Some(rejects_bad());
+    stage.broker.produce("in", &[r#""bad""#, "null"]);
+    stage.create(json!({"topics": "in", "value.converter": "Json", "value.converter.schemas.enable": "false", "errors.tolerance": "all"}));
+    eventually("the tombstone is put", || (stage.script().written.len() == 1).then_some(()));
+    stage.ask("PUT", "/pause", None);
+    stage.task("PAUSED");
+    assert_eq!(stage.offset()["kafka_offset"], 0);
+}
+
+#[test]
 fn what_piles_up_during_a_pause_follows_the_config_that_was_set_meanwhile() {
     let broker = Broker::start();
     let worker = Worker::distributed(&broker, &[]);

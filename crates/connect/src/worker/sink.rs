@@ -120,7 +120,7 @@ struct Sink<'a> {
     first_records: Option<Instant>,
     /// Whether each record is put alone, and none after a dead letter before the brokers have that.
     is_stepping: bool,
-    /// The topics of which the task has taken a record, if it drops bad ones.
+    /// The topics of which the task has taken a value, if it drops bad ones.
     proven_topics: BTreeSet<String>,
     commit_tries: Tries,
     history: &'a mut History,
@@ -321,7 +321,7 @@ impl Sink<'_> {
                 }
             }
             tries = Tries::of_task();
-            self.note_taken(batch, &places[range.clone()]);
+            self.note_taken(batch, &records[range.clone()], &places[range.clone()]);
             self.advance(batch, places[range.end - 1] + 1).await?;
         }
         Ok(())
@@ -332,12 +332,17 @@ impl Sink<'_> {
         self.errors.tolerates && self.member.dead_letters.is_none()
     }
 
-    /// A record that the task has taken shows that its config suits the topic.
-    fn note_taken(&mut self, batch: &Batch, places: &[usize]) {
+    /// A record that the task has taken shows that its config suits the topic. One without a value
+    /// does not, because a sink ignores it or deletes by its key, however ill the values fit.
+    fn note_taken(&mut self, batch: &Batch, records: &[SinkRecord], places: &[usize]) {
         if !self.drops_records() {
             return;
         }
-        for topic in places.iter().filter(|place| !batch.bad.contains_key(place)).map(|place| &*batch.raw[*place].topic) {
+        for (record, place) in records.iter().zip(places) {
+            let topic = &*batch.raw[*place].topic;
+            if record.record.value.value.is_null() || batch.bad.contains_key(place) {
+                continue;
+            }
             if !self.proven_topics.contains(topic) {
                 self.proven_topics.insert(topic.to_owned());
                 self.member.ceilings.retain(|partition, _| partition.topic != topic);

@@ -122,7 +122,7 @@ impl<'a> Member<'a> {
             *offset = *ceiling;
             if self.committed.get(partition) != Some(ceiling) {
                 self.run.reporter.warn(&format!(
-                    "it has refused each record of {} so far, so {partition} stays at the offset {ceiling} until it writes one; if its \
+                    "it has written no value of {} so far, so {partition} stays at the offset {ceiling} until it writes one; if its \
                      config is the cause, correct that and it gets them again",
                     partition.topic
                 ));
