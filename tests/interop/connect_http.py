@@ -11,6 +11,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl
 
 from harness import ROOT, Suite, sh
+from harness.connect import Worker
 from harness.web import PLAIN_JSON, Response, Rig, Scripted, dead_letters, run_tests
 
 CONFLUENT = "io.confluent.connect.http.HttpSinkConnector"
@@ -111,6 +112,19 @@ def slow_server(rig):
         keys = {"consumer.override.max.poll.interval.ms": "6000"}
         rig.worker.run("slow", config("slow", server.url, keys))
         rig.expect(lambda: len(got) > len(values) or bool(rig.worker.offsets("slow")), True)
+        assert bodies(got)() == values, bodies(got)()
+
+
+def slow_server_and_a_strict_worker(rig):
+    """The same, where the worker's properties say how long the group waits."""
+    values = [str(number) for number in range(40)]
+    rig.produce("strict", [(None, value) for value in values])
+    keys = ["consumer.max.poll.interval.ms=6000", "consumer.heartbeat.interval.ms=300"]
+    worker = Worker(rig.suite, "http-strict-worker", rig.broker, *keys)
+    with receiver(lambda _: time.sleep(0.2) or False) as (server, got):
+        worker.run("strict", config("strict", server.url))
+        rig.expect(lambda: len(got) > len(values) or bool(worker.offsets("strict")), True)
+        worker.stop()
         assert bodies(got)() == values, bodies(got)()
 
 
@@ -265,6 +279,7 @@ def connect_http(suite: Suite) -> None:
         batches,
         bad_records,
         slow_server,
+        slow_server_and_a_strict_worker,
         logins,
         tls,
         outages,

@@ -61,6 +61,11 @@ async fn attempt(run: &Run, history: &mut History) -> Result<()> {
     resolved.redactor.extend(&config.redactor);
     run.reporter.set_redactor(resolved.redactor);
     resolved.properties.extend(config.converter_classes());
+    // A slow sink must know how long its group waits for it, also if the worker has set that.
+    if let (Factory::Sink(_), Some(ms)) = (&config.plugin.factory, config.worker.values().originals().get("consumer.max.poll.interval.ms"))
+    {
+        resolved.properties.entry("consumer.override.max.poll.interval.ms".to_owned()).or_insert_with(|| ms.clone());
+    }
     let own = (config.plugin.config_def)().parse(&resolved.properties)?;
     match &config.plugin.factory {
         Factory::Source(make) => Box::pin(source::run(run, id, &config, &*make(), &own, history)).await,
