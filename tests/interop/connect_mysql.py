@@ -332,6 +332,14 @@ def statements_that_mislead(suite, kind):
             it.sql(f"{statements}; INSERT INTO {name} (id, v) VALUES (7, {value})")
             found = [[str(row["id"]), row["v"]] for row in it.rows(name)]
             assert found == it.sql(f"SELECT id, v FROM {name}"), (name, found)
+        # This statement can be trusted, although its procedure has used a temporary table.
+        body = "CREATE TEMPORARY TABLE aid (n INT); INSERT INTO aid VALUES (1);"
+        body += " CREATE TABLE made (id BIGINT, v VARCHAR(9));"
+        it.sql(f"DELIMITER //\nCREATE PROCEDURE make() BEGIN {body} END//\n")
+        it.stop()
+        it.sql("CALL make(); INSERT INTO made VALUES (7, 'é'); ALTER TABLE made ADD x INT")
+        it.resume()
+        assert it.rows("made") == [{"id": 7, "v": "é"}]
 
 
 def every_character(suite, kind):

@@ -238,7 +238,11 @@ impl Transactions {
         let charset = |place: usize| query.collations.and_then(|numbers| self.facts.charsets.get(&numbers[place]));
         let text = charset(0).and_then(|name| Charset::named(name)).unwrap_or(Charset::Utf8).decode(&query.text);
         // CREATE TABLE … SELECT is complete, and stands in a transaction.
-        let may_copy_temporary = self.facts.is_mariadb && query.is_thread_specific && self.open.as_ref().is_some_and(|open| !open.is_begun);
+        let is_alone = self.open.as_ref().is_some_and(|open| !open.is_begun);
+        // A procedure's own statements have the flag too, once it has used a temporary table. The
+        // statement for a copy is the server's, which lays it out as SHOW CREATE TABLE does.
+        let is_generated = text.contains(" (\n  ") && text.contains("\n)");
+        let may_copy_temporary = self.facts.is_mariadb && query.is_thread_specific && is_alone && is_generated;
         let sql = Sql { text, database: query.database, sql_mode: query.sql_mode, charset: charset(1).cloned(), may_copy_temporary };
         let xid = |verb: &str| sql.text.strip_prefix(verb).map(str::to_owned);
         if sql.text == "BEGIN" || sql.text.starts_with("XA START ") {
