@@ -4,7 +4,7 @@ use ottla::client::ProducerRecord;
 use ottla::streams::prelude::*;
 use ottla::streams::{RunningStreams, TaskRole};
 
-use crate::fixture::{COUNTS, Fixture, TEXTS, assert_says, eventually, running};
+use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, assert_says, error_of, eventually, running};
 
 fn at_least_once(kafka: &Fixture, topology: impl FnOnce(&Topology)) -> Streams {
     kafka.streams(topology).property("processing.guarantee", "at_least_once")
@@ -71,4 +71,27 @@ async fn a_standby_keeps_a_window_until_its_end_is_committed() {
     first.stop().await.expect("stopped");
     kafka.say_at(&second, &[("a", 3), ("b", 100)]).await;
     assert_eq!(kafka.counts(1).await, "a3");
+}
+
+#[tokio::test]
+async fn a_session_is_not_deleted_before_the_one_that_has_merged_it_is_logged() {
+    let kafka = Fixture::new(1).await;
+    let streams = |limit: usize| {
+        let sessions = |app: &Topology| {
+            let sessions = app.stream(TEXTS).group_by_key().sessions(Sessions::with_gap(10.millis()));
+            sessions.fold("counts", String::new(), |row, _| *row += &"x".repeat(400), |row, other| *row += &other);
+        };
+        at_least_once(&kafka, sessions).property("topic.max.message.bytes", limit)
+    };
+    let app = running(streams(1000)).await;
+    kafka.say_at(&app, &[("a", 1), ("a", 2)]).await;
+    let bytes = Some(&b"a"[..]);
+    kafka.send([ProducerRecord { topic: "words", key: bytes, value: bytes, timestamp: Some(3), ..Default::default() }]).await;
+    assert_says(&error_of(&app).await, "too large");
+
+    kafka.configure(CHANGELOG, "max.message.bytes", "2000").await;
+    let app = running(streams(2000)).await;
+    eventually("the repeated record", async || app.counters().processed == 1).await;
+    let sessions = app.store::<String, String>("counts").expect("restored").all_windows(..).expect("sessions");
+    assert_eq!(sessions.map(|session| session.expect("read").value.len()).collect::<Vec<_>>(), [1200]);
 }

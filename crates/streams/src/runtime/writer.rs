@@ -5,6 +5,7 @@
 //!
 //! Source: `StreamsProducer`, `RecordCollectorImpl`.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use super::membership::Seat;
 use super::offsets;
 use super::topology_change::Offsets;
 use super::work::Work;
-use crate::description::Changelog;
+use crate::description::{Changelog, StoreKind};
 use crate::error::StreamsError;
 use crate::record::{Destination, Output, Outputs, headers};
 
@@ -28,6 +29,8 @@ use crate::record::{Destination, Output, Outputs, headers};
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
 /// An error shows so many bytes of a key.
 const SHOWN_BYTES: usize = 100;
+/// The end and the start that follow a session's key in its changelog.
+const SESSION_BYTES: usize = 16;
 
 /// A topic that was written.
 struct Target {
@@ -38,6 +41,8 @@ struct Target {
     largest: (usize, Option<Vec<u8>>),
     /// The highest size limit that its records were checked against.
     loosest: usize,
+    /// Its `max.message.bytes`, once sessions have been logged to it without a transaction.
+    session_limit: Option<usize>,
 }
 
 impl Target {
@@ -118,8 +123,32 @@ impl Writer {
     /// Hands the producer the records that wait for one store's changelog.
     pub(super) async fn log(&mut self, work: &mut Work, store: usize) -> Result<(), StreamsError> {
         let unlogged = std::mem::take(&mut work.unlogged);
-        self.write(work, &unlogged, &|destination| destination == Destination::Changelog(store)).await?;
+        if self.app.description().stores[store].kind == StoreKind::Sessions {
+            self.log_sessions(work, &unlogged, Destination::Changelog(store)).await?;
+        } else {
+            self.write(work, &unlogged, &|destination| destination == Destination::Changelog(store)).await?;
+        }
         work.unlogged = unlogged;
+        Ok(())
+    }
+
+    /// Hands the producer the records that wait for a changelog of sessions.
+    async fn log_sessions(&mut self, work: &mut Work, unlogged: &Outputs, changelog: Destination) -> Result<(), StreamsError> {
+        if unlogged.iter().all(|it| it.destination != changelog) {
+            return Ok(());
+        }
+        let (tag, ..) = self.look_up(changelog).await?;
+        let limit = match self.topics[tag].session_limit {
+            Some(limit) => limit,
+            None => self.size_limit(&self.topics[tag].name).await.unwrap_or(usize::MAX),
+        };
+        self.topics[tag].session_limit = Some(limit);
+        for (at, part) in session_parts(unlogged, changelog, limit).into_iter().enumerate() {
+            if at > 0 {
+                self.commit(None).await?;
+            }
+            self.write(work, &part, &|_| true).await?;
+        }
         Ok(())
     }
 
@@ -185,11 +214,16 @@ impl Writer {
         Some(format!("It has {size} bytes, and the topic's max.message.bytes is {limit}."))
     }
 
-    /// Asks for a topic's `max.message.bytes`, against which its records are checked from now on.
-    async fn note_size_limit(&self, topic: &str) -> Option<usize> {
+    /// Asks for a topic's `max.message.bytes`.
+    async fn size_limit(&self, topic: &str) -> Option<usize> {
         let key = ["max.message.bytes".to_owned()];
         let described = self.app.admin.describe_configs(&[ConfigResource::topic(topic)], Some(&key), false, false).await;
-        let limit = described.into_values().flatten().flatten().find(|entry| entry.name == key[0])?.value?.parse().ok()?;
+        described.into_values().flatten().flatten().find(|entry| entry.name == key[0])?.value?.parse().ok()
+    }
+
+    /// Asks for a topic's size limit, against which its records are checked from now on.
+    async fn note_size_limit(&self, topic: &str) -> Option<usize> {
+        let limit = self.size_limit(topic).await?;
         self.app.status().size_limits.insert(topic.to_owned(), limit);
         Some(limit)
     }
@@ -215,7 +249,14 @@ impl Writer {
         })?;
         let tag = self.topics.iter().position(|known| known.destination == destination).unwrap_or(self.topics.len());
         if tag == self.topics.len() {
-            self.topics.push(Target { destination, name: name.to_owned(), is_internal, largest: (0, None), loosest: 0 });
+            self.topics.push(Target {
+                destination,
+                name: name.to_owned(),
+                is_internal,
+                largest: (0, None),
+                loosest: 0,
+                session_limit: None,
+            });
         }
         Ok((tag, topic.partitions.len(), app.status().size_limits.get(name).copied().unwrap_or(usize::MAX)))
     }
@@ -281,6 +322,29 @@ impl Writer {
         }
         self.producer.close(Duration::ZERO).await;
     }
+}
+
+/// Puts the sessions of each key before the deletions of those that they have merged. In the order
+/// of their writes, a changelog that ends between the two would have lost the merged records.
+///
+/// A broker that refuses a record still takes those behind it. So a record that is near `limit`
+/// ends its part, which must be delivered before the next.
+fn session_parts(unlogged: &Outputs, changelog: Destination, limit: usize) -> Vec<Outputs> {
+    let mut last = BTreeMap::new();
+    for it in unlogged.iter().filter(|it| it.destination == changelog) {
+        last.insert(it.key.unwrap_or_default(), it);
+    }
+    let mut sorted = Vec::from_iter(last);
+    sorted.sort_by_key(|&(key, it)| (&key[..key.len().saturating_sub(SESSION_BYTES)], it.value.is_none()));
+    let (mut parts, mut part) = (Vec::new(), Outputs::default());
+    for (_, it) in sorted {
+        part.push((it.destination, it.placement), it.key, it.value, it.timestamp, None);
+        if BATCH_OVERHEAD + record_size(0, 0, it.key, it.value, it.headers) > limit - limit / 16 {
+            parts.push(std::mem::take(&mut part));
+        }
+    }
+    parts.push(part);
+    parts
 }
 
 /// Returns the size of a batch that has only this record.
