@@ -49,6 +49,7 @@ async fn a_window_that_was_open_at_the_last_commit_keeps_its_records() {
     app.stop().await.expect("stopped");
     // As if the process had been killed before the last step of its commit.
     kafka.admin.alter_group_offsets("app", &earlier).await.into_values().for_each(|set| set.expect("set"));
+    at_least_once(&kafka, final_counts).clean_up().expect("deleted");
 
     let app = running(at_least_once(&kafka, final_counts)).await;
     eventually("the repeated records", async || app.counters().processed == 2).await;

@@ -145,3 +145,26 @@ async fn state_of_many_times_the_memory_is_restored_and_read_in_order() {
     let rows = app.store::<String, i64>("counts").expect("restored").all().expect("rows");
     assert!(rows.map(|row| row.map(|row| (row.key, row.value)).expect("a row")).eq(wanted));
 }
+
+#[tokio::test]
+async fn a_restart_keeps_the_open_windows_that_their_changelog_has_deleted_for_their_age() {
+    for (guarantee, offsets) in [("at_least_once", 2), ("exactly_once_v2", 4)] {
+        let kafka = Fixture::new(1).await;
+        let streams = || {
+            let windows = |app: &Topology| drop(app.stream(TEXTS).group_by_key().window(Tumbling::of(10.millis())).count("counts"));
+            kafka.streams(windows).property("processing.guarantee", guarantee)
+        };
+        let app = running(streams()).await;
+        kafka.say_at(&app, &[("a", 1)]).await;
+        kafka.say_at(&app, &[("a", 2)]).await;
+        app.stop().await.expect("stopped");
+        eventually("the changelog's end", async || kafka.offset(CHANGELOG, 0, OffsetSpec::Latest).await == offsets).await;
+        kafka.admin.delete_records(&BTreeMap::from([(TopicPartition::new(CHANGELOG, 0), offsets)])).await;
+        assert_eq!(kafka.offset(CHANGELOG, 0, OffsetSpec::Earliest).await, offsets);
+
+        let app = running(streams()).await;
+        kafka.say_at(&app, &[("a", 3)]).await;
+        let windows = app.store::<String, i64>("counts").expect("restored").all_windows(..).expect("windows");
+        assert_eq!(windows.map(|window| window.expect("read").value).collect::<Vec<_>>(), [3], "{guarantee}");
+    }
+}

@@ -196,22 +196,24 @@ impl Task {
         self.cx.state.keep();
     }
 
-    /// Warns if a store needs records that its changelog keeps only for `kept_ms` after their timestamps.
-    pub(crate) fn check_retention(&mut self, store: usize, kept_ms: i64, now_ms: i64) {
+    /// Warns and returns true if a store needs records that its changelog keeps only for `kept_ms`
+    /// after their timestamps.
+    pub(crate) fn check_retention(&mut self, store: usize, kept_ms: i64, now_ms: i64) -> bool {
         let plan = self.plan.clone();
         let StoreDescription { name, kind, changelog, retention_ms, time, .. } = &plan.description.stores[store];
-        let (Changelog::Own(topic) | Changelog::Source(topic)) = changelog else { return };
+        let (Changelog::Own(topic) | Changelog::Source(topic)) = changelog else { return false };
         let newest = self.cx.state.register(*time);
         let cure = if !kind.expires() {
             "Set its cleanup.policy to compact"
         } else if newest >= 0 && (self.cx.stream_time.max(newest) - retention_ms).max(0) < now_ms - kept_ms {
             "Its windows are that old: raise windowstore.changelog.additional.retention.ms"
         } else {
-            return;
+            return false;
         };
         self.cx.warn_once(&format!("{topic} retention"), |_| {
             format!("a restore of {name} may lose rows, because {topic} deletes records {kept_ms} ms after their timestamps. {cure}")
         });
+        true
     }
 
     /// Takes an input's committed offset and the times in its metadata. Call it after `restore`.

@@ -362,6 +362,7 @@ impl Member {
 
     /// Drops tasks with all that they have not committed.
     fn close(&mut self, leaves: impl Fn(&Work) -> bool) {
+        self.check_retentions();
         for (id, mut work) in self.works.all.extract_if(.., |_, work| leaves(work)) {
             work.inputs.iter().for_each(|input| self.input.remove(&input.partition));
             self.changelogs.iter().for_each(|changelogs| work.logs.iter_mut().for_each(|log| log.stop_reading(changelogs)));
@@ -468,7 +469,9 @@ impl Member {
         for (store, kept_ms) in self.app.retentions.get().into_iter().flatten() {
             let has_store = |work: &&mut Work| work.logs.iter().any(|log| log.stores.contains(store));
             for work in self.works.all.values_mut().filter(|work| work.is_running()).filter(has_store) {
-                work.task.check_retention(*store, *kept_ms, self.app.clock.now_ms());
+                if work.task.check_retention(*store, *kept_ms, self.app.clock.now_ms()) {
+                    work.state.need_file();
+                }
                 self.has_news = true;
             }
         }

@@ -273,7 +273,7 @@ impl Opening {
         let logs = || works.iter().flat_map(|work| &work.logs);
         let mut checkpoints = state.checkpoints();
         let misfit = checkpoints.iter().find_map(|(name, checkpoint)| match logs().find(|log: &&Log| log.name == *name) {
-            Some(log) => log.misfit(checkpoint, now_ms, app.config.delete_retention).map(|why| format!("{}: it {why}", log.partition)),
+            Some(log) => log.misfit(checkpoint, now_ms, &app.config).map(|why| format!("{}: it {why}", log.partition)),
             None => Some("the topology, whose stores have changed".to_owned()),
         });
         let subtopology = &app.description().subtopologies[id.subtopology];
@@ -287,7 +287,7 @@ impl Opening {
         for work in works {
             for log in &mut work.logs {
                 match checkpoints.get(&log.name) {
-                    Some(checkpoint) => log.position = checkpoint.offset,
+                    Some(checkpoint) => log.position = log.position.max(checkpoint.offset),
                     None => state.apply(Vec::new(), [log.checkpoint(log.position, now_ms)])?,
                 }
                 // A global table is restored by processing its input.

@@ -12,6 +12,7 @@ use ottla_client::internal::{Batches, PartitionReader, Taken};
 use ottla_client::{ConsumerRecord, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 
+use super::config::Config;
 use super::fault::unreadable;
 use super::sorter::Sorter;
 use super::state::TaskState;
@@ -86,17 +87,19 @@ impl Log {
     }
 
     /// Returns why state with this checkpoint cannot be brought up to date. The log starts at
-    /// `position`, and forgets a deletion after `delete_retention`.
-    pub(super) fn misfit(&self, checkpoint: &Checkpoint, now_ms: i64, delete_retention: Duration) -> Option<&'static str> {
+    /// `position`.
+    pub(super) fn misfit(&self, checkpoint: &Checkpoint, now_ms: i64, config: &Config) -> Option<&'static str> {
+        // The checkpoint of a transaction is at its marker, which no state needs.
+        let needed = checkpoint.offset + i64::from(config.exactly_once && !self.is_source);
         let age = Duration::from_millis(now_ms.saturating_sub(checkpoint.at_ms).max(0).unsigned_abs());
         if checkpoint.topic_id != self.topic_id {
             Some("belongs to an earlier topic of that name, or to another cluster")
         } else if checkpoint.offset > self.end {
             Some("is ahead of it")
-        } else if checkpoint.offset < self.position {
+        } else if needed < self.position {
             Some("needs records that it no longer has")
         } else {
-            (checkpoint.offset < self.end && age > delete_retention).then_some("is so old that compaction may have removed deletions")
+            (needed < self.end && age > config.delete_retention).then_some("is so old that compaction may have removed deletions")
         }
     }
 

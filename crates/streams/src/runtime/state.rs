@@ -42,6 +42,8 @@ struct Disk {
     /// The number of writes since the last sync.
     unsynced: usize,
     synced_at: Instant,
+    /// Even small state gets a file.
+    needs_file: bool,
 }
 
 pub(super) struct TaskState {
@@ -60,8 +62,15 @@ pub(super) struct TaskState {
 impl TaskState {
     /// Opens the task's file, if there is one that can be read.
     pub(super) fn open(description: Arc<Description>, claim: Claim, memory_bytes: usize, is_kept: bool) -> Result<TaskState, StreamsError> {
-        let disk =
-            Disk { file: None, checkpoints: Checkpoints::new(), memory_bytes, recent_bytes: 0, unsynced: 0, synced_at: Instant::now() };
+        let disk = Disk {
+            file: None,
+            checkpoints: Checkpoints::new(),
+            memory_bytes,
+            recent_bytes: 0,
+            unsynced: 0,
+            synced_at: Instant::now(),
+            needs_file: false,
+        };
         let rows = RwLock::new(description.stores.iter().map(|_| Rows::default()).collect());
         let state =
             TaskState { description, rows, disk: Mutex::new(disk), terms: AtomicU64::new(0), is_kept, path: claim.path(), _claim: claim };
@@ -192,10 +201,15 @@ impl TaskState {
         self.path.with_extension("sorting")
     }
 
+    /// Gives the state a file however small it is, because its changelog may lose rows.
+    pub(super) fn need_file(&self) {
+        self.disk().needs_file = true;
+    }
+
     /// Makes the state survive a crash, unless it is small or was synced within `interval`.
     pub(super) fn sync(&self, interval: Duration) -> Result<(), StreamsError> {
         let mut disk = self.disk();
-        let is_small = disk.file.is_none() && disk.recent_bytes < SMALL_BYTES && disk.unsynced < SMALL_WRITES;
+        let is_small = !disk.needs_file && disk.file.is_none() && disk.recent_bytes < SMALL_BYTES && disk.unsynced < SMALL_WRITES;
         if !self.is_kept || is_small || disk.unsynced == 0 || disk.synced_at.elapsed() < interval {
             return Ok(());
         }
