@@ -168,3 +168,27 @@ async fn a_restart_keeps_the_open_windows_that_their_changelog_has_deleted_for_t
         assert_eq!(windows.map(|window| window.expect("read").value).collect::<Vec<_>>(), [3], "{guarantee}");
     }
 }
+
+#[tokio::test]
+async fn final_results_do_not_come_again_after_a_tool_has_set_the_offsets() {
+    for guarantee in ["at_least_once", "exactly_once_v2"] {
+        let kafka = Fixture::new(1).await;
+        let streams = || {
+            let finals = |app: &Topology| {
+                let counts = app.stream(TEXTS).group_by_key().window(Tumbling::of(10.millis())).count("counts").when_closed();
+                counts.changes().flat_map(|count| count).key_by_with_key(|window, _| window.key).to(COUNTS);
+            };
+            kafka.streams(finals).property("processing.guarantee", guarantee)
+        };
+        let app = running(streams()).await;
+        kafka.say_at(&app, &[("a", 1), ("b", 11), ("c", 21)]).await;
+        app.stop().await.expect("stopped");
+        streams().clean_up().expect("deleted");
+        let offsets = kafka.committed().await.into_iter().map(|(partition, committed)| (partition, committed.offset.into())).collect();
+        kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
+
+        let app = running(streams()).await;
+        kafka.say_at(&app, &[("c", 22), ("d", 31)]).await;
+        assert_eq!(kafka.counts(3).await, "a1 b1 c2", "{guarantee}");
+    }
+}

@@ -75,6 +75,8 @@ pub(crate) struct Cx {
     pub counters: Counters,
     pub now_ms: i64,
     pub stream_time: i64,
+    /// An application of Streams has committed the offsets, and with them its operators' times.
+    pub knows_times: bool,
     /// The timestamp that the source gave the current record.
     pub arrived: i64,
     /// The topic and offset of the record that moved `stream_time` last.
@@ -110,6 +112,7 @@ impl Cx {
             counters: Counters::default(),
             now_ms: 0,
             stream_time: -1,
+            knows_times: false,
             arrived: -1,
             mover: ("".into(), -1),
             warnings: Vec::new(),

@@ -220,7 +220,7 @@ impl Task {
     pub(crate) fn resume(&mut self, input: usize, offset: i64, metadata: &str) {
         self.inputs[input].position = Some(offset);
         let Some((time, numbers)) = offset_metadata::decode(metadata) else { return };
-        self.inputs[input].time = time;
+        (self.inputs[input].time, self.cx.knows_times) = (time, true);
         self.cx.stream_time = self.cx.stream_time.max(time);
         for (name, number) in numbers {
             if let Some(at) = self.plan.description.registers.iter().position(|register| register.name.as_ref() == Some(&name)) {

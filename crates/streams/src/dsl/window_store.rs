@@ -13,7 +13,7 @@ use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::Register;
 use crate::format::Windowed;
-use crate::layout::{INDEX, TimedKey, between, unstamped};
+use crate::layout::{INDEX, TimedKey, between, leading_time, prefixed, unstamped};
 use crate::stores::{self, Cursor};
 use crate::topology::Flag;
 
@@ -189,10 +189,26 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         Ok(())
     }
 
+    /// Takes the time from the newest window if the offsets have none, as after a tool has set
+    /// them. The windows that were closed by then must not give their final results again.
+    fn recall_time(&self, cx: &mut Cx) -> Flow {
+        if cx.knows_times || cx.settings.compat || !self.sends_finals.is_set() {
+            return Ok(());
+        }
+        let Some((index, _)) = cx.page(self.rows.store, &prefixed(vec![INDEX]), true, 1)?.pop() else { return Ok(()) };
+        let newest = leading_time(&index)?;
+        cx.stream_time = cx.stream_time.max(newest);
+        cx.state.raise(self.time, newest);
+        cx.state.raise(self.emitted, newest - self.grace);
+        Ok(())
+    }
+
     /// Lets the clock move the time, but no further than the last open window needs.
     pub(super) fn advance(self: &Arc<Self>, cx: &mut Cx, by_ms: i64) -> Flow {
         let newest = cx.state.register(cx.description.stores[self.rows.store].time);
-        if by_ms == 0 || newest < 0 {
+        if by_ms == 0 {
+            return self.recall_time(cx);
+        } else if newest < 0 {
             return Ok(());
         }
         let all_closed = newest.saturating_add(self.grace - self.last_closed(0));

@@ -27,6 +27,7 @@ use super::topology_change::Offsets;
 use super::work::{MAX_SLICE, Work};
 use super::writer::Writer;
 use crate::error::StreamsError;
+use crate::offset_metadata;
 use crate::record::{Destination, Outputs};
 
 /// In a transaction, outputs wait for the commit until they have this size. Nobody could read them
@@ -124,6 +125,10 @@ impl Works {
             committed.extend(work.inputs.iter().map(|input| (input.partition.clone(), input.committed.clone())));
         }
         let (Some(writer), Some(seat), false) = (&mut self.writer, &self.seat, stores.is_empty()) else { return Ok(()) };
+        // A restart must not take the times from a changelog that is ahead of these offsets.
+        for offset in committed.values_mut().filter(|offset| offset_metadata::decode(&offset.metadata).is_none()) {
+            offset.metadata = offset_metadata::encode(-1, &[]);
+        }
         // The old offsets change nothing. But the coordinator refuses them from a member that has lost
         // its tasks, whose old rows would replace those of their new owner.
         writer.commit(Some((seat, &committed))).await?;
