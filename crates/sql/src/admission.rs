@@ -7,6 +7,7 @@ use ottla_sql_language::{Column, Namespace, SqlError, SqlResult};
 
 use crate::command::{Command, VERSION};
 use crate::command::{Facts, SchemaFacts};
+use crate::persistent::PersistentQuery;
 use crate::plan::{Effects, Plan, Registration};
 use crate::source::Source;
 use crate::statements::change::{Change, Situation};
@@ -145,6 +146,9 @@ fn effects(
         query.sources.iter().try_for_each(|source| existing(topics, &source.topic).map(drop))?;
         change.copartitioned.iter().try_for_each(|pair| pair.check(topics))?;
         query.sink.iter().try_for_each(|sink| switches::check_writable(&sink.topic, "Cannot write to", situation.settings))?;
+        if situation.catalog.queries.contains_key(&query.id) {
+            check_stores(query, situation)?;
+        }
     }
     let mut completed = statement.clone();
     match (&mut completed, &change.put, &change.dropped) {
@@ -173,6 +177,23 @@ fn effects(
         _ => return Ok((effects, None)),
     }
     Ok((effects, Some(completed)))
+}
+
+/// The store of a table has more columns when its source has. If the registry refuses their schema,
+/// the upgraded query cannot write one more row.
+fn check_stores(query: &PersistentQuery, situation: Situation<'_>) -> SqlResult<()> {
+    for topic in query.internal_topics() {
+        let columns: Vec<Column> = topic.schema.value().cloned().collect();
+        let Some(schema) = schema_of(&topic.value_format, &columns)? else { continue };
+        let subject = subject(&topic.name, Part::Value);
+        registry(situation, &topic.name, &topic.value_format)?.check(&subject, &schema).map_err(|error| {
+            SqlError::new(format!(
+                "Query is not upgradeable, because the Schema Registry does not take the new columns of its state. \
+                 Set the compatibility of the subject {subject} to NONE, or create a table with another name. {error}"
+            ))
+        })?;
+    }
+    Ok(())
 }
 
 /// A query registers the schemas that it writes. A source on a topic only registers those that are

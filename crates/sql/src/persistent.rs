@@ -114,7 +114,7 @@ impl PersistentQuery {
         QueryTopic { name: format!("{}-{}-{ending}", self.application_id, channel.layout.name), ..QueryTopic::clone(&channel.layout) }
     }
 
-    fn internal_topics(&self) -> Vec<QueryTopic> {
+    pub(crate) fn internal_topics(&self) -> Vec<QueryTopic> {
         let mut topics = Vec::new();
         for step in self.step.walk() {
             match &step.op {

@@ -184,6 +184,21 @@ fn an_upgrade_may_change_filters_and_add_columns_but_not_state() {
 }
 
 #[test]
+fn an_upgrade_is_refused_if_the_registry_refuses_the_schema_of_its_store() {
+    let with = "WITH (KAFKA_TOPIC='t', PARTITIONS=1, VALUE_FORMAT='PROTOBUF')";
+    let mut rig = Rig::with(&format!(
+        "CREATE TABLE t (id STRING PRIMARY KEY, a INT) {with}; CREATE TABLE o AS SELECT * FROM t;
+         CREATE OR REPLACE TABLE t (id STRING PRIMARY KEY, a INT, b STRING) {with};"
+    ));
+    let upgrade = "CREATE OR REPLACE TABLE o AS SELECT * FROM t;";
+    let subject = format!("{}-KsqlTopic-Reduce-changelog-value", rig.engine.query("CTAS_O_0").unwrap().application_id);
+    rig.refuse_schemas(&subject);
+    rig.refuses(upgrade, &format!("the subject {subject} to NONE"));
+    rig.refuse_schemas("");
+    rig.run(upgrade);
+}
+
+#[test]
 fn a_property_is_obeyed_or_refused_by_name() {
     for (name, value) in
         [("auto.offset.reset", "earliest"), ("ksql.streams.commit.interval.ms", "10"), ("ksql.functions.collect_list.limit", "3")]
