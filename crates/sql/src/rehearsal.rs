@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use ottla_sql_formats::{RegistryError, SchemaId, SchemaRegistry, SchemaText, StoredSchema};
 
+/// No registry gives this id to a schema.
+const REHEARSED_ID: i32 = 0;
+
 pub(crate) struct Rehearsed {
     pub(crate) real: Arc<dyn SchemaRegistry>,
     /// Subjects with their new latest schema, or none if they are deleted.
@@ -13,19 +16,25 @@ pub(crate) struct Rehearsed {
 
 impl SchemaRegistry for Rehearsed {
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
-        self.real.schema(id, subject)
+        match subject {
+            // An INSERT asks for the latest schema, and then writes by its id.
+            Some(subject) if id == SchemaId::Id(REHEARSED_ID) && self.changed.iter().any(|(name, _)| name == subject) => {
+                self.latest(subject)
+            }
+            _ => self.real.schema(id, subject),
+        }
     }
 
     fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError> {
         match self.changed.iter().find(|(name, _)| name == subject) {
-            Some((_, schema)) => Ok(schema.clone().map(|schema| StoredSchema { id: 0, schema, dependencies: Vec::new() })),
+            Some((_, schema)) => Ok(schema.clone().map(|schema| StoredSchema { id: REHEARSED_ID, schema, dependencies: Vec::new() })),
             None => self.real.latest(subject),
         }
     }
 
     /// Bytes that are made in a rehearsal are never written, so any id will do.
     fn register(&self, _: &str, _: &SchemaText) -> Result<i32, RegistryError> {
-        Ok(0)
+        Ok(REHEARSED_ID)
     }
 
     fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError> {

@@ -1,6 +1,7 @@
 //! What statements do to the catalog, to topics and to subjects.
 
 use ottla_sql_formats::SchemaRegistry;
+use ottla_sql_language::ast::Statement;
 
 use super::rig::Rig;
 use crate::{Command, Engine, Properties, Sandbox, Topics, check_property};
@@ -148,6 +149,20 @@ fn a_rehearsal_sees_its_own_topics_and_schemas_and_leaves_none() {
         (rig.topics.all().len(), rig.registry.subjects("").unwrap(), rig.engine.sources().count()),
         (2, vec!["s-value".to_owned()], 2)
     );
+}
+
+#[test]
+fn a_rehearsal_inserts_into_a_source_that_it_has_created() {
+    for format in ["AVRO", "JSON_SR", "PROTOBUF"] {
+        let rig = Rig::with("");
+        let (mut engine, sandbox) = (rig.engine.clone(), Sandbox::over(&rig.topics));
+        for name in ["a", "b"] {
+            let text = format!("CREATE STREAM {name} (k INT KEY, v INT) WITH (KAFKA_TOPIC='{name}', PARTITIONS=1, FORMAT='{format}');");
+            engine.rehearse(&engine.parse(&text).unwrap(), &text, &Properties::new(), &sandbox).unwrap();
+        }
+        let Ok(Statement::InsertValues(insert)) = engine.parse("INSERT INTO a VALUES (1, 2);") else { panic!("it is an INSERT") };
+        assert_eq!(engine.insert_values(&insert, &Properties::new(), 0).err().map(|error| error.message), None, "{format}");
+    }
 }
 
 #[test]
