@@ -5,7 +5,7 @@ use std::sync::Arc;
 use indexmap::IndexSet;
 use ottla_sql_formats::{Format, FormatSpec};
 use ottla_sql_functions::{FunctionKind, function};
-use ottla_sql_language::ast::{Expr, ExprKind, SourceKind, Window, WindowKind};
+use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, SourceKind, Window, WindowKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, ROWTIME, SqlError, SqlResult, Value, is_window_bound, quoted};
 
 use super::context::{Context, ENDLESS, changes_key, keeping_nulls, key_columns, term, type_of, value_format};
@@ -214,7 +214,9 @@ fn aggregate(input: Step, uses: &Uses<'_>, analysis: &Analysis, context: &Contex
     let compiler = context.compiler(&input.schema);
     let is_table = input.kind == SourceKind::Table;
     let key = key_columns(&compiler, &input.schema, uses.groups)?;
-    let regroups = is_table || input.key.window.is_some() || changes_key(&input.key_columns(), uses.groups);
+    // After an outer join, the column that names the key can be NULL where the key is not.
+    let doubts_key = context.purpose == Purpose::OneOff && analysis.joins.iter().any(|join| join.kind != JoinKind::Inner);
+    let regroups = is_table || doubts_key || input.key.window.is_some() || changes_key(&input.key_columns(), uses.groups);
     let spec = if input.key.spec.format == Format::None { FormatSpec::new(context.settings.key_format()) } else { input.key.spec.clone() };
     let mut format = if regroups { KeyFormat { spec, window: None }.for_key(&key) } else { input.key.clone() };
     let by = uses.groups.iter().filter(|_| regroups).map(|group| term(&compiler, group, "Group By")).collect::<SqlResult<_>>()?;

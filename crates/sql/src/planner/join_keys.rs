@@ -8,7 +8,7 @@ use super::context::{Context, changes_key, type_of};
 use crate::aliases::{Aliases, SYNTHETIC_KEY, joined};
 use crate::analysis::joins::JoinInfo;
 use crate::analysis::scope::{Aliased, column_name, without_sources};
-use crate::analysis::{Analysis, Item};
+use crate::analysis::{Analysis, Item, Purpose};
 use crate::source::KeyFormat;
 use crate::wording::refuse;
 
@@ -85,10 +85,18 @@ impl Keys<'_> {
             let columns = prefixed(first, &first.source.schema).key().cloned().collect();
             return Ok(KeyedJoin { key: JoinKey::Foreign, columns, sides, equal: Vec::new() });
         }
-        let continues = previous.filter(|previous| previous.equal.contains(&info.left));
+        // An outer join's key has a value where the columns of its missing side are NULL. ksqlDB
+        // joins on with that key, which would give a question matches that do not exist.
+        let is_optional = self.context.purpose == Purpose::OneOff && self.may_be_missing(info.left_source);
+        if is_optional && scope.sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table) {
+            let advice = "Join on the key of a table that every row has, or make the outer join the last.";
+            return refuse(info.condition, format!("Invalid join condition: {} can be NULL after the outer join. {advice}", info.left));
+        }
+        let continues = previous.filter(|previous| !is_optional && previous.equal.contains(&info.left));
         let left_side = match previous {
             None => Some(keying(&own_key(first), without_sources(&info.left)?)),
             Some(_) if continues.is_some() => None,
+            Some(_) if is_optional => Some(keying(&[], scope.flatten(&info.left)?)),
             Some(previous) => Some(keying(&previous.columns, scope.flatten(&info.left)?)),
         };
         let mut equal = continues.map(|previous| previous.equal.clone()).unwrap_or_default();
@@ -107,6 +115,16 @@ impl Keys<'_> {
         };
         let columns = vec![Column::key(name, self.type_in(&scope.sources[info.left_source], &info.left)?)];
         Ok(KeyedJoin { key, columns, sides: [left_side, Some(right_side)], equal })
+    }
+
+    /// Whether the joins so far can give a row without the source at `position`.
+    fn may_be_missing(&self, position: usize) -> bool {
+        self.analysis.joins[..self.joins.len()].iter().enumerate().any(|(index, join)| match join.kind {
+            JoinKind::Inner => false,
+            JoinKind::Left => position == index + 1,
+            JoinKind::Right => position <= index,
+            JoinKind::Outer => position <= index + 1,
+        })
     }
 
     fn is_selected(&self, column: &Expr) -> bool {

@@ -84,6 +84,15 @@ fn a_one_off_outer_join_gives_the_rows_that_stay_unmatched_and_no_others() {
 }
 
 #[test]
+fn a_one_off_query_does_not_take_the_key_of_an_outer_join_for_its_missing_side() {
+    let table = "CREATE TABLE prices (id STRING PRIMARY KEY, p INT) WITH (KAFKA_TOPIC='prices', PARTITIONS=1, FORMAT='DELIMITED');";
+    let (rig, records) = (Rig::with(&format!("{SOURCES} {table}")), ["t k=9", "prices k=5 j=6", "s k=1,x j=2,y"]);
+    let from = "FROM s LEFT JOIN t ON s.k = t.id";
+    assert_eq!(rig.one_off(&format!("SELECT t.id, p {from} JOIN prices ON t.id = prices.id"), &records), ["['k', 5]"]);
+    assert_eq!(rig.one_off(&format!("SELECT t.id, COUNT(*) {from} GROUP BY t.id"), &[records[0], records[2]]), ["['k', 1]"]);
+}
+
+#[test]
 fn a_query_over_the_most_sources_is_planned_and_runs_and_one_more_is_refused() {
     let tables: String = (0..crate::MAX_SOURCES)
         .map(|n| format!("CREATE TABLE t{n} (id STRING PRIMARY KEY, c INT) WITH (KAFKA_TOPIC='t{n}', PARTITIONS=1, FORMAT='DELIMITED');"))
