@@ -48,7 +48,10 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("sql-functions", &["connect-api", "security", "sql-language", "wire"]),
     ("sql-formats", &["connect-api", "connect-converters", "schema", "serdes", "sql-language", "wire"]),
     ("sql", &["sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
-    ("sql-server", &["client", "schema", "security", "serdes", "service", "sql", "sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
+    (
+        "sql-server",
+        &["client", "schema", "security", "serdes", "service", "sql", "sql-formats", "sql-functions", "sql-language", "streams", "wire"],
+    ),
     (
         "sql-cases",
         &[
