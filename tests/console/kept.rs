@@ -51,6 +51,8 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
     for sql in [
         "CREATE STREAM s (v STRING) WITH (kafka_topic='workers', value_format='KAFKA');".to_owned(),
         format!("CREATE STREAM s WITH ('Kafka_Topic'='{COMMANDS}') AS SELECT * FROM t;"),
+        "CREATE STREAM s (v STRING) WITH (kafka_topic='ottla-connect-configs ', value_format='KAFKA');".to_owned(),
+        "CREATE STREAM s (v STRING) WITH (kafka_topic='\tworkers', value_format='KAFKA');".to_owned(),
         "CREATE STREAM `workers` AS SELECT * FROM t;".to_owned(),
     ] {
         assert_eq!(owner.post("sql/execute", &json!({"sql": sql})).problem(), "readOnly", "{sql}");

@@ -56,7 +56,8 @@ enum Does {
 
 fn declares(name: &Identifier, properties: &Properties) -> Does {
     Does::Declare(match properties.get("KAFKA_TOPIC").map(|property| &property.value) {
-        Some(ottla_sql_language::Value::String(topic)) => topic.to_string(),
+        // The servers trim the name: ottla's of white space, and ksqlDB's of control characters too.
+        Some(ottla_sql_language::Value::String(topic)) => topic.trim_matches(|it: char| !it.is_ascii_graphic()).to_owned(),
         _ => name.name.to_string(),
     })
 }
