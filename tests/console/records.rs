@@ -156,3 +156,16 @@ fn a_change_destroys_no_more_than_its_preview_has_shown() {
     let retention = |ms: &str| browser.post("configs/alter", &json!({"resource": "topic", "name": "t", "changes": {"retention.ms": ms}}));
     assert_eq!([retention("1").problem(), retention("-1").problem()], ["invalid", ""]);
 }
+
+#[test]
+fn a_group_that_waits_at_a_marker_has_the_age_of_the_next_record() {
+    let (serve, browser) = start("t", 1);
+    for _ in 0..2 {
+        serve.transaction("a", "t", &"x".repeat(3000), Some(true));
+    }
+    serve.tool(&["consumer-groups", "--reset-offsets", "--group", "g", "--topic", "t", "--to-offset", "1", "--execute"]);
+    eventually("the lag has its seconds", || {
+        let group = browser.post("group", &json!({"group": "g"})).json();
+        (group["offsets"][0]["committed"] == "1" && group["group"]["lagSeconds"].as_f64() > Some(0.0)).then_some(())
+    });
+}

@@ -26,6 +26,8 @@ use crate::problem::{Cause, Problem, Result, only};
 const LAST_BY_NAME: i16 = 12;
 /// A broker with the records on its disk answers at once. One with tiered storage needs the time.
 const MAX_WAIT_MS: i32 = 2000;
+/// The most fetches that look for one record. Each asks for four times as much as the last.
+const MAX_FETCHES_FOR_ONE: usize = 6;
 const DECOMPRESSED: DecompressionLimits = DecompressionLimits { max_record_bytes: 32 << 20, max_batch_bytes: 256 << 20 };
 
 /// What became of the transaction in which a record was written.
@@ -285,16 +287,35 @@ impl Batch<'_> {
 
 /// Returns the first record from an offset on that one fetch brings, and the size of that fetch.
 pub(crate) async fn first(cluster: &Cluster, topic: &str, wanted: Wanted) -> Result<(Option<(ConsumerRecord, Fate)>, usize)> {
-    let fetched = only(fetch(cluster, topic, &[wanted]).await.into_iter().collect())?;
-    for batch in fetched.batches() {
-        for record in batch.records() {
-            let record = record.map_err(|error| Cause::Failed.because(format!("the batch cannot be read: {error}")))?;
-            if record.offset >= wanted.offset {
-                return Ok((Some((record, batch.fate)), fetched.bytes.len()));
+    first_before(cluster, topic, wanted, wanted.offset).await
+}
+
+/// Like [`first`], but fetches on towards `end` while it gets only markers and emptied batches.
+pub(crate) async fn first_before(
+    cluster: &Cluster,
+    topic: &str,
+    mut wanted: Wanted,
+    end: i64,
+) -> Result<(Option<(ConsumerRecord, Fate)>, usize)> {
+    let mut bytes = 0;
+    for _ in 0..MAX_FETCHES_FOR_ONE {
+        let fetched = only(fetch(cluster, topic, &[wanted]).await.into_iter().collect())?;
+        bytes += fetched.bytes.len();
+        for batch in fetched.batches() {
+            for record in batch.records() {
+                let record = record.map_err(|error| Cause::Failed.because(format!("the batch cannot be read: {error}")))?;
+                if record.offset >= wanted.offset {
+                    return Ok((Some((record, batch.fate)), bytes));
+                }
             }
+            wanted.offset = wanted.offset.max(batch.next_offset);
         }
+        if wanted.offset >= end {
+            break;
+        }
+        wanted.max_bytes *= 4;
     }
-    Ok((None, fetched.bytes.len()))
+    Ok((None, bytes))
 }
 
 /// Returns the record at an offset.

@@ -10,7 +10,7 @@ use ottla_client::{Cluster, TopicPartition};
 
 use super::model::Offset;
 use crate::problem::Cause;
-use crate::records::fetch::{Wanted, first};
+use crate::records::fetch::{Wanted, first_before};
 
 const AT_ONCE: usize = 16;
 const MAX_LOOKUPS: usize = 2000;
@@ -23,16 +23,16 @@ pub(crate) async fn look_up(cluster: &Cluster, offsets: Vec<&mut (TopicPartition
     // Groups often wait at the same record.
     let mut known: BTreeMap<(TopicPartition, i64), Option<i64>> = BTreeMap::new();
     for some in offsets.chunks_mut(AT_ONCE) {
-        let mut places: Vec<(TopicPartition, i64)> =
-            some.iter().filter_map(|(partition, it)| Some((partition.clone(), it.first_unread?))).collect();
-        places.retain(|place| !known.contains_key(place));
-        places.sort();
-        places.dedup();
-        let fetches = places.iter().map(|(it, offset)| {
-            first(cluster, &it.topic, Wanted { partition: it.partition, offset: *offset, max_bytes: 1024, is_stable: false })
+        // Each place has the end of its partition.
+        let mut places: BTreeMap<(TopicPartition, i64), i64> =
+            some.iter().filter_map(|(partition, it)| Some(((partition.clone(), it.first_unread?), it.end.unwrap_or(0)))).collect();
+        places.retain(|place, _| !known.contains_key(place));
+        // A group that has read a whole transaction waits at its marker, and the next batch may not fit.
+        let fetches = places.iter().map(|((it, offset), end)| {
+            first_before(cluster, &it.topic, Wanted { partition: it.partition, offset: *offset, max_bytes: 1024, is_stable: false }, *end)
         });
         let Ok(answers) = tokio::time::timeout(time.saturating_sub(began.elapsed()), join_all(fetches)).await else { return };
-        for (place, answer) in places.into_iter().zip(answers) {
+        for (place, answer) in places.into_keys().zip(answers) {
             match answer {
                 Ok((record, size)) => {
                     bytes += size;
