@@ -169,3 +169,20 @@ fn a_group_that_waits_at_a_marker_has_the_age_of_the_next_record() {
         (group["offsets"][0]["committed"] == "1" && group["group"]["lagSeconds"].as_f64() > Some(0.0)).then_some(())
     });
 }
+
+#[test]
+fn a_reset_keeps_to_its_preview_in_both_directions_but_not_below_the_log() {
+    let (serve, browser) = start("t", 1);
+    let move_group = |to: &str| serve.tool(&["consumer-groups", "--reset-offsets", "--group", "g", "--topic", "t", to, "--execute"]);
+    let reset = || {
+        let preview = browser.change("group/reset", json!({"group": "g", "to": "latest", "pinned": {"t-0": "2"}}));
+        preview["table"]["rows"][0][3].clone()
+    };
+    browser.change("records/import", json!({"topic": "t", "lines": "{\"value\":\"v\"}\n".repeat(5)}));
+    // The end is not ahead of this group, nor of one that has committed beyond it.
+    move_group("--to-latest");
+    assert_eq!(reset(), "2");
+    move_group("--to-earliest");
+    browser.change("topic/truncate", json!({"topic": "t", "before": "3"}));
+    assert_eq!(reset(), "3");
+}

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_client::TopicPartition;
-use ottla_client::admin::{GroupState, GroupType, ListGroupsFilter};
+use ottla_client::admin::{GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec};
 use ottla_tools::internal::{Reset, ResetTo, plan_reset};
 use ottla_wire::common::topic_partition::by_topic;
 use serde_json::{Value, json};
@@ -120,13 +120,19 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
             (Some(numbers.into_iter().map(|partition| TopicPartition::new(topic, partition)).collect::<BTreeSet<_>>()), scope)
         }
     };
-    let seeks_start = matches!(to, ResetTo::Earliest);
     let Reset { old, new: planned, notices } = plan_reset(admin, name, kind, named, to).await?;
-    let mut new = BTreeMap::new();
+    let (mut new, mut held) = (BTreeMap::<TopicPartition, i64>::new(), BTreeMap::new());
     for (partition, offset) in planned {
-        // Retention may have passed the start that the preview has shown, and no group may wait there.
-        let skips = !seeks_start && old.get(&partition).is_none_or(|old| offset > *old);
-        new.extend(call.pinned(&partition, offset)?.map(|pinned| (partition, if skips { pinned } else { offset })));
+        let Some(pinned) = call.pinned(&partition, offset)? else { continue };
+        if pinned < offset {
+            held.insert(partition.clone(), OffsetSpec::Earliest);
+        }
+        new.insert(partition, pinned);
+    }
+    // Retention may have passed the offset that the preview has shown, and no group may wait there.
+    for (partition, listed) in admin.list_offsets(&held, IsolationLevel::ReadUncommitted).await {
+        let start = listed?.offset;
+        new.entry(partition).and_modify(|offset| *offset = start.max(*offset));
     }
     let shown = new.clone().into_iter().collect();
     if new.is_empty() {
