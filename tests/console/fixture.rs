@@ -263,6 +263,9 @@ impl Ksql {
                     it if it.contains("SHOW STREAMS") => {
                         (200, r#"[{"@type":"streams","streams":[{"name":"S","topic":"s","valueFormat":"JSON"}]}]"#)
                     }
+                    it if it.contains("EXPLAIN") => {
+                        (200, r#"[{"queryDescription":{"id":"Q","overriddenProperties":{"sasl.jaas.config":"hunter2"}}}]"#)
+                    }
                     _ => (200, "[]"),
                 };
                 requests.lock().expect("not poisoned").push(request);

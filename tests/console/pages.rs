@@ -57,6 +57,8 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
     let rows: Value = events.flat_map(|event| event["rows"].as_array().cloned().unwrap_or_default()).collect();
     assert_eq!(rows, json!([["9223372036854775807", null]]));
     assert_eq!(browser.ask("sql/query", json!({"sql": "SHOW STREAMS"}))["rows"], json!([["S", "s", "JSON"]]));
+    let explained = browser.ask("sql/query", json!({"sql": "EXPLAIN q"}));
+    assert_eq!(explained["rows"][1], json!(["overriddenProperties", r#"{"sasl.jaas.config":"[hidden]"}"#]));
 }
 
 #[test]

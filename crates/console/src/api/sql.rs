@@ -21,6 +21,7 @@ use crate::call::{Call, Events};
 use crate::fields::{Fields, items_in, long, text_in, wrong};
 use crate::plan::{Plan, counted, flag};
 use crate::problem::{Cause, Result};
+use crate::records::secrets::hide_in;
 use crate::rest::Rest;
 
 const MAX_STATEMENTS: usize = 100;
@@ -190,7 +191,10 @@ pub(crate) async fn query(call: &Call, events: &Events) -> Result<()> {
     }
     let (rest, (text, does)) = (call.clients().sql().await?, &statements[0]);
     if *does == Does::Describe {
-        let (columns, mut rows) = tabulate(&describe(rest, text).await?);
+        let mut entity = describe(rest, text).await?;
+        // ksqlDB describes a query with the settings of the session that has started it.
+        hide_in(&mut entity, "");
+        let (columns, mut rows) = tabulate(&entity);
         let skipped = rows.drain(rows.len().min(FIRST_ROWS)..).count() as i64;
         let columns: Value = columns.iter().map(|name| json!({"name": name, "type": "STRING"})).collect();
         return events.send(json!({"columns": columns, "rows": rows, "skipped": long(skipped), "isLast": true})).await;

@@ -32,8 +32,8 @@ fn of_config(key: &[u8], value: &[u8]) -> Option<Value> {
     hides.then(|| json!({"properties": config}))
 }
 
-/// Returns whether it has hidden anything.
-fn hide_in(value: &mut Value, name: &str) -> bool {
+/// Returns whether it has hidden anything. `name` is that of the member whose value this is.
+pub(crate) fn hide_in(value: &mut Value, name: &str) -> bool {
     match value {
         Value::Object(members) => members.iter_mut().fold(false, |hides, (name, value)| hide_in(value, name) | hides),
         Value::Array(items) => items.iter_mut().fold(false, |hides, item| hide_in(item, name) | hides),
