@@ -57,6 +57,9 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
     ] {
         assert_eq!(owner.post("sql/execute", &json!({"sql": sql})).problem(), "readOnly", "{sql}");
     }
+    owner.change("sql/execute", json!({"sql": "CREATE STREAM o (v STRING) WITH (kafka_topic='ottla-connect-offsets', format='KAFKA');"}));
+    let drop = browser.ask("sql/execute", json!({"sql": "DROP STREAM o DELETE TOPIC;", "preview": true}));
+    assert!(drop["warnings"][0].as_str().is_some_and(|it| it.starts_with("Kafka Connect")), "{drop}");
 
     let search = |text: &str, format: &str| {
         owner.post("records/scan", &json!({"topic": "workers", "filter": {"text": text}, "format": format})).body

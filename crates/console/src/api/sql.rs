@@ -253,7 +253,14 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
             Does::Drop(name) | Does::Connector(Some(name)) => dropped.push(name.clone()),
             Does::DropWithTopic(name) => {
                 dropped.push(name.clone());
-                warnings.push(format!("DELETE TOPIC deletes all records of the topic of {name}"));
+                let known = catalog(call).await?;
+                let source = items_in(&known["sources"]).iter().find(|source| text_in(&source["name"]) == name.as_str());
+                let topic = source.and_then(|source| source["topic"].as_str());
+                let named = topic.map(|topic| format!(", which is '{topic}'")).unwrap_or_default();
+                warnings.push(format!("DELETE TOPIC deletes all records of the topic of {name}{named}"));
+                if let Some(topic) = topic {
+                    kept.push((topic.to_owned(), kept::guard(call, topic, Touch::Alter).await?));
+                }
             }
             Does::Declare(topic) => kept.push((topic.clone(), kept::guard(call, topic, Touch::Declare).await?)),
             Does::Change | Does::Connector(None) => {}
