@@ -155,6 +155,13 @@ fn a_change_destroys_no_more_than_its_preview_has_shown() {
 
     let retention = |ms: &str| browser.post("configs/alter", &json!({"resource": "topic", "name": "t", "changes": {"retention.ms": ms}}));
     assert_eq!([retention("1").problem(), retention("-1").problem()], ["invalid", ""]);
+    let lag = |ms: &str| json!({"resource": "topic", "name": "t", "changes": {"min.compaction.lag.ms": ms}});
+    browser.ask("configs/alter", lag("60000"));
+    eventually("a shorter lag asks for the name", || {
+        let mut request = lag("0");
+        request["preview"] = true.into();
+        (browser.ask("configs/alter", request)["confirm"] == "t").then_some(())
+    });
 }
 
 #[test]

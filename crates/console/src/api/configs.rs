@@ -55,6 +55,7 @@ fn deletes_more(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
         "retention.ms" | "retention.bytes" | "delete.retention.ms" | "cleaner.delete.retention.ms" => {
             new.is_none() || limit(new) < limit(old).or(Some(i64::MAX))
         }
+        "min.compaction.lag.ms" | "cleaner.min.compaction.lag.ms" => limit(new) < limit(old),
         "cleanup.policy" => old != new,
         "remote.log.delete.on.disable" | "unclean.leader.election.enable" => new.is_some_and(|new| new.trim().eq_ignore_ascii_case("true")),
         _ => false,
