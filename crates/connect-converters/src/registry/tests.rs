@@ -177,6 +177,13 @@ fn a_json_union_takes_the_branch_that_keeps_the_nested_members() {
 }
 
 #[test]
+fn a_json_union_takes_the_branch_that_keeps_the_digits() {
+    let plan = plan(&json_schema::FORMAT, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
+    let read = plan.read("9007199254740993".into()).expect("read").value.to_string();
+    assert!(read.contains("field.1=9007199254740993"), "{read}");
+}
+
+#[test]
 fn what_the_latest_version_cannot_hold_is_refused() {
     let latest = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"string","default":"x"}]}"#;
     let write = |entries: &[(&str, i64)]| {

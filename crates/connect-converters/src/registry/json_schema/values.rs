@@ -44,7 +44,8 @@ fn entries(json: &RawValue) -> Result<IndexMap<String, &RawValue>> {
 pub(super) struct Reader {
     options: Options,
     budget: Budget,
-    /// The bytes of the members that no field has taken.
+    /// The bytes of the members that no field has taken, and one for each integer that a double
+    /// may have rounded.
     dropped: usize,
 }
 
@@ -68,7 +69,10 @@ impl Reader {
             Type::Boolean => parse(json, "true or false").map(Value::Boolean),
             Type::String => parse(json, "a string").map(Value::String),
             Type::Float32 => real(json).map(|number| Value::Float32(number as f32)),
-            Type::Float64 => real(json).map(Value::Float64),
+            Type::Float64 => {
+                self.dropped += usize::from(json.get().parse::<i64>().is_ok_and(|number| number.unsigned_abs() > 1 << 53));
+                real(json).map(Value::Float64)
+            }
             Type::Bytes if schema.logical() == Some(Logical::Decimal) && !json.get().starts_with('"') => {
                 decimal::parse(json.get()).map(Value::from).ok_or_else(|| ConnectError::data("expected a decimal"))
             }
