@@ -237,6 +237,34 @@ fn dead_letters_are_listed_by_cause_and_sent_again_once() {
 }
 
 #[test]
+fn a_record_with_two_dead_letters_is_sent_once() {
+    let broker = Broker::start();
+    let worker = Worker::standalone(&broker, &[]);
+    let mut config = json!({
+        "connector.class": "FileStreamSink", "topics": "in", "file": "a",
+        "value.converter": "JsonConverter", "value.converter.schemas.enable": "false",
+        "errors.deadletterqueue.topic.name": "dead", "errors.deadletterqueue.context.headers.enable": "true",
+        "errors.restart.enable": "false",
+    });
+    broker.tool(&["topics", "--create", "--topic", "dead"]);
+    broker.produce("in", &["oops", "oops", "1"]);
+    worker.put("a", &config);
+    broker.consume("dead", 1);
+    let resend = || action(&worker, &["resend", "a", "--yes", "--bootstrap-server", &broker.address]);
+    assert_refused(&mut resend(), "reads a bad record again by itself");
+
+    config["errors.tolerance"] = json!("all");
+    worker.put("a", &config);
+    wait_for_lines(&worker.path("a"), 1);
+    broker.consume("dead", 3);
+    let strings = json!({"value.converter": "StringConverter", "value.converter.schemas.enable": null});
+    worker.ask("PATCH", "/connectors/a/config", Some(&strings));
+    assert_eq!(output_of(&mut resend()), "Sent 2 to in.\n");
+    assert_eq!(wait_for_lines(&worker.path("a"), 3), ["1", "oops", "oops"]);
+    assert_eq!(output_of(&mut resend()), "");
+}
+
+#[test]
 fn dead_letters_are_not_sent_where_they_would_do_harm() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);

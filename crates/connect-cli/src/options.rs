@@ -60,7 +60,7 @@ pub fn command() -> Command {
             flag("only-failed", "Restart only what has failed"),
             flag("all", "Include the dead letters that were sent again"),
             value("to-topic", "TOPIC", "Send the dead letters to this topic [default: where each came from]"),
-            flag("allow-duplicates", "Send them although other groups read that topic, and get them twice"),
+            flag("allow-duplicates", "Send them although other groups or the sink may get them twice"),
         ])
         .next_help_heading("Connection")
         .args([

@@ -54,6 +54,8 @@ pub struct Queue {
     pub(super) connector: String,
     pub(super) subscription: Subscription,
     pub topic: String,
+    /// Whether the sink moves past a bad record. If not, its dead letter is only a copy.
+    pub(super) is_tolerant: bool,
     /// The group whose offsets say what has been sent again.
     pub group: String,
     pub(super) admin: Admin,
@@ -90,6 +92,7 @@ impl Queue {
         Ok(Queue {
             connector: connector.to_owned(),
             subscription: Subscription::of(info),
+            is_tolerant: text(&info["config"]["errors.tolerance"]).trim().eq_ignore_ascii_case("all"),
             group: format!("ottla-dead-letters-{connector}"),
             ends: offsets(&admin, &partitions, OffsetSpec::Latest).await?,
             unread: Vec::new(),

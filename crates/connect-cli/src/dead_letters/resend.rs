@@ -5,7 +5,8 @@
 //! Invariant: it checks all dead letters before it sends one, and leaves those that arrive meanwhile,
 //! so one that fails again cannot circle.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::hash::BuildHasher;
 use std::io::Write;
 
 use anyhow::Context;
@@ -26,6 +27,33 @@ use crate::lag::partitions_of;
 
 const INCOMPLETE: &str = "not all were sent; another run continues where this one ended";
 const OWN_TOPIC: &str = "add a topic of its own to the connector's, and name that with --to-topic";
+/// A repeat that follows its first letter after more than these is sent too.
+const MAX_SEEN: usize = 1_000_000;
+
+/// Finds the repeats among dead letters. A task that starts again writes another letter for each
+/// bad record since its last commit, which for a sink of objects is its last cut.
+#[derive(Default)]
+struct Seen(HashSet<(i64, u64)>);
+
+impl Seen {
+    fn is_repeat(&mut self, record: &ConsumerRecord) -> bool {
+        let Some(offset) = header(record, "offset").and_then(|offset| offset.parse::<i64>().ok()) else { return false };
+        if self.0.len() >= MAX_SEEN {
+            self.0.clear();
+        }
+        // A topic that was made again has other records at the same offsets.
+        let content = (record.timestamp, record.key.as_deref(), record.value.as_deref());
+        let hash = self.0.hasher().hash_one((header(record, "topic"), header(record, "partition"), content));
+        !self.0.insert((offset, hash))
+    }
+}
+
+/// Warns of a sink that stops at a bad record, and so writes it by itself once the cause is gone.
+fn rereads(queue: &Queue, plan: &Plan) -> Option<String> {
+    let connector = &queue.connector;
+    (!queue.is_tolerant && !plan.is_empty())
+        .then(|| format!("'{connector}' lacks errors.tolerance=all, so it reads a bad record again by itself, and would get it twice"))
+}
 
 /// A topic that gets dead letters.
 #[derive(Default)]
@@ -66,13 +94,14 @@ impl Resending {
         self.plan.iter().map(|(topic, target)| (topic.clone(), target.count)).collect()
     }
 
-    /// Returns whether other groups would get the records too.
+    /// Returns whether other groups would get the records too, or the sink itself twice.
     pub fn has_duplicates(&self) -> bool {
-        self.plan.values().any(|target| !target.other_groups.is_empty())
+        !self.queue.is_tolerant || self.plan.values().any(|target| !target.other_groups.is_empty())
     }
 
     pub fn warnings(&self) -> Vec<String> {
-        self.plan.iter().flat_map(|(topic, target)| [target.duplicates(topic), target.upserts(topic)]).flatten().collect()
+        let of_topics = self.plan.iter().flat_map(|(topic, target)| [target.duplicates(topic), target.upserts(topic)]);
+        of_topics.flatten().chain(rereads(&self.queue, &self.plan)).collect()
     }
 
     /// The producer's transactional id must be the queue's group.
@@ -97,6 +126,12 @@ pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Cl
     let (to_topic, is_dry) = (options.value("to-topic")?, options.has("dry-run"));
     let mut queue = Queue::open(session, options, client, connector).await?;
     let mut plan = prepare(&mut queue, to_topic).await?;
+    if let Some(message) = rereads(&queue, &plan) {
+        if !options.has("allow-duplicates") {
+            return Err(Failure::new(message).advise("if it has skipped these records, send them with --allow-duplicates").into());
+        }
+        session.warn(message);
+    }
     for (topic, target) in &plan {
         if let Some(message) = target.duplicates(topic) {
             if !options.has("allow-duplicates") {
@@ -148,10 +183,10 @@ fn target_of(queue: &Queue, record: &ConsumerRecord, to_topic: Option<&str>) -> 
 }
 
 async fn count(queue: &mut Queue, to_topic: Option<&str>) -> anyhow::Result<Plan> {
-    let mut plan = Plan::new();
+    let (mut plan, mut seen) = (Plan::new(), Seen::default());
     queue.rewind(true).await?;
     while let Some(records) = queue.next().await? {
-        for record in &records {
+        for record in records.iter().filter(|record| !seen.is_repeat(record)) {
             let target = plan.entry(target_of(queue, record, to_topic)?).or_default();
             target.count += 1;
             target.has_keys |= record.key.is_some();
@@ -196,12 +231,13 @@ async fn send(queue: &mut Queue, producer: &Producer, to_topic: Option<&str>, pl
     producer.init_transactions().await?;
     queue.rewind(true).await?;
     plan.values_mut().for_each(|target| target.count = 0);
+    let mut seen = Seen::default();
     while let Some(records) = queue.next().await? {
         if records.is_empty() {
             continue;
         }
         producer.begin_transaction()?;
-        let written = write(queue, producer, &records, to_topic, plan).await;
+        let written = write(queue, producer, &records, to_topic, plan, &mut seen).await;
         if written.is_err() {
             // An open transaction would hold up the readers of these topics until it expires.
             let _ = producer.abort_transaction().await;
@@ -217,8 +253,12 @@ async fn write(
     records: &[ConsumerRecord],
     to_topic: Option<&str>,
     plan: &mut Plan,
+    seen: &mut Seen,
 ) -> anyhow::Result<()> {
     for record in records {
+        if seen.is_repeat(record) {
+            continue;
+        }
         let topic = target_of(queue, record, to_topic)?;
         let target = plan.get_mut(&topic).with_context(|| format!("the queue has changed, and now has a dead letter of {topic}"))?;
         let original = header(record, "partition").filter(|_| to_topic.is_none()).and_then(|partition| partition.parse::<i32>().ok());
