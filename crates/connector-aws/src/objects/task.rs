@@ -39,6 +39,14 @@ struct Open {
     due_ms: i64,
 }
 
+/// What a `put` that ran out of time has done in a partition. The worker brings those records again.
+#[derive(Default)]
+struct Ahead {
+    last_offset: i64,
+    /// The bad records, by their offsets.
+    errors: BTreeMap<i64, ConnectError>,
+}
+
 pub(super) struct ObjectTask {
     store: Box<dyn Store>,
     format: Format,
@@ -54,6 +62,8 @@ pub(super) struct ObjectTask {
     on_bad: OnBadRecord,
     stops: Stops,
     open: BTreeMap<TopicPartition, Open>,
+    ahead: BTreeMap<TopicPartition, Ahead>,
+    cuts: u64,
     memory_bytes: usize,
 }
 
@@ -73,6 +83,8 @@ impl ObjectTask {
             on_bad: OnBadRecord::new(config, "fail"),
             stops: Stops::default(),
             open: BTreeMap::new(),
+            ahead: BTreeMap::new(),
+            cuts: 0,
             memory_bytes: 0,
             store,
             format,
@@ -121,6 +133,18 @@ impl ObjectTask {
         Ok(())
     }
 
+    /// Notes that these records are done, because adding one again would move the cuts.
+    fn note_ahead(&mut self, done: &[SinkRecord], rejections: Vec<Rejection>) {
+        for SinkRecord { origin, .. } in done {
+            let ahead = self.ahead.entry(TopicPartition::clone(&origin.partition)).or_default();
+            ahead.last_offset = ahead.last_offset.max(origin.offset);
+        }
+        for Rejection { index, error } in rejections {
+            let origin = &done[index].origin;
+            self.ahead.entry(TopicPartition::clone(&origin.partition)).or_default().errors.insert(origin.offset, error);
+        }
+    }
+
     /// Frees the memory of the partition that has most.
     async fn spill(&mut self) -> Result<()> {
         let open = self.open.values_mut().max_by_key(|open| open.spool.memory_bytes()).expect("the memory is that of open partitions");
@@ -136,6 +160,7 @@ impl ObjectTask {
     async fn cut(&mut self, partition: &TopicPartition) -> Result<()> {
         let Some(Open { spool, schema, .. }) = self.open.remove(partition) else { return Ok(()) };
         self.memory_bytes -= spool.memory_bytes();
+        self.cuts += 1;
         for (folder, first_offset, content) in spool.into_objects() {
             let name = self.layout.name(&folder, partition, first_offset);
             let written = self.write(&name, &schema, content).await;
@@ -180,10 +205,21 @@ impl SinkTask for ObjectTask {
                 break;
             }
         }
-        let (mut rejections, mut bytes) = (Vec::new(), Vec::new());
+        let (mut rejections, mut bytes, cuts_before) = (Vec::new(), Vec::new(), self.cuts);
         for (index, record) in records.iter().enumerate() {
+            let offset = record.origin.offset;
+            if let Some(ahead) = self.ahead.get(&*record.origin.partition).filter(|ahead| offset <= ahead.last_offset) {
+                rejections.extend(ahead.errors.get(&offset).map(|error| Rejection { index, error: error.clone() }));
+                continue;
+            }
             if self.stops.holds(record) {
                 continue;
+            }
+            // The records of one poll may make hundreds of cuts. The worker polls before it tries again.
+            if self.cuts > cuts_before && began.elapsed() >= self.time_slice {
+                self.note_ahead(&records[..index], rejections);
+                let count = records.len();
+                return Err(ConnectError::retriable(format!("only {index} of {count} records took half of max.poll.interval.ms")));
             }
             match self.add(record, now_ms, &mut bytes).await {
                 Err(error) if error.kind() == ErrorKind::Data => {
@@ -193,11 +229,18 @@ impl SinkTask for ObjectTask {
                 added => added?,
             }
         }
+        for SinkRecord { origin, .. } in records {
+            if self.ahead.get(&*origin.partition).is_some_and(|ahead| origin.offset >= ahead.last_offset) {
+                self.ahead.remove(&*origin.partition);
+            }
+        }
         Ok(rejections)
     }
 
     async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
         self.stops.limit(&mut current);
+        // Where the task is ahead, the worker's offset may lie inside an object that is stored.
+        current.retain(|partition, _| !self.ahead.contains_key(partition));
         for (partition, open) in &self.open {
             if let Some(offset) = current.get_mut(partition) {
                 *offset = open.first_offset.min(*offset);
@@ -208,6 +251,7 @@ impl SinkTask for ObjectTask {
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         for partition in partitions {
+            self.ahead.remove(partition);
             self.memory_bytes -= self.open.remove(partition).map_or(0, |open| open.spool.memory_bytes());
         }
         Ok(())

@@ -34,6 +34,23 @@ fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[tokio::test]
+async fn a_put_that_runs_out_of_time_goes_on_where_it_was() {
+    let value = |n: i64| if n == 3 { Value::Null } else { Value::Int64(n) };
+    let records: Vec<SinkRecord> = (0..12).map(|offset| record(0, offset, value(offset))).collect();
+    let (calm, slow) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let expected = task(calm.path(), &[("errors.tolerance", "all")]).await.put(&records).await.unwrap();
+    let mut task = task(slow.path(), &[("errors.tolerance", "all"), ("consumer.override.max.poll.interval.ms", "0")]).await;
+    let at = |offset: i64| SinkOffsets::from([(TopicPartition::new("t", 0), offset)]);
+    for _cut in 0..2 {
+        assert_eq!(task.put(&records).await.unwrap_err().kind(), ErrorKind::Retriable);
+        assert!(task.pre_commit(at(0)).await.unwrap().is_empty());
+    }
+    assert_eq!(task.put(&records).await.unwrap(), expected);
+    assert_eq!(task.pre_commit(at(12)).await.unwrap(), at(11));
+    assert_eq!(files(slow.path()), files(calm.path()));
+}
+
+#[tokio::test]
 async fn a_task_that_is_killed_at_any_point_leaves_the_same_files() {
     let pairs = [
         ("partitioner.class", "FieldPartitioner"),
