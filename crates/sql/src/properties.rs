@@ -244,6 +244,11 @@ impl Settings {
         properties
     }
 
+    /// Whether a task waits a while for an input that has no records.
+    pub(crate) fn waits_for_inputs(&self) -> bool {
+        self.streams.get("max.task.idle.ms").is_some_and(|text| text.trim().parse().is_ok_and(|ms: i64| ms > 0))
+    }
+
     /// Whether streams are read from their start. `None` leaves it to the kind of source.
     pub(crate) fn starts_at_beginning(&self) -> Option<bool> {
         self.streams.get(OFFSET_RESET).map(|reset| reset.trim().eq_ignore_ascii_case("earliest"))

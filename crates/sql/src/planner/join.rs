@@ -73,6 +73,11 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
         if info.within.is_some_and(|within| within.grace.is_none()) && context.purpose != Purpose::OneOff {
             joined.warnings.push(without_grace(info.kind));
         }
+        let is_delayed = keyed.sides[1].as_ref().is_some_and(|keying| keying.format.is_some());
+        let is_lookup = left.kind == SourceKind::Stream && right.kind == SourceKind::Table;
+        if is_lookup && is_delayed && context.purpose == Purpose::Persistent && !context.settings.waits_for_inputs() {
+            joined.warnings.push(may_overtake(&sources[index + 1].source.name));
+        }
         let site = Site { analysis, context, info, keyed, name: format!("{prefix}Join"), index };
         joined.step = site.join(left, right)?;
         joined.key = keyed.key.clone();
@@ -89,6 +94,16 @@ fn without_grace(kind: JoinKind) -> String {
     format!(
         "DEPRECATION NOTICE: Stream-stream joins statements without a GRACE PERIOD will not be accepted in a future ksqlDB version.\n\
          Such a join {effect}. Say how late a row may be, as in WITHIN 1 HOUR GRACE PERIOD 15 MINUTES."
+    )
+}
+
+/// A task waits for an input that has lag, but not for rows that are still on their way to it.
+fn may_overtake(table: &Name) -> String {
+    format!(
+        "The table {} goes through an internal topic, because of the format of its key. Rows of the stream can overtake its rows \
+         there and then find no match, above all while the query starts. To make them wait, create the query after \
+         SET 'max.task.idle.ms'='5000';",
+        quoted(table)
     )
 }
 

@@ -42,6 +42,17 @@ fn a_left_join_without_grace_warns_and_gives_null_before_the_match() {
 }
 
 #[test]
+fn a_join_warns_if_the_stream_can_overtake_its_table() {
+    for (format, idle_ms, warns) in [("DELIMITED", "0", false), ("AVRO", "0", true), ("JSON", "0", true), ("AVRO", "5000", false)] {
+        let table = format!("CREATE TABLE t (id STRING PRIMARY KEY, w INT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='{format}');");
+        let mut rig = Rig::with(&format!("{EVENTS} {table}"));
+        rig.session.insert("max.task.idle.ms".to_owned(), idle_ms.to_owned());
+        let applied = rig.execute("CREATE STREAM o AS SELECT k, v, w FROM e JOIN t ON k = id;").unwrap();
+        assert_eq!(applied.warnings.iter().any(|warning| warning.contains("max.task.idle.ms")), warns, "{format} {idle_ms}");
+    }
+}
+
+#[test]
 fn a_foreign_key_that_becomes_null_lets_go_of_its_row() {
     let tables =
         "CREATE TABLE orders (id STRING PRIMARY KEY, buyer STRING, n INT) WITH (KAFKA_TOPIC='orders', PARTITIONS=1, FORMAT='DELIMITED');
