@@ -6,7 +6,7 @@ use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::common::random::Random;
 use serde_json::{Value, json};
 
-use crate::examples::record_schema;
+use crate::examples::{Stage, record_schema};
 use crate::fixture::{Browser, Process, block_on, eventually};
 
 fn start(topic: &str, partitions: i32) -> (Process, Browser) {
@@ -192,4 +192,17 @@ fn a_reset_keeps_to_its_preview_in_both_directions_but_not_below_the_log() {
     move_group("--to-earliest");
     browser.change("topic/truncate", json!({"topic": "t", "before": "3"}));
     assert_eq!(reset(), "3");
+}
+
+#[test]
+fn a_dead_letter_that_arrives_after_the_preview_stays() {
+    let stage = Stage::start();
+    let browser = &stage.owner;
+    let preview = browser.ask("connector/replay", json!({"connector": "sink", "preview": true}));
+    browser.change("records/produce", json!({"topic": "in", "value": {"text": "not JSON"}}));
+    eventually("the second has failed too", || {
+        (browser.ask("connector/dead-letters", json!({"connector": "sink"}))["waiting"] == 2).then_some(())
+    });
+    let request = json!({"connector": "sink", "pinned": preview["pinned"], "confirm": preview["confirm"]});
+    assert_eq!(browser.ask("connector/replay", request)["sentences"], json!(["Sent back 1 dead letter."]));
 }

@@ -139,7 +139,7 @@ pub static ROUTES: &[Route] = &[
     route!(Change "connector/configure", connect::configure, "connector changes isNew"),
     route!(Change "connector/control", connect::control, "connector action task"),
     route!(Read "connector/dead-letters", connect::dead_letters, "connector"),
-    route!(Change "connector/replay", connect::replay, "connector"),
+    route!(Change "connector/replay", connect::replay, "connector pinned"),
     route!(Read "sql/catalog", sql::catalog, ""),
     route!(Read "sql/kind", sql::kind, "sql"),
     route!(Stream "sql/query", sql::query, "sql fromStart"),

@@ -62,7 +62,8 @@ pub struct Queue {
     consumer: Consumer,
     /// Each offset of the group has it, because an offset in an earlier topic of this name means nothing.
     topic_id: String,
-    ends: BTreeMap<TopicPartition, i64>,
+    /// Where the reading stops. A caller may lower them before it begins.
+    pub ends: BTreeMap<TopicPartition, i64>,
     /// The partitions that have not been read to their ends.
     unread: Vec<TopicPartition>,
 }

@@ -315,7 +315,12 @@ pub(crate) async fn dead_letters(call: &Call) -> Result<Value> {
 
 pub(crate) async fn replay(call: &Call) -> Result<Plan<'_>> {
     let (rest, name) = (call.clients().connect().await?, call.name("connector")?);
-    let mut resending = in_time(Resending::plan(queue(call, rest).await?)).await?;
+    let mut waiting = queue(call, rest).await?;
+    for (partition, end) in &mut waiting.ends {
+        *end = call.pinned(partition, *end)?.unwrap_or(0);
+    }
+    let shown = waiting.ends.clone().into_iter().collect();
+    let mut resending = in_time(Resending::plan(waiting)).await?;
     let total = |resending: &Resending| counted(resending.counts().iter().map(|(_, count)| count).sum::<u64>(), "dead letter");
     let (counts, warnings, has_duplicates) = (resending.counts(), resending.warnings(), resending.has_duplicates());
     if counts.is_empty() {
@@ -338,5 +343,6 @@ pub(crate) async fn replay(call: &Call) -> Result<Plan<'_>> {
     Ok(Plan::new(effect, command, Box::pin(apply))
         .with_table(&["Topic", "Records"], rows)
         .warn(warnings)
-        .confirmed_by(has_duplicates.then_some(name)))
+        .confirmed_by(has_duplicates.then_some(name))
+        .pinning(shown))
 }
