@@ -53,13 +53,14 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
         format!("CREATE STREAM s WITH ('Kafka_Topic'='{COMMANDS}') AS SELECT * FROM t;"),
         "CREATE STREAM s (v STRING) WITH (kafka_topic='ottla-connect-configs ', value_format='KAFKA');".to_owned(),
         "CREATE STREAM s (v STRING) WITH (kafka_topic='\tworkers', value_format='KAFKA');".to_owned(),
+        "CREATE STREAM s (k STRING KEY, v STRING) WITH (kafka_topic='ottla-connect-offsets', format='KAFKA');".to_owned(),
         "CREATE STREAM `workers` AS SELECT * FROM t;".to_owned(),
     ] {
         assert_eq!(owner.post("sql/execute", &json!({"sql": sql})).problem(), "readOnly", "{sql}");
     }
-    owner.change("sql/execute", json!({"sql": "CREATE STREAM o (v STRING) WITH (kafka_topic='ottla-connect-offsets', format='KAFKA');"}));
+    owner.change("sql/execute", json!({"sql": "CREATE STREAM o (v STRING) WITH (kafka_topic='_schemas', format='KAFKA');"}));
     let drop = browser.ask("sql/execute", json!({"sql": "DROP STREAM o DELETE TOPIC;", "preview": true}));
-    assert!(drop["warnings"][0].as_str().is_some_and(|it| it.starts_with("Kafka Connect")), "{drop}");
+    assert!(drop["warnings"][0].as_str().is_some_and(|it| it.starts_with("The schema registry")), "{drop}");
 
     let search = |text: &str, format: &str| {
         owner.post("records/scan", &json!({"topic": "workers", "filter": {"text": text}, "format": format})).body

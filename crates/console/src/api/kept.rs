@@ -44,7 +44,7 @@ pub(crate) async fn guard(call: &Call, topic: &str, touch: Touch) -> Result<Opti
         |keeper: Keeper, what: &str| Cause::ReadOnly.because(format!("{}, so the console does not {what} '{topic}'", keeper.purpose()));
     match (keeper, touch) {
         (Some(it @ Keeper::SqlCommands), Touch::Write) => Err(refused(it, "write to").advise("run the statement on the SQL page")),
-        (Some(it @ (Keeper::SqlCommands | Keeper::ConnectConfigs)), Touch::Declare) => {
+        (Some(it @ (Keeper::SqlCommands | Keeper::ConnectConfigs | Keeper::ConnectOffsets | Keeper::ConnectStates)), Touch::Declare) => {
             Err(refused(it, "let SQL use").advise("open the topic's records, which are shown without their secrets"))
         }
         (Some(Keeper::ConnectConfigs), _) => call.clients().require_connectors_allowed().map(|()| keeper),
