@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::examples::{MARKUP, Stage, guarded, record_schema};
-use crate::fixture::{Process, eventually, ottla};
+use crate::fixture::{Browser, Process, eventually, ottla};
 
 fn names(list: &Value) -> Vec<&str> {
     list["rows"].as_array().expect("rows").iter().filter_map(|row| row["name"].as_str()).collect()
@@ -84,4 +84,19 @@ fn the_command_of_a_change_runs_in_a_shell() {
         [&browser.ask("acls", json!({}))["rows"][0]["name"], &browser.ask("subjects", json!({}))["all"]],
         [&json!("another"), &json!(0)]
     );
+}
+
+#[test]
+fn a_change_of_one_password_warns_that_the_other_still_logs_in() {
+    let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
+    let browser = Browser::open(&serve, None);
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        browser.change("user/set", json!({"user": "ann", "mechanism": mechanism, "password": "old"}));
+    }
+    eventually("both are stored", || browser.ask("users", json!({}))["rows"][0]["credentials"][1].as_object().map(drop));
+    let set = browser.change("user/set", json!({"user": "ann", "mechanism": "SCRAM-SHA-256", "password": "new"}));
+    let deleted = browser.change("user/delete", json!({"user": "ann", "mechanism": "SCRAM-SHA-256"}));
+    for preview in [set, deleted] {
+        assert!(preview["warnings"].to_string().contains("still log in with the password for SCRAM-SHA-512"), "{preview}");
+    }
 }

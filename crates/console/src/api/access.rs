@@ -185,6 +185,13 @@ async fn credential(call: &Call) -> Result<(&str, Mechanism, Option<i32>, String
     Ok((user, mechanism, iterations, format!("{} --alter --entity-type users{}", call.tool("kafka-configs"), flag("entity-name", user))))
 }
 
+/// Returns a warning if the user also has a password for another mechanism.
+async fn other_password(call: &Call, user: &str, mechanism: Mechanism) -> Result<Option<String>> {
+    let users = credentials(call).await?;
+    let other = users.get(user).into_iter().flatten().find(|(name, _)| *name != mechanism.name());
+    Ok(other.map(|(name, _)| format!("The user can still log in with the password for {name}, until you also set or delete that")))
+}
+
 pub(crate) async fn set_user(call: &Call) -> Result<Plan<'_>> {
     let (password, admin) = (call.name("password")?.to_owned(), call.admin().await?);
     let (user, mechanism, old, command) = credential(call).await?;
@@ -195,7 +202,8 @@ pub(crate) async fn set_user(call: &Call) -> Result<Plan<'_>> {
     // Without a password in it, the command asks for one.
     let command = command + &flag("add-config", format!("{name}=[iterations={iterations}]"));
     let plan = Plan::new(format!("User '{user}' will get a new password for {name}."), command, Box::pin(apply));
-    Ok(plan.warn(old.map(|_| "Clients with the old password cannot log in any more")))
+    let shut_out = old.map(|_| format!("Clients with the old password cannot log in by {name} any more"));
+    Ok(plan.warn(shut_out).warn(other_password(call, user, mechanism).await?))
 }
 
 pub(crate) async fn delete_user(call: &Call) -> Result<Plan<'_>> {
@@ -210,7 +218,8 @@ pub(crate) async fn delete_user(call: &Call) -> Result<Plan<'_>> {
         command + &flag("delete-config", name),
         Box::pin(apply),
     );
-    Ok(plan.warn(["The user's ACLs stay, and so do open connections to the brokers"]).confirmed_by(user))
+    let other = other_password(call, user, mechanism).await?;
+    Ok(plan.warn(other).warn(["The user's ACLs stay, and so do open connections to the brokers"]).confirmed_by(user))
 }
 
 pub(crate) async fn quotas(call: &Call) -> Result<Value> {
