@@ -206,3 +206,15 @@ fn a_dead_letter_that_arrives_after_the_preview_stays() {
     let request = json!({"connector": "sink", "pinned": preview["pinned"], "confirm": preview["confirm"]});
     assert_eq!(browser.ask("connector/replay", request)["sentences"], json!(["Sent back 1 dead letter."]));
 }
+
+#[test]
+fn an_abort_does_not_take_the_next_transaction_for_that_of_its_preview() {
+    let (serve, browser) = start("t", 1);
+    let pinned = || browser.ask("transaction/abort", json!({"id": "a", "preview": true}))["pinned"].take();
+    let abort = |pinned: Value| browser.post("transaction/abort", &json!({"id": "a", "confirm": "a", "pinned": pinned})).problem();
+    serve.transaction("a", "t", "first", None);
+    let first = pinned();
+    serve.transaction("a", "t", "second", None);
+    assert_eq!(abort(first), "notFound");
+    assert_eq!(abort(pinned()), "");
+}

@@ -63,6 +63,11 @@ impl<'a> Plan<'a> {
         Plan { pinned: Some(offsets.into_iter().map(|(partition, offset)| (partition.to_string(), long(offset))).collect()), ..self }
     }
 
+    /// Hands out when the transaction of the preview began, which tells it from the next of its id.
+    pub(crate) fn pinning_time(self, began_ms: i64) -> Plan<'a> {
+        Plan { pinned: Some(json!({"began": long(began_ms)})), ..self }
+    }
+
     pub(crate) fn to_json(&self) -> Value {
         let Plan { sentences, warnings, command, confirm, table, .. } = self;
         let mut effect =

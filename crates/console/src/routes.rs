@@ -115,7 +115,7 @@ pub static ROUTES: &[Route] = &[
     route!(Change "brokers/elect", brokers::elect, "type topic partition"),
     route!(Change "brokers/reassign", brokers::reassign, "moves"),
     route!(Read "transactions", transactions::list, ""),
-    route!(Change "transaction/abort", transactions::abort, "id topic partition start"),
+    route!(Change "transaction/abort", transactions::abort, "id topic partition start pinned"),
     route!(Read "acls", access::acls, "PAGING topic"),
     route!(Change "acls/create", access::create_acls, "acls"),
     route!(Change "acls/delete", access::delete_acls, "acls"),

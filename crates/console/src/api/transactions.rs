@@ -109,10 +109,21 @@ pub(crate) async fn abort(call: &Call) -> Result<Plan<'_>> {
         if !OPEN.contains(&described.state) {
             return Err(Cause::NotFound.because(format!("'{id}' has no open transaction")).advise("it has ended meanwhile"));
         }
+        // Fencing waits for such a transaction to end as it was decided, and then succeeds.
+        if described.state == TransactionState::PrepareCommit {
+            let problem = Cause::Failed.because(format!("the transaction of '{id}' is committed, and can no longer be aborted"));
+            return Err(problem.advise("it ends by itself when all its partitions have leaders and enough replicas"));
+        }
+        let began = described.transaction_start_time_ms.unwrap_or(-1);
+        if call.value("pinned").maybe_long("began")?.is_some_and(|shown| shown != began) {
+            let problem = Cause::NotFound.because(format!("the transaction of the preview has ended, and '{id}' has begun another"));
+            return Err(problem.advise("its records show whether it was committed"));
+        }
         let effect = format!("The transaction of '{id}' will be aborted in {}.", counted(described.topic_partitions.len(), "partition"));
         let command = format!("{tool} forceTerminateTransaction{}", flag("transactionalId", id));
         let apply = async move { Ok(admin.force_terminate_transaction(id).await.map(|()| DONE.to_owned())?) };
-        return Ok(Plan::new(effect, command, Box::pin(apply)).warn(["Its producer is fenced, and has to start again"]).confirmed_by(id));
+        let plan = Plan::new(effect, command, Box::pin(apply)).warn(["Its producer is fenced, and has to start again"]);
+        return Ok(plan.confirmed_by(id).pinning_time(began));
     }
     let (topic, partition, start) = (call.name("topic")?, call.int("partition")?, call.offset("start")?);
     let topic_partition = TopicPartition::new(&call.topic(topic).await?.name, partition);
