@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::{Admin, ClientError, ConsumerRecord, ErrorCode, TopicPartition};
@@ -137,6 +138,13 @@ struct Reading {
     /// The offset after all that was read.
     position: i64,
     bytes: usize,
+}
+
+/// Returns the memory that a record holds. Even an empty header takes some.
+fn size(record: &ConsumerRecord) -> usize {
+    let length = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
+    let headers: usize = record.headers.iter().map(|it| size_of_val(it) + it.key.len() + length(&it.value)).sum();
+    length(&record.key) + length(&record.value) + headers
 }
 
 pub(crate) struct Scan<'a> {
@@ -310,7 +318,6 @@ impl<'a> Scan<'a> {
         let offsets = if self.is_backward && lane.chunk.is_none() { lane.unread.start } else { offset }..lane.unread.end;
         let mut reading = Reading { rows: Vec::new(), has_dropped_rows: false, first_offset: offset, position: offset, bytes: 0 };
         let (mut found, mut found_bytes, mut effort) = (VecDeque::<(ConsumerRecord, Fate)>::new(), 0, 0);
-        let size = |record: &ConsumerRecord| record.value.as_ref().map_or(0, |it| it.len()) + record.key.as_ref().map_or(0, |it| it.len());
         'batches: for batch in &batches {
             for record in batch.records() {
                 let record = match record {
@@ -362,5 +369,31 @@ impl<'a> Scan<'a> {
         } else {
             (lane.unread.start, lane.rows) = (reading.position.min(lane.unread.end), reading.rows.into());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::RecordHeader;
+    use ottla_wire::protocol::batch::TimestampType;
+
+    use super::*;
+
+    #[test]
+    fn headers_count_towards_the_bytes_that_a_scan_keeps() {
+        let with = |headers: Vec<RecordHeader>| ConsumerRecord {
+            topic: "t".into(),
+            partition: 0,
+            offset: 0,
+            leader_epoch: None,
+            timestamp: 0,
+            timestamp_type: TimestampType::CreateTime,
+            key: None,
+            value: None,
+            headers,
+        };
+        let header = |bytes: usize| RecordHeader { key: Bytes::new(), value: Some(Bytes::from(vec![0_u8; bytes])) };
+        assert!(size(&with(vec![header(KEPT_BYTES)])) > KEPT_BYTES);
+        assert!(size(&with(vec![header(0); KEPT_BYTES / 16])) > KEPT_BYTES);
     }
 }
