@@ -34,6 +34,9 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
     owner.change("records/produce", json!({"topic": "workers", "key": {"text": "connector-c"}, "value": {"text": config}}));
     let console = Process::start(&mut ottla(&["ui", "--port", "0", "--bootstrap-server", &serve.broker(), "--sql", &serve.address("sql")]));
     let browser = Browser::open(&console, None);
+    // This console has no snapshot yet, and the topic no record.
+    let sql = "CREATE STREAM s (k STRING KEY, v STRING) WITH (kafka_topic='ottla-connect-offsets', format='KAFKA');";
+    assert_eq!(browser.post("sql/execute", &json!({"sql": sql})).problem(), "readOnly");
     for (route, request) in changes_of("workers") {
         assert_eq!(browser.post(route, &request).problem(), "readOnly", "{route}");
     }
@@ -53,7 +56,6 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
         format!("CREATE STREAM s WITH ('Kafka_Topic'='{COMMANDS}') AS SELECT * FROM t;"),
         "CREATE STREAM s (v STRING) WITH (kafka_topic='ottla-connect-configs ', value_format='KAFKA');".to_owned(),
         "CREATE STREAM s (v STRING) WITH (kafka_topic='\tworkers', value_format='KAFKA');".to_owned(),
-        "CREATE STREAM s (k STRING KEY, v STRING) WITH (kafka_topic='ottla-connect-offsets', format='KAFKA');".to_owned(),
         "CREATE STREAM `workers` AS SELECT * FROM t;".to_owned(),
     ] {
         assert_eq!(owner.post("sql/execute", &json!({"sql": sql})).problem(), "readOnly", "{sql}");

@@ -35,8 +35,10 @@ async fn by_content(call: &Call, name: &str) -> Option<Keeper> {
 
 /// Returns who keeps a topic, or fails if the change would get past a rule of the console.
 pub(crate) async fn guard(call: &Call, topic: &str, touch: Touch) -> Result<Option<Keeper>> {
-    let metadata = call.admin().await?.cluster().metadata();
-    let keeper = match Keeper::by_name(topic, &|name| metadata.topic(name).is_some()) {
+    // Connect's topics are known by each other's names, which the client lacks before a snapshot.
+    let needs_others = Keeper::by_name(topic, &|_| true) != Keeper::by_name(topic, &|_| false);
+    let others = if needs_others { call.admin().await?.list_topics().await? } else { Vec::new() };
+    let keeper = match Keeper::by_name(topic, &|name| others.iter().any(|other| other.name == name)) {
         None => by_content(call, topic).await,
         named => named,
     };
