@@ -114,6 +114,20 @@ fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
 }
 
 #[test]
+fn a_task_stays_in_its_group_while_it_slowly_looks_for_bad_records() {
+    let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50"), ("consumer.max.poll.interval.ms", "2000")]);
+    let mut judge = refuses_batches_with_bad();
+    stage.script().judge = Some(Box::new(move |values| {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        judge(values)
+    }));
+    stage.broker.produce("in", &["good", "bad"].repeat(16));
+    stage.create(json!({"topics": "in", "errors.tolerance": "all"}));
+    wait_for_commit(&stage, 32);
+    assert_eq!(stage.script().written.len(), 16);
+}
+
+#[test]
 fn a_task_stays_in_its_group_while_it_retries() {
     let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50")]);
     stage.script().judge = Some(Box::new(|values| if values[0] == "c" { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) }));

@@ -1,7 +1,7 @@
 //! How long a sink may work without returning to its worker.
 //!
-//! A consumer that does not poll within `max.poll.interval.ms` drops out of its group, and cannot
-//! commit. A task whose every `put` took that long would write the same records without end.
+//! A task cannot take part in a rebalance during a `put`, and its group waits for it no longer than
+//! `max.poll.interval.ms`. After that it cannot commit, and its records are written again.
 
 use std::time::Duration;
 

@@ -52,7 +52,7 @@ pub(super) async fn run(
             (topics, None) => consumer.subscribe(topics).map_err(unreadable)?,
         }
         let task = connector.start_task(own, run.context(config, false)?).await?;
-        Result::<_>::Ok((consumer, Member::new(run, task, dead_letters)))
+        Result::<_>::Ok((consumer, Member::new(run, task, dead_letters, client.millis("max.poll.interval.ms"))))
     };
     let Some((consumer, member)) = run.control.unless_ending(start).await.transpose()? else { return Ok(()) };
     let mut sink = Sink {
@@ -234,7 +234,7 @@ impl Sink<'_> {
     async fn write(&mut self, batch: &mut Batch) -> Result<(), Halt> {
         if batch.raw.is_empty() {
             let mut tries = Tries::of_task();
-            while let Err(error) = self.member.task.put(&[]).await {
+            while let Err(error) = self.member.put(self.consumer, &[]).await {
                 self.wait_to_retry(&mut tries, error).await?;
             }
             return Ok(());
@@ -300,7 +300,7 @@ impl Sink<'_> {
                 self.advance(batch, places[range.start]).await?;
             }
             let bad = |error| StageError { stage: TASK_PUT, class: self.class, error };
-            match self.member.task.put(&records[range.clone()]).await {
+            match self.member.put(self.consumer, &records[range.clone()]).await {
                 Ok(rejections) => {
                     for rejection in rejections {
                         let place = places[range.clone()].get(rejection.index);

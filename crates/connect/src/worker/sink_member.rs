@@ -4,6 +4,9 @@
 //! brokers have the dead letters before it.
 //!
 //! Source: `WorkerSinkTask.commitOffsets`, `WorkerSinkTask.HandleRebalance`.
+//!
+//! Differs: in Java, a task whose `put` takes longer than `max.poll.interval.ms` drops out of its
+//! group, cannot commit, and writes the same records without end. Here it stays in the group.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,12 +15,15 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use ottla_client::consumer::{OffsetAndMetadata, RebalanceHook};
 use ottla_client::{Consumer, ConsumerError, ConsumerRecord, ErrorCode};
-use ottla_connect_api::{ConnectError, ErrorKind, Result, SinkOffsets, SinkTask, TopicPartition};
-use tokio::time::timeout;
+use ottla_connect_api::{ConnectError, ErrorKind, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+use tokio::time::{Instant, timeout};
 
 use super::control::Order;
 use super::dead_letters::DeadLetters;
 use super::run::Run;
+
+const PAUSE_IGNORED: &str = "a paused consumer has returned records";
+const SHORTEST_PERIOD: Duration = Duration::from_millis(10);
 
 pub(super) struct Member<'a> {
     run: &'a Run,
@@ -37,6 +43,64 @@ pub(super) struct Member<'a> {
     is_holding: bool,
     /// Whether a poll is inside a call of the task, where it must not be dropped.
     is_in_task: Arc<AtomicBool>,
+    presence: Presence,
+}
+
+/// Keeps the consumer in its group while the task works on the records of one poll.
+struct Presence {
+    /// The consumer's `max.poll.interval.ms`.
+    interval: Duration,
+    /// When the task has last polled, and when the consumer has last seen a poll of either kind.
+    polled: Instant,
+    shown: Instant,
+    /// What a poll of `show` has found. The task's next poll returns it.
+    error: Option<PollError>,
+}
+
+impl Presence {
+    fn period(&self) -> Duration {
+        (self.interval / 4).max(SHORTEST_PERIOD)
+    }
+
+    /// Polls if that is due, but takes no record and leaves any rebalance to the task's next poll.
+    fn show(&mut self, consumer: &Consumer, run: &Run) {
+        if self.shown.elapsed() < self.period() || self.error.is_some() {
+            return;
+        }
+        pause(consumer, &consumer.assignment());
+        self.error = match consumer.poll_with_hook(Duration::ZERO, &mut Later).now_or_never() {
+            Some(Ok(records)) if !records.is_empty() => Some(PollError::Task(ConnectError::failed(PAUSE_IGNORED))),
+            Some(Err(error)) => Some(PollError::Consumer(error)),
+            Some(Ok(_)) | None => None,
+        };
+        resume(consumer);
+        self.shown = Instant::now();
+        if self.polled.elapsed() >= self.interval {
+            run.reporter.warn(
+                "the records of one poll take longer than max.poll.interval.ms, so a rebalance would repeat them; \
+                 lower consumer.override.max.poll.records",
+            );
+        }
+    }
+}
+
+/// A hook that never returns. The consumer tells the hook of the next poll the same.
+struct Later;
+
+impl RebalanceHook for Later {
+    type Error = ConsumerError;
+
+    async fn on_partitions_revoked(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+        std::future::pending().await
+    }
+
+    async fn on_partitions_lost(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+        std::future::pending().await
+    }
+
+    async fn on_partitions_assigned(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+        std::future::pending().await
+    }
 }
 
 pub(super) enum PollError {
@@ -51,15 +115,42 @@ impl From<ConsumerError> for PollError {
 }
 
 impl<'a> Member<'a> {
-    pub(super) fn new(run: &'a Run, task: Box<dyn SinkTask>, dead_letters: Option<DeadLetters>) -> Member<'a> {
+    pub(super) fn new(run: &'a Run, task: Box<dyn SinkTask>, dead_letters: Option<DeadLetters>, interval: Duration) -> Member<'a> {
         let (current, confirmed, committed, ceilings, taken, is_in_task) = Default::default();
-        Member { run, task, dead_letters, current, confirmed, committed, ceilings, taken, is_fenced: false, is_holding: false, is_in_task }
+        let presence = Presence { interval, polled: Instant::now(), shown: Instant::now(), error: None };
+        Member {
+            run,
+            task,
+            dead_letters,
+            current,
+            confirmed,
+            committed,
+            ceilings,
+            taken,
+            is_fenced: false,
+            is_holding: false,
+            is_in_task,
+            presence,
+        }
+    }
+
+    /// Lets the task put records, and stays in the group meanwhile.
+    pub(super) async fn put(&mut self, consumer: &Consumer, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+        let mut put = self.task.put(records);
+        loop {
+            self.presence.show(consumer, self.run);
+            if let Ok(result) = timeout(self.presence.period(), &mut put).await {
+                return result;
+            }
+        }
     }
 
     /// Returns the next records. It returns none after `limit`, or if `order` no longer holds.
     pub(super) async fn poll(&mut self, consumer: &Consumer, limit: Duration, order: Order) -> Result<Vec<ConsumerRecord>> {
         let (run, is_in_task) = (self.run, self.is_in_task.clone());
-        let result = {
+        let result = if let Some(error) = self.presence.error.take() {
+            Err(error)
+        } else {
             let mut poll = std::pin::pin!(consumer.poll_with_hook(limit, self));
             tokio::select! {
                 biased;
@@ -67,6 +158,7 @@ impl<'a> Member<'a> {
                 _ = run.control.other_than(order) => if is_in_task.load(Ordering::Relaxed) { poll.await } else { Ok(Vec::new()) },
             }
         };
+        (self.presence.polled, self.presence.shown) = (Instant::now(), Instant::now());
         match result {
             Ok(records) => Ok(records),
             Err(PollError::Task(error)) => Err(error),
@@ -83,11 +175,8 @@ impl<'a> Member<'a> {
         pause(consumer, &consumer.assignment());
         let records = self.poll(consumer, limit, order).await?;
         self.is_holding = false;
-        for partition in consumer.paused() {
-            // A partition that has been lost since is not paused either.
-            let _ = consumer.resume(&[partition]);
-        }
-        if records.is_empty() { Ok(()) } else { Err(ConnectError::failed("a paused consumer has returned records")) }
+        resume(consumer);
+        if records.is_empty() { Ok(()) } else { Err(ConnectError::failed(PAUSE_IGNORED)) }
     }
 
     pub(super) fn has_uncommitted(&self) -> bool {
@@ -197,6 +286,13 @@ fn pause(consumer: &Consumer, partitions: &[TopicPartition]) {
     for partition in partitions {
         // A partition that has been lost since returns no records either.
         let _ = consumer.pause(std::slice::from_ref(partition));
+    }
+}
+
+fn resume(consumer: &Consumer) {
+    for partition in consumer.paused() {
+        // A partition that has been lost since is not paused either.
+        let _ = consumer.resume(&[partition]);
     }
 }
 
