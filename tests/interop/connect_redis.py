@@ -188,6 +188,10 @@ def silent_from_the_start(rig: Rig) -> None:
         rig.worker.wait_for_status("silent", lambda it: "not answered" in str(it), "warned")
         assert rig.worker.status("silent")["tasks"][0]["state"] == "UNASSIGNED"
         rig.worker.delete("silent")
+        # Here not even the first try ends.
+        rig.worker.put("mute", rig.config("mute", "HASH", more | {"redis.timeout": "600"}))
+        rig.worker.wait_for_status("mute", lambda it: "has not started" in str(it), "warned")
+        rig.worker.delete("mute")
 
 
 def connect_redis(suite: Suite) -> None:

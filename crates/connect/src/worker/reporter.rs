@@ -14,6 +14,8 @@ use crate::config::Redactor;
 
 /// The least time between two warnings in a status, each of which is a record in a topic.
 const WARNING_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a connector or task may try to start before it gets a status all the same.
+const SILENT_START: Duration = Duration::from_secs(10);
 /// The most bytes of a message. It may quote a record, and has to fit into another one.
 const MAX_MESSAGE: usize = 8192;
 
@@ -120,6 +122,24 @@ impl Reporter {
         let message = self.shown(message);
         tracing::warn!("{}: {message}", self.subject);
         self.remember(message);
+    }
+
+    /// Warns later if nothing has been reported by then. A start may wait minutes for a system that
+    /// hangs, and would have no status meanwhile.
+    pub(super) fn watch_start(self: &Arc<Self>) {
+        let reporter = Arc::downgrade(self);
+        self.runtime.spawn(async move {
+            tokio::time::sleep(SILENT_START).await;
+            if let Some(reporter) = reporter.upgrade().filter(|reporter| reporter.is_silent()) {
+                let seconds = SILENT_START.as_secs();
+                reporter.warn(&format!("it has not started within {seconds} seconds; check that the systems in its config answer"));
+            }
+        });
+    }
+
+    fn is_silent(&self) -> bool {
+        let state = self.lock();
+        state.state.is_none() && state.last_error.is_none()
     }
 
     /// Puts a message into the status, and not into the log.

@@ -23,6 +23,7 @@ const REPEATING_FACTOR: u32 = 60;
 pub(super) async fn supervise(run: Run) {
     let mut restarts: Option<Restarts> = None;
     let mut history = History::default();
+    run.reporter.watch_start();
     while run.rest().await {
         let began = Instant::now();
         history.repeats_records = false;
