@@ -81,3 +81,22 @@ async fn a_repartitioned_key_meets_the_same_key_of_a_merged_topic() {
     }
     assert_eq!(merged_counts(&kafka, 0).await, [2; 6]);
 }
+
+#[tokio::test]
+async fn a_stream_does_not_overtake_a_table_that_is_repartitioned_in_memory() {
+    let kafka = Fixture::new(3).await;
+    kafka.create("other", 3, &[]).await;
+    let words = Vec::from_iter((0..3000).map(|number| format!("w{number}")));
+    kafka.say(&words.join(" ")).await;
+    // Each record of the stream must be newer than all rows.
+    tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    kafka.say_to("other", &words[2990..].join(" ")).await;
+    let (sender, mut results) = mpsc::unbounded_channel();
+    let joined = |app: &Topology| {
+        let rows = app.stream(WORDS).key_by(String::clone).repartition("by-word").to_table("rows");
+        let found = app.stream(Topic::<String, String>::new("other")).left_join("lookup", &rows, |_, row| row.is_some());
+        found.for_each(move |_, is_found, _| sender.send(is_found).expect("a receiver"));
+    };
+    kafka.streams(joined).until_end().start().await.expect("started").ended().await.expect("the end");
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| results.try_recv().ok())), [true; 10]);
+}

@@ -254,6 +254,16 @@ impl Task {
         self.inputs[input].lag = lag;
     }
 
+    /// The lag that an input was last told.
+    pub(crate) fn lag(&self, input: usize) -> Option<i64> {
+        self.inputs[input].lag
+    }
+
+    /// Whether an input has records that wait, or may have some that were not fetched yet.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.inputs.iter().any(|input| !input.queue.is_empty() || input.lag != Some(0))
+    }
+
     /// The number of an input's records that wait.
     pub(crate) fn queued(&self, input: usize) -> usize {
         self.inputs[input].queue.len()

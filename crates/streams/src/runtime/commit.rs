@@ -33,6 +33,8 @@ use crate::record::{Destination, Outputs};
 /// In a transaction, outputs wait for the commit until they have this size. Nobody could read them
 /// sooner, and so the transaction is not open while a slow closure runs.
 const HELD_BYTES: usize = 256 << 10;
+/// A queue in memory with more records holds back the tasks that write to it.
+const LONG_QUEUE: usize = 16 * MAX_SLICE;
 
 pub(super) struct Works {
     pub(super) app: Arc<Application>,
@@ -63,8 +65,42 @@ impl Works {
     pub(super) fn is_held_back(&self, id: TaskId) -> bool {
         let sinks = self.app.description().subtopologies[id.subtopology].sinks.iter();
         sinks.filter_map(|sink| Works::local_reader(&self.app, Destination::Sink(*sink))).any(|(subtopology, input, _)| {
-            self.all.values().any(|work| work.id.subtopology == subtopology && work.task.queued(input) > 16 * MAX_SLICE)
+            self.all.values().any(|work| work.id.subtopology == subtopology && work.task.queued(input) > LONG_QUEUE)
         })
+    }
+
+    /// Gives each queue in memory a lag while the tasks before it are behind, so that the other
+    /// inputs of its reader do not overtake it. Returns whether a lag has changed.
+    pub(super) fn tell_local_lags(&mut self) -> bool {
+        let app = Arc::clone(&self.app);
+        let subtopologies = &app.description().subtopologies;
+        let mut queues: Vec<(usize, usize, usize)> = Vec::new();
+        for (writer, subtopology) in subtopologies.iter().enumerate() {
+            let readers = subtopology.sinks.iter().filter_map(|sink| Works::local_reader(&app, Destination::Sink(*sink)));
+            queues.extend(readers.map(|(reader, input, _)| (writer, reader, input)));
+        }
+        let mut has_changed = false;
+        for &(_, reader, input) in &queues {
+            let mut before: BTreeSet<usize> =
+                queues.iter().filter(|&&(_, to, at)| (to, at) == (reader, input)).map(|&(from, ..)| from).collect();
+            while let Some(&(from, ..)) = queues.iter().find(|(from, to, _)| before.contains(to) && !before.contains(from)) {
+                before.insert(from);
+            }
+            // In a circle, as in a join by a foreign key, the tasks would wait for each other.
+            if before.contains(&reader) {
+                continue;
+            }
+            let is_held_back = before.iter().any(|subtopology| self.is_held_back(TaskId::new(*subtopology, 0)));
+            let is_behind = self.all.values().any(|work| before.contains(&work.id.subtopology) && work.task.is_behind());
+            for work in self.all.values_mut().filter(|work| work.id.subtopology == reader) {
+                // A task that holds others back must not wait for one that is held back.
+                let is_full = (0..subtopologies[reader].inputs.len()).any(|at| work.task.queued(at) > LONG_QUEUE);
+                let lag = Some(i64::from(if is_held_back { !is_full } else { is_behind }));
+                has_changed |= work.task.lag(input) != lag;
+                work.task.set_lag(input, lag);
+            }
+        }
+        has_changed
     }
 
     /// Sends a task's outputs, unless they can wait for the commit.

@@ -190,6 +190,7 @@ impl Member {
         }
         let may_process = self.is_global || self.app.may_process();
         let ids: Vec<TaskId> = self.works.all.values().filter(|work| may_process && work.is_running()).map(|work| work.id).collect();
+        self.works.tell_local_lags();
         for id in ids {
             let is_held_back = self.works.is_held_back(id);
             let Some(work) = self.works.all.get_mut(&id) else { continue };
@@ -207,6 +208,7 @@ impl Member {
                 self.works.seat.iter().for_each(|seat| seat.state().seen_at = Instant::now());
             }
         }
+        is_busy |= self.works.tell_local_lags();
         is_busy |= self.commit_if_due().await?;
         if self.chores_at <= Instant::now() && self.target.is_some() && self.opening.is_none() {
             self.start_chores()?;
