@@ -102,6 +102,10 @@ impl Reader {
                 };
                 text.into()
             }
+            // As a number, a code such as "00501" would lose its zeros.
+            (SqlType::Integer | SqlType::BigInt | SqlType::Double | SqlType::Decimal { .. }, Node::Text(_)) if self.is_strict => {
+                return Err(inexact("A text", sql_type));
+            }
             (SqlType::Boolean, Node::Boolean(value)) => Value::Boolean(*value),
             (SqlType::Integer, _) => {
                 let number = self.integer(node, sql_type)?;
@@ -170,8 +174,11 @@ impl Reader {
 
     /// A field takes the last member of its name, or else the last one that has its name in upper case.
     pub(super) fn fields(self, members: &Members<'_>, fields: &[Field], uses: &dyn Fn(usize) -> bool) -> Result<Vec<Value>, Unfit> {
+        // A guess gives each spelling of a name its own field, and no other field takes its value.
+        let spelled: Vec<&str> = fields.iter().map(|field| &*field.name).filter(|name| self.is_strict && upper(name) != *name).collect();
+        let is_free = |own: &str| !spelled.contains(&own);
         let index = (members.len().saturating_mul(fields.len()) > FEW_PAIRS).then(|| {
-            let upper = members.iter().map(|(name, node)| (upper(name), node));
+            let upper = members.iter().filter(|(name, _)| is_free(name)).map(|(name, node)| (upper(name), node));
             upper.chain(members.iter().map(|(name, node)| (Cow::Borrowed(&**name), node))).collect::<HashMap<_, _>>()
         });
         let is_ascii = index.is_none() && members.iter().all(|(name, _)| name.is_ascii());
@@ -185,7 +192,7 @@ impl Reader {
                 Some(index) => index.get(&**name).copied(),
                 None => {
                     let exact = members.iter().rfind(|(own, _)| **own == **name);
-                    exact.or_else(|| members.iter().rfind(|(own, _)| is_upper(own))).map(|(_, node)| node)
+                    exact.or_else(|| members.iter().rfind(|(own, _)| is_upper(own) && is_free(own))).map(|(_, node)| node)
                 }
             };
             let value = node.map_or(Ok(Value::Null), |node| self.value(node, sql_type, uses(place)));

@@ -58,10 +58,23 @@ fn a_guessed_column_takes_only_what_fits_exactly() {
     {
         assert_refused(one(sql_type, true, json), "does not fit the guessed type");
     }
+    for sql_type in ["BIGINT", "DOUBLE", "DECIMAL(38, 0)"] {
+        assert_refused(one(sql_type, true, r#""00501""#), "does not fit the guessed type");
+    }
     assert_refused(one("BIGINT", true, "1 2"), "expected the end");
     assert_eq!(one("BIGINT", true, "2.0e1"), Ok(Value::BigInt(20)));
     assert_eq!(one("DOUBLE", true, "0.1"), Ok(Value::Double(0.1)));
     assert_eq!(one("STRING", true, r#"["a", 1]"#), Ok(r#"["a",1]"#.into()));
+}
+
+#[test]
+fn a_guessed_column_does_not_take_the_member_of_another() {
+    let spec = FormatSpec { is_strict: true, ..FormatSpec::new(Format::Json) };
+    let serde = serde_with(&spec, "ID INT, `id` INT, N INT", &Arc::default());
+    for padding in [0, 400] {
+        let others: String = (0..padding).map(|index| format!("\"x{index}\": 0,")).collect();
+        assert_eq!(read(&serde, format!(r#"{{{others} "id": 1, "n": 2}}"#)), Ok(vec![Value::Null, 1.into(), 2.into()]));
+    }
 }
 
 #[test]
