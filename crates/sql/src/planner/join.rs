@@ -78,6 +78,11 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
         if is_lookup && is_delayed && context.purpose == Purpose::Persistent && !context.settings.waits_for_inputs() {
             joined.warnings.push(may_overtake(&sources[index + 1].source.name));
         }
+        let table = &sources[index + 1].source;
+        let shares_topic = sources.iter().any(|other| other.source.kind == SourceKind::Stream && other.source.topic == table.topic);
+        if is_lookup && shares_topic && context.purpose == Purpose::OneOff {
+            joined.warnings.push(read_once(&table.name));
+        }
         let site = Site { analysis, context, info, keyed, name: format!("{prefix}Join"), index };
         joined.step = site.join(left, right)?;
         joined.key = keyed.key.clone();
@@ -103,6 +108,15 @@ fn may_overtake(table: &Name) -> String {
         "The table {} goes through an internal topic, because of the format of its key. Rows of the stream can overtake its rows \
          there and then find no match, above all while the query starts. To make them wait, create the query after \
          SET 'max.task.idle.ms'='5000';",
+        quoted(table)
+    )
+}
+
+/// A question reads its tables first, but each topic only once.
+fn read_once(table: &Name) -> String {
+    format!(
+        "The table {} has the topic of a stream that it is joined with. So the join does not see its present rows, but those that \
+         it had when each record was written.",
         quoted(table)
     )
 }

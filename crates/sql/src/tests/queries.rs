@@ -76,6 +76,17 @@ fn a_one_off_query_gives_final_rows_and_joins_a_table_as_it_is_now() {
 }
 
 #[test]
+fn a_one_off_query_warns_if_a_stream_and_its_table_share_a_topic() {
+    let table = "CREATE TABLE newest (id STRING PRIMARY KEY, x INT) WITH (KAFKA_TOPIC='r', FORMAT='DELIMITED');";
+    let rig = Rig::with(&format!("{SOURCES} {table}"));
+    for (stream, warnings) in [("r", 1), ("s", 0)] {
+        let select = format!("SELECT k, x FROM {stream} JOIN newest ON k = id;");
+        let Statement::Query(query) = rig.engine.parse(&select).unwrap() else { panic!("{select} is no query") };
+        assert_eq!(rig.engine.one_off(&query, &rig.session, &rig.topics).unwrap().warnings.len(), warnings, "{select}");
+    }
+}
+
+#[test]
 fn a_one_off_outer_join_gives_the_rows_that_stay_unmatched_and_no_others() {
     let records = ["s k=1,x@5 j=2,y@900000000 i=3,z@6", "r k=7@8 h=8@9"];
     let mut rows = Rig::with(SOURCES).one_off("SELECT a, w FROM s FULL JOIN r WITHIN 1 SECOND ON s.k = r.k", &records);
