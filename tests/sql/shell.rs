@@ -176,6 +176,21 @@ fn print_shows_avro_without_the_names_of_its_branches() {
 }
 
 #[test]
+fn a_question_that_goes_on_reads_new_partitions() {
+    let place = Place::with(&[]);
+    place.topic("grows", 1, &[r#"a|{"n": 0}"#]);
+    let mut command = place.command("exec ottla sql --output json --query-timeout 60000 'SELECT n FROM grows EMIT CHANGES LIMIT 9'");
+    let mut asking = Running(command.stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(asking.0.stdout.take().unwrap()).lines().map_while(Result::ok);
+    assert!(lines.next().is_some());
+    place.ok("kafka-topics --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS --alter --topic grows --partitions 8");
+    place.ok(r#"for n in 1 2 3 4 5 6 7 8; do echo "k$n|{\"n\": $n}"; done | ottla produce grows -f '%k|%s'"#);
+    let mut rows: Vec<String> = lines.collect();
+    rows.sort();
+    assert_eq!(rows, Vec::from_iter((1..=8).map(|n| format!(r#"{{"N":{n}}}"#))));
+}
+
+#[test]
 fn a_guessed_column_never_changes_a_value() {
     let place = Place::with(&[]);
     let around = |odd: &str, usual: &str, before: usize| {

@@ -25,6 +25,8 @@ use crate::screen::Screen;
 const HELD_ROWS: usize = 10_000;
 const HELD_BYTES: usize = 64 << 20;
 const HELD_FOR: Duration = Duration::from_secs(1);
+/// How often a query that follows its topics looks for new partitions.
+const PARTITION_CHECK: Duration = Duration::from_secs(5);
 /// After so many records that did not fit, the columns stay as they are.
 const MAX_GUESSES: usize = 50;
 /// So many failures of each kind are shown, and the others only counted.
@@ -205,8 +207,13 @@ impl Attempt<'_, '_> {
         }
         if self.question.follows {
             cluster.follow(&all)?;
+            let mut checked = Instant::now();
             while self.left > 0 {
                 self.screen.flush()?;
+                if checked.elapsed() > PARTITION_CHECK {
+                    cluster.follow_new(&mut all).await?;
+                    checked = Instant::now();
+                }
                 self.take(&cluster.poll().await?)?;
             }
         }

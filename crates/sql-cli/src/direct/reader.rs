@@ -11,6 +11,8 @@ use ottla_client::{Admin, Consumer, ConsumerRecord, TopicPartition};
 use tokio::time::Instant;
 
 const POLL: Duration = Duration::from_millis(100);
+/// A look for new partitions keeps records waiting for no longer than this.
+const LOOK: Duration = Duration::from_secs(1);
 /// A partition with so many bytes of waiting records is not fetched, until the others have caught up in time.
 const MAX_WAITING_BYTES: usize = 1 << 20;
 
@@ -53,6 +55,28 @@ impl Cluster {
     /// Goes to the ends of the spans, from where [`Cluster::poll`] follows the partitions.
     pub(super) fn follow(&self, spans: &Spans) -> anyhow::Result<()> {
         self.assign(spans.iter().map(|(partition, span)| (partition.clone(), span.end)).collect())
+    }
+
+    /// Adds the partitions that the followed topics have got, and follows those from their starts.
+    pub(super) async fn follow_new(&self, spans: &mut Spans) -> anyhow::Result<()> {
+        let mut topics: Vec<String> = spans.keys().map(|partition| partition.topic.to_string()).collect();
+        topics.dedup();
+        // The next look may find the brokers again.
+        let Ok(described) = tokio::time::timeout(LOOK, self.admin.describe_topics(&topics)).await else { return Ok(()) };
+        let mut starts = Vec::new();
+        for (topic, description) in described {
+            let count = description.map_or(0, |description| description.partitions.len());
+            let partitions = (0..).take(count).map(|partition| TopicPartition::new(topic.as_str(), partition));
+            starts.extend(partitions.filter(|partition| !spans.contains_key(partition)).map(|partition| (partition, 0)));
+        }
+        if starts.is_empty() {
+            return Ok(());
+        }
+        for partition in spans.keys() {
+            starts.push((partition.clone(), self.consumer.position(partition).await?));
+        }
+        *spans = starts.iter().map(|(partition, start)| (partition.clone(), *start..*start)).collect();
+        self.follow(spans)
     }
 
     pub(super) async fn poll(&self) -> anyhow::Result<Vec<ConsumerRecord>> {
