@@ -7,7 +7,7 @@ use ottla::common::random::Random;
 use serde_json::{Value, json};
 
 use crate::examples::{Stage, record_schema};
-use crate::fixture::{Browser, Process, block_on, eventually};
+use crate::fixture::{Browser, Process, block_on, eventually, ottla};
 
 fn start(topic: &str, partitions: i32) -> (Process, Browser) {
     let serve = Process::serve(&["--ephemeral", "--with", "schema-registry,ui"]);
@@ -217,4 +217,25 @@ fn an_abort_does_not_take_the_next_transaction_for_that_of_its_preview() {
     serve.transaction("a", "t", "second", None);
     assert_eq!(abort(first), "notFound");
     assert_eq!(abort(pinned()), "");
+}
+
+#[test]
+fn an_election_keeps_to_the_partitions_of_its_preview() {
+    let serve = Process::serve(&["--nodes", "2", "--data", "data"]);
+    let console = Process::start(&mut ottla(&["ui", "--port", "0", "--bootstrap-server", &serve.broker()]));
+    let browser = Browser::open(&console, None);
+    let preview = || browser.ask("brokers/elect", json!({"type": "preferred", "preview": true}));
+    let unsettle = |topic: &str| {
+        serve.tool(&["topics", "--create", "--topic", topic, "--replica-assignment", "1:2"]);
+        let moves = json!({"moves": [{"topic": topic, "partition": 0, "replicas": [2, 1]}]});
+        eventually("the other replica is preferred", || browser.post("brokers/reassign", &moves).problem().is_empty().then_some(()));
+    };
+    let names = |preview: &Value, topic: &str| preview["pinned"].get(format!("{topic}-0")).is_some();
+    unsettle("a");
+    let first = eventually("a needs an election", || Some(preview()).filter(|it| names(it, "a")));
+    unsettle("b");
+    eventually("b needs one too", || names(&preview(), "b").then_some(()));
+    let request = json!({"type": "preferred", "pinned": first["pinned"]});
+    assert_eq!(browser.ask("brokers/elect", request.clone())["sentences"], json!(["1 partition got a new leader."]));
+    eventually("only b is left", || (browser.post("brokers/elect", &request).problem() == "notFound").then_some(()));
 }

@@ -90,7 +90,7 @@ const stream = (name) => async (request, each, signal) => {
 
 /**
  * @typedef {object} Effect
- * @property {Record<string, Long>} [pinned] The offsets or the transaction that were shown. A request that has them goes no further.
+ * @property {Record<string, Long>} [pinned] The offsets, partitions or transaction that were shown. A request that has them goes no further.
  * @property {string[]} sentences What will happen, or has happened.
  * @property {string[]} warnings What may be lost or may break.
  * @property {string} command The command that does the same, quoted for a shell.

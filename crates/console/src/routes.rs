@@ -112,7 +112,7 @@ pub static ROUTES: &[Route] = &[
     route!(Change "group/reset", groups::reset, "group topic partitions to value pinned").large(),
     route!(Change "group/delete", groups::delete, "group"),
     route!(Read "brokers", brokers::list, ""),
-    route!(Change "brokers/elect", brokers::elect, "type topic partition"),
+    route!(Change "brokers/elect", brokers::elect, "type topic partition pinned").large(),
     route!(Change "brokers/reassign", brokers::reassign, "moves"),
     route!(Read "transactions", transactions::list, ""),
     route!(Change "transaction/abort", transactions::abort, "id topic partition start pinned"),

@@ -99,11 +99,17 @@ pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
             listings.iter().filter_map(|listing| metadata.topic(&listing.name).cloned()).collect()
         }
     };
-    let (mut partitions, mut rows) = (Vec::new(), Vec::new());
+    let (mut partitions, mut rows, mut has_others) = (Vec::new(), Vec::new(), false);
     for topic in &topics {
         for it in topic.partitions.iter().filter(|it| chosen.is_none_or(|chosen| chosen == it.partition)) {
             let Some(outlook) = election_outlook(election, &it.clone().into()) else { continue };
-            partitions.push(TopicPartition::new(&topic.name, it.partition));
+            let partition = TopicPartition::new(&topic.name, it.partition);
+            // A partition that has lost its leader since the preview would lose records unseen.
+            if call.pinned(&partition, 0)?.is_none() {
+                has_others = true;
+                continue;
+            }
+            partitions.push(partition);
             rows.push(vec![
                 topic.name.clone(),
                 it.partition.to_string(),
@@ -115,6 +121,10 @@ pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
     let mut command = format!("{} --election-type {word}", call.tool("kafka-leader-election"));
     command += &name.map_or_else(|| " --all-topic-partitions".to_owned(), |name| flag("topic", name));
     command.extend(chosen.map(|partition| flag("partition", partition)));
+    if partitions.is_empty() && has_others {
+        let problem = Cause::NotFound.because("the partitions of the preview need no election any more, but others do");
+        return Err(problem.advise("look at a new preview"));
+    }
     if partitions.is_empty() {
         const NONE: &str = "No partition needs an election.";
         return Ok(Plan::new(NONE.to_owned(), command, Box::pin(async { Ok(NONE.to_owned()) })));
@@ -124,13 +134,14 @@ pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
         if is_unclean { "an unclean" } else { "a preferred" },
         counted(partitions.len(), "partition")
     );
+    let shown = partitions.iter().map(|partition| (partition.clone(), 0)).collect();
     let apply = async move {
         let mut results = admin.elect_leaders(election, Some(&partitions)).await?;
         results.retain(|_, result| !result.as_ref().is_err_and(|error| error.is(ErrorCode::ElectionNotNeeded)));
         let count = counted(results.len(), "partition");
         all(results).map(|()| format!("{count} got a new leader."))
     };
-    let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Topic", "Partition", "Leader", "Election"], rows);
+    let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Topic", "Partition", "Leader", "Election"], rows).pinning(shown);
     Ok(plan.warn(is_unclean.then_some("Records that the new leader lacks are lost")).confirmed_by(is_unclean.then(|| name.unwrap_or(word))))
 }
 
