@@ -50,14 +50,18 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
 /// Returns whether a new value lets the brokers delete records that they keep now.
 fn deletes_more(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
     let limit = |value: Option<&str>| value?.trim().parse::<i64>().ok().map(|limit| if limit < 0 { i64::MAX } else { limit });
+    let is_on = |value: Option<&str>| value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     match name.trim_start_matches("log.") {
         // The default that a removed value uncovers may be lower.
         "retention.ms" | "retention.bytes" | "delete.retention.ms" | "cleaner.delete.retention.ms" => {
             new.is_none() || limit(new) < limit(old).or(Some(i64::MAX))
         }
-        "min.compaction.lag.ms" | "cleaner.min.compaction.lag.ms" => limit(new) < limit(old),
+        // The configs of all brokers lack the value that a broker has from its file.
+        "min.compaction.lag.ms" | "cleaner.min.compaction.lag.ms" => limit(new) < limit(old).or(Some(i64::MAX)),
         "cleanup.policy" => old != new,
-        "remote.log.delete.on.disable" | "unclean.leader.election.enable" => new.is_some_and(|new| new.trim().eq_ignore_ascii_case("true")),
+        "remote.log.delete.on.disable" => is_on(new),
+        "remote.storage.enable" => is_on(old) && !is_on(new),
+        "unclean.leader.election.enable" => is_on(new) || (new.is_none() && !is_on(old)),
         _ => false,
     }
 }
@@ -114,4 +118,19 @@ pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
         .warn(warning)
         .confirmed_by(confirm)
         .touching(name, keeper))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::deletes_more;
+
+    #[test]
+    fn switches_and_unknown_values_count_as_deleting_more() {
+        assert!(deletes_more("remote.storage.enable", Some("true"), Some("false")));
+        assert!(deletes_more("remote.storage.enable", Some("true"), None));
+        assert!(!deletes_more("remote.storage.enable", Some("false"), Some("true")));
+        assert!(deletes_more("unclean.leader.election.enable", Some("false"), None));
+        assert!(!deletes_more("unclean.leader.election.enable", Some("true"), None));
+        assert!(deletes_more("log.cleaner.min.compaction.lag.ms", None, Some("0")));
+    }
 }
