@@ -100,3 +100,18 @@ fn a_change_of_one_password_warns_that_the_other_still_logs_in() {
         assert!(preview["warnings"].to_string().contains("still log in with the password for SCRAM-SHA-512"), "{preview}");
     }
 }
+
+#[test]
+fn a_restart_of_a_stopped_connector_warns_that_it_stays_so() {
+    let stage = Stage::start();
+    let browser = &stage.owner;
+    browser.change("connector/control", json!({"connector": "sink", "action": "stop"}));
+    for (route, request) in [
+        ("connector/control", json!({"connector": "sink", "action": "restart", "preview": true})),
+        ("connector/configure", json!({"connector": "sink", "changes": {"tasks.max": "2"}, "preview": true})),
+    ] {
+        eventually("it warns", || {
+            (browser.ask(route, request.clone())["warnings"][0] == "It stays stopped until you resume it.").then_some(())
+        });
+    }
+}

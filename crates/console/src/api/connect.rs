@@ -224,6 +224,13 @@ pub(crate) async fn validate(call: &Call) -> Result<Value> {
     Ok(json!({"errors": errors.collect::<Value>(), "keys": keys.collect::<Value>()}))
 }
 
+/// Returns a warning if the connector is paused or stopped, which only resuming ends.
+async fn stays_idle(call: &Call, rest: &Rest) -> Result<Option<String>> {
+    let status = rest.get(&path_of(call, "/status")?).await.unwrap_or_default();
+    let state = text_in(&status["connector"]["state"]);
+    Ok(matches!(state, "PAUSED" | "STOPPED").then(|| format!("It stays {} until you resume it", state.to_lowercase())))
+}
+
 pub(crate) async fn configure(call: &Call) -> Result<Plan<'_>> {
     let (rest, name, is_new) = (call.clients().connect().await?, call.name("connector")?, call.flag("isNew")?);
     let (edit, changing, path) = (Edit::check(call, rest).await?, call.clients().changing(rest).await?, path_of(call, "/config")?);
@@ -246,6 +253,7 @@ pub(crate) async fn configure(call: &Call) -> Result<Plan<'_>> {
         true => format!("Connector '{name}' will be created, and will start."),
         false => format!("Connector '{name}' will restart with a new {}.", changed.join(", ")),
     };
+    let idle = if is_new { None } else { stays_idle(call, rest).await? };
     let apply = async move {
         match is_new {
             true => changing.send(Method::POST, "/connectors", Some(&json!({"name": name, "config": config}))).await?,
@@ -253,7 +261,7 @@ pub(crate) async fn configure(call: &Call) -> Result<Plan<'_>> {
         };
         Ok(format!("Connector '{name}' has the config."))
     };
-    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&["Key", "Now", "Then"], rows))
+    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&["Key", "Now", "Then"], rows).warn(idle))
 }
 
 pub(crate) async fn control(call: &Call) -> Result<Plan<'_>> {
@@ -276,8 +284,10 @@ pub(crate) async fn control(call: &Call) -> Result<Plan<'_>> {
         None => (format!("Connector '{name}'"), command(call, rest, &format!("{action} {}", shell_word(name)))),
     };
     let effect = format!("{what} will be {done}.");
+    let idle = if action == "restart" { stays_idle(call, rest).await? } else { None };
     let apply = async move { changing.send(method, &path, None).await.map(|_| format!("{what} was {done}.")) };
     Ok(Plan::new(effect, command, Box::pin(apply))
+        .warn(idle)
         .warn(deletes.then_some("Its config is lost, and its offsets stay"))
         .confirmed_by(deletes.then_some(name)))
 }
