@@ -144,6 +144,9 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
     let warnings =
         warnings.into_iter().filter(|(count, _)| *count > 0).map(|(count, fate)| format!("At most {} {fate}", counted(count, "record")));
     let forgets = (kind == GroupType::Share).then_some("All records from the new offsets on are delivered again, also acknowledged ones");
+    let keeps_state = (kind == GroupType::Streams && repeated > 0).then_some(
+        "The application keeps its state, so its counts and sums get these records twice; kafka-streams-application-reset starts it anew",
+    );
     let now = |partition| old.get(partition).map(i64::to_string).unwrap_or_default();
     let rows = new.iter().map(|(it, offset)| vec![it.topic.clone(), it.partition.to_string(), now(it), offset.to_string()]).collect();
     let count = counted(new.len(), "partition");
@@ -156,7 +159,13 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
         Ok(format!("Group '{name}' has new offsets in {count}."))
     };
     let plan = Plan::new(effect, format!("{command} --reset-offsets{scope}{target} --execute"), Box::pin(apply));
-    Ok(plan.with_table(&["Topic", "Partition", "Offset", "New offset"], rows).warn(warnings).warn(forgets).warn(notices).pinning(shown))
+    Ok(plan
+        .with_table(&["Topic", "Partition", "Offset", "New offset"], rows)
+        .warn(warnings)
+        .warn(forgets)
+        .warn(keeps_state)
+        .warn(notices)
+        .pinning(shown))
 }
 
 pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
