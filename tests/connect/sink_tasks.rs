@@ -128,6 +128,22 @@ fn a_task_stays_in_its_group_while_it_slowly_looks_for_bad_records() {
 }
 
 #[test]
+fn a_task_that_is_too_slow_for_its_group_takes_fewer_records_and_misses_none() {
+    let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50"), ("consumer.max.poll.interval.ms", "2000")]);
+    // This blocks the task's thread, so that it drops out as it would in a rebalance.
+    stage.script().judge = Some(Box::new(|values| {
+        values.iter().for_each(|_| std::thread::sleep(std::time::Duration::from_millis(100)));
+        Ok(Vec::new())
+    }));
+    let values: Vec<String> = (0..40).map(|number| number.to_string()).collect();
+    stage.broker.produce("in", &values.iter().map(String::as_str).collect::<Vec<_>>());
+    stage.create(json!({"topics": "in", "consumer.override.max.poll.records": "30"}));
+    wait_for_commit(&stage, 40);
+    let written = stage.script().written.clone();
+    assert!(values.iter().all(|value| written.contains(value)), "{written:?}");
+}
+
+#[test]
 fn a_task_stays_in_its_group_while_it_retries() {
     let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50")]);
     stage.script().judge = Some(Box::new(|values| if values[0] == "c" { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) }));

@@ -10,6 +10,7 @@ mod dead_letters;
 mod errors;
 mod in_flight;
 mod offsets;
+mod pace;
 mod reporter;
 mod run;
 mod runtime;

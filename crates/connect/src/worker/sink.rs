@@ -20,6 +20,7 @@ use super::control::Order;
 use super::counts::Count;
 use super::dead_letters::DeadLetters;
 use super::errors::{Errors, StageError, Tries};
+use super::pace::Pace;
 use super::run::{History, Run};
 use super::sink_member::Member;
 use super::stages::Stages;
@@ -43,6 +44,7 @@ pub(super) async fn run(
 ) -> Result<()> {
     let stages = Stages::new(config)?;
     let client = config.clients().config(ClientKind::Consumer, &run.client_id("consumer"))?;
+    let poll_interval = client.millis("max.poll.interval.ms");
     let start = async {
         let unreadable = |error: ConsumerError| ConnectError::failed(format!("cannot read the topics: {error}"));
         let dead_letters = DeadLetters::open(run, id, config).await?;
@@ -52,13 +54,14 @@ pub(super) async fn run(
             (topics, None) => consumer.subscribe(topics).map_err(unreadable)?,
         }
         let task = connector.start_task(own, run.context(config, false)?).await?;
-        Result::<_>::Ok((consumer, Member::new(run, task, dead_letters, client.millis("max.poll.interval.ms"))))
+        Result::<_>::Ok((consumer, Member::new(run, task, dead_letters, poll_interval)))
     };
     let Some((consumer, member)) = run.control.unless_ending(start).await.transpose()? else { return Ok(()) };
     let mut sink = Sink {
         run,
         consumer: &consumer,
         member,
+        pace: Pace::new(poll_interval),
         stages,
         errors: Errors::new(&config.values, run.reporter.clone()),
         class: config.plugin.class,
@@ -112,6 +115,7 @@ struct Sink<'a> {
     run: &'a Run,
     consumer: &'a Consumer,
     member: Member<'a>,
+    pace: Pace,
     stages: Stages,
     errors: Errors,
     class: &'static str,
@@ -161,14 +165,18 @@ impl Sink<'_> {
         self.run.reporter.enter(RunState::Running);
         let began = Instant::now();
         let limit = if self.member.has_uncommitted() && !until_commit.is_zero() { until_commit } else { IDLE_INTERVAL };
-        let raw = self.member.poll(self.consumer, limit.clamp(SHORTEST_POLL, IDLE_INTERVAL), order).await?;
+        let mut raw = self.member.poll(self.consumer, limit.clamp(SHORTEST_POLL, IDLE_INTERVAL), order).await?;
         self.member.taken.clear();
+        if raw.len() > self.pace.max_records {
+            self.rewind(&raw.split_off(self.pace.max_records))?;
+        }
         let mut batch = Batch { raw, done: 0, bad: BTreeMap::new() };
         let written = self.write(&mut batch).await;
         if matches!(written, Err(Halt::Interrupted)) {
             self.rewind(&batch.raw[batch.done..])?;
         }
         written?;
+        self.pace.note(batch.raw.len(), self.member.since_poll());
         if began.elapsed() >= until_commit {
             self.member.catch_up(self.consumer);
             self.commit().await?;

@@ -179,6 +179,11 @@ impl<'a> Member<'a> {
         if records.is_empty() { Ok(()) } else { Err(ConnectError::failed(PAUSE_IGNORED)) }
     }
 
+    /// Returns for how long the task could not have taken part in a rebalance.
+    pub(super) fn since_poll(&self) -> Duration {
+        self.presence.polled.elapsed()
+    }
+
     pub(super) fn has_uncommitted(&self) -> bool {
         self.current != self.committed
     }
