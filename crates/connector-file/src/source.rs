@@ -25,6 +25,8 @@ use crate::lines::Lines;
 const FILENAME: &str = "filename";
 const POSITION: &str = "position";
 const CHUNK_BYTES: usize = 256 << 10;
+/// How many of the last bytes are read again, to see that the file still has them.
+const TAIL_BYTES: usize = 256;
 /// How long a task waits at the end of its file.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -48,7 +50,7 @@ impl SourceConnector for FileSource {
         let stored = path.as_deref().and_then(|path| offsets.get(&partition(path)));
         let lines = Lines::at(stored.map_or(Ok(0), position)?);
         let (topic, batch_size) = (config.string("topic").into(), config.count("batch.size"));
-        Ok(Box::new(Task { path, file: None, is_missing: false, lines, topic, batch_size, context }))
+        Ok(Box::new(Task { path, file: None, is_missing: false, lines, tail: Vec::new(), topic, batch_size, context }))
     }
 
     fn supports_exactly_once(&self, config: &Config) -> bool {
@@ -93,6 +95,8 @@ struct Task {
     file: Option<Arc<File>>,
     is_missing: bool,
     lines: Lines,
+    /// The last bytes that this task has read.
+    tail: Vec<u8>,
     topic: Arc<str>,
     batch_size: usize,
     context: Context,
@@ -100,13 +104,14 @@ struct Task {
 
 /// What a look at the file has found.
 enum Found {
+    /// The bytes begin with the tail.
     Bytes(Arc<File>, Vec<u8>),
     Missing,
-    /// The file is shorter than what has been read, or was read to its end and has a successor.
+    /// The file no longer has what has been read, or was read to its end and has a successor.
     Replaced,
 }
 
-fn look(path: &str, open: Option<Arc<File>>, at: u64, mut bytes: Vec<u8>) -> io::Result<Found> {
+fn look(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut bytes: Vec<u8>) -> io::Result<Found> {
     let named = match std::fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         other => Some(other?),
@@ -124,9 +129,14 @@ fn look(path: &str, open: Option<Arc<File>>, at: u64, mut bytes: Vec<u8>) -> io:
     if opened.len() < at || (opened.len() == at && has_successor) {
         return Ok(Found::Replaced);
     }
-    bytes.resize(usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)), 0);
-    let length = file.read_at(&mut bytes, at)?;
+    bytes.resize(tail.len() + usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)), 0);
+    let length = file.read_at(&mut bytes, at - tail.len() as u64)?;
     bytes.truncate(length);
+    // A file may be truncated and grow past the position between two looks, as during a pause. If its
+    // writer does not append, that leaves zeros and continues at the old position.
+    if !bytes.get(..tail.len()).is_some_and(|found| found == tail || found.iter().all(|byte| *byte == 0)) {
+        return Ok(Found::Replaced);
+    }
     Ok(Found::Bytes(file, bytes))
 }
 
@@ -160,14 +170,15 @@ impl Task {
             self.lines.push(&standard_input().await);
             return Ok(());
         };
-        let (open, at) = (self.file.take(), self.lines.end());
+        let (open, at, tail) = (self.file.take(), self.lines.end(), self.tail.clone());
         // The allocator would keep a hundred chunks that a blocking thread makes and this one frees.
-        let bytes = Vec::with_capacity(CHUNK_BYTES);
-        match blocking(move || look(&path, open, at, bytes)).await?.map_err(ConnectError::failed)? {
+        let bytes = Vec::with_capacity(TAIL_BYTES + CHUNK_BYTES);
+        match blocking(move || look(&path, open, at, &tail, bytes)).await?.map_err(ConnectError::failed)? {
             Found::Bytes(file, bytes) => {
                 (self.file, self.is_missing) = (Some(file), false);
-                if !bytes.is_empty() {
-                    self.lines.push(&bytes);
+                if bytes.len() > self.tail.len() {
+                    self.lines.push(&bytes[self.tail.len()..]);
+                    self.tail = bytes[bytes.len().saturating_sub(TAIL_BYTES)..].to_vec();
                     return Ok(());
                 }
             }
@@ -177,7 +188,7 @@ impl Task {
                 self.context.warn(&format!("{} does not exist; the task waits for it", self.name()));
             }
             Found::Replaced => {
-                self.lines = Lines::at(0);
+                (self.lines, self.tail) = (Lines::at(0), Vec::new());
                 self.context.warn(&format!("{} was truncated or replaced after byte {at}; the task reads it from its start", self.name()));
                 return Ok(());
             }
@@ -273,5 +284,7 @@ mod tests {
         assert_eq!(next(&mut *task).await.0, ["a line in a longer file"]);
         std::fs::write(&path, "short\n").expect("written");
         assert_eq!(next(&mut *task).await.0, ["short"]);
+        std::fs::write(&path, "truncated, and longer again\n").expect("written");
+        assert_eq!(next(&mut *task).await.0, ["truncated, and longer again"]);
     }
 }
