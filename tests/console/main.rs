@@ -5,6 +5,7 @@ mod fixture;
 mod kept;
 mod pages;
 mod parsers;
+mod previews;
 mod records;
 mod rules;
 mod serving;

@@ -45,8 +45,11 @@ enum Does {
     Select,
     Describe,
     Change,
-    /// It creates a stream or a table on the topic with this name.
-    Declare(String),
+    /// It creates a stream or a table on a topic.
+    Declare {
+        source: String,
+        topic: String,
+    },
     /// It deletes what has this name.
     Drop(String),
     /// It deletes the stream or table with this name, and its topic.
@@ -56,11 +59,12 @@ enum Does {
 }
 
 fn declares(name: &Identifier, properties: &Properties) -> Does {
-    Does::Declare(match properties.get("KAFKA_TOPIC").map(|property| &property.value) {
+    let topic = match properties.get("KAFKA_TOPIC").map(|property| &property.value) {
         // The servers trim the name: ottla's of white space, and ksqlDB's of control characters too.
         Some(ottla_sql_language::Value::String(topic)) => topic.trim_matches(|it: char| !it.is_ascii_graphic()).to_owned(),
         _ => name.name.to_string(),
-    })
+    };
+    Does::Declare { source: name.name.to_string(), topic }
 }
 
 fn judge(statement: &Statement) -> Result<Does> {
@@ -244,7 +248,7 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
     let (statements, properties) = (statements(call.text("sql")?)?, properties(call)?);
     let (mut dropped, mut warnings) = (Vec::<String>::new(), Vec::<String>::new());
     let mut kept = Vec::new();
-    for (_, does) in &statements {
+    for (at, (_, does)) in statements.iter().enumerate() {
         if let Does::Connector(_) = does {
             call.clients().require_connectors_allowed()?;
         }
@@ -252,17 +256,23 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
             Does::Select | Does::Describe => return Err(Cause::Invalid.because("a statement that shows rows must run alone")),
             Does::Drop(name) | Does::Connector(Some(name)) => dropped.push(name.clone()),
             Does::DropWithTopic(name) => {
+                // The catalog would name no topic, or that of an older source with this name.
+                if statements[..at].iter().any(|(_, earlier)| matches!(earlier, Does::Declare { source, .. } if source == name)) {
+                    let problem =
+                        Cause::Invalid.because(format!("the script creates {name}, so no preview can tell which topic it deletes"));
+                    return Err(problem.advise("run the statement with DELETE TOPIC alone"));
+                }
                 dropped.push(name.clone());
                 let known = catalog(call).await?;
                 let source = items_in(&known["sources"]).iter().find(|source| text_in(&source["name"]) == name.as_str());
                 let topic = source.and_then(|source| source["topic"].as_str());
                 let named = topic.map(|topic| format!(", which is '{topic}'")).unwrap_or_default();
-                warnings.push(format!("DELETE TOPIC deletes all records of the topic of {name}{named}"));
+                warnings.push(format!("DELETE TOPIC deletes all records of the topic of {name}{named}, and any schemas of that topic"));
                 if let Some(topic) = topic {
                     kept.push((topic.to_owned(), kept::guard(call, topic, Touch::Alter).await?));
                 }
             }
-            Does::Declare(topic) => kept.push((topic.clone(), kept::guard(call, topic, Touch::Declare).await?)),
+            Does::Declare { topic, .. } => kept.push((topic.clone(), kept::guard(call, topic, Touch::Declare).await?)),
             Does::Change | Does::Connector(None) => {}
         }
     }
