@@ -1,8 +1,22 @@
 //! Changes that would do something else than their preview says.
 
-use serde_json::json;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use serde_json::{Value, json};
 
 use crate::fixture::{Browser, Process};
+
+/// Sends the registry what the console has no route for.
+fn tell_registry(serve: &Process, line: &str, body: Value) {
+    let (url, body, mut answer) = (serve.address("schema-registry"), body.to_string(), String::new());
+    let host = url.trim_start_matches("http://").trim_end_matches('/');
+    let mut stream = TcpStream::connect(host).expect("the registry listens");
+    let headers = format!("Host: {host}\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+    stream.write_all(format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes()).expect("it reads");
+    stream.read_to_string(&mut answer).expect("it answers");
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+}
 
 #[test]
 fn a_script_deletes_no_topic_that_its_preview_cannot_name() {
@@ -14,4 +28,18 @@ fn a_script_deletes_no_topic_that_its_preview_cannot_name() {
     assert_eq!(preview(format!("DROP STREAM s; {} DROP STREAM s DELETE TOPIC;", create("orders"))).problem(), "invalid");
     let anew = preview(format!("DROP STREAM s DELETE TOPIC; {}", create("orders"))).json();
     assert!(anew["warnings"][0].to_string().contains("which is 'junk'"), "{anew}");
+}
+
+#[test]
+fn what_a_schema_wants_encrypted_is_not_written_in_the_clear() {
+    let serve = Process::serve(&["--ephemeral", "--with", "all"]);
+    let browser = Browser::open(&serve, None);
+    for (topic, is_disabled, problem) in [("on", false, "unsupported"), ("off", true, "")] {
+        let rule = json!({"name": "r", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT", "disabled": is_disabled});
+        let schema = json!({"schema": r#""string""#, "ruleSet": {"domainRules": [rule]}});
+        tell_registry(&serve, &format!("POST /subjects/{topic}-value/versions"), schema);
+        browser.change("topic/create", json!({"topic": topic}));
+        let record = json!({"topic": topic, "value": {"text": r#""123""#, "as": "schema"}, "preview": true});
+        assert_eq!(browser.post("records/produce", &record).problem(), problem);
+    }
 }

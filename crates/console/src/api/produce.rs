@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::kept::{self, Touch};
 use crate::call::Call;
-use crate::fields::{Fields, wrong};
+use crate::fields::{Fields, items_in, text_in, wrong};
 use crate::keeper::Keeper;
 use crate::plan::{Plan, counted, flag};
 use crate::problem::{Cause, Problem, Result};
@@ -30,6 +30,12 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
     digits.len().is_multiple_of(2).then(|| digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect())
 }
 
+/// Returns whether Confluent's serializers would encrypt fields or the whole record.
+fn encrypts(rule_set: &Value) -> bool {
+    let mut rules = items_in(&rule_set["domainRules"]).iter().chain(items_in(&rule_set["encodingRules"]));
+    rules.any(|rule| text_in(&rule["type"]).starts_with("ENCRYPT") && rule["disabled"] != true)
+}
+
 /// Returns the bytes of the field `key` or `value`.
 async fn part(call: &Call, topic: &str, field: &str) -> Result<Option<Bytes>> {
     let input = call.value(field);
@@ -43,6 +49,10 @@ async fn part(call: &Call, topic: &str, field: &str) -> Result<Option<Bytes>> {
         _ => {
             let registry = call.clients().registry()?;
             let schema = registry.resolve(registry.version(&format!("{topic}-{field}"), Version::Latest, false).await?).await?;
+            if schema.registered.others.get("ruleSet").is_some_and(encrypts) {
+                let problem = format!("the schema of '{topic}-{field}' has a rule for encryption, which the console cannot run");
+                return Err(Cause::Unsupported.because(problem).advise("produce with a client that has the keys"));
+            }
             let options = CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() };
             let mut bytes = Vec::new();
             Encoder::new(&*schema.parse()?, &options)?.naming(&schema.registered, IdPlace::Prefix)?.encode(text, &mut bytes)?;
