@@ -43,3 +43,16 @@ fn what_a_schema_wants_encrypted_is_not_written_in_the_clear() {
         assert_eq!(browser.post("records/produce", &record).problem(), problem);
     }
 }
+
+#[test]
+fn a_subject_is_not_changed_by_its_alias() {
+    let serve = Process::serve(&["--ephemeral", "--with", "all"]);
+    let browser = Browser::open(&serve, None);
+    browser.change("subject/register", json!({"subject": "real", "type": "AVRO", "text": r#""int""#}));
+    tell_registry(&serve, "PUT /config/nick", json!({"alias": "real"}));
+    let deletion = browser.post("subject/delete", &json!({"subject": "nick", "preview": true}));
+    let level = browser.post("subject/level", &json!({"subject": "nick", "level": "FULL", "preview": true}));
+    for reply in [deletion, level] {
+        assert!(reply.body.contains("is an alias of 'real'"), "{}", reply.body);
+    }
+}

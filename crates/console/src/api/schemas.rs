@@ -113,10 +113,19 @@ pub(crate) async fn register(call: &Call) -> Result<Plan<'_>> {
     Ok(Plan::new(effect, command(call, &words)?, Box::pin(apply)))
 }
 
+/// A registry deletes the subject for which an alias stands, and ignores the level of an alias.
+async fn refuse_alias(call: &Call, subject: &str) -> Result<()> {
+    match call.clients().registry()?.alias(subject).await? {
+        Some(real) => Err(Cause::Invalid.because(format!("'{subject}' is an alias of '{real}'")).advise("change that subject itself")),
+        None => Ok(()),
+    }
+}
+
 pub(crate) async fn set_level(call: &Call) -> Result<Plan<'_>> {
     let (registry, subject) = (call.clients().registry_to_change().await?, call.name("subject")?);
     let level = Level::from_name(call.text("level")?)
         .ok_or_else(|| wrong("level", &format!("one of {}", Level::ALL.map(Level::name).join(", "))))?;
+    refuse_alias(call, subject).await?;
     // A registry would keep a level for a misspelt subject.
     registry.versions(subject, false).await?;
     let (old, new) = (level_of_subject(registry, subject).await?, level.name());
@@ -128,6 +137,7 @@ pub(crate) async fn set_level(call: &Call) -> Result<Plan<'_>> {
 
 pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
     let (registry, subject, version) = (call.clients().registry_to_change().await?, call.name("subject")?, call.maybe_int("version")?);
+    refuse_alias(call, subject).await?;
     let rows = schema_deletion(registry, subject, version).await?.into_iter().map(|line| vec![line]).collect();
     let what = version.map_or_else(|| format!("Subject '{subject}'"), |version| format!("Version {version} of '{subject}'"));
     let command =
