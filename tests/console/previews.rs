@@ -56,3 +56,25 @@ fn a_subject_is_not_changed_by_its_alias() {
         assert!(reply.body.contains("is an alias of 'real'"), "{}", reply.body);
     }
 }
+
+#[test]
+fn an_acl_that_would_match_nothing_gets_a_warning() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let serve = Process::serve(&["--ephemeral", "--with", "all", "--override", authorizer, "--override", "super.users=User:ANONYMOUS"]);
+    let browser = Browser::open(&serve, None);
+    for (field, value, warning) in [
+        ("principal", "user:ann", "will match nobody"),
+        ("host", "localhost", "write one IP address"),
+        ("host", "::1", "write 0:0:0:0:0:0:0:1"),
+        ("name", "pay*", "no wildcard"),
+        ("name", "pay ", "part of the name"),
+        ("host", "127.0.0.1", "first ACL"),
+    ] {
+        let mut acl = json!({
+            "principal": "User:ann", "resourceType": "TOPIC", "name": "pay", "pattern": "PREFIXED", "operation": "READ", "permission": "DENY",
+        });
+        acl[field] = value.into();
+        let preview = browser.ask("acls/create", json!({"acls": [acl], "preview": true}));
+        assert!(preview["warnings"][0].to_string().contains(warning), "{preview}");
+    }
+}

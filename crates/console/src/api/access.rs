@@ -6,6 +6,7 @@ use ottla_client::admin::{
     AccessControlEntry, AclBinding, AclBindingFilter, ClientQuotaAlteration, ClientQuotaFilter, ResourcePattern,
     UserScramCredentialAlteration,
 };
+use ottla_security::acl::host_text;
 use ottla_security::principal::Principal;
 use ottla_tools::internal::{acl_arguments, acl_is_about_topic, explain_access};
 use ottla_wire::common::scram::Mechanism;
@@ -98,6 +99,22 @@ fn described(acls: &[AclBinding]) -> String {
     format!("{permission} {principal} {operation} on {resource_type} {pattern} {name}{}", if acls.len() > 1 { ", and others" } else { "" })
 }
 
+/// Returns why an ACL that brokers accept will not match what its author most likely means.
+fn slip(AclBinding { pattern, entry }: &AclBinding) -> Option<String> {
+    let address = entry.host.parse().ok().map(host_text);
+    let kind = entry.principal.split(':').next().unwrap_or_default();
+    if kind != "User" && kind.eq_ignore_ascii_case("user") {
+        Some(format!("'{}' will match nobody: the type is written User", entry.principal))
+    } else if entry.host != "*" && address.as_ref() != Some(&entry.host) {
+        let wanted = address.unwrap_or_else(|| "one IP address".to_owned());
+        Some(format!("Brokers compare the host '{}' as text with a client's address, so write {wanted}", entry.host))
+    } else if pattern.pattern_type == PatternType::Prefixed && pattern.name.ends_with('*') {
+        Some(format!("In the beginning '{}', the * is no wildcard", pattern.name))
+    } else {
+        (pattern.name.trim() != pattern.name).then(|| format!("The blank in '{}' is part of the name", pattern.name))
+    }
+}
+
 pub(crate) async fn create_acls(call: &Call) -> Result<Plan<'_>> {
     let ((acls, rows, command), existing, admin) = (wanted(call, "--add")?, existing(call).await?, call.admin().await?);
     let is_first = acls.iter().any(|acl| !existing.iter().any(|other| other.pattern == acl.pattern));
@@ -105,10 +122,11 @@ pub(crate) async fn create_acls(call: &Call) -> Result<Plan<'_>> {
         is_first.then_some("If the brokers have allow.everyone.if.no.acl.found=true, a resource's first ACL shuts out all other users"),
         acls.iter().any(|acl| acl.entry.permission_type == AclPermissionType::Deny).then_some("DENY wins over every ALLOW"),
     ];
+    let slips: Vec<String> = acls.iter().filter_map(slip).collect();
     let count = counted(acls.len(), "ACL");
     let effect = format!("{count} will be added: {}.", described(&acls));
     let apply = async move { all(admin.create_acls(&acls).await).map(|()| format!("Added {count}.")) };
-    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(warnings.into_iter().flatten()))
+    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(slips).warn(warnings.into_iter().flatten()))
 }
 
 pub(crate) async fn delete_acls(call: &Call) -> Result<Plan<'_>> {
