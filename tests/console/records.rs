@@ -231,8 +231,10 @@ fn an_election_keeps_to_the_partitions_of_its_preview() {
         eventually("the other replica is preferred", || browser.post("brokers/reassign", &moves).problem().is_empty().then_some(()));
     };
     let names = |preview: &Value, topic: &str| preview["pinned"].get(format!("{topic}-0")).is_some();
+    let idle = json!({"type": "preferred", "pinned": preview()["pinned"]});
     unsettle("a");
     let first = eventually("a needs an election", || Some(preview()).filter(|it| names(it, "a")));
+    eventually("an empty preview elects nothing", || (browser.post("brokers/elect", &idle).problem() == "notFound").then_some(()));
     unsettle("b");
     eventually("b needs one too", || names(&preview(), "b").then_some(()));
     let request = json!({"type": "preferred", "pinned": first["pinned"]});

@@ -127,7 +127,7 @@ pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
     }
     if partitions.is_empty() {
         const NONE: &str = "No partition needs an election.";
-        return Ok(Plan::new(NONE.to_owned(), command, Box::pin(async { Ok(NONE.to_owned()) })));
+        return Ok(Plan::new(NONE.to_owned(), command, Box::pin(async { Ok(NONE.to_owned()) })).pinning(Vec::new()));
     }
     let effect = format!(
         "There will be {} election for {}.",
