@@ -191,6 +191,17 @@ fn a_question_that_goes_on_reads_new_partitions() {
 }
 
 #[test]
+fn a_declaration_without_a_server_may_state_the_partitions() {
+    let place = Place::with(&[]);
+    place.topic("three", 3, &[r#"a|{"n": 1}"#]);
+    let ask = |count: u32| {
+        format!("CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='three', PARTITIONS={count}, VALUE_FORMAT='JSON'); SELECT n FROM s;")
+    };
+    assert_eq!(place.rows(&ask(3)), ["{N:1}"]);
+    assert!(place.ask(&ask(2)).err.contains("(topic has 3)"));
+}
+
+#[test]
 fn a_guessed_column_never_changes_a_value() {
     let place = Place::with(&[]);
     let around = |odd: &str, usual: &str, before: usize| {

@@ -143,6 +143,15 @@ impl Direct {
             | Statement::CreateType { .. }
             | Statement::DropType { .. }
             | Statement::DropSource { delete_topic: false, .. } => {
+                if let Statement::CreateSource(create) = &statement
+                    && let Some(ottla_sql_language::Value::String(name)) = create.properties.get("KAFKA_TOPIC").map(|topic| &topic.value)
+                    && let Some(name) = names.iter().find(|known| known.as_str() == &**name)
+                {
+                    // PARTITIONS and REPLICAS are compared with the real topic.
+                    let topic = self.cluster.admin.cluster().topic(name, AutoCreate::Never).await?;
+                    let replicas = topic.partitions.iter().map(|one| one.replicas.len()).max().unwrap_or(1);
+                    topics.insert(name, topic.partitions.len().try_into()?, replicas.try_into()?);
+                }
                 // The plan is not performed, so it creates no topic and registers no schema.
                 let mut engine = self.engine.clone();
                 engine.apply(&engine.plan(&statement, text, properties, &topics)?.command)?;
