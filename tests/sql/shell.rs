@@ -202,6 +202,40 @@ fn a_declaration_without_a_server_may_state_the_partitions() {
 }
 
 #[test]
+fn a_question_looks_past_aborted_records_and_tells_of_an_open_transaction() {
+    use ottla_client::{ClientConfig, ClientKind, Producer, ProducerRecord};
+
+    let place = Place::with(&[]);
+    place.ok("ottla topics create paid --partitions 1");
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let _entered = runtime.enter();
+    let config = ClientConfig::builder(ClientKind::Producer).property("bootstrap.servers", place.brokers.as_str());
+    let config = config.property("transactional.id", "till").property("transaction.timeout.ms", "600000").build().unwrap();
+    let producer = runtime.block_on(Producer::connect(&config)).unwrap();
+    runtime.block_on(producer.init_transactions()).unwrap();
+    let begin = |count: usize| {
+        runtime.block_on(async {
+            producer.begin_transaction().unwrap();
+            let record = || ProducerRecord { topic: "paid", value: Some(br#"{"n": -1}"#.as_slice()), ..Default::default() };
+            for _ in 1..count {
+                producer.send(record()).await.unwrap();
+            }
+            producer.send(record()).await.unwrap().wait().await.unwrap();
+        });
+    };
+    begin(510);
+    runtime.block_on(producer.abort_transaction()).unwrap();
+    place.ok(r#"echo '{"n": 1}' | ottla produce paid"#);
+    begin(510);
+    runtime.block_on(producer.abort_transaction()).unwrap();
+    begin(1);
+    place.ok(r#"echo '{"n": 2}' | ottla produce paid"#);
+    let ran = place.ask("SELECT n FROM paid");
+    assert_eq!(ran.out, "{\"N\":1}\n", "{ran:?}");
+    assert!(ran.err.contains("a transaction is still open, at most: 2"), "{ran:?}");
+}
+
+#[test]
 fn a_guessed_column_never_changes_a_value() {
     let place = Place::with(&[]);
     let around = |odd: &str, usual: &str, before: usize| {

@@ -41,6 +41,16 @@ impl Offer {
                 bytes += records.iter().map(|record| offer.add(record)).sum::<usize>();
             }
         }
+        // Both ends may hold nothing but aborted records or tombstones.
+        if offer.values.is_empty() && spans.values().any(|span| span.end - span.start > 2 * each) {
+            let (mut reading, mut bytes) = (cluster.read(&spans)?, 0);
+            while offer.values.is_empty()
+                && bytes < SAMPLE_BYTES
+                && let records @ [_, ..] = &reading.next().await?[..]
+            {
+                bytes += records.iter().map(|record| offer.add(record)).sum::<usize>();
+            }
+        }
         Ok(offer)
     }
 

@@ -38,6 +38,22 @@ impl Cluster {
         Ok(spans)
     }
 
+    /// Returns where open transactions keep the rest of a topic's partitions from being read.
+    pub(super) async fn held_up(&self, topic: &str) -> anyhow::Result<Spans> {
+        let count = self.admin.cluster().topic(topic, AutoCreate::Never).await?.partitions.len();
+        let specs = (0..).take(count).map(|partition| (TopicPartition::new(topic, partition), OffsetSpec::Latest)).collect();
+        let mut spans = Spans::new();
+        // In this order, a record that comes between the two answers is not counted.
+        for (partition, listed) in self.admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await {
+            spans.insert(partition, 0..listed?.offset);
+        }
+        for (partition, listed) in self.admin.list_offsets(&specs, IsolationLevel::ReadCommitted).await {
+            spans.entry(partition).or_insert(0..0).start = listed?.offset;
+        }
+        spans.retain(|_, span| span.start < span.end);
+        Ok(spans)
+    }
+
     fn assign(&self, starts: Vec<(TopicPartition, i64)>) -> anyhow::Result<()> {
         self.consumer.assign([]);
         self.consumer.assign(starts.iter().map(|(partition, _)| partition.clone()));

@@ -1,5 +1,6 @@
 //! The statements that work without a server.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_cli::args::Options;
@@ -212,6 +213,16 @@ impl Direct {
         for relation in std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation)) {
             if !offers.iter().any(|offer| offer.name == relation.source.name) {
                 offers.extend(self.offer(&relation.source, text, names).await?);
+            }
+        }
+        let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
+        let declared = relations.filter_map(|relation| self.engine.source(&relation.source.name)).map(|source| source.topic.clone());
+        let read: BTreeSet<String> = declared.chain(offers.iter().map(|offer| offer.topic.clone())).filter(|_| !follows).collect();
+        for topic in &read {
+            let spans = self.cluster.held_up(topic).await?;
+            let count: i64 = spans.values().map(|span| span.end - span.start).sum();
+            if count > 0 {
+                screen.notice(&format!("records of {topic} left out because a transaction is still open, at most: {count}"))?;
             }
         }
         let is_stream = |name: &Identifier| self.engine.source(&name.name).is_none_or(|source| source.kind == SourceKind::Stream);
