@@ -236,6 +236,18 @@ fn a_question_looks_past_aborted_records_and_tells_of_an_open_transaction() {
 }
 
 #[test]
+fn a_question_has_the_latest_columns_and_names_a_field_that_they_leave_out() {
+    let place = Place::with(&["schema-registry"]);
+    for (fields, value) in [("string old = 1;", "old"), ("string new = 1; int32 n = 2;", "new"), ("string old = 1;", "old")] {
+        std::fs::write(place.home.path().join("m.proto"), format!("syntax = \"proto3\"; message M {{ {fields} }}")).unwrap();
+        place.ok(&format!(r#"echo '{{"{value}": "x"}}' | ottla produce renamed --create --value-schema m.proto"#));
+    }
+    assert_eq!(place.rows("SELECT * FROM renamed"), ["{NEW:null,N:null}", "{NEW:null,N:null}", "{NEW:x,N:0}"]);
+    let ran = place.ask("SELECT n FROM renamed");
+    assert_eq!(ran.err.matches("has a schema with the field OLD").count(), 1, "{ran:?}");
+}
+
+#[test]
 fn a_guessed_column_never_changes_a_value() {
     let place = Place::with(&[]);
     let around = |odd: &str, usual: &str, before: usize| {

@@ -1,10 +1,10 @@
 //! Guesses the format and the columns of a topic from a sample of its records.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use indexmap::IndexMap;
 use ottla_connect_converters::json::syntax::{Node, Parser};
-use ottla_schema::SchemaType;
+use ottla_schema::{SchemaType, limits};
 use ottla_serdes::internal::{Framed, Part, SchemaId};
 use ottla_sql_language::{Column, Field, Namespace, SqlError, SqlResult, SqlType, is_system_column};
 
@@ -19,6 +19,9 @@ const MAX_COLUMNS: usize = 1_000;
 const MAX_FIELDS: usize = 200;
 /// What nests deeper is a STRING with its JSON.
 const MAX_DEPTH: usize = 16;
+/// So many schemas of a topic are compared with its columns, and so many differences are told.
+const MAX_SCHEMAS: usize = 1_000;
+const MAX_OMISSIONS: usize = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Guess {
@@ -44,12 +47,16 @@ pub fn guess(topic: &str, part: Part, sample: &[&[u8]], registry: Option<&dyn Sc
         let latest = registry.latest(&subject).map_err(failed)?;
         // The latest schema has the columns that newer records will have. Only the record itself
         // tells which message of a Protobuf file it is.
+        let message = written.as_ref().zip(frames.last()).and_then(|(stored, frame)| Physical::message_of(stored, frame));
         let newer = latest.filter(|latest| match &written {
-            Some(written) => written.schema.schema_type == latest.schema.schema_type && latest.schema.schema_type != SchemaType::Protobuf,
+            Some(written) => written.schema.schema_type == latest.schema.schema_type,
             None => sample.is_empty(),
         });
-        if let Some(stored) = newer.or(written) {
-            return from_schema(&stored, frames.last(), part);
+        match (newer.map(|stored| from_schema(&stored, message.clone(), part)), written) {
+            (Some(Ok(found)), _) => return Ok(found),
+            (_, Some(stored)) => return from_schema(&stored, message, part),
+            (Some(Err(error)), None) => return Err(error),
+            (None, None) => {}
         }
     }
     // The integer 0x0000_0001_0000_0000 also begins like a frame.
@@ -60,13 +67,55 @@ pub fn guess(topic: &str, part: Part, sample: &[&[u8]], registry: Option<&dyn Sc
     Ok(from_sample(sample, part))
 }
 
-fn from_schema(stored: &StoredSchema, frame: Option<&Framed<'_>>, part: Part) -> SqlResult<Guess> {
+/// Finds the fields that the values of a topic have by their own schemas, and its columns lack.
+#[derive(Default)]
+pub struct Omissions {
+    /// The schemas that have been looked at, each with the indexes of a Protobuf message.
+    seen: HashSet<(SchemaId, Vec<i32>)>,
+    told: usize,
+}
+
+impl Omissions {
+    /// Returns such a field for the first value of a schema, and for a few schemas only.
+    pub fn find(&mut self, topic: &str, value: &[u8], format: Format, columns: &[Column], registry: &dyn SchemaRegistry) -> Option<String> {
+        if !format.uses_registry() || self.told >= MAX_OMISSIONS || self.seen.len() >= MAX_SCHEMAS {
+            return None;
+        }
+        let (frame, mut buffer) = (Framed::read(Part::Value, &[], value)?, [0; limits::DEPTH]);
+        let path = if format == Format::Protobuf { frame.message(&mut buffer).ok()?.0.to_vec() } else { Vec::new() };
+        if !self.seen.insert((frame.id, path)) {
+            return None;
+        }
+        let stored = registry.schema(frame.id, Some(&subject(topic, Part::Value))).ok()??;
+        let own = from_schema(&stored, Physical::message_of(&stored, &frame), Part::Value).ok()?;
+        let whole = |columns: &[Column]| {
+            let values = columns.iter().filter(|column| column.namespace == Namespace::Value);
+            SqlType::Struct(values.map(|column| Field::new(column.name.clone(), column.sql_type.clone())).collect())
+        };
+        omitted(&whole(&own.columns), &whole(columns)).inspect(|_| self.told += 1)
+    }
+}
+
+fn omitted(own: &SqlType, shown: &SqlType) -> Option<String> {
+    match (own, shown) {
+        (SqlType::Array(own), SqlType::Array(shown)) | (SqlType::Map(_, own), SqlType::Map(_, shown)) => omitted(own, shown),
+        (SqlType::Struct(fields), SqlType::Struct(others)) => {
+            fields.iter().find_map(|field| match others.iter().find(|other| other.name.eq_ignore_ascii_case(&field.name)) {
+                Some(other) => omitted(&field.sql_type, &other.sql_type).map(|inner| format!("{}->{inner}", field.name)),
+                None => Some(field.name.to_string()),
+            })
+        }
+        _ => None,
+    }
+}
+
+fn from_schema(stored: &StoredSchema, message: Option<String>, part: Part) -> SqlResult<Guess> {
     let mut spec = match stored.schema.schema_type {
         SchemaType::Avro => FormatSpec::new(Format::Avro),
         SchemaType::Json => FormatSpec::new(Format::JsonSr),
         SchemaType::Protobuf => FormatSpec::new(Format::Protobuf).with(property::UNWRAP_PRIMITIVES, "true"),
     };
-    if let Some(name) = frame.and_then(|frame| Physical::message_of(stored, frame)) {
+    if let Some(name) = message {
         spec = spec.with(property::FULL_SCHEMA_NAME, name);
     }
     let bare = spec.clone().with_wrapping(spec.format.key_wrapping(1));

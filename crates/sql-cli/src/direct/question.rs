@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_cli::exit::Failure;
 use ottla_client::ConsumerRecord;
 use ottla_sql::{Engine, FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, Properties, Source, TransientQuery};
-use ottla_sql_formats::SchemaRegistry;
+use ottla_sql_formats::{Omissions, SchemaRegistry};
 use ottla_sql_language::ast::{Query, SelectItem, SourceKind};
 use ottla_sql_language::{SqlError, SqlType, quoted_if_needed};
 use ottla_streams::Batch;
@@ -51,6 +51,7 @@ struct Guessed<'a> {
     source: Source,
     /// Set while the result would show a member that the columns lack.
     coverage: Option<Coverage>,
+    omissions: Omissions,
 }
 
 #[derive(PartialEq)]
@@ -84,7 +85,7 @@ impl Question<'_> {
         for offer in offers {
             let source = offer.source(self.registry)?;
             engine.declare(source.clone());
-            guessed.push(Guessed { offer, source, coverage: None });
+            guessed.push(Guessed { offer, source, coverage: None, omissions: Omissions::default() });
         }
         let query = engine.one_off(self.query, self.properties, self.topics).map_err(|error| with_columns(error, &guessed))?;
         let is_scalar = |sql_type: &SqlType| sql_type.depth() == 1;
@@ -263,6 +264,15 @@ impl Attempt<'_, '_> {
             }
         }
         let Some(index) = self.guessed.iter().position(|each| each.source.topic == *record.topic) else { return Ok(Next::GoOn) };
+        let Guessed { source, omissions, .. } = &mut self.guessed[index];
+        if let Some((registry, value)) = self.question.registry.zip(record.value.as_ref())
+            && let Some(field) = omissions.find(&source.topic, value, source.value_format.format, &source.schema.columns, registry)
+        {
+            self.warn(format!(
+                "{} has a schema with the field {field}, which the columns leave out; CREATE STREAM declares others",
+                place()
+            ))?;
+        }
         if let Some(member) =
             self.guessed[index].coverage.as_ref().zip(record.value.as_ref()).and_then(|(coverage, value)| coverage.missed(value))
         {
