@@ -80,11 +80,14 @@ pub(crate) fn generate(seed: u64) -> Case {
         }
     };
     let sources: Vec<_> = (0..operators.len()).filter(|at| operators[*at].inputs.is_empty()).collect();
+    // Java throws when a left join looks up a null key in a versioned table.
+    let needs_keys = operators.iter().any(|operator| operator.name == "versioned")
+        && operators.iter().any(|operator| operator.name == "join_table" && operator.variant != 0);
     let mut time = 0;
     let mut record = || {
         time += [0, 0, 1, 1, 2, 3, 5 - time % 5, 10 - time % 10, 1, 25][random.below(10) as usize];
         let timestamp = if random.one_in(4) { (time - random.below(20) as i64).max(0) } else { time };
-        let key = (!random.one_in(12)).then(|| operators::KEYS[random.below(3) as usize].to_owned());
+        let key = (!random.one_in(12) || needs_keys).then(|| operators::KEYS[random.below(3) as usize].to_owned());
         let value = (!random.one_in(7))
             .then(|| random.below(50).to_string().repeat(if random.one_in(10) { 1 + random.below(40) as usize } else { 1 }));
         (sources[random.below(sources.len() as u64) as usize], key, value, timestamp, random.one_in(4))
