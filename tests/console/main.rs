@@ -2,6 +2,7 @@
 
 mod examples;
 mod fixture;
+mod groups;
 mod kept;
 mod pages;
 mod parsers;

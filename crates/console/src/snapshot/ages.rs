@@ -18,7 +18,9 @@ const MAX_BYTES: usize = 16 << 20;
 
 /// Fills in `oldest_ms` where it is missing, in the given order, until a limit is reached.
 pub(crate) async fn look_up(cluster: &Cluster, offsets: Vec<&mut (TopicPartition, Offset)>, time: Duration) {
-    let mut offsets: Vec<_> = offsets.into_iter().filter(|(_, it)| it.lag > Some(0) && it.oldest_ms.is_none()).take(MAX_LOOKUPS).collect();
+    // Retention may have taken all that a group has not read, and a fetch at the end would wait.
+    let is_wanted = |it: &Offset| it.lag > Some(0) && it.oldest_ms.is_none() && it.unread() != Some(0);
+    let mut offsets: Vec<_> = offsets.into_iter().filter(|(_, it)| is_wanted(it)).take(MAX_LOOKUPS).collect();
     let (began, mut bytes) = (Instant::now(), 0);
     // Groups often wait at the same record.
     let mut known: BTreeMap<(TopicPartition, i64), Option<i64>> = BTreeMap::new();
@@ -31,8 +33,11 @@ pub(crate) async fn look_up(cluster: &Cluster, offsets: Vec<&mut (TopicPartition
         let fetches = places.iter().map(|((it, offset), end)| {
             first_before(cluster, &it.topic, Wanted { partition: it.partition, offset: *offset, max_bytes: 1024, is_stable: false }, *end)
         });
-        let Ok(answers) = tokio::time::timeout(time.saturating_sub(began.elapsed()), join_all(fetches)).await else { return };
+        // A partition that is slow must not cost the others their answers.
+        let left = time.saturating_sub(began.elapsed());
+        let answers = join_all(fetches.map(|fetch| tokio::time::timeout(left, fetch))).await;
         for (place, answer) in places.into_keys().zip(answers) {
+            let Ok(answer) = answer else { continue };
             match answer {
                 Ok((record, size)) => {
                     bytes += size;
@@ -45,7 +50,7 @@ pub(crate) async fn look_up(cluster: &Cluster, offsets: Vec<&mut (TopicPartition
         for (partition, offset) in some.iter_mut().map(|it| (&it.0, &mut it.1)) {
             offset.oldest_ms = offset.first_unread.and_then(|first| known.get(&(partition.clone(), first)).copied());
         }
-        if bytes > MAX_BYTES {
+        if bytes > MAX_BYTES || began.elapsed() >= time {
             return;
         }
     }

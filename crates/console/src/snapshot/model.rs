@@ -154,6 +154,11 @@ pub(crate) struct Offset {
 }
 
 impl Offset {
+    /// Returns the part of the lag that the log still has.
+    pub(super) fn unread(&self) -> Option<i64> {
+        Some(self.end?.saturating_sub(self.first_unread?).max(0))
+    }
+
     pub(crate) fn lag_seconds(&self, now_ms: i64) -> Option<f64> {
         if self.lag? == 0 { Some(0.0) } else { Some(now_ms.saturating_sub(self.oldest_ms??).max(0) as f64 / 1000.0) }
     }
@@ -200,7 +205,7 @@ impl Group {
 
     /// A lag of one without a record is only the marker that ends a transaction.
     pub(crate) fn is_stalled(&self) -> bool {
-        let has_record = |offset: &Offset| offset.lag > Some(1) || matches!(offset.oldest_ms, Some(Some(_)));
+        let has_record = |offset: &Offset| offset.unread() > Some(1) || matches!(offset.oldest_ms, Some(Some(_)));
         self.offsets.iter().any(|(_, offset)| offset.stuck_since.is_some_and(|since| since.elapsed() > STALLED_AFTER) && has_record(offset))
     }
 

@@ -1,0 +1,22 @@
+//! What the pages say about groups that are behind.
+
+use serde_json::json;
+
+use crate::fixture::{Browser, Process, eventually};
+
+/// Creates a topic with three records, and a group of its name that has read none.
+fn behind(serve: &Process, browser: &Browser, name: &str) {
+    browser.change("topic/create", json!({"topic": name, "partitions": 1}));
+    browser.change("records/import", json!({"topic": name, "lines": "{\"value\":\"v\"}\n".repeat(3)}));
+    serve.tool(&["consumer-groups", "--reset-offsets", "--group", name, "--topic", name, "--to-earliest", "--execute"]);
+}
+
+#[test]
+fn a_group_whose_records_have_expired_costs_no_other_its_lag_in_seconds() {
+    let serve = Process::serve(&["--ephemeral", "--with", "all"]);
+    let browser = Browser::open(&serve, None);
+    behind(&serve, &browser, "expired");
+    behind(&serve, &browser, "late");
+    browser.change("topic/truncate", json!({"topic": "expired"}));
+    eventually("its age is known", || browser.ask("groups", json!({"search": "late"}))["rows"][0]["lagSeconds"].as_f64());
+}
