@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::fixture::{Browser, Process, eventually};
+use crate::fixture::{Browser, Process, eventually, ottla};
 
 /// Creates a topic with three records, and a group of its name that has read none.
 fn behind(serve: &Process, browser: &Browser, name: &str) {
@@ -19,4 +19,17 @@ fn a_group_whose_records_have_expired_costs_no_other_its_lag_in_seconds() {
     behind(&serve, &browser, "late");
     browser.change("topic/truncate", json!({"topic": "expired"}));
     eventually("its age is known", || browser.ask("groups", json!({"search": "late"}))["rows"][0]["lagSeconds"].as_f64());
+}
+
+#[test]
+fn a_first_visit_does_not_say_that_no_group_is_stalled() {
+    let serve = Process::serve(&["--ephemeral", "--with", "all"]);
+    let browser = Browser::open(&serve, None);
+    behind(&serve, &browser, "stuck");
+    let mut consumer =
+        ottla(&["console-consumer", "--group", "stuck", "--topic", "stuck", "--command-property", "enable.auto.commit=false"]);
+    let member = Process::start(consumer.args(["--bootstrap-server", &serve.broker()]));
+    eventually("it reads", || member.read("out").contains('v').then_some(()));
+    let overview = eventually("it is whole", || Some(browser.ask("overview", json!({}))).filter(|it| it["isPartial"] == false));
+    assert!(overview["checks"][7]["notChecked"].to_string().contains("1 group with lag may be stalled"), "{overview}");
 }

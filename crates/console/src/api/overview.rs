@@ -81,7 +81,14 @@ fn groups_check(snapshot: &Snapshot) -> Value {
         1 => "It has committed nothing for a minute. Look at the record that it is stuck at, and at the logs of its members.",
         _ => "They have committed nothing for a minute. Look at the record that each is stuck at, and at the logs of their members.",
     };
-    check("group", own_groups(snapshot), &stalled, ["stalled", advice], snapshot.gaps.iter().map(|gap| gap.message.clone()).collect())
+    let mut not_checked: Vec<String> = snapshot.gaps.iter().map(|gap| gap.message.clone()).collect();
+    let in_doubt = snapshot.groups.iter().filter(|group| group.is_in_doubt()).count();
+    if snapshot.times.is_empty() {
+        not_checked.push("Their offsets are being read.".to_owned());
+    } else if in_doubt > 0 {
+        not_checked.push(format!("{} with lag may be stalled. It takes up to a minute to tell.", counted(in_doubt, "group")));
+    }
+    check("group", own_groups(snapshot), &stalled, ["stalled", advice], not_checked)
 }
 
 async fn connectors_check(call: &Call) -> Value {

@@ -14,6 +14,8 @@ use crate::problem::Problem;
 const AT_ONCE: usize = 50;
 /// The time to catch up is judged from this many samples back.
 const WINDOW: usize = 5;
+/// Samples are this far apart only if the renewals have rested or failed.
+const UNWATCHED_SECONDS: f64 = 120.0;
 
 /// Returns the groups by name, with nothing but what their list tells.
 pub(super) async fn list(admin: &Admin, gaps: &mut Vec<Problem>) -> Vec<Group> {
@@ -146,8 +148,9 @@ pub(super) fn measure(group: &mut Group, old: Option<&Group>, topics: &mut [Topi
         let unmoved = before.filter(|before| before.first_unread == offset.first_unread);
         offset.oldest_ms = unmoved.and_then(|before| before.oldest_ms.filter(|time| time.is_some() || before.end == offset.end));
         if offset.lag > Some(0) && offset.member.is_some() {
-            offset.stuck_since =
-                before.filter(|it| it.committed == offset.committed).and_then(|it| it.stuck_since).or(Some(Instant::now()));
+            let stuck = before.filter(|it| it.committed == offset.committed && it.stuck_since.is_some());
+            offset.stuck_since = stuck.and_then(|it| it.stuck_since).or(Some(Instant::now()));
+            offset.was_found_stuck = stuck.map_or(before.is_none() || seconds > UNWATCHED_SECONDS, |it| it.was_found_stuck);
         }
     }
     group.rate = sum(advances.into_iter()).map(|records| records as f64 / seconds);

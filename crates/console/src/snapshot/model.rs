@@ -151,6 +151,8 @@ pub(crate) struct Offset {
     pub(crate) member: Option<usize>,
     /// Since when a member has had lag here without committing.
     pub(super) stuck_since: Option<Instant>,
+    /// Whether that was so already when the console began to look.
+    pub(super) was_found_stuck: bool,
 }
 
 impl Offset {
@@ -204,9 +206,17 @@ impl Group {
     }
 
     /// A lag of one without a record is only the marker that ends a transaction.
+    fn with_records(&self) -> impl Iterator<Item = &Offset> {
+        self.offsets.iter().map(|(_, offset)| offset).filter(|it| it.unread() > Some(1) || matches!(it.oldest_ms, Some(Some(_))))
+    }
+
     pub(crate) fn is_stalled(&self) -> bool {
-        let has_record = |offset: &Offset| offset.unread() > Some(1) || matches!(offset.oldest_ms, Some(Some(_)));
-        self.offsets.iter().any(|(_, offset)| offset.stuck_since.is_some_and(|since| since.elapsed() > STALLED_AFTER) && has_record(offset))
+        self.with_records().any(|offset| offset.stuck_since.is_some_and(|since| since.elapsed() > STALLED_AFTER))
+    }
+
+    /// Returns whether the console has not yet watched it for long enough to tell if it is stalled.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        !self.is_stalled() && self.with_records().any(|offset| offset.was_found_stuck)
     }
 
     pub(crate) fn row(&self) -> Value {
