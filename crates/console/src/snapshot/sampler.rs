@@ -167,7 +167,8 @@ impl Sampler {
             self.work.start(Box::new(move || Box::pin(async move { sampler.check_health().await })));
             let _ = timeout(PATIENCE, looks.changed()).await;
         }
-        self.health.borrow().as_ref().map(|(found, _)| Arc::clone(found))
+        // Only the overview asks, so the last findings may be days old, and the page shows no age of them.
+        self.health.borrow().as_ref().filter(|(_, until)| until.elapsed() < LONGEST_PAUSE).map(|(found, _)| Arc::clone(found))
     }
 
     async fn check_health(&self) {
