@@ -33,3 +33,13 @@ fn a_first_visit_does_not_say_that_no_group_is_stalled() {
     let overview = eventually("it is whole", || Some(browser.ask("overview", json!({}))).filter(|it| it["isPartial"] == false));
     assert!(overview["checks"][7]["notChecked"].to_string().contains("1 group with lag may be stalled"), "{overview}");
 }
+
+#[test]
+fn deleting_a_share_group_names_the_config_that_decides_where_it_starts_again() {
+    let serve = Process::serve(&["--ephemeral", "--with", "all"]);
+    let browser = Browser::open(&serve, None);
+    browser.change("topic/create", json!({"topic": "jobs"}));
+    serve.tool(&["share-groups", "--reset-offsets", "--group", "workers", "--topic", "jobs", "--to-earliest", "--execute"]);
+    let preview = browser.change("group/delete", json!({"group": "workers"}));
+    assert!(preview["warnings"][0].to_string().contains("share.auto.offset.reset"), "{preview}");
+}

@@ -170,8 +170,13 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
 
 pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
     let (name, admin) = (call.name("group")?, call.admin().await?);
-    let (_, command) = inactive(call, name).await?;
+    let (kind, command) = inactive(call, name).await?;
     let apply = async move { only(admin.delete_groups(&[name.to_owned()]).await).map(|()| format!("Group '{name}' was deleted.")) };
     let plan = Plan::new(format!("Group '{name}' will be deleted, with its offsets."), format!("{command} --delete"), Box::pin(apply));
-    Ok(plan.warn(["If its members come back, they skip or repeat records, as their auto.offset.reset says"]).confirmed_by(name))
+    let warning = if kind == GroupType::Share {
+        "If its members come back, they skip all unread records, unless the group's config share.auto.offset.reset has them start earlier"
+    } else {
+        "If its members come back, they skip or repeat records, as their auto.offset.reset says"
+    };
+    Ok(plan.warn([warning]).confirmed_by(name))
 }
