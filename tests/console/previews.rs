@@ -67,6 +67,10 @@ fn an_acl_that_would_match_nothing_gets_a_warning() {
         ("host", "localhost", "write one IP address"),
         ("host", "::1", "write 0:0:0:0:0:0:0:1"),
         ("name", "pay*", "no wildcard"),
+        ("name", "*.pay", "no wildcard"),
+        ("principal", "User:ann*", "no wildcard"),
+        ("principal", "User: ann", "part of the name"),
+        ("principal", "User:*", "first ACL"),
         ("name", "pay ", "part of the name"),
         ("host", "127.0.0.1", "first ACL"),
     ] {

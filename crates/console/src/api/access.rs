@@ -102,7 +102,8 @@ fn described(acls: &[AclBinding]) -> String {
 /// Returns why an ACL that brokers accept will not match what its author most likely means.
 fn slip(AclBinding { pattern, entry }: &AclBinding) -> Option<String> {
     let address = entry.host.parse().ok().map(host_text);
-    let kind = entry.principal.split(':').next().unwrap_or_default();
+    let (kind, user) = entry.principal.split_once(':').unwrap_or_default();
+    let names = [pattern.name.as_str(), user];
     if kind != "User" && kind.eq_ignore_ascii_case("user") {
         Some(format!("'{}' will match nobody: the type is written User", entry.principal))
     } else if entry.host != "*" && address.as_ref() != Some(&entry.host) {
@@ -110,8 +111,10 @@ fn slip(AclBinding { pattern, entry }: &AclBinding) -> Option<String> {
         Some(format!("Brokers compare the host '{}' as text with a client's address, so write {wanted}", entry.host))
     } else if pattern.pattern_type == PatternType::Prefixed && pattern.name.ends_with('*') {
         Some(format!("In the beginning '{}', the * is no wildcard", pattern.name))
+    } else if let Some(name) = names.iter().find(|name| name.len() > 1 && name.contains('*')) {
+        Some(format!("In '{name}', the * is no wildcard: it is one only as a whole name"))
     } else {
-        (pattern.name.trim() != pattern.name).then(|| format!("The blank in '{}' is part of the name", pattern.name))
+        names.iter().find(|name| name.trim().len() != name.len()).map(|name| format!("The blank in '{name}' is part of the name"))
     }
 }
 
