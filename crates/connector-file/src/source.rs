@@ -95,7 +95,7 @@ struct Task {
     file: Option<Arc<File>>,
     is_missing: bool,
     lines: Lines,
-    /// The last bytes that this task has read.
+    /// The last bytes before those that are unread. It is empty before the first look.
     tail: Vec<u8>,
     topic: Arc<str>,
     batch_size: usize,
@@ -104,11 +104,16 @@ struct Task {
 
 /// What a look at the file has found.
 enum Found {
-    /// The bytes begin with the tail.
+    /// The bytes begin with the overlap.
     Bytes(Arc<File>, Vec<u8>),
     Missing,
     /// The file no longer has what has been read, or was read to its end and has a successor.
     Replaced,
+}
+
+/// Returns how many bytes before `at` are read again.
+fn overlap(at: u64) -> usize {
+    usize::try_from(at).map_or(TAIL_BYTES, |at| at.min(TAIL_BYTES))
 }
 
 fn look(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut bytes: Vec<u8>) -> io::Result<Found> {
@@ -129,12 +134,12 @@ fn look(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut bytes: Ve
     if opened.len() < at || (opened.len() == at && has_successor) {
         return Ok(Found::Replaced);
     }
-    bytes.resize(tail.len() + usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)), 0);
-    let length = file.read_at(&mut bytes, at - tail.len() as u64)?;
+    bytes.resize(overlap(at) + usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)), 0);
+    let length = file.read_at(&mut bytes, at - overlap(at) as u64)?;
     bytes.truncate(length);
     // A file may be truncated and grow past the position between two looks, as during a pause. If its
     // writer does not append, that leaves zeros and continues at the old position.
-    if !bytes.get(..tail.len()).is_some_and(|found| found == tail || found.iter().all(|byte| *byte == 0)) {
+    if !bytes.get(..overlap(at)).is_some_and(|found| found.ends_with(tail) || found.iter().all(|byte| *byte == 0)) {
         return Ok(Found::Replaced);
     }
     Ok(Found::Bytes(file, bytes))
@@ -176,9 +181,9 @@ impl Task {
         match blocking(move || look(&path, open, at, &tail, bytes)).await?.map_err(ConnectError::failed)? {
             Found::Bytes(file, bytes) => {
                 (self.file, self.is_missing) = (Some(file), false);
-                if bytes.len() > self.tail.len() {
-                    self.lines.push(&bytes[self.tail.len()..]);
-                    self.tail = bytes[bytes.len().saturating_sub(TAIL_BYTES)..].to_vec();
+                self.tail = bytes[bytes.len().saturating_sub(TAIL_BYTES)..].to_vec();
+                if bytes.len() > overlap(at) {
+                    self.lines.push(&bytes[overlap(at)..]);
                     return Ok(());
                 }
             }
@@ -267,6 +272,18 @@ mod tests {
         assert_eq!(lines, ["ä€"]);
         std::fs::write(&path, "ä€\nbc\n").expect("written");
         assert_eq!(next(&mut *start(&path, offsets).await).await.0, ["bc"]);
+    }
+
+    #[tokio::test]
+    async fn a_new_task_that_has_found_no_line_yet_notices_a_truncation() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let path = folder.path().join("in");
+        std::fs::write(&path, "old\n").expect("written");
+        let (_, offsets) = next(&mut *start(&path, Offsets::default()).await).await;
+        let mut task = start(&path, offsets).await;
+        assert_eq!(task.poll().await, Ok(SourceBatch::default()));
+        std::fs::write(&path, "new and longer\n").expect("written");
+        assert_eq!(next(&mut *task).await.0, ["new and longer"]);
     }
 
     #[tokio::test]
