@@ -17,6 +17,8 @@ pub(crate) struct Lines {
     searched: usize,
     /// Where the next line begins in the file.
     position: u64,
+    /// How many zeros the file begins with, until its first line is taken. They are not buffered.
+    hole: u64,
 }
 
 impl Lines {
@@ -30,10 +32,17 @@ impl Lines {
 
     /// Returns the place in the file of the first byte that has not been pushed.
     pub(crate) fn end(&self) -> u64 {
-        self.position + (self.buffer.len() - self.start) as u64
+        self.position + self.hole + (self.buffer.len() - self.start) as u64
     }
 
-    pub(crate) fn push(&mut self, bytes: &[u8]) {
+    /// Skips zeros at the start of the file. A writer that does not append leaves as many of them as
+    /// the file had bytes when it was truncated.
+    pub(crate) fn push(&mut self, mut bytes: &[u8]) {
+        if self.position == 0 && self.buffer.is_empty() {
+            let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
+            self.hole += zeros as u64;
+            bytes = &bytes[zeros..];
+        }
         self.buffer.drain(..std::mem::take(&mut self.start));
         self.buffer.extend_from_slice(bytes);
     }
@@ -61,7 +70,7 @@ impl Lines {
         // The strict check is several times faster than the lossy one.
         let line = str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line).into_owned(), str::to_owned);
         self.start += taken;
-        self.position += taken as u64;
+        self.position += std::mem::take(&mut self.hole) + taken as u64;
         self.searched = 0;
         Ok(Some(line))
     }
@@ -89,6 +98,17 @@ mod tests {
             let position = (text.len() - "unfinished".len()) as u64;
             assert_eq!(cut(text.as_bytes(), piece), Ok((["a", "ä€", "", "b", "c"].map(String::from).into(), position)), "{piece}");
         }
+    }
+
+    #[test]
+    fn only_the_zeros_at_the_start_are_skipped() {
+        let bytes = b"\0\0\0a\0\n\0b\n";
+        for piece in 1..=bytes.len() {
+            assert_eq!(cut(bytes, piece), Ok((["a\0", "\0b"].map(String::from).into(), 9)), "{piece}");
+        }
+        let mut lines = Lines::at(0);
+        lines.push(&vec![0; MAX_LINE_BYTES + 1]);
+        assert_eq!((lines.next(), lines.position(), lines.end()), (Ok(None), 0, MAX_LINE_BYTES as u64 + 1));
     }
 
     #[test]
