@@ -98,6 +98,24 @@ fn a_source_continues_after_equal_timestamps() {
 }
 
 #[test]
+fn a_source_waits_for_the_end_of_a_time_in_seconds_and_fails_over_microseconds() {
+    let (broker, worker, database) = start(
+        "CREATE TABLE events (id INTEGER, at INTEGER NOT NULL);
+         INSERT INTO events VALUES (1, unixepoch() - 9000), (9, unixepoch());",
+    );
+    let keys = json!({
+        "mode": "timestamp", "timestamp.column.name": "at", "timestamp.delay.interval.ms": 3_600_000, "poll.interval.ms": 20,
+        "value.converter": "org.apache.kafka.connect.storage.StringConverter",
+    });
+    worker.put("in", &config("Source", keys));
+    broker.consume("events", 1);
+    database.execute_batch("INSERT INTO events VALUES (2, unixepoch() - 8000)").unwrap();
+    assert!(broker.consume("events", 2)[1].starts_with("Struct{id=2"));
+    database.execute_batch("INSERT INTO events VALUES (3, unixepoch() * 1000000)").unwrap();
+    assert!(worker.wait_for_failure("in").contains("is not a time"));
+}
+
+#[test]
 fn a_query_is_read_again_and_again_and_unsafe_configs_are_refused() {
     let (broker, worker, _database) = start("CREATE TABLE t (n); INSERT INTO t VALUES (1), (2);");
     let keys = json!({"mode": "bulk", "query": "SELECT sum(n) AS total FROM t;", "topic.prefix": "sums", "poll.interval.ms": 50});

@@ -18,6 +18,10 @@ use crate::time::{Moment, count, offset_at, sql_text};
 
 /// Where a table without an offset starts. It lies after MySQL's zero date and `-infinity`.
 const BEGINNING: Moment = Moment::Local(date(1, 1, 2).at(0, 0, 0, 0));
+/// The start of the year 10000. A larger integer counts a smaller unit, and no poll would reach it.
+const END_MS: i64 = 253_402_300_800_000;
+/// How far a row's time may lie after the look at the clock that precedes its query.
+const LEAD_SECONDS: i64 = 600;
 
 pub(super) struct Query {
     pub(super) sql: String,
@@ -60,10 +64,11 @@ impl Query {
             None => later_id.unwrap_or_default(),
             Some(TimestampSql { time, or_unreadable, has_date }) => {
                 let begin = literal(position.timestamp.unwrap_or(BEGINNING), settings)?;
-                let end = literal(end_of_poll(connection, settings, *has_date).await?, settings)?;
+                let end = end_of_poll(connection, settings, *has_date).await?;
+                let before_end = format!("{time} < {}{}", literal(end, settings)?, unless_recent_seconds(time, end, settings));
                 match later_id {
-                    Some(later) => format!("{time} >= {begin} AND {time} < {end} AND ({time} > {begin} OR {later}){or_unreadable}"),
-                    None => format!("{time} > {begin} AND {time} < {end}{or_unreadable}"),
+                    Some(later) => format!("{time} >= {begin} AND {before_end} AND ({time} > {begin} OR {later}){or_unreadable}"),
+                    None => format!("{time} > {begin} AND {before_end}{or_unreadable}"),
                 }
             }
         };
@@ -148,7 +153,8 @@ fn timestamp_sql(names: &[String], columns: &[Column], refuses_nulls: bool, dial
 
 /// SQLite has times as milliseconds or as texts of several forms, which do not sort as they stand.
 fn sqlite_millis(time: &str) -> String {
-    format!("(CASE typeof({time}) WHEN 'integer' THEN {time} ELSE CAST(round(unixepoch({time}, 'subsec') * 1000) AS INTEGER) END)")
+    let integer = format!("CASE WHEN {time} < {END_MS} THEN {time} END");
+    format!("(CASE typeof({time}) WHEN 'integer' THEN {integer} ELSE CAST(round(unixepoch({time}, 'subsec') * 1000) AS INTEGER) END)")
 }
 
 fn moment(cell: Option<Cell>) -> Result<Moment> {
@@ -178,6 +184,17 @@ async fn end_of_poll(connection: &mut Connection, settings: &Settings, has_date:
     let delay = SignedDuration::try_from(settings.delay).unwrap_or(SignedDuration::MAX);
     let end = Moment::Instant(SignedDuration::from_secs(now.saturating_sub(delay).as_secs()));
     Ok(end.local(&settings.zone).filter(|_| has_date).map_or(end, |local| Moment::Local(local.date().at(0, 0, 0, 0))))
+}
+
+/// Returns the rest of a condition for SQLite, where many tables count seconds. Read as milliseconds
+/// those lie in January 1970, so the end of a poll would not hold back the second that still gets rows.
+fn unless_recent_seconds(time: &str, end: Moment, settings: &Settings) -> String {
+    if settings.dialect != Dialect::Sqlite {
+        return String::new();
+    }
+    let first = end.instant(&settings.zone).as_secs();
+    let last = first.saturating_add_unsigned(settings.delay.as_secs()).saturating_add(LEAD_SECONDS);
+    format!(" AND {time} NOT BETWEEN {first} AND {last}")
 }
 
 fn literal(moment: Moment, settings: &Settings) -> Result<String> {
