@@ -116,6 +116,13 @@ fn a_source_waits_for_the_end_of_a_time_in_seconds_and_fails_over_microseconds()
 }
 
 #[test]
+fn a_source_fails_over_an_id_that_is_a_text() {
+    let (_broker, worker, _database) = start("CREATE TABLE events (id NOT NULL); INSERT INTO events VALUES ('1')");
+    worker.put("in", &config("Source", json!({"mode": "incrementing", "incrementing.column.name": "id"})));
+    assert!(worker.wait_for_failure("in").contains("is not an integer"));
+}
+
+#[test]
 fn a_query_is_read_again_and_again_and_unsafe_configs_are_refused() {
     let (broker, worker, _database) = start("CREATE TABLE t (n); INSERT INTO t VALUES (1), (2);");
     let keys = json!({"mode": "bulk", "query": "SELECT sum(n) AS total FROM t;", "topic.prefix": "sums", "poll.interval.ms": 50});

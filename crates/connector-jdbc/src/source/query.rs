@@ -29,6 +29,7 @@ pub(super) struct Query {
     pub(super) declared: Vec<Column>,
     has_timestamp: bool,
     has_id: bool,
+    dialect: Dialect,
 }
 
 impl Query {
@@ -52,7 +53,7 @@ impl Query {
         };
         if settings.is_bulk() {
             let select = if table.is_some() { format!("SELECT * FROM {from}") } else { query.to_owned() };
-            return Ok(Query { sql: format!("{select}\n{}", settings.suffix), declared, has_timestamp: false, has_id: false });
+            return Ok(Query { sql: format!("{select}\n{}", settings.suffix), declared, has_timestamp: false, has_id: false, dialect });
         }
         let name = table.map_or_else(|| "query".to_owned(), TableId::to_string);
         let refuses_nulls = settings.refuses_nulls && table.is_some();
@@ -75,7 +76,7 @@ impl Query {
         let (has_timestamp, has_id) = (timestamp.is_some(), id.is_some());
         let order = timestamp.map(|it| it.time).into_iter().chain(id).collect::<Vec<_>>().join(", ");
         let sql = format!("SELECT t.*, {order} FROM {from} WHERE {condition} ORDER BY {order} {}", settings.suffix);
-        Ok(Query { sql, declared, has_timestamp, has_id })
+        Ok(Query { sql, declared, has_timestamp, has_id, dialect })
     }
 
     /// Returns the number of columns that the query adds.
@@ -89,7 +90,8 @@ impl Query {
         if self.has_id {
             let id = match row.pop() {
                 Some(Cell::Integer(id)) => Some(id),
-                Some(Cell::Text(text)) => text.parse().ok(),
+                // For SQLite a text is greater than any number, so each poll would read the row again.
+                Some(Cell::Text(text)) if self.dialect != Dialect::Sqlite => text.parse().ok(),
                 _ => None,
             };
             position.id = Some(id.ok_or_else(|| ConnectError::failed("a value of the incrementing column is not an integer of 64 bits"))?);
