@@ -137,12 +137,13 @@ fn look(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut bytes: Ve
     bytes.resize(overlap(at) + usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)), 0);
     let length = file.read_at(&mut bytes, at - overlap(at) as u64)?;
     bytes.truncate(length);
+    let Some((found, unread)) = bytes.split_at_checked(overlap(at)) else { return Ok(Found::Replaced) };
     // A file may be truncated and grow past the position between two looks, as during a pause. If its
-    // writer does not append, that leaves zeros and continues at the old position.
-    if !bytes.get(..overlap(at)).is_some_and(|found| found.ends_with(tail) || found.iter().all(|byte| *byte == 0)) {
-        return Ok(Found::Replaced);
-    }
-    Ok(Found::Bytes(file, bytes))
+    // writer does not append, that leaves zeros up to the old end. Those after the position stand for
+    // lines that were never read.
+    let has_new_zeros = at > 0 && found != tail && found.iter().all(|byte| *byte == 0);
+    let continues = if has_new_zeros { unread.first() != Some(&0) } else { found.ends_with(tail) };
+    Ok(if continues { Found::Bytes(file, bytes) } else { Found::Replaced })
 }
 
 /// Returns what standard input gives within one pause. A read of it cannot be cancelled, so one thread
@@ -284,6 +285,18 @@ mod tests {
         assert_eq!(task.poll().await, Ok(SourceBatch::default()));
         std::fs::write(&path, "new and longer\n").expect("written");
         assert_eq!(next(&mut *task).await.0, ["new and longer"]);
+    }
+
+    #[tokio::test]
+    async fn zeros_in_place_of_unread_lines_spoil_no_line() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let path = folder.path().join("in");
+        std::fs::write(&path, "old\n").expect("written");
+        let mut task = start(&path, Offsets::default()).await;
+        let (_, offsets) = next(&mut *task).await;
+        std::fs::write(&path, "\0".repeat(CHUNK_BYTES + 1000) + "new\n").expect("written");
+        assert_eq!(next(&mut *task).await.0, ["new"]);
+        assert_eq!(next(&mut *start(&path, offsets).await).await.0, ["new"]);
     }
 
     #[tokio::test]
