@@ -3,13 +3,14 @@
 //! Source: `FileStreamSinkConnector`, `FileStreamSinkTask`.
 //!
 //! Differs: Java's `PrintStream` hides a full disk, and nothing syncs the file. Here a failed write
-//! fails the task, and offsets are committed only after a sync.
+//! fails the task, and offsets are committed only after a sync. Java also keeps writing to a file that
+//! was renamed or deleted. Here the path is opened again.
 
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -45,7 +46,7 @@ impl SinkConnector for FileSink {
         });
         let (file, is_torn) =
             opened.await?.map_err(|error| ConnectError::failed(format!("Couldn't find or create file '{name}': {error}")))?;
-        Ok(Box::new(Task { name, file: Arc::new(file), is_torn, is_synced: true }))
+        Ok(Box::new(Task { name, path: config.optional("file").map(Arc::<str>::from), file: Arc::new(file), is_torn, is_synced: true }))
     }
 }
 
@@ -64,6 +65,8 @@ fn open(path: &Path) -> io::Result<(File, bool)> {
 
 struct Task {
     name: String,
+    /// `None` stands for standard output.
+    path: Option<Arc<str>>,
     file: Arc<File>,
     /// A write that was cut short has left a part of a line, which the next line must not continue.
     is_torn: bool,
@@ -71,9 +74,26 @@ struct Task {
 }
 
 impl Task {
-    async fn with_file(&self, work: impl FnOnce(&File) -> io::Result<()> + Send + 'static) -> Result<()> {
+    async fn with_file<T: Send + 'static>(&self, work: impl FnOnce(&File) -> io::Result<T> + Send + 'static) -> Result<T> {
         let file = self.file.clone();
         blocking(move || work(&file)).await?.map_err(|error| ConnectError::failed(format!("cannot write to {}: {error}", self.name)))
+    }
+
+    /// Opens the path again if it no longer leads to the open file, as after a rotation.
+    async fn follow_path(&mut self) -> Result<()> {
+        let Some(path) = self.path.clone() else { return Ok(()) };
+        let reopen = move |file: &File| -> io::Result<Option<(File, bool)>> {
+            let (path, opened) = (Path::new(&*path), file.metadata()?);
+            if !opened.is_file() || path.metadata().is_ok_and(|named| (named.dev(), named.ino()) == (opened.dev(), opened.ino())) {
+                return Ok(None);
+            }
+            file.sync_data()?;
+            open(path).map(Some)
+        };
+        if let Some((file, is_torn)) = self.with_file(reopen).await? {
+            (self.file, self.is_torn) = (Arc::new(file), is_torn);
+        }
+        Ok(())
     }
 }
 
@@ -81,6 +101,7 @@ impl Task {
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         if !records.is_empty() {
+            self.follow_path().await?;
             let mut text = String::from(if std::mem::take(&mut self.is_torn) { "\n" } else { "" });
             for record in records {
                 writeln!(text, "{}", record.record.value.value).map_err(ConnectError::failed)?;
@@ -107,9 +128,12 @@ mod tests {
 
     use super::*;
 
-    async fn put(path: &str, value: &str) -> Result<Vec<Rejection>> {
+    async fn start(path: &str) -> Result<Box<dyn SinkTask>> {
         let config = config_def().parse(&Properties::from([("file".into(), path.into())]))?;
-        let mut task = FileSink.start_task(&config, Context::new("c", Some(0), |_| {})).await?;
+        FileSink.start_task(&config, Context::new("c", Some(0), |_| {})).await
+    }
+
+    async fn put(task: &mut dyn SinkTask, value: &str) -> Result<Vec<Rejection>> {
         let record = Record::new("t", Data::default(), Data::schemaless(value));
         task.put(&[SinkRecord { record, origin: Origin::new(TopicPartition::new("t", 0), 0) }]).await
     }
@@ -118,13 +142,25 @@ mod tests {
     async fn a_line_does_not_continue_one_that_was_cut_short() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, "a\nwho").expect("written");
-        assert_eq!(put(&file.path().display().to_string(), "whole").await, Ok(Vec::new()));
+        let mut task = start(&file.path().display().to_string()).await.expect("starts");
+        assert_eq!(put(&mut *task, "whole").await, Ok(Vec::new()));
         assert_eq!(std::fs::read_to_string(&file).expect("read"), "a\nwho\nwhole\n");
+    }
+
+    #[tokio::test]
+    async fn a_file_that_was_deleted_is_created_again() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let path = folder.path().join("out");
+        let mut task = start(&path.display().to_string()).await.expect("starts");
+        std::fs::remove_file(&path).expect("removed");
+        assert_eq!(put(&mut *task, "a").await, Ok(Vec::new()));
+        assert_eq!(std::fs::read_to_string(&path).expect("read"), "a\n");
     }
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_full_disk_fails_the_task() {
-        assert!(put("/dev/full", "a").await.expect_err("fails").to_string().contains("No space left"));
+        let mut task = start("/dev/full").await.expect("starts");
+        assert!(put(&mut *task, "a").await.expect_err("fails").to_string().contains("No space left"));
     }
 }
