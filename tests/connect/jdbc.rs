@@ -116,6 +116,30 @@ fn a_source_waits_for_the_end_of_a_time_in_seconds_and_fails_over_microseconds()
 }
 
 #[test]
+fn a_source_and_a_sink_follow_a_file_that_is_replaced() {
+    let (_broker, worker, _) = start("");
+    let replace = |name: &str, sql: &str| {
+        let new = Connection::open(worker.path("new.db")).unwrap();
+        new.execute_batch(&format!("PRAGMA synchronous = OFF; CREATE TABLE t (id INTEGER PRIMARY KEY); {sql}")).unwrap();
+        drop(new);
+        std::fs::rename(worker.path("new.db"), worker.path(name)).unwrap();
+    };
+    replace("in.db", "INSERT INTO t VALUES (1)");
+    replace("shop.db", "PRAGMA journal_mode = WAL");
+    let mut source = config("Source", json!({"mode": "incrementing", "poll.interval.ms": 20}));
+    source["connection.url"] = "jdbc:sqlite:in.db".into();
+    worker.put("in", &source);
+    worker.put("out", &config("Sink", json!({"topics": "t"})));
+    eventually("the row is committed", || (worker.get("/connectors/out/offsets")["offsets"][0]["offset"]["kafka_offset"] == 1).then_some(()));
+    for name in ["shop.db", "shop.db-wal", "shop.db-shm"] {
+        std::fs::remove_file(worker.path(name)).unwrap();
+    }
+    replace("shop.db", "PRAGMA journal_mode = WAL");
+    replace("in.db", "INSERT INTO t VALUES (1), (2)");
+    expect(&Connection::open(worker.path("shop.db")).unwrap(), "SELECT * FROM t", &["2"]);
+}
+
+#[test]
 fn a_source_fails_over_an_id_that_is_a_text() {
     let (_broker, worker, _database) = start("CREATE TABLE events (id NOT NULL); INSERT INTO events VALUES ('1')");
     worker.put("in", &config("Source", json!({"mode": "incrementing", "incrementing.column.name": "id"})));

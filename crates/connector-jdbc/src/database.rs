@@ -135,6 +135,13 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
+    /// Takes an idle connection, and closes it if its database has been replaced.
+    pub(crate) async fn reuse(idle: &mut Option<Connection>) -> Option<Connection> {
+        let mut connection = idle.take()?;
+        let is_replaced = tokio::time::timeout(connection.limit, connection.session.is_replaced()).await;
+        matches!(is_replaced, Ok(false)).then_some(connection)
+    }
+
     pub(crate) async fn command(&mut self, sql: &str) -> Result<()> {
         within(self.limit, self.session.command(sql)).await
     }

@@ -50,6 +50,11 @@ pub trait Session: Send {
     async fn tables(&mut self) -> Result<Vec<TableEntry>>;
 
     async fn describe(&mut self, id: &TableId) -> Result<Option<Table>>;
+
+    /// Returns whether the URL no longer leads to the database that is open, as with a deleted file.
+    async fn is_replaced(&mut self) -> bool {
+        false
+    }
 }
 
 pub struct Statement {

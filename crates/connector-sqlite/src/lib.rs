@@ -5,6 +5,7 @@
 
 mod catalog;
 
+use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -65,23 +66,40 @@ impl Driver for SqliteDriver {
     async fn connect(&self, login: &Login) -> Result<Box<dyn Session>> {
         let options = Options::new(login).map_err(ConnectError::config)?;
         let create = if login.creates { OpenFlags::SQLITE_OPEN_CREATE } else { OpenFlags::empty() };
+        let path = options.path.clone();
         let open = move || {
+            let before = identity(&options.path);
             let opened = Connection::open_with_flags(&options.path, OpenFlags::SQLITE_OPEN_READ_WRITE | create).and_then(|connection| {
                 connection.busy_timeout(options.busy_timeout)?;
                 connection.execute_batch(&options.pragmas)?;
-                Ok(connection)
+                Ok((connection, before.or_else(|| identity(&options.path))))
             });
             opened.map_err(|error| failure(error).context(format_args!("cannot open {}", options.path)))
         };
-        let connection = spawn_blocking(open).await.map_err(ConnectError::failed)??;
+        let (connection, file) = spawn_blocking(open).await.map_err(ConnectError::failed)??;
         let interrupt = connection.get_interrupt_handle();
-        Ok(Box::new(SqliteSession { connection: Arc::new(Mutex::new(connection)), interrupt, chunks: None, rows: Vec::new().into_iter() }))
+        Ok(Box::new(SqliteSession {
+            connection: Arc::new(Mutex::new(connection)),
+            interrupt,
+            path,
+            file,
+            chunks: None,
+            rows: Vec::new().into_iter(),
+        }))
     }
+}
+
+/// Returns the device and the inode to which a path leads.
+fn identity(path: &str) -> Option<(u64, u64)> {
+    std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
 
 struct SqliteSession {
     connection: Arc<Mutex<Connection>>,
     interrupt: InterruptHandle,
+    path: String,
+    /// The identity of the file that is open.
+    file: Option<(u64, u64)>,
     /// The rows of the query, of which an empty chunk marks the end.
     chunks: Option<mpsc::Receiver<Result<Vec<Row>>>>,
     rows: std::vec::IntoIter<Row>,
@@ -104,12 +122,17 @@ impl Drop for SqliteSession {
 #[async_trait]
 impl Session for SqliteSession {
     async fn command(&mut self, sql: &str) -> Result<()> {
-        let sql = sql.to_owned();
+        let (sql, is_commit) = (sql.to_owned(), sql == "COMMIT");
         // SQLite alone refuses a rollback outside a transaction.
         self.call(
             move |connection| if sql == "ROLLBACK" && connection.is_autocommit() { Ok(()) } else { connection.execute(&sql, []).map(drop) },
         )
-        .await
+        .await?;
+        // With a write-ahead log, SQLite commits to a deleted file without an error.
+        if is_commit && self.is_replaced().await {
+            return Err(ConnectError::retriable(format!("{} was deleted or replaced during a transaction", self.path)));
+        }
+        Ok(())
     }
 
     async fn execute(&mut self, statements: Vec<Statement>) -> Result<()> {
@@ -147,6 +170,11 @@ impl Session for SqliteSession {
     async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {
         let id = id.clone();
         self.call(move |connection| catalog::describe(connection, &id)).await
+    }
+
+    async fn is_replaced(&mut self) -> bool {
+        let (path, file) = (self.path.clone(), self.file);
+        spawn_blocking(move || identity(&path) != file).await.unwrap_or(true)
     }
 }
 

@@ -77,7 +77,7 @@ impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let mut retries = 0;
         while !records.is_empty() {
-            let mut connection = match self.connection.take() {
+            let mut connection = match Connection::reuse(&mut self.connection).await {
                 Some(connection) => connection,
                 None => self.database.connect(&self.context).await?,
             };

@@ -104,7 +104,7 @@ impl Reader {
     /// Leaves the connection in `idle` if its query has ended.
     async fn poll(&self, input: &mut Input, idle: &mut Option<Connection>) -> Result<()> {
         let settings = &self.settings;
-        let mut connection = match idle.take() {
+        let mut connection = match Connection::reuse(idle).await {
             Some(connection) => connection,
             None => self.connect().await?,
         };
