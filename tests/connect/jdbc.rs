@@ -101,7 +101,7 @@ fn a_source_continues_after_equal_timestamps() {
 fn a_source_waits_for_the_end_of_a_time_in_seconds_and_fails_over_microseconds() {
     let (broker, worker, database) = start(
         "CREATE TABLE events (id INTEGER, at INTEGER NOT NULL);
-         INSERT INTO events VALUES (1, unixepoch() - 9000), (9, unixepoch());",
+         INSERT INTO events VALUES (1, unixepoch() - 9000), (9, unixepoch()), (8, unixepoch() + 9000);",
     );
     let keys = json!({
         "mode": "timestamp", "timestamp.column.name": "at", "timestamp.delay.interval.ms": 3_600_000, "poll.interval.ms": 20,

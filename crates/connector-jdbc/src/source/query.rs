@@ -20,8 +20,8 @@ use crate::time::{Moment, count, offset_at, sql_text};
 const BEGINNING: Moment = Moment::Local(date(1, 1, 2).at(0, 0, 0, 0));
 /// The start of the year 10000. A larger integer counts a smaller unit, and no poll would reach it.
 const END_MS: i64 = 253_402_300_800_000;
-/// How far a row's time may lie after the look at the clock that precedes its query.
-const LEAD_SECONDS: i64 = 600;
+/// The same in seconds. Read as milliseconds, it lies in January 1978.
+const END_SECONDS: i64 = END_MS / 1000;
 
 pub(super) struct Query {
     pub(super) sql: String,
@@ -66,7 +66,7 @@ impl Query {
             Some(TimestampSql { time, or_unreadable, has_date }) => {
                 let begin = literal(position.timestamp.unwrap_or(BEGINNING), settings)?;
                 let end = end_of_poll(connection, settings, *has_date).await?;
-                let before_end = format!("{time} < {}{}", literal(end, settings)?, unless_recent_seconds(time, end, settings));
+                let before_end = format!("{time} < {}{}", literal(end, settings)?, unless_later_seconds(time, &from, end, settings));
                 match later_id {
                     Some(later) => format!("{time} >= {begin} AND {before_end} AND ({time} > {begin} OR {later}){or_unreadable}"),
                     None => format!("{time} > {begin} AND {before_end}{or_unreadable}"),
@@ -189,14 +189,14 @@ async fn end_of_poll(connection: &mut Connection, settings: &Settings, has_date:
 }
 
 /// Returns the rest of a condition for SQLite, where many tables count seconds. Read as milliseconds
-/// those lie in January 1970, so the end of a poll would not hold back the second that still gets rows.
-fn unless_recent_seconds(time: &str, end: Moment, settings: &Settings) -> String {
+/// those lie in the 1970s, so the end of a poll would not hold back the current second or later ones.
+/// A table that has a larger time does not count seconds.
+fn unless_later_seconds(time: &str, from: &str, end: Moment, settings: &Settings) -> String {
     if settings.dialect != Dialect::Sqlite {
         return String::new();
     }
     let first = end.instant(&settings.zone).as_secs();
-    let last = first.saturating_add_unsigned(settings.delay.as_secs()).saturating_add(LEAD_SECONDS);
-    format!(" AND {time} NOT BETWEEN {first} AND {last}")
+    format!(" AND ({time} < {first} OR EXISTS (SELECT 1 FROM {from} WHERE {time} >= {END_SECONDS}))")
 }
 
 fn literal(moment: Moment, settings: &Settings) -> Result<String> {
