@@ -3,8 +3,8 @@
 //! Source: `FileStreamSinkConnector`, `FileStreamSinkTask`.
 //!
 //! Differs: Java's `PrintStream` hides a full disk, and nothing syncs the file. Here a failed write
-//! fails the task, and offsets are committed only after a sync. Java also keeps writing to a file that
-//! was renamed or deleted. Here the path is opened again.
+//! fails the task, and offsets are committed only after a sync. Java also keeps writing to a file
+//! that was renamed or deleted. Here the path is opened again.
 
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};

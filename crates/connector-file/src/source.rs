@@ -139,8 +139,8 @@ fn look(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut bytes: Ve
     bytes.truncate(length);
     let Some((found, unread)) = bytes.split_at_checked(overlap(at)) else { return Ok(Found::Replaced) };
     // A file may be truncated and grow past the position between two looks, as during a pause. If its
-    // writer does not append, that leaves zeros up to the old end. Those after the position stand for
-    // lines that were never read.
+    // writer does not append, that leaves zeros up to the old end. Those after the position stand
+    // for lines that were never read.
     let has_new_zeros = at > 0 && found != tail && found.iter().all(|byte| *byte == 0);
     let continues = if has_new_zeros { unread.first() != Some(&0) } else { found.ends_with(tail) };
     Ok(if continues { Found::Bytes(file, bytes) } else { Found::Replaced })

@@ -51,7 +51,7 @@ pub trait Session: Send {
 
     async fn describe(&mut self, id: &TableId) -> Result<Option<Table>>;
 
-    /// Returns whether the URL no longer leads to the database that is open, as with a deleted file.
+    /// Returns whether the URL no longer leads to the open database, as with a deleted file.
     async fn is_replaced(&mut self) -> bool {
         false
     }

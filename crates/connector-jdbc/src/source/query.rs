@@ -189,7 +189,7 @@ async fn end_of_poll(connection: &mut Connection, settings: &Settings, has_date:
 }
 
 /// Returns the rest of a condition for SQLite, where many tables count seconds. Read as milliseconds
-/// those lie in the 1970s, so the end of a poll would not hold back the current second or later ones.
+/// those lie in the 1970s, so the end of a poll would not hold back this second or later ones.
 /// A table that has a larger time does not count seconds.
 fn unless_later_seconds(time: &str, from: &str, end: Moment, settings: &Settings) -> String {
     if settings.dialect != Dialect::Sqlite {
