@@ -115,3 +115,22 @@ fn a_restart_of_a_stopped_connector_warns_that_it_stays_so() {
         });
     }
 }
+
+#[test]
+fn a_running_connector_whose_server_is_away_is_not_called_healthy() {
+    let serve = Process::serve(&["--ephemeral", "--with", "all", "--override", "ui.allow.connectors=true"]);
+    let browser = Browser::open(&serve, None);
+    browser.change("topic/create", json!({"topic": "events"}));
+    browser.change("records/produce", json!({"topic": "events", "value": {"text": "v"}}));
+    let closed = std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a free port");
+    let changes = json!({
+        "connector.class": "io.confluent.connect.http.HttpSinkConnector", "topics": "events", "http.api.url": format!("http://{closed}/"),
+        "value.converter": "org.apache.kafka.connect.storage.StringConverter",
+    });
+    browser.change("connector/configure", json!({"connector": "hook", "changes": changes, "isNew": true}));
+    let task = || browser.ask("connector", json!({"connector": "hook"}))["connector"]["tasks"][0].clone();
+    eventually("it has the error", || Some(task()).filter(|it| it["state"] == "RUNNING" && it["lastError"]["message"].is_string()));
+    let overview = browser.ask("overview", json!({}));
+    let check = overview["checks"].as_array().and_then(|checks| checks.last()).expect("a check");
+    assert_eq!((&check["status"], &check["findings"][0]["links"][0]["name"]), (&json!("warning"), &json!("hook")), "{check}");
+}

@@ -515,8 +515,9 @@ export const deleteSubject = route('subject/delete');
 
 /**
  * `lag` and `lagSeconds` are those of a sink's group. `delayMs` is a mirror's.
- * @typedef {{id: number, state: string, worker: string, trace: string|null}} Task
- * @typedef {{name: string, type: string, class: string, state: string, trace: string|null, tasks: Task[], lag: Long|null, lagSeconds: number|null, delayMs: number|null, deadLetterTopic: string|null}} ConnectorRow
+ * @typedef {{trace: string|null, lastError: {message: string, timeMs: number}|null}} Troubles
+ * @typedef {Troubles & {id: number, state: string, worker: string}} Task
+ * @typedef {Troubles & {name: string, type: string, class: string, state: string, tasks: Task[], lag: Long|null, lagSeconds: number|null, delayMs: number|null, deadLetterTopic: string|null}} ConnectorRow
  * @type {Route<Paging, {rows: ConnectorRow[], total: number, all: number}>}
  */
 export const connectors = route('connectors');

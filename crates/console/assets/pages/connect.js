@@ -114,6 +114,10 @@ const traceView = (who, trace) => trace && html`
   ${note('problem', `${who} has failed.`, trace.split('\n')[0])}
   ${trace.trim().includes('\n') && html`<details><summary>The whole trace</summary><pre class="code" tabindex="0">${trace}</pre></details>`}`;
 
+/** @type {(who: string, part: api.Troubles) => import('../lib/html.js').View} */
+const troubleView = (who, { trace, lastError }) =>
+  traceView(who, trace) || (lastError && note('warning', `${who} had its last error at ${time(lastError.timeMs).slice(0, 19)}.`, lastError.message));
+
 /** @type {(page: string, names: string[]) => import('../lib/html.js').View} */
 const chips = (page, names) => html`<p class="chips">${names.map((it) => html`<a class="chip" href=${href([page, it])}>${it}</a>`)}</p>`;
 
@@ -184,8 +188,8 @@ export function Connector({ name, tab }) {
   return html`
     ${heading(html`${name}${row && stateOf(row)}`, actions, 'Connectors')}
     ${loaded(load, (it) => html`
-      ${traceView('The connector', it.connector.trace)}
-      ${it.connector.tasks.map((task) => traceView(`Task ${task.id}`, task.trace))}
+      ${troubleView('The connector', it.connector)}
+      ${it.connector.tasks.map((task) => troubleView(`Task ${task.id}`, task))}
       ${figures([['Class', shortClass(it.connector.class)], ['Tasks running', running(it.connector)], ...delays(it.connector)])}
       ${tabs(['connectors', name], it.connector.type === 'source' ? SOURCE_TABS : TABS, current)}
       <div key=${current}>${content(it, current)}</div>

@@ -65,16 +65,25 @@ fn sink_group<'a>(info: &Value, snapshot: Option<&'a Snapshot>) -> Option<&'a Gr
     snapshot.filter(|_| info["type"] == "sink")?.group(&group_of(info))
 }
 
+/// Only ottla's workers tell of an error that a connector or task has survived.
+fn last_error(part: &Value) -> Option<Value> {
+    let error = &part["last_error"];
+    Some(json!({"message": without_logins(error["message"].as_str()?), "timeMs": error["timestamp"].as_i64()?}))
+}
+
 async fn row(call: &Call, info: &Value, status: &Value, snapshot: Option<&Snapshot>) -> Value {
     let trace = |part: &Value| part["trace"].as_str().map(without_logins);
-    let task = |it: &Value| json!({"id": it["id"], "state": it["state"], "worker": text_in(&it["worker_id"]), "trace": trace(it)});
+    let task = |it: &Value| {
+        let worker = text_in(&it["worker_id"]);
+        json!({"id": it["id"], "state": it["state"], "worker": worker, "trace": trace(it), "lastError": last_error(it)})
+    };
     let group = sink_group(info, snapshot);
     let delay = async { mirror_delay(call, snapshot?, &info["config"]).await }.await;
     json!({
         "name": info["name"], "type": text_in(&info["type"]), "class": text_in(&info["config"][CLASS]), "state": state_of(status),
         "trace": trace(&status["connector"]), "tasks": items_in(&status["tasks"]).iter().map(task).collect::<Value>(),
         "lag": long(group.and_then(Group::lag)), "lagSeconds": group.and_then(|group| group.seconds.last()), "delayMs": delay,
-        "deadLetterTopic": dead_letter_topic(info).ok(),
+        "deadLetterTopic": dead_letter_topic(info).ok(), "lastError": last_error(&status["connector"]),
     })
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_connect_cli::internal::state_of;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -10,12 +11,15 @@ use crate::fields::{Fields, items_in, text_in};
 use crate::plan::counted;
 use crate::problem::{Result, sentence};
 use crate::snapshot::{Group, Snapshot, Topic};
+use crate::work::now_ms;
 
 const MAX_LINKS: usize = 10;
 const MAX_HITS: usize = 30;
 const TOP: usize = 5;
 /// A service that is slow must not hold up what the snapshot knows.
 const SERVICE_PATIENCE: Duration = Duration::from_secs(1);
+/// Twice the longest pause between a task's tries, by default.
+const RECENT_ERROR_MS: i64 = 120_000;
 /// From the best to the worst, as in `ottla health`.
 const STATUSES: [&str; 5] = ["n/a", "ok", "warning", "unknown", "problem"];
 
@@ -52,13 +56,18 @@ fn of_health(check: &Value) -> Value {
     shown
 }
 
-/// Returns a check whose one finding is about these `names`. `page` is also their noun.
-fn check(page: &str, total: usize, names: &[&str], [state, advice]: [&str; 2], not_checked: Vec<String>) -> Value {
+/// Returns a finding about these `names`, if there are any. `page` is also their noun.
+fn finding(severity: &str, page: &str, names: &[&str], [state, advice]: [&str; 2]) -> Option<Value> {
     let more = if names.len() > 3 { format!(" and {} more", names.len() - 3) } else { String::new() };
     let named: Vec<String> = names.iter().take(3).map(ottla_cli::exit::excerpt).collect();
     let message = format!("{} {state}: {}{more}.", counted(names.len(), page), named.join(", "));
     let links: Value = names.iter().take(MAX_LINKS).map(|name| link(page, name)).collect();
-    let finding = (!names.is_empty()).then(|| json!({"severity": "problem", "message": message, "advice": advice, "links": links}));
+    (!names.is_empty()).then(|| json!({"severity": severity, "message": message, "advice": advice, "links": links}))
+}
+
+/// Returns a check whose one problem is about these `names`.
+fn check(page: &str, total: usize, names: &[&str], [state, advice]: [&str; 2], not_checked: Vec<String>) -> Value {
+    let finding = finding("problem", page, names, [state, advice]);
     let status = if finding.is_some() {
         "problem"
     } else if not_checked.is_empty() {
@@ -91,19 +100,39 @@ fn groups_check(snapshot: &Snapshot) -> Value {
     check("group", own_groups(snapshot), &stalled, ["stalled", advice], not_checked)
 }
 
+/// Returns whether a connector that has not failed may still do no work. A task that tries a server
+/// again and again is `RUNNING`, and one whose worker is gone is `UNASSIGNED`.
+fn is_in_trouble(status: &Value) -> bool {
+    let parts = items_in(&status["tasks"]).iter().chain([&status["connector"]]);
+    match state_of(status) {
+        "UNASSIGNED" => true,
+        "RUNNING" => parts.filter_map(|it| it["last_error"]["timestamp"].as_i64()).any(|time| time > now_ms() - RECENT_ERROR_MS),
+        _ => false,
+    }
+}
+
 async fn connectors_check(call: &Call) -> Value {
     let asked = timeout(SERVICE_PATIENCE, async { call.clients().connect().await?.get("/connectors?expand=status").await }).await;
     let asked =
         asked.map_or_else(|_| Err("Kafka Connect has not answered in time.".to_owned()), |asked| asked.map_err(|problem| problem.message));
     let all = asked.as_ref().ok().and_then(Value::as_object).into_iter().flatten();
-    let has_failed = |(_, it): &(&String, &Value)| ottla_connect_cli::internal::state_of(&it["status"]) == "FAILED";
+    let has_failed = |(_, it): &(&String, &Value)| state_of(&it["status"]) == "FAILED";
     let failed: Vec<&str> = all.clone().filter(has_failed).map(|(name, _)| name.as_str()).collect();
     let advice = if failed.len() == 1 {
         "Read its trace, remove the cause, and restart it."
     } else {
         "Read their traces, remove the causes, and restart them."
     };
-    check("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect())
+    let troubled: Vec<&str> = all.clone().filter(|(_, it)| is_in_trouble(&it["status"])).map(|(name, _)| name.as_str()).collect();
+    let mut check = check("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect());
+    let words = ["unassigned, or with an error in the last 2 minutes", "Look at the tasks and their last errors."];
+    if let Some(warning) = finding("warning", "connector", &troubled, words) {
+        check["findings"] = items_in(&check["findings"]).iter().cloned().chain([warning]).collect();
+        if failed.is_empty() {
+            check["status"] = "warning".into();
+        }
+    }
+    check
 }
 
 pub(crate) async fn overview(call: &Call) -> Result<Value> {
