@@ -173,10 +173,15 @@ pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
     let (kind, command) = inactive(call, name).await?;
     let apply = async move { only(admin.delete_groups(&[name.to_owned()]).await).map(|()| format!("Group '{name}' was deleted.")) };
     let plan = Plan::new(format!("Group '{name}' will be deleted, with its offsets."), format!("{command} --delete"), Box::pin(apply));
-    let warning = if kind == GroupType::Share {
-        "If its members come back, they skip all unread records, unless the group's config share.auto.offset.reset has them start earlier"
-    } else {
-        "If its members come back, they skip or repeat records, as their auto.offset.reset says"
+    let warning = match kind {
+        GroupType::Share => {
+            "If its members come back, they skip all unread records, unless the group's config share.auto.offset.reset has them start earlier"
+        }
+        GroupType::Streams => {
+            "The application keeps its state, so by default its counts and sums get all input again if it comes back; \
+             kafka-streams-application-reset starts it anew"
+        }
+        _ => "If its members come back, they skip or repeat records, as their auto.offset.reset says",
     };
     Ok(plan.warn([warning]).confirmed_by(name))
 }
