@@ -130,7 +130,9 @@ fn a_source_and_a_sink_follow_a_file_that_is_replaced() {
     source["connection.url"] = "jdbc:sqlite:in.db".into();
     worker.put("in", &source);
     worker.put("out", &config("Sink", json!({"topics": "t"})));
-    eventually("the row is committed", || (worker.get("/connectors/out/offsets")["offsets"][0]["offset"]["kafka_offset"] == 1).then_some(()));
+    eventually("the row is committed", || {
+        (worker.get("/connectors/out/offsets")["offsets"][0]["offset"]["kafka_offset"] == 1).then_some(())
+    });
     for name in ["shop.db", "shop.db-wal", "shop.db-shm"] {
         std::fs::remove_file(worker.path(name)).unwrap();
     }

@@ -78,7 +78,7 @@ pub(crate) fn config_def() -> ConfigDef {
         ConfigKey::new("batch.size", ConfigType::Int, "The events in an answer of the server; 0 leaves it to the server.")
             .default("0")
             .at_least(0),
-        text("offset.partition.name", "The name of the source partition. A new name starts anew."),
+        text("offset.partition.name", "The name of the source partition. A new name starts again."),
         fixed("heartbeat.interval.ms", "0"),
         fixed("output.schema.infer.value", "false"),
     ])
@@ -117,7 +117,7 @@ fn partition(config: &Config) -> JsonMap {
     JsonMap::from_iter([("ns".to_owned(), config.optional("offset.partition.name").map_or(own, str::to_owned).into())])
 }
 
-/// Refuses to begin anew if there is an offset for the same data under other hosts. A user who has
+/// Refuses to begin again if there is an offset for the same data under other hosts. A user who has
 /// only replaced a member in the URI would silently miss the changes since that offset.
 fn check_hosts(config: &Config, offsets: &Offsets) -> Result<()> {
     fn data_of(partition: &JsonMap) -> Option<&str> {
@@ -129,7 +129,7 @@ fn check_hosts(config: &Config, offsets: &Offsets) -> Result<()> {
         None => Ok(()),
         Some((other, _)) => Err(ConnectError::config(format!(
             "the stored offset is for other hosts than those in {URI}; to continue from it, set offset.partition.name to {}, \
-             and to begin anew, stop the connector and reset its offsets",
+             and to begin again, stop the connector and reset its offsets",
             other["ns"]
         ))),
     }
