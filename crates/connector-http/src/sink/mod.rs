@@ -1,5 +1,6 @@
 //! The sink that sends records in the bodies of HTTP requests.
 
+mod echo;
 mod oauth;
 mod settings;
 mod template;
@@ -72,8 +73,11 @@ impl Endpoint {
             if body.is_none() {
                 headers.remove(CONTENT_TYPE);
             }
-            let reply =
-                client.send(body.map_or(Method::DELETE, |_| method.clone()), url, headers, body.cloned().unwrap_or_default()).await?;
+            let method = body.map_or(Method::DELETE, |_| method.clone());
+            let mut reply = client.send(method, url, headers.clone(), body.cloned().unwrap_or_default()).await?;
+            if !reply.status.is_success() {
+                reply.body = Bytes::from(echo::without_request(reply.text(), url, &headers));
+            }
             match oauth {
                 Some(oauth) if reply.status == StatusCode::UNAUTHORIZED && may_renew => oauth.forget(),
                 _ => return Ok(reply),
