@@ -149,6 +149,9 @@ def differences(apaches, ours, place):
         may_add = place.startswith(("GET /connector-plugins", "PUT /connector-plugins")) and place.endswith((".body", ".configs"))
         keys = apaches if may_add else {**apaches, **ours}
         return [line for key in keys for line in differences(apaches.get(key, "(missing)"), ours.get(key, "(missing)"), f"{place}.{key}")]
+    if place.endswith((".converter.recommended_values", ".type.recommended_values")):
+        # It recommends its further plugins too.
+        ours = [name for name in ours if name.startswith("org.apache.kafka.")]
     if isinstance(apaches, list) and isinstance(ours, list) and len(apaches) == len(ours):
         return [line for at, pair in enumerate(zip(apaches, ours)) for line in differences(*pair, f"{place}[{at}]")]
     return [] if apaches == ours else [f"{place}\n      Apache: {str(apaches)[:400]}\n      ottla:  {str(ours)[:400]}"]
