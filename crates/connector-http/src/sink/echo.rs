@@ -6,9 +6,18 @@ use std::cmp::Reverse;
 
 use hyper::HeaderMap;
 use hyper::header::{ACCEPT, CONTENT_TYPE};
+use percent_encoding::percent_decode_str;
 
 /// A shorter text is hardly a token, and may be a part of any word.
 const MIN_SECRET_BYTES: usize = 8;
+/// A shorter segment of a path is rather a word, such as `notifications`, than a token.
+const MIN_SEGMENT_BYTES: usize = 16;
+
+/// Returns a text as it was sent, decoded, and as the JSON writers of PHP and Gson escape it.
+fn spellings(sent: &str) -> impl Iterator<Item = String> + use<> {
+    let decoded = percent_decode_str(sent).decode_utf8_lossy().into_owned();
+    [sent.to_owned(), decoded].into_iter().flat_map(|text| [text.replace('/', r"\/"), text.replace('=', r"\u003d"), text])
+}
 
 /// Returns a body without the request's path and the values of its parameters and headers.
 pub(super) fn without_request(body: String, url: &str, headers: &HeaderMap) -> String {
@@ -17,6 +26,7 @@ pub(super) fn without_request(body: String, url: &str, headers: &HeaderMap) -> S
     let query = url.split_once('?').map_or("", |(_, query)| query);
     let mut secrets: Vec<&str> = query.split('&').map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value)).collect();
     secrets.push(path);
+    secrets.extend(path.split('/').filter(|segment| segment.len() >= MIN_SEGMENT_BYTES));
     for (name, value) in headers {
         if *name != ACCEPT && *name != CONTENT_TYPE {
             // A server may name a token without the scheme before it.
@@ -25,8 +35,9 @@ pub(super) fn without_request(body: String, url: &str, headers: &HeaderMap) -> S
         }
     }
     secrets.retain(|secret| secret.len() >= MIN_SECRET_BYTES);
+    let mut secrets: Vec<String> = secrets.into_iter().flat_map(spellings).collect();
     secrets.sort_by_key(|secret| Reverse(secret.len()));
-    secrets.into_iter().fold(body, |body, secret| body.replace(secret, "[hidden]"))
+    secrets.into_iter().fold(body, |body, secret| body.replace(&secret, "[hidden]"))
 }
 
 #[cfg(test)]
@@ -48,6 +59,21 @@ mod tests {
             ("line 1 is not application/json", "line 1 is not application/json"),
         ] {
             assert_eq!(without_request(body.to_owned(), "https://host/hooks/T0/s3cret?v=1&sig=12345678", &headers), shown);
+        }
+    }
+
+    #[test]
+    fn a_secret_is_found_when_it_is_decoded_or_escaped_or_a_part_of_the_path() {
+        let mut headers = HeaderMap::new();
+        headers.insert(AUTHORIZATION, HeaderValue::from_static("Basic dTpz/WNyZXQ="));
+        let url = "https://host/messages/0123456789abcdef?sig=abc%2Bdefg%3D";
+        for (body, shown) in [
+            (r"Basic dTpz\/WNyZXQ= at \/messages\/0123456789abcdef", "[hidden] at [hidden]"),
+            (r"Basic dTpz/WNyZXQ\u003d", "[hidden]"),
+            ("the signature abc+defg= has expired", "the signature [hidden] has expired"),
+            ("too many messages for 0123456789abcdef", "too many messages for [hidden]"),
+        ] {
+            assert_eq!(without_request(body.to_owned(), url, &headers), shown);
         }
     }
 }
