@@ -66,9 +66,13 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     for notice in options.notices() {
         session.warn(notice);
     }
-    ottla_security::allow_commands();
+    let action = options::action(&options)?;
+    // A server takes client properties from other people.
+    if !matches!(action, Action::Server(_)) {
+        ottla_security::allow_commands();
+    }
     session.limit_waits(options.wait_limit()?);
-    match options::action(&options)? {
+    match action {
         Action::Server(file) => server::run(session, &options, file),
         Action::Test(paths) => cases::run(session, &options, paths),
         Action::Shell { url, statements } => run_shell(session, &options, url, statements, names_brokers),
