@@ -17,6 +17,7 @@ use ottla_streams::{Topic, Topology};
 
 use self::flow::{Flow, Rows, through};
 use self::records::{Key, Values};
+use crate::analysis::scope::column_name;
 use crate::processing_log::Logger;
 use crate::step::{How, KeyPart, Op, Sink, Step, Term};
 
@@ -129,7 +130,16 @@ fn filter(flow: Flow, condition: Term, is_changelog: bool, log: Logger) -> Flow 
 }
 
 fn project(flow: Flow, selects: Arc<[(Name, Term)]>, log: Logger) -> Flow {
-    let compute = move |row: Values| Values(rows::project(&selects, &row.0, &log));
+    // The first columns in their order, as those of `SELECT *`, can stay where they are.
+    let is_prefix =
+        selects.iter().enumerate().all(|(index, (_, term))| column_name(&term.expression).is_some() && term.code.columns() == [index]);
+    let compute = move |mut row: Values| {
+        if !is_prefix {
+            return Values(rows::project(&selects, &row.0, &log));
+        }
+        row.0.resize(selects.len(), Value::Null);
+        row
+    };
     match flow {
         Flow::Stream(stream) => Flow::Stream(stream.map(move |row| row.map(&compute))),
         Flow::Table(table) => Flow::Table(table.map(compute)),
