@@ -7,15 +7,14 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use ottla_sql::{Properties, PullQuery};
+use ottla_sql_language::Value;
 use ottla_sql_language::ast::{ExprKind, Query};
-use ottla_sql_language::{LogicalSchema, Value};
 
 const KEPT_PLANS: usize = 4_096;
 const LONGEST_KEPT_TEXT: usize = 1_024;
 
 pub(crate) struct Pull {
     pub(crate) query: PullQuery,
-    pub(crate) schema: Arc<LogicalSchema>,
     /// With its variables filled in.
     pub(crate) text: String,
     pub(crate) properties: Properties,
@@ -57,7 +56,7 @@ impl Plans {
         let (beginning, literal) = split_literal(text)?;
         let like = self.by_beginning.get(beginning.as_bytes()).filter(|like| like.properties == *properties)?;
         let query = like.query.with_key(read_key(literal, like.query.only_key.as_ref()?)?).ok()?;
-        Some(Arc::new(Pull { query, schema: Arc::clone(&like.schema), text: text.to_owned(), properties: properties.clone() }))
+        Some(Arc::new(Pull { query, text: text.to_owned(), properties: properties.clone() }))
     }
 
     /// `body` is `None` if more than the plan depends on the request.

@@ -102,7 +102,7 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, log
     let own = query.rows(streams.store_in(query.typed_store(), &local).map_err(refusal)?, &node.persistent.workshop.log);
     let theirs = if remote.is_empty() { Vec::new() } else { ask_all(node, pull, remote, login).await? };
     let mut rows: PullRows = Box::new(theirs.into_iter().map(Ok).chain(own).take(query.limit.map_or(usize::MAX, |limit| limit as usize)));
-    let (head, mut ready) = (Some((format!("query_{number}"), Arc::clone(&pull.schema))), Vec::new());
+    let (head, mut ready) = (Some((format!("query_{number}"), Arc::clone(&query.schema))), Vec::new());
     if query.key_count().is_some_and(|keys| keys <= QUICK) {
         ready = rows.by_ref().take(QUICK).map(|row| row.map(Event::Row).map_err(refusal)).collect::<Result<_>>()?;
         if ready.len() < QUICK {
@@ -159,10 +159,10 @@ fn read_rows(body: &[u8], pull: &Pull) -> std::result::Result<Vec<Row>, String> 
     };
     let mut lines = body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     let head = lines.next().unwrap_or_default();
-    let names = pull.schema.columns.iter().map(|column| &*column.name).collect::<serde_json::Value>();
+    let names = pull.query.schema.columns.iter().map(|column| &*column.name).collect::<serde_json::Value>();
     if !serde_json::from_slice(head).is_ok_and(|head: serde_json::Value| head["columnNames"] == names) {
         return Err(complaint(head));
     }
-    let row = |line| read_row(&serde_json::from_slice::<Vec<&RawValue>>(line).ok()?, &pull.schema.columns);
+    let row = |line| read_row(&serde_json::from_slice::<Vec<&RawValue>>(line).ok()?, &pull.query.schema.columns);
     lines.map(|line| row(line).ok_or_else(|| complaint(line))).collect()
 }

@@ -108,7 +108,7 @@ async fn select(
         Select::Transient(query) => return push::start(node, query, text).await.map(|answer| (answer, true)),
         Select::Pull(query) => query,
     };
-    let pull = Arc::new(Pull { schema: Arc::new(query.schema.clone()), query, text: text.to_owned(), properties });
+    let pull = Arc::new(Pull { query, text: text.to_owned(), properties });
     view.plans.keep(Some(body).filter(|_| share.is_none()), &statement, &pull);
     pull::run(node, &pull, share, login).await.map(|answer| (answer, false))
 }

@@ -35,7 +35,7 @@ pub type PullRows = Box<dyn Iterator<Item = Result<Row, StreamsError>> + Send>;
 /// clone is cheap.
 #[derive(Clone)]
 pub struct PullQuery {
-    pub schema: LogicalSchema,
+    pub schema: Arc<LogicalSchema>,
     pub query: Arc<PersistentQuery>,
     pub store: String,
     pub limit: Option<u32>,
@@ -44,14 +44,19 @@ pub struct PullQuery {
     lookup: Arc<Lookup>,
 }
 
-#[derive(Clone)]
 struct Lookup {
-    query: Arc<PersistentQuery>,
-    source: Arc<Source>,
-    store: Channel,
+    shared: Arc<Shared>,
     access: Access,
     key_bytes: Option<Vec<Vec<u8>>>,
     filter: Option<Term>,
+}
+
+/// What is the same for every key.
+struct Shared {
+    query: Arc<PersistentQuery>,
+    source: Arc<Source>,
+    store: Channel,
+    typed_store: Store<Key, Values>,
     selects: Vec<(Name, Term)>,
 }
 
@@ -110,16 +115,18 @@ impl PullQuery {
         }
         let key_bytes = key_bytes(&access, query, store)?;
         let only_key = only_key(statement, &access, store);
-        let lookup = Lookup { query: query.clone(), source: source.clone(), store: store.clone(), access, key_bytes, filter, selects };
-        let limit = statement.limit;
+        let typed_store = records::store(store);
+        let shared = Arc::new(Shared { query: query.clone(), source: source.clone(), store: store.clone(), typed_store, selects });
+        let lookup = Lookup { shared, access, key_bytes, filter };
+        let (schema, limit) = (Arc::new(schema), statement.limit);
         Ok(PullQuery { schema, query: query.clone(), store: store.layout.name.clone(), limit, only_key, lookup: Arc::new(lookup) })
     }
 
     /// The same query for another value of the type of `only_key`, without the cost of a plan.
     pub fn with_key(&self, key: Value) -> SqlResult<PullQuery> {
         let access = Access::Keys(vec![(vec![key.clone()], ALL_STARTS)]);
-        let key_bytes = key_bytes(&access, &self.query, &self.lookup.store)?;
-        let lookup = Arc::new(Lookup { access, key_bytes, filter: None, ..Lookup::clone(&self.lookup) });
+        let key_bytes = key_bytes(&access, &self.query, &self.lookup.shared.store)?;
+        let lookup = Arc::new(Lookup { shared: Arc::clone(&self.lookup.shared), access, key_bytes, filter: None });
         Ok(PullQuery { only_key: Some(key), lookup, ..self.clone() })
     }
 
@@ -136,7 +143,7 @@ impl PullQuery {
 
     /// The store with its formats, for `Streams::store` or `TestDriver::store`.
     pub fn typed_store(&self) -> Store<Key, Values> {
-        records::store(&self.lookup.store)
+        self.lookup.shared.typed_store.clone()
     }
 
     /// The rows in the partitions that `reader` has.
@@ -159,8 +166,8 @@ impl PullQuery {
             Access::Scan => "TABLE_SCAN ]".to_owned(),
         };
         let execution_plan = format!(" > [ {access} | Store: {} | Query: {}\n", self.store, self.query.id);
-        let source = &self.lookup.source;
-        Explanation { schema: self.schema.clone(), window: source.window, sources: vec![source.name.clone()], sink: None, execution_plan }
+        let (schema, source) = (LogicalSchema::clone(&self.schema), &self.lookup.shared.source);
+        Explanation { schema, window: source.window, sources: vec![source.name.clone()], sink: None, execution_plan }
     }
 }
 
@@ -201,7 +208,7 @@ impl Lookup {
     fn entries(&self, reader: &StoreReader<Key, Values>, index: usize) -> Entries {
         let key = |columns: &[Value]| Key { columns: columns.to_vec(), window: None };
         let plain = |entry: Entry<Key, Values>| (entry.key, entry.value.0, entry.timestamp);
-        let entries = match (&self.access, self.source.window) {
+        let entries = match (&self.access, self.shared.source.window) {
             (Access::Keys(keys), None) => {
                 return Box::new(reader.entry(&key(&keys[index].0)).map(|entry| entry.map(plain)).transpose().into_iter());
             }
@@ -224,9 +231,9 @@ impl Lookup {
     }
 
     fn row(&self, key: Key, stored: Row, timestamp: i64, log: &Logger) -> Option<Row> {
-        let mut row = rows::since_store(&self.query.step, &key, stored, log)?;
+        let mut row = rows::since_store(&self.shared.query.step, &key, stored, log)?;
         row.extend([Value::BigInt(timestamp), Value::Null, Value::Null]);
         key.append_to(&mut row);
-        self.filter.as_ref().is_none_or(|filter| rows::holds(filter, &row, log)).then(|| rows::project(&self.selects, &row, log))
+        self.filter.as_ref().is_none_or(|filter| rows::holds(filter, &row, log)).then(|| rows::project(&self.shared.selects, &row, log))
     }
 }
