@@ -2,6 +2,7 @@
 //!
 //! Every change leaves an entry in a journal, so that a record that fails can be undone.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -42,9 +43,26 @@ struct Buffer {
     ordered: Option<BTreeMap<Blob, usize>>,
     /// The slots that may hold a change.
     holding: Vec<usize>,
+    /// The slot that was found last, if it is still there. Most writes follow a read of their key.
+    found: Cell<usize>,
+    /// The number of slots at the last commit. The next write makes room for as many, so that an
+    /// idle task holds no memory and a busy one does not hash its keys again as the map grows.
+    expected: usize,
 }
 
 impl Buffer {
+    fn find(&self, key: &[u8]) -> Option<usize> {
+        let at = *self.by_key.get(key)?;
+        self.found.set(at);
+        Some(at)
+    }
+
+    /// As `find`, without a hash if the key is the one that was found last.
+    fn find_again(&self, key: &[u8]) -> Option<usize> {
+        let at = self.found.get();
+        if self.slots.get(at).is_some_and(|slot| *slot.key == *key) { Some(at) } else { self.find(key) }
+    }
+
     fn replace(&mut self, at: usize, value: Option<Blob>) -> Option<Blob> {
         let slot = &mut self.slots[at];
         let mattered = slot.matters();
@@ -135,8 +153,8 @@ impl State {
 
     pub(crate) fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError> {
         let buffer = &self.buffers[store];
-        match buffer.by_key.get(key) {
-            Some(at) => Ok(buffer.slots[*at].value.clone()),
+        match buffer.find(key) {
+            Some(at) => Ok(buffer.slots[at].value.clone()),
             None => self.committed.get(store, key),
         }
     }
@@ -147,11 +165,15 @@ impl State {
         let buffer = &mut self.buffers[store];
         let size = |value: &Option<Blob>| value.as_ref().map_or(0, |value| value.len());
         self.written_bytes += size(&value);
-        if let Some(&at) = buffer.by_key.get(key) {
+        if let Some(at) = buffer.find_again(key) {
             let value = buffer.replace(at, value);
             self.written_bytes = self.written_bytes.saturating_sub(size(&value));
             self.journal.push(Undo::Replaced { store, at, value });
             return at;
+        }
+        if buffer.slots.is_empty() {
+            buffer.slots.reserve(buffer.expected);
+            buffer.by_key.reserve(buffer.expected);
         }
         let (at, slot) = (buffer.slots.len(), Slot { key: key.into(), value, committed: may_exist, held: None });
         self.written_bytes += key.len() + size_of::<Slot>() + 64;
@@ -268,6 +290,7 @@ impl State {
         let written = self.buffers.iter_mut().enumerate().filter(|(_, buffer)| !buffer.slots.is_empty());
         let take = |(store, buffer): (usize, &mut Buffer)| {
             let slots = std::mem::take(buffer).slots;
+            buffer.expected = slots.len();
             let mut writes: Vec<_> = slots.into_iter().filter(Slot::matters).map(|slot| (slot.key, slot.value)).collect();
             writes.sort_unstable_by(|a, b| a.0.cmp(&b.0));
             StoreWrites { store, writes }
