@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::fixture::{Broker, CLICKS, TOTALS, eventually};
+use crate::fixture::{Broker, CLICKS, Process, Server, TOTALS, eventually, ottla};
 
 #[test]
 fn a_repeated_query_reads_the_clock_again() {
@@ -64,4 +64,14 @@ fn a_description_says_which_row_would_close_the_next_window() {
     [("k", 1, 15), ("k", 1, 3), ("j", 1, 18)].into_iter().for_each(|(name, n, time)| _ = insert(name, n, time));
     let described = expect("t", 2, 25, 18);
     assert!(described.contains("drops the late record") && !described.contains("late_to"), "{described}");
+}
+
+#[test]
+fn a_look_up_that_waits_for_the_registry_in_its_own_process_leaves_it_a_thread() {
+    let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--with", "schema-registry,sql"]);
+    let (process, mut addresses) = Process::start(command.env("TOKIO_WORKER_THREADS", "1"), "sql ready");
+    let server = Server { process, url: addresses.pop().unwrap() };
+    server.run("CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', FORMAT='AVRO', PARTITIONS=1);");
+    server.run("CREATE TABLE t AS SELECT k, SUM(n) n FROM s GROUP BY k; INSERT INTO s VALUES ('a', 7);");
+    server.await_rows("SELECT * FROM t WHERE k = 'a';", &json!([["a", 7]]));
 }

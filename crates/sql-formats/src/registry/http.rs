@@ -6,7 +6,7 @@ use std::sync::{OnceLock, mpsc};
 
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Boxed, RegisteredSchema, Registry, RegistryConfig, SchemaId, SchemaText, URL, Version, registry_properties};
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 
 use super::model::{SchemaRegistry, StoredSchema};
@@ -53,7 +53,11 @@ impl HttpRegistry {
         let (handle, _) = self.thread.get_or_init(start).as_ref().map_err(|error| SerdesError::Config(error.clone()))?;
         let (sender, answer) = mpsc::channel();
         handle.spawn(async move { drop(sender.send(request.await)) });
-        answer.recv().unwrap_or_else(|_| Err(SerdesError::Unavailable("the request to the schema registry was abandoned".to_owned())))
+        // A worker of Tokio's hands its tasks on before it waits. In `ottla serve` the registry is among
+        // them, and so is the broker.
+        let is_worker = Handle::try_current().is_ok_and(|caller| caller.runtime_flavor() == RuntimeFlavor::MultiThread);
+        let answer = if is_worker { tokio::task::block_in_place(|| answer.recv()) } else { answer.recv() };
+        answer.unwrap_or_else(|_| Err(SerdesError::Unavailable("the request to the schema registry was abandoned".to_owned())))
     }
 }
 
