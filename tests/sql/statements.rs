@@ -199,3 +199,12 @@ fn a_file_gives_way_to_the_command_line_and_its_secrets_stay_hidden() {
     let shown = Server { process, url: urls.remove(0) }.run("SHOW PROPERTIES;").to_string();
     assert!(shown.contains("passphrase") && !shown.contains("hunter2") && !shown.contains("latest"), "{shown}");
 }
+
+#[test]
+fn a_server_runs_no_command_for_a_secret() {
+    let broker = Broker::start();
+    let trace = broker.dir.path().join("ran");
+    let command = format!("sasl.password.command=touch {}", trace.display());
+    let error = broker.refused_server(&["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=u", &command]);
+    assert!(error.contains("runs no commands") && !trace.exists(), "{error}");
+}
