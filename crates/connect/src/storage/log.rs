@@ -28,6 +28,11 @@ const WATCHED_POLL: Duration = Duration::from_millis(5);
 const IDLE_POLL: Duration = Duration::from_secs(60);
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
+/// The herder gives a read 30 seconds, which is also a client's default for one request. Only a
+/// request that has timed out makes the client ask who has replaced a frozen leader, so it must
+/// end first.
+const ADMIN_REQUEST_TIMEOUT_MS: &str = "10000";
+
 const CONSUMER: &[(&str, &str)] = &[
     ("allow.auto.create.topics", "false"),
     ("auto.offset.reset", "earliest"),
@@ -86,7 +91,9 @@ impl TopicLog {
     pub(crate) async fn open(topic: &InternalTopic, clients: &LogClients, apply: Apply) -> Result<TopicLog> {
         let name = topic.name.clone();
         let failed = |error: ClientError| failure(format_args!("cannot open the topic {}", topic.name), &error);
-        let admin = Admin::connect(&config_with(ClientKind::Admin, &clients.admin, &[])?).await.map_err(failed)?;
+        let mut admin = clients.admin.clone();
+        admin.entry("request.timeout.ms".to_owned()).or_insert_with(|| ADMIN_REQUEST_TIMEOUT_MS.to_owned());
+        let admin = Admin::connect(&config_with(ClientKind::Admin, &admin, &[])?).await.map_err(failed)?;
         topic.ensure(&admin).await?;
         let count = partition_count(admin.cluster(), &name).await.map_err(failed)?;
         let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(name.as_str(), partition)).collect();
