@@ -36,6 +36,10 @@ const SECRET_ENDINGS: &[&str] = &[
     "truststore.certificates",
 ];
 
+/// The parameters in which web services take a token. Others use the same names for plain values.
+const TOKEN_PARAMETERS: [&str; 6] = ["key", "api-key", "code", "sig", "signature", "x-amz-signature"];
+const MIN_TOKEN_BYTES: usize = 16;
+
 /// The beginnings of the words in keys that say where and how a plugin connects.
 const ADDRESS_WORDS: &str = "address domain endpoint host instance mechanism port proxy region security server ssl tls uri url";
 
@@ -132,7 +136,7 @@ fn secret_parameters(url: &str) -> Vec<Range<usize>> {
     for pair in url.split('&') {
         let end = at + pair.len();
         for part in pair.split_inclusive(['?', ';']) {
-            if let Some((name, _)) = part.split_once('=').filter(|(name, _)| is_named_as_secret(name)) {
+            if let Some((name, _)) = part.split_once('=').filter(|(name, value)| is_named_as_secret(name) || is_token(name, value)) {
                 found.push(at + name.len() + 1..end);
                 break;
             }
@@ -141,6 +145,10 @@ fn secret_parameters(url: &str) -> Vec<Range<usize>> {
         at = end + 1;
     }
     found
+}
+
+fn is_token(name: &str, value: &str) -> bool {
+    value.len() >= MIN_TOKEN_BYTES && !value.contains("${") && TOKEN_PARAMETERS.iter().any(|known| name.eq_ignore_ascii_case(known))
 }
 
 fn password_before_host(url: &str, is_jdbc: bool) -> Option<Range<usize>> {
@@ -172,6 +180,8 @@ mod tests {
                 "jdbc:postgresql://db:5432/shop?user=a@b&password=[hidden]&ssl=true",
             ),
             ("jdbc:mysql://db/shop?Password=x", "jdbc:mysql://db/shop?Password=[hidden]"),
+            ("https://host/run?code=US&sig=0123456789abcdef&v=2", "https://host/run?code=US&sig=[hidden]&v=2"),
+            ("https://host/run?key=${customer.number}", "https://host/run?key=${customer.number}"),
             ("redis://:secret@cache", "redis://:[hidden]@cache"),
             ("http://${env:USER}:${env:PASSWORD}@host", "http://${env:USER}:${env:PASSWORD}@host"),
             ("http://host/a:b@c", "http://host/a:b@c"),
