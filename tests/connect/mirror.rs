@@ -95,6 +95,12 @@ fn committed(broker: &Broker, group: &str) -> Option<i64> {
     text.lines().find(|line| line.starts_with(group))?.split_whitespace().nth(3)?.parse().ok()
 }
 
+/// Returns the sum of the ends of a topic's partitions.
+fn total(broker: &Broker, topic: &str) -> i64 {
+    let ends = broker.tool(&["get-offsets", "--topic", topic]);
+    ends.lines().filter_map(|line| line.rsplit(':').next()?.parse::<i64>().ok()).sum()
+}
+
 /// Writes each list of values to `t` in a transaction, and aborts those that begin with "aborted".
 fn transact(broker: &Broker, transactions: &[&[&str]]) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(async {
@@ -225,6 +231,30 @@ fn lost_records_and_a_topic_that_was_made_again_are_in_the_status() {
     make_again(200..230);
     assert_eq!(b.consume("A.t", 57)[27..], numbers(200..230));
     assert_eq!(worker.log().matches("the topic t was deleted and made again").count(), 2);
+}
+
+#[test]
+fn a_flow_that_begins_at_the_end_moves_no_group_past_earlier_copies() {
+    let mirror = Mirror::new(&[]);
+    let (a, b, file) = (&mirror.a, &mirror.b, mirror.dir.path().join("mm2.properties"));
+    produce(a, "t", 0..100);
+    commit(a, "behind", "t", 20);
+    let mut process = mirror.start();
+    assert_eq!(mirror.copies("A.t", 100), numbers(0..100));
+    eventually("the first commit", || (committed(b, "behind") == Some(20)).then_some(()));
+    assert_eq!(process.end(Signal::TERM), Some(0));
+
+    let without_offsets = "offset.storage.topic=mm2-other.internal\nA.consumer.auto.offset.reset=latest";
+    std::fs::write(&file, format!("{}\n{without_offsets}", std::fs::read_to_string(&file).expect("read"))).expect("written");
+    let _process = mirror.start();
+    eventually("a new copy", || {
+        produce(a, "t", 100..101);
+        (total(b, "A.t") > 100).then_some(())
+    });
+    // A round commits for its groups in the order of their names.
+    commit(a, "current", "t", total(a, "t"));
+    eventually("the new copy has a sync", || committed(b, "current").filter(|offset| *offset > 100));
+    assert_eq!(committed(b, "behind"), Some(20));
 }
 
 #[test]

@@ -37,6 +37,8 @@ struct Partition {
     topic_id: Option<String>,
     /// The offset after the last record that was read, or where reading began.
     next: i64,
+    /// Whether reading began at the end of the log, and no copy has been noted since.
+    skips_old: bool,
 }
 
 /// Records of one partition that have consecutive offsets, and are on their way to the target.
@@ -77,7 +79,7 @@ impl Task {
         let partition = |id: &TopicPartition| {
             let topic = topics.get(&id.topic).and_then(|topic| topic.as_ref().ok());
             let topic_id = topic.filter(|topic| !topic.id.is_zero()).map(|topic| topic.id.to_string());
-            Partition { id: id.clone(), remote_topic: flow.remote_topic(&id.topic).into(), topic_id, next: 0 }
+            Partition { id: id.clone(), remote_topic: flow.remote_topic(&id.topic).into(), topic_id, next: 0, skips_old: false }
         };
         let (partitions, indexes) = (ids.iter().map(partition).collect(), ids.iter().cloned().zip(0..).collect());
         consumer.assign(ids);
@@ -107,7 +109,12 @@ impl Task {
         let reset = self.flow.properties(Side::Source, ClientKind::Consumer).remove("auto.offset.reset");
         match reset.as_deref().map(str::trim) {
             _ if new.is_empty() => Ok(()),
-            Some("latest") => self.consumer.seek_to_end(&new),
+            Some("latest") => {
+                for id in &new {
+                    self.partitions[self.indexes[id]].skips_old = true;
+                }
+                self.consumer.seek_to_end(&new)
+            }
             Some("none") => Err(ConsumerError::NoOffsetForPartition(new)),
             _ => self.consumer.seek_to_beginning(&new),
         }
@@ -119,14 +126,14 @@ impl Task {
     }
 
     fn begin_again(&mut self, index: usize) -> Result<(), ConsumerError> {
-        let Partition { id, remote_topic, next, .. } = &mut self.partitions[index];
+        let Partition { id, remote_topic, next, skips_old, .. } = &mut self.partitions[index];
         self.context.warn(&format!(
             "the topic {} was deleted and made again in the cluster {}; {id} is copied from its start, after the old records in \
              {remote_topic}",
             id.topic,
             self.flow.alias(Side::Source)
         ));
-        *next = 0;
+        (*next, *skips_old) = (0, false);
         self.consumer.seek_to_beginning(std::slice::from_ref(id))
     }
 
@@ -242,6 +249,11 @@ impl SourceTask for Task {
                 let Some(written) = written.filter(|it| it.partition == self.partitions[index].id.partition && it.offset >= 0) else {
                     continue;
                 };
+                // An earlier flow may have copied the skipped records, and a group must not pass
+                // them.
+                if std::mem::take(&mut self.partitions[index].skips_old) && written.offset > 0 {
+                    from = upstream;
+                }
                 if syncs.note(index, Run { from, upstream, downstream: written.offset, count: 1 }) {
                     syncs.send(index).await;
                 }
