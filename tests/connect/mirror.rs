@@ -257,6 +257,36 @@ fn a_flow_that_begins_at_the_end_moves_no_group_past_earlier_copies() {
     assert_eq!(committed(b, "behind"), Some(20));
 }
 
+/// The warnings about `a` give the consumer time to report that `t` has no position yet.
+#[test]
+fn a_topic_that_was_made_again_lets_no_other_be_copied_twice() {
+    const PARTITIONS: i32 = 16;
+    let mirror = Mirror::new(&[]);
+    let make = |topic: &str| {
+        mirror.a.tool(&["topics", "--create", "--topic", topic, "--partitions", &PARTITIONS.to_string()]);
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(async {
+            let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", &mirror.a.address);
+            let producer = Producer::connect(&config.build().expect("a config")).await.expect("connected");
+            for partition in 0..PARTITIONS {
+                let record = ProducerRecord { topic, partition: Some(partition), value: Some("x".as_bytes()), ..Default::default() };
+                producer.send(record).await.expect("sent");
+            }
+            producer.flush().await;
+        });
+    };
+    make("t");
+    for round in 1..=6 {
+        make("a");
+        let mut process = mirror.start();
+        mirror.copies("A.a", round * PARTITIONS as usize);
+        mirror.copies("A.t", PARTITIONS as usize);
+        assert_eq!(process.end(Signal::TERM), Some(0));
+        assert_eq!(total(&mirror.b, "A.t"), i64::from(PARTITIONS));
+        assert!(!mirror.log().contains("has lost records"));
+        mirror.a.tool(&["topics", "--delete", "--topic", "a"]);
+    }
+}
+
 #[test]
 fn a_flow_that_would_feed_itself_is_refused() {
     let mirror = Mirror::new(&[]);
