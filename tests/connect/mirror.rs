@@ -288,6 +288,29 @@ fn a_topic_that_was_made_again_lets_no_other_be_copied_twice() {
 }
 
 #[test]
+fn a_group_is_not_translated_by_the_syncs_of_another_flow() {
+    // Both flows write their syncs to mm2-offset-syncs.B.internal in A, and both have a topic t.
+    let mirror = Mirror::new(&["B->A.enabled=true", "B->A.offset-syncs.topic.location=target"]);
+    let (a, b) = (&mirror.a, &mirror.b);
+    a.tool(&["topics", "--create", "--topic", "t"]);
+    transact(a, &[&["aborted", "aborted", "aborted"], &["a", "b", "c", "d", "e", "f", "g"]]);
+    let mut process = mirror.start();
+    assert_eq!(mirror.copies("A.t", 7).len(), 7);
+    assert_eq!(process.end(Signal::TERM), Some(0));
+
+    produce(b, "t", 0..10);
+    let mut command = ottla(&["mirror-maker", "mm2.properties", "--clusters", "A"]);
+    let (mut back, _) = Process::start(command.current_dir(&mirror.dir), "mirror-maker ready for ");
+    eventually("B.t", || a.tool(&["topics", "--list"]).lines().any(|line| line == "B.t").then_some(()));
+    assert_eq!(a.consume("B.t", 10), numbers(0..10));
+    assert_eq!(back.end(Signal::TERM), Some(0));
+
+    commit(a, "readers", "t", 5);
+    let _process = mirror.start();
+    assert_eq!(eventually("a commit", || committed(b, "readers")), 1);
+}
+
+#[test]
 fn a_flow_that_would_feed_itself_is_refused() {
     let mirror = Mirror::new(&[]);
     produce(&mirror.a, "t", 0..1);

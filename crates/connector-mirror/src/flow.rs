@@ -195,6 +195,10 @@ impl Flow {
     }
 }
 
+pub(crate) fn cluster_id(admin: &Admin) -> Option<String> {
+    admin.cluster().metadata().cluster_id.clone()
+}
+
 /// As [`Flow::interval`].
 pub(crate) fn interval(config: &Config, activity: &str) -> Option<Duration> {
     let seconds = u64::try_from(config.integer(&format!("{activity}.interval.seconds"))).ok()?;

@@ -2,7 +2,7 @@
 //!
 //! Source: `OffsetSync`, `Checkpoint`, `Heartbeat`, `MirrorUtils`.
 //!
-//! Differs: an offset sync has a header with runs, which Java does not look at.
+//! Differs: an offset sync has headers with runs and with its target, which Java does not look at.
 
 use bytes::{Buf, BufMut, Bytes};
 use ottla_connect_api::{ConnectError, Data, JsonMap, Record, RecordHeader, Result, Schema, TopicPartition, Type, Value};
@@ -12,6 +12,8 @@ use crate::runs::{Pair, Run};
 
 /// Its value has four int64 for each run: `from`, `upstream`, `downstream` and `count`.
 const RUNS_HEADER: &[u8] = b"ottla.runs";
+/// Its value is the id of the cluster that has the copies.
+const TARGET_HEADER: &[u8] = b"ottla.target";
 const VERSION: i16 = 0;
 /// No log gets this far, and the sum of two such numbers does not overflow.
 const MAX_OFFSET: i64 = 1 << 61;
@@ -50,6 +52,16 @@ pub(crate) fn sync_value(runs: &[Run]) -> Option<(Vec<u8>, RecordHeader)> {
     let numbers = runs.iter().flat_map(|run| [run.from, run.upstream, run.downstream, run.count]);
     let header = RecordHeader { key: Bytes::from_static(RUNS_HEADER), value: Some(numbers.flat_map(i64::to_be_bytes).collect()) };
     Some(([end.upstream - 1, end.downstream - 1].map(i64::to_be_bytes).concat(), header))
+}
+
+/// Returns the header that tells the syncs of flows apart, if they share one topic.
+pub(crate) fn target_header(cluster_id: Option<String>) -> RecordHeader {
+    RecordHeader { key: Bytes::from_static(TARGET_HEADER), value: cluster_id.map(Bytes::from) }
+}
+
+/// Returns whether a sync says that its copies are in another cluster. Those of Java do not say.
+pub(crate) fn has_other_target(headers: &[RecordHeader], own: &RecordHeader) -> bool {
+    own.value.is_some() && headers.iter().any(|header| header.key == own.key && header.value.is_some() && header.value != own.value)
 }
 
 pub(crate) fn read_runs(mut bytes: &[u8]) -> Option<Vec<Run>> {
@@ -146,6 +158,14 @@ mod tests {
         assert_eq!((&key[..], &value[..]), (&b"\0\x01t\0\0\0\x01"[..], &b"\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x05"[..]));
         assert_eq!(read_sync(&key, &value, &[header]), Some((partition.clone(), runs.to_vec())));
         assert_eq!(read_sync(&key, &value, &[]), Some((partition, vec![Run { from: 8, upstream: 8, downstream: 5, count: 1 }])));
+    }
+
+    #[test]
+    fn only_a_sync_that_names_another_target_is_foreign() {
+        let [b, c, unknown] = [Some("b"), Some("c"), None].map(|id| target_header(id.map(str::to_owned)));
+        let is_foreign = |header: &RecordHeader, own: &RecordHeader| has_other_target(std::slice::from_ref(header), own);
+        assert!(is_foreign(&c, &b));
+        assert!(!is_foreign(&b, &b) && !is_foreign(&unknown, &b) && !is_foreign(&c, &unknown) && !has_other_target(&[], &b));
     }
 
     proptest! {

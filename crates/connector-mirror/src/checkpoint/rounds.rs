@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::commits::commit;
 use super::comparison::Comparison;
 use super::reader::Reader;
-use crate::flow::{Flow, Side};
-use crate::formats::{Checkpoint, read_sync};
+use crate::flow::{Flow, Side, cluster_id};
+use crate::formats::{Checkpoint, has_other_target, read_sync, target_header};
 use crate::runs::{Pair, Runs, Translation};
 
 /// The runs of all partitions together, at 32 bytes each.
@@ -109,7 +109,11 @@ impl Rounds {
 
     async fn read_syncs(&mut self) -> Result<()> {
         let (side, topic) = self.flow.offset_syncs();
+        let target = target_header(cluster_id(&self.target));
         read_to_end(&self.flow, side, &topic, &mut self.syncs, &mut |key, value, record| {
+            if has_other_target(&record.headers, &target) {
+                return;
+            }
             let Some((partition, new)) = read_sync(key, value, &record.headers) else { return };
             if !self.runs.contains_key(&partition) && (self.runs.len() + 1).is_power_of_two() {
                 let limit = MAX_RUNS / (self.runs.len() + 1);

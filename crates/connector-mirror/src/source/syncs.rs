@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use ottla_client::{ClientError, ClientKind, Producer, ProducerRecord};
-use ottla_connect_api::{Context, Result, TopicPartition};
+use ottla_connect_api::{Context, RecordHeader, Result, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::flow::Flow;
-use crate::formats::{sync_key, sync_value};
+use crate::flow::{Flow, Side, cluster_id};
+use crate::formats::{sync_key, sync_value, target_header};
 use crate::runs::Run;
 
 /// How long a copy may stay without a sync.
@@ -35,6 +35,7 @@ struct Partition {
 pub(super) struct Syncs {
     producer: Producer,
     topic: String,
+    target: RecordHeader,
     context: Context,
     max_lag: i64,
     partitions: Vec<Partition>,
@@ -48,12 +49,13 @@ pub(super) struct Syncs {
 impl Syncs {
     pub(super) async fn connect(flow: &Flow, partitions: &[TopicPartition], context: &Context) -> Result<Syncs> {
         let (side, topic) = flow.offset_syncs();
+        let target = target_header(cluster_id(&flow.admin(Side::Target).await?));
         let config = flow.client(side, ClientKind::Producer, &[("max.block.ms", "2000"), ("linger.ms", "50")], &[])?;
         let producer = Producer::connect(&config).await.map_err(|error| flow.failure(side, "connect", &error))?;
         let partitions = partitions.iter().map(|it| Partition { key: sync_key(it), runs: Vec::new(), unsynced: 0 }).collect();
         let (max_lag, now) = (flow.config.integer("offset.lag.max").max(1), Instant::now());
         let (failure, failures) = mpsc::channel(1);
-        Ok(Syncs { producer, topic, context: context.clone(), max_lag, partitions, flushed: now, resumes: now, failure, failures })
+        Ok(Syncs { producer, topic, target, context: context.clone(), max_lag, partitions, flushed: now, resumes: now, failure, failures })
     }
 
     /// Notes the copy of one record, and returns whether [`Syncs::send`] is due for its partition.
@@ -76,7 +78,7 @@ impl Syncs {
         if Instant::now() < self.resumes {
             return;
         }
-        let (key, headers) = (Some(&partition.key[..]), &[header]);
+        let (key, headers) = (Some(&partition.key[..]), &[header, self.target.clone()]);
         let record = ProducerRecord { topic: &self.topic, partition: Some(0), timestamp: None, key, value: Some(&value), headers };
         let failure = self.failure.clone();
         let keep = move |result: Result<_, ClientError>| drop(result.map_err(|error| failure.try_send(error)));

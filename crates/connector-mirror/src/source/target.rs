@@ -13,7 +13,7 @@ use ottla_connect_api::{ConnectError, Context, Result};
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use tracing::{info, warn};
 
-use crate::flow::{Flow, Side};
+use crate::flow::{Flow, Side, cluster_id};
 use crate::topics::{not_created, replicas};
 
 /// The number of partitions of each topic, by its name in the source.
@@ -229,10 +229,6 @@ type Described = Result<Vec<ConfigEntry>, ottla_client::ClientError>;
 async fn configs(admin: &Admin, names: Vec<String>) -> Results<ConfigResource, Vec<ConfigEntry>> {
     let resources: Vec<_> = names.into_iter().map(ConfigResource::topic).collect();
     if resources.is_empty() { Results::new() } else { admin.describe_configs(&resources, None, false, false).await }
-}
-
-fn cluster_id(admin: &Admin) -> Option<String> {
-    admin.cluster().metadata().cluster_id.clone()
 }
 
 /// Only the flow writes to a copy, so nobody gets that right.
