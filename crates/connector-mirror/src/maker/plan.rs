@@ -109,6 +109,7 @@ impl<'a> File<'a> {
         for alias in [source, target] {
             ensure!(self.cluster(alias).contains_key("bootstrap.servers"), "{alias}.bootstrap.servers is missing");
         }
+        self.refuse_other_aliases(source, target)?;
         let mut worker = self.cluster(target);
         for (key, value) in worker.clone().into_iter().filter(|(key, _)| is_of_connection(key)) {
             for role in ROLES {
@@ -141,6 +142,24 @@ impl<'a> File<'a> {
         };
         let connectors = [SOURCE_CLASS, HEARTBEAT_CLASS, CHECKPOINT_CLASS].map(connector).into();
         Ok(FlowSettings { source: source.to_owned(), target: target.to_owned(), worker, connectors })
+    }
+
+    /// In Java, an alias without a flow's prefix renames the cluster in all flows. To ignore it
+    /// would copy everything again, and to follow it would hide a circle of opposite flows.
+    fn refuse_other_aliases(&self, source: &str, target: &str) -> anyhow::Result<()> {
+        let config = self.connector(source, target);
+        if !config["enabled"].trim().eq_ignore_ascii_case("true") {
+            return Ok(());
+        }
+        for key in ["source.cluster.alias", "target.cluster.alias"] {
+            let own_key = format!("{source}->{target}.{key}");
+            let Some(shared) = self.properties.get(key).filter(|_| !self.properties.contains_key(&own_key)) else { continue };
+            ensure!(
+                shared.trim() == config[key],
+                "{key} differs from the alias in {source}->{target}; to keep Java's names and offsets, write it as {own_key}"
+            );
+        }
+        Ok(())
     }
 
     /// Returns what the connectors of a flow share. References to secrets stay references.
@@ -306,6 +325,14 @@ mod tests {
         assert_eq!([&worker["group.id"], &worker["producer.acks"], &worker["producer.sasl.mechanism"]], ["A-mm2", "1", "PLAIN"]);
         assert_eq!([&config["topics"], &config["tasks.max"], &config["source.consumer.fetch.min.bytes"]], ["b", "3", "2"]);
         assert_eq!(config["source.cluster.sasl.mechanism"], "PLAIN");
+    }
+
+    #[test]
+    fn another_alias_needs_the_prefix_of_its_flow() {
+        assert!(plan("source.cluster.alias=A target.cluster.alias=B emit.heartbeats.enabled=true", &[]).is_ok());
+        assert!(plan("source.cluster.alias=prod", &[]).err().is_some_and(|error| error.to_string().contains("A->B.source.cluster.alias")));
+        let renamed = plan("A->B.source.cluster.alias=prod", &[]).unwrap();
+        assert_eq!(renamed.flows[0].connectors[0].1["source.cluster.alias"], "prod");
     }
 
     #[test]
