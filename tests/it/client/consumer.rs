@@ -170,6 +170,17 @@ async fn a_position_out_of_range_is_reset_as_the_policy_says() {
 }
 
 #[tokio::test]
+async fn a_seek_takes_back_the_report_that_a_partition_has_no_offset() {
+    let broker = with_log().await.start();
+    let consumer = consumer(&broker, &[("auto.offset.reset", "none")]).await;
+    consumer.assign([partition()]);
+    // The driver looks at the partition in the meantime.
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    consumer.seek(&partition(), 1).expect("assigned");
+    assert_eq!(values(&consumer.poll(LONG).await.expect("records"))[0], (1, "b".to_owned()));
+}
+
+#[tokio::test]
 async fn a_fetch_goes_to_the_new_leader() {
     let (first, second) = (Bound::new().await, Bound::new().await);
     let brokers = [(1, first.port()), (2, second.port())];

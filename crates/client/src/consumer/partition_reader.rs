@@ -84,7 +84,7 @@ impl PartitionReader {
 
     /// Returns the oldest error that was not returned yet.
     pub fn take_error(&self) -> Option<ConsumerError> {
-        self.0.shared.state().errors.pop_front()
+        self.0.shared.state().next_error()
     }
 
     /// Returns a future that ends at the first response or error after this call.

@@ -99,7 +99,7 @@ impl Consumer {
                     if !std::mem::replace(&mut assigned.position_wanted, true) {
                         self.shared.wake.notify_one();
                     }
-                    if let Some(error) = state.errors.pop_front() {
+                    if let Some(error) = state.next_error() {
                         return Err(error);
                     }
                 }

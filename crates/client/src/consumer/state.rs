@@ -379,6 +379,21 @@ impl State {
         true
     }
 
+    /// Takes the oldest error that still holds. The driver may find a partition without an offset
+    /// between the caller's `assign` and its `seek`.
+    pub(super) fn next_error(&mut self) -> Option<ConsumerError> {
+        loop {
+            let mut partitions = match self.errors.pop_front()? {
+                ConsumerError::NoOffsetForPartition(partitions) => partitions,
+                error => return Some(error),
+            };
+            partitions.retain(|partition| self.assigned.get(partition).is_some_and(|assigned| assigned.need == Need::Policy));
+            if !partitions.is_empty() {
+                return Some(ConsumerError::NoOffsetForPartition(partitions));
+            }
+        }
+    }
+
     /// Stores the response for one partition.
     pub(super) fn push(&mut self, fetched: Fetched) {
         let Some(end) = fetched.end() else { return };
@@ -416,7 +431,7 @@ impl State {
         enough: usize,
         mut step: impl FnMut(&mut Fetched) -> Result<Option<usize>, BatchError>,
     ) -> Result<usize, ConsumerError> {
-        if let Some(error) = self.errors.pop_front() {
+        if let Some(error) = self.next_error() {
             return Err(error);
         }
         let mut count = 0;

@@ -46,11 +46,7 @@ impl Reader {
         loop {
             match self.fetched.as_slice().first() {
                 Some(record) if record.offset < end => return Ok(self.fetched.next()),
-                None if self.consumer.position(&self.partition).await? < end => match self.consumer.poll(POLL).await {
-                    // The report may be from the moment between the assignment and the seek.
-                    Err(ConsumerError::NoOffsetForPartition(_)) => {}
-                    records => self.fetched = records?.into_iter(),
-                },
+                None if self.consumer.position(&self.partition).await? < end => self.fetched = self.consumer.poll(POLL).await?.into_iter(),
                 _ => return Ok(None),
             }
         }

@@ -137,22 +137,6 @@ impl Task {
         self.consumer.seek_to_beginning(std::slice::from_ref(id))
     }
 
-    /// Handles the report that a partition has no position. The consumer works beside the task, so
-    /// the report may be from the moment between the assignment and the first seek. Only a topic
-    /// with another id takes a position away.
-    async fn find_position(&mut self, id: &TopicPartition) -> Result<(), ConsumerError> {
-        let Some(&index) = self.indexes.get(id) else { return Ok(()) };
-        let topic = self.consumer.partitions_for(&id.topic).await?;
-        if !topic.id.is_zero() && self.partitions[index].topic_id != Some(topic.id.to_string()) {
-            return self.recover(id, None).await;
-        }
-        match (self.partitions[index].next, self.partitions[index].skips_old) {
-            (0, true) => self.consumer.seek_to_end(std::slice::from_ref(id)),
-            (0, false) => self.consumer.seek_to_beginning(std::slice::from_ref(id)),
-            (next, _) => self.consumer.seek(id, next),
-        }
-    }
-
     /// Finds out why the source no longer has a position, says so, and goes on with what it has.
     async fn recover(&mut self, id: &TopicPartition, diverges_at: Option<i64>) -> Result<(), ConsumerError> {
         let Some(&index) = self.indexes.get(id) else { return Ok(()) };
@@ -189,7 +173,7 @@ impl Task {
             ConsumerError::NoOffsetForPartition(partitions) => {
                 let mut result = Ok(());
                 for partition in partitions {
-                    result = result.and(self.find_position(partition).await);
+                    result = result.and(self.recover(partition, None).await);
                 }
                 result
             }
