@@ -248,6 +248,18 @@ fn a_question_has_the_latest_columns_and_names_a_field_that_they_leave_out() {
 }
 
 #[test]
+fn a_field_of_a_protobuf_key_is_read_beside_the_value_of_its_name() {
+    let place = Place::with(&["schema-registry"]);
+    for (file, message) in [("k.proto", "K { string id = 1; }"), ("v.proto", "V { string id = 1; int32 n = 2; }")] {
+        std::fs::write(place.home.path().join(file), format!("syntax = \"proto3\"; message {message}")).unwrap();
+    }
+    let produce = "ottla produce keyed --create -f '%k|%s' --key-schema k.proto --value-schema v.proto";
+    place.ok(&format!(r#"echo '{{"id": "key"}}|{{"id": "value", "n": 1}}' | {produce}"#));
+    assert_eq!(place.rows("SELECT * FROM keyed"), ["{ID_:key,ID:value,N:1}"]);
+    assert_eq!(place.rows("SELECT id_, id, SUM(n) n FROM keyed GROUP BY id_, id"), ["{ID_:key,ID:value,N:1}"]);
+}
+
+#[test]
 fn a_guessed_column_never_changes_a_value() {
     let place = Place::with(&[]);
     let around = |odd: &str, usual: &str, before: usize| {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use ottla_schema::SchemaType;
-use ottla_sql_language::{SqlError, SqlResult, SqlType};
+use ottla_sql_language::{Column, Name, SqlError, SqlResult, SqlType};
 use ottla_wire::internal::java;
 
 /// The names of the properties of a [`FormatSpec`](super::FormatSpec), as ksqlDB's plans have them.
@@ -182,11 +182,20 @@ pub struct FormatSpec {
     /// For a store or an internal topic, which must give back what it got: DELIMITED then tells an
     /// empty text from NULL.
     pub is_internal: bool,
+    /// For guessed columns that could not keep the names of their fields in a registered schema:
+    /// the field of each such column.
+    pub renamed: BTreeMap<Name, Name>,
 }
 
 impl FormatSpec {
     pub fn new(format: Format) -> FormatSpec {
-        FormatSpec { format, properties: BTreeMap::new(), wrapping: None, is_strict: false, is_internal: false }
+        FormatSpec { format, properties: BTreeMap::new(), wrapping: None, is_strict: false, is_internal: false, renamed: BTreeMap::new() }
+    }
+
+    /// Returns the columns under the names that their fields have in the records.
+    pub(crate) fn as_written(&self, columns: &[Column]) -> Vec<Column> {
+        let written = |column: &Column| Column { name: self.renamed.get(&column.name).unwrap_or(&column.name).clone(), ..column.clone() };
+        columns.iter().map(written).collect()
     }
 
     #[must_use]

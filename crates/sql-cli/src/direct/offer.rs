@@ -64,10 +64,13 @@ impl Offer {
     pub(super) fn source(&self, registry: Option<&dyn SchemaRegistry>) -> SqlResult<Source> {
         let guess = |part, sample: &[Bytes]| guess(&self.topic, part, &sample.iter().map(|bytes| &bytes[..]).collect::<Vec<_>>(), registry);
         let (mut key, value) = (guess(Part::Key, &self.keys)?, guess(Part::Value, &self.values)?);
-        for column in &mut key.columns {
-            while value.columns.iter().any(|other| other.name == column.name) {
+        let mut taken: HashSet<Name> = key.columns.iter().chain(&value.columns).map(|column| column.name.clone()).collect();
+        for column in key.columns.iter_mut().filter(|column| value.columns.iter().any(|other| other.name == column.name)) {
+            let field = column.name.clone();
+            while !taken.insert(column.name.clone()) {
                 column.name = format!("{}_", column.name).into();
             }
+            key.spec.renamed.insert(column.name.clone(), field);
         }
         Ok(Source {
             name: self.name.clone(),

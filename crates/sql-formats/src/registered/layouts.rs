@@ -86,6 +86,7 @@ impl Registered {
         columns: &[Column],
         registry: Option<Arc<dyn SchemaRegistry>>,
     ) -> SqlResult<Registered> {
+        let columns = &spec.as_written(columns)[..];
         Ok(Registered {
             own: own_schema(spec, columns)?,
             root: root_type(columns, spec.is_unwrapped()),
