@@ -260,6 +260,32 @@ fn a_field_of_a_protobuf_key_is_read_beside_the_value_of_its_name() {
 }
 
 #[test]
+fn a_question_misses_no_field_of_a_key_or_of_an_open_schema_in_silence() {
+    let place = Place::with(&["schema-registry"]);
+    let keys: Vec<_> = (0..1_300).map(|n| if n == 650 { r#"{"id":1,"r":"us"}|{"n":1}"# } else { r#"{"id":1}|{"n":1}"# }).collect();
+    place.topic("keyed", 1, &keys);
+    let rows = place.rows("SELECT rowkey, COUNT(*) n FROM keyed GROUP BY rowkey");
+    assert_eq!(rows, ["{ROWKEY:{ID:1,R:null},N:1299}", "{ROWKEY:{ID:1,R:us},N:1}"]);
+
+    let id = r#"{"name": "id", "type": "int"}"#;
+    for (more, key) in [(r#", {"name": "region", "type": "string"}"#, r#"{"id": 1, "region": "eu"}"#), ("", r#"{"id": 1}"#)] {
+        let schema = format!(r#"{{"type": "record", "name": "K", "fields": [{id}{more}]}}"#);
+        std::fs::write(place.home.path().join("k.avsc"), schema).unwrap();
+        std::fs::write(place.home.path().join("v.avsc"), r#""int""#).unwrap();
+        place.ok(&format!("echo '{key}|1' | ottla produce narrowed --create -f '%k|%s' --key-schema k.avsc --value-schema v.avsc"));
+    }
+    let ran = place.ask("SELECT * FROM narrowed");
+    assert_eq!(ran.err.matches("has a schema with the field ROWKEY->REGION").count(), 1, "{ran:?}");
+
+    let choice = r#"{"oneOf": [{"type": "object", "properties": {"y": {"type": "integer"}}}, {"type": "string"}]}"#;
+    let schema = format!(r#"{{"type": "object", "properties": {{"u": {choice}, "m": {{"type": "object"}}}}}}"#);
+    std::fs::write(place.home.path().join("v.json"), schema).unwrap();
+    place.ok(r#"echo '{"u": {"y": 1}, "m": {"x": 1}}' | ottla produce loose --create --value-schema v.json"#);
+    let ran = place.ask("SELECT * FROM loose");
+    assert!(ran.err.contains("has the field 'x'"), "{ran:?}");
+}
+
+#[test]
 fn a_guessed_column_never_changes_a_value() {
     let place = Place::with(&[]);
     let around = |odd: &str, usual: &str, before: usize| {

@@ -67,32 +67,42 @@ pub fn guess(topic: &str, part: Part, sample: &[&[u8]], registry: Option<&dyn Sc
     Ok(from_sample(sample, part))
 }
 
-/// Finds the fields that the values of a topic have by their own schemas, and its columns lack.
+/// Finds the fields that the records of a topic have by their own schemas, and its columns lack.
 #[derive(Default)]
 pub struct Omissions {
-    /// The schemas that have been looked at, each with the indexes of a Protobuf message.
-    seen: HashSet<(SchemaId, Vec<i32>)>,
+    /// The schemas that have been looked at, each with whether it was that of a key, and with the
+    /// indexes of a Protobuf message.
+    seen: HashSet<(bool, SchemaId, Vec<i32>)>,
     told: usize,
 }
 
 impl Omissions {
-    /// Returns such a field for the first value of a schema, and for a few schemas only.
-    pub fn find(&mut self, topic: &str, value: &[u8], format: Format, columns: &[Column], registry: &dyn SchemaRegistry) -> Option<String> {
+    /// Returns such a field for the first key or value of a schema, and for a few schemas only.
+    pub fn find(
+        &mut self,
+        topic: &str,
+        (part, bytes): (Part, &[u8]),
+        spec: &FormatSpec,
+        columns: &[Column],
+        registry: &dyn SchemaRegistry,
+    ) -> Option<String> {
+        let (format, is_key) = (spec.format, part == Part::Key);
         if !format.uses_registry() || self.told >= MAX_OMISSIONS || self.seen.len() >= MAX_SCHEMAS {
             return None;
         }
-        let (frame, mut buffer) = (Framed::read(Part::Value, &[], value)?, [0; limits::DEPTH]);
+        let (frame, mut buffer) = (Framed::read(part, &[], bytes)?, [0; limits::DEPTH]);
         let path = if format == Format::Protobuf { frame.message(&mut buffer).ok()?.0.to_vec() } else { Vec::new() };
-        if !self.seen.insert((frame.id, path)) {
+        if !self.seen.insert((is_key, frame.id, path)) {
             return None;
         }
-        let stored = registry.schema(frame.id, Some(&subject(topic, Part::Value))).ok()??;
-        let own = from_schema(&stored, Physical::message_of(&stored, &frame), Part::Value).ok()?;
+        let stored = registry.schema(frame.id, Some(&subject(topic, part))).ok()??;
+        let own = from_schema(&stored, Physical::message_of(&stored, &frame), part).ok()?;
+        let namespace = if is_key { Namespace::Key } else { Namespace::Value };
         let whole = |columns: &[Column]| {
-            let values = columns.iter().filter(|column| column.namespace == Namespace::Value);
-            SqlType::Struct(values.map(|column| Field::new(column.name.clone(), column.sql_type.clone())).collect())
+            let of_part = columns.iter().filter(|column| column.namespace == namespace);
+            SqlType::Struct(of_part.map(|column| Field::new(column.name.clone(), column.sql_type.clone())).collect())
         };
-        omitted(&whole(&own.columns), &whole(columns)).inspect(|_| self.told += 1)
+        omitted(&whole(&own.columns), &whole(&spec.as_written(columns))).inspect(|_| self.told += 1)
     }
 }
 

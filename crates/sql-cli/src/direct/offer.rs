@@ -6,16 +6,18 @@ use bytes::Bytes;
 use ottla_client::ConsumerRecord;
 use ottla_connect_converters::json::syntax::{Node, Parser};
 use ottla_sql::Source;
-use ottla_sql_formats::{Format, Part, SchemaRegistry, guess, infer};
+use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, guess, infer};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::lexer::{TokenKind, tokens};
-use ottla_sql_language::{Field, Name, Quoting, SqlResult, SqlType, is_system_column, quoted, quoted_if_needed};
+use ottla_sql_language::{Column, Field, Name, Quoting, SqlResult, SqlType, is_system_column, quoted, quoted_if_needed};
 
 use super::reader::{Cluster, Spans};
 
 /// So many records are taken from the start of a topic, and as many from its end.
 const SAMPLE: i64 = 500;
 const SAMPLE_BYTES: usize = 32 << 20;
+/// A zero and the four bytes of the id.
+const SCHEMA_ID_BYTES: usize = 5;
 
 /// A topic, and the records from which its columns are guessed.
 pub(super) struct Offer {
@@ -111,29 +113,58 @@ fn json(bytes: &[u8]) -> Option<Node<'_>> {
     Parser::new(str::from_utf8(bytes).ok()?).value(0).ok()
 }
 
-/// Finds the members of JSON records that the guessed columns leave out.
-pub(super) struct Coverage(SqlType);
+/// Finds the members of JSON records that the guessed columns leave out. A JSON Schema allows
+/// members that it does not name, so its records can have such members too.
+pub(super) struct Coverage {
+    key: Option<Shape>,
+    value: Option<Shape>,
+}
+
+/// What the columns take of a key or a value.
+struct Shape {
+    sql_type: SqlType,
+    /// How many bytes stand before the JSON.
+    prefix: usize,
+}
+
+impl Shape {
+    fn of<'a>(spec: &FormatSpec, columns: impl Iterator<Item = &'a Column>) -> Option<Shape> {
+        let prefix = match spec.format {
+            Format::Json => 0,
+            Format::JsonSr => SCHEMA_ID_BYTES,
+            _ => return None,
+        };
+        let mut fields = columns.map(|column| Field::new(column.name.clone(), column.sql_type.clone()));
+        let sql_type = if spec.is_unwrapped() { fields.next()?.sql_type } else { SqlType::Struct(fields.collect()) };
+        Some(Shape { sql_type, prefix })
+    }
+}
 
 impl Coverage {
-    pub(super) fn of(source: &Source) -> Option<Coverage> {
-        let mut fields = source.schema.value().map(|column| Field::new(column.name.clone(), column.sql_type.clone()));
-        match (source.value_format.format, source.value_format.is_unwrapped()) {
-            (Format::Json, true) => fields.next().map(|only| Coverage(only.sql_type)),
-            (Format::Json, false) => Some(Coverage(SqlType::Struct(fields.collect()))),
-            _ => None,
-        }
+    pub(super) fn of(source: &Source) -> Coverage {
+        Coverage { key: Shape::of(&source.key_format, source.schema.key()), value: Shape::of(&source.value_format, source.schema.value()) }
     }
 
-    pub(super) fn missed(&self, value: &[u8]) -> Option<String> {
-        missed(&json(value)?, &self.0)
+    pub(super) fn missed(&self, record: &ConsumerRecord) -> Option<String> {
+        [(&self.key, &record.key), (&self.value, &record.value)].into_iter().find_map(|(shape, bytes)| {
+            let (shape, bytes) = (shape.as_ref()?, bytes.as_ref()?);
+            missed(&json(bytes.get(shape.prefix..)?)?, &shape.sql_type)
+        })
     }
+}
+
+/// Whether a field stands for one choice of a schema's `oneOf`, and not for a member.
+fn is_choice(field: &Field) -> bool {
+    ["IO.CONFLUENT.CONNECT.JSON.ONEOF.FIELD.", "CONNECT_UNION_FIELD_"]
+        .iter()
+        .any(|start| field.name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start)))
 }
 
 fn missed(node: &Node<'_>, sql_type: &SqlType) -> Option<String> {
     match (node, sql_type) {
         (Node::Array(items), SqlType::Array(item)) => items.iter().find_map(|node| missed(node, item)),
         (Node::Object(members), SqlType::Map(_, value)) => members.iter().find_map(|(_, node)| missed(node, value)),
-        (Node::Object(members), SqlType::Struct(_)) => {
+        (Node::Object(members), SqlType::Struct(fields)) if !fields.first().is_some_and(is_choice) => {
             let mut taken = HashSet::new();
             members.iter().find_map(|(name, node)| match sql_type.field(name).or_else(|| sql_type.field(&name.to_uppercase())) {
                 Some((index, field)) if taken.insert(index) => missed(node, field),

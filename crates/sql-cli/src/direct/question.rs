@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_cli::exit::Failure;
 use ottla_client::ConsumerRecord;
 use ottla_sql::{Engine, FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, Properties, Source, TransientQuery};
-use ottla_sql_formats::{Omissions, SchemaRegistry};
+use ottla_sql_formats::{Omissions, Part, SchemaRegistry};
 use ottla_sql_language::ast::{Query, SelectItem, SourceKind};
 use ottla_sql_language::{SqlError, SqlType, quoted_if_needed};
 use ottla_streams::Batch;
@@ -92,7 +92,7 @@ impl Question<'_> {
         if self.query.select.iter().any(|item| !matches!(item, SelectItem::Single { .. }))
             || !query.schema.columns.iter().all(|column| is_scalar(&column.sql_type))
         {
-            guessed.iter_mut().for_each(|each| each.coverage = Coverage::of(&each.source));
+            guessed.iter_mut().for_each(|each| each.coverage = Some(Coverage::of(&each.source)));
         }
         let ((row_sender, rows), (incident_sender, incidents)) = (mpsc::channel(), mpsc::channel());
         let log: ProcessingLog = Arc::new(move |incident| _ = incident_sender.send(incident));
@@ -264,18 +264,19 @@ impl Attempt<'_, '_> {
             }
         }
         let Some(index) = self.guessed.iter().position(|each| each.source.topic == *record.topic) else { return Ok(Next::GoOn) };
-        let Guessed { source, omissions, .. } = &mut self.guessed[index];
-        if let Some((registry, value)) = self.question.registry.zip(record.value.as_ref())
-            && let Some(field) = omissions.find(&source.topic, value, source.value_format.format, &source.schema.columns, registry)
-        {
-            self.warn(format!(
-                "{} has a schema with the field {field}, which the columns leave out; CREATE STREAM declares others",
-                place()
-            ))?;
+        for (part, bytes) in [(Part::Key, &record.key), (Part::Value, &record.value)] {
+            let Guessed { source, omissions, .. } = &mut self.guessed[index];
+            let spec = if part == Part::Key { &source.key_format } else { &source.value_format };
+            if let Some((registry, bytes)) = self.question.registry.zip(bytes.as_ref())
+                && let Some(field) = omissions.find(&source.topic, (part, &bytes[..]), spec, &source.schema.columns, registry)
+            {
+                self.warn(format!(
+                    "{} has a schema with the field {field}, which the columns leave out; CREATE STREAM declares others",
+                    place()
+                ))?;
+            }
         }
-        if let Some(member) =
-            self.guessed[index].coverage.as_ref().zip(record.value.as_ref()).and_then(|(coverage, value)| coverage.missed(value))
-        {
+        if let Some(member) = self.guessed[index].coverage.as_ref().and_then(|coverage| coverage.missed(record)) {
             if self.held.is_some() && self.widen(record).is_some() {
                 return Ok(Next::StartAgain);
             }
