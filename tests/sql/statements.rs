@@ -132,6 +132,21 @@ fn a_queries_file_runs_without_a_port_and_a_wrong_one_changes_nothing() {
 }
 
 #[test]
+fn an_insert_of_a_queries_file_does_not_take_the_group_of_another() {
+    let broker = Broker::start();
+    let file = broker.dir.path().join("queries.sql");
+    let property = format!("ksql.queries.file={}", file.display());
+    let declare = |name| format!("CREATE STREAM {name} (v STRING) WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='KAFKA', PARTITIONS=1);");
+    let streams = format!("SET 'auto.offset.reset'='earliest'; {}", ["a", "b", "merged"].map(declare).concat());
+    std::fs::write(&file, format!("{streams} INSERT INTO merged SELECT * FROM a; INSERT INTO merged SELECT * FROM b;")).unwrap();
+    let _server = Process::start(&mut broker.server_command(&[&property]), "sql runs");
+    broker.tool("console-producer --topic a", "x\n");
+    assert_eq!(broker.tool("console-consumer --topic merged --from-beginning --max-messages 1", ""), "x\n");
+    std::fs::write(&file, format!("{streams} INSERT INTO merged SELECT * FROM b;")).unwrap();
+    assert!(broker.refused_server(&[&property]).contains("INSERTQUERY_0 stands in the place of one that read a,"));
+}
+
+#[test]
 fn beside_a_broker_the_server_finds_the_registry_and_connect() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--with", "all,connect"]);

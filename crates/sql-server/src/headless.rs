@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context, anyhow, bail};
 use ottla_security::internal::read_text;
 use ottla_sql::{Engine, Properties, Sandbox};
 use ottla_sql_language::ast::Statement;
@@ -33,6 +33,19 @@ pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Confi
             "{file}: the query {id} has changed its place in the file, and would lose its offsets and state; \
              restore the order, or delete the group {group} to start it anew"
         );
+    }
+    // The id of an INSERT INTO is only a number, so after a move it finds the group of another.
+    for query in rehearsed.queries().filter(|query| query.id.starts_with("INSERTQUERY_") && groups.contains(&query.application_id)) {
+        let (id, group) = (&query.id, &query.application_id);
+        let inputs = kafka.inputs_of(group).with_context(|| format!("cannot describe the group {group}"))?;
+        let own: BTreeSet<String> = query.sources.iter().map(|source| source.topic.clone()).collect();
+        if !inputs.is_empty() && inputs != own {
+            bail!(
+                "{file}: the query {id} stands in the place of one that read {}, and would lose its offsets and state; \
+                 restore the order, or delete the group {group} to start it anew",
+                Vec::from_iter(inputs).join(", ")
+            );
+        }
     }
     run(&pieces, &mut engine, config, &|engine, statement, text, session| engine.execute(statement, text, session, &topics))
         .map_err(in_file)?;

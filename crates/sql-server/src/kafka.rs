@@ -79,6 +79,17 @@ impl Kafka {
         Ok(self.admin.list_groups(&ListGroupsFilter::default()).await?.groups.into_iter().map(|group| group.group_id).collect())
     }
 
+    /// The topics that the application of a group reads, without its own. It blocks.
+    pub(crate) fn inputs_of(&self, group: &str) -> Result<BTreeSet<String>, ClientError> {
+        let groups = [group.to_owned()];
+        let described = match self.runtime.block_on(self.admin.describe_streams_groups(&groups)).remove(group) {
+            Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => None,
+            described => described.transpose()?,
+        };
+        let subtopologies = described.and_then(|group| group.topology?.subtopologies).unwrap_or_default();
+        Ok(subtopologies.into_iter().flat_map(|part| part.source_topics).filter(|topic| !topic.starts_with(group)).collect())
+    }
+
     /// Creates a topic, and waits until a broker knows it.
     pub(crate) async fn create(&self, topic: admin::NewTopic) -> Result<(), ClientError> {
         let name = topic.name.clone();
