@@ -149,6 +149,16 @@ fn a_server_that_lacks_a_source_points_to_the_topic() {
 }
 
 #[test]
+fn a_total_of_no_records_has_a_row() {
+    let place = Place::with(&[]);
+    place.topic("one", 1, &[r#"{"n": 1}"#]);
+    assert_eq!(place.rows("SELECT COUNT(*) + 1 a, COUNT_DISTINCT(n) b, AVG(n) c FROM one WHERE n > 1"), ["{A:1,B:0,C:null}"]);
+    for rest in ["WHERE n > 1 GROUP BY n", "HAVING COUNT(*) = 0", "WHERE n > 1 LIMIT 0"] {
+        assert_eq!(place.rows(&format!("SELECT COUNT(*) FROM one {rest}")), [""; 0], "{rest}");
+    }
+}
+
+#[test]
 fn a_question_that_outgrows_its_memory_is_refused() {
     let place = Place::with(&[]);
     let records: Vec<_> = (0..2_000).map(|n| format!(r#"{{"n": {n}, "same": 1, "text": "{n:01000}"}}"#)).collect();

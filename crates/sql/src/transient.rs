@@ -18,6 +18,7 @@ use crate::processing_log::{Logger, ProcessingLog};
 use crate::properties::{Properties, SCALABLE_PUSH, Settings, THROW_ON_TIMESTAMP};
 use crate::run::Builder;
 use crate::run::records::Key;
+use crate::run::rows::of_nothing;
 use crate::source::Source;
 use crate::step::Step;
 use crate::topics::{Topics, existing};
@@ -41,6 +42,8 @@ pub struct TransientQuery {
     streams: Properties,
     stops_without_time: bool,
     is_one_off: bool,
+    /// Whether it aggregates without GROUP BY, WINDOW and HAVING, and so gives one row for any input.
+    is_total: bool,
 }
 
 /// A tombstone has the key's columns and NULL in all others. `key` and `window` tell the rows of a
@@ -108,6 +111,7 @@ impl TransientQuery {
             streams,
             stops_without_time: settings.is_on(THROW_ON_TIMESTAMP),
             is_one_off: purpose == Purpose::OneOff,
+            is_total: analysis.is_aggregation && query.group_by.is_empty() && query.window.is_none() && query.having.is_none(),
             step: Arc::new(step),
         })
     }
@@ -140,6 +144,11 @@ impl TransientQuery {
                 None => {}
             }
         });
+    }
+
+    /// The row that a total has if no record has reached it.
+    pub fn row_of_nothing(&self, log: &ProcessingLog) -> Option<Row> {
+        self.is_total.then(|| of_nothing(&self.step, &Logger::new("transient", log)))
     }
 
     /// Where to start in a topic: tables start at the beginning, streams at the end, unless

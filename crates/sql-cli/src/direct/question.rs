@@ -120,6 +120,7 @@ impl Question<'_> {
             task,
             rows,
             waiting_bytes,
+            log,
             incidents,
         })
     }
@@ -172,6 +173,7 @@ struct Attempt<'a, 's> {
     rows: mpsc::Receiver<OutputRow>,
     /// The size of `rows`.
     waiting_bytes: Arc<AtomicUsize>,
+    log: ProcessingLog,
     incidents: mpsc::Receiver<Incident>,
     /// The rows of a table, until the present end is reached.
     finals: Option<FinalRows>,
@@ -203,7 +205,12 @@ impl Attempt<'_, '_> {
         }
         self.collect()?;
         self.release()?;
-        for columns in self.finals.take().map(FinalRows::into_rows).unwrap_or_default() {
+        let mut rows = self.finals.take().map(FinalRows::into_rows).unwrap_or_default();
+        if rows.is_empty() && !self.question.follows {
+            rows.extend(self.query.row_of_nothing(&self.log));
+            self.collect()?;
+        }
+        for columns in rows {
             self.show(OutputRow { columns, tombstone: false, key: Vec::new(), window: None })?;
         }
         if self.question.follows {

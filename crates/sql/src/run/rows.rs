@@ -4,7 +4,7 @@
 use std::fmt::Display;
 
 use ottla_sql_functions::{Aggregate, Failure, TableFunction};
-use ottla_sql_language::ast::Expr;
+use ottla_sql_language::ast::{Expr, ExprKind};
 use ottla_sql_language::{Column, Name, Namespace, Row, Value};
 use ottla_streams::{BoxError, RecordContext};
 
@@ -194,6 +194,20 @@ impl Aggregation {
         }
         state.extend(window.iter().flat_map(|(start, end)| [Value::BigInt(*start), Value::BigInt(*end)]));
         state
+    }
+}
+
+/// The row that `step` gives for an aggregation of no rows. As in standard SQL, a count is 0 and
+/// every other result is NULL.
+pub(crate) fn of_nothing(step: &Step, log: &Logger) -> Row {
+    match &step.op {
+        Op::Aggregate(aggregation) => {
+            let counts = |call: &Expr| matches!(&call.kind, ExprKind::Call { name, .. } if name.to_uppercase().starts_with("COUNT"));
+            let results = aggregation.calls.iter().map(|(call, _)| if counts(call) { Value::BigInt(0) } else { Value::Null });
+            aggregation.kept.iter().map(|_| Value::Null).chain(results).collect()
+        }
+        Op::Project(selects) => project(selects, &of_nothing(&step.inputs[0], log), log),
+        _ => of_nothing(&step.inputs[0], log),
     }
 }
 
