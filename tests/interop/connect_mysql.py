@@ -434,6 +434,22 @@ def odd_transactions(suite, kind):
             it.catch_up()
 
 
+def logged_rollbacks(suite, kind):
+    """MariaDB logs the rows of these transactions, and then ROLLBACK."""
+    with Scene(suite, kind) as it:
+        it.sql("CREATE TABLE other.m (id INT) ENGINE=MyISAM")
+        it.run()
+        insert = "INSERT INTO t VALUES ({}, '');".format
+        it.sql(f"BEGIN; CREATE TEMPORARY TABLE work (id INT); {insert(1)} ROLLBACK; {insert(2)}")
+        it.sql(
+            f"BEGIN; SAVEPOINT a; {insert(3)} INSERT INTO other.m VALUES (1);"
+            f"ROLLBACK TO a; {insert(4)} COMMIT"
+        )
+        events = [row[-1] for row in it.sql(f"SHOW BINLOG EVENTS IN '{it.end()[0]}'")]
+        assert "ROLLBACK" in events or kind is MySql, events
+        it.expect("c2 c4")
+
+
 def binlog_is_gone(suite, kind):
     with Scene(suite, kind) as it:
         it.run()
@@ -732,7 +748,7 @@ def connect_mysql(suite):
     tests = [first_run, tables_change, every_type, odd_transactions, binlog_is_gone, failover]
     tests += [server_trouble, snapshot_modes, killed_in_snapshot, killed_in_snapshot_exactly_once]
     tests += [killed_under_load, flat_memory, tls, as_debezium, every_character]
-    tests += [statements_that_mislead]
+    tests += [statements_that_mislead, logged_rollbacks]
     for kind in (MariaDb, MySql):
         for test in tests:
             name = f"connect-{kind.kind}-capture-{test.__name__.replace('_', '-')}"

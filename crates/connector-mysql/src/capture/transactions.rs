@@ -2,9 +2,11 @@
 //!
 //! A binlog can have rows that never counted: those before a ROLLBACK TO, and those of an XA
 //! transaction that is prepared and then rolled back. So rows wait here from a SAVEPOINT to the end
-//! of their transaction, and from XA START to XA COMMIT.
+//! of their transaction, and from XA START to XA COMMIT. MariaDB also logs a whole transaction that
+//! is rolled back, if that has made or dropped a temporary table. Only its last event tells, so
+//! there the rows of every transaction wait.
 //!
-//! Differs: Debezium passes on both kinds of rows.
+//! Differs: Debezium passes on all these rows.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -22,6 +24,8 @@ use super::server::Facts;
 
 /// The most bytes of events that wait for the end of one transaction.
 const MAX_HELD: usize = 128 << 20;
+/// The same for a transaction that only waits because it may end with ROLLBACK.
+const MAX_UNDECIDED: usize = 16 << 20;
 /// The server gives a table a new number each time that it opens it.
 const MAX_MAPS: usize = 10_000;
 
@@ -68,6 +72,8 @@ pub(super) struct Step {
 struct Open {
     is_begun: bool,
     is_void: bool,
+    /// Whether its steps wait because it may end with ROLLBACK.
+    is_undecided: bool,
     next_index: u64,
     /// The id of an XA transaction, which is empty before XA END.
     xid: Option<String>,
@@ -78,6 +84,13 @@ struct Open {
     /// The index of the last rows that were passed on.
     last_released: Option<u64>,
     query: Option<Arc<str>>,
+}
+
+impl Open {
+    /// Returns how many bytes may wait, unless steps go on at once.
+    fn room(&self) -> Option<usize> {
+        if self.xid.is_some() || !self.savepoints.is_empty() { Some(MAX_HELD) } else { self.is_undecided.then_some(MAX_UNDECIDED) }
+    }
 }
 
 pub(super) struct Transactions {
@@ -170,7 +183,7 @@ impl Transactions {
     fn pass(&mut self, action: Action) {
         let step = self.step(action);
         match &mut self.open {
-            Some(open) if open.xid.is_some() || !open.savepoints.is_empty() => open.held.push(step),
+            Some(open) if open.room().is_some() => open.held.push(step),
             open => {
                 if let (Some(open), Action::Rows(_)) = (open, &step.action) {
                     open.last_released = Some(step.index);
@@ -204,6 +217,7 @@ impl Transactions {
     fn begin(&mut self, thread: Option<u32>, is_xa: bool) {
         if let Some(open) = self.open.as_mut().filter(|open| !open.is_begun) {
             (open.is_begun, open.next_index, open.xid) = (true, 1, is_xa.then(String::new));
+            open.is_undecided = self.facts.is_mariadb;
             self.pass(Action::Begin(thread));
         }
     }
@@ -224,7 +238,8 @@ impl Transactions {
 
     fn roll_back_to(&mut self, index: u64) {
         let Some(open) = &mut self.open else { return };
-        open.held.truncate(open.held.partition_point(|step| step.index <= index));
+        // A statement may outlast the rollback, as the DROP of a failed CREATE OR REPLACE does.
+        open.held.retain(|step| step.index <= index || !matches!(step.action, Action::Rows(_)));
         if open.last_released.is_some_and(|released| released > index) {
             self.pass(Action::Gap("rolls back rows that have been passed on already"));
         }
@@ -270,8 +285,13 @@ impl Transactions {
                 _ if open.is_void => {}
                 Ok(Statement::Savepoint(name)) => _ = open.savepoints.insert(name, self.index),
                 Ok(Statement::RollbackTo(name)) => {
-                    let index = open.savepoints.get(&name).copied().unwrap_or(0);
-                    self.roll_back_to(index);
+                    let index = open.savepoints.get(&name).copied();
+                    // The server also takes names for equal that differ in their accents.
+                    if index.is_none() && open.is_undecided && open.held_bytes > 0 {
+                        self.pass(Action::Gap("rolls back to a savepoint that has not been read"));
+                    } else {
+                        self.roll_back_to(index.unwrap_or(0));
+                    }
                 }
                 Ok(Statement::Other) => {}
                 statement => self.pass(Action::Statement(Box::new((sql, statement)))),
@@ -301,7 +321,7 @@ impl Transactions {
         };
         let Some(table) = table.clone() else { return Ok(()) };
         let rows = Rows { table, event_type: event.header().event_type_raw(), event: event.data().to_vec(), query: open.query.clone() };
-        if open.xid.is_some() || !open.savepoints.is_empty() {
+        if open.room().is_some() {
             open.held_bytes += rows.event.len() + size_of::<Step>();
         }
         if open.held_bytes > MAX_HELD && open.xid.is_some() {
@@ -311,9 +331,9 @@ impl Transactions {
             )));
         }
         self.pass(Action::Rows(rows));
-        // Hardly any ROLLBACK TO reaches the binlog, so these rows go on. If one follows, it is a gap.
-        if let Some(open) = self.open.as_mut().filter(|open| open.held_bytes > MAX_HELD) {
-            (open.last_released, open.held_bytes) = (Some(self.index), 0);
+        // Hardly any rollback reaches the binlog, so these rows go on. If one follows, it is a gap.
+        if let Some(open) = self.open.as_mut().filter(|open| open.room().is_some_and(|room| open.held_bytes > room)) {
+            (open.last_released, open.held_bytes, open.is_undecided) = (Some(self.index), 0, false);
             self.steps.extend(open.held.drain(..));
         }
         Ok(())
