@@ -450,6 +450,22 @@ def logged_rollbacks(suite, kind):
         it.expect("c2 c4")
 
 
+def gtids_out_of_order(suite):
+    """A replica's own writes get higher numbers than the next transactions of its primary."""
+    with Scene(suite, MariaDb) as it:
+        it.sql("CREATE TABLE e (id INT PRIMARY KEY, state ENUM('new', 'paid'))")
+        it.run()
+        it.sql("SET gtid_seq_no = 9000; INSERT INTO other.marks VALUES (1)")
+        primary = "SET server_id = 2, gtid_seq_no = {};".format
+        it.sql(primary(5000) + "ALTER TABLE e MODIFY state ENUM('draft', 'new', 'paid')")
+        it.sql("FLUSH BINARY LOGS;" + primary(5001) + "INSERT INTO e VALUES (1, 'new')")
+        wait_for(lambda: it.offset().get("gtids") == "0-2-5001", "the offset", pause=0.1)
+        it.stop()
+        it.sql(primary(5002) + "INSERT INTO e VALUES (2, 'new')")
+        it.resume()
+        assert [row["state"] for row in it.rows("e")] == ["new", "new"]
+
+
 def binlog_is_gone(suite, kind):
     with Scene(suite, kind) as it:
         it.run()
@@ -753,3 +769,4 @@ def connect_mysql(suite):
         for test in tests:
             name = f"connect-{kind.kind}-capture-{test.__name__.replace('_', '-')}"
             suite.test(name, lambda: test(suite, kind))  # noqa: B023
+    suite.test("connect-mariadb-capture-gtids-out-of-order", lambda: gtids_out_of_order(suite))

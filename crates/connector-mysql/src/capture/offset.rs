@@ -4,6 +4,7 @@
 //!
 //! Differs: `origin` and `file_created` tell whether a file of that name is still the same file.
 
+use std::cmp::Ordering;
 use std::fmt::{self, Display};
 
 use ottla_connect_api::JsonMap;
@@ -88,10 +89,16 @@ impl Offset {
     /// Returns whether the transaction that begins here has been read when a reader is at `other`.
     /// With `or_equal`, it returns whether the reader has come this far.
     pub(super) fn is_before(&self, other: &Offset, or_equal: bool) -> bool {
-        let is_same_file = self.file_created.is_some()
-            && (&self.file, &self.origin, self.file_created) == (&other.file, &other.origin, other.file_created);
+        // MariaDB's GTIDs need not ascend, so the files of one binlog are the better guide. After a
+        // reset, a file with a lower number can be the younger one.
+        let times = self.file_created.zip(other.file_created).filter(|_| self.origin == other.origin);
+        let is_same_binlog = times.is_some_and(|(own, others)| match file_number(&self.file).cmp(&file_number(&other.file)) {
+            Ordering::Less => own <= others,
+            Ordering::Equal => own == others && self.file == other.file,
+            Ordering::Greater => own >= others,
+        });
         match (&self.gtids, &other.gtids, &self.origin, &other.origin) {
-            (Some(own), Some(others), ..) if !is_same_file => own.is_within(others) && (or_equal || own != others),
+            (Some(own), Some(others), ..) if !is_same_binlog => own.is_within(others) && (or_equal || own != others),
             (.., Some(own), Some(others)) if own != others => false,
             _ => self.place() < other.place() || or_equal && self.place() == other.place(),
         }
@@ -110,6 +117,21 @@ mod tests {
 
     fn parse(text: &str) -> Result<Offset, String> {
         Offset::parse(&serde_json::from_str(text).unwrap())
+    }
+
+    #[test]
+    fn the_files_of_one_binlog_count_more_than_gtids() {
+        let at = |file: u64, created: u64, origin: &str, gtids: &str| Offset {
+            file: format!("b.{file:06}"),
+            origin: Some(origin.to_owned()),
+            file_created: Some(created),
+            gtids: GtidSet::parse(gtids),
+            ..Offset::default()
+        };
+        let (early, late) = (at(1, 10, "1", "0-1-300"), at(2, 20, "1", "0-2-51"));
+        assert!(early.is_before(&late, false) && !late.is_before(&early, true));
+        assert!(!early.is_before(&at(2, 20, "2", "0-2-51"), true));
+        assert!(!at(1, 30, "1", "0-1-300").is_before(&late, true));
     }
 
     #[test]
