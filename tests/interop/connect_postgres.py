@@ -544,6 +544,22 @@ def killed_in_snapshot(suite, exactly_once):
         assert len(it.changes()) == 3000 if exactly_once else "d1" in it.changes()
 
 
+def killed_in_partial_snapshot(suite):
+    """The second snapshot replaces neither the changes of a table that it skips, nor messages."""
+    with Scene(suite, "pg-partial") as it:
+        it.sql("INSERT INTO t VALUES (1, 'old')")
+        with it.held_snapshot("z") as keys:
+            it.run(**keys, snapshot_include_collection_list="public.z")
+            it.sql("DELETE FROM t; INSERT INTO t VALUES (1, 'again'), (2, 'new')")
+            it.sql("SELECT pg_logical_emit_message(true, 'outbox', 'x')")
+            it.worker.kill()
+        it.worker.start()
+        it.run(**keys, snapshot_include_collection_list="public.z")
+        it.sql("INSERT INTO t VALUES (3, 'last')")
+        it.expect("d1 c1 c2 c3")
+        assert read_events(suite, it.broker, "db.message")
+
+
 def killed_under_load(suite):
     """Exactly once, with transactions that overlap and are longer than a batch, and with COPY."""
     with Scene(suite, "pg-kills", exactly_once=True) as it:
@@ -743,6 +759,7 @@ def connect_postgres(suite):
     tests += [prepared_by_administrator, rewritten_in_snapshot, shared_publication, unseen_changes]
     tests += [unchanged_values, unchanged_before_visible, unchanged_in_flat_memory, partitions]
     tests += [created_before_visible, published_schema, partial_identities, own_queries]
+    tests += [killed_in_partial_snapshot]
     cases = {test.__name__.replace("_", "-"): (test,) for test in tests}
     cases["killed-in-snapshot"] = (killed_in_snapshot, False)
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_connect_api::{ConnectError, ErrorKind, Record, Result, Value};
+use ottla_connector_capture::TableId;
 use tokio::time::Instant;
 
 use super::catalog::{self, Attribute, Types};
@@ -26,8 +27,9 @@ pub(super) enum Part {
     All,
     /// What was committed before a snapshot's place.
     Before(Lsn),
-    /// Of that only deletes and truncates, and no offsets. A snapshot that was cut short may have
-    /// sent rows that are gone now, and the next one would not say so.
+    /// Of that only what the snapshot does not replace, and no offsets. A snapshot that was cut
+    /// short may have sent rows that are gone now, and the next one would not say so. Nor has it
+    /// logical messages, or all rows of a table that it leaves out or reads with a query.
     RemovalsBefore(Lsn),
 }
 
@@ -42,7 +44,7 @@ pub(super) async fn follow(part: Part, settings: &Settings, changes: &mut Change
         catalog.close().await;
     }
     // The changes before an error go out, so that the task stops exactly at its cause.
-    let position = keep_wanted(part, &mut records).then_some(changes.position);
+    let position = keep_wanted(part, settings, &mut records).then_some(changes.position);
     if !records.is_empty() {
         outlet.send(records, position).await?;
     }
@@ -50,11 +52,24 @@ pub(super) async fn follow(part: Part, settings: &Settings, changes: &mut Change
 }
 
 /// Drops the records that are not wanted, and returns whether the others have an offset.
-fn keep_wanted(part: Part, records: &mut Vec<Record>) -> bool {
+fn keep_wanted(part: Part, settings: &Settings, records: &mut Vec<Record>) -> bool {
     let Part::RemovalsBefore(_) = part else { return true };
-    let is_removal = |value: &Value| value.is_null() || matches!(value.get("op").and_then(Value::as_str), Some("d" | "t"));
-    records.retain(|record| is_removal(&record.value.value));
+    records.retain(|record| {
+        let event = &record.value.value;
+        match event.get("op").and_then(Value::as_str) {
+            Some("c" | "u") => !is_read_whole(event, settings),
+            Some(_) => true,
+            None => event.is_null(),
+        }
+    });
     false
+}
+
+/// Returns whether a snapshot has all rows of an event's table.
+fn is_read_whole(event: &Value, settings: &Settings) -> bool {
+    let name = |field: &str| event.get("source").and_then(|source| source.get(field)).and_then(Value::as_str).unwrap_or("").to_owned();
+    let table = TableId::new(name("schema"), name("table"));
+    settings.filter.own_query(&table).is_none() && settings.filter.snapshots(&table).unwrap_or(false)
 }
 
 struct Stream<'a> {
@@ -139,7 +154,7 @@ impl Stream<'_> {
                 }
                 checked_at = Instant::now();
             }
-            let position = keep_wanted(self.part, &mut self.records).then_some(self.changes.position);
+            let position = keep_wanted(self.part, self.settings, &mut self.records).then_some(self.changes.position);
             if !self.records.is_empty() || (position.is_some_and(|position| position != sent) && sent_at.elapsed() >= IDLE_INTERVAL) {
                 let room = Vec::with_capacity(self.records.len());
                 let batch = self.outlet.batch(std::mem::replace(&mut self.records, room), position);
