@@ -354,6 +354,24 @@ def partial_identities(suite):
         assert "have only the key: public.claims_1\n" in it.worker.said()
 
 
+def replaced_tables(suite):
+    """The changes of a table that has been replaced since have the keys of its earlier records."""
+    with Scene(suite, "pg-replaced") as it:
+        pairs = "CREATE TABLE pairs (a int, b int, PRIMARY KEY (b, a));"
+        it.sql(f"ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1); {pairs}")
+        it.sql("INSERT INTO pairs VALUES (1, 2)")
+        it.run()
+        it.wait_until_confirmed()
+        it.stop()
+        it.sql(f"DELETE FROM t; DELETE FROM pairs; DROP TABLE t, pairs; {TABLE} {pairs}")
+        it.resume()
+        it.wait_until_confirmed()
+        events = read_events(suite, it.broker, "db.public.*")
+        for table, key in [("t", ["id"]), ("pairs", ["b", "a"])]:
+            keys = [list(event["key"] or []) for event in events[f"db.public.{table}"]]
+            assert keys == [key] * 3, keys
+
+
 def own_queries(suite):
     """A snapshot never publishes the rows that a query was meant to leave out."""
     with Scene(suite, "pg-queries") as it:
@@ -759,7 +777,7 @@ def connect_postgres(suite):
     tests += [prepared_by_administrator, rewritten_in_snapshot, shared_publication, unseen_changes]
     tests += [unchanged_values, unchanged_before_visible, unchanged_in_flat_memory, partitions]
     tests += [created_before_visible, published_schema, partial_identities, own_queries]
-    tests += [killed_in_partial_snapshot]
+    tests += [killed_in_partial_snapshot, replaced_tables]
     cases = {test.__name__.replace("_", "-"): (test,) for test in tests}
     cases["killed-in-snapshot"] = (killed_in_snapshot, False)
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)

@@ -6,7 +6,7 @@ use ottla_connect_api::Result;
 use ottla_connector_capture::TableId;
 
 use super::config::Settings;
-use super::session::{Row, Session};
+use super::session::{Row, Session, literal};
 use crate::connection::quoted;
 
 pub(super) struct Listed {
@@ -70,6 +70,18 @@ pub(super) struct Attribute {
     /// Whether the log has the column for a deleted row.
     pub(super) in_identity: bool,
     pub(super) is_generated: bool,
+}
+
+/// Returns the columns of the table that has a name now, or none.
+pub(super) async fn attributes_by_name(session: &mut Session, id: &TableId) -> Result<Vec<Attribute>> {
+    let query = format!(
+        "SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+         WHERE relkind IN ('r', 'p') AND nspname = {} AND relname = {}",
+        literal(&id.namespace),
+        literal(&id.name)
+    );
+    let Some(row) = session.query(&query).await?.pop() else { return Ok(Vec::new()) };
+    attributes(session, row.number(0)).await
 }
 
 /// Returns the columns of a table as it is now. A dropped one has none.

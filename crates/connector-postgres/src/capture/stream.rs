@@ -177,6 +177,10 @@ impl Stream<'_> {
             };
             let table = Captured::new(relation.id, attributes, types, &self.changes.forms, &mut self.changes.events)?;
             table.check_generated(&now, &mut self.changes.events)?;
+            if now.is_empty() && relation.identity == b'f' && !table.table.has_chosen_key {
+                let id = &table.table.id;
+                self.changes.events.warn_once(&format!("{id} has been dropped, so its key is unknown, and its last changes have none"));
+            }
             captured = Some(table);
         }
         self.changes.tables.insert(relation.oid, captured);
@@ -193,6 +197,10 @@ impl Stream<'_> {
         if let Some(xid) = self.changes.xid().filter(|_| differs) {
             wait_until_visible(&mut session, xid).await?;
             now = catalog::attributes(&mut session, relation.oid.into()).await?;
+        }
+        // A migration may have put another table in its place, whose key the topic goes on to have.
+        if now.is_empty() {
+            now = catalog::attributes_by_name(&mut session, &relation.id).await?;
         }
         let attributes = attributes_then(relation, &now);
         let types = catalog::types(&mut session, &attributes).await?;
