@@ -417,6 +417,40 @@ def gaps(suite):
         assert "its own slot.name" in it.worker.wait_for_failure("twin")
 
 
+def restored_server(suite):
+    """A gap stays known when the log has grown past the offset, and until a snapshot has ended."""
+    with Scene(suite, "pg-restored") as it:
+        fill = "INSERT INTO filler SELECT generate_series(1, {})".format
+        it.sql("CREATE TABLE filler (id int)")
+        keys = {"table_exclude_list": "public.filler"}
+        it.run(**keys)
+        it.wait_until_confirmed()
+        it.server.stop()
+        sh("cp", "-a", it.server.data, it.server.dir / "backup")
+        it.server.start()
+        it.sql(fill(20000))
+        it.wait_until_confirmed()
+        it.server.stop()
+        it.server.data.rename(it.server.dir / "broken")
+        (it.server.dir / "backup").rename(it.server.data)
+        it.server.start()
+        it.sql("INSERT INTO t VALUES (1)")
+        wait_for(lambda: "lost" in it.worker.offsets("db")[0]["offset"], "the note", 20)
+        it.stop()
+        it.sql(fill(40000))
+        it.resume(**keys)
+        it.fails_with("restore")
+        keys["snapshot_mode"] = "when_needed"
+        with it.held_snapshot("a") as held:
+            it.run(**keys, **held)
+            it.worker.kill()
+        it.worker.start()
+        it.run(**keys)
+        it.expect("r1")
+        it.wait_until_confirmed()
+        assert "lost" not in it.worker.offsets("db")[0]["offset"]
+
+
 def idle_log(suite):
     with Scene(suite, "pg-idle") as it:
         it.sql("CREATE DATABASE other; CREATE TABLE uncaptured (a int)")
@@ -777,7 +811,7 @@ def connect_postgres(suite):
     tests += [prepared_by_administrator, rewritten_in_snapshot, shared_publication, unseen_changes]
     tests += [unchanged_values, unchanged_before_visible, unchanged_in_flat_memory, partitions]
     tests += [created_before_visible, published_schema, partial_identities, own_queries]
-    tests += [killed_in_partial_snapshot, replaced_tables]
+    tests += [killed_in_partial_snapshot, replaced_tables, restored_server]
     cases = {test.__name__.replace("_", "-"): (test,) for test in tests}
     cases["killed-in-snapshot"] = (killed_in_snapshot, False)
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)

@@ -3,7 +3,7 @@
 use ottla_connect_api::{ConnectError, JsonMap, Record, Result, SourceBatch};
 use tokio::sync::{mpsc, watch};
 
-use super::position::{Lsn, Position};
+use super::position::{LOST, Lsn, Position};
 
 /// A batch ends when the text of its rows has reached this size.
 const BATCH_BYTES: usize = 1 << 20;
@@ -34,6 +34,14 @@ impl Outlet {
             batch.offsets.insert(self.partition.clone(), position.to_offset());
         }
         batch
+    }
+
+    /// Stores a position again, with the reason why the stream cannot continue it.
+    pub(super) async fn send_loss(&self, position: Position, reason: String) -> Result<()> {
+        let (mut batch, mut offset) = (SourceBatch::default(), position.to_offset());
+        offset.insert(LOST.to_owned(), reason.into());
+        batch.offsets.insert(self.partition.clone(), offset);
+        self.batches.send(Ok(batch)).await.map_err(|_| stopped())
     }
 
     pub(super) async fn send(&self, records: Vec<Record>, position: Option<Position>) -> Result<()> {

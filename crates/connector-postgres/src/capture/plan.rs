@@ -13,6 +13,10 @@ use super::{publication, slot};
 /// The steps of a task, in their order.
 #[derive(Default)]
 pub(super) struct Plan {
+    /// A stored position and the gap after it, of which later tasks must know too.
+    pub(super) loss: Option<(Position, String)>,
+    /// The error with which the task then ends.
+    pub(super) failure: Option<ConnectError>,
     /// The position that the stream continues.
     pub(super) resume: Option<Position>,
     /// A position to store at once, so that the loss of the slot would be noticed.
@@ -39,7 +43,8 @@ pub(super) async fn connect(settings: &Settings) -> Result<Session> {
     Err(ConnectError::config(problem))
 }
 
-pub(super) async fn make(settings: &Settings, context: &Context, stored: Option<Position>) -> Result<Plan> {
+/// `known_gap` is what an earlier task has noted in the offset.
+pub(super) async fn make(settings: &Settings, context: &Context, stored: Option<Position>, known_gap: Option<&str>) -> Result<Plan> {
     let (mode, mut session) = (settings.config.string("snapshot.mode"), connect(settings).await?);
     if mode == "initial_only" {
         return snapshot_only(session, stored).await;
@@ -48,15 +53,24 @@ pub(super) async fn make(settings: &Settings, context: &Context, stored: Option<
     let is_published = publication::exists(&mut session, settings).await?;
     let log_end = Lsn::parse(session.query_one("IDENTIFY_SYSTEM").await?.text(2))?;
 
-    let mut resume = stored;
-    if let Some(Position { commit, .. }) = stored {
-        let gap = slot::gap(found.as_ref(), settings, commit)
+    let (mut resume, mut loss) = (stored, None);
+    if let Some(position) = stored {
+        let commit = position.commit;
+        // A standby may yet get the missing log. A primary writes other changes in its place.
+        let is_restored = commit > log_end && !session.query_one("SELECT pg_is_in_recovery()").await?.flag(0);
+        let gap = known_gap
+            .map(str::to_owned)
+            .or_else(|| slot::gap(found.as_ref(), settings, commit))
             .or_else(|| (!is_published).then(|| format!("the publication {} does not exist", settings.publication())))
-            .or_else(|| (commit > log_end).then(|| format!("the server's log ends at {log_end}, as after a restore from a backup")));
+            .or_else(|| (commit > log_end).then(|| format!("the server's log has ended at {log_end}, as after a restore from a backup")));
         match (gap, &found) {
             (Some(gap), _) if mode == "when_needed" || mode == "always" => {
                 context.warn(&format!("{gap}, so the tables are read again; rows that were deleted meanwhile get no event"));
-                resume = None;
+                (resume, loss) = (None, Some((position, gap)));
+            }
+            (Some(gap), Some(_)) if is_restored && known_gap.is_none() => {
+                session.close().await;
+                return Ok(Plan { failure: Some(slot::lost(&gap, commit)), loss: Some((position, gap)), ..Plan::default() });
             }
             (Some(gap), _) => return Err(slot::lost(&gap, commit)),
             (None, Some(slot)) if slot.confirmed > commit => {
@@ -78,7 +92,7 @@ pub(super) async fn make(settings: &Settings, context: &Context, stored: Option<
         slot.confirmed = Lsn::parse(session.query_one(&advance).await?.text(0))?;
     }
 
-    let mut plan = Plan { resume, streams: true, ..Plan::default() };
+    let mut plan = Plan { loss, resume, streams: true, ..Plan::default() };
     if mode == "always" || (resume.is_none() && mode != "no_data" && mode != "never") {
         let lsn = slot::create(&mut session, settings, found.is_some()).await?;
         plan.catch_up = match resume {

@@ -52,6 +52,9 @@ pub(super) struct Partial {
 
 const KINDS: [&str; 6] = ["BEGIN", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "MESSAGE"];
 
+/// The key that says why the changes after an offset are gone. The server may stop showing that.
+pub(super) const LOST: &str = "lost";
+
 pub(super) fn partition(prefix: &str) -> JsonMap {
     JsonMap::from_iter([("server".to_owned(), prefix.into())])
 }

@@ -12,7 +12,7 @@ use super::changes::Changes;
 use super::config::Settings;
 use super::outlet::Outlet;
 use super::plan::{self, Plan};
-use super::position::{self, Lsn, Position};
+use super::position::{self, LOST, Lsn, Position};
 use super::snapshot;
 use super::stream::{self, Part};
 use crate::connection::has_code;
@@ -33,7 +33,8 @@ impl CaptureTask {
         let partition = position::partition(settings.config.string("topic.prefix"));
         let stored = offsets.get(&partition).map(Position::from_offset).transpose()?.flatten();
         let changes = Changes::new(&settings, &context)?;
-        let plan = plan::make(&settings, &context, stored).await?;
+        let known_gap = offsets.get(&partition).and_then(|offset| offset.get(LOST)).and_then(|reason| reason.as_str());
+        let plan = plan::make(&settings, &context, stored, known_gap).await?;
 
         let (sender, batches) = mpsc::channel(1);
         let (stored, receiver) = watch::channel(plan.resume.map_or(Lsn(0), |position| position.commit));
@@ -50,6 +51,12 @@ impl CaptureTask {
 }
 
 async fn run(plan: Plan, settings: &Settings, context: &Context, mut changes: Changes, outlet: &mut Outlet) -> Result<()> {
+    if let Some((position, reason)) = plan.loss {
+        outlet.send_loss(position, reason).await?;
+    }
+    if let Some(error) = plan.failure {
+        return Err(error);
+    }
     if let Some(position) = plan.resume {
         changes.resume(position);
     }
@@ -86,7 +93,9 @@ impl SourceTask for CaptureTask {
     }
 
     async fn commit(&mut self, stored: &Offsets) -> Result<()> {
-        let position = stored.get(&self.partition).map(Position::from_offset).transpose()?.flatten();
+        // An offset before a gap may lie beyond the server's log, so the slot must not hear of it.
+        let offset = stored.get(&self.partition).filter(|offset| !offset.contains_key(LOST));
+        let position = offset.map(Position::from_offset).transpose()?.flatten();
         if let (Some(position), Some(sender)) = (position, &self.stored) {
             sender.send_if_modified(|commit| std::mem::replace(commit, position.commit) != position.commit);
         }
