@@ -466,6 +466,18 @@ def gtids_out_of_order(suite):
         assert [row["state"] for row in it.rows("e")] == ["new", "new"]
 
 
+def key_of_a_prefix(suite, kind):
+    """The binlog's metadata lacks such a key, and a delete must still find the snapshot's row."""
+    with Scene(suite, kind, "--binlog-row-metadata=FULL") as it:
+        it.sql("CREATE TABLE pages (url VARCHAR(300) NOT NULL, UNIQUE KEY (url(50)))")
+        it.sql("INSERT INTO pages VALUES ('a')")
+        it.run()
+        it.sql("DELETE FROM pages")
+        it.catch_up()
+        keys = [event["key"] for event in events_of(suite, it.broker, "db.shop.pages")]
+        assert keys == [{"url": "a"}] * 3, keys
+
+
 def binlog_is_gone(suite, kind):
     with Scene(suite, kind) as it:
         it.run()
@@ -764,7 +776,7 @@ def connect_mysql(suite):
     tests = [first_run, tables_change, every_type, odd_transactions, binlog_is_gone, failover]
     tests += [server_trouble, snapshot_modes, killed_in_snapshot, killed_in_snapshot_exactly_once]
     tests += [killed_under_load, flat_memory, tls, as_debezium, every_character]
-    tests += [statements_that_mislead, logged_rollbacks]
+    tests += [statements_that_mislead, logged_rollbacks, key_of_a_prefix]
     for kind in (MariaDb, MySql):
         for test in tests:
             name = f"connect-{kind.kind}-capture-{test.__name__.replace('_', '-')}"

@@ -113,6 +113,10 @@ pub(super) fn described(known: Option<&TableDefinition>, map: &TableMap, facts: 
     // The server also calls a unique index primary if all its columns are required.
     let key = map.primary_key.iter().map(|place| map.columns[*place].name.clone()).collect::<Vec<_>>();
     table.indexes.extend((!key.is_empty()).then(|| Index { name: PRIMARY.to_owned(), columns: key, is_unique: true }));
+    // It does not if the index has a prefix of a column or a hash. A snapshot has that key too.
+    if let Some(known) = known {
+        table.indexes.extend(known.indexes.iter().filter(|index| index.is_unique && index.name != PRIMARY).cloned());
+    }
     table
 }
 
