@@ -370,6 +370,11 @@ def replaced_tables(suite):
         for table, key in [("t", ["id"]), ("pairs", ["b", "a"])]:
             keys = [list(event["key"] or []) for event in events[f"db.public.{table}"]]
             assert keys == [key] * 3, keys
+        it.stop()
+        it.sql("""CREATE DOMAIN code AS int; ALTER TABLE t ADD c code; INSERT INTO t VALUES (2);
+            ALTER TABLE t ALTER c TYPE int; DROP DOMAIN code""")
+        it.resume()
+        wait_for(lambda: "former type of public.t.c" in it.worker.said(), "the warning")
 
 
 def own_queries(suite):

@@ -106,6 +106,9 @@ impl Captured {
         let (mut columns, mut kinds) = (Vec::new(), Vec::new());
         for attribute in &attributes {
             let type_name = types.by_oid.get(&attribute.type_oid).map_or("text", |found| &found.name).to_owned();
+            if !types.by_oid.contains_key(&attribute.type_oid) && events.includes_column(&id, &attribute.name)? {
+                events.warn_once(&format!("the former type of {id}.{} has been dropped, so older changes have its text", attribute.name));
+            }
             let kinds::Resolved { kind, size: (length, scale) } = kinds::resolve(&types, attribute.type_oid, attribute.modifier);
             let schema = kind.schema(forms).map(|schema| {
                 let mut schema = schema.with_optional(!attribute.is_required);
