@@ -79,3 +79,24 @@ async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
     let _app = running(kafka.streams(count_by_key)).await;
     assert_eq!(kafka.counts(1).await, "kept1");
 }
+
+#[tokio::test]
+async fn an_input_whose_log_was_truncated_goes_on_where_it_was_cut() {
+    for guarantee in ["exactly_once_v2", "at_least_once"] {
+        let kafka = Fixture::new(1).await;
+        let streams = || kafka.streams(count_by_key).property("processing.guarantee", guarantee);
+        let app = running(streams()).await;
+        kafka.say_at(&app, &[("a", 1), ("a", 2)]).await;
+        app.stop().await.expect("stopped");
+        // As if three more records of that leader had been processed, and then lost.
+        let mut offsets = kafka.committed().await;
+        offsets.values_mut().for_each(|committed| committed.offset += 3);
+        kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
+
+        let error = failure(streams().property("auto.offset.reset", "none")).await;
+        assert_says(&error, "the log of words-0 was truncated to 2, below the committed offset 5");
+        let _app = running(streams()).await;
+        kafka.say("b").await;
+        assert_eq!(kafka.counts(3).await, "a1 a2 b1", "{guarantee}");
+    }
+}

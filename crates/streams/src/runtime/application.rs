@@ -65,6 +65,8 @@ pub(super) struct Status {
     pub(super) endpoints: Vec<(Endpoint, BTreeSet<TaskId>, BTreeSet<TaskId>)>,
     /// The `max.message.bytes` of topics that have refused a record for its size.
     pub(super) size_limits: BTreeMap<String, usize>,
+    /// The topic of a global table has lost records that are in the local state.
+    pub(super) is_global_truncated: bool,
 }
 
 pub(super) struct Application {

@@ -298,7 +298,11 @@ async fn supervise(app: Arc<Application>, workers: usize) {
         async { member.await.unwrap_or_else(|error| app.fail(StreamsError::State(format!("a thread has ended: {error}")))) }
     });
     futures_util::future::join_all(members).await;
-    let global = app.global.as_ref().map_or(Ok(()), |global| global.close());
+    let mut global = app.global.as_ref().map_or(Ok(()), |global| global.close());
+    // Once the log has grown again, the next start could not tell that the file does not fit it.
+    if app.status().is_global_truncated {
+        global = global.and(app.global.as_ref().map_or(Ok(()), |global| global.clear()));
+    }
     app.close_parked(Duration::ZERO).and(global).unwrap_or_else(|error| app.fail(error));
     app.directory.unlock();
     app.state.send_replace(if app.ending.borrow().error.is_some() { StreamsState::Failed } else { StreamsState::Stopped });

@@ -201,12 +201,9 @@ impl Works {
                 }
             }
             for offset in work.task.offsets() {
-                let partition = work.inputs.iter().find(|input| input.index == offset.input).map(|input| input.partition.clone());
-                offsets.extend(partition.zip(Some(OffsetAndMetadata {
-                    offset: offset.offset,
-                    leader_epoch: None,
-                    metadata: offset.metadata,
-                })));
+                let Some(input) = work.inputs.iter().find(|input| input.index == offset.input) else { continue };
+                let next = OffsetAndMetadata { offset: offset.offset, leader_epoch: input.leader_epoch, metadata: offset.metadata };
+                offsets.insert(input.partition.clone(), next);
             }
         }
         self.log_after_results().await?;

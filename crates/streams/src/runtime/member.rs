@@ -12,7 +12,7 @@ use std::task::Wake;
 use std::time::Duration;
 
 use ottla_client::internal::PartitionReader;
-use ottla_client::{ClientConfig, TopicPartition};
+use ottla_client::{ClientConfig, ConsumerError, TopicPartition};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -177,6 +177,9 @@ impl Member {
     async fn turn(&mut self) -> Result<bool, StreamsError> {
         let mut is_busy = self.follow_assignment().await?;
         if let Some(error) = self.input.take_error().or_else(|| self.changelogs.as_ref()?.take_error()) {
+            if self.is_global && matches!(error, ConsumerError::LogTruncation { .. }) {
+                self.app.status().is_global_truncated = true;
+            }
             return Err(of_reader(error));
         }
         if let Some(opened) = Job::finished(&mut self.opening) {

@@ -1,9 +1,12 @@
-//! Reads and commits the group's offsets as a member.
+//! Reads and commits the group's offsets as a member, and compares them with the leaders' logs.
+
+use std::collections::BTreeMap;
 
 use ottla_client::cluster::CoordinatorKind;
 use ottla_client::internal::{fetch_committed, offset_commit_topics_by_id};
 use ottla_client::pool::Use;
-use ottla_client::protocol::messages::OffsetCommitRequest;
+use ottla_client::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use ottla_client::protocol::messages::{OffsetCommitRequest, OffsetForLeaderEpochRequest};
 use ottla_client::{ApiError, ClientError, ErrorCode, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 
@@ -16,8 +19,14 @@ use crate::error::StreamsError;
 /// The version of OffsetCommit that has member epochs and names topics.
 const COMMIT_VERSION: i16 = 9;
 
-/// Repeats a request to the group's coordinator until it succeeds or its time is over.
-async fn retried<T, F: Future<Output = Result<T, ClientError>>>(app: &Application, attempt: impl Fn() -> F) -> Result<T, ClientError> {
+/// Repeats a request until it succeeds or its time is over. It goes to a leader of `topic`, or else
+/// to the group's coordinator.
+async fn retried<T, F: Future<Output = Result<T, ClientError>>>(
+    app: &Application,
+    topic: Option<&str>,
+    attempt: impl Fn() -> F,
+) -> Result<T, ClientError> {
+    let coordinator = topic.is_none().then_some((CoordinatorKind::Group, app.id.as_str()));
     let mut attempts = app.cluster.attempts("the request");
     loop {
         let error = match attempt().await {
@@ -25,7 +34,7 @@ async fn retried<T, F: Future<Output = Result<T, ClientError>>>(app: &Applicatio
             Err(error) => error,
         };
         attempts.pause(error.clone()).await?;
-        app.cluster.recover(&error, None, Some((CoordinatorKind::Group, &app.id))).await;
+        app.cluster.recover(&error, topic, coordinator).await;
     }
 }
 
@@ -35,7 +44,7 @@ pub(super) async fn committed(app: &Application, seat: &Seat, partitions: &[Topi
         return Ok(Offsets::new());
     }
     let member = || Some(seat.member()).map(|member| (member.member_id, member.generation_id));
-    let found = retried(app, || fetch_committed(&app.cluster, &app.id, true, &member, partitions)).await;
+    let found = retried(app, None, || fetch_committed(&app.cluster, &app.id, true, &member, partitions)).await;
     found.map_err(|error| failed(format_args!("cannot read the offsets of the group {}", app.id), &error))
 }
 
@@ -62,5 +71,38 @@ pub(super) async fn commit(app: &Application, seat: &Seat, offsets: &Offsets) ->
             }
         })
     };
-    retried(app, attempt).await
+    retried(app, None, attempt).await
+}
+
+/// Returns where the leader epoch of each offset ends in the log, if the leader knows that epoch. An
+/// end before the offset means that the log has lost records which were processed (KIP-320).
+pub(super) async fn epoch_ends(app: &Application, offsets: &Offsets) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
+    let mut questions = Vec::new();
+    for (partition, offset) in offsets {
+        if let Some(epoch) = offset.leader_epoch {
+            questions.push(epoch_end(app, partition, epoch));
+        }
+    }
+    let mut ends = BTreeMap::new();
+    for answer in futures_util::future::join_all(questions).await {
+        ends.extend(answer?);
+    }
+    Ok(ends)
+}
+
+async fn epoch_end(app: &Application, partition: &TopicPartition, epoch: i32) -> Result<Option<(TopicPartition, i64)>, StreamsError> {
+    let found = retried(app, Some(partition.topic.as_str()), || ask_leader(app, partition, epoch)).await;
+    let end = found.map_err(|error| failed(format_args!("cannot compare the committed offset of {partition} with its log"), &error))?;
+    Ok(end.map(|end| (partition.clone(), end)))
+}
+
+async fn ask_leader(app: &Application, partition: &TopicPartition, leader_epoch: i32) -> Result<Option<i64>, ClientError> {
+    let (leader, current_leader_epoch) = app.cluster.leader(partition).await?;
+    let asked = OffsetForLeaderPartition { partition: partition.partition, current_leader_epoch, leader_epoch, ..Default::default() };
+    let topic = OffsetForLeaderTopic { topic: partition.topic.clone(), partitions: vec![asked], ..Default::default() };
+    let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+    let response = app.cluster.send_to(leader, &request).await?;
+    let Some(end) = response.topics.first().and_then(|topic| topic.partitions.first()) else { return Ok(None) };
+    ApiError::check(end.error_code, None)?;
+    Ok((end.leader_epoch >= 0 && end.end_offset >= 0).then_some(end.end_offset))
 }

@@ -129,23 +129,38 @@ impl Opening {
         let firsts = app.list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
         let isolation = if self.seat.is_some() { IsolationLevel::ReadUncommitted } else { self.isolation() };
         let ends = app.list_offsets(each(OffsetSpec::Latest), isolation).await?;
+        let mut stored = Offsets::new();
+        for input in works.iter().flat_map(|work| &work.inputs) {
+            let known = committed.get(&input.partition).or(spare.get(&input.partition));
+            stored.extend(known.map(|known| (input.partition.clone(), known.clone())));
+        }
+        let epoch_ends = offsets::epoch_ends(app, &stored).await?;
 
         for work in &mut works {
             for input in std::mem::take(&mut work.inputs) {
                 let Input { index, partition, topic_id, .. } = input;
                 let (first, end) = (offset_in(&firsts, &partition), offset_in(&ends, &partition));
-                let known = committed.get(&partition).or(spare.get(&partition));
+                let (known, is_active) = (stored.get(&partition), work.role != TaskRole::Standby);
                 let mut start = known.cloned().unwrap_or_default();
+                match epoch_ends.get(&partition) {
+                    Some(&kept) if kept < start.offset => {
+                        if is_active {
+                            self.report_truncation(work.id, index, &partition, (kept, start.offset))?;
+                        }
+                        start = OffsetAndMetadata { offset: kept.min(end), leader_epoch: None, ..start };
+                        work.must_commit = true;
+                    }
+                    Some(_) => {}
+                    // With an epoch that no leader has had, a reader would wait for that leader.
+                    None => start.leader_epoch = None,
+                }
                 if known.is_none() || !(first..=end).contains(&start.offset) {
-                    let is_active = work.role != TaskRole::Standby;
                     let offset = if is_active { self.reset(work.id, index, &partition, known, (first, end)).await? } else { first };
                     // Even in an empty partition: a second reset to the end would skip what has come since.
                     let may_skip = is_active && self.seat.is_some() && self.policy(work.id, index, &partition) != OffsetReset::Earliest;
                     work.must_commit |= known.is_some() || offset != first || may_skip;
                     start = OffsetAndMetadata { offset, leader_epoch: None, ..start };
                 }
-                // The epoch is Java's, or belongs to an offset that has just been checked.
-                start.leader_epoch = None;
                 work.must_commit |= known.is_some() && !committed.contains_key(&partition);
                 work.task.recall_times(&start.metadata);
                 work.inputs.push(Input::new(index, partition, topic_id, start, end));
@@ -233,6 +248,25 @@ impl Opening {
             _ if subtopology.global || subtopology.inputs[input].internal || self.are_new => OffsetReset::Earliest,
             own => own.copied().unwrap_or(self.app.config.offset_reset),
         }
+    }
+
+    /// Warns that an input has lost its records from `kept` to `committed`, or fails if it must
+    /// not be reset.
+    fn report_truncation(
+        &self,
+        id: TaskId,
+        input: usize,
+        partition: &TopicPartition,
+        (kept, committed): (i64, i64),
+    ) -> Result<(), StreamsError> {
+        let problem = format!("the log of {partition} was truncated to {kept}, below the committed offset {committed}");
+        if self.policy(id, input, partition) == OffsetReset::None {
+            return Err(StreamsError::Cluster(format!(
+                "{problem}, and auto.offset.reset is none; set an offset with kafka-streams-groups"
+            )));
+        }
+        tracing::warn!(application = self.app.id, "{problem}: going on with the records that have replaced the lost ones");
+        Ok(())
     }
 
     /// Returns where an input starts that has no committed offset, or one out of range.

@@ -38,11 +38,14 @@ pub(super) struct Input {
     batches: Option<Box<Batches>>,
     /// The offset after what the task has got.
     position: i64,
+    /// The leader epoch of the last batch that the task has got. It is committed with the offset.
+    pub(super) leader_epoch: Option<i32>,
 }
 
 impl Input {
     pub(super) fn new(index: usize, partition: TopicPartition, topic_id: Uuid, start: OffsetAndMetadata, end: i64) -> Input {
-        Input { index, partition, topic_id, position: start.offset, committed: start, first_end: end, end, purged: 0, batches: None }
+        let (position, leader_epoch) = (start.offset, start.leader_epoch);
+        Input { index, partition, topic_id, position, leader_epoch, committed: start, first_end: end, end, purged: 0, batches: None }
     }
 
     /// Fills the task's queue, with records before `stop`.
@@ -61,7 +64,9 @@ impl Input {
                     }
                 },
             };
-            match batches.next_record().map_err(|error| unreadable(&self.partition, self.position, &error))? {
+            let next = batches.next_record().map_err(|error| unreadable(&self.partition, self.position, &error))?;
+            self.leader_epoch = batches.position().1.or(self.leader_epoch);
+            match next {
                 Some(ConsumerRecord { offset, timestamp, key, value, headers, .. }) if offset < stop => {
                     self.position = offset + 1;
                     task.push(self.index, Record { offset, timestamp, key, value, headers });
