@@ -48,19 +48,21 @@ impl Input {
         Input { index, partition, topic_id, position, leader_epoch, committed: start, first_end: end, end, purged: 0, batches: None }
     }
 
-    /// Fills the task's queue, with records before `stop`.
-    fn feed(&mut self, task: &mut Task, reader: &PartitionReader, stop: i64) -> Result<(), StreamsError> {
+    /// Fills the task's queue, with records before `stop`. Returns whether it has taken a response.
+    fn feed(&mut self, task: &mut Task, reader: &PartitionReader, stop: i64) -> Result<bool, StreamsError> {
+        let mut has_taken = false;
         while self.position < stop && task.queued(self.index) < MAX_SLICE {
             let batches = match &mut self.batches {
                 Some(batches) => batches,
                 none => match reader.take(&self.partition) {
                     Taken::Batches(batches) => {
                         self.end = batches.end_offset.unwrap_or(self.end);
+                        has_taken = true;
                         none.insert(batches)
                     }
                     Taken::Nothing { lag } => {
                         task.set_lag(self.index, lag);
-                        return Ok(());
+                        return Ok(has_taken);
                     }
                 },
             };
@@ -79,7 +81,7 @@ impl Input {
             }
         }
         task.set_lag(self.index, Some(if self.position < stop { (self.end - self.position).max(1) } else { 0 }));
-        Ok(())
+        Ok(has_taken)
     }
 }
 
@@ -139,7 +141,17 @@ impl Work {
 
     /// Gives the task what has been fetched; with `until_end` only what was there at its start.
     pub(super) fn feed(&mut self, reader: &PartitionReader, until_end: bool) -> Result<(), StreamsError> {
-        self.inputs.iter_mut().try_for_each(|input| input.feed(&mut self.task, reader, if until_end { input.first_end } else { i64::MAX }))
+        loop {
+            let mut has_taken = false;
+            for input in &mut self.inputs {
+                let stop = if until_end { input.first_end } else { i64::MAX };
+                has_taken |= input.feed(&mut self.task, reader, stop)?;
+            }
+            // The same fetch may have brought records for an input that seemed to have none.
+            if !has_taken || self.inputs.len() == 1 {
+                return Ok(());
+            }
+        }
     }
 
     /// Lets the task take a slice of records. Returns whether it did anything.
