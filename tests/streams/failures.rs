@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use ottla::broker::TemporaryBroker;
+use ottla::client::ProducerRecord;
 use ottla::client::admin::OffsetSpec;
 use ottla::streams::Unavailable;
 use ottla::streams::prelude::*;
@@ -30,6 +31,29 @@ async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
             .await;
     }
     assert_eq!(kafka.counts(4).await, "a1 a2 a3 a4");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_that_cannot_fetch_is_not_idle() {
+    let loses = Arc::new(Mutex::new(Loses::Nothing));
+    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
+    let (cuts, is_first) = (Arc::clone(&loses), AtomicBool::new(true));
+    let final_counts = move |app: &Topology| {
+        let words = app.stream(Topic::<String, String>::new("words")).inspect(move |_, _| {
+            if is_first.swap(false, Ordering::SeqCst) {
+                *cuts.lock().expect("a lock") = Loses::Fetches;
+            }
+        });
+        let counts = words.group_by_key().window(Tumbling::of(10.millis()).close_after_idle(1.second())).count("counts").when_closed();
+        counts.changes().flat_map(|count| count).key_by_with_key(|window, _| window.key).to(COUNTS);
+    };
+    let app = running(kafka.streams(final_counts).property("fetch.max.wait.ms", 20)).await;
+    kafka.say_at(&app, &[("a", 1)]).await;
+    // The wait outlasts the idle time. The second record comes while the task cannot see it.
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    kafka.send([ProducerRecord { topic: "words", key: Some(b"a"), value: Some(b"a"), timestamp: Some(2), ..Default::default() }]).await;
+    *loses.lock().expect("a lock") = Loses::Nothing;
+    assert_eq!(kafka.counts(1).await, "a2");
 }
 
 /// Counts by key, and stops once at the word `wait` until the returned sender is dropped.

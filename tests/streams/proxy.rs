@@ -1,4 +1,4 @@
-//! Stands before a broker, and loses the end of one transaction.
+//! Stands before a broker, and loses the end of one transaction, or fetches.
 
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::fixture::QUICK;
 
+const FETCH: i16 = 1;
 const INIT_PRODUCER_ID: i16 = 22;
 const END_TXN: i16 = 26;
 
@@ -18,6 +19,8 @@ pub(crate) enum Loses {
     Nothing,
     Requests,
     Responses,
+    /// No EndTxn is lost, but each Fetch is.
+    Fetches,
 }
 
 /// Starts a broker that announces the address of a proxy.
@@ -52,6 +55,7 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Los
         let request = frame(&mut client).await?;
         let lost = match (i16::from_be_bytes([request[4], request[5]]), &mut *loses.lock().expect("a lock")) {
             (END_TXN, loses) => *loses,
+            (FETCH, Loses::Fetches) => Loses::Requests,
             (INIT_PRODUCER_ID, loses) => {
                 *loses = Loses::Nothing;
                 Loses::Nothing

@@ -7,7 +7,7 @@ use ottla::client::admin::OffsetSpec;
 use ottla::streams::prelude::*;
 use ottla::streams::{StreamsPool, StreamsState};
 
-use crate::fixture::{Fixture, WORDS, assert_says, eventually, failure, running, word_count};
+use crate::fixture::{Fixture, TEXTS, WORDS, assert_says, eventually, failure, running, word_count};
 
 const OUT: Topic<(), String> = Topic::new("out");
 
@@ -63,6 +63,31 @@ async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps()
     let streams = kafka.streams(merged).property("max.partition.fetch.bytes", 1).property("fetch.max.wait.ms", 600_000);
     let _app = running(streams).await;
     assert_eq!(kafka.texts("out", numbers.len()).await, numbers);
+}
+
+#[tokio::test]
+async fn a_record_does_not_overtake_a_row_that_was_written_while_the_task_was_not_reading() {
+    let kafka = Fixture::new(1).await;
+    for topic in ["known", "out"] {
+        kafka.create(topic, 1, &[]).await;
+    }
+    let joined = |app: &Topology| {
+        let known = app.table(Topic::<String, String>::new("known"));
+        let found = app.stream(TEXTS).left_join("joined", &known, |word, row| format!("{word} {}", row.is_some()));
+        found.to(Topic::new("out"));
+    };
+    let app = running(kafka.streams(joined)).await;
+    // The task takes more records at once after this.
+    kafka.say(&"x ".repeat(100)).await;
+    kafka.read("out", 100).await;
+    app.pause();
+    for (topic, word) in [("known", "a"), ("known", "b"), ("words", "b")] {
+        kafka.say_to(topic, word).await;
+        // The first row's response waits, so the reader fetches only the stream.
+        tokio::time::sleep(Duration::from_millis(150)).await;
+    }
+    app.resume();
+    assert_eq!(kafka.texts("out", 101).await[100], "b true");
 }
 
 #[tokio::test]
