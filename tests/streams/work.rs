@@ -165,3 +165,17 @@ async fn applications_in_a_pool_read_one_topic_independently() {
     assert_eq!(copies, ["a0", "a1", "a2", "a3", "b1", "b2", "b3"]);
     assert_says(&failure(copy(9).property("request.timeout.ms", 1)).await, "request.timeout.ms belongs to the connections");
 }
+
+#[tokio::test]
+async fn a_quiet_task_keeps_committing_so_that_its_offsets_do_not_expire() {
+    for guarantee in ["exactly_once_v2", "at_least_once"] {
+        let kafka = Fixture::new(1).await;
+        let streams = kafka.streams(word_count).property("processing.guarantee", guarantee);
+        let _app = running(streams.property("max.poll.interval.ms", 500)).await;
+        eventually("the offsets of both tasks", async || kafka.committed().await.len() == 2).await;
+        let written = async || kafka.offset("__consumer_offsets", 0, OffsetSpec::Latest).await;
+        // This is more than the rest of that commit.
+        let enough = written().await + 2;
+        eventually("the next commit", async || written().await >= enough).await;
+    }
+}

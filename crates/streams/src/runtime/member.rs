@@ -70,6 +70,8 @@ struct Findings {
     /// The committed offsets that standbys follow.
     committed: Offsets,
     has_spare_group: bool,
+    /// It is time to commit all offsets again, and the coordinator has just answered.
+    must_renew: bool,
 }
 
 struct Member {
@@ -90,6 +92,8 @@ struct Member {
     committed_at: Option<Instant>,
     chores_at: Instant,
     purged_at: Instant,
+    /// When all tasks last had to commit, so that the offsets of quiet ones do not expire.
+    renewed_at: Instant,
     has_spare_group: bool,
     /// How often it has started over without a success in between, and since when.
     failures: Option<(u32, Instant)>,
@@ -120,6 +124,7 @@ pub(super) async fn run(app: Arc<Application>, number: usize, is_global: bool) -
         committed_at: None,
         chores_at: Instant::now(),
         purged_at: Instant::now(),
+        renewed_at: Instant::now(),
         failures: None,
         endings: 0,
         counters: Counters::default(),
@@ -453,6 +458,11 @@ impl Member {
         }
         let standbys = self.works.all.values().filter(|work| work.role == TaskRole::Standby);
         let followed: Vec<_> = standbys.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
+        // An offset of a streams group expires by the time of its commit, as soon as the group is
+        // empty. A quiet partition would lose it in a restart, and be processed again.
+        let is_renewal_due = self.renewed_at.elapsed() >= app.config.max_poll_interval;
+        let renewed = self.works.all.values().filter(|work| is_renewal_due && work.is_running());
+        let renewed: Vec<_> = renewed.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
         let (had_spare_group, is_global) = (self.has_spare_group, self.is_global);
         // What fails here is tried again next time.
         let chores = async move {
@@ -463,8 +473,11 @@ impl Member {
             }
             drop(opening::topics(&app, is_global, false).await);
             let has_spare_group = had_spare_group && !topology_change::finish(&app).await.unwrap_or(false);
-            let Some(seat) = seat else { return Findings { committed: Offsets::new(), has_spare_group } };
-            Findings { committed: offsets::committed(&app, &seat, &followed).await.unwrap_or_default(), has_spare_group }
+            let Some(seat) = seat else { return Findings { committed: Offsets::new(), has_spare_group, must_renew: false } };
+            let committed = offsets::committed(&app, &seat, &followed).await.unwrap_or_default();
+            // A failed commit would drop the tasks, which answer queries even without brokers.
+            let must_renew = !renewed.is_empty() && offsets::committed(&app, &seat, &renewed).await.is_ok();
+            Findings { committed, has_spare_group, must_renew }
         };
         self.chores = Some(Job::start(&self.works.wake, chores));
         Ok(())
@@ -482,9 +495,14 @@ impl Member {
         }
     }
 
-    /// Moves the ends and times of standbys, and reads partitions that topics have gained.
+    /// Renews offsets, moves the ends and times of standbys, and reads partitions that topics have
+    /// gained.
     fn heed(&mut self, findings: Findings) -> Result<(), StreamsError> {
         self.has_spare_group = findings.has_spare_group;
+        if findings.must_renew {
+            self.renewed_at = Instant::now();
+            self.works.all.values_mut().filter(|work| work.is_running()).for_each(|work| work.must_commit = true);
+        }
         let (app, metadata) = (Arc::clone(&self.app), self.app.cluster.metadata());
         for work in self.works.all.values_mut() {
             for log in work.logs.iter_mut().filter(|_| work.role == TaskRole::Standby) {

@@ -92,7 +92,8 @@ pub(super) struct Work {
     pub(super) state: std::sync::Arc<TaskState>,
     pub(super) inputs: Vec<Input>,
     pub(super) logs: Vec<Log>,
-    /// The group does not know where the task starts, and could not find that place again.
+    /// The group does not know where the task starts, and could not find that place again. Or the
+    /// offsets must be renewed.
     pub(super) must_commit: bool,
     /// The last record for each store's changelog since the last commit.
     pub(super) logged: Vec<(usize, Delivery)>,
