@@ -114,6 +114,41 @@ fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
 }
 
 #[test]
+fn a_sink_that_began_at_the_latest_offset_misses_nothing_of_a_quiet_partition() {
+    let stage = Stage::new(&[]);
+    stage.broker.produce("in", &["old"]);
+    stage.create(json!({"topics": "in", "consumer.override.auto.offset.reset": "latest"}));
+    wait_for_commit(&stage, 1);
+    stage.ask("PUT", "/stop", None);
+    eventually("the task is gone", || (stage.ask("GET", "/status", None)["tasks"] == json!([])).then_some(()));
+    stage.broker.produce("in", &["new"]);
+    stage.ask("PUT", "/resume", None);
+    wait_for_commit(&stage, 2);
+    assert_eq!(stage.script().written, ["new"]);
+}
+
+#[test]
+fn each_commit_renews_the_offset_of_a_quiet_partition() {
+    let stage = Stage::new(&[]);
+    let commits_of_quiet = || {
+        let formatter = "org.apache.kafka.tools.consumer.OffsetsMessageFormatter";
+        let read =
+            ["console-consumer", "--topic", "__consumer_offsets", "--from-beginning", "--timeout-ms", "2000", "--formatter", formatter];
+        stage.broker.tool(&read).matches(r#""topic":"quiet""#).count()
+    };
+    stage.broker.produce("in", &["a"]);
+    stage.broker.produce("quiet", &["b"]);
+    stage.create(json!({"topics": "in,quiet"}));
+    stage.wait_until("both are durable", |script| script.durable == 2);
+    // The next task has never committed that offset itself.
+    stage.ask("POST", "/tasks/0/restart", None);
+    eventually("a second commit", || {
+        stage.broker.produce("in", &["c"]);
+        (commits_of_quiet() > 1).then_some(())
+    });
+}
+
+#[test]
 fn a_task_stays_in_its_group_while_it_slowly_looks_for_bad_records() {
     let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50"), ("consumer.max.poll.interval.ms", "2000")]);
     let mut judge = refuses_batches_with_bad();

@@ -167,6 +167,7 @@ impl Sink<'_> {
         let limit = if self.member.has_uncommitted() && !until_commit.is_zero() { until_commit } else { IDLE_INTERVAL };
         let mut raw = self.member.poll(self.consumer, limit.clamp(SHORTEST_POLL, IDLE_INTERVAL), order).await?;
         self.member.taken.clear();
+        self.note_beginnings(&raw).await?;
         if raw.len() > self.pace.max_records {
             self.rewind(&raw.split_off(self.pace.max_records))?;
         }
@@ -253,9 +254,6 @@ impl Sink<'_> {
         for records in batch.raw.chunk_by(is_same_partition) {
             self.member.confirmed.entry(partition_of(&records[0])).or_insert(records[0].offset);
         }
-        if !self.starts_at_earliest {
-            self.commit_beginnings(&batch.raw).await?;
-        }
         let (mut records, mut places) = (Vec::with_capacity(batch.raw.len()), Vec::with_capacity(batch.raw.len()));
         let (mut partition, mut end) = (Arc::new(partition_of(&batch.raw[0])), batch.raw.len());
         'records: for (place, raw) in batch.raw.iter().enumerate() {
@@ -289,14 +287,17 @@ impl Sink<'_> {
         self.advance(batch, end).await
     }
 
-    /// Commits where the task begins to read. Otherwise `auto.offset.reset=latest` would let a task
-    /// that fails before its first commit skip all that it has read.
-    async fn commit_beginnings(&mut self, raw: &[ConsumerRecord]) -> Result<()> {
-        let firsts = raw.chunk_by(is_same_partition).rev().map(|records| (partition_of(&records[0]), records[0].offset));
-        let mut beginnings = SinkOffsets::new();
-        beginnings.extend(firsts.filter(|(partition, _)| !self.member.current.contains_key(partition)));
-        self.member.current.extend(beginnings.clone());
-        self.member.store(self.consumer, beginnings).await.map(drop)
+    /// Notes where the task begins to read. With `auto.offset.reset=latest` it commits that at
+    /// once, because the next task would skip all records of a partition that has no offset.
+    async fn note_beginnings(&mut self, raw: &[ConsumerRecord]) -> Result<()> {
+        let mut beginnings = self.member.find_beginnings(self.consumer, raw)?;
+        if self.starts_at_earliest {
+            beginnings.retain(|_, offset| *offset > 0);
+        } else {
+            self.member.store(self.consumer, &beginnings).await?;
+        }
+        self.member.beginnings.extend(beginnings);
+        Ok(())
     }
 
     /// Puts records in their order. A range that the task refuses is put again in two halves.

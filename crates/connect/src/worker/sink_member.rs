@@ -8,6 +8,7 @@
 //! Differs: in Java, a task whose `put` takes longer than `max.poll.interval.ms` drops out of its
 //! group, cannot commit, and writes the same records without end. Here it stays in the group.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -34,6 +35,10 @@ pub(super) struct Member<'a> {
     /// For each such partition, the offset before which the task has confirmed all, or has got none.
     pub(super) confirmed: SinkOffsets,
     committed: SinkOffsets,
+    /// Where the task has begun to read, also in the partitions that have had no records.
+    pub(super) beginnings: SinkOffsets,
+    /// The partitions whose beginnings the task has yet to find.
+    unplaced: BTreeSet<TopicPartition>,
     /// No commit passes these. Each is a refused record of a topic of which the task has taken none.
     pub(super) ceilings: SinkOffsets,
     /// The partitions that were taken from the task since the caller has cleared this.
@@ -116,7 +121,7 @@ impl From<ConsumerError> for PollError {
 
 impl<'a> Member<'a> {
     pub(super) fn new(run: &'a Run, task: Box<dyn SinkTask>, dead_letters: Option<DeadLetters>, interval: Duration) -> Member<'a> {
-        let (current, confirmed, committed, ceilings, taken, is_in_task) = Default::default();
+        let (current, confirmed, committed, beginnings, unplaced, ceilings, taken, is_in_task) = Default::default();
         let presence = Presence { interval, polled: Instant::now(), shown: Instant::now(), error: None };
         Member {
             run,
@@ -125,6 +130,8 @@ impl<'a> Member<'a> {
             current,
             confirmed,
             committed,
+            beginnings,
+            unplaced,
             ceilings,
             taken,
             is_fenced: false,
@@ -188,6 +195,25 @@ impl<'a> Member<'a> {
         self.current != self.committed
     }
 
+    /// Returns where the task begins in its new partitions, as far as the consumer knows that by
+    /// now. `raw` is all that the last poll has returned.
+    pub(super) fn find_beginnings(&mut self, consumer: &Consumer, raw: &[ConsumerRecord]) -> Result<SinkOffsets> {
+        let mut found = SinkOffsets::new();
+        for partition in std::mem::take(&mut self.unplaced) {
+            let beginning = match raw.iter().find(|record| record.partition == partition.partition && *record.topic == *partition.topic) {
+                Some(first) => Some(Ok(first.offset)),
+                None => consumer.position(&partition).now_or_never(),
+            };
+            match beginning {
+                Some(Ok(offset)) => _ = found.insert(partition, offset),
+                Some(Err(ConsumerError::NotAssigned(_))) => {}
+                Some(Err(error)) => return Err(ConnectError::failed(format!("cannot read the topics: {error}"))),
+                None => _ = self.unplaced.insert(partition),
+            }
+        }
+        Ok(found)
+    }
+
     /// Moves past transaction markers and aborted records, so that a task that has caught up shows
     /// no lag. All records that the consumer has returned must have been handled.
     pub(super) fn catch_up(&mut self, consumer: &Consumer) {
@@ -226,8 +252,26 @@ impl<'a> Member<'a> {
             self.current.get(partition).is_some_and(|current| (0..=*current).contains(offset))
                 && self.committed.get(partition) != Some(offset)
         });
+        if offsets.is_empty() {
+            return Ok(());
+        }
         self.confirmed.extend(offsets.clone());
-        self.store(consumer, offsets).await.map(drop)
+        let mut all = self.earlier_offsets(consumer);
+        all.extend(offsets.clone());
+        if self.store(consumer, &all).await? {
+            self.committed.extend(offsets);
+        }
+        Ok(())
+    }
+
+    /// Returns the offsets that each commit repeats. The brokers may otherwise let that of a quiet
+    /// partition expire by its age, and the next task would read the whole partition again.
+    fn earlier_offsets(&self, consumer: &Consumer) -> SinkOffsets {
+        let mut offsets = self.beginnings.clone();
+        offsets.extend(self.committed.clone());
+        // The consumer is before such an offset if the topic was deleted and created again.
+        offsets.retain(|partition, offset| matches!(consumer.position(partition).now_or_never(), Some(Ok(now)) if now >= *offset));
+        offsets
     }
 
     /// Goes back to what the task has confirmed. A task whose `pre_commit` has failed may have lost
@@ -244,17 +288,14 @@ impl<'a> Member<'a> {
     }
 
     /// Commits offsets, and returns whether that has worked. If not, the next commit makes up for it.
-    pub(super) async fn store(&mut self, consumer: &Consumer, offsets: SinkOffsets) -> Result<bool> {
+    pub(super) async fn store(&mut self, consumer: &Consumer, offsets: &SinkOffsets) -> Result<bool> {
         if offsets.is_empty() {
             return Ok(true);
         }
         let request = offsets.iter().map(|(partition, offset)| (partition.clone(), OffsetAndMetadata::from(*offset))).collect();
         let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
         let reason = match timeout(limit, consumer.commit_sync_offsets(&request)).await {
-            Ok(Ok(())) => {
-                self.committed.extend(offsets);
-                return Ok(true);
-            }
+            Ok(Ok(())) => return Ok(true),
             Ok(Err(error)) if matches!(error.code(), Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)) => {
                 return Err(ConnectError::failed(format!("cannot commit offsets: {error}")));
             }
@@ -280,6 +321,8 @@ impl<'a> Member<'a> {
             self.current.remove(partition);
             self.confirmed.remove(partition);
             self.committed.remove(partition);
+            self.beginnings.remove(partition);
+            self.unplaced.remove(partition);
             self.ceilings.remove(partition);
         }
         self.taken.extend_from_slice(partitions);
@@ -320,6 +363,7 @@ impl RebalanceHook for Member<'_> {
     }
 
     async fn on_partitions_assigned(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
+        self.unplaced.extend(partitions.iter().cloned());
         if self.is_holding {
             pause(consumer, partitions);
         }
