@@ -6,6 +6,8 @@
 //! new partition is asked for without waiting, and a new partition interrupts a fetch that a broker
 //! holds back. So `fetch.max.wait.ms` can be long, and an idle reader costs almost nothing.
 
+use std::time::Duration;
+
 use tokio::sync::futures::Notified;
 
 use super::fetched::Fetched;
@@ -19,6 +21,12 @@ use crate::config::ClientConfig;
 use crate::pool::Use;
 use crate::protocol::batch::BatchError;
 
+/// A partition is not fetched while its response waits, but soon the others are. After this time
+/// they may have records that were written later than some which the response lacks.
+const OUTDATED_AFTER: Duration = Duration::from_millis(50);
+/// A fetch that takes this much longer than `fetch.max.wait.ms` may never be answered.
+const OVERDUE_AFTER: Duration = Duration::from_secs(2);
+
 /// A consumer of single partitions on a shared cluster. Only its fetches have their own
 /// connections, because a broker answers the requests of one connection in turn.
 pub struct PartitionReader(Consumer);
@@ -27,6 +35,7 @@ pub struct PartitionReader(Consumer);
 pub enum Taken {
     Batches(Box<Batches>),
     /// No response waits. `lag` is the number of offsets behind the last fetch, if that is known.
+    /// It is not known while fetches fail, nor after a response that has waited for the caller.
     Nothing {
         lag: Option<i64>,
     },
@@ -71,14 +80,23 @@ impl PartitionReader {
     pub fn take(&self, partition: &TopicPartition) -> Taken {
         let mut state = self.0.shared.state();
         let fetched = state.take_whole(partition);
-        let ends = state.assigned().get(partition).and_then(|assigned| Some((assigned.high_watermark?, assigned.fetch_offset)));
+        let Some(assigned) = state.partition_mut(partition) else { return Taken::Nothing { lag: None } };
+        let (end_offset, age) = (assigned.high_watermark, assigned.answered_at.map(|at| at.elapsed()));
+        let lag = end_offset.map(|end| (end - assigned.fetch_offset).max(0));
+        if fetched.is_some() && lag == Some(0) && age.is_none_or(|age| age > OUTDATED_AFTER) {
+            // The driver asks for a lag that it lacks without waiting.
+            assigned.high_watermark = None;
+        }
         drop(state);
         match fetched {
             Some(fetched) => {
                 self.0.shared.wake.notify_one();
-                Taken::Batches(Box::new(Batches { fetched, end_offset: ends.map(|(end, _)| end) }))
+                Taken::Batches(Box::new(Batches { fetched, end_offset }))
             }
-            None => Taken::Nothing { lag: ends.map(|(end, position)| (end - position).max(0)) },
+            None => {
+                let limit = self.0.shared.settings.fetch_max_wait.saturating_add(OVERDUE_AFTER);
+                Taken::Nothing { lag: lag.filter(|_| age.is_some_and(|age| age <= limit)) }
+            }
         }
     }
 

@@ -108,6 +108,8 @@ pub(super) struct Assigned {
     pub(super) retry_at: Option<Instant>,
     pub(super) failures: u32,
     pub(super) high_watermark: Option<i64>,
+    /// When a fetch last confirmed or moved `high_watermark`; `None` if one has failed since.
+    pub(super) answered_at: Option<Instant>,
     pub(super) log_start_offset: Option<i64>,
     /// The topic that the position belongs to, or zero if it is unknown. The name may belong to
     /// another topic by now.
@@ -135,6 +137,7 @@ impl Assigned {
             retry_at: None,
             failures: 0,
             high_watermark: None,
+            answered_at: None,
             log_start_offset: None,
             topic_id: Uuid::ZERO,
             read_replica: None,

@@ -19,7 +19,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::consumer::fetch_session::{Answered, FetchSession, Wanted};
 use crate::consumer::fetched::Fetched;
 use crate::consumer::settings::OffsetReset;
-use crate::consumer::state::Need;
+use crate::consumer::state::{Need, State};
 use crate::consumer::{ConsumerError, Shared};
 use crate::error::ClientError;
 use crate::metadata::Broker;
@@ -72,13 +72,21 @@ impl Driver {
         }
         let shared = Arc::clone(&self.shared);
         let mut errors = Vec::new();
+        // A caller must not see the records of one partition without those that came with them.
+        let (mut state, now) = (shared.state(), Instant::now());
         for asked in asked {
             // In a session, the response only contains partitions with news.
-            let Some(data) = by_partition.remove(&asked.partition) else { continue };
-            if let Err(error) = take_answer(&shared, &asked, data) {
+            let data = by_partition.remove(&asked.partition);
+            if let Some(assigned) = state.current(&asked.partition, asked.serial) {
+                assigned.answered_at = data.as_ref().is_none_or(|data| data.error_code == 0).then_some(now);
+            }
+            if let Some(data) = data
+                && let Err(error) = take_answer(&shared, &mut state, &asked, data)
+            {
                 errors.push(error);
             }
         }
+        drop(state);
         for error in errors {
             shared.fail(error);
         }
@@ -93,7 +101,7 @@ impl Driver {
             for asked in asked {
                 topics.insert(asked.partition.topic.as_str());
                 if let Some(assigned) = state.current(&asked.partition, asked.serial) {
-                    assigned.read_replica = None;
+                    (assigned.read_replica, assigned.answered_at) = (None, None);
                     assigned.back_off(self.shared.cluster.backoff().pause(assigned.failures));
                 }
             }
@@ -105,10 +113,8 @@ impl Driver {
 }
 
 /// Handles one partition's part of a Fetch response.
-fn take_answer(shared: &Shared, asked: &Asked, data: PartitionData) -> Result<(), ConsumerError> {
+fn take_answer(shared: &Shared, state: &mut State, asked: &Asked, data: PartitionData) -> Result<(), ConsumerError> {
     let settings = &shared.settings;
-    let mut guard = shared.state();
-    let state = &mut *guard;
     let Some(assigned) = state.current(&asked.partition, asked.serial).filter(|it| it.fetch_offset == asked.offset) else { return Ok(()) };
     if asked.is_overtaken(assigned) {
         return Ok(());
