@@ -462,6 +462,19 @@ async fn closing_in_no_time_fails_what_is_left() {
 }
 
 #[tokio::test]
+async fn a_producer_that_is_dropped_while_it_closes_sends_no_more() {
+    let broker = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(|_, _| Action::Silence).start();
+    let producer = producer(&broker.servers(), &[]).await;
+    let delivery = producer.send(ProducerRecord { topic: "t", value: Some(b"x"), ..Default::default() }).await.expect("accepted");
+    tokio::select! {
+        _ = producer.close(Duration::from_secs(600)) => panic!("the broker has not answered"),
+        _ = broker.wait_for::<ProduceRequest>(1) => {}
+    }
+    drop(producer);
+    assert_eq!(delivery.wait().await.expect_err("closed").to_string(), "the producer was closed");
+}
+
+#[tokio::test]
 async fn without_acknowledgements_nothing_is_waited_for() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);

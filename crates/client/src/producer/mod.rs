@@ -478,14 +478,16 @@ impl Producer {
         self.shared.accumulator().closed = true;
         self.shared.wake.notify_one();
         let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Some(mut task) = task else { return true };
-        let in_time = timeout(limit, &mut task).await.is_ok();
+        let mut closing = Closing { producer: self, task };
+        let Some(task) = &mut closing.task else { return true };
+        let in_time = timeout(limit, &mut *task).await.is_ok();
         if !in_time {
             task.abort();
             // This waits until the task has dropped its batches.
             drop(task.await);
             self.give_up();
         }
+        closing.task = None;
         self.cluster.close();
         in_time
     }
@@ -517,6 +519,21 @@ impl Drop for Producer {
         if let Some(task) = self.task.lock().unwrap_or_else(PoisonError::into_inner).take() {
             task.abort();
             self.give_up();
+        }
+    }
+}
+
+/// Gives the sending task back if the future of `close` is dropped. It would otherwise outlive the
+/// producer, and deliver records long after the caller has given up on them.
+struct Closing<'a> {
+    producer: &'a Producer,
+    task: Option<JoinHandle<()>>,
+}
+
+impl Drop for Closing<'_> {
+    fn drop(&mut self) {
+        if let Some(task) = self.task.take() {
+            *self.producer.task.lock().unwrap_or_else(PoisonError::into_inner) = Some(task);
         }
     }
 }
