@@ -57,8 +57,9 @@ struct RegistryConverter {
     normalize: bool,
     /// By a topic and the address of a schema, which the entry keeps from being used again.
     by_address: Cache<(String, usize), (Option<SchemaRef>, Arc<Target>)>,
-    /// By a topic and the text of a schema, for connectors that make equal schemas again and again.
-    by_text: Cache<(String, String), Arc<Target>>,
+    /// By a topic and the name and text of a schema, for connectors that make equal schemas again and
+    /// again. The latest version needs no text, and then only the name chooses its Protobuf message.
+    by_text: Cache<(String, Option<String>, String), Arc<Target>>,
     writers: Writers<Arc<Writer>>,
 }
 
@@ -96,11 +97,11 @@ impl RegistryConverter {
             (SchemaChoice::Latest, SubjectNameStrategy::TopicName) => String::new(),
             _ => (self.format.text)(schema.map(Arc::as_ref), self.options)?,
         };
-        let (weight, key) = (text.len(), (topic.to_owned(), text));
+        let (weight, key) = (text.len(), (topic.to_owned(), schema.and_then(|schema| schema.name.clone()), text));
         let target = match self.by_text.get(&key) {
             Some(target) => target.clone(),
             None => {
-                let target = Arc::new(self.fetch_target(topic, &key.1, schema.and_then(|schema| schema.name.as_deref())).await?);
+                let target = Arc::new(self.fetch_target(topic, &key.2, key.1.as_deref()).await?);
                 self.by_text.insert(key, target.clone(), weight, self.lifetime());
                 target
             }

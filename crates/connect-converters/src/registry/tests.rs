@@ -1,5 +1,8 @@
 //! Tests of the three formats without a registry.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
 use ottla_connect_api::{BigDecimal, Bytes, Data, ErrorKind, Field, Result, Schema, SchemaRef, Struct, Type, Value};
 use ottla_schema::{CodecOptions, Strictness};
 use proptest::prelude::*;
@@ -193,6 +196,36 @@ fn what_the_latest_version_cannot_hold_is_refused() {
     assert_eq!(write(&[("a", 1)]), Ok(vec![2, 2, b'x']));
     for entries in [&[("a", 1 << 31)][..], &[("a", 1), ("c", 1)], &[]] {
         assert_eq!(write(entries).map_err(|error| error.kind()), Err(ErrorKind::Data), "{entries:?}");
+    }
+}
+
+/// Returns the URL of a registry that answers every request with this version.
+fn registry_of(version: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map_while(std::io::Result::ok) {
+            BufReader::new(&stream).lines().map_while(std::io::Result::ok).take_while(|line| !line.is_empty()).for_each(drop);
+            let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close";
+            let _ = write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{version}", version.len());
+        }
+    });
+    url
+}
+
+#[tokio::test]
+async fn each_record_gets_the_latest_versions_message_of_its_own_name() {
+    let text = r#"syntax = "proto3"; message Paid { int64 id = 1; } message Refunded { int64 id = 1; }"#;
+    let version = serde_json::json!({"subject": "t-value", "id": 1, "version": 1, "schemaType": "PROTOBUF", "schema": text});
+    let url = registry_of(version.to_string());
+    let settings = [("schema.registry.url", url.as_str()), ("auto.register.schemas", "false"), ("use.latest.version", "true")];
+    let properties: ottla_connect_api::Properties = settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    let config = super::options::protobuf().parse(&properties).expect("a config");
+    let mut converter = super::converter::new(&protobuf::FORMAT, &config, false).expect("a converter");
+    for (name, expected) in [("Paid", vec![0u8, 8, 7]), ("Refunded", vec![2, 2, 8, 7]), ("Paid", vec![0, 8, 7])] {
+        let data = structure(name, vec![("id", Schema::new(Type::Int64), Value::Int64(7))]);
+        let bytes = converter.encode("t", &data, &mut Vec::new()).await.expect("written").expect("bytes");
+        assert_eq!(bytes[5..].to_vec(), expected, "{name}");
     }
 }
 
