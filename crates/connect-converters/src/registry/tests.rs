@@ -180,6 +180,20 @@ fn a_json_union_takes_the_branch_that_keeps_the_nested_members() {
 }
 
 #[test]
+fn a_json_object_keeps_the_members_of_every_part_of_an_all_of() {
+    let (id, amount) = (r#"{"properties":{"id":{"type":"integer"}}}"#, r#"{"properties":{"amount":{"type":"integer"}}}"#);
+    let array = |items: &str| format!(r#"{{"type":"array","items":{items}}}"#);
+    for (base, own, record, expected) in [
+        (id.to_owned(), amount.to_owned(), r#"{"data":{"id":1,"amount":2}}"#, "Struct{data=Struct{id=1,amount=2}}"),
+        (array(id), array(r#"{"type":"object","required":["id"]}"#), r#"{"data":[{"id":1}]}"#, "Struct{data=[Struct{id=1}]}"),
+    ] {
+        let text = format!(r#"{{"allOf":[{{"properties":{{"data":{base}}}}},{{"properties":{{"data":{own}}}}}]}}"#);
+        let read = plan(&json_schema::FORMAT, &text, Options::default()).expect("a plan").read(record.into()).expect("read");
+        assert_eq!(read.value.to_string(), expected);
+    }
+}
+
+#[test]
 fn a_json_union_takes_the_branch_that_keeps_the_digits() {
     let plan = plan(&json_schema::FORMAT, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
     let read = plan.read("9007199254740993".into()).expect("read").value.to_string();

@@ -7,7 +7,7 @@ use ottla_schema::Dependency;
 use serde_json::Value as Json;
 
 use super::{ENUM, NULL_SYMBOL, ONE_OF, values};
-use crate::registry::model::{Budget, deeper};
+use crate::registry::model::{Budget, deeper, is_union};
 use crate::registry::options::Options;
 
 /// Returns `None` for a schema that allows every value.
@@ -42,7 +42,8 @@ impl<'a> Place<'a> {
 /// The subschemas of an object's properties, and the names of those that are required.
 #[derive(Default)]
 struct Properties<'a> {
-    all: IndexMap<&'a str, Place<'a>>,
+    /// Each has at least one subschema, and more if several parts of an `allOf` give it a type.
+    all: IndexMap<&'a str, Vec<Place<'a>>>,
     required: std::collections::HashSet<&'a str>,
 }
 
@@ -105,8 +106,9 @@ impl<'a> Reader<'a> {
         referred.into_iter().chain(place.list("allOf")).try_for_each(|part| self.collect(part, properties, depth))?;
         for (name, json) in place.json["properties"].as_object().into_iter().flatten() {
             self.budget.spend(1 + name.len() / 256)?;
-            if has_type(json) || !properties.all.contains_key(name.as_str()) {
-                properties.all.insert(name, place.at(json));
+            let places = properties.all.entry(name.as_str()).or_default();
+            if has_type(json) || places.is_empty() {
+                places.push(place.at(json));
             }
         }
         properties.required.extend(place.list("required").filter_map(|name| name.json.as_str()));
@@ -146,13 +148,50 @@ impl<'a> Reader<'a> {
 
     fn object(&mut self, properties: &Properties<'a>, depth: usize) -> Result<Schema> {
         let mut fields = Vec::new();
-        for (place_in_text, (name, place)) in (0..).zip(&properties.all) {
-            let mut schema = self.schema(*place, depth).map_err(|error| error.context(name))?;
+        for (place_in_text, (name, places)) in (0..).zip(&properties.all) {
+            let place = places[places.len() - 1];
+            let mut schema = self.merged(places, depth).map_err(|error| error.context(name))?;
             schema.optional |= self.options.optional_for_nonrequired && !properties.required.contains(name);
             fields.push((place.json["connect.index"].as_i64().unwrap_or(place_in_text), Field::new(*name, schema)));
         }
         fields.sort_by_key(|field| field.0);
         Ok(Schema::structure(fields.into_iter().map(|field| field.1).collect()))
+    }
+
+    /// Returns the schema of the last place. If that is an object or an array of them, it also gets
+    /// the members that the other places name, because a value has to fit them all.
+    fn merged(&mut self, places: &[Place<'a>], depth: usize) -> Result<Schema> {
+        let last = places[places.len() - 1];
+        let mut schema = self.schema(last, depth)?;
+        if places.len() == 1 || is_union(&schema) {
+            return Ok(schema);
+        }
+        let depth = self.deeper(depth)?;
+        let ty = match &schema.ty {
+            Type::Struct(fields) => {
+                let mut properties = Properties::default();
+                for place in places {
+                    self.collect(*place, &mut properties, depth)?;
+                }
+                // The fields of a `oneOf` with null are not among those that were gathered.
+                if fields.iter().any(|field| !properties.all.contains_key(field.name.as_str())) {
+                    return Ok(schema);
+                }
+                self.object(&properties, depth)?.ty
+            }
+            Type::Array(_) if has_type(&last.json["items"]) => {
+                let items: Vec<Place<'a>> =
+                    places.iter().map(|place| place.at(&place.json["items"])).filter(|items| has_type(items.json)).collect();
+                Type::Array(SchemaRef::new(self.merged(&items, depth)?))
+            }
+            _ => return Ok(schema),
+        };
+        if ty != schema.ty {
+            // The default has to be read again, with the new fields.
+            (schema.ty, schema.default) = (ty, None);
+            self.describe(last.json, &mut schema)?;
+        }
+        Ok(schema)
     }
 
     fn describe(&mut self, json: &Json, schema: &mut Schema) -> Result<()> {
