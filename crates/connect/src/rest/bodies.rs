@@ -148,6 +148,11 @@ pub(super) fn offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, St
     entries.iter().map(entry).collect()
 }
 
+/// Returns whether a body says nothing. Some clients send `{}` or `null` in the place of none.
+pub(super) fn is_blank(json: &[u8]) -> bool {
+    json.trim_ascii().is_empty() || serde_json::from_slice::<Option<JsonMap>>(json).is_ok_and(|it| it.is_none_or(|it| it.is_empty()))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -175,6 +180,12 @@ mod tests {
         assert!(NewConnector::of_file(br#"{"name":"a","config":{},"initialState":"STOPPED"}"#).is_err());
         assert!(offsets(br#"{"offsets":[{"partition":{},"ofset":{}}]}"#).is_err());
         assert_eq!(offsets(br#"{"offsets":[{"partition":{},"offset":null}]}"#), Ok(vec![(JsonMap::new(), None)]));
+    }
+
+    #[test]
+    fn a_body_with_incomplete_offsets_is_not_blank() {
+        assert_eq!(["", "\n", "{ }", "null"].map(|body| is_blank(body.as_bytes())), [true; 4]);
+        assert_eq!([r#"{"offsets":[{"partition":{}}]}"#, r#"{"offsets":[]}"#, "{"].map(|body| is_blank(body.as_bytes())), [false; 3]);
     }
 
     #[test]

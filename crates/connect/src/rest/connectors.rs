@@ -103,7 +103,7 @@ impl Connectors<'_> {
                 ok(&json!({"message": herder.modify_offsets(name, Some(offsets)).await?}))
             }
             // A user who meant PATCH would lose the offsets of all other partitions.
-            ConnectorRoute::ResetOffsets if bodies::offsets(self.call.request.body()).is_ok() => {
+            ConnectorRoute::ResetOffsets if !bodies::is_blank(self.call.request.body()) => {
                 return Err(Refusal::bad_request("DELETE resets all offsets and takes no body; use PATCH for some of them"));
             }
             ConnectorRoute::ResetOffsets => ok(&json!({"message": herder.modify_offsets(name, None).await?})),
