@@ -6,6 +6,7 @@ plays a node that goes away.
 
 import base64
 import json
+import signal
 
 from harness import Suite, free_port
 from harness.opensearch import OpenSearch
@@ -158,6 +159,34 @@ def versions(rig):
     rig.expect_documents("again", {"a": {"n": 101}} | {key: {"n": 2} for key in keys})
 
 
+def cut_off(rig):
+    """A task that reaches no broker does not undo what a successor may have written."""
+    rig.search.call("PUT", "/cut/_doc/a?version=9&version_type=external", {"n": 9})
+
+    def cut(request):
+        if request.path.startswith("/_bulk") and not rig.bulks:
+            rig.broker.process.send_signal(signal.SIGSTOP)
+        return rig.forward(request)
+
+    def failed_commits():
+        return rig.worker.said().count("cut-0: cannot commit offsets")
+
+    rig.bulks.clear()
+    rig.produce("cut", [("a", {"n": 0})])
+    relay = Scripted(cut)
+    try:
+        patient = {"connection.url": relay.url, "consumer.override.session.timeout.ms": "45000"}
+        rig.worker.put("cut", rig.config("cut", patient))
+        rig.expect(lambda: failed_commits() >= 2, True)
+        assert rig.search.documents("cut") == {"a": {"n": 9}}
+        # The task turns out to have its partition, so its record is the latest.
+        rig.broker.process.send_signal(signal.SIGCONT)
+        rig.expect_documents("cut", {"a": {"n": 0}})
+    finally:
+        rig.broker.process.send_signal(signal.SIGCONT)
+        relay.stop()
+
+
 def data_streams(rig):
     times = [{"at": f"2026-01-0{day}T00:00:00Z"} for day in (1, 2)]
     rig.produce("events", [(None, value) for value in times])
@@ -279,5 +308,5 @@ def kills(rig):
 
 def connect_search(suite: Suite) -> None:
     tests = [documents, mappings, bad_records, versions, data_streams, stream_of_days]
-    tests += [enriched_replays, busy_shards, outages, kills]
+    tests += [cut_off, enriched_replays, busy_shards, outages, kills]
     run_tests(suite, "connect-search", lambda: SearchRig(suite), *tests)

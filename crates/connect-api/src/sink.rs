@@ -57,6 +57,16 @@ pub trait SinkTask: Send {
         Ok(current)
     }
 
+    /// Returns whether the task holds a write that would be wrong if its partitions had moved. The
+    /// worker then commits after each poll, even if no offset has changed.
+    fn awaits_commit(&self) -> bool {
+        false
+    }
+
+    /// Reports that the brokers have taken the offsets of the last `pre_commit`. So the task still
+    /// had its partitions at that call.
+    fn committed(&mut self) {}
+
     /// Reports partitions that the task has lost. It drops what it still holds of them, because
     /// their next owner starts at the committed offsets.
     async fn close(&mut self, _partitions: &[TopicPartition]) -> Result<()> {

@@ -5,6 +5,10 @@
 //! apart at once, so the operation waits, and holds back its partition's commit. In a replay, the
 //! record that wrote the higher version follows and makes it obsolete. An operation that nothing has
 //! made obsolete is the latest of its key, and is written with the version that the document has.
+//!
+//! The higher version may also be the work of a task that has taken over the partition, of which
+//! this one has not heard yet. So an operation is written only after a commit, which the brokers
+//! take only from a partition's owner.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -34,12 +38,18 @@ struct KnownIndex {
     is_prepared: bool,
 }
 
+struct Waiting {
+    operation: Operation,
+    /// Whether a commit has succeeded since the task met the document's version.
+    is_cleared: bool,
+}
+
 pub(crate) struct SearchTask {
     settings: Settings,
     cluster: Cluster,
     indexes: HashMap<Arc<str>, KnownIndex>,
     /// The latest operation of each document whose version is higher. It has that version now.
-    waiting: HashMap<Address, Operation>,
+    waiting: HashMap<Address, Waiting>,
     /// Since when operations wait, and how many bytes have been added to them.
     wait: Option<(Instant, usize)>,
 }
@@ -97,17 +107,23 @@ impl SearchTask {
         let unknown = || ConnectError::failed(format!("the index {} reports a conflict without a version", operation.address.0));
         operation.version = Version::Offset(version.ok_or_else(unknown)?);
         self.wait.get_or_insert_with(|| (Instant::now(), 0)).1 += operation.document.len();
-        self.waiting.insert(operation.address.clone(), operation);
+        // Otherwise a key that has a record in every poll would wait for ever.
+        let is_cleared = self.waiting.get(&operation.address).is_some_and(|it| it.is_cleared && it.operation.version == operation.version);
+        self.waiting.insert(operation.address.clone(), Waiting { operation, is_cleared });
         Ok(())
     }
 
-    /// Writes the operations that nothing has made obsolete.
+    /// Writes the operations that nothing has made obsolete, and that a commit has cleared.
     async fn settle(&mut self) -> Result<()> {
         // They stay in the map until they are written, so that a failure leaves their commits held.
-        let operations: Vec<Operation> = self.waiting.values().cloned().collect();
+        let operations: Vec<Operation> = self.waiting.values().filter(|it| it.is_cleared).map(|it| it.operation.clone()).collect();
+        if operations.is_empty() {
+            return Ok(());
+        }
         let outcomes = self.write(&operations).await?;
         let (index, count) = (operations[0].address.0.clone(), operations.len());
-        self.wait = None;
+        let other_bytes: usize = self.waiting.values().filter(|it| !it.is_cleared).map(|it| it.operation.document.len()).sum();
+        self.wait = (count < self.waiting.len()).then(|| (Instant::now(), other_bytes));
         for (operation, outcome) in operations.into_iter().zip(outcomes) {
             match outcome {
                 Outcome::Written => _ = self.waiting.remove(&operation.address),
@@ -217,7 +233,7 @@ impl SinkTask for SearchTask {
     }
 
     async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
-        for Operation { origin, .. } in self.waiting.values() {
+        for Waiting { operation: Operation { origin, .. }, .. } in self.waiting.values() {
             if let Some(offset) = current.get_mut(&*origin.partition) {
                 *offset = origin.offset.min(*offset);
             }
@@ -225,8 +241,18 @@ impl SinkTask for SearchTask {
         Ok(current)
     }
 
+    fn awaits_commit(&self) -> bool {
+        self.waiting.values().any(|it| !it.is_cleared)
+    }
+
+    fn committed(&mut self) {
+        for waiting in self.waiting.values_mut() {
+            waiting.is_cleared = true;
+        }
+    }
+
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        self.waiting.retain(|_, operation| !partitions.contains(&operation.origin.partition));
+        self.waiting.retain(|_, it| !partitions.contains(&it.operation.origin.partition));
         Ok(())
     }
 }

@@ -178,7 +178,7 @@ impl Sink<'_> {
         }
         written?;
         self.pace.note(batch.raw.len(), self.member.since_poll());
-        if began.elapsed() >= until_commit {
+        if began.elapsed() >= until_commit || self.member.task.awaits_commit() {
             self.member.catch_up(self.consumer);
             self.commit().await?;
             *last_commit = Instant::now();

@@ -227,7 +227,8 @@ impl<'a> Member<'a> {
     /// Lets the task make its records durable, and commits what it confirms. After an error of the
     /// kind `Retriable`, the task gets the other records again.
     pub(super) async fn commit(&mut self, consumer: &Consumer) -> Result<()> {
-        if !self.has_uncommitted() {
+        let is_awaited = self.task.awaits_commit();
+        if !is_awaited && !self.has_uncommitted() {
             return Ok(());
         }
         let mut offsets = match self.task.pre_commit(self.current.clone()).await {
@@ -250,7 +251,7 @@ impl<'a> Member<'a> {
         }
         offsets.retain(|partition, offset| {
             self.current.get(partition).is_some_and(|current| (0..=*current).contains(offset))
-                && self.committed.get(partition) != Some(offset)
+                && (is_awaited || self.committed.get(partition) != Some(offset))
         });
         if offsets.is_empty() {
             return Ok(());
@@ -260,6 +261,7 @@ impl<'a> Member<'a> {
         all.extend(offsets.clone());
         if self.store(consumer, &all).await? {
             self.committed.extend(offsets);
+            self.task.committed();
         }
         Ok(())
     }
