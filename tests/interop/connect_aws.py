@@ -208,6 +208,24 @@ def topic_made_again(rig):
     assert list(rig.moto.objects("topics/again/").values()) == [b"1\n"]
 
 
+def archived_object(rig):
+    """S3 answers with 403 for an object in Glacier too, but no right is missing."""
+    methods = set()
+
+    def relay(request):
+        methods.add(request.method)
+        if request.method == "GET" and request.path.endswith(".json"):
+            return Response(403, b"<Error><Code>InvalidObjectState</Code></Error>")
+        return fetch(rig.moto.port, request)
+
+    server = Scripted(relay)
+    rig.produce("cold", [(None, 1)])
+    rig.worker.put("cold", rig.config("cold", 1, {"store.url": server.url}))
+    rig.expect_failure("cold", "is archived")
+    assert methods == {"GET"}, methods
+    server.stop()
+
+
 def outages(rig):
     faults = {"partNumber=2": [Response(503, b"<Error><Code>SlowDown</Code></Error>"), None]}
     faults["partNumber=1"] = [Response(400, b"<Error><Code>Odd</Code></Error>")]
@@ -322,5 +340,6 @@ def functions(rig):
 
 
 def connect_aws(suite: Suite) -> None:
-    tests = [objects, avro, large_objects, logins, topic_made_again, outages, kills, functions]
+    tests = [objects, avro, large_objects, logins, topic_made_again, archived_object]
+    tests += [outages, kills, functions]
     run_tests(suite, "connect-aws", lambda: AwsRig(suite), *tests)

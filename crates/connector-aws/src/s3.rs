@@ -195,6 +195,13 @@ impl Store for Bucket {
     async fn beginning(&mut self, name: &str, bytes: usize) -> Result<Bytes> {
         let call = Call { headers: vec![("range", format!("bytes=0-{}", bytes - 1))], ..Call::new(Method::GET, &self.path_of(name)) };
         let reply = self.call(call, &[403, 404, 416]).await?;
+        // Only an object that exists can be in an archive class, such as Glacier.
+        if reply.status == 403 && error_code(&reply).as_deref() == Some("InvalidObjectState") {
+            return Err(ConnectError::failed(
+                "it exists, and is archived, so it cannot be compared. If the topic was made again, choose another topics.dir. \
+                 To replace such objects, set enable.conditional.writes=false",
+            ));
+        }
         if reply.status == 403 && !std::mem::replace(&mut self.has_warned, true) {
             const ADVICE: &str = "allow s3:GetObject and s3:ListBucket, or set enable.conditional.writes=false";
             self.context.warn(&format!("Cannot see whether an object would replace other records: {ADVICE}"));
