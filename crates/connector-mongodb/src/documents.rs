@@ -84,9 +84,13 @@ fn from_json(json: Json) -> Result<Bson> {
                     return members.into_iter().map(|(key, value)| Ok((key, from_json(value)?))).collect::<Result<_>>().map(Bson::Document);
                 }
             };
-            match (current["$date"].as_i64(), current["$date"].as_str().map(str::parse::<jiff::Timestamp>)) {
+            match (current["$date"].as_i64(), current["$date"].as_str()) {
                 (Some(ms), _) => DateTime::from_millis(ms).into(),
-                (_, Some(moment)) => DateTime::from_millis(moment.map_err(ConnectError::data)?.as_millisecond()).into(),
+                (_, Some(text)) => match text.parse::<jiff::Timestamp>() {
+                    Ok(moment) => DateTime::from_millis(moment.as_millisecond()).into(),
+                    // jiff reads more forms, but not the last day of 9999.
+                    Err(error) => DateTime::parse_rfc3339_str(text).map_err(|_| ConnectError::data(error))?.into(),
+                },
                 _ => serde_json::from_value(current).map_err(|error| ConnectError::data(format!("it is not Extended JSON: {error}")))?,
             }
         }

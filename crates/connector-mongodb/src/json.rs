@@ -70,8 +70,10 @@ impl Formatter {
             (Bson::ObjectId(id), _) => wrapped("$oid", &id.to_hex()),
             (Bson::Symbol(text), _) => wrapped("$symbol", text),
             (Bson::DateTime(moment), _) => {
-                match (moment.timestamp_millis(), jiff::Timestamp::from_millisecond(moment.timestamp_millis()), self) {
-                    (_, Ok(moment), Simplified) => quoted(&moment.to_string()),
+                // jiff's `Timestamp` ends before 9999-12-31, which many documents use to mean "never".
+                let since = jiff::SignedDuration::from_millis(moment.timestamp_millis());
+                match (moment.timestamp_millis(), jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0).checked_add(since), self) {
+                    (_, Ok(utc), Simplified) => quoted(&format!("{utc}Z")),
                     (ms, _, Extended) => format!("{{\"$date\": {{\"$numberLong\": \"{ms}\"}}}}"),
                     (ms, ..) => format!("{{\"$date\": {ms}}}"),
                 }
@@ -116,5 +118,12 @@ mod tests {
         let plain =
             r#"{"_id": "5f15aab12435743f9bd126a4", "i": 1, "l": 2, "d": 1.5, "m": "1.10", "t": "1969-12-31T23:59:59.999Z", "b": "AP8=", "#;
         assert!(Formatter::Simplified.text(&document).starts_with(plain));
+    }
+
+    #[test]
+    fn the_last_day_of_9999_is_a_date_like_any_other() {
+        let Ok(Bson::Document(document)) = parse(r#"{"t": {"$date": "9999-12-31T23:59:59.999Z"}}"#) else { panic!("it is refused") };
+        assert_eq!(Formatter::Default.text(&document), r#"{"t": {"$date": 253402300799999}}"#);
+        assert_eq!(Formatter::Simplified.text(&document), r#"{"t": "9999-12-31T23:59:59.999Z"}"#);
     }
 }
