@@ -180,8 +180,10 @@ fn change_indexes(old: &TableDefinition, changes: &Changes, new_names: &[Option<
         if let Some((_, name)) = changes.renamed_indexes.iter().find(|(name, _)| same_name(name, &index.name)) {
             index.name = name.clone();
         }
-        // An index stays with a column that is dropped and added again.
-        let new_name = |name: &String| new_names[old.place_of(name)?].clone().or_else(|| table.place_of(name).map(|_| name.clone()));
+        // An index stays with a column that is dropped and added again. It does not pass to an old
+        // column that takes the name.
+        let is_added = |name: &String| table.place_of(name).is_some() && !new_names.iter().flatten().any(|kept| same_name(kept, name));
+        let new_name = |name: &String| new_names[old.place_of(name)?].clone().or_else(|| is_added(name).then(|| name.clone()));
         index.columns = index.columns.iter().filter_map(new_name).collect();
         if !index.columns.is_empty() {
             table.indexes.push(index);
@@ -246,6 +248,9 @@ mod tests {
             ("CHANGE a b INT, CHANGE b a INT", "b a c / b"),
             ("RENAME COLUMN a TO c, RENAME COLUMN c TO a", "c b a / c"),
             ("ADD b TEXT FIRST, DROP B", "b a c / a"),
+            ("DROP a, ADD a BIGINT", "b c a / a"),
+            ("DROP a, RENAME COLUMN b TO a", "a c / "),
+            ("DROP a, CHANGE b a INT, ADD PRIMARY KEY (c, a)", "a c / ca"),
             ("MODIFY a INT AFTER x, CHANGE c x INT", "b x a / a"),
             ("ADD (x INT UNIQUE, y INT NOT NULL), ADD z INT AFTER x, DROP PRIMARY KEY, ADD UNIQUE (y)", "a b c x z y / y"),
             ("ADD IF NOT EXISTS b INT FIRST, DROP IF EXISTS x, MODIFY IF EXISTS y INT", "a b c / a"),
