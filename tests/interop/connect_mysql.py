@@ -325,6 +325,9 @@ def statements_that_mislead(suite, kind):
     if kind is MySql:
         tables["keyed"] = """SET sql_generate_invisible_primary_key = ON;
             CREATE TABLE keyed (v VARCHAR(9)); ALTER TABLE keyed ADD id BIGINT FIRST"""
+    else:
+        tables["moved"] = """CREATE TABLE moved (id BIGINT);
+            ALTER TABLE moved ADD v VARCHAR(9), ADD w VARCHAR(9), MODIFY v VARCHAR(20)"""
     with Scene(suite, kind) as it:
         it.run()
         for name, statements in tables.items():

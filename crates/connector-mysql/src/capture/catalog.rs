@@ -152,11 +152,13 @@ fn change_columns(old: &TableDefinition, changes: &Changes, table: &mut TableDef
             None if table.place_of(name).is_some() => return Err(format!("a statement adds the column {name}, which is there already")),
             None => table.columns.len(),
             Some(former) if new.is_conditional && old.place_of(former).is_none() => continue,
-            // MariaDB can change a column that the same statement has added.
+            // MariaDB can change a column that the same statement has added. It then adds it anew.
             Some(former) => {
-                let place = table.place_of(if old.place_of(former).is_some() { name } else { former }).ok_or_else(|| missing(former))?;
+                let is_first = changes.columns.iter().find(|it| replaces(it, former)).is_some_and(|it| std::ptr::eq(it, new));
+                let is_old = is_first && old.place_of(former).is_some_and(|place| new_names[place].is_some());
+                let place = table.place_of(name).filter(|_| is_old || same_name(former, name)).ok_or_else(|| missing(former))?;
                 table.columns.remove(place);
-                place
+                if is_old { place } else { table.columns.len() }
             }
         };
         let place = match &new.place {
@@ -248,7 +250,11 @@ mod tests {
             ("CHANGE a b INT, CHANGE b a INT", "b a c / b"),
             ("RENAME COLUMN a TO c, RENAME COLUMN c TO a", "c b a / c"),
             ("ADD b TEXT FIRST, DROP B", "b a c / a"),
-            ("DROP a, ADD a BIGINT", "b c a / a"),
+            ("ADD x INT, ADD y INT, MODIFY x INT NOT NULL", "a b c y x / a"),
+            ("ADD x INT FIRST, CHANGE x x INT, ADD y INT", "a b c x y / a"),
+            ("ADD x INT, ADD y INT, MODIFY x INT AFTER a", "a x b c y / a"),
+            ("DROP b, ADD b INT, ADD x INT, MODIFY b INT NOT NULL", "a c x b / a"),
+            ("CHANGE b x INT, ADD b INT, ADD y INT, MODIFY b INT", "a x c y b / a"),
             ("DROP a, RENAME COLUMN b TO a", "a c / "),
             ("DROP a, CHANGE b a INT, ADD PRIMARY KEY (c, a)", "a c / ca"),
             ("MODIFY a INT AFTER x, CHANGE c x INT", "b x a / a"),
