@@ -371,6 +371,11 @@ def replaced_tables(suite):
             keys = [list(event["key"] or []) for event in events[f"db.public.{table}"]]
             assert keys == [key] * 3, keys
         it.stop()
+        it.sql("ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (2); DROP TABLE t")
+        it.sql("CREATE TABLE t (uid uuid PRIMARY KEY, id int, v text)")
+        it.resume()
+        wait_for(lambda: "a key that its older changes lack" in it.worker.said(), "the warning")
+        it.stop()
         it.sql("""CREATE DOMAIN code AS int; ALTER TABLE t ADD c code; INSERT INTO t VALUES (2);
             ALTER TABLE t ALTER c TYPE int; DROP DOMAIN code""")
         it.resume()

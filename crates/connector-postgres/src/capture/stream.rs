@@ -180,6 +180,9 @@ impl Stream<'_> {
             if now.is_empty() && relation.identity == b'f' && !table.table.has_chosen_key {
                 let id = &table.table.id;
                 self.changes.events.warn_once(&format!("{id} has been dropped, so its key is unknown, and its last changes have none"));
+            } else if table.table.key_columns.is_empty() && now.iter().any(|it| it.key_place.is_some()) {
+                let problem = format!("{} has got a key that its older changes lack, so they have none", table.table.id);
+                self.changes.events.warn_once(&format!("{problem}, and their deletes remove no row from a sink"));
             }
             captured = Some(table);
         }
