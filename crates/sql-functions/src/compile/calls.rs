@@ -159,9 +159,18 @@ pub(super) fn with_values<R>(
     action(Arguments(values), context)
 }
 
+/// Gives a decimal all places of its type. As keys and in sets, 1.5 and 1.50 would be two values.
+fn at_scale(value: Value, scale: i64) -> Value {
+    match value {
+        Value::Decimal(number) if number.fractional_digit_count() < scale => number.with_scale(scale).into(),
+        other => other,
+    }
+}
+
 fn scalar(expr: &Expr, call: Call) -> Node<'_> {
     let Call { function, result, values, types, required, lambdas, .. } = call;
     let prepared = if let Body::Prepared(prepare) = function.body { Some(prepare(&types)) } else { None };
+    let scale = if let SqlType::Decimal { scale, .. } = &result { i64::from(*scale) } else { 0 };
     Node::new(expr, result, move |context| {
         with_values(&values, context, |arguments, context| {
             if let Some((_, name)) = required.iter().find(|(position, _)| arguments.get(*position).is_null()) {
@@ -176,7 +185,7 @@ fn scalar(expr: &Expr, call: Call) -> Node<'_> {
                 (_, Some(body)) => body(arguments),
                 _ => fail!("{} is not a scalar function", function.name),
             };
-            let made = outcome.and_then(|value| context.made(value));
+            let made = outcome.and_then(|value| context.made(at_scale(value, scale)));
             made.map_err(|failure| failure.within(format_args!("Failed to invoke function {}", function.name)))
         })
     })
