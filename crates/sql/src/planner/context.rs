@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_sql_formats::{Format, FormatSpec, MemoryRegistry, Part, SchemaRegistry, Serde, property};
-use ottla_sql_functions::{Compiler, TimestampFormat, parse_partial_timestamp};
+use ottla_sql_functions::{Compiler, TimestampFormat, coerce, parse_partial_timestamp};
 use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, SourceKind};
 use ottla_sql_language::{
     Column, LogicalSchema, Name, Namespace, Quoting, ROWTIME, SqlError, SqlResult, SqlType, Value, is_window_bound, quoted,
@@ -21,6 +21,29 @@ pub(crate) type Registry = Option<Arc<dyn SchemaRegistry>>;
 
 /// A grace period that no record's time exceeds, and that can still be added to one.
 pub(crate) const ENDLESS: i64 = 1 << 55;
+
+/// Refuses a text that is compared with a column of times and is no such time. The comparison would
+/// fail for each row, and the answer would only look empty.
+fn check_times(condition: &Expr, schema: &LogicalSchema) -> SqlResult<()> {
+    for node in condition.walk().filter(|node| matches!(node.kind, ExprKind::Comparison { .. } | ExprKind::Between { .. })) {
+        let sides = node.children();
+        let mut types = sides.iter().filter_map(|side| schema.find_value(column_name(side)?)).map(|(_, column)| &column.sql_type);
+        let Some(time) = types.find(|sql_type| sql_type.is_time()) else { continue };
+        for side in &sides {
+            if let ExprKind::Literal(text @ Value::String(_)) = &side.kind
+                && coerce(text, &SqlType::String, time).is_none()
+            {
+                let example = match time {
+                    SqlType::Date => "2026-03-07",
+                    SqlType::Time => "14:30:00",
+                    _ => "2026-03-07T14:30:00.000",
+                };
+                return refuse(side.place, format!("{side} is not a {time}. Write it as in '{example}'."));
+            }
+        }
+    }
+    Ok(())
+}
 
 pub(crate) struct Context<'a> {
     pub(crate) settings: &'a Settings,
@@ -114,6 +137,10 @@ impl<'a> Context<'a> {
     /// beside ROWTIME and the bounds read.
     pub(crate) fn condition(&self, expression: &Expr, clause: &str, schema: &LogicalSchema) -> SqlResult<Expr> {
         let rewritten = read_times(expression)?;
+        // A persistent query is planned again at each start, so one that was taken must stay valid.
+        if self.purpose != Purpose::Persistent {
+            check_times(&rewritten, schema)?;
+        }
         let in_clause = |mut error: SqlError| {
             error.message = format!("Error in {clause} expression: {}\nStatement: {expression}", error.message);
             error.at(expression.place)

@@ -35,6 +35,21 @@ fn a_condition_with_very_many_alternatives_is_a_scan() {
     assert!(rig.pull(&format!("SELECT * FROM o WHERE {condition}")).explain().execution_plan.contains("TABLE_SCAN"));
 }
 
+#[test]
+fn a_text_that_is_no_time_is_refused_beside_a_column_of_times() {
+    let rig =
+        Rig::with("CREATE SOURCE TABLE t (id STRING PRIMARY KEY, seen TIMESTAMP) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='JSON');");
+    let refusal = |rest: &str| {
+        let statement = rig.engine.parse(&format!("SELECT * FROM t WHERE {rest};")).unwrap();
+        let ottla_sql_language::ast::Statement::Query(query) = statement else { panic!("{rest}") };
+        rig.engine.select(&query, &rig.session, &rig.topics).err().map(|error| error.message)
+    };
+    for rest in ["seen > '2026-03-07 14:30:00'", "'x' = seen EMIT CHANGES", "seen BETWEEN '2026' AND 'x'"] {
+        assert!(refusal(rest).unwrap().contains("is not a TIMESTAMP"), "{rest}");
+    }
+    assert_eq!(refusal("seen > '2026-03-07T14:30' AND id = 'x'"), None);
+}
+
 fn condition(windowed: bool) -> impl Strategy<Value = String> {
     let operator = || prop::sample::select(&["=", "<", "<=", ">", ">=", "<>"][..]);
     let key = || prop::sample::select(&["'a'", "'b'", "'bb'", "'é'", "''"][..]);
