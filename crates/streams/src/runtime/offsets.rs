@@ -1,12 +1,13 @@
 //! Reads and commits the group's offsets as a member, and compares them with the leaders' logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::cluster::CoordinatorKind;
 use ottla_client::internal::{fetch_committed, offset_commit_topics_by_id};
 use ottla_client::pool::Use;
+use ottla_client::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_client::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use ottla_client::protocol::messages::{OffsetCommitRequest, OffsetForLeaderEpochRequest};
+use ottla_client::protocol::messages::{MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetForLeaderEpochRequest};
 use ottla_client::{ApiError, ClientError, ErrorCode, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 
@@ -74,6 +75,41 @@ pub(super) async fn commit(app: &Application, seat: &Seat, offsets: &Offsets) ->
     retried(app, None, attempt).await
 }
 
+/// Takes the leaders of these partitions from the group's coordinator. A broker that is cut off from
+/// the controller still names itself, and tells the old ends of its logs. The coordinator is not such
+/// a broker, since it has just written the member's assignment.
+pub(super) async fn learn_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), StreamsError> {
+    if partitions.is_empty() {
+        return Ok(());
+    }
+    retried(app, None, || ask_for_leaders(app, partitions)).await.map_err(|error| failed("cannot find the leaders of the tasks", &error))
+}
+
+async fn ask_for_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), ClientError> {
+    let names: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
+    let topics: Vec<_> = names.into_iter().map(|name| MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }).collect();
+    let request = MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
+    let coordinator = app.cluster.coordinator(CoordinatorKind::Group, &app.id).await?;
+    let response = app.cluster.send_to(coordinator, &request).await?;
+    ApiError::check(response.error_code, None)?;
+    let known = app.cluster.metadata();
+    for partition in partitions {
+        let Some(topic) = known.topic(&partition.topic) else { continue };
+        let Some((leader, epoch)) = leader_in(&response, topic.id, partition.partition) else { continue };
+        if leader < 0 {
+            return Err(ErrorCode::LeaderNotAvailable.into());
+        }
+        app.cluster.update_leader(partition, leader, epoch);
+    }
+    Ok(())
+}
+
+/// Returns a partition's leader and its epoch. The epochs of another topic of that name do not count.
+fn leader_in(response: &MetadataResponse, topic_id: Uuid, partition: i32) -> Option<(i32, i32)> {
+    let topic = response.topics.iter().find(|topic| topic.topic_id == topic_id)?;
+    topic.partitions.iter().find(|it| it.partition_index == partition).map(|it| (it.leader_id, it.leader_epoch))
+}
+
 /// Returns where the leader epoch of each offset ends in the log, if the leader knows that epoch. An
 /// end before the offset means that the log has lost records which were processed (KIP-320).
 pub(super) async fn epoch_ends(app: &Application, offsets: &Offsets) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
@@ -105,4 +141,21 @@ async fn ask_leader(app: &Application, partition: &TopicPartition, leader_epoch:
     let Some(end) = response.topics.first().and_then(|topic| topic.partitions.first()) else { return Ok(None) };
     ApiError::check(end.error_code, None)?;
     Ok((end.leader_epoch >= 0 && end.end_offset >= 0).then_some(end.end_offset))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+
+    use super::*;
+
+    #[test]
+    fn a_leader_is_taken_only_from_the_same_topic() {
+        let partition = MetadataResponsePartition { partition_index: 1, leader_id: 2, leader_epoch: 5, ..Default::default() };
+        let topic = MetadataResponseTopic { topic_id: Uuid([7; 16]), partitions: vec![partition], ..Default::default() };
+        let response = MetadataResponse { topics: vec![topic], ..Default::default() };
+        assert_eq!(leader_in(&response, Uuid([7; 16]), 1), Some((2, 5)));
+        assert_eq!(leader_in(&response, Uuid([7; 16]), 0), None);
+        assert_eq!(leader_in(&response, Uuid([8; 16]), 1), None);
+    }
 }

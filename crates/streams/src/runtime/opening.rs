@@ -125,6 +125,9 @@ impl Opening {
         }
         let logs = works.iter().flat_map(|work| &work.logs).map(|log| log.partition.clone());
         let all: Vec<TopicPartition> = inputs.into_iter().chain(logs).collect();
+        if self.seat.is_some() {
+            offsets::learn_leaders(app, &all).await?;
+        }
         let each = |spec: OffsetSpec| all.iter().map(|partition| (partition.clone(), spec)).collect::<Vec<_>>();
         let firsts = app.list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
         let isolation = if self.seat.is_some() { IsolationLevel::ReadUncommitted } else { self.isolation() };
