@@ -179,3 +179,22 @@ async fn a_quiet_task_keeps_committing_so_that_its_offsets_do_not_expire() {
         eventually("the next commit", async || written().await >= enough).await;
     }
 }
+
+#[tokio::test]
+async fn a_short_run_without_records_commits_its_offsets_again() {
+    let kafka = Fixture::new(1).await;
+    let streams = || {
+        let streams = kafka.streams(|app| drop(app.stream(WORDS).group_by(|word| word.clone()).count("counts")));
+        streams.property("processing.guarantee", "at_least_once").property("repartition.purge.interval.ms", 50)
+    };
+    let app = running(streams()).await;
+    kafka.say("a").await;
+    eventually("the commit of both tasks", async || app.counters().processed == 2).await;
+    app.stop().await.expect("stopped");
+    // Only a commit of the application gives an offset metadata.
+    let bare = kafka.committed().await.into_iter().map(|(partition, committed)| (partition, committed.offset.into())).collect();
+    kafka.admin.alter_group_offsets("app", &bare).await.into_values().for_each(|set| set.expect("set"));
+
+    let _app = running(streams()).await;
+    eventually("the next commit", async || kafka.committed().await.values().all(|committed| !committed.metadata.is_empty())).await;
+}

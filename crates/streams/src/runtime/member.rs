@@ -94,6 +94,7 @@ struct Member {
     purged_at: Instant,
     /// When all tasks last had to commit, so that the offsets of quiet ones do not expire.
     renewed_at: Instant,
+    has_renewed: bool,
     has_spare_group: bool,
     /// How often it has started over without a success in between, and since when.
     failures: Option<(u32, Instant)>,
@@ -125,6 +126,7 @@ pub(super) async fn run(app: Arc<Application>, number: usize, is_global: bool) -
         chores_at: Instant::now(),
         purged_at: Instant::now(),
         renewed_at: Instant::now(),
+        has_renewed: false,
         failures: None,
         endings: 0,
         counters: Counters::default(),
@@ -463,7 +465,11 @@ impl Member {
         let followed: Vec<_> = standbys.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
         // An offset of a streams group expires by the time of its commit, as soon as the group is
         // empty. A quiet partition would lose it in a restart, and be processed again.
-        let is_renewal_due = self.renewed_at.elapsed() >= app.config.max_poll_interval;
+        // The first time is soon after the start, since a process may always stop within the interval.
+        let is_first_due = !self.has_renewed
+            && self.works.all.values().all(|work| work.role != TaskRole::Restoring)
+            && self.works.all.values().flat_map(|work| &work.inputs).any(|input| input.committed.offset > 0);
+        let is_renewal_due = is_first_due || self.renewed_at.elapsed() >= app.config.max_poll_interval;
         let renewed = self.works.all.values().filter(|work| is_renewal_due && work.is_running());
         let renewed: Vec<_> = renewed.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
         let (had_spare_group, is_global) = (self.has_spare_group, self.is_global);
@@ -503,7 +509,7 @@ impl Member {
     fn heed(&mut self, findings: Findings) -> Result<(), StreamsError> {
         self.has_spare_group = findings.has_spare_group;
         if findings.must_renew {
-            self.renewed_at = Instant::now();
+            (self.renewed_at, self.has_renewed) = (Instant::now(), true);
             self.works.all.values_mut().filter(|work| work.is_running()).for_each(|work| work.must_commit = true);
         }
         let (app, metadata) = (Arc::clone(&self.app), self.app.cluster.metadata());
