@@ -186,8 +186,8 @@ impl Member {
         if let Some(error) = self.input.take_error().or_else(|| self.changelogs.as_ref()?.take_error()) {
             if matches!(error, ConsumerError::LogTruncation { .. }) {
                 self.app.status().is_global_truncated |= self.is_global;
-                // Once a changelog has grown again, a checkpoint behind the cut seems to fit it. The
-                // same failure may have cut others, whose errors are dropped with the reader.
+                // Once a changelog has grown again, a checkpoint behind the cut seems to fit it.
+                // The same failure may have cut others, whose errors are dropped with the reader.
                 self.works.all.values().filter(|work| !work.is_running()).try_for_each(|work| work.state.clear())?;
             }
             return Err(of_reader(error));
@@ -465,7 +465,7 @@ impl Member {
         let followed: Vec<_> = standbys.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
         // An offset of a streams group expires by the time of its commit, as soon as the group is
         // empty. A quiet partition would lose it in a restart, and be processed again.
-        // The first time is soon after the start, since a process may always stop within the interval.
+        // The first time is soon after the start, since no run may last as long as the interval.
         let is_first_due = !self.has_renewed
             && self.works.all.values().all(|work| work.role != TaskRole::Restoring)
             && self.works.all.values().flat_map(|work| &work.inputs).any(|input| input.committed.offset > 0);

@@ -75,9 +75,9 @@ pub(super) async fn commit(app: &Application, seat: &Seat, offsets: &Offsets) ->
     retried(app, None, attempt).await
 }
 
-/// Takes the leaders of these partitions from the group's coordinator. A broker that is cut off from
-/// the controller still names itself, and tells the old ends of its logs. The coordinator is not such
-/// a broker, since it has just written the member's assignment.
+/// Takes the leaders of these partitions from the group's coordinator. A broker that is cut off
+/// from the controller still names itself, and tells the old ends of its logs. The coordinator is
+/// not such a broker, since it has just written the member's assignment.
 pub(super) async fn learn_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), StreamsError> {
     if partitions.is_empty() {
         return Ok(());
@@ -104,7 +104,7 @@ async fn ask_for_leaders(app: &Application, partitions: &[TopicPartition]) -> Re
     Ok(())
 }
 
-/// Returns a partition's leader and its epoch. The epochs of another topic of that name do not count.
+/// Returns a partition's leader and its epoch. Those of another topic of that name do not count.
 fn leader_in(response: &MetadataResponse, topic_id: Uuid, partition: i32) -> Option<(i32, i32)> {
     let topic = response.topics.iter().find(|topic| topic.topic_id == topic_id)?;
     topic.partitions.iter().find(|it| it.partition_index == partition).map(|it| (it.leader_id, it.leader_epoch))
