@@ -206,8 +206,9 @@ struct Sorter<K, V> {
 impl<K: Data, V: Data> Sorter<K, V> {
     fn hold(self: &Arc<Self>, cx: &mut Cx, key: K, value: V) -> Flow {
         let (timestamp, store) = (cx.record.timestamp, self.rows.store);
-        let due = cx.state.raise(self.time, timestamp) - self.grace_ms;
-        let Some((bytes, new)) = self.rows.key_bytes(&key)?.zip(self.rows.value_bytes(Some(&value))?).filter(|_| timestamp >= due) else {
+        // As in Java, only a record that the buffer can hold moves its time.
+        let bytes = self.rows.key_bytes(&key)?.zip(self.rows.value_bytes(Some(&value))?);
+        let Some((bytes, new)) = bytes.filter(|_| timestamp >= cx.state.raise(self.time, timestamp) - self.grace_ms) else {
             return self.out.emit(cx, key, value);
         };
         let row = loop {

@@ -179,6 +179,15 @@ fn idle_time_releases_suppressed_rows_and_unmatched_records() {
 }
 
 #[test]
+fn a_null_value_does_not_make_later_records_late() {
+    let (input, sorted) = (Topic::<String, Option<i64>>::new("in"), Topic::<String, Option<i64>>::new("out"));
+    let mut test = TestDriver::new(|app| app.stream(input.clone()).in_order("sorted", 10.millis()).to(sorted));
+    test.send_at(input, "null", None, 100);
+    send_all(&mut test, "b@20 a@15 c@30");
+    assert_eq!(rows(&mut test, OUT), "null=- a=1 b=1");
+}
+
+#[test]
 fn thousands_of_rows_that_are_due_at_once_all_come_once() {
     const COUNT: usize = 2_500;
     let named = |name: &str| Topic::<String, i64>::named(name);
