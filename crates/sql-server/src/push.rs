@@ -51,7 +51,9 @@ impl Outlet {
     }
 
     fn fill(&self) {
-        self.is_full.get_or_init(|| self.filled.notify_one());
+        // The waiter reads `is_full` as soon as it wakes.
+        let _ = self.is_full.set(());
+        self.filled.notify_one();
     }
 }
 
