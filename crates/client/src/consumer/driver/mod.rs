@@ -72,7 +72,7 @@ impl Asked {
             leader_epoch,
             topic_id: assigned.topic_id,
             is_for_follower: false,
-            end_offset: assigned.high_watermark,
+            end_offset: assigned.high_watermark.filter(|_| assigned.answered_at.is_some()),
         }
     }
 
