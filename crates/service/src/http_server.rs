@@ -313,6 +313,10 @@ impl Server {
         let path = request.uri().path();
         let is_probe = matches!(path, "/health" | "/serving" | "/ready");
         if !is_probe && let Some(refusal) = self.refusal(&request, client.lacks_tls) {
+            // A body that is dropped resets its stream, and some clients then lose the response.
+            if request.version() == Version::HTTP_2 {
+                tokio::spawn(timeout(self.options.limits.read_timeout, discard(request.into_body())));
+            }
             return refusal;
         }
         if (is_probe || path == "/metrics") && !self.api.is_open(request.method(), path) {
