@@ -18,7 +18,7 @@ use crate::limits::TOTAL_BYTES;
 use crate::model::SchemaError;
 use crate::protobuf::names::{Definition, Names, Scope};
 use crate::protobuf::number;
-use crate::protobuf::tree::{Enum, Field, Label, Message, Type, flag, scalar_number};
+use crate::protobuf::tree::{Enum, Field, Label, Message, Type, camel_case, flag, scalar_number};
 
 /// The name of an enum in the message around it. No schema can declare it.
 const ENUM: &str = "#enum";
@@ -244,6 +244,7 @@ impl Builder<'_> {
             }
             proto.field.push(member);
         }
+        separate_json_names(&mut proto.field);
         Ok(())
     }
 
@@ -268,6 +269,17 @@ impl Builder<'_> {
         }
         self.count(message.len() + proto.type_name().len())?;
         Ok(proto)
+    }
+}
+
+/// `id` and `id_` have the same name in JSON, which only a compiler refuses. Each keeps its own.
+fn separate_json_names(fields: &mut [FieldDescriptorProto]) {
+    let mut counts = HashMap::<String, usize>::new();
+    for field in &*fields {
+        *counts.entry(field.json_name.clone().unwrap_or_else(|| camel_case(field.name()))).or_default() += 1;
+    }
+    for field in fields.iter_mut().filter(|field| field.json_name.is_none() && counts[&camel_case(field.name())] > 1) {
+        field.json_name = field.name.clone();
     }
 }
 

@@ -69,6 +69,12 @@ fn unset_fields_show_their_defaults_unless_they_have_presence() {
 }
 
 #[test]
+fn fields_with_one_name_in_json_keep_their_own() {
+    let schema = proto3("message A { int32 id_ = 1; int32 id = 2; int32 a_b = 3; }");
+    assert_eq!(round_trip(&*schema, r#"{"id_":1,"id":2,"aB":3}"#).unwrap(), r#"{"id_":1,"id":2,"aB":3}"#);
+}
+
+#[test]
 fn an_alias_is_printed_by_the_first_name() {
     let schema = proto3("message M { repeated E e = 1; } enum E { option allow_alias = true; A = 0; B = 0; C = 1; D = 1; F = 1; }");
     assert_eq!(round_trip(&*schema, r#"{"e":["B","F"]}"#).unwrap(), r#"{"e":["A","C"]}"#);
