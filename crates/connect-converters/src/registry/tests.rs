@@ -194,6 +194,28 @@ fn a_json_object_keeps_the_members_of_every_part_of_an_all_of() {
 }
 
 #[test]
+fn json_maps_arrays_and_integers_keep_what_any_part_of_an_all_of_says() {
+    let (map, object) = (r#"{"type":"object","additionalProperties":{"type":"string"}}"#, r#"{"type":"object","required":["x"]}"#);
+    let ids = r#"{"type":"array","items":{"properties":{"id":{"type":"integer"}}}}"#;
+    let amounts = r#"{"type":"array","items":{"properties":{"amount":{"type":"integer"}}}}"#;
+    for (base, own, value, expected) in [
+        (map, object, r#"{"x":"1","y":"2"}"#, "{x=1, y=2}"),
+        (object, map, r#"{"x":"1"}"#, "{x=1}"),
+        (ids, amounts, r#"[{"id":1,"amount":2}]"#, "[Struct{id=1,amount=2}]"),
+        (ids, r#"{"type":"array","minItems":1}"#, r#"[{"id":1}]"#, "[Struct{id=1}]"),
+        (r#"{"type":"integer"}"#, r#"{"const":2}"#, "2", "2"),
+    ] {
+        let of_objects = format!(r#"{{"allOf":[{{"properties":{{"data":{base}}}}},{{"properties":{{"data":{own}}}}}]}}"#);
+        let of_member = format!(r#"{{"properties":{{"data":{{"allOf":[{base},{own}]}}}}}}"#);
+        for text in [of_objects, of_member] {
+            let record = format!(r#"{{"data":{value}}}"#);
+            let read = plan(&json_schema::FORMAT, &text, Options::default()).expect("a plan").read(record.into()).expect("read");
+            assert_eq!(read.value.to_string(), format!("Struct{{data={expected}}}"), "{text}");
+        }
+    }
+}
+
+#[test]
 fn a_json_union_takes_the_branch_that_keeps_the_digits() {
     let plan = plan(&json_schema::FORMAT, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
     let read = plan.read("9007199254740993".into()).expect("read").value.to_string();

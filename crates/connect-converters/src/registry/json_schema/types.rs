@@ -95,23 +95,30 @@ impl<'a> Reader<'a> {
         } else {
             return Err(ConnectError::data("it has no type"));
         };
+        if json.get("allOf").is_some() {
+            let ty = self.narrowed(&[place], schema.ty.clone(), depth)?;
+            if ty != schema.ty {
+                (schema.ty, schema.default) = (ty, None);
+            }
+        }
         self.describe(json, &mut schema)?;
         Ok(schema)
     }
 
     /// Gathers the properties of an object and of all that it extends.
     fn collect(&mut self, place: Place<'a>, properties: &mut Properties<'a>, depth: usize) -> Result<()> {
-        let depth = self.deeper(depth)?;
-        let referred = place.json["$ref"].as_str().map(|reference| self.follow(place, reference)).transpose()?;
-        referred.into_iter().chain(place.list("allOf")).try_for_each(|part| self.collect(part, properties, depth))?;
-        for (name, json) in place.json["properties"].as_object().into_iter().flatten() {
-            self.budget.spend(1 + name.len() / 256)?;
-            let places = properties.all.entry(name.as_str()).or_default();
-            if has_type(json) || places.is_empty() {
-                places.push(place.at(json));
+        let mut parts = Vec::new();
+        self.gather(place, &mut parts, depth)?;
+        for part in parts {
+            for (name, json) in part.json["properties"].as_object().into_iter().flatten() {
+                self.budget.spend(1 + name.len() / 256)?;
+                let places = properties.all.entry(name.as_str()).or_default();
+                if has_type(json) || places.is_empty() {
+                    places.push(part.at(json));
+                }
             }
+            properties.required.extend(part.list("required").filter_map(|name| name.json.as_str()));
         }
-        properties.required.extend(place.list("required").filter_map(|name| name.json.as_str()));
         Ok(())
     }
 
@@ -158,10 +165,12 @@ impl<'a> Reader<'a> {
         Ok(Schema::structure(fields.into_iter().map(|field| field.1).collect()))
     }
 
-    /// Returns the schema of the last place. If that is an object or an array of them, it also gets
-    /// the members that the other places name, because a value has to fit them all.
+    /// Returns the schema of the last place, with what the other places add to it, because a value
+    /// has to fit them all.
     fn merged(&mut self, places: &[Place<'a>], depth: usize) -> Result<Schema> {
-        let last = places[places.len() - 1];
+        // An array without items only adds assertions, such as `minItems`.
+        let complete = places.iter().copied().rfind(|place| place.json["type"] != "array" || has_type(&place.json["items"]));
+        let last = complete.unwrap_or(places[places.len() - 1]);
         let mut schema = self.schema(last, depth)?;
         if places.len() == 1 || is_union(&schema) {
             return Ok(schema);
@@ -179,19 +188,47 @@ impl<'a> Reader<'a> {
                 }
                 self.object(&properties, depth)?.ty
             }
-            Type::Array(_) if has_type(&last.json["items"]) => {
-                let items: Vec<Place<'a>> =
-                    places.iter().map(|place| place.at(&place.json["items"])).filter(|items| has_type(items.json)).collect();
-                Type::Array(SchemaRef::new(self.merged(&items, depth)?))
-            }
-            _ => return Ok(schema),
+            other => other.clone(),
         };
+        let ty = self.narrowed(places, ty, depth)?;
         if ty != schema.ty {
             // The default has to be read again, with the new fields.
             (schema.ty, schema.default) = (ty, None);
             self.describe(last.json, &mut schema)?;
         }
         Ok(schema)
+    }
+
+    /// Returns the type that one part has given, with the items, the values of a map or the
+    /// restriction to integers that any part of these places has.
+    fn narrowed(&mut self, places: &[Place<'a>], ty: Type, depth: usize) -> Result<Type> {
+        let mut parts = Vec::new();
+        for place in places {
+            self.gather(*place, &mut parts, depth)?;
+        }
+        let inner = |key: &str| -> Vec<Place<'a>> {
+            parts.iter().map(|part| part.at(&part.json[key])).filter(|inner| has_type(inner.json)).collect()
+        };
+        let (items, values) = (inner("items"), inner("additionalProperties"));
+        // The items of a branch are not among those that were gathered.
+        let has_branches = parts.iter().any(|part| part.list("oneOf").chain(part.list("anyOf")).any(|branch| has_type(branch.json)));
+        Ok(match ty {
+            Type::Array(_) if items.len() > 1 && !has_branches => Type::Array(SchemaRef::new(self.merged(&items, depth)?)),
+            Type::Struct(fields) if fields.is_empty() && !values.is_empty() => {
+                Type::Map(Schema::shared(Type::String, false), SchemaRef::new(self.merged(&values, depth)?))
+            }
+            Type::Float64 if parts.iter().any(|part| part.json["type"] == "integer") => Type::Int64,
+            other => other,
+        })
+    }
+
+    /// Adds all that a subschema extends, and then the subschema itself.
+    fn gather(&mut self, place: Place<'a>, parts: &mut Vec<Place<'a>>, depth: usize) -> Result<()> {
+        let depth = self.deeper(depth)?;
+        let referred = place.json["$ref"].as_str().map(|reference| self.follow(place, reference)).transpose()?;
+        referred.into_iter().chain(place.list("allOf")).try_for_each(|part| self.gather(part, parts, depth))?;
+        parts.push(place);
+        Ok(())
     }
 
     fn describe(&mut self, json: &Json, schema: &mut Schema) -> Result<()> {
