@@ -81,7 +81,7 @@ impl Logical {
     }
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Schema {
     pub ty: Type,
@@ -91,6 +91,22 @@ pub struct Schema {
     pub version: Option<i32>,
     pub doc: Option<String>,
     pub parameters: IndexMap<String, String>,
+}
+
+/// As in Java, a schema whose default is NaN equals itself.
+impl PartialEq for Schema {
+    fn eq(&self, other: &Schema) -> bool {
+        let Schema { ty, optional, default, name, version, doc, parameters } = self;
+        let has_same_default = match (default, &other.default) {
+            (Some(Value::Float32(one)), Some(Value::Float32(two))) if one.is_nan() => two.is_nan(),
+            (Some(Value::Float64(one)), Some(Value::Float64(two))) if one.is_nan() => two.is_nan(),
+            (one, two) => one == two,
+        };
+        has_same_default
+            && (optional, name, version, doc) == (&other.optional, &other.name, &other.version, &other.doc)
+            && *parameters == other.parameters
+            && *ty == other.ty
+    }
 }
 
 impl Schema {

@@ -102,6 +102,15 @@ fn an_avro_schema_has_the_properties_that_confluents_converter_reads() {
 }
 
 #[test]
+fn avro_takes_a_row_twice_whose_column_has_the_default_nan() {
+    let column = Schema::new(Type::Float64).with_default(Value::Float64(f64::NAN));
+    let row = structure("a.Row", vec![("x", column, Value::Float64(0.0))]);
+    let of_row = Schema::clone(row.schema.as_ref().expect("a schema"));
+    let change = structure("a.Change", vec![("before", of_row.clone(), row.value.clone()), ("after", of_row, row.value)]);
+    assert_eq!(written(&avro::FORMAT, &change, Options::default()).1, [0u8; 16]);
+}
+
+#[test]
 fn a_value_without_a_schema_comes_back() {
     let data = Data::schemaless(Value::Map(vec![("a".into(), Value::Array(vec![Value::Int64(1), Value::Null, Value::Float64(0.5)]))]));
     for format in [&avro::FORMAT, &json_schema::FORMAT] {
