@@ -37,8 +37,8 @@ const SECRET_ENDINGS: &[&str] = &[
 ];
 
 /// The parameters in which web services take a token. Others use the same names for plain values.
-const TOKEN_PARAMETERS: [&str; 10] =
-    ["key", "api-key", "accesskey", "access_key", "subscription-key", "auth", "code", "sig", "signature", "x-amz-signature"];
+const TOKEN_PARAMETERS: [&str; 11] =
+    ["key", "api-key", "accesskey", "access_key", "access-key", "subscription-key", "auth", "code", "sig", "signature", "x-amz-signature"];
 const MIN_TOKEN_BYTES: usize = 16;
 
 /// The beginnings of the words in keys that say where and how a plugin connects.
@@ -183,6 +183,7 @@ mod tests {
             ("jdbc:mysql://db/shop?Password=x", "jdbc:mysql://db/shop?Password=[hidden]"),
             ("https://host/run?code=US&sig=0123456789abcdef&v=2", "https://host/run?code=US&sig=[hidden]&v=2"),
             ("https://host/run?key=${customer.number}", "https://host/run?key=${customer.number}"),
+            ("https://host/run?access-key=0123456789abcdef", "https://host/run?access-key=[hidden]"),
             ("https://host/run?auth=0123456789abcdef&accessKey=0123456789abcdef", "https://host/run?auth=[hidden]&accessKey=[hidden]"),
             ("redis://:secret@cache", "redis://:[hidden]@cache"),
             ("http://${env:USER}:${env:PASSWORD}@host", "http://${env:USER}:${env:PASSWORD}@host"),
