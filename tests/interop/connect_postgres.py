@@ -427,12 +427,13 @@ def gaps(suite):
         assert "its own slot.name" in it.worker.wait_for_failure("twin")
 
 
-def restored_server(suite):
+def restored_server(suite, exactly_once=False):
     """A gap stays known when the log has grown past the offset, and until a snapshot has ended."""
-    with Scene(suite, "pg-restored") as it:
+    with Scene(suite, f"pg-restored-{exactly_once}", exactly_once=exactly_once) as it:
         fill = "INSERT INTO filler SELECT generate_series(1, {})".format
         it.sql("CREATE TABLE filler (id int)")
         keys = {"table_exclude_list": "public.filler"}
+        keys |= {"transaction_boundary": "interval"} if exactly_once else {}
         it.run(**keys)
         it.wait_until_confirmed()
         it.server.stop()
@@ -450,6 +451,8 @@ def restored_server(suite):
         it.sql(fill(40000))
         it.resume(**keys)
         it.fails_with("restore")
+        if exactly_once:
+            return
         keys["snapshot_mode"] = "when_needed"
         with it.held_snapshot("a") as held:
             it.run(**keys, **held)
@@ -827,3 +830,4 @@ def connect_postgres(suite):
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)
     for name, (test, *arguments) in cases.items():
         suite.test(f"connect-postgres-{name}", lambda: test(suite, *arguments))  # noqa: B023
+    suite.test("connect-postgres-restored-exactly-once", lambda: restored_server(suite, True))

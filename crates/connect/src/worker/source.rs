@@ -310,8 +310,12 @@ impl Source<'_> {
     async fn salvage(&mut self) -> bool {
         let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
         if let Some(transaction) = &self.transaction {
+            // An offset without records opens no transaction, and may say why the task has failed.
+            let has_records = transaction.is_open;
+            let is_due = (has_records || !self.unstored.is_empty()) && self.may_commit();
             // The commit fails if the brokers lack a record, or if the task has been fenced.
-            return !transaction.is_open || (self.may_commit() && matches!(timeout(limit, self.commit_transaction()).await, Ok(Ok(()))));
+            let is_committed = is_due && matches!(timeout(limit, self.commit_transaction()).await, Ok(Ok(())));
+            return is_committed || !has_records;
         }
         let arrivals = async {
             while let Some(acknowledged) = self.in_flight.next().await {
