@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import socket
+import threading
 from collections.abc import Callable
 from functools import partial
 
@@ -194,6 +196,45 @@ def silent_from_the_start(rig: Rig) -> None:
         rig.worker.delete("mute")
 
 
+def late_batch(rig: Rig) -> None:
+    """A batch that the network has held up does not arrive after its connection was given up."""
+
+    def pump(source: socket.socket, target: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                target.sendall(data)
+
+    with socket.socket() as relay, contextlib.ExitStack() as sockets:
+
+        def accept() -> tuple[socket.socket, socket.socket]:
+            client = sockets.enter_context(relay.accept()[0])
+            client.settimeout(30)
+            server = socket.create_connection(("127.0.0.1", rig.redis.port), 30)
+            return client, sockets.enter_context(server)
+
+        relay.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+        relay.bind(("127.0.0.1", 0))
+        relay.listen()
+        relay.settimeout(30)
+        rig.produce("late", "filler " + "x" * 12000, "a 1")
+        uri = f"redis://:{rig.redis.password}@127.0.0.1:{relay.getsockname()[1]}"
+        rig.worker.put("late", rig.config("late", "STRING", {"redis.timeout": "1", "redis.uri": uri}))
+        # Only the login of the first connection passes.
+        client, server = accept()
+        server.sendall(client.recv(999))
+        client.sendall(server.recv(999))
+        second = accept()
+        for ends in (second, second[::-1]):
+            threading.Thread(target=pump, args=ends, daemon=True).start()
+        rig.produce("late", "a 2")
+        rig.expect("GET late:a", "2")
+        pump(client, server)
+        server.shutdown(socket.SHUT_WR)
+        while server.recv(999):
+            pass
+        assert rig.redis.call("GET", "late:a") == ["2"], "the late batch has undone a newer one"
+
+
 def connect_redis(suite: Suite) -> None:
     used: list[Rig] = []
 
@@ -205,7 +246,8 @@ def connect_redis(suite: Suite) -> None:
             for name in used[0].worker.ask("GET", "/connectors"):
                 used[0].worker.delete(name)
 
-    for test in (types, bad_records, logins, missing_replica, tls, outages, silent_from_the_start):
+    tests = [types, bad_records, logins, missing_replica, tls, outages, silent_from_the_start]
+    for test in [*tests, late_batch]:
         suite.test(f"connect-redis-{test.__name__.replace('_', '-')}", partial(run, test))
     for rig in used:
         rig.worker.stop()

@@ -82,6 +82,8 @@ async fn connect(server: &Server) -> Result<Transport> {
     let unreachable = |error| ConnectError::retriable(format!("cannot connect: {error}"));
     let socket = TcpStream::connect((server.host.as_str(), server.port)).await.map_err(unreachable)?;
     socket.set_nodelay(true).map_err(unreachable)?;
+    // The system would go on sending a batch that was given up, and it could undo later ones.
+    socket.set_zero_linger().map_err(unreachable)?;
     let Some(options) = &server.tls else { return Ok(Transport::Plain(socket)) };
     let settings = options.settings.clone();
     let tls = tokio::task::spawn_blocking(move || ClientTls::new(&settings)).await.map_err(ConnectError::failed)?;
