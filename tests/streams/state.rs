@@ -187,6 +187,13 @@ async fn final_results_do_not_come_again_after_a_tool_has_set_the_offsets() {
         let offsets = kafka.committed().await.into_iter().map(|(partition, committed)| (partition, committed.offset.into())).collect();
         kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
 
+        // A paused application renews its offsets, and must not claim to know their times.
+        let paused = streams().property("repartition.purge.interval.ms", 50).start().await.expect("started");
+        paused.pause();
+        paused.running().await.expect("running");
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        paused.stop().await.expect("stopped");
+
         let app = running(streams()).await;
         kafka.say_at(&app, &[("c", 22), ("d", 31)]).await;
         assert_eq!(kafka.counts(3).await, "a1 b1 c2", "{guarantee}");

@@ -368,7 +368,10 @@ impl Task {
         let numbers: Vec<_> = registers.collect();
         let offset = |(at, input): (usize, &Input)| {
             let offset = input.queue.front().map(|record| record.offset).or(input.position)?;
-            Some(Offset { input: at, offset, metadata: offset_metadata::encode(input.time, &numbers) })
+            // A task that has not run yet has not taken its missing times from its stores.
+            let has_times = self.started || self.cx.knows_times;
+            let metadata = if has_times { offset_metadata::encode(input.time, &numbers) } else { String::new() };
+            Some(Offset { input: at, offset, metadata })
         };
         self.inputs.iter().enumerate().filter_map(offset).collect()
     }
