@@ -22,16 +22,20 @@ pub(crate) type Registry = Option<Arc<dyn SchemaRegistry>>;
 /// A grace period that no record's time exceeds, and that can still be added to one.
 pub(crate) const ENDLESS: i64 = 1 << 55;
 
-/// Refuses a text that is compared with a column of times and is no such time. The comparison would
-/// fail for each row, and the answer would only look empty.
-fn check_times(condition: &Expr, schema: &LogicalSchema) -> SqlResult<()> {
+/// Refuses a text that is compared with a time and is no such time. The comparison would fail for
+/// each row, and the answer would only look empty.
+fn check_times(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<()> {
     for node in condition.walk().filter(|node| matches!(node.kind, ExprKind::Comparison { .. } | ExprKind::Between { .. })) {
         let sides = node.children();
-        let mut types = sides.iter().filter_map(|side| schema.find_value(column_name(side)?)).map(|(_, column)| &column.sql_type);
+        if !sides.iter().any(|side| matches!(side.kind, ExprKind::Literal(Value::String(_)))) {
+            continue;
+        }
+        // A side with the variable of a lambda has no type by itself.
+        let mut types = sides.iter().filter_map(|side| compiler.type_of(side).ok().flatten());
         let Some(time) = types.find(|sql_type| sql_type.is_time()) else { continue };
         for side in &sides {
             if let ExprKind::Literal(text @ Value::String(_)) = &side.kind
-                && coerce(text, &SqlType::String, time).is_none()
+                && coerce(text, &SqlType::String, &time).is_none()
             {
                 let example = match time {
                     SqlType::Date => "2026-03-07",
@@ -136,16 +140,16 @@ impl<'a> Context<'a> {
     /// Checks that a WHERE or HAVING is a condition over `schema`, and returns it with the times
     /// beside ROWTIME and the bounds read.
     pub(crate) fn condition(&self, expression: &Expr, clause: &str, schema: &LogicalSchema) -> SqlResult<Expr> {
-        let rewritten = read_times(expression)?;
+        let (rewritten, compiler) = (read_times(expression)?, self.compiler(schema));
         // A persistent query is planned again at each start, so one that was taken must stay valid.
         if self.purpose != Purpose::Persistent {
-            check_times(&rewritten, schema)?;
+            check_times(&rewritten, &compiler)?;
         }
         let in_clause = |mut error: SqlError| {
             error.message = format!("Error in {clause} expression: {}\nStatement: {expression}", error.message);
             error.at(expression.place)
         };
-        match self.compiler(schema).type_of(&rewritten).map_err(in_clause)? {
+        match compiler.type_of(&rewritten).map_err(in_clause)? {
             Some(SqlType::Boolean) => Ok(rewritten),
             other => {
                 let actual = other.map_or("NULL".to_owned(), |actual| actual.to_sql(Quoting::Never));

@@ -47,6 +47,9 @@ fn a_text_that_is_no_time_is_refused_beside_a_column_of_times() {
     for rest in ["seen > '2026-03-07 14:30:00'", "'x' = seen EMIT CHANGES", "seen BETWEEN '2026' AND 'x'"] {
         assert!(refusal(rest).unwrap().contains("is not a TIMESTAMP"), "{rest}");
     }
+    assert!(refusal("FROM_UNIXTIME(ROWTIME) > '2026-03-07 14:30:00'").unwrap().contains("is not a TIMESTAMP"));
+    assert!(refusal("CAST(seen AS DATE) = '07.03.2026' EMIT CHANGES").unwrap().contains("is not a DATE"));
+    assert_eq!(refusal("CAST(seen AS DATE) = '2026-03-07' AND CAST(seen AS STRING) > 'x'"), None);
     assert_eq!(refusal("seen > '2026-03-07T14:30' AND id = 'x'"), None);
 }
 
