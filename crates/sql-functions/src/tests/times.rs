@@ -15,6 +15,10 @@ fn casts_read_partial_times() {
         CAST('2024-02-29T01:02:03.4-0130' AS TIMESTAMP) ==> 2024-02-29T02:32:03.400
         CAST('2024-02-29 01:02' AS TIMESTAMP) ==> null !Required format
         CAST('2023-02-29' AS DATE) ==> null !Failed to parse date
+        CAST('+10000-01-01' AS DATE) = FROM_DAYS(2932897) ==> true
+        CAST('-0001-12-31' AS DATE) = FROM_DAYS(-719529) ==> true
+        CAST('10000-01-01' AS DATE) ==> null !Failed to parse date
+        CAST('+9999999-01-01' AS DATE) ==> null !Failed to parse date
         CAST('01:02:03.5' AS TIME) ==> 01:02:03
         CAST('24:00' AS TIME) ==> null !Failed to parse time
         CAST(FROM_UNIXTIME(-1) AS DATE) ==> 1969-12-31

@@ -58,10 +58,17 @@ fn numbers<const N: usize>(text: &str, separator: char, widths: [usize; N]) -> O
 }
 
 pub(crate) fn parse_date(text: &str) -> Outcome<i32> {
-    match numbers(&complete_date(text), '-', [4, 2, 2]) {
-        Some([year, month @ 1..=12, day]) if (1..=month_length(year, month)).contains(&day) => Ok(epoch_day(year, month, day) as i32),
-        _ => Err(Failure::new(format!("Failed to parse date '{text}'\nRequired format is: \"yyyy-MM-dd\". The end may be left out"))),
-    }
+    let whole = complete_date(text);
+    let read = || {
+        let (sign, rest) = whole.split_at(usize::from(whole.starts_with(['+', '-'])));
+        // As in Java, a year before 0 or after 9999 has a sign.
+        let width = rest.find('-').filter(|width| matches!((sign, *width), ("", 4) | ("+", 5..=7) | ("-", 4..=7)))?;
+        let [year, month @ 1..=12, day] = numbers(rest, '-', [width, 2, 2])? else { return None };
+        let year = if sign == "-" { -year } else { year };
+        i32::try_from(epoch_day(year, month, day)).ok().filter(|_| (1..=month_length(year, month)).contains(&day))
+    };
+    read()
+        .ok_or_else(|| Failure::new(format!("Failed to parse date '{text}'\nRequired format is: \"yyyy-MM-dd\". The end may be left out")))
 }
 
 pub(crate) fn parse_time(text: &str) -> Outcome<i32> {
