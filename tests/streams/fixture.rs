@@ -47,14 +47,18 @@ impl Fixture {
     }
 
     pub(crate) async fn on(broker: TemporaryBroker, partitions: i32) -> Fixture {
-        let config = |kind| ClientConfig::with_servers(kind, broker.address()).expect("valid");
-        let admin = Admin::connect(&config(ClientKind::Admin)).await.expect("connected");
-        let producer = Producer::connect(&config(ClientKind::Producer)).await.expect("connected");
-        let fixture = Fixture { admin, producer, state: tempfile::tempdir().expect("a directory"), broker };
+        let fixture = Fixture::without_topics(broker).await;
         for topic in ["words", "counts"] {
             fixture.create(topic, partitions, &[]).await;
         }
         fixture
+    }
+
+    pub(crate) async fn without_topics(broker: TemporaryBroker) -> Fixture {
+        let config = |kind| ClientConfig::with_servers(kind, broker.address()).expect("valid");
+        let admin = Admin::connect(&config(ClientKind::Admin)).await.expect("connected");
+        let producer = Producer::connect(&config(ClientKind::Producer)).await.expect("connected");
+        Fixture { admin, producer, state: tempfile::tempdir().expect("a directory"), broker }
     }
 
     pub(crate) async fn create(&self, name: &str, partitions: i32, configs: &[(&str, &str)]) {

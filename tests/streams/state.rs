@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
 
+use ottla::broker::TemporaryBroker;
 use ottla::client::TopicPartition;
 use ottla::client::admin::OffsetSpec;
 use ottla::streams::prelude::*;
 
-use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, assert_says, error_of, eventually, failure, running};
+use crate::fixture::{CHANGELOG, COUNTS, Fixture, QUICK, TEXTS, assert_says, error_of, eventually, failure, running};
 use crate::group::count_by_key;
 
 /// The count with so little memory that every commit goes to the file.
@@ -198,4 +199,35 @@ async fn final_results_do_not_come_again_after_a_tool_has_set_the_offsets() {
         kafka.say_at(&app, &[("c", 22), ("d", 31)]).await;
         assert_eq!(kafka.counts(3).await, "a1 b1 c2", "{guarantee}");
     }
+}
+
+#[tokio::test]
+async fn a_file_is_not_used_with_a_log_that_was_cut_and_has_grown_again() {
+    let (data, state) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let (logs, copy) = (data.path().join("logs"), data.path().join("copy"));
+    let properties = [&QUICK[..], &[("log.dirs", logs.to_str().expect("text"))]].concat();
+    // Each start of the broker begins a leader epoch.
+    let broker = || TemporaryBroker::start_with(&properties).expect("a broker");
+    let known_after = async |kafka: Fixture, words: &str| {
+        kafka.say(words).await;
+        let streams = kafka.streams(|app| {
+            app.global_table(TEXTS, "known");
+            app.stream(COUNTS).to(Topic::new("out"));
+        });
+        let app = running(streams.property("state.dir", state.path().display()).property("statestore.memory.max.bytes", 1)).await;
+        let rows = app.store::<String, String>("known").expect("a store");
+        let known = "abcxyz".chars().filter(|key| rows.get(&key.to_string()).expect("read").is_some()).collect::<String>();
+        app.stop().await.expect("stopped");
+        known
+    };
+    let first = Fixture::on(broker(), 1).await;
+    first.create("out", 1, &[]).await;
+    assert_eq!(known_after(first, "a").await, "a");
+    fs::create_dir(&copy).expect("created");
+    for file in fs::read_dir(logs.join("words-0")).expect("listed").flatten() {
+        fs::copy(file.path(), copy.join(file.file_name())).expect("copied");
+    }
+    assert_eq!(known_after(Fixture::without_topics(broker()).await, "b c").await, "abc");
+    fs::remove_dir_all(logs.join("words-0")).and_then(|()| fs::rename(&copy, logs.join("words-0"))).expect("replaced");
+    assert_eq!(known_after(Fixture::without_topics(broker()).await, "x y z").await, "axyz");
 }

@@ -212,14 +212,13 @@ impl Works {
         }
         let now_ms = self.app.clock.now_ms();
         for work in self.all.values_mut().filter(|work| ids.contains(&work.id)) {
-            let sources = work.logs.iter().filter(|log| log.is_source);
-            let mut checkpoints: Vec<_> =
-                sources.filter_map(|log| Some(log.checkpoint(offsets.get(&log.partition)?.offset, now_ms))).collect();
+            let sources = work.logs.iter().filter(|log| log.is_source).filter_map(|log| Some((log, offsets.get(&log.partition)?)));
+            let mut checkpoints: Vec<_> = sources.map(|(log, next)| log.checkpoint(next.offset, next.leader_epoch, now_ms)).collect();
             for (store, delivery) in std::mem::take(&mut work.logged) {
                 // Without an offset the old checkpoint stays, and a restore only repeats some records.
                 let offset = delivery.wait().await.map_err(|error| failed("cannot write to a changelog", &error))?.offset;
                 let log = work.logs.iter().find(|log| log.stores.contains(&store));
-                checkpoints.extend(log.zip(offset).map(|(log, offset)| log.checkpoint(offset + 1, now_ms)));
+                checkpoints.extend(log.zip(offset).map(|(log, offset)| log.checkpoint(offset + 1, None, now_ms)));
             }
             work.state.apply(work.task.take_writes(), checkpoints)?;
             work.must_commit = false;

@@ -184,11 +184,8 @@ impl Member {
     async fn turn(&mut self) -> Result<bool, StreamsError> {
         let mut is_busy = self.follow_assignment().await?;
         if let Some(error) = self.input.take_error().or_else(|| self.changelogs.as_ref()?.take_error()) {
-            if matches!(error, ConsumerError::LogTruncation { .. }) {
-                self.app.status().is_global_truncated |= self.is_global;
-                // Once a changelog has grown again, a checkpoint behind the cut seems to fit it.
-                // The same failure may have cut others, whose errors are dropped with the reader.
-                self.works.all.values().filter(|work| !work.is_running()).try_for_each(|work| work.state.clear())?;
+            if self.is_global && matches!(error, ConsumerError::LogTruncation { .. }) {
+                self.app.status().is_global_truncated = true;
             }
             return Err(of_reader(error));
         }
@@ -348,7 +345,7 @@ impl Member {
                     Some(changelogs) => changelogs,
                     none => none.insert(reader(&self.app, &self.app.config.restore, &format!("{}-restore-consumer", self.works.thread))?),
                 };
-                changelogs.add(&log.partition, log.topic_id, log.position, None);
+                changelogs.add(&log.partition, log.topic_id, log.position, log.leader_epoch);
             }
         }
         self.works.all.insert(work.id, work);

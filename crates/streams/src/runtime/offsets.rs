@@ -128,7 +128,7 @@ pub(super) async fn epoch_ends(app: &Application, offsets: &Offsets) -> Result<B
 
 async fn epoch_end(app: &Application, partition: &TopicPartition, epoch: i32) -> Result<Option<(TopicPartition, i64)>, StreamsError> {
     let found = retried(app, Some(partition.topic.as_str()), || ask_leader(app, partition, epoch)).await;
-    let end = found.map_err(|error| failed(format_args!("cannot compare the committed offset of {partition} with its log"), &error))?;
+    let end = found.map_err(|error| failed(format_args!("cannot compare a stored offset of {partition} with its log"), &error))?;
     Ok(end.map(|end| (partition.clone(), end)))
 }
 

@@ -174,11 +174,12 @@ impl Opening {
                 log.end = source.map_or(offset_in(&ends, &log.partition), |input| input.committed.offset);
             }
         }
+        let epoch_ends = offsets::epoch_ends(app, &checkpoints_of(&works)).await?;
         if self.seat.is_some() {
-            works.iter_mut().try_for_each(|work| self.use_checkpoints(std::slice::from_mut(work)))?;
+            works.iter_mut().try_for_each(|work| self.use_checkpoints(std::slice::from_mut(work), &epoch_ends))?;
         } else if !self.are_new {
             // All global tables share one state.
-            self.use_checkpoints(&mut works)?;
+            self.use_checkpoints(&mut works, &epoch_ends)?;
         }
         Ok(works)
     }
@@ -304,13 +305,15 @@ impl Opening {
     }
 
     /// Moves the logs of tasks that share one state to its checkpoints, or empties the state.
-    fn use_checkpoints(&self, works: &mut [Work]) -> Result<(), StreamsError> {
+    fn use_checkpoints(&self, works: &mut [Work], epoch_ends: &Listed) -> Result<(), StreamsError> {
         let (app, now_ms) = (&self.app, self.app.clock.now_ms());
         let Some((state, id)) = works.first().map(|work| (Arc::clone(&work.state), work.id)) else { return Ok(()) };
         let logs = || works.iter().flat_map(|work| &work.logs);
         let mut checkpoints = state.checkpoints();
         let misfit = checkpoints.iter().find_map(|(name, checkpoint)| match logs().find(|log: &&Log| log.name == *name) {
-            Some(log) => log.misfit(checkpoint, now_ms, &app.config).map(|why| format!("{}: it {why}", log.partition)),
+            Some(log) => log
+                .misfit(checkpoint, epoch_ends.get(&log.partition).copied(), now_ms, &app.config)
+                .map(|why| format!("{}: it {why}", log.partition)),
             None => Some("the topology, whose stores have changed".to_owned()),
         });
         let subtopology = &app.description().subtopologies[id.subtopology];
@@ -324,19 +327,40 @@ impl Opening {
         for work in works {
             for log in &mut work.logs {
                 match checkpoints.get(&log.name) {
-                    Some(checkpoint) => log.position = log.position.max(checkpoint.offset),
-                    None => state.apply(Vec::new(), [log.checkpoint(log.position, now_ms)])?,
+                    Some(checkpoint) if checkpoint.offset >= log.position => {
+                        // With an epoch that no leader has had, a reader would wait for that leader.
+                        let leader_epoch = checkpoint.leader_epoch.filter(|_| epoch_ends.contains_key(&log.partition));
+                        (log.position, log.leader_epoch) = (checkpoint.offset, leader_epoch);
+                    }
+                    Some(_) => {}
+                    None => state.apply(Vec::new(), [log.checkpoint(log.position, None, now_ms)])?,
                 }
                 // A global table is restored by processing its input.
                 if work.role == TaskRole::Global {
                     for input in work.inputs.iter_mut().filter(|input| input.partition == log.partition) {
-                        *input = Input::new(input.index, log.partition.clone(), log.topic_id, log.position.into(), log.end);
+                        let start = OffsetAndMetadata { leader_epoch: log.leader_epoch, ..log.position.into() };
+                        *input = Input::new(input.index, log.partition.clone(), log.topic_id, start, log.end);
                     }
                 }
             }
         }
         Ok(())
     }
+}
+
+/// Returns where the states of the tasks stand in their logs. A log that was cut and has grown again
+/// differs from the old one only by its leader epochs.
+fn checkpoints_of(works: &[Work]) -> Offsets {
+    let mut offsets = Offsets::new();
+    for work in works {
+        let checkpoints = work.state.checkpoints();
+        for log in &work.logs {
+            let known = checkpoints.get(&log.name).filter(|checkpoint| checkpoint.topic_id == log.topic_id);
+            let offset = known.map(|known| OffsetAndMetadata { leader_epoch: known.leader_epoch, ..known.offset.into() });
+            offsets.extend(offset.map(|offset| (log.partition.clone(), offset)));
+        }
+    }
+    offsets
 }
 
 fn offset_in(listed: &Listed, partition: &TopicPartition) -> i64 {

@@ -36,6 +36,8 @@ pub(super) struct Log {
     pub(super) is_source: bool,
     /// The next offset to read.
     pub(super) position: i64,
+    /// That of the last batch that the state contains, if it is known.
+    pub(super) leader_epoch: Option<i32>,
     pub(super) end: i64,
     /// `Some` if the records are plain rows, which need no look at the store.
     sorter: Option<Sorter>,
@@ -68,6 +70,7 @@ pub(super) fn logs_of(description: &Description, id: TaskId, is_standby: bool) -
                 stores: Vec::new(),
                 is_source,
                 position: 0,
+                leader_epoch: None,
                 end: 0,
                 sorter,
                 ahead: None,
@@ -82,13 +85,13 @@ pub(super) fn logs_of(description: &Description, id: TaskId, is_standby: bool) -
 }
 
 impl Log {
-    pub(super) fn checkpoint(&self, offset: i64, now_ms: i64) -> (String, Checkpoint) {
-        (self.name.clone(), Checkpoint { topic_id: self.topic_id, offset, at_ms: now_ms })
+    pub(super) fn checkpoint(&self, offset: i64, leader_epoch: Option<i32>, now_ms: i64) -> (String, Checkpoint) {
+        (self.name.clone(), Checkpoint { topic_id: self.topic_id, offset, at_ms: now_ms, leader_epoch })
     }
 
     /// Returns why state with this checkpoint cannot be brought up to date. The log starts at
-    /// `position`.
-    pub(super) fn misfit(&self, checkpoint: &Checkpoint, now_ms: i64, config: &Config) -> Option<&'static str> {
+    /// `position`, and the checkpoint's leader epoch ends at `epoch_end`.
+    pub(super) fn misfit(&self, checkpoint: &Checkpoint, epoch_end: Option<i64>, now_ms: i64, config: &Config) -> Option<&'static str> {
         // The checkpoint of a transaction is at its marker, which no state needs.
         let needed = checkpoint.offset + i64::from(config.exactly_once && !self.is_source);
         let age = Duration::from_millis(now_ms.saturating_sub(checkpoint.at_ms).max(0).unsigned_abs());
@@ -96,6 +99,8 @@ impl Log {
             Some("belongs to an earlier topic of that name, or to another cluster")
         } else if checkpoint.offset > self.end {
             Some("is ahead of it")
+        } else if epoch_end.is_some_and(|end| checkpoint.offset > end) {
+            Some("has records that it has lost")
         } else if needed < self.position {
             Some("needs records that it no longer has")
         } else {
@@ -147,9 +152,9 @@ impl Log {
                     state.spill(&mut sorter)?;
                 }
             }
-            self.position = batches.position().0;
+            (self.position, self.leader_epoch) = (batches.position().0, batches.position().1.or(self.leader_epoch));
             if self.position >= self.end || sorter.runs() >= MAX_RUNS {
-                state.load(store, std::mem::take(&mut sorter), self.checkpoint(self.position, now_ms))?;
+                state.load(store, std::mem::take(&mut sorter), self.checkpoint(self.position, self.leader_epoch, now_ms))?;
             }
             self.sorter = Some(sorter);
             return Ok(true);
@@ -157,11 +162,12 @@ impl Log {
         loop {
             let next = first.take().map_or_else(|| batches.next_record(), |record| Ok(Some(record)));
             let next = next.map_err(|error| unreadable(&self.partition, batches.position().0, &error))?;
+            self.leader_epoch = batches.position().1.or(self.leader_epoch);
             let Some(record) = next else {
                 self.position = if self.is_source { batches.position().0.min(self.end) } else { batches.position().0 };
                 // The rest of the response had only markers, which the end may pass later.
                 if self.position < batches.position().0 {
-                    reader.add(&self.partition, self.topic_id, self.position, None);
+                    reader.add(&self.partition, self.topic_id, self.position, self.leader_epoch);
                 }
                 break;
             };
@@ -173,10 +179,10 @@ impl Log {
                 task.restore(*store, record.key.as_deref(), record.value.as_deref(), record.timestamp)?;
             }
             if task.written_bytes() > memory_bytes / 2 {
-                state.apply(task.take_writes(), [self.checkpoint(record.offset + 1, now_ms)])?;
+                state.apply(task.take_writes(), [self.checkpoint(record.offset + 1, self.leader_epoch, now_ms)])?;
             }
         }
-        state.apply(task.take_writes(), [self.checkpoint(self.position, now_ms)])?;
+        state.apply(task.take_writes(), [self.checkpoint(self.position, self.leader_epoch, now_ms)])?;
         Ok(true)
     }
 

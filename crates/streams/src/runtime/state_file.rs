@@ -30,6 +30,8 @@ pub(super) struct Checkpoint {
     pub(super) offset: i64,
     /// When the state reached that offset.
     pub(super) at_ms: i64,
+    /// That of the last batch that was read. A producer does not learn it for what it writes.
+    pub(super) leader_epoch: Option<i32>,
 }
 
 /// By a text that names the changelog's partition, and the stores that it fills with their kinds
@@ -93,8 +95,10 @@ impl Change {
     /// Commits. Without `syncs` a crash takes the file back to its last commit with it.
     pub(super) fn commit(mut self, checkpoints: &Checkpoints, syncs: bool) -> FileResult<()> {
         let mut table = self.0.open_table(CHECKPOINTS)?;
-        for (name, Checkpoint { topic_id, offset, at_ms }) in checkpoints {
-            table.insert(name.as_bytes(), [&topic_id.0[..], &offset.to_be_bytes(), &at_ms.to_be_bytes()].concat().as_slice())?;
+        for (name, Checkpoint { topic_id, offset, at_ms, leader_epoch }) in checkpoints {
+            let mut bytes = [&topic_id.0[..], &offset.to_be_bytes(), &at_ms.to_be_bytes()].concat();
+            bytes.extend(leader_epoch.iter().flat_map(|epoch| epoch.to_be_bytes()));
+            table.insert(name.as_bytes(), bytes.as_slice())?;
         }
         drop(table);
         self.0.set_durability(if syncs { Durability::Immediate } else { Durability::None })?;
@@ -108,6 +112,8 @@ fn table_name(store: &str) -> String {
 
 fn decode(bytes: &[u8]) -> Option<Checkpoint> {
     let (topic_id, rest) = bytes.split_first_chunk()?;
-    let (offset, at_ms) = rest.split_first_chunk()?;
-    Some(Checkpoint { topic_id: Uuid(*topic_id), offset: i64::from_be_bytes(*offset), at_ms: i64::from_be_bytes(at_ms.try_into().ok()?) })
+    let (offset, rest) = rest.split_first_chunk()?;
+    let (at_ms, rest) = rest.split_first_chunk()?;
+    let leader_epoch = if rest.is_empty() { None } else { Some(i32::from_be_bytes(rest.try_into().ok()?)) };
+    Some(Checkpoint { topic_id: Uuid(*topic_id), offset: i64::from_be_bytes(*offset), at_ms: i64::from_be_bytes(*at_ms), leader_epoch })
 }
