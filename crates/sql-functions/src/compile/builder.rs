@@ -35,6 +35,8 @@ pub(super) struct Builder<'a> {
     /// The parameters of the enclosing lambdas, from the outermost on.
     pub(super) variables: Vec<(Name, SqlType)>,
     pub(super) used: BTreeSet<usize>,
+    /// The next call is all that a selected column consists of.
+    pub(super) is_selected: bool,
 }
 
 impl Builder<'_> {

@@ -44,11 +44,12 @@ impl Builder<'_> {
                 "Can't find any functions with the name '{name}' that can stand here: it is {kind} function"
             )));
         }
+        let is_selected = std::mem::take(&mut self.is_selected);
         let call = self.resolve(function, arguments)?;
         Ok(match function.kind {
             FunctionKind::Aggregate => typed(expr, Some(call.folding(self)?.result_type)),
             FunctionKind::Table => typed(expr, Some(call.result)),
-            FunctionKind::Scalar => scalar(expr, call),
+            FunctionKind::Scalar => scalar(expr, call, is_selected),
         })
     }
 
@@ -167,10 +168,14 @@ fn at_scale(value: Value, scale: i64) -> Value {
     }
 }
 
-fn scalar(expr: &Expr, call: Call) -> Node<'_> {
+fn scalar(expr: &Expr, call: Call, is_selected: bool) -> Node<'_> {
     let Call { function, result, values, types, required, lambdas, .. } = call;
     let prepared = if let Body::Prepared(prepare) = function.body { Some(prepare(&types)) } else { None };
-    let scale = if let SqlType::Decimal { scale, .. } = &result { i64::from(*scale) } else { 0 };
+    // As in ksqlDB, a column shows the result of GREATEST or LEAST with the scale of its argument.
+    let scale = match &result {
+        SqlType::Decimal { scale, .. } if !is_selected => i64::from(*scale),
+        _ => i64::MIN,
+    };
     Node::new(expr, result, move |context| {
         with_values(&values, context, |arguments, context| {
             if let Some((_, name)) = required.iter().find(|(position, _)| arguments.get(*position).is_null()) {

@@ -45,7 +45,14 @@ impl<'a> Compiler<'a> {
     }
 
     fn builder(&self, purpose: Purpose) -> Builder<'_> {
-        Builder { columns: &self.columns, settings: self.settings, purpose, variables: Vec::new(), used: BTreeSet::new() }
+        Builder {
+            columns: &self.columns,
+            settings: self.settings,
+            purpose,
+            variables: Vec::new(),
+            used: BTreeSet::new(),
+            is_selected: false,
+        }
     }
 
     /// Returns the type of `expression`, which may call aggregate and table functions. As in ksqlDB, it
@@ -57,6 +64,7 @@ impl<'a> Compiler<'a> {
     /// Compiles a scalar expression. `role` is what errors call it: `Select`, `Predicate` and so on.
     pub fn compile(&self, expression: &Expr, role: &str) -> SqlResult<Compiled> {
         let mut builder = self.builder(self.purpose);
+        builder.is_selected = role == "Select" && matches!(expression.kind, ExprKind::Call { .. });
         let node = builder.node(expression).map_err(|error| {
             let role = if self.purpose == Purpose::Pulling { "expression" } else { role };
             let cause = error.message.strip_suffix('.').unwrap_or(&error.message);

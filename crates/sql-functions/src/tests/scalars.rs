@@ -25,7 +25,7 @@ fn numbers() {
         LOG(2, 8) ==> 3.0
         LOG(1, 8) ==> NaN
         LEAST(I, 4, 2) ==> 2
-        GREATEST(1.5, 0.25) ==> 1.50
+        GREATEST(1.5, 0.25) ==> 1.5
         ARRAY_DISTINCT(ARRAY[LEAST(1.5, 2.00), LEAST(2.0, 1.50)]) ==> [1.50]
         ROUND(GEO_DISTANCE(0, 0, 0, 1, ' Miles ')) ==> 69
         GEO_DISTANCE(91, 0, 0, 0) ==> null !latitude

@@ -22,7 +22,7 @@ pub(crate) type Registry = Option<Arc<dyn SchemaRegistry>>;
 /// A grace period that no record's time exceeds, and that can still be added to one.
 pub(crate) const ENDLESS: i64 = 1 << 55;
 
-/// Refuses a text that is compared with a time and is no such time. The comparison would fail for
+/// Refuses a text that is compared with a time and is not one. The comparison would fail for
 /// each row, and the answer would only look empty.
 fn check_times(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<()> {
     for node in condition.walk().filter(|node| matches!(node.kind, ExprKind::Comparison { .. } | ExprKind::Between { .. })) {
