@@ -35,12 +35,13 @@ pub(super) struct Builder<'a> {
     /// The parameters of the enclosing lambdas, from the outermost on.
     pub(super) variables: Vec<(Name, SqlType)>,
     pub(super) used: BTreeSet<usize>,
-    /// The next call is all that a selected column consists of.
+    /// The next node is all that a selected column consists of.
     pub(super) is_selected: bool,
 }
 
 impl Builder<'_> {
     pub(super) fn node<'e>(&mut self, expr: &'e Expr) -> SqlResult<Node<'e>> {
+        let is_selected = std::mem::take(&mut self.is_selected);
         let node = match &expr.kind {
             ExprKind::Literal(value) => literal(expr, value),
             ExprKind::IntervalUnit(unit) => Ok(Node::constant(expr, None, unit.millis().into())),
@@ -64,7 +65,8 @@ impl Builder<'_> {
             ExprKind::Lambda { .. } => Err(SqlError::new("A lambda can only be an argument of FILTER, REDUCE or TRANSFORM.")),
             _ => self.nodes(expr.children()).and_then(|operands| self.operation(expr, operands)),
         };
-        node.map_err(|error| error.at(expr.place))
+        // As in ksqlDB, a column shows a decimal with the scale that it came with.
+        node.map(|node| if is_selected { node } else { at_scale(node) }).map_err(|error| error.at(expr.place))
     }
 
     fn nodes<'e>(&mut self, exprs: Vec<&'e Expr>) -> SqlResult<Vec<Node<'e>>> {
@@ -360,4 +362,20 @@ fn composite<'e>(
         context.made(make(values))
     };
     Ok(Node { parts, ..Node::new(expr, sql_type, code) })
+}
+
+/// Gives a decimal all places of its type. As keys and in sets, 1.5 and 1.50 would be two values.
+/// GREATEST and LEAST can return fewer, and Protobuf and JSON Schema keep what a record has.
+fn at_scale(node: Node<'_>) -> Node<'_> {
+    let passes_on = matches!(
+        node.expr.kind,
+        ExprKind::Column { .. } | ExprKind::Dereference { .. } | ExprKind::Subscript { .. } | ExprKind::Call { .. }
+    );
+    let (Some(SqlType::Decimal { scale, .. }), true) = (&node.sql_type, passes_on) else { return node };
+    let (scale, code) = (i64::from(*scale), node.code);
+    let scaled = move |context: &mut Context| match code(context)? {
+        Value::Decimal(number) if number.fractional_digit_count() < scale => Ok(number.with_scale(scale).into()),
+        other => Ok(other),
+    };
+    Node { code: Arc::new(scaled), ..node }
 }

@@ -44,12 +44,11 @@ impl Builder<'_> {
                 "Can't find any functions with the name '{name}' that can stand here: it is {kind} function"
             )));
         }
-        let is_selected = std::mem::take(&mut self.is_selected);
         let call = self.resolve(function, arguments)?;
         Ok(match function.kind {
             FunctionKind::Aggregate => typed(expr, Some(call.folding(self)?.result_type)),
             FunctionKind::Table => typed(expr, Some(call.result)),
-            FunctionKind::Scalar => scalar(expr, call, is_selected),
+            FunctionKind::Scalar => scalar(expr, call),
         })
     }
 
@@ -160,22 +159,9 @@ pub(super) fn with_values<R>(
     action(Arguments(values), context)
 }
 
-/// Gives a decimal all places of its type. As keys and in sets, 1.5 and 1.50 would be two values.
-fn at_scale(value: Value, scale: i64) -> Value {
-    match value {
-        Value::Decimal(number) if number.fractional_digit_count() < scale => number.with_scale(scale).into(),
-        other => other,
-    }
-}
-
-fn scalar(expr: &Expr, call: Call, is_selected: bool) -> Node<'_> {
+fn scalar(expr: &Expr, call: Call) -> Node<'_> {
     let Call { function, result, values, types, required, lambdas, .. } = call;
     let prepared = if let Body::Prepared(prepare) = function.body { Some(prepare(&types)) } else { None };
-    // As in ksqlDB, a column shows the result of GREATEST or LEAST with the scale of its argument.
-    let scale = match &result {
-        SqlType::Decimal { scale, .. } if !is_selected => i64::from(*scale),
-        _ => i64::MIN,
-    };
     Node::new(expr, result, move |context| {
         with_values(&values, context, |arguments, context| {
             if let Some((_, name)) = required.iter().find(|(position, _)| arguments.get(*position).is_null()) {
@@ -190,7 +176,7 @@ fn scalar(expr: &Expr, call: Call, is_selected: bool) -> Node<'_> {
                 (_, Some(body)) => body(arguments),
                 _ => fail!("{} is not a scalar function", function.name),
             };
-            let made = outcome.and_then(|value| context.made(at_scale(value, scale)));
+            let made = outcome.and_then(|value| context.made(value));
             made.map_err(|failure| failure.within(format_args!("Failed to invoke function {}", function.name)))
         })
     })

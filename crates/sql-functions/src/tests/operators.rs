@@ -2,7 +2,7 @@
 
 use ottla_sql_language::{NoTypes, SqlType, Value, parse_expression, parse_type};
 
-use super::{check, compiler, run_with};
+use super::{check, compiler, run_with, text};
 use crate::{Settings, resolve_constant};
 
 #[test]
@@ -178,7 +178,7 @@ fn an_inserted_value_loses_nothing() {
     let insert = |sql: &str, to: &str| {
         let to: SqlType = parse_type(to, &NoTypes).unwrap();
         let value = resolve_constant(&parse_expression(sql).unwrap(), "C", &to, "insert value", &Settings::default());
-        value.map_or_else(|error| error.message, |value| super::text(&value, &to))
+        value.map_or_else(|error| error.message, |value| text(&value, &to))
     };
     assert_eq!(insert("1.5", "DECIMAL(4, 2)"), "1.50");
     assert_eq!(insert("STRUCT(Y := ARRAY[1])", "STRUCT<X INT, Y ARRAY<DOUBLE>>"), "Struct{Y=[1.0]}");
@@ -188,4 +188,14 @@ fn an_inserted_value_loses_nothing() {
     assert_eq!(insert("'1'", "INT"), "Expected type INTEGER for field `C` but got STRING(1)");
     assert!(insert("ARRAY[1 / 0]", "ARRAY<INT>").contains("by zero"));
     assert!(insert("X + 1", "INT").starts_with("Unsupported column reference in insert value"));
+}
+
+#[test]
+fn a_decimal_with_too_few_places_is_the_same_key_as_one_with_all() {
+    let (settings, mut row) = (Settings::default(), vec![Value::Null; 5]);
+    row.push("1.5".parse::<bigdecimal::BigDecimal>().unwrap().into());
+    let key = compiler(&settings).compile(&parse_expression("N").unwrap(), "Group By").unwrap();
+    assert_eq!(text(&key.evaluate(&row, &mut |failure| panic!("{failure}")), key.sql_type().unwrap()), "1.50");
+    assert_eq!(run_with("ARRAY_DISTINCT(ARRAY[N, CAST(1.5 AS DECIMAL(4, 2))])", &row, &settings), "[1.50]");
+    assert_eq!(run_with("N", &row, &settings), "1.5");
 }
