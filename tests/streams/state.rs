@@ -204,7 +204,7 @@ async fn final_results_do_not_come_again_after_a_tool_has_set_the_offsets() {
 #[tokio::test]
 async fn a_file_is_not_used_with_a_log_that_was_cut_and_has_grown_again() {
     let (data, state) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
-    let (logs, copy) = (data.path().join("logs"), data.path().join("copy"));
+    let [logs, copy, backup] = ["logs", "copy", "backup"].map(|name| data.path().join(name));
     let properties = [&QUICK[..], &[("log.dirs", logs.to_str().expect("text"))]].concat();
     // Each start of the broker begins a leader epoch.
     let broker = || TemporaryBroker::start_with(&properties).expect("a broker");
@@ -227,7 +227,11 @@ async fn a_file_is_not_used_with_a_log_that_was_cut_and_has_grown_again() {
     for file in fs::read_dir(logs.join("words-0")).expect("listed").flatten() {
         fs::copy(file.path(), copy.join(file.file_name())).expect("copied");
     }
+    assert!(Command::new("cp").arg("-R").args([&logs, &backup]).status().expect("run").success());
     assert_eq!(known_after(Fixture::without_topics(broker()).await, "b c").await, "abc");
     fs::remove_dir_all(logs.join("words-0")).and_then(|()| fs::rename(&copy, logs.join("words-0"))).expect("replaced");
     assert_eq!(known_after(Fixture::without_topics(broker()).await, "x y z").await, "axyz");
+    // A whole broker from a backup has never had the epoch that the file names.
+    fs::remove_dir_all(&logs).and_then(|()| fs::rename(&backup, &logs)).expect("replaced");
+    assert_eq!(known_after(Fixture::without_topics(broker()).await, "b c b c").await, "abc");
 }

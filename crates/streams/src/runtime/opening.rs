@@ -328,9 +328,7 @@ impl Opening {
             for log in &mut work.logs {
                 match checkpoints.get(&log.name) {
                     Some(checkpoint) if checkpoint.offset >= log.position => {
-                        // With an epoch that no leader has had, a reader would wait for that leader.
-                        let leader_epoch = checkpoint.leader_epoch.filter(|_| epoch_ends.contains_key(&log.partition));
-                        (log.position, log.leader_epoch) = (checkpoint.offset, leader_epoch);
+                        (log.position, log.leader_epoch) = (checkpoint.offset, checkpoint.leader_epoch);
                     }
                     Some(_) => {}
                     None => state.apply(Vec::new(), [log.checkpoint(log.position, None, now_ms)])?,

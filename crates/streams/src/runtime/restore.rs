@@ -90,7 +90,7 @@ impl Log {
     }
 
     /// Returns why state with this checkpoint cannot be brought up to date. The log starts at
-    /// `position`, and the checkpoint's leader epoch ends at `epoch_end`.
+    /// `position`, and the checkpoint's leader epoch ends at `epoch_end` if the log has had it.
     pub(super) fn misfit(&self, checkpoint: &Checkpoint, epoch_end: Option<i64>, now_ms: i64, config: &Config) -> Option<&'static str> {
         // The checkpoint of a transaction is at its marker, which no state needs.
         let needed = checkpoint.offset + i64::from(config.exactly_once && !self.is_source);
@@ -99,7 +99,7 @@ impl Log {
             Some("belongs to an earlier topic of that name, or to another cluster")
         } else if checkpoint.offset > self.end {
             Some("is ahead of it")
-        } else if epoch_end.is_some_and(|end| checkpoint.offset > end) {
+        } else if checkpoint.leader_epoch.is_some() && epoch_end.is_none_or(|end| checkpoint.offset > end) {
             Some("has records that it has lost")
         } else if needed < self.position {
             Some("needs records that it no longer has")
