@@ -218,7 +218,7 @@ def late_batch(rig: Rig) -> None:
         relay.settimeout(30)
         rig.produce("late", "filler " + "x" * 12000, "a 1")
         uri = f"redis://:{rig.redis.password}@127.0.0.1:{relay.getsockname()[1]}"
-        rig.worker.put("late", rig.config("late", "STRING", {"redis.timeout": "1", "redis.uri": uri}))
+        rig.worker.put("late", rig.config("late", "STRING", {"redis.timeout": "3", "redis.uri": uri}))
         # Only the login of the first connection passes.
         client, server = accept()
         server.sendall(client.recv(999))
