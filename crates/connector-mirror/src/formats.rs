@@ -2,7 +2,8 @@
 //!
 //! Source: `OffsetSync`, `Checkpoint`, `Heartbeat`, `MirrorUtils`.
 //!
-//! Differs: an offset sync has headers with runs and with its target, which Java does not look at.
+//! Differs: an offset sync has headers with runs, with its target and with the start of its task,
+//! which Java does not look at.
 
 use bytes::{Buf, BufMut, Bytes};
 use ottla_connect_api::{ConnectError, Data, JsonMap, Record, RecordHeader, Result, Schema, TopicPartition, Type, Value};
@@ -14,6 +15,8 @@ use crate::runs::{Pair, Run};
 const RUNS_HEADER: &[u8] = b"ottla.runs";
 /// Its value is the id of the cluster that has the copies.
 const TARGET_HEADER: &[u8] = b"ottla.target";
+/// Its value is an int64: where the topic of syncs ended when the task started.
+const START_HEADER: &[u8] = b"ottla.start";
 const VERSION: i16 = 0;
 /// No log gets this far, and the sum of two such numbers does not overflow.
 const MAX_OFFSET: i64 = 1 << 61;
@@ -62,6 +65,24 @@ pub(crate) fn target_header(cluster_id: Option<String>) -> RecordHeader {
 /// Returns whether a sync says that its copies are in another cluster. Those of Java do not say.
 pub(crate) fn has_other_target(headers: &[RecordHeader], own: &RecordHeader) -> bool {
     own.value.is_some() && headers.iter().any(|header| header.key == own.key && header.value.is_some() && header.value != own.value)
+}
+
+/// Returns the header that orders the tasks which have copied a partition, without a clock.
+pub(crate) fn start_header(end_of_syncs: Option<i64>) -> RecordHeader {
+    RecordHeader { key: Bytes::from_static(START_HEADER), value: end_of_syncs.map(|end| Bytes::copy_from_slice(&end.to_be_bytes())) }
+}
+
+/// Returns whether the sync at the offset `place` is of a task whose successor has written one
+/// before it. `newest` keeps the latest start among the syncs of a partition.
+pub(crate) fn is_of_replaced_task(headers: &[RecordHeader], place: i64, newest: &mut i64) -> bool {
+    let value = headers.iter().find(|header| header.key == START_HEADER).and_then(|header| header.value.as_deref());
+    let Some(start) = value.and_then(|mut bytes| offset(&mut bytes)) else { return false };
+    // A start after this place was counted in a topic of syncs that has been made again since.
+    let is_replaced = start < *newest && *newest <= place;
+    if !is_replaced {
+        *newest = start;
+    }
+    is_replaced
 }
 
 pub(crate) fn read_runs(mut bytes: &[u8]) -> Option<Vec<Run>> {
@@ -166,6 +187,18 @@ mod tests {
         let is_foreign = |header: &RecordHeader, own: &RecordHeader| has_other_target(std::slice::from_ref(header), own);
         assert!(is_foreign(&c, &b));
         assert!(!is_foreign(&b, &b) && !is_foreign(&unknown, &b) && !is_foreign(&c, &unknown) && !has_other_target(&[], &b));
+    }
+
+    #[test]
+    fn the_syncs_of_a_task_count_until_its_successor_has_written_one() {
+        let mut newest = 0;
+        let mut is_ignored = |start: Option<i64>, place: i64| is_of_replaced_task(&[start_header(start)], place, &mut newest);
+        assert!(!is_ignored(Some(3), 3) && !is_ignored(Some(3), 10) && !is_ignored(Some(9), 11));
+        assert!(is_ignored(Some(3), 12) && is_ignored(Some(3), 13));
+        assert!(!is_ignored(Some(9), 14) && !is_ignored(None, 15));
+        // The topic of syncs has been made again.
+        assert!(!is_ignored(Some(0), 0) && !is_ignored(Some(0), 20));
+        assert!(!is_of_replaced_task(&[], 20, &mut 9));
     }
 
     proptest! {

@@ -15,7 +15,7 @@ use super::commits::commit;
 use super::comparison::Comparison;
 use super::reader::Reader;
 use crate::flow::{Flow, Side, cluster_id};
-use crate::formats::{Checkpoint, has_other_target, read_sync, target_header};
+use crate::formats::{Checkpoint, has_other_target, is_of_replaced_task, read_sync, target_header};
 use crate::runs::{Pair, Runs, Translation};
 
 /// The runs of all partitions together, at 32 bytes each.
@@ -39,6 +39,8 @@ pub(super) struct Rounds {
     target: Admin,
     syncs: Reader,
     runs: HashMap<TopicPartition, Runs>,
+    /// The start of the latest task that has written a sync for each partition.
+    starts: HashMap<TopicPartition, i64>,
     /// The last checkpoint of each group for each partition of the target.
     written: HashMap<(String, TopicPartition), Pair>,
     /// Those of this round, and those of the one before.
@@ -53,7 +55,7 @@ impl Rounds {
         let (source, target) = (flow.admin(Side::Source).await?, flow.admin(Side::Target).await?);
         let (side, topic) = flow.offset_syncs();
         let syncs = open(&flow, side, &topic).await?;
-        let (runs, written, searches) = Default::default();
+        let (runs, starts, written, searches) = Default::default();
         Ok(Rounds {
             flow,
             context,
@@ -62,6 +64,7 @@ impl Rounds {
             target,
             syncs,
             runs,
+            starts,
             written,
             searches,
             comparison: None,
@@ -115,6 +118,11 @@ impl Rounds {
                 return;
             }
             let Some((partition, new)) = read_sync(key, value, &record.headers) else { return };
+            // A task that wakes after it was replaced repeats only the records that it holds. A
+            // group that was moved to those would pass the successor's copies of all later ones.
+            if is_of_replaced_task(&record.headers, record.offset, self.starts.entry(partition.clone()).or_default()) {
+                return;
+            }
             if !self.runs.contains_key(&partition) && (self.runs.len() + 1).is_power_of_two() {
                 let limit = MAX_RUNS / (self.runs.len() + 1);
                 self.runs.values_mut().for_each(|runs| runs.limit(limit));

@@ -6,19 +6,22 @@
 
 use std::time::Duration;
 
-use ottla_client::{ClientError, ClientKind, Producer, ProducerRecord};
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::{Admin, ClientError, ClientKind, Producer, ProducerRecord};
 use ottla_connect_api::{Context, RecordHeader, Result, TopicPartition};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::flow::{Flow, Side, cluster_id};
-use crate::formats::{sync_key, sync_value, target_header};
+use crate::formats::{start_header, sync_key, sync_value, target_header};
 use crate::runs::Run;
 
 /// How long a copy may stay without a sync.
 const MAX_DELAY: Duration = Duration::from_millis(500);
 /// The runs after which a sync is written whatever `offset.lag.max` says, which bounds its size.
 const MAX_RUNS: usize = 1000;
+/// How long a task that starts waits to learn where the topic of syncs ends.
+const START_LIMIT: Duration = Duration::from_secs(5);
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);
 /// How long syncs are left out after the producer has refused one.
 const BACKOFF: Duration = Duration::from_secs(10);
@@ -36,6 +39,7 @@ pub(super) struct Syncs {
     producer: Producer,
     topic: String,
     target: RecordHeader,
+    start: RecordHeader,
     context: Context,
     max_lag: i64,
     partitions: Vec<Partition>,
@@ -50,12 +54,25 @@ impl Syncs {
     pub(super) async fn connect(flow: &Flow, partitions: &[TopicPartition], context: &Context) -> Result<Syncs> {
         let (side, topic) = flow.offset_syncs();
         let target = target_header(cluster_id(&flow.admin(Side::Target).await?));
+        let start = start_header(end_of(&flow.admin(side).await?, &topic).await);
         let config = flow.client(side, ClientKind::Producer, &[("max.block.ms", "2000"), ("linger.ms", "50")], &[])?;
         let producer = Producer::connect(&config).await.map_err(|error| flow.failure(side, "connect", &error))?;
         let partitions = partitions.iter().map(|it| Partition { key: sync_key(it), runs: Vec::new(), unsynced: 0 }).collect();
         let (max_lag, now) = (flow.config.integer("offset.lag.max").max(1), Instant::now());
         let (failure, failures) = mpsc::channel(1);
-        Ok(Syncs { producer, topic, target, context: context.clone(), max_lag, partitions, flushed: now, resumes: now, failure, failures })
+        Ok(Syncs {
+            producer,
+            topic,
+            target,
+            start,
+            context: context.clone(),
+            max_lag,
+            partitions,
+            flushed: now,
+            resumes: now,
+            failure,
+            failures,
+        })
     }
 
     /// Notes the copy of one record, and returns whether [`Syncs::send`] is due for its partition.
@@ -78,7 +95,7 @@ impl Syncs {
         if Instant::now() < self.resumes {
             return;
         }
-        let (key, headers) = (Some(&partition.key[..]), &[header, self.target.clone()]);
+        let (key, headers) = (Some(&partition.key[..]), &[header, self.target.clone(), self.start.clone()]);
         let record = ProducerRecord { topic: &self.topic, partition: Some(0), timestamp: None, key, value: Some(&value), headers };
         let failure = self.failure.clone();
         let keep = move |result: Result<_, ClientError>| drop(result.map_err(|error| failure.try_send(error)));
@@ -114,4 +131,12 @@ impl Syncs {
         self.flush().await;
         self.producer.close(CLOSE_LIMIT).await;
     }
+}
+
+/// A failure is not reported here, because the first sync meets it too.
+async fn end_of(admin: &Admin, topic: &str) -> Option<i64> {
+    let partition = TopicPartition::new(topic, 0);
+    let latest = [(partition.clone(), OffsetSpec::Latest)].into();
+    let mut ends = timeout(START_LIMIT, admin.list_offsets(&latest, IsolationLevel::ReadUncommitted)).await.ok()?;
+    ends.remove(&partition)?.ok().map(|end| end.offset)
 }
