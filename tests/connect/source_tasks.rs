@@ -117,6 +117,15 @@ fn a_connector_ends_its_transactions_and_may_have_its_own_topic_of_offsets() {
 }
 
 #[test]
+fn another_address_of_the_same_cluster_writes_no_offset_outside_a_transaction() {
+    let stage = Stage::new(&EXACTLY_ONCE);
+    play(&stage, &[(&["a"], Some(1)), (&["b"], Some(2))]);
+    stage.create(json!({"producer.override.bootstrap.servers": stage.broker.address.replace("127.0.0.1", "localhost")}));
+    stage.wait_until("the last commit", |script| script.committed == Some(2));
+    assert_eq!(stage.broker.consume("offsets", 2), [r#"{"position":1}"#, r#"{"position":2}"#]);
+}
+
+#[test]
 fn a_fenced_task_that_is_still_the_owner_continues_without_duplicates() {
     let stage = Stage::new(&EXACTLY_ONCE);
     play(&stage, &[(&["a"], Some(1))]);

@@ -13,6 +13,7 @@ use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, Consum
 use ottla_client::{ErrorCode, Producer, ProducerRecord, TopicPartition};
 use ottla_connect_api::{ConnectError, ErrorKind, Properties, Result};
 use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -78,6 +79,8 @@ struct Shared {
 /// the brokers are away.
 pub(crate) struct TopicLog {
     name: String,
+    /// Zero if the brokers are older than topic ids.
+    id: Uuid,
     partitions: Vec<TopicPartition>,
     admin: Admin,
     producer: Option<Producer>,
@@ -95,7 +98,7 @@ impl TopicLog {
         admin.entry("request.timeout.ms".to_owned()).or_insert_with(|| ADMIN_REQUEST_TIMEOUT_MS.to_owned());
         let admin = Admin::connect(&config_with(ClientKind::Admin, &admin, &[])?).await.map_err(failed)?;
         topic.ensure(&admin).await?;
-        let count = partition_count(admin.cluster(), &name).await.map_err(failed)?;
+        let (id, count) = id_and_partition_count(admin.cluster(), &name).await.map_err(failed)?;
         let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(name.as_str(), partition)).collect();
         let producer = match &clients.producer {
             Some(properties) => Some(start_producer(&config_with(ClientKind::Producer, properties, PRODUCER)?).await.map_err(failed)?),
@@ -112,11 +115,17 @@ impl TopicLog {
         let shared = Arc::new(Shared::default());
         shared.progress.send_modify(|progress| progress.positions = positions);
         let reader = tokio::spawn(follow(name.clone(), consumer, partitions.clone(), Arc::clone(&shared), apply));
-        Ok(TopicLog { name, partitions, admin, producer, shared, reader })
+        Ok(TopicLog { name, id, partitions, admin, producer, shared, reader })
     }
 
     pub(crate) fn partition_count(&self) -> usize {
         self.partitions.len()
+    }
+
+    /// Addresses do not tell this, because a cluster has many. Nor do the ids of clusters, which
+    /// people copy from examples.
+    pub(crate) fn is_same_topic(&self, other: &TopicLog) -> bool {
+        !self.id.is_zero() && self.id == other.id
     }
 
     /// Waits until `apply` has all that was written before this call. It also waits for the end of
@@ -178,11 +187,11 @@ pub(super) async fn send_all(producer: &Producer, topic: &str, partitions: usize
 }
 
 /// Brokers learn of a new topic a moment after the controller.
-async fn partition_count(cluster: &Cluster, name: &str) -> Result<usize, ClientError> {
+async fn id_and_partition_count(cluster: &Cluster, name: &str) -> Result<(Uuid, usize), ClientError> {
     let mut attempts = cluster.attempts("finding the topic");
     loop {
         match cluster.topic(name, AutoCreate::Never).await {
-            Ok(topic) => return Ok(topic.partitions.len()),
+            Ok(topic) => return Ok((topic.id, topic.partitions.len())),
             Err(error) => attempts.pause(error).await?,
         }
     }

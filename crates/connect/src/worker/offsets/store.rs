@@ -184,9 +184,17 @@ impl ConnectorOffsets<'_> {
         self.primary().write(self.records(offsets), self.write_limit).await
     }
 
-    /// Copies offsets that the connector's own topic has.
+    /// Copies offsets that the connector's own topic has, unless that is the worker's under another
+    /// address. Nothing fences a copy, so a zombie's would there replace its successor's offset.
+    ///
+    /// Differs: Java compares the addresses, and then makes such copies.
     pub(in crate::worker) async fn copy_to_worker(&self, offsets: &Offsets) -> Result<()> {
-        if self.own.is_some() { self.of_worker.write(self.records(offsets), self.write_limit).await } else { Ok(()) }
+        match (&self.own, self.of_worker) {
+            (Some(Backing::Topic { log: own, .. }), Backing::Topic { log, .. }) if !own.is_same_topic(log) => {
+                self.of_worker.write(self.records(offsets), self.write_limit).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Reads the stores, and returns a user's changes or, for a reset, the removal of all offsets.
