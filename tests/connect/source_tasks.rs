@@ -117,6 +117,18 @@ fn a_connector_ends_its_transactions_and_may_have_its_own_topic_of_offsets() {
 }
 
 #[test]
+fn the_workers_topic_gets_the_offsets_that_a_failing_task_stores_in_its_own() {
+    for support in ["enabled", "disabled"] {
+        let stage = Stage::new(&[("group.id", "g"), ("exactly.once.source.support", support), ("offset.flush.interval.ms", "600000")]);
+        play(&stage, &[(&["a"], Some(1))]);
+        stage.script().steps.push_back(Step::Panic);
+        stage.create(json!({"transaction.boundary": "interval", "offsets.storage.topic": "own"}));
+        stage.wait_until("it has restarted", |script| script.starts == 2);
+        assert_eq!(stage.broker.consume("offsets", 1), [r#"{"position":1}"#], "{support}");
+    }
+}
+
+#[test]
 fn another_address_of_the_same_cluster_writes_no_offset_outside_a_transaction() {
     let stage = Stage::new(&EXACTLY_ONCE);
     play(&stage, &[(&["a"], Some(1)), (&["b"], Some(2))]);

@@ -279,15 +279,20 @@ impl Source<'_> {
             self.run.reporter.warn(&format!("cannot store offsets for now: {error}"));
             return Ok(());
         }
+        self.copy_to_worker().await;
         let stored = std::mem::take(&mut self.unstored);
-        if let Err(error) = self.store.copy_to_worker(&stored).await {
-            self.run.reporter.warn(&format!("the offsets are stored, but their copy in the worker's topic is not: {error}"));
-        }
         match self.task.commit(&stored).await {
             Err(error) if error.kind() == ErrorKind::Retriable => self.run.reporter.warn(&error.to_string()),
             result => result?,
         }
         Ok(())
+    }
+
+    /// Follows each write of `unstored`, so that the connector can go back to the worker's topic.
+    async fn copy_to_worker(&mut self) {
+        if let Err(error) = self.store.copy_to_worker(&self.unstored).await {
+            self.run.reporter.warn(&format!("the offsets are stored, but their copy in the worker's topic is not: {error}"));
+        }
     }
 
     async fn commit_transaction(&mut self) -> Result<()> {
@@ -315,6 +320,9 @@ impl Source<'_> {
             let is_due = (has_records || !self.unstored.is_empty()) && self.may_commit();
             // The commit fails if the brokers lack a record, or if the task has been fenced.
             let is_committed = is_due && matches!(timeout(limit, self.commit_transaction()).await, Ok(Ok(())));
+            if is_committed {
+                self.copy_to_worker().await;
+            }
             return is_committed || !has_records;
         }
         let arrivals = async {
@@ -328,6 +336,9 @@ impl Source<'_> {
         };
         let has_arrived = timeout(limit, arrivals).await.unwrap_or(false);
         let is_stored = self.unstored.is_empty() || self.store.write(&self.unstored).await.is_ok();
+        if is_stored {
+            self.copy_to_worker().await;
+        }
         has_arrived && is_stored && self.is_covered
     }
 }
