@@ -208,6 +208,19 @@ async fn the_classic_protocol_adds_partitions_and_offsets_and_keeps_the_epoch() 
 }
 
 #[tokio::test]
+async fn a_batch_that_is_too_large_is_halved_within_its_transaction() {
+    let broker = broker(2, Script::of(&[(ApiKey::Produce, &[ErrorCode::MessageTooLarge])])).await;
+    let producer = producer(&broker, &[("linger.ms", "60000"), ("delivery.timeout.ms", "120000")]).await;
+    producer.init_transactions().await.expect("initialized");
+    producer.begin_transaction().expect("begins");
+    for _ in 0..200 {
+        send(&producer, 0).await.expect("accepted");
+    }
+    producer.commit_transaction().await.expect("committed");
+    assert_eq!(produced(&broker), [(12, 0, 0, true), (12, 0, 0, true), (12, 0, 100, true)]);
+}
+
+#[tokio::test]
 async fn transaction_version_2_leaves_the_adding_to_brokers_and_changes_the_epoch_each_time() {
     let broker = broker(2, Script::default()).await;
     let producer = initialized(&broker).await;

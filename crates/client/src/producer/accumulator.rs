@@ -322,7 +322,6 @@ impl Accumulator {
         let appended = builder.estimated_size_bytes() - before;
         let index = batch.record_count as u32;
         batch.record_count += 1;
-        batch.largest_record = batch.largest_record.max(appended);
         if let Some(callback) = callback.take() {
             batch.callbacks.push((index, timestamp, callback));
         }

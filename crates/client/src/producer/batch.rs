@@ -182,8 +182,6 @@ pub(super) struct Batch {
     pub(super) attempted_epoch: Option<i32>,
     /// Whether a broker may have stored the batch in an attempt that failed.
     pub(super) may_be_stored: bool,
-    pub(super) is_part: bool,
-    pub(super) largest_record: usize,
     /// The batch takes no more records, because it is full or was sent.
     closed: bool,
     content: Content,
@@ -215,8 +213,6 @@ impl Batch {
             attempts: 0,
             attempted_epoch: None,
             may_be_stored: false,
-            is_part: false,
-            largest_record: 0,
             closed: false,
             is_transactional: builder.is_transactional(),
             content: Content::Open(builder),
@@ -231,7 +227,6 @@ impl Batch {
         part.record_count = part.builder().map_or(0, |builder| builder.record_count());
         part.order = whole.order;
         part.may_be_stored = whole.may_be_stored;
-        part.is_part = true;
         part.closed = true;
         part.seal()?;
         Ok(part)

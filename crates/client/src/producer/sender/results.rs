@@ -243,20 +243,19 @@ impl Sender {
         }
     }
 
-    /// Splits a batch that was too large for a broker. The parts have the usual size, or half the
-    /// size of the batch if it is itself a part.
+    /// Splits a batch that was too large for a broker. The parts have the usual size at most, and
+    /// half its size if they get sequence numbers. Without those, a half that fits could pass one
+    /// that is refused again.
     fn split(&mut self, batch: &Batch) -> Result<Vec<Batch>, crate::protocol::batch::BatchError> {
         let gathering = &self.shared.gathering;
-        let limit = match batch.is_part {
-            true => batch.largest_record.max(batch.estimated_size() / 2),
-            false => gathering.batch_size,
-        };
+        let limit = if gathering.idempotent { gathering.batch_size.min(batch.estimated_size() / 2) } else { gathering.batch_size };
         let bytes = batch.bytes();
         let view = BatchView::parse(&bytes)?;
         let transactional = self.shared.accumulator().transactions.is_some();
         let new = || {
             let builder = BatchBuilder::new(gathering.compression).compression_level(gathering.compression_level);
-            builder.transactional(transactional)
+            // A transactional batch cannot be finished without a producer. `stamp` writes the real one.
+            if transactional { builder.transactional(true).producer(0, 0, 0) } else { builder }
         };
         let mut builders = Vec::new();
         let mut builder = new();
