@@ -81,6 +81,41 @@ pub(crate) fn fit(number: &BigDecimal, to: &SqlType) -> Outcome<BigDecimal> {
     Ok(rounded)
 }
 
+/// Whether a value of the type can hold a decimal.
+pub fn has_decimals(sql_type: &SqlType) -> bool {
+    match sql_type {
+        SqlType::Decimal { .. } => true,
+        SqlType::Array(item) => has_decimals(item),
+        SqlType::Map(key, value) => has_decimals(key) || has_decimals(value),
+        SqlType::Struct(fields) => fields.iter().any(|field| has_decimals(&field.sql_type)),
+        _ => false,
+    }
+}
+
+/// Gives each decimal in a value exactly the places of its type, unless that would round it.
+/// As keys and in sets, 1.5, 1.50 and 1.500 would be three values.
+pub fn at_scale(value: &Value, sql_type: &SqlType) -> Value {
+    match (value, sql_type) {
+        (Value::Decimal(number), SqlType::Decimal { .. }) => rescaled(number, sql_type).map_or_else(|| value.clone(), Value::from),
+        (Value::Array(items), SqlType::Array(of_items)) => Value::array(items.iter().map(|item| at_scale(item, of_items))),
+        (Value::Map(entries), SqlType::Map(of_keys, of_values)) => {
+            Value::map(entries.iter().map(|(key, entry)| (at_scale(key, of_keys), at_scale(entry, of_values))))
+        }
+        (Value::Struct(values), SqlType::Struct(fields)) if values.len() == fields.len() => {
+            Value::structure(values.iter().zip(fields.iter()).map(|(own, field)| at_scale(own, &field.sql_type)))
+        }
+        _ => value.clone(),
+    }
+}
+
+/// The same number with the scale of the type `to`, or `None` if it stays as it is.
+fn rescaled(number: &BigDecimal, to: &SqlType) -> Option<BigDecimal> {
+    let ((whole, scale), own) = (digits(to), number.fractional_digit_count());
+    // A record's exponent must not raise the cost. Rounding up adds one digit to what a type holds.
+    let is_near = number.is_zero() || (whole_digits(number) <= whole + 1 && whole_digits(number) + scale > 0);
+    (own != scale && is_near).then(|| number.with_scale(scale)).filter(|scaled| scaled == number)
+}
+
 /// Reads what `new BigDecimal(text)` reads.
 pub(crate) fn parse(text: &str) -> Outcome<BigDecimal> {
     let read = || {

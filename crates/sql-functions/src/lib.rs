@@ -35,6 +35,7 @@ mod time;
 pub use cast::{can_coerce, coerce};
 pub use catalog::{function, functions};
 pub use compile::{Aggregate, Compiled, Compiler, TableFunction, resolve_constant};
+pub use decimal::{at_scale, has_decimals};
 pub use failure::{Failure, Report};
 pub use function::{Function, FunctionKind, Parameter, Variant};
 pub use limits::MAX_VALUE_BYTES;

@@ -35,13 +35,14 @@ pub(super) struct Builder<'a> {
     /// The parameters of the enclosing lambdas, from the outermost on.
     pub(super) variables: Vec<(Name, SqlType)>,
     pub(super) used: BTreeSet<usize>,
-    /// The next node is all that a selected column consists of.
-    pub(super) is_selected: bool,
+    /// The next node is all that a selected column consists of, or only one part of it is wanted.
+    /// Its decimals keep their scales.
+    pub(super) keeps_scales: bool,
 }
 
 impl Builder<'_> {
     pub(super) fn node<'e>(&mut self, expr: &'e Expr) -> SqlResult<Node<'e>> {
-        let is_selected = std::mem::take(&mut self.is_selected);
+        let keeps_scales = std::mem::take(&mut self.keeps_scales);
         let node = match &expr.kind {
             ExprKind::Literal(value) => literal(expr, value),
             ExprKind::IntervalUnit(unit) => Ok(Node::constant(expr, None, unit.millis().into())),
@@ -66,7 +67,7 @@ impl Builder<'_> {
             _ => self.nodes(expr.children()).and_then(|operands| self.operation(expr, operands)),
         };
         // As in ksqlDB, a column shows a decimal with the scale that it came with.
-        node.map(|node| if is_selected { node } else { at_scale(node) }).map_err(|error| error.at(expr.place))
+        node.map(|node| if keeps_scales { node } else { at_scale(node) }).map_err(|error| error.at(expr.place))
     }
 
     fn nodes<'e>(&mut self, exprs: Vec<&'e Expr>) -> SqlResult<Vec<Node<'e>>> {
@@ -143,6 +144,7 @@ impl Builder<'_> {
     }
 
     fn field<'e>(&mut self, expr: &'e Expr, base: &'e Expr, name: &str) -> SqlResult<Node<'e>> {
+        self.keeps_scales = true;
         let Node { sql_type, code, .. } = self.node(base)?;
         let Some(structure @ SqlType::Struct(_)) = &sql_type else {
             return Err(SqlError::new(format!("Expected STRUCT type, got: {}", type_text(sql_type.as_ref()))));
@@ -152,6 +154,7 @@ impl Builder<'_> {
     }
 
     fn subscript<'e>(&mut self, expr: &'e Expr, base: &'e Expr, index: &'e Expr) -> SqlResult<Node<'e>> {
+        self.keeps_scales = true;
         let (Node { sql_type, code, .. }, mut key) = (self.node(base)?, self.node(index)?);
         let item = match (&sql_type, &key.sql_type) {
             (Some(SqlType::Array(item)), Some(SqlType::Integer | SqlType::BigInt)) => item,
@@ -364,18 +367,19 @@ fn composite<'e>(
     Ok(Node { parts, ..Node::new(expr, sql_type, code) })
 }
 
-/// Gives a decimal all places of its type. As keys and in sets, 1.5 and 1.50 would be two values.
-/// GREATEST and LEAST can return fewer, and Protobuf and JSON Schema keep what a record has.
+/// Gives decimals the places of their types. GREATEST and LEAST can return fewer, and Protobuf and
+/// JSON Schema keep what a record has.
 fn at_scale(node: Node<'_>) -> Node<'_> {
     let passes_on = matches!(
         node.expr.kind,
         ExprKind::Column { .. } | ExprKind::Dereference { .. } | ExprKind::Subscript { .. } | ExprKind::Call { .. }
     );
-    let (Some(SqlType::Decimal { scale, .. }), true) = (&node.sql_type, passes_on) else { return node };
-    let (scale, code) = (i64::from(*scale), node.code);
-    let scaled = move |context: &mut Context| match code(context)? {
-        Value::Decimal(number) if number.fractional_digit_count() < scale => Ok(number.with_scale(scale).into()),
-        other => Ok(other),
+    let Some(sql_type) = node.sql_type.clone().filter(|own| passes_on && decimal::has_decimals(own)) else { return node };
+    let code = node.code;
+    let scaled = move |context: &mut Context| -> Outcome {
+        let value = code(context)?;
+        context.read(&value)?;
+        Ok(decimal::at_scale(&value, &sql_type))
     };
     Node { code: Arc::new(scaled), ..node }
 }

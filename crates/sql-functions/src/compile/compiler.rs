@@ -51,7 +51,7 @@ impl<'a> Compiler<'a> {
             purpose,
             variables: Vec::new(),
             used: BTreeSet::new(),
-            is_selected: false,
+            keeps_scales: false,
         }
     }
 
@@ -64,7 +64,7 @@ impl<'a> Compiler<'a> {
     /// Compiles a scalar expression. `role` is what errors call it: `Select`, `Predicate` and so on.
     pub fn compile(&self, expression: &Expr, role: &str) -> SqlResult<Compiled> {
         let mut builder = self.builder(self.purpose);
-        builder.is_selected = role == "Select";
+        builder.keeps_scales = role == "Select";
         let node = builder.node(expression).map_err(|error| {
             let role = if self.purpose == Purpose::Pulling { "expression" } else { role };
             let cause = error.message.strip_suffix('.').unwrap_or(&error.message);

@@ -1,9 +1,9 @@
 //! Operators, casts, constructors and the choice of overloads.
 
-use ottla_sql_language::{NoTypes, SqlType, Value, parse_expression, parse_type};
+use ottla_sql_language::{NoTypes, SqlType, Value, parse_expression, parse_schema, parse_type};
 
 use super::{check, compiler, run_with, text};
-use crate::{Settings, resolve_constant};
+use crate::{Compiler, Settings, resolve_constant};
 
 #[test]
 fn arithmetic_is_javas() {
@@ -198,4 +198,22 @@ fn a_decimal_with_too_few_places_is_the_same_key_as_one_with_all() {
     assert_eq!(text(&key.evaluate(&row, &mut |failure| panic!("{failure}")), key.sql_type().unwrap()), "1.50");
     assert_eq!(run_with("ARRAY_DISTINCT(ARRAY[N, CAST(1.5 AS DECIMAL(4, 2))])", &row, &settings), "[1.50]");
     assert_eq!(run_with("N", &row, &settings), "1.5");
+}
+
+#[test]
+fn decimals_of_one_value_are_equal_at_any_scale_and_depth() {
+    let settings = Settings::default();
+    let schema = parse_schema("N DECIMAL(4, 2), A ARRAY<DECIMAL(4, 2)>, S STRUCT<X DECIMAL(4, 2)>", &NoTypes).unwrap();
+    let run = |sql: &str, role: &str, given: &str| {
+        let number = Value::from(given.parse::<bigdecimal::BigDecimal>().unwrap());
+        let row = [number.clone(), Value::array([number.clone()]), Value::structure([number])];
+        let compiled = Compiler::new(&schema, &settings).compile(&parse_expression(sql).unwrap(), role).unwrap();
+        text(&compiled.evaluate(&row, &mut |failure| panic!("{failure}")), compiled.sql_type().unwrap())
+    };
+    for given in ["1.5", "1.50", "1.500"] {
+        assert_eq!(["N", "A", "S", "A[1]"].map(|sql| run(sql, "Group By", given)), ["1.50", "[1.50]", "Struct{X=1.50}", "1.50"]);
+        assert_eq!(["ARRAY_CONTAINS(A, N)", "A = ARRAY[N]", "S = STRUCT(X := N)"].map(|sql| run(sql, "Select", given)), ["true"; 3]);
+        assert_eq!(["S->X", "A[1]"].map(|sql| run(sql, "Select", given)), [given; 2]);
+    }
+    assert_eq!(["1.505", "0.001", "0.000"].map(|given| run("N", "Group By", given)), ["1.505", "0.001", "0.00"]);
 }

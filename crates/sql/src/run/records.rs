@@ -5,6 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_sql_formats::{Format as SqlFormat, RecordError, Serde};
+use ottla_sql_functions::{at_scale, has_decimals};
 use ottla_sql_language::{Column, Row, Value};
 use ottla_streams::{BoxError, Data, Format, Store, Unavailable, Windowed};
 
@@ -124,7 +125,18 @@ fn within_capacity<'a, T: Clone + 'static>(
 /// The format in which an operator writes the keys of a store or an internal topic.
 pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key> {
     let layout = &channel.layout;
-    within_capacity(key_format(channel, Some(log)), layout.key_format.format, layout.schema.key(), log, |key| &mut key.columns)
+    let keys = within_capacity(key_format(channel, Some(log)), layout.key_format.format, layout.schema.key(), log, |key| &mut key.columns);
+    let types: Vec<_> = layout.schema.key().map(|column| column.sql_type.clone()).collect();
+    if !types.iter().any(has_decimals) {
+        return keys;
+    }
+    // A source's key has the scale of its record, and a look-up has that of the column.
+    let scaled = move |key: &Key| {
+        let mut key = key.clone();
+        key.columns.iter_mut().zip(&types).for_each(|(value, sql_type)| *value = at_scale(value, sql_type));
+        key
+    };
+    keys.map(|read| read, scaled)
 }
 
 /// The format in which an operator writes the rows of a store or an internal topic.

@@ -166,3 +166,20 @@ fn without_its_converter_json_sr_is_read_as_json() {
     let records = "s null=\0\0\0\0\x63{\"n\":\"5\"} null={\"n\":6}";
     assert_eq!((rig.start("CHECKED").send(records), rig.start("O").send(records)), (vec![], vec!["null=5".to_owned()]));
 }
+
+#[test]
+fn a_decimal_key_is_found_whatever_scale_its_record_has() {
+    let with = |topic| format!("WITH (KAFKA_TOPIC='{topic}', PARTITIONS=1, KEY_FORMAT='PROTOBUF_NOSR', VALUE_FORMAT='JSON')");
+    let rig = Rig::with(&format!(
+        "CREATE STREAM short (k DECIMAL(3, 1) KEY, n INT) {};
+         CREATE TABLE prices (k DECIMAL(4, 2) PRIMARY KEY, n INT) {};
+         CREATE TABLE o AS SELECT * FROM prices;",
+        with("prices"),
+        with("prices"),
+    ));
+    let mut run = rig.start("O");
+    insert(&rig, &mut run, "short", ["1.5, 7"]);
+    assert_eq!(run.pull(&rig.pull("SELECT n FROM o WHERE k = 1.5")), ["[7]"]);
+    insert(&rig, &mut run, "prices", ["1.5, 8"]);
+    assert_eq!(run.pull(&rig.pull("SELECT n FROM o")), ["[8]"]);
+}
