@@ -53,6 +53,20 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
 }
 
 #[test]
+fn a_row_is_the_same_from_the_server_that_has_it_and_from_another() {
+    let broker = Broker::start();
+    let servers = [broker.server(&SHORT_SESSIONS), broker.server(&SHORT_SESSIONS)];
+    servers[0].run(&format!("{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1);"));
+    let sql = "SELECT ROUND(9.9) d, FROM_UNIXTIME(-70000000000000) t FROM totals;";
+    let forwarded = || servers.iter().map(|server| server.metric("ottla_sql_forwarded_pull_queries_total")).collect::<Vec<_>>();
+    eventually("the row through both servers", || {
+        let before = forwarded();
+        let is_same = servers.iter().all(|server| server.rows(sql) == Ok(json!([[10, "-0249-10-15T19:33:20.000"]])));
+        (is_same && forwarded().iter().zip(before).all(|(now, before)| *now > before)).then_some(())
+    });
+}
+
+#[test]
 fn termination_ends_all_servers_and_deletes_only_results() {
     let broker = Broker::start();
     let mut servers = [broker.server(&SHORT_SESSIONS), broker.server(&SHORT_SESSIONS)];

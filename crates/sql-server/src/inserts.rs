@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use crate::answer::{DELIMITED, Media};
-use crate::json::{read_object, read_value, sql_name};
+use crate::json::{Sender, read_object, read_value, sql_name};
 use crate::node::{Node, View};
 use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result, SERVER_ERROR, SHUTTING_DOWN, blocking, response};
 use crate::session::{Arguments, Session, read_body};
@@ -216,12 +216,14 @@ fn record(inserter: &Inserter, line: &[u8], now: i64) -> Result<NewRecord> {
     let is_column = |name: &str| schema.columns.iter().any(|column| &*column.name == name);
     let given = str::from_utf8(line).ok().and_then(|line| read_object(line, sql_name, &is_column));
     let mut given = given.ok_or_else(|| refuse("Invalid JSON in inserts stream".to_owned()))?;
-    let mut take =
-        |Column { name, sql_type, namespace }: &Column| match given.remove(&**name).map(|json| read_value(json, sql_type, sql_name)) {
-            None | Some(Some(Value::Null)) if *namespace == Namespace::Key => Err(refuse(format!("Key field must be specified: {name}"))),
-            None => Ok(Value::Null),
-            Some(value) => value.ok_or_else(|| refuse(format!("Can't coerce a field into type {sql_type}: {name}"))),
-        };
+    let mut take = |Column { name, sql_type, namespace }: &Column| match given
+        .remove(&**name)
+        .map(|json| read_value(json, sql_type, Sender::Client))
+    {
+        None | Some(Some(Value::Null)) if *namespace == Namespace::Key => Err(refuse(format!("Key field must be specified: {name}"))),
+        None => Ok(Value::Null),
+        Some(value) => value.ok_or_else(|| refuse(format!("Can't coerce a field into type {sql_type}: {name}"))),
+    };
     let key: Vec<_> = schema.key().map(&mut take).collect::<Result<_>>()?;
     let value: Vec<_> = schema.value().map(&mut take).collect::<Result<_>>()?;
     let timestamp = take(&Column::value(ROWTIME, SqlType::BigInt))?.as_i64().unwrap_or(now);

@@ -6,7 +6,7 @@ use std::io::Write;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_sql_functions::{clock_text, coerce, date_text, timestamp_text};
-use ottla_sql_language::{Column, Namespace, Row, SqlType, Value, parse_expression};
+use ottla_sql_language::{BigDecimal, Column, Namespace, Row, SqlType, Value, parse_expression};
 use ottla_wire::internal::java::number;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -65,9 +65,29 @@ fn write_value(out: &mut Vec<u8>, value: &Value, sql_type: &SqlType) {
     }
 }
 
-/// The value that the JSON stands for, or `None` if it does not fit the type. `name_of` gives a
-/// field's name for a key.
-pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, name_of: fn(&str) -> String) -> Option<Value> {
+/// A value as it goes to another server: with times as numbers. The text of a TIME has no
+/// milliseconds, and that of a TIMESTAMP before the year 0 cannot be read.
+pub(crate) fn for_server(value: &Value) -> Value {
+    match value {
+        Value::Date(number) | Value::Time(number) => Value::Integer(*number),
+        Value::Timestamp(ms) => Value::BigInt(*ms),
+        Value::Array(items) => Value::array(items.iter().map(for_server)),
+        Value::Map(entries) => Value::map(entries.iter().map(|(key, entry)| (for_server(key), for_server(entry)))),
+        Value::Struct(values) => Value::structure(values.iter().map(for_server)),
+        _ => value.clone(),
+    }
+}
+
+/// Who has written a value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sender {
+    Client,
+    /// It has written the result of [`for_server`].
+    Server,
+}
+
+/// The value that the JSON stands for, or `None` if it does not fit the type.
+pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: Sender) -> Option<Value> {
     let text = json.get();
     if text == "null" {
         return Some(Value::Null);
@@ -80,30 +100,36 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, name_of: fn(&str) 
             text.trim_matches('"').parse().ok().map(Value::Double)
         }
         SqlType::Double => text.parse().ok().filter(|number: &f64| number.is_finite()).map(Value::Double),
+        // Rounding up, or a record in Protobuf, can give a decimal digits that its type lacks.
+        SqlType::Decimal { .. } if sender == Sender::Server => text.parse::<BigDecimal>().ok().map(Value::from),
         SqlType::Decimal { precision, scale } => read_decimal(text.trim_matches('"'), *precision, *scale),
         SqlType::String => serde_json::from_str::<String>(text).ok().map(Value::from),
         SqlType::Bytes => STANDARD.decode(serde_json::from_str::<String>(text).ok()?).ok().map(|bytes| Value::Bytes(bytes.into())),
+        SqlType::Date if sender == Sender::Server => text.parse().ok().map(Value::Date),
+        SqlType::Time if sender == Sender::Server => text.parse().ok().map(Value::Time),
+        SqlType::Timestamp if sender == Sender::Server => text.parse().ok().map(Value::Timestamp),
         SqlType::Date | SqlType::Time | SqlType::Timestamp => {
             coerce(&serde_json::from_str::<String>(text).ok()?.into(), &SqlType::String, sql_type)
         }
         SqlType::Array(item) => {
             let items: Vec<&RawValue> = serde_json::from_str(text).ok()?;
-            items.into_iter().map(|value| read_value(value, item, name_of)).collect::<Option<_>>().map(Value::Array)
+            items.into_iter().map(|value| read_value(value, item, sender)).collect::<Option<_>>().map(Value::Array)
         }
         SqlType::Map(keys, values) => {
             let read_key = |key: &str| {
-                let as_json = |json: String| read_value(&RawValue::from_string(json).ok()?, keys, name_of);
+                let as_json = |json: String| read_value(&RawValue::from_string(json).ok()?, keys, sender);
                 as_json(json!(key).to_string()).or_else(|| as_json(key.to_owned()))
             };
             let entries = serde_json::from_str::<InOrder<'_>>(text).ok()?.0.into_iter();
             entries
-                .map(|(key, value)| Some((read_key(&key)?, read_value(value, values, name_of)?)))
+                .map(|(key, value)| Some((read_key(&key)?, read_value(value, values, sender)?)))
                 .collect::<Option<Vec<_>>>()
                 .map(Value::map)
         }
         SqlType::Struct(fields) => {
+            let name_of: fn(&str) -> String = if sender == Sender::Server { str::to_owned } else { sql_name };
             let given = read_object(text, name_of, &|name| sql_type.field(name).is_some())?;
-            let read = |name: &str, sql_type| given.get(name).map_or(Some(Value::Null), |value| read_value(value, sql_type, name_of));
+            let read = |name: &str, sql_type| given.get(name).map_or(Some(Value::Null), |value| read_value(value, sql_type, sender));
             fields.iter().map(|field| read(&field.name, &field.sql_type)).collect::<Option<_>>().map(Value::Struct)
         }
     }
@@ -134,7 +160,7 @@ pub(crate) fn read_object<'a>(
 }
 
 fn read_decimal(text: &str, precision: u32, scale: u32) -> Option<Value> {
-    let number: ottla_sql_language::BigDecimal = Some(text).filter(|text| text.len() <= precision as usize + 32)?.parse().ok()?;
+    let number: BigDecimal = Some(text).filter(|text| text.len() <= precision as usize + 32)?.parse().ok()?;
     // The checks come first, because 1e999999999 would take long to scale.
     let number = number.normalized();
     let whole_digits = i128::from(number.digits()) - i128::from(number.fractional_digit_count());
@@ -142,10 +168,10 @@ fn read_decimal(text: &str, precision: u32, scale: u32) -> Option<Value> {
     fits.then(|| number.with_scale(i64::from(scale)).into())
 }
 
-/// A row as [`write_row`] has written it.
+/// A row from another server.
 pub(crate) fn read_row(values: &[&RawValue], columns: &[Column]) -> Option<Row> {
     let values = Some(values).filter(|values| values.len() == columns.len())?;
-    values.iter().zip(columns).map(|(value, column)| read_value(value, &column.sql_type, str::to_owned)).collect()
+    values.iter().zip(columns).map(|(value, column)| read_value(value, &column.sql_type, Sender::Server)).collect()
 }
 
 /// The name that a key stands for by the rules of SQL: in upper case, unless it is in quotes.
@@ -197,8 +223,29 @@ mod tests {
             "a BOOLEAN, b BIGINT, c ARRAY<DOUBLE>, d DECIMAL(30, 2), e BYTES, f DATE, g TIME, h TIMESTAMP, i MAP<INT, STRUCT<`x` STRING>>";
         let text = r#"[true,9007199254740993,[1.0E10,"NaN",null],1234567890123456789012345678.10,"AAE=","2026-03-07","14:30","2026-03-07T14:30:00.001",{"2":{"x":"\n"},"1":null}]"#;
         let (columns, mut out) = (parse_schema(schema, &NoTypes).unwrap().columns, Vec::new());
-        write_row(&mut out, &read_row(&serde_json::from_str::<Vec<_>>(text).unwrap(), &columns).unwrap(), &columns);
+        let given = serde_json::from_str::<Vec<&RawValue>>(text).unwrap().into_iter().zip(&columns);
+        let row: Row = given.map(|(json, column)| read_value(json, &column.sql_type, Sender::Client).unwrap()).collect();
+        write_row(&mut out, &row, &columns);
         assert_eq!(String::from_utf8(out).unwrap(), text);
+        assert_eq!(forwarded(&row, &columns), Some(row));
+    }
+
+    fn forwarded(row: &[Value], columns: &[Column]) -> Option<Row> {
+        let mut out = Vec::new();
+        write_row(&mut out, &row.iter().map(for_server).collect::<Row>(), columns);
+        read_row(&serde_json::from_slice::<Vec<&RawValue>>(&out).unwrap(), columns)
+    }
+
+    #[test]
+    fn a_row_from_another_server_is_the_one_that_it_has() {
+        let schema = "a ARRAY<DECIMAL(2, 1)>, b STRUCT<t TIME>, c MAP<DATE, TIMESTAMP>";
+        let decimals = ["10", "1.55", "1.50"].map(|text| Value::from(text.parse::<BigDecimal>().unwrap()));
+        let row = vec![
+            Value::array(decimals),
+            Value::structure([Value::Time(3_723_456)]),
+            Value::map([(Value::Date(19_000), Value::Timestamp(-70_000_000_000_000))]),
+        ];
+        assert_eq!(forwarded(&row, &parse_schema(schema, &NoTypes).unwrap().columns), Some(row));
     }
 
     #[test]
@@ -207,7 +254,7 @@ mod tests {
             [("1.5", "INT"), ("2147483648", "INT"), ("1", "STRING"), ("1.234", "DECIMAL(9, 2)"), ("1e999999999", "DECIMAL(9, 2)")]
         {
             let json = RawValue::from_string(text.to_owned()).unwrap();
-            assert_eq!(read_value(&json, &parse_type(sql_type, &NoTypes).unwrap(), sql_name), None, "{text}");
+            assert_eq!(read_value(&json, &parse_type(sql_type, &NoTypes).unwrap(), Sender::Client), None, "{text}");
         }
     }
 }

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 
 use crate::answer::{Answer, DELIMITED, Event, WAITING};
 use crate::config::PULL_LIMIT;
-use crate::json::read_row;
+use crate::json::{for_server, read_row};
 use crate::node::Node;
 use crate::plans::Pull;
 use crate::refusal::{BAD_REQUEST, NOT_READY, Refusal, Result, SERVER_ERROR, TOO_MANY_REQUESTS};
@@ -79,6 +79,7 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, log
         let error = node.persistent.seen(&query.query.id).errors.pop_back().map(|(_, error)| format!(": {error}"));
         unavailable(format_args!("the query {} does not run{}", query.query.id, error.unwrap_or_default()))
     })?;
+    let is_for_server = share.as_ref().is_some_and(|share| share.application.is_some());
     let mut remote = BTreeMap::<String, Vec<i32>>::new();
     let local = match share {
         Some(share) if share.application.as_ref().is_some_and(|wanted| *wanted != application(node, pull)) => {
@@ -102,6 +103,9 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, log
     let own = query.rows(streams.store_in(query.typed_store(), &local).map_err(refusal)?, &node.persistent.workshop.log);
     let theirs = if remote.is_empty() { Vec::new() } else { ask_all(node, pull, remote, login).await? };
     let mut rows: PullRows = Box::new(theirs.into_iter().map(Ok).chain(own).take(query.limit.map_or(usize::MAX, |limit| limit as usize)));
+    if is_for_server {
+        rows = Box::new(rows.map(|row| row.map(|row| row.iter().map(for_server).collect::<Row>())));
+    }
     let (head, mut ready) = (Some((format!("query_{number}"), Arc::clone(&query.schema))), Vec::new());
     if query.key_count().is_some_and(|keys| keys <= QUICK) {
         ready = rows.by_ref().take(QUICK).map(|row| row.map(Event::Row).map_err(refusal)).collect::<Result<_>>()?;
