@@ -34,6 +34,21 @@ async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_whose_assignment_is_lost_runs_all_the_same() {
+    let loses = Arc::new(Mutex::new(Loses::Nothing));
+    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 2).await;
+    let first = running(kafka.streams(count_by_key)).await;
+    let second = running(kafka.streams(count_by_key)).await;
+    eventually("a task each", async || [&first, &second].iter().all(|app| app.tasks().len() == 1)).await;
+    *loses.lock().expect("a lock") = Loses::Assignment;
+    second.stop().await.expect("stopped");
+    eventually("both tasks", async || first.tasks().len() == 2).await;
+    assert_ne!(*loses.lock().expect("a lock"), Loses::Assignment);
+    kafka.say("a d").await;
+    assert_eq!(kafka.counts(2).await, "a1 d1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_that_cannot_fetch_is_not_idle() {
     let loses = Arc::new(Mutex::new(Loses::Nothing));
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;

@@ -1,9 +1,11 @@
-//! Stands before a broker, and loses the end of one transaction, or fetches.
+//! Stands before a broker, and loses the end of one transaction, fetches, or assignments.
 
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
 use ottla::broker::TemporaryBroker;
+use ottla::protocol::codec::Message;
+use ottla::protocol::messages::StreamsGroupHeartbeatResponse;
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -12,6 +14,11 @@ use crate::fixture::QUICK;
 const FETCH: i16 = 1;
 const INIT_PRODUCER_ID: i16 = 22;
 const END_TXN: i16 = 26;
+const STREAMS_GROUP_HEARTBEAT: i16 = 88;
+/// The size, the correlation id and the empty tags before a response.
+const HEADER_BYTES: usize = 9;
+/// Only a heartbeat that joins has this client tag.
+const JOIN_TAG: &[u8] = b"ottla.join";
 
 /// What happens to each EndTxn until a new producer starts.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -21,6 +28,10 @@ pub(crate) enum Loses {
     Responses,
     /// No EndTxn is lost, but each Fetch is.
     Fetches,
+    /// No EndTxn is lost, but the next response with an assignment is.
+    Assignment,
+    /// This follows. Like Kafka's coordinator, the broker does not send that assignment again.
+    Repetitions,
 }
 
 /// Starts a broker that announces the address of a proxy.
@@ -53,7 +64,8 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Los
     client.set_nodelay(true)?;
     loop {
         let request = frame(&mut client).await?;
-        let lost = match (i16::from_be_bytes([request[4], request[5]]), &mut *loses.lock().expect("a lock")) {
+        let (key, version) = (i16::from_be_bytes([request[4], request[5]]), i16::from_be_bytes([request[6], request[7]]));
+        let lost = match (key, &mut *loses.lock().expect("a lock")) {
             (END_TXN, loses) => *loses,
             (FETCH, Loses::Fetches) => Loses::Requests,
             (INIT_PRODUCER_ID, loses) => {
@@ -66,10 +78,29 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Los
             return Ok(());
         }
         broker.write_all(&request).await?;
-        let response = frame(&mut broker).await?;
-        if lost == Loses::Responses {
+        let mut response = frame(&mut broker).await?;
+        if lost == Loses::Responses || key == STREAMS_GROUP_HEARTBEAT && loses_heartbeat(&request, &mut response, version, loses) {
             return Ok(());
         }
         client.write_all(&response).await?;
     }
+}
+
+/// Returns whether the response to a heartbeat is lost, or else removes a repeated assignment.
+fn loses_heartbeat(request: &[u8], response: &mut Vec<u8>, version: i16, loses: &Mutex<Loses>) -> bool {
+    let mut body = StreamsGroupHeartbeatResponse::from_bytes(response[HEADER_BYTES..].to_vec().into(), version).expect("a response");
+    let is_joining = request.windows(JOIN_TAG.len()).any(|bytes| bytes == JOIN_TAG);
+    let mut loses = loses.lock().expect("a lock");
+    if *loses == Loses::Assignment && body.active_tasks.is_some() {
+        *loses = Loses::Repetitions;
+        return true;
+    }
+    if *loses == Loses::Repetitions && !is_joining {
+        (body.active_tasks, body.standby_tasks, body.warmup_tasks) = (None, None, None);
+        response.truncate(HEADER_BYTES);
+        response.extend_from_slice(&body.to_bytes(version).expect("encoded"));
+        let size = response.len() as u32 - 4;
+        response[..4].copy_from_slice(&size.to_be_bytes());
+    }
+    false
 }

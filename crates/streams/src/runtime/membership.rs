@@ -7,6 +7,9 @@
 //! that has lost its tasks joins again only after it has dropped them all, and until then it commits
 //! with its old epoch, which the coordinator refuses.
 //!
+//! Differs: after a heartbeat has failed, the member checks its assignment. Kafka's coordinator
+//! sends each one only once, so Java's member never learns of the tasks in a lost response.
+//!
 //! Source: `StreamsGroupHeartbeatRequestManager`, `StreamsMembershipManager`; KIP-1071.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +58,8 @@ pub(super) struct Seat {
     state: Mutex<SeatState>,
     pub(super) wake_member: Arc<Notify>,
     wake_heartbeats: Notify,
+    /// The member may have missed an assignment.
+    must_check: Notify,
 }
 
 pub(super) struct SeatState {
@@ -73,7 +78,7 @@ pub(super) struct SeatState {
 impl Seat {
     pub(super) fn new(group_id: String, member_id: String, wake_member: Arc<Notify>) -> Seat {
         let state = SeatState { epoch: 0, target: None, owned: Tasks::default(), lost: None, must_rejoin: false, seen_at: Instant::now() };
-        Seat { group_id, member_id, state: Mutex::new(state), wake_member, wake_heartbeats: Notify::new() }
+        Seat { group_id, member_id, state: Mutex::new(state), wake_member, wake_heartbeats: Notify::new(), must_check: Notify::new() }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, SeatState> {
@@ -108,6 +113,8 @@ struct Membership {
     epoch: i32,
     /// The tasks in the last heartbeat; `None` if the coordinator may not know them.
     told: Option<Tasks>,
+    /// The last heartbeat has failed. The coordinator may have acted on it all the same.
+    has_failed: bool,
     endpoints_epoch: i32,
     /// Since when the member has been waiting for an assignment.
     waits_since: Option<Instant>,
@@ -124,9 +131,10 @@ pub(super) async fn run(app: Arc<Application>, seat: Arc<Seat>, leave: impl Futu
     let has_other_topology = Arc::<AtomicBool>::default();
     let membership = Membership {
         app: Arc::clone(&app),
-        seat,
+        seat: Arc::clone(&seat),
         epoch: 0,
         told: None,
+        has_failed: false,
         endpoints_epoch: -1,
         waits_since: None,
         problem: None,
@@ -150,9 +158,27 @@ pub(super) async fn run(app: Arc<Application>, seat: Arc<Seat>, leave: impl Futu
     };
     tokio::select! {
         () = stay => {}
+        () = check_assignments(&app, &seat) => {}
         _ = leave => {}
     }
     heartbeats.leave().await;
+}
+
+/// Makes the member join again, which gets it its whole assignment, unless the group's description
+/// shows that it has not missed any. Never returns.
+async fn check_assignments(app: &Application, seat: &Seat) {
+    let ids = |tasks: &BTreeMap<String, Vec<i32>>| task_set(tasks.iter());
+    loop {
+        seat.must_check.notified().await;
+        let described = app.admin.describe_streams_groups(std::slice::from_ref(&app.id)).await;
+        let member = described.into_values().flatten().flat_map(|group| group.members).find(|it| it.member_id == seat.member_id);
+        let assigned = member.map(|it| Tasks { active: ids(&it.assignment.active), standby: ids(&it.assignment.standby) });
+        let mut state = seat.state();
+        if state.lost.is_none() && !state.must_rejoin && assigned != Some(state.target.clone().unwrap_or_default()) {
+            state.lost = Some("a heartbeat has failed, and the member may have missed an assignment".to_owned());
+            seat.wake_member.notify_one();
+        }
+    }
 }
 
 impl HeartbeatProtocol for Membership {
@@ -224,7 +250,7 @@ impl HeartbeatProtocol for Membership {
 
     fn answered(&mut self, response: StreamsGroupHeartbeatResponse) -> Heard {
         if response.error_code != 0 {
-            self.told = None;
+            (self.told, self.has_failed) = (None, true);
             return self.refused(ErrorCode::from_code(response.error_code), response.error_message);
         }
         self.epoch = response.member_epoch;
@@ -243,8 +269,7 @@ impl HeartbeatProtocol for Membership {
         // If the member has dropped its tasks meanwhile, this response is about its former self.
         if !state.must_rejoin {
             let tasks = |ids: &[ottla_client::protocol::messages::streams_group_heartbeat_response::TaskIds]| {
-                let known = ids.iter().filter_map(|ids| Some((ids.subtopology_id.parse().ok()?, &ids.partitions)));
-                known.flat_map(|(subtopology, partitions)| partitions.iter().map(move |it| TaskId::new(subtopology, *it))).collect()
+                task_set(ids.iter().map(|ids| (&ids.subtopology_id, &ids.partitions)))
             };
             let given = response.active_tasks.as_ref().zip(response.standby_tasks.as_ref());
             let given = given.map(|(active, standby)| Tasks { active: tasks(active), standby: tasks(standby) });
@@ -255,6 +280,9 @@ impl HeartbeatProtocol for Membership {
                 self.seat.wake_member.notify_one();
             }
         }
+        if std::mem::take(&mut self.has_failed) && response.active_tasks.is_none() {
+            self.seat.must_check.notify_one();
+        }
         let waits = is_pending || state.target.as_ref().is_none_or(|target| target.active.is_empty());
         self.waits_since = waits.then(|| self.waits_since.unwrap_or_else(Instant::now));
         // The pause grows with the wait, since a member may stay without tasks for good.
@@ -263,7 +291,7 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn unanswered(&mut self, error: ClientError) -> ClientError {
-        self.told = None;
+        (self.told, self.has_failed) = (None, true);
         if error.is_unsupported_version() {
             return ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into();
         }
@@ -373,6 +401,12 @@ impl Membership {
             self.warned = warning;
         }
     }
+}
+
+/// Returns the tasks for the partitions of each sub-topology.
+fn task_set<'a>(partitions: impl Iterator<Item = (&'a String, &'a Vec<i32>)>) -> BTreeSet<TaskId> {
+    let known = partitions.filter_map(|(subtopology, partitions)| Some((subtopology.parse::<usize>().ok()?, partitions)));
+    known.flat_map(|(subtopology, partitions)| partitions.iter().map(move |it| TaskId::new(subtopology, *it))).collect()
 }
 
 fn task_ids(tasks: &BTreeSet<TaskId>) -> Vec<TaskIds> {
