@@ -92,6 +92,7 @@ struct Member {
     committed_at: Option<Instant>,
     chores_at: Instant,
     purged_at: Instant,
+    restores_logged_at: Instant,
     /// When all tasks last had to commit, so that the offsets of quiet ones do not expire.
     renewed_at: Instant,
     has_renewed: bool,
@@ -125,6 +126,7 @@ pub(super) async fn run(app: Arc<Application>, number: usize, is_global: bool) -
         committed_at: None,
         chores_at: Instant::now(),
         purged_at: Instant::now(),
+        restores_logged_at: Instant::now(),
         renewed_at: Instant::now(),
         has_renewed: false,
         failures: None,
@@ -435,6 +437,18 @@ impl Member {
         Ok(false)
     }
 
+    /// Shows a restore that is slow, or that waits behind an open transaction.
+    fn log_restores(&mut self) {
+        if self.restores_logged_at.elapsed() < CHORES_INTERVAL {
+            return;
+        }
+        self.restores_logged_at = Instant::now();
+        let restoring = self.works.all.values().filter(|work| work.role == TaskRole::Restoring);
+        for log in restoring.flat_map(|work| &work.logs).filter(|log| log.position < log.end) {
+            tracing::info!(application = self.app.id, "restoring {}: at offset {} of {}", log.partition, log.position, log.end);
+        }
+    }
+
     fn start_chores(&mut self) -> Result<(), StreamsError> {
         let (app, seat) = (Arc::clone(&self.app), self.works.seat.clone());
         self.chores_at = Instant::now() + self.chores_interval();
@@ -444,6 +458,7 @@ impl Member {
             app.directory.remove_unused(app.config.state_cleanup_delay);
         }
         self.check_retentions();
+        self.log_restores();
         if self.chores.is_some() {
             return Ok(());
         }
