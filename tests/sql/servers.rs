@@ -67,6 +67,22 @@ fn a_row_is_the_same_from_the_server_that_has_it_and_from_another() {
 }
 
 #[test]
+fn a_new_query_sees_the_rows_that_follow_its_statement_on_all_servers() {
+    let broker = Broker::start();
+    let latest = [SHORT_SESSIONS[1], "auto.offset.reset=latest"];
+    let servers = [broker.server(&latest), broker.server(&latest)];
+    servers[0].run(CLICKS);
+    let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    let inserts = names.map(|name| format!("INSERT INTO clicks VALUES ('{name}', 1);")).concat();
+    let all: Value = names.iter().map(|name| json!([name, 1])).collect();
+    for (round, server) in servers.iter().cycle().take(4).enumerate() {
+        server.run(&format!("CREATE STREAM copy{round} AS SELECT * FROM clicks; {inserts}"));
+        server.await_rows(&format!("SELECT * FROM copy{round};"), &all);
+        server.run(&format!("DROP STREAM copy{round};"));
+    }
+}
+
+#[test]
 fn termination_ends_all_servers_and_deletes_only_results() {
     let broker = Broker::start();
     let mut servers = [broker.server(&SHORT_SESSIONS), broker.server(&SHORT_SESSIONS)];

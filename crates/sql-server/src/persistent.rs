@@ -14,12 +14,15 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use crate::config::Config;
-use crate::kafka::Kafka;
+use crate::kafka::{Kafka, partitions_of};
 use crate::leftovers;
 
 /// Without these, a new group waits three seconds for its tasks.
 const GROUP_DEFAULTS: [(&str, &str); 2] =
     [("group.streams.initial.rebalance.delay.ms", "0"), ("group.streams.assignment.interval.ms", "0")];
+/// How long a statement waits for the tasks of its query on other servers, and how often it asks.
+const OTHERS_WAIT: Duration = Duration::from_secs(5);
+const OTHERS_PAUSE: Duration = Duration::from_millis(20);
 
 /// What all queries of a server share.
 pub(crate) struct Workshop {
@@ -52,6 +55,23 @@ impl Workshop {
         properties.extend(self.address.clone().map(|address| ("application.server".to_owned(), address)));
         let streams = Streams::new(&query.application_id, |app| query.build(app, &self.log));
         self.equip(streams, properties, &query.sources, |topic| query.from_beginning(topic))
+    }
+
+    /// Waits until the query's group has an offset for each partition that it does not read from
+    /// the beginning. A task commits that offset as soon as it has found it, on whichever server.
+    async fn await_first_offsets(&self, query: &PersistentQuery) {
+        for source in query.sources.iter().filter(|source| !query.from_beginning(&source.topic)) {
+            while !self.has_offsets(&query.application_id, &source.topic).await {
+                sleep(OTHERS_PAUSE).await;
+            }
+        }
+    }
+
+    async fn has_offsets(&self, group: &str, topic: &str) -> bool {
+        let Ok(Some(described)) = self.kafka.describe(topic).await else { return false };
+        let partitions = partitions_of(&described);
+        let committed = self.kafka.admin.list_group_offsets(group, Some(partitions.as_slice()), false).await.unwrap_or_default();
+        partitions.iter().all(|partition| matches!(committed.get(partition), Some(Ok(Some(_)))))
     }
 
     /// Deletes what an application has left on this machine.
@@ -189,8 +209,8 @@ impl Persistent {
         seen.wait_for(test).await.ok().map(|seen| seen.clone())
     }
 
-    /// Waits a while until the query reads its topics, so that it sees the records that its author
-    /// writes next.
+    /// Waits a while until the query reads its topics on all servers, so that it sees the records
+    /// that its author writes next.
     pub(crate) async fn await_start(&self, query: &Arc<PersistentQuery>, within: Duration) -> Result<(), StreamsError> {
         let is_tried = |seen: &Seen| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query));
         let started = async {
@@ -199,7 +219,9 @@ impl Persistent {
                 seen => seen.and_then(|mut seen| seen.errors.pop_back()).map_or(Ok(()), |(_, error)| Err(error)),
             }
         };
-        timeout(within, started).await.unwrap_or(Ok(()))
+        timeout(within, started).await.unwrap_or(Ok(()))?;
+        let late = "with auto.offset.reset=latest it will skip the rows that are written before it does.";
+        timeout(OTHERS_WAIT, self.workshop.await_first_offsets(query)).await.map_err(|_| StreamsError::Unavailable(late.to_owned()))
     }
 
     pub(crate) async fn await_pause(&self, id: &str, is_paused: bool) {
