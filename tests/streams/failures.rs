@@ -49,6 +49,30 @@ async fn a_task_whose_assignment_is_lost_runs_all_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_asks_for_the_endpoints_again_after_a_heartbeat_has_failed() {
+    let loses = Arc::new(Mutex::new(Loses::Nothing));
+    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 3).await;
+    let mut apps = Vec::new();
+    for port in 1..=3 {
+        apps.push(running(kafka.streams(count_by_key).property("application.server", format!("host:{port}"))).await);
+    }
+    eventually("a task each", async || apps.iter().all(|app| app.tasks().len() == 1)).await;
+    *loses.lock().expect("a lock") = Loses::Endpoints;
+    apps[2].stop().await.expect("stopped");
+    eventually("all tasks", async || apps[0].tasks().len() + apps[1].tasks().len() == 3).await;
+    // The members end up as with a new coordinator that has counted to the old one's epoch.
+    for next in [Loses::Heartbeats, Loses::Nothing] {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        *loses.lock().expect("a lock") = next;
+    }
+    eventually("the new owner", async || {
+        let mut owners = apps[..2].iter().flat_map(|app| app.owners("counts").expect("a store"));
+        owners.all(|owner| owner.active.is_some_and(|endpoint| endpoint.port != 3))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_that_cannot_fetch_is_not_idle() {
     let loses = Arc::new(Mutex::new(Loses::Nothing));
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;

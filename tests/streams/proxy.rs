@@ -32,6 +32,10 @@ pub(crate) enum Loses {
     Assignment,
     /// This follows. Like Kafka's coordinator, the broker does not send that assignment again.
     Repetitions,
+    /// Responses have the epoch of new endpoints, but not the endpoints.
+    Endpoints,
+    /// Each heartbeat is lost.
+    Heartbeats,
 }
 
 /// Starts a broker that announces the address of a proxy.
@@ -67,7 +71,7 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Los
         let (key, version) = (i16::from_be_bytes([request[4], request[5]]), i16::from_be_bytes([request[6], request[7]]));
         let lost = match (key, &mut *loses.lock().expect("a lock")) {
             (END_TXN, loses) => *loses,
-            (FETCH, Loses::Fetches) => Loses::Requests,
+            (FETCH, Loses::Fetches) | (STREAMS_GROUP_HEARTBEAT, Loses::Heartbeats) => Loses::Requests,
             (INIT_PRODUCER_ID, loses) => {
                 *loses = Loses::Nothing;
                 Loses::Nothing
@@ -86,7 +90,7 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Los
     }
 }
 
-/// Returns whether the response to a heartbeat is lost, or else removes a repeated assignment.
+/// Returns whether the response to a heartbeat is lost, or else removes the parts that are.
 fn loses_heartbeat(request: &[u8], response: &mut Vec<u8>, version: i16, loses: &Mutex<Loses>) -> bool {
     let mut body = StreamsGroupHeartbeatResponse::from_bytes(response[HEADER_BYTES..].to_vec().into(), version).expect("a response");
     let is_joining = request.windows(JOIN_TAG.len()).any(|bytes| bytes == JOIN_TAG);
@@ -97,10 +101,13 @@ fn loses_heartbeat(request: &[u8], response: &mut Vec<u8>, version: i16, loses: 
     }
     if *loses == Loses::Repetitions && !is_joining {
         (body.active_tasks, body.standby_tasks, body.warmup_tasks) = (None, None, None);
-        response.truncate(HEADER_BYTES);
-        response.extend_from_slice(&body.to_bytes(version).expect("encoded"));
-        let size = response.len() as u32 - 4;
-        response[..4].copy_from_slice(&size.to_be_bytes());
     }
+    if *loses == Loses::Endpoints {
+        body.partitions_by_user_endpoint = None;
+    }
+    response.truncate(HEADER_BYTES);
+    response.extend_from_slice(&body.to_bytes(version).expect("encoded"));
+    let size = response.len() as u32 - 4;
+    response[..4].copy_from_slice(&size.to_be_bytes());
     false
 }

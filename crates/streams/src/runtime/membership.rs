@@ -338,7 +338,8 @@ impl Membership {
             group_id: self.app.id.clone(),
             member_id: self.seat.member_id.clone(),
             member_epoch,
-            endpoint_information_epoch: self.endpoints_epoch,
+            // A new coordinator counts from 0 again, so the same number may mean other endpoints.
+            endpoint_information_epoch: if self.has_failed { -1 } else { self.endpoints_epoch },
             ..Default::default()
         }
     }
