@@ -15,7 +15,7 @@ use crate::runs::{Pair, Run};
 const RUNS_HEADER: &[u8] = b"ottla.runs";
 /// Its value is the id of the cluster that has the copies.
 const TARGET_HEADER: &[u8] = b"ottla.target";
-/// Its value is an int64: where the topic of syncs ended when the task started.
+/// Its value has two int64: the fields of a [`Start`].
 const START_HEADER: &[u8] = b"ottla.start";
 const VERSION: i16 = 0;
 /// No log gets this far, and the sum of two such numbers does not overflow.
@@ -67,18 +67,32 @@ pub(crate) fn has_other_target(headers: &[RecordHeader], own: &RecordHeader) -> 
     own.value.is_some() && headers.iter().any(|header| header.key == own.key && header.value.is_some() && header.value != own.value)
 }
 
-/// Returns the header that orders the tasks which have copied a partition, without a clock.
-pub(crate) fn start_header(end_of_syncs: Option<i64>) -> RecordHeader {
-    RecordHeader { key: Bytes::from_static(START_HEADER), value: end_of_syncs.map(|end| Bytes::copy_from_slice(&end.to_be_bytes())) }
+/// Orders the tasks which have copied a partition.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Start {
+    /// Where the topic of syncs ended when the task started.
+    end_of_syncs: i64,
+    /// Clocks differ, so this decides only if no sync was written between two starts.
+    time_ms: i64,
+}
+
+/// Returns the header with the [`Start`] of a task.
+pub(crate) fn start_header(end_of_syncs: Option<i64>, time_ms: i64) -> RecordHeader {
+    let value = end_of_syncs.map(|end| Bytes::from([end, time_ms].map(i64::to_be_bytes).concat()));
+    RecordHeader { key: Bytes::from_static(START_HEADER), value }
+}
+
+fn read_start(mut bytes: &[u8]) -> Option<Start> {
+    Some(Start { end_of_syncs: offset(&mut bytes)?, time_ms: bytes.try_get_i64().ok()? })
 }
 
 /// Returns whether the sync at the offset `place` is of a task whose successor has written one
 /// before it. `newest` keeps the latest start among the syncs of a partition.
-pub(crate) fn is_of_replaced_task(headers: &[RecordHeader], place: i64, newest: &mut i64) -> bool {
+pub(crate) fn is_of_replaced_task(headers: &[RecordHeader], place: i64, newest: &mut Start) -> bool {
     let value = headers.iter().find(|header| header.key == START_HEADER).and_then(|header| header.value.as_deref());
-    let Some(start) = value.and_then(|mut bytes| offset(&mut bytes)) else { return false };
+    let Some(start) = value.and_then(read_start) else { return false };
     // A start after this place was counted in a topic of syncs that has been made again since.
-    let is_replaced = start < *newest && *newest <= place;
+    let is_replaced = start < *newest && newest.end_of_syncs <= place;
     if !is_replaced {
         *newest = start;
     }
@@ -191,14 +205,22 @@ mod tests {
 
     #[test]
     fn the_syncs_of_a_task_count_until_its_successor_has_written_one() {
-        let mut newest = 0;
-        let mut is_ignored = |start: Option<i64>, place: i64| is_of_replaced_task(&[start_header(start)], place, &mut newest);
+        let mut newest = Start::default();
+        let mut is_ignored = |start: Option<i64>, place: i64| is_of_replaced_task(&[start_header(start, 0)], place, &mut newest);
         assert!(!is_ignored(Some(3), 3) && !is_ignored(Some(3), 10) && !is_ignored(Some(9), 11));
         assert!(is_ignored(Some(3), 12) && is_ignored(Some(3), 13));
         assert!(!is_ignored(Some(9), 14) && !is_ignored(None, 15));
         // The topic of syncs has been made again.
         assert!(!is_ignored(Some(0), 0) && !is_ignored(Some(0), 20));
-        assert!(!is_of_replaced_task(&[], 20, &mut 9));
+        assert!(!is_of_replaced_task(&[], 20, &mut Start { end_of_syncs: 9, time_ms: 0 }));
+    }
+
+    #[test]
+    fn the_clock_orders_only_tasks_between_whose_starts_no_sync_was_written() {
+        let mut newest = Start::default();
+        let mut is_ignored = |end: i64, time_ms: i64| is_of_replaced_task(&[start_header(Some(end), time_ms)], 10, &mut newest);
+        assert!(!is_ignored(3, 2000) && is_ignored(3, 1000) && !is_ignored(3, 2000));
+        assert!(!is_ignored(4, 500) && is_ignored(3, 2000));
     }
 
     proptest! {

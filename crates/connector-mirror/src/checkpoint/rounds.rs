@@ -15,7 +15,7 @@ use super::commits::commit;
 use super::comparison::Comparison;
 use super::reader::Reader;
 use crate::flow::{Flow, Side, cluster_id};
-use crate::formats::{Checkpoint, has_other_target, is_of_replaced_task, read_sync, target_header};
+use crate::formats::{Checkpoint, Start, has_other_target, is_of_replaced_task, read_sync, target_header};
 use crate::runs::{Pair, Runs, Translation};
 
 /// The runs of all partitions together, at 32 bytes each.
@@ -40,7 +40,7 @@ pub(super) struct Rounds {
     syncs: Reader,
     runs: HashMap<TopicPartition, Runs>,
     /// The start of the latest task that has written a sync for each partition.
-    starts: HashMap<TopicPartition, i64>,
+    starts: HashMap<TopicPartition, Start>,
     /// The last checkpoint of each group for each partition of the target.
     written: HashMap<(String, TopicPartition), Pair>,
     /// Those of this round, and those of the one before.

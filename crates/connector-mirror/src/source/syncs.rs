@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::{Admin, ClientError, ClientKind, Producer, ProducerRecord};
 use ottla_connect_api::{Context, RecordHeader, Result, TopicPartition};
+use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
@@ -54,7 +55,7 @@ impl Syncs {
     pub(super) async fn connect(flow: &Flow, partitions: &[TopicPartition], context: &Context) -> Result<Syncs> {
         let (side, topic) = flow.offset_syncs();
         let target = target_header(cluster_id(&flow.admin(Side::Target).await?));
-        let start = start_header(end_of(&flow.admin(side).await?, &topic).await);
+        let start = start_header(end_of(&flow.admin(side).await?, &topic).await, SystemClock::new().now_ms());
         let config = flow.client(side, ClientKind::Producer, &[("max.block.ms", "2000"), ("linger.ms", "50")], &[])?;
         let producer = Producer::connect(&config).await.map_err(|error| flow.failure(side, "connect", &error))?;
         let partitions = partitions.iter().map(|it| Partition { key: sync_key(it), runs: Vec::new(), unsynced: 0 }).collect();
