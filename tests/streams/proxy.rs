@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use ottla::broker::TemporaryBroker;
 use ottla::protocol::codec::Message;
@@ -11,7 +12,11 @@ use tokio::net::TcpStream;
 
 use crate::fixture::QUICK;
 
+/// How late the response to a commit of offsets is.
+pub(crate) const DELAY: Duration = Duration::from_millis(1100);
+
 const FETCH: i16 = 1;
+const OFFSET_COMMIT: i16 = 8;
 const INIT_PRODUCER_ID: i16 = 22;
 const END_TXN: i16 = 26;
 const STREAMS_GROUP_HEARTBEAT: i16 = 88;
@@ -36,6 +41,8 @@ pub(crate) enum Loses {
     Endpoints,
     /// Each heartbeat is lost.
     Heartbeats,
+    /// Nothing is lost, but each OffsetCommit is answered late.
+    Time,
 }
 
 /// Starts a broker that announces the address of a proxy.
@@ -85,6 +92,10 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Los
         let mut response = frame(&mut broker).await?;
         if lost == Loses::Responses || key == STREAMS_GROUP_HEARTBEAT && loses_heartbeat(&request, &mut response, version, loses) {
             return Ok(());
+        }
+        let is_late = key == OFFSET_COMMIT && *loses.lock().expect("a lock") == Loses::Time;
+        if is_late {
+            tokio::time::sleep(DELAY).await;
         }
         client.write_all(&response).await?;
     }

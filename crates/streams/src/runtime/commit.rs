@@ -12,12 +12,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::consumer::OffsetAndMetadata;
 use ottla_wire::protocol::batch::Record;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::application::{Application, Mode};
 use super::fault::failed;
@@ -35,6 +36,10 @@ use crate::record::{Destination, Outputs};
 const HELD_BYTES: usize = 256 << 10;
 /// A queue in memory with more records holds back the tasks that write to it.
 const LONG_QUEUE: usize = 16 * MAX_SLICE;
+/// For so long a member believes that it still has its tasks, counted from its question.
+const CHECK_LASTS: Duration = Duration::from_secs(1);
+/// It asks only so often before each changelog, since the coordinator may always be that slow.
+const MAX_CHECKS: usize = 3;
 
 pub(super) struct Works {
     pub(super) app: Arc<Application>,
@@ -165,10 +170,18 @@ impl Works {
         for offset in committed.values_mut().filter(|offset| offset_metadata::decode(&offset.metadata).is_none()) {
             offset.metadata = offset_metadata::encode(-1, &[]);
         }
-        // The old offsets change nothing. But the coordinator refuses them from a member that has lost
-        // its tasks, whose old rows would replace those of their new owner.
-        writer.commit(Some((seat, &committed))).await?;
+        let mut asked_at: Option<Instant> = None;
         for store in stores.into_iter().rev() {
+            // The old offsets change nothing. But the coordinator refuses them from a member that
+            // has lost its tasks, whose old rows would replace those of their new owner. An old
+            // answer proves nothing, because the process may have been frozen since.
+            for _ in 0..MAX_CHECKS {
+                if asked_at.is_some_and(|at| at.elapsed() < CHECK_LASTS) {
+                    break;
+                }
+                asked_at = Some(Instant::now());
+                writer.commit(Some((seat, &committed))).await?;
+            }
             for work in self.all.values_mut() {
                 writer.log(work, store).await?;
             }
