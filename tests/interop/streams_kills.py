@@ -19,7 +19,7 @@ INPUT, OUTPUT, GROUP = "streams-plaintext-input", "streams-wordcount-output", "s
 SESSION_SECONDS = 3
 #: A JVM on a busy machine needs minutes for its first result.
 PATIENCE_SECONDS = 300
-#: A member that is gone is missed soon, and so is its transaction.
+#: A member that is gone is missed soon.
 QUICK = [
     f"group.streams.min.session.timeout.ms={SESSION_SECONDS * 1000}",
     f"group.streams.session.timeout.ms={SESSION_SECONDS * 1000}",
@@ -27,10 +27,12 @@ QUICK = [
     "group.streams.heartbeat.interval.ms=200",
     "group.streams.initial.rebalance.delay.ms=0",
     "group.streams.assignment.interval.ms=0",
-    "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
     "offsets.topic.num.partitions=2",
     "transaction.state.log.num.partitions=2",
 ]
+#: So is its transaction, but only on our broker. Apache's would abort it while it starts, and then
+#: writes no markers to partitions without a leader, where the transaction stays open for ever.
+QUICK_ABORTS = "transaction.abort.timed.out.transaction.cleanup.interval.ms=500"
 FORMAT = [
     *("--formatter-property", "print.key=true"),
     *("--formatter-property", "print.value=true"),
@@ -80,6 +82,7 @@ class Case:
     def __init__(self, suite, name, kind, *overrides):
         suite.example("word_count_demo")
         self.suite, self.name, self.kind, self.overrides = suite, name, kind, [*QUICK, *overrides]
+        self.overrides += [QUICK_ABORTS] if kind is Ottla else []
         self.broker = kind(suite, name, *self.overrides)
         for topic in (INPUT, OUTPUT):
             suite.create(self.broker, topic)
