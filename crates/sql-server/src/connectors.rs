@@ -12,6 +12,8 @@ use serde_json::{Map, Value, json};
 use crate::config::{CONNECT_URL, Connect};
 use crate::refusal::{BAD_STATEMENT, Refusal, Result, SERVER_ERROR};
 
+const JDBC_SOURCE: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
+
 pub(crate) struct Connectors(Option<(Connect, HttpClient)>);
 
 fn path(name: &str, below: &str) -> String {
@@ -20,6 +22,24 @@ fn path(name: &str, below: &str) -> String {
 
 fn kind_name(kind: ConnectorKind) -> &'static str {
     if kind == ConnectorKind::Source { "source" } else { "sink" }
+}
+
+/// As in ksqlDB, `key` names the column that a JDBC source makes the key of its records. The
+/// transforms have ksqlDB's names, and follow the user's own.
+fn with_key_transforms(mut config: Map<String, Value>) -> Map<String, Value> {
+    if config.get("connector.class").is_none_or(|class| class != JDBC_SOURCE) {
+        return config;
+    }
+    let Some(column) = config.remove("key") else { return config };
+    let mut aliases: Vec<String> = config.get("transforms").and_then(Value::as_str).map(str::to_owned).into_iter().collect();
+    aliases.retain(|own| !own.trim().is_empty());
+    for (alias, class, key) in [("ksqlCreateKey", "ValueToKey", "fields"), ("ksqlExtractString", "ExtractField$Key", "field")] {
+        aliases.push(alias.to_owned());
+        config.insert(format!("transforms.{alias}.type"), format!("org.apache.kafka.connect.transforms.{class}").into());
+        config.insert(format!("transforms.{alias}.{key}"), column.clone());
+    }
+    config.insert("transforms".to_owned(), aliases.join(",").into());
+    config
 }
 
 pub(crate) fn warning(message: String) -> Value {
@@ -72,7 +92,7 @@ impl Connectors {
             return if if_not_exists { Ok(warning(message)) } else { Err(Refusal::of_status(StatusCode::CONFLICT, message)) };
         }
         let given = config.0.iter().filter(|entry| !entry.value.is_null());
-        let config: Map<_, _> = given.map(|entry| (entry.name.clone(), literal_text(&entry.value).into())).collect();
+        let config = with_key_transforms(given.map(|entry| (entry.name.clone(), literal_text(&entry.value).into())).collect());
         let class = config.get("connector.class").and_then(Value::as_str).unwrap_or_default();
         let plugins = self.get("/connector-plugins", DOING).await?;
         let plugin = plugins.as_array().into_iter().flatten().find(|plugin| plugin["class"] == class);
@@ -137,4 +157,26 @@ fn state(status: &Value) -> String {
     let state = status["connector"]["state"].as_str().unwrap_or("UNKNOWN");
     let state = if state == "RUNNING" && running == 0 && !tasks.is_empty() { "WARNING" } else { state };
     format!("{state} ({running}/{} tasks RUNNING)", tasks.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_of_a_jdbc_source_becomes_transforms_after_the_users_own() {
+        let expanded = |config: &Value| Value::Object(with_key_transforms(config.as_object().unwrap().clone()));
+        let expected = json!({
+            "connector.class": JDBC_SOURCE,
+            "transforms": "own,ksqlCreateKey,ksqlExtractString",
+            "transforms.ksqlCreateKey.type": "org.apache.kafka.connect.transforms.ValueToKey",
+            "transforms.ksqlCreateKey.fields": "id",
+            "transforms.ksqlExtractString.type": "org.apache.kafka.connect.transforms.ExtractField$Key",
+            "transforms.ksqlExtractString.field": "id",
+        });
+        assert_eq!(expanded(&json!({ "connector.class": JDBC_SOURCE, "transforms": "own", "key": "id" })), expected);
+        assert_eq!(expanded(&json!({ "connector.class": JDBC_SOURCE, "key": "id" }))["transforms"], "ksqlCreateKey,ksqlExtractString");
+        let other = json!({ "connector.class": "Other", "key": "id" });
+        assert_eq!(expanded(&other), other);
+    }
 }

@@ -220,7 +220,8 @@ impl Persistent {
             }
         };
         timeout(within, started).await.unwrap_or(Ok(()))?;
-        let late = "with auto.offset.reset=latest it will skip the rows that are written before it does.";
+        let late = "its first offsets are not committed, or cannot be read. With auto.offset.reset=latest it skips the rows that are \
+                    written before it runs.";
         timeout(OTHERS_WAIT, self.workshop.await_first_offsets(query)).await.map_err(|_| StreamsError::Unavailable(late.to_owned()))
     }
 
