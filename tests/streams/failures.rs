@@ -13,7 +13,7 @@ use ottla::streams::prelude::*;
 
 use crate::fixture::{COUNTS, Fixture, QUICK, WORDS, assert_says, eventually, failure, running, word_count};
 use crate::group::count_by_key;
-use crate::proxy::{DELAY, Loses, broker_behind_proxy};
+use crate::proxy::{Loses, broker_behind_proxy};
 
 const DEAD_LETTERS: &str = "errors.dead.letter.queue.topic.name";
 
@@ -79,11 +79,11 @@ async fn without_transactions_a_late_answer_does_not_prove_that_a_member_has_its
     let app = running(kafka.streams(count_by_key).property("processing.guarantee", "at_least_once")).await;
     kafka.say("a").await;
     eventually("the first commit", async || app.counters().processed == 1).await;
-    *loses.lock().expect("a lock") = Loses::Time;
-    let began = std::time::Instant::now();
+    *loses.lock().expect("a lock") = Loses::Time(0);
     kafka.say("a").await;
     eventually("the second commit", async || app.counters().processed == 2).await;
-    assert!(began.elapsed() >= 4 * DELAY, "three checks, and then the new offsets");
+    let late = *loses.lock().expect("a lock");
+    assert!(matches!(late, Loses::Time(4..)), "three checks, and then the new offsets: {late:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use crate::fixture::QUICK;
 
 /// How late the response to a commit of offsets is.
-pub(crate) const DELAY: Duration = Duration::from_millis(1100);
+const DELAY: Duration = Duration::from_millis(1100);
 
 const FETCH: i16 = 1;
 const OFFSET_COMMIT: i16 = 8;
@@ -41,8 +41,8 @@ pub(crate) enum Loses {
     Endpoints,
     /// Each heartbeat is lost.
     Heartbeats,
-    /// Nothing is lost, but each OffsetCommit is answered late.
-    Time,
+    /// Nothing is lost, but each OffsetCommit is answered late. The number counts them.
+    Time(usize),
 }
 
 /// Starts a broker that announces the address of a proxy.
@@ -93,7 +93,13 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Los
         if lost == Loses::Responses || key == STREAMS_GROUP_HEARTBEAT && loses_heartbeat(&request, &mut response, version, loses) {
             return Ok(());
         }
-        let is_late = key == OFFSET_COMMIT && *loses.lock().expect("a lock") == Loses::Time;
+        let is_late = match (key, &mut *loses.lock().expect("a lock")) {
+            (OFFSET_COMMIT, Loses::Time(count)) => {
+                *count += 1;
+                true
+            }
+            _ => false,
+        };
         if is_late {
             tokio::time::sleep(DELAY).await;
         }
