@@ -131,8 +131,8 @@ class Rust(Client):
     def __init__(self, suite):
         suite.need("cargo")
         target = Path(suite.cache, "rust")
-        sh("cargo", "build", "-q", "--locked", "--target-dir", target, cwd=CLIENTS / "rust")
-        super().__init__(target / "debug/registry-client")
+        sh("cargo", "build", "-q", "--locked", "--examples", "--target-dir", target, cwd=CLIENTS / "rust")
+        super().__init__(target / "debug/examples/registry-client")
         self.carrier = suite.client(Python)
 
     def write(self, topic, lines):

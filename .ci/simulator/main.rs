@@ -1,4 +1,4 @@
-//! The simulator's program; `lib.rs` is the map of its modules.
+//! The simulator's program; `crates/simulator/src/lib.rs` is the map of its modules.
 
 use std::io::Write;
 use std::process::ExitCode;
