@@ -9,6 +9,9 @@
 //! others until they have carried a response again. Kafka's client needs no such rule, because it
 //! fetches and asks for metadata on the same connection.
 //!
+//! A connection is closed when its broker announces another address, because the old one may lead to
+//! a process that was replaced and still answers.
+//!
 //! Invariant: there is one attempt at a time for each broker and use; other callers wait for its
 //! result.
 //!
@@ -25,6 +28,7 @@ use super::config::ClientConfig;
 use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};
 use super::dns::resolve;
 use super::lost_brokers::Losses;
+use super::metadata::Broker;
 use super::retry::Backoff;
 use crate::boxed::Boxed;
 
@@ -55,10 +59,24 @@ struct Attempts {
 struct Slot {
     /// The last connection, which may have ended.
     connection: Option<Connection>,
+    /// The address that the broker announced when that connection was made.
+    server: (String, u16),
     /// When an earlier connection, or an attempt to connect, last timed out.
     timed_out_at: Option<Instant>,
     /// Locked for the duration of an attempt.
     attempts: Arc<tokio::sync::Mutex<Attempts>>,
+}
+
+impl Slot {
+    /// Returns the connection if it is open, and closes it if the broker is no longer there.
+    fn open_at(&self, host: &str, port: i32) -> Option<&Connection> {
+        let connection = self.connection.as_ref().filter(|connection| !connection.is_closed())?;
+        if i32::from(self.server.1) != port || !self.server.0.eq_ignore_ascii_case(host) {
+            connection.close();
+            return None;
+        }
+        Some(connection)
+    }
 }
 
 #[derive(Default)]
@@ -153,10 +171,20 @@ impl Pool {
         Arc::clone(&self.losses)
     }
 
-    /// Returns the connection to a broker if it is open.
-    pub(super) fn open(&self, broker: i32, use_: Use) -> Option<Connection> {
-        let last = self.slots.lock().get(&(broker, use_))?.connection.clone();
-        last.filter(|connection| !connection.is_closed())
+    /// Returns the connection to a broker at `host:port` if it is open.
+    pub(super) fn open(&self, broker: i32, use_: Use, host: &str, port: i32) -> Option<Connection> {
+        self.slots.lock().get(&(broker, use_))?.open_at(host, port).cloned()
+    }
+
+    /// Closes the connections to addresses that these brokers have left. A producer holds on to its
+    /// connections, and does not ask the pool again until they end.
+    pub(super) fn close_moved<'a>(&self, brokers: impl Iterator<Item = &'a Broker>) {
+        let slots = self.slots.lock();
+        for broker in brokers {
+            for slot in [Use::General, Use::Coordinator, Use::Fetch].iter().filter_map(|use_| slots.get(&(broker.id, *use_))) {
+                slot.open_at(&broker.host, broker.port);
+            }
+        }
     }
 
     fn attempts(&self, broker: i32, use_: Use) -> Arc<tokio::sync::Mutex<Attempts>> {
@@ -168,7 +196,7 @@ impl Pool {
         let attempts = self.attempts(broker, use_);
         // The lock is held during the attempt, so that there is only one for all waiting callers.
         let mut attempts = attempts.lock().await;
-        if let Some(connection) = self.open(broker, use_) {
+        if let Some(connection) = self.open(broker, use_, host, port.into()) {
             return Ok(connection);
         }
         if let Some(at) = attempts.not_before {
@@ -201,7 +229,7 @@ impl Pool {
     pub(super) async fn adopt(&self, broker: i32, host: &str, port: u16, connection: Connection) {
         let attempts = self.attempts(broker, Use::General);
         let mut attempts = attempts.lock().await;
-        if self.open(broker, Use::General).is_none() {
+        if self.open(broker, Use::General, host, port.into()).is_none() {
             *attempts = Attempts::default();
             self.keep((broker, Use::General), &(host.to_owned(), port), connection);
         }
@@ -223,6 +251,7 @@ impl Pool {
         let mut slots = self.slots.lock();
         let slot = slots.entry(place).or_default();
         slot.timed_out_at = timed_out_at;
+        slot.server.clone_from(server);
         let _ended = slot.connection.replace(connection);
         drop(slots);
     }

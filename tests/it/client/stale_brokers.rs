@@ -52,6 +52,39 @@ async fn every_broker_in_use_is_asked_for_metadata_until_the_cluster_drops_it() 
 }
 
 #[tokio::test]
+async fn connections_follow_a_broker_to_its_new_address() {
+    let (old, new) = (Bound::new().await, Bound::new().await);
+    let (old_port, new_port) = (old.port(), new.port());
+    let has_moved = Arc::new(AtomicBool::new(false));
+    let answer = |has_moved: Arc<AtomicBool>| {
+        move |request: MetadataRequest, _: i16| {
+            let port = if has_moved.load(Ordering::SeqCst) { new_port } else { old_port };
+            metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0))
+        }
+    };
+    let (old, new) = (old.on(answer(Arc::clone(&has_moved))).start(), new.on(answer(Arc::clone(&has_moved))).start());
+    let cluster = connect(&old).await;
+    let config = ClientConfig::with_servers(ClientKind::Consumer, &old.servers()).expect("valid");
+    let apart = cluster.with_own_connections(Use::Fetch, &config, "test");
+    let uses = [(&cluster, Use::General), (&cluster, Use::Coordinator), (&cluster, Use::Fetch), (&apart, Use::Fetch)];
+    let mut held = Vec::new();
+    for (handle, use_) in uses {
+        held.push(handle.connection(1, use_).await.expect("connects"));
+    }
+    refresh(&cluster).await;
+    assert!(held.iter().all(|connection| !connection.is_closed()));
+
+    has_moved.store(true, Ordering::SeqCst);
+    refresh(&cluster).await;
+    assert!(held[0].is_closed(), "a producer would go on with it");
+    for (handle, use_) in uses {
+        assert_eq!(i32::from(handle.connection(1, use_).await.expect("connects").peer().port()), new_port, "{use_:?}");
+    }
+    refresh(&cluster).await;
+    assert_eq!(new.requests::<MetadataRequest>().len(), 1);
+}
+
+#[tokio::test]
 async fn an_error_does_not_make_the_client_believe_older_metadata() {
     let bound = Bound::new().await;
     let brokers = [(1, bound.port())];

@@ -34,7 +34,7 @@ impl Cluster {
             }
             brokers.sort_by_key(|(standing, _)| *standing);
         }
-        if let Some(connection) = brokers.first().and_then(|(_, best)| self.inner.pool.open(best.id, Use::General)) {
+        if let Some(connection) = brokers.first().and_then(|(_, best)| self.inner.pool.open(best.id, Use::General, &best.host, best.port)) {
             return Ok(self.lent(connection));
         }
         let brokers: Vec<Broker> = brokers.into_iter().map(|(_, broker)| broker.clone()).collect();

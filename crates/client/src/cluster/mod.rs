@@ -199,6 +199,7 @@ impl Cluster {
     fn replace(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) {
         let mut metadata = self.inner.metadata.write().unwrap_or_else(std::sync::PoisonError::into_inner);
         if let Some(next) = change(&metadata) {
+            self.inner.pool.close_moved(next.brokers.values());
             *metadata = Arc::new(next);
         }
     }
