@@ -21,8 +21,20 @@ pub use crate::sasl::server::check_mechanisms;
 use crate::sasl::{ClientExchange, SaslClient};
 use crate::settings::{SettingError, Settings};
 pub use crate::stream::Stream;
-use crate::tls::{CertificateInfo, ClientTls};
+use crate::tls::{CertificateInfo, ClientTls, ServerTls};
 use crate::transport::TlsStream;
+pub use crate::x509::lost_lists::ListedAuthorities;
+
+/// Returns the authorities that have a revocation list, if a listener checks its clients with
+/// `ssl.crl.partial=true`.
+pub fn listed_authorities(tls: &ServerTls) -> Option<ListedAuthorities> {
+    Some(tls.trust_with_partial_lists()?.listed_authorities())
+}
+
+/// Returns the quoted name of an authority of `before` whose revoked users the listener lets in.
+pub fn lost_list(tls: &ServerTls, before: &ListedAuthorities) -> Option<String> {
+    tls.trust_with_partial_lists()?.lost_list(before)
+}
 
 /// Returns the certificates on which a client's connection depends. Their `store` is `peer` for the
 /// server's chain, `truststore` for the authority above it, and `keystore` for the client's own.

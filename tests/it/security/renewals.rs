@@ -133,6 +133,48 @@ async fn a_revocation_counts_while_the_node_runs_and_no_bad_file_undoes_it() {
 }
 
 #[tokio::test]
+async fn a_lost_list_lets_no_revoked_user_in_while_the_node_runs_or_after_a_restart() {
+    let (node, other) = (Secured::start("ssl.client.auth=required\nssl.crl.partial=true"), new_authority("CN=other ca"));
+    let left = other.issue("CN=left", &[], Validity::days(1)).expect("issued");
+    let own_list = node.authority.revoke(&[], Validity::days(9)).expect("a list");
+    let both_lists = own_list.clone() + &other.revoke(&[&left.certificate], Validity::days(9)).expect("a list");
+    let both_authorities = [node.authority.certificate(), other.certificate()].concat();
+    let properties = std::fs::read_to_string(node.dir.path().join("server.properties")).expect("read");
+    node.write("server.properties", &format!("{properties}\nssl.crl.location=crl.pem"));
+    node.write("crl.pem", &both_lists);
+    replace(&node, "ca.pem", &both_authorities);
+    let node = node.restart();
+    replace(&node, "crl.pem", &own_list);
+    look(&node).await;
+    node.logged("listener SSL keeps its certificates: ssl.crl.location: the list of \"CN=other ca\" is missing");
+    node.connect("SSL", &holder(&node, &left)).await.map(drop).expect_err("still revoked");
+
+    let Secured { broker, authority, dir } = node;
+    broker.kill();
+    let output = command(&["server.properties", "--data", "data", "--until-stdin-ends"]).current_dir(&dir).output().expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("no longer has the list of \"CN=other ca\""), "{said}");
+
+    // An authority that has left the truststore needs no list, and the advice holds for one that stays.
+    let note = dir.path().join(said.trim_end().rsplit(' ').next().expect("a file"));
+    let noted = std::fs::read_to_string(&note).expect("the note");
+    std::fs::write(dir.path().join("ca.pem"), authority.certificate()).expect("written");
+    serve(&dir).kill();
+    std::fs::write(dir.path().join("ca.pem"), both_authorities).expect("written");
+    std::fs::write(&note, noted.lines().filter(|line| !line.contains("other ca")).collect::<Vec<_>>().join("\n")).expect("written");
+    let node = Secured { broker: serve(&dir), authority, dir };
+    node.connect("SSL", &holder(&node, &left)).await.expect("its authority may have no list");
+
+    // The list of an authority that is not in the truststore may be that of an intermediate one.
+    replace(&node, "crl.pem", &(own_list.clone() + &new_authority("CN=middle ca").revoke(&[], Validity::days(9)).expect("a list")));
+    look(&node).await;
+    node.logged("listener SSL uses its new certificates");
+    replace(&node, "crl.pem", &own_list);
+    look(&node).await;
+    node.logged("the list of \"CN=middle ca\" is missing");
+}
+
+#[tokio::test]
 async fn a_tool_refuses_a_revoked_broker() {
     let node = Secured::start("");
     let keystore = std::fs::read_to_string(node.dir.path().join("server.pem")).expect("read");

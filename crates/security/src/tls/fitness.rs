@@ -181,14 +181,10 @@ fn check_lists(new: &Material) -> Result<(), SettingError> {
     Ok(())
 }
 
-/// Where an authority may have no list, losing its list would let in all whom that has revoked.
 fn check_no_list_is_lost(old: &Material, new: &Material) -> Result<(), SettingError> {
     let (Some(before), Some(after)) = (&old.trust.content, &new.trust.content) else { return Ok(()) };
-    let is_lost = |list: &&revocation::RevocationList| {
-        after.certificates.iter().any(|it| it.subject == list.issuer) && after.revocations.lists.iter().all(|it| it.issuer != list.issuer)
-    };
-    match before.revocations.lists.iter().find(is_lost).filter(|_| after.revocations.are_partial) {
-        Some(lost) => Err(SettingError(format!("{}: the list of {} is missing", revocation::PROPERTY, lost.issuer))),
+    match after.lost_list(&before.listed_authorities()) {
+        Some(name) => Err(SettingError(format!("{}: the list of {name} is missing", revocation::PROPERTY))),
         None => Ok(()),
     }
 }

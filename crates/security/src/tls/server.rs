@@ -27,6 +27,7 @@ use crate::settings::{SettingError, Settings};
 use crate::stores::Identity;
 use crate::x509::certificate::{Certificate, Side};
 use crate::x509::mapping_rules::MappingRules;
+use crate::x509::trust::Trust;
 
 /// A certificate that a listener uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -151,6 +152,11 @@ impl ServerTls {
 
     pub(super) fn material(&self) -> Material {
         self.loaded().material.clone()
+    }
+
+    /// Returns what clients are checked against, if they are and an authority may have no list.
+    pub(crate) fn trust_with_partial_lists(&self) -> Option<Arc<Trust>> {
+        self.loaded().material.trust.content.clone().filter(|trust| trust.revocations.are_partial && self.asks_for_certificates())
     }
 
     pub(super) fn asks_for_certificates(&self) -> bool {

@@ -4,6 +4,7 @@ pub(crate) mod certificate;
 mod constraints;
 mod ecdsa;
 pub(crate) mod host_name;
+pub(crate) mod lost_lists;
 pub mod mapping_rules;
 pub mod name;
 mod policies;

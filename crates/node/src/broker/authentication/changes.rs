@@ -58,6 +58,7 @@ impl Authentication {
             }
             warnings.extend(renewal.refusal.map(|error| format!("listener {listener} keeps its certificates: {error}")));
         });
+        warnings.extend(self.note_listed_authorities(config).err().map(|error| error.0));
         warnings.extend(self.gates().iter().flat_map(|gate| advice::expiring_certificates(gate, now_ms)));
         warnings
     }

@@ -11,6 +11,7 @@
 mod advice;
 mod changes;
 mod gate;
+mod listed_authorities;
 mod outgoing;
 mod users;
 
@@ -58,6 +59,7 @@ impl Authentication {
             return Ok(None);
         }
         let gate = Arc::new(Gate::new(endpoint, config).await?);
+        listed_authorities::check(&gate, config)?;
         for warning in gate.tls.iter().flat_map(ServerTls::warnings).chain(gate.sasl.iter().flat_map(SaslServer::warnings)) {
             warn!("listener {}: {warning}", gate.listener);
         }

@@ -120,6 +120,7 @@ impl Server {
         }
 
         let (bound, ports) = open_listeners(&parts, quorum.is_alone(), quorum.stored_users()).await?;
+        parts.authentication().note_listed_authorities(&config).map_err(|error| StartError::Config(error.0))?;
         let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
         let for_controllers = for_controllers.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
         let Advertised { brokers: advertised, controller } = endpoints::advertised(&config, &ports).await;
