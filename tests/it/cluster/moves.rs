@@ -139,6 +139,38 @@ async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
     eventually(&cluster, "kafka-topics --describe --topic kept", |said| !said.is_empty() && !said.contains("throttled"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissioned() {
+    let mut cluster = Cluster::start();
+    create(&cluster, "large", "1:3");
+    fill(&cluster, "large", 1).await;
+    let mut first = Running::start(&cluster, "decommission --id 3 --throttle 1k --yes");
+    first.says(": 0 of ");
+    drop(first);
+    eventually(&cluster, "kafka-configs --describe --topic large", |said| said.contains("00:03"));
+    cluster.take(3).kill();
+    eventually(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
+    let said = ask(&cluster, "kafka-cluster decommission --id 3 --throttle 1g --yes");
+    assert!(said.0 && said.2.contains("its throttled rate stays and limits nothing") && !said.2.contains("again when"), "{said:?}");
+    let has_no_throttle = |said: &str| !said.is_empty() && !said.contains("throttled");
+    eventually(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
+    eventually(&cluster, "kafka-configs --describe --broker 1 --broker 2", has_no_throttle);
+
+    // This is what a run leaves for another broker that is down. The next run removes it.
+    eventually(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
+    refused(&cluster, "kafka-cluster decommission --id 3 --yes", "the cluster has no broker 3");
+    done(&cluster, "kafka-configs --alter --topic large --add-config leader.replication.throttled.replicas=00:01");
+    for id in [1, 2] {
+        let describe = ["--describe", "--topic", "large", "--bootstrap-server", &format!("127.0.0.1:{}", cluster.nodes[id - 1].port)];
+        let end = Instant::now() + PATIENCE;
+        while !tool("kafka-configs", &describe).contains("00:01") {
+            assert!(Instant::now() < end, "broker {id} does not learn of the throttle");
+        }
+    }
+    done(&cluster, "kafka-cluster decommission --id 3 --yes");
+    eventually(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
+}
+
 /// Starts a cluster whose nodes with these ids have more properties.
 fn start_with(ids: &[u16], edit: &dyn Fn(String) -> String) -> Cluster {
     let mut cluster = Cluster::planned();

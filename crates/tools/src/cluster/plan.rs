@@ -58,6 +58,13 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request
     let placements = guard::placements(admin).await?;
     let topics: BTreeSet<&str> = placements.iter().map(|it| it.partition.topic.as_str()).collect_set();
     guard::check_listed(&registered, &placements, &[])?;
+    if request.goal == Goal::Decommission
+        && let Err(unknown) = request.ids.iter().try_for_each(|id| check_exists(*id, &registered, &placements))
+        // A run that has unregistered the broker may have had to leave the throttle of another.
+        && Throttles::read(session, admin, topics.clone(), &[], None).await?.is_empty()
+    {
+        return Err(unknown.into());
+    }
     check(request, &registered, &disks, &under_way, &placements, &topics)?;
     // Only a broker that answers names the topics that the user may not describe.
     let silent = request.ids.iter().copied().find(|id| request.goal != Goal::Add && !disks.held.contains_key(id));
@@ -87,9 +94,8 @@ fn check(
             registered.check(id)?;
             continue;
         }
-        // Replicas can be on a broker that was unregistered, or that an old cluster does not list.
-        if !registered.is_down(id) && guard::check_empty(placements, id).is_ok() {
-            registered.check(id)?;
+        if request.goal == Goal::Drain {
+            check_exists(id, registered, placements)?;
         }
         if let Some(hidden) = disks.held.get(&id).into_iter().flatten().find(|it| !topics.contains(it.topic.as_str())) {
             let failure = Failure::new(format!("broker {id} holds {hidden}, but the cluster does not list that topic"));
@@ -102,6 +108,11 @@ fn check(
             .advise("kafka-reassign-partitions --list shows all; wait for them, or stop them with its --cancel")),
         None => Ok(()),
     }
+}
+
+fn check_exists(id: i32, registered: &Registered, placements: &[Placement]) -> Result<(), Failure> {
+    // Replicas can be on a broker that was unregistered, or that an old cluster does not list.
+    if !registered.is_down(id) && guard::check_empty(placements, id).is_ok() { registered.check(id) } else { Ok(()) }
 }
 
 /// Returns an error if the broker may hold replicas that the user cannot see.

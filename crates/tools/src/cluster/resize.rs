@@ -133,6 +133,7 @@ async fn warn_of_voters(session: &mut Session, admin: &Admin, brokers: &[i32]) {
 
 async fn execute(session: &mut Session, admin: &Admin, request: &Request, plan: &mut Plan) -> anyhow::Result<()> {
     cordon(session, admin, request.goal, &plan.cordons).await?;
+    let leaving: &[i32] = if request.goal == Goal::Decommission { &request.ids } else { &[] };
     let parts = plan.summary.moves.len().div_ceil(PARTITIONS_AT_ONCE);
     for (at, moves) in plan.summary.moves.chunks(PARTITIONS_AT_ONCE).enumerate() {
         if parts > 1 && !session.quiet() {
@@ -143,11 +144,11 @@ async fn execute(session: &mut Session, admin: &Admin, request: &Request, plan: 
         // Even after a refusal the other partitions move, and they need the throttle until they
         // end.
         reassign_partitions::wait_for(session, admin, moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect_map()).await?;
-        plan.throttles.clear(session, admin).await?;
+        plan.throttles.clear(session, admin, leaving).await?;
         refusal?;
         finish(session, admin, moves).await?;
     }
-    plan.throttles.clear(session, admin).await?;
+    plan.throttles.clear(session, admin, leaving).await?;
     if request.goal == Goal::Add {
         return Ok(());
     }

@@ -172,8 +172,9 @@ impl Throttles {
         alter(admin, &brokers).await
     }
 
-    /// Removes the command's throttles. The marks of a broker that is down stay for the next run.
-    pub(super) async fn clear(&mut self, session: &mut Session, admin: &Admin) -> Result<(), ClientError> {
+    /// Removes the command's throttles. The marks of a broker that is down stay for the next run,
+    /// unless it is `leaving` the cluster.
+    pub(super) async fn clear(&mut self, session: &mut Session, admin: &Admin, leaving: &[i32]) -> Result<(), ClientError> {
         if self.own.is_empty() {
             return Ok(());
         }
@@ -185,12 +186,17 @@ impl Throttles {
         }
         alter(admin, &brokers).await?;
         for id in rates.iter().map(|(id, _)| *id).filter(|id| registered.is_down(*id)).collect_set() {
-            session.warn(down(id).advise("run this command again when it is back, to remove its throttle"));
+            // Only a broker itself takes a change of its configs.
+            session.warn(down(id).advise(if leaving.contains(&id) {
+                "its throttled rate stays and limits nothing; if its id is used again, delete the rate with kafka-configs"
+            } else {
+                "run this command again when it is back, to remove its throttle"
+            }));
         }
         let now = lists(admin, self.own.keys().map(|(topic, _)| topic.as_str()).collect_set()).await?;
         let mut topics = Changes::new();
         for (key, own) in &mut self.own {
-            let stays = |entry: &String| rate_of(entry).is_some_and(|id| registered.is_down(id));
+            let stays = |entry: &String| rate_of(entry).is_some_and(|id| registered.is_down(id) && !leaving.contains(&id));
             let gone: Vec<String> = own.iter().filter(|entry| !stays(entry)).cloned().collect();
             let has_others = now.get(key).is_some_and(|entries| !entries.is_subset(own));
             own.retain(stays);
