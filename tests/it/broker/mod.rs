@@ -13,6 +13,7 @@ mod log_dirs;
 mod log_format;
 mod many_partitions;
 pub(crate) mod metrics;
+mod missing_disk;
 mod quotas;
 mod refusals;
 mod restart;

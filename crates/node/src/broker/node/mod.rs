@@ -10,6 +10,7 @@ mod full_disks;
 mod housekeeping;
 mod load_bar;
 pub(crate) mod loggers;
+mod missing_disk;
 mod parts;
 mod pauses;
 pub(crate) mod replica_moves;

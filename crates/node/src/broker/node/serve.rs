@@ -32,6 +32,7 @@ use self::command_line::{Options, Stop};
 use self::companions::Companions;
 use self::secure::Secured;
 use super::load_bar::{LoadBar, LogLines};
+use super::missing_disk;
 use super::server::Server;
 use crate::broker::config::BrokerConfig;
 use crate::common::clock::SystemClock;
@@ -80,6 +81,9 @@ fn run(options: Options) -> anyhow::Result<()> {
     let secured = options.secure.then(|| Secured::node(&options, &mut file.properties)).transpose()?;
     let config = parse_config(&file.properties)?;
     check_properties(&options, &file, &config)?;
+    if !options.expects_no_data() {
+        missing_disk::check_node(&config)?;
+    }
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, secured.as_ref(), &options));
@@ -117,6 +121,9 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
     let bar = (!options.json_log).then(|| LoadBar::on_terminal(&progress));
     let certificates = secured.map(Secured::path);
     let before_ports = |config: &BrokerConfig, image: &MetadataImage| {
+        if !options.ephemeral {
+            missing_disk::note(config);
+        }
         stays_secure::note_node(options, config, image, certificates.as_deref()).map_err(|error| one_line(&error))
     };
     let started = Server::start_until(Arc::new(config), SystemClock::shared(), progress, before_ports, stop.received()).await;

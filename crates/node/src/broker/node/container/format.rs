@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 
 use super::say;
 use crate::broker::config::BrokerConfig;
-use crate::broker::node::founding;
+use crate::broker::node::{founding, missing_disk};
 use crate::common::config_providers;
 use crate::metadata::config::container::{Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
 use crate::metadata::config::directory_names;
@@ -54,6 +54,8 @@ pub(super) fn if_new(
         return Ok(());
     }
     directory_names::check(config.originals())?;
+    // A container that is started again has its notes, and one that is created again has none.
+    missing_disk::check(&missing_disk::directories(config), "create the container again to start with an empty volume")?;
     if variables.flag(SKIP_FORMAT).map_err(Error::msg)? == Some(true) {
         bail!("{} is not formatted, and {SKIP_FORMAT} forbids it; run kafka-storage format first", config.metadata_log_dir.display());
     }

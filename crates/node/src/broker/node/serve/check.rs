@@ -22,10 +22,10 @@ use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::metrics::endpoint::Observed;
 use crate::broker::net::endpoints;
 use crate::broker::net::ports::host_and_port;
-use crate::broker::node::founding;
 use crate::broker::node::parts::{NodeParts, format_options, log_dirs_options, metadata_only_dir};
 use crate::broker::node::server::{check_config, open_listeners};
 use crate::broker::node::start_error::StartError;
+use crate::broker::node::{founding, missing_disk};
 use crate::broker::quorum::{Quorum, StoredMetadata};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::errors::one_line;
@@ -155,6 +155,7 @@ fn refused_setting(message: &str, properties: &BTreeMap<String, String>) -> Opti
 fn directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<()> {
     let format = format_options(config, clock);
     if needs_formatting(&format).map_err(|error| advice::explained(error.into()))? {
+        missing_disk::check_node(config)?;
         // A start does not refuse this, but it would not be the node that the operator means.
         bail!(
             "{} is not formatted, so a start would found a new, empty cluster; set log.dirs to the directories that have the node's data",

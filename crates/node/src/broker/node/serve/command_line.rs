@@ -18,6 +18,9 @@ use crate::common::properties::{self, PropertiesFile};
 /// The address on which the node listens if neither the command line nor a file sets one.
 const DEFAULT_LISTEN: &str = "localhost:9092";
 
+/// The most nodes of `--nodes`.
+pub(super) const MAX_NODES: u16 = 9;
+
 /// The data directory that former releases used if there was no home directory.
 const HOMELESS_DIR: &str = "ottla-data";
 
@@ -29,6 +32,7 @@ pub(super) struct Options {
     config: Option<PathBuf>,
     overrides: Vec<(String, String)>,
     pub(super) ephemeral: bool,
+    new_cluster: bool,
     pub(super) secure: bool,
     pub(super) insecure: bool,
     /// The directory of `--secure DIR`.
@@ -98,6 +102,12 @@ pub fn command() -> Command {
                 .action(ArgAction::SetTrue),
         )
         .arg(
+            Arg::new("new-cluster")
+                .long("new-cluster")
+                .help("Format an empty data directory although its disk seems to be missing; needed only once")
+                .action(ArgAction::SetTrue),
+        )
+        .arg(
             Arg::new("secure")
                 .long("secure")
                 .value_name("DIR")
@@ -125,7 +135,7 @@ pub fn command() -> Command {
                 .long("nodes")
                 .value_name("N")
                 .help("Run a cluster of so many nodes, each a process with its own ports and its own directory below the data directory")
-                .value_parser(value_parser!(u16).range(2..=9))
+                .value_parser(value_parser!(u16).range(2..=i64::from(MAX_NODES)))
                 .conflicts_with_all(["config", "file"]),
         )
         .arg(
@@ -183,6 +193,7 @@ impl Options {
             config: path("config").or_else(|| path("file")),
             overrides: matches.get_many("override").into_iter().flatten().cloned().collect(),
             ephemeral: matches.get_flag("ephemeral"),
+            new_cluster: matches.get_flag("new-cluster"),
             secure: matches.contains_id("secure"),
             insecure: matches.get_flag("insecure"),
             certificates: path("secure"),
@@ -195,6 +206,11 @@ impl Options {
 
     pub(super) fn has_file(&self) -> bool {
         self.config.is_some()
+    }
+
+    /// Returns whether the user has said that the data directory is meant to be empty.
+    pub(super) fn expects_no_data(&self) -> bool {
+        self.ephemeral || self.new_cluster
     }
 
     /// Makes a temporary directory if `--ephemeral` is set.

@@ -19,10 +19,11 @@ use ottla_service::signals::StopSignals;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
-use super::command_line::Options;
+use super::command_line::{MAX_NODES, Options};
 use super::companions::Companions;
 use super::secure::{Secured, node_security};
 use super::stays_secure;
+use crate::broker::node::missing_disk;
 use crate::common::inert::shell_word;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
@@ -71,6 +72,10 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
     if found != 0 && found != count {
         bail!("{} holds a cluster of {found} nodes: start it with --nodes {found}, or a new one with --data DIR", dir.display());
     }
+    let data: Vec<PathBuf> = (1..=count).map(|id| dir.join(format!("node-{id}/data"))).collect();
+    if !options.expects_no_data() {
+        missing_disk::check(&data, missing_disk::ON_PURPOSE)?;
+    }
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let lock = File::create(dir.join(".lock")).with_context(|| format!("cannot write in {}", dir.display()))?;
     if lock.try_lock().is_err() {
@@ -89,7 +94,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         })
         .collect();
     nodes.iter().try_for_each(|node| stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file()))?;
-    let secured = options.secure.then(|| Secured::cluster(options, &dir, &host)).transpose()?;
+    let secured = options.secure.then(|| Secured::cluster(options, &dir, &host, &data)).transpose()?;
     let security = secured.as_ref().map(|secured| node_security(options, &secured.directory));
     format(&nodes)?;
     for node in &nodes {
@@ -217,9 +222,12 @@ fn copy_lines(from: impl Read, prefix: &str) {
 
 /// Returns how many nodes an earlier start left in `dir`.
 fn existing_nodes(dir: &Path) -> anyhow::Result<u16> {
-    let mut count = 0;
-    while dir.join(format!("node-{}", count + 1)).join("data").exists() {
-        count += 1;
+    let data = |id: u16| dir.join(format!("node-{id}/data"));
+    let count = (1..=MAX_NODES).rfind(|&id| data(id).exists()).unwrap_or(0);
+    // It would be formatted for another cluster, and two such nodes would elect a leader.
+    if let Some(lost) = (1..count).map(data).find(|data| !data.exists()) {
+        let (lost, dir) = (lost.display(), dir.display());
+        bail!("{lost} is missing, but other nodes have data: put it back, or delete {dir} to start a new cluster");
     }
     if count == 0 && MetaProperties::read(dir)?.is_some() {
         bail!("{} holds the data of a single node: start it without --nodes, or a cluster elsewhere with --data DIR", dir.display());

@@ -8,11 +8,15 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, bail};
 use ottla_security::certificates::{Directory, Request};
 use tempfile::TempDir;
+use tracing::warn;
 
 use super::command_line::Options;
+use super::stays_secure;
 use crate::broker::config::endpoint;
 use crate::broker::net::host_name;
 use crate::broker::net::ports::is_wildcard;
+use crate::broker::node::missing_disk;
+use crate::common::inert::shell_word;
 use crate::common::properties;
 
 /// The certificates of a running node or cluster.
@@ -39,7 +43,11 @@ impl Secured {
         if data.iter().any(|data| path.starts_with(data)) {
             bail!("{} is in the data directory, where only partitions may be: choose another place with --secure DIR", path.display());
         }
-        let directory = update(options, &path, hosts.collect())?;
+        // The node checks this too, but only after the certificates are made.
+        if !options.expects_no_data() {
+            missing_disk::check(&data, missing_disk::ON_PURPOSE)?;
+        }
+        let directory = update(options, &path, hosts.collect(), &data)?;
         let inter_broker = ("inter.broker.listener.name".to_owned(), options.listener_name().to_owned());
         for (key, value) in properties::parse(&node_security(options, &directory))?.into_iter().chain([inter_broker]) {
             node.entry(key).or_insert(value);
@@ -48,9 +56,9 @@ impl Secured {
     }
 
     /// Makes the certificates for a cluster whose nodes have their folders in `dir`.
-    pub(super) fn cluster(options: &Options, dir: &Path, host: &str) -> anyhow::Result<Secured> {
+    pub(super) fn cluster(options: &Options, dir: &Path, host: &str, data: &[PathBuf]) -> anyhow::Result<Secured> {
         let path = options.certificates.clone().unwrap_or_else(|| dir.join("certificates"));
-        Ok(Secured { directory: update(options, &path, vec![host])?, _temporary: None })
+        Ok(Secured { directory: update(options, &path, vec![host], data)?, _temporary: None })
     }
 
     pub(super) fn path(&self) -> PathBuf {
@@ -80,12 +88,29 @@ pub(super) fn beside(data: &Path) -> PathBuf {
     data.with_file_name(format!("{}-certificates", data.file_name().unwrap_or_default().display()))
 }
 
-fn update(options: &Options, path: &Path, hosts: Vec<&str>) -> anyhow::Result<Directory> {
+/// Makes or renews the certificates in `path` for the nodes with the directories `data`.
+fn update(options: &Options, path: &Path, hosts: Vec<&str>, data: &[PathBuf]) -> anyhow::Result<Directory> {
+    let is_meant = options.expects_no_data() && data.iter().all(|dir| !stays_secure::is_marked(dir));
+    if !is_meant
+        && !path.join("server").exists()
+        && let Some(evidence) = missing_disk::lacks_mount(path)
+    {
+        let path = shell_word(&path.to_string_lossy());
+        bail!("{path} has no certificates, and {evidence}; mount its disk, or make a new authority with: ottla certificates {path}");
+    }
     let mut own_names = vec![host_name::of_machine()];
     if hosts.iter().any(|host| host.is_empty() || is_wildcard(host)) {
         own_names.push(tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(host_name::canonical()));
     }
     let aliases = own_names.iter().map(String::as_str).chain(hosts).collect();
     let advice = if options.certificates.is_none() { "; --secure DIR keeps the certificates elsewhere" } else { "" };
-    Directory::update(path, &Request { aliases, ..Request::default() }).map_err(|error| anyhow!("{error}{advice}"))
+    let directory = Directory::update(path, &Request { aliases, ..Request::default() }).map_err(|error| anyhow!("{error}{advice}"))?;
+    if directory.is_new && data.iter().any(|dir| stays_secure::is_marked(dir)) {
+        warn!(
+            "{} was empty, so it has a new authority and new passwords, and the clients' files no longer work; give them the new ones, \
+             or put the old directory back and start again",
+            path.display()
+        );
+    }
+    Ok(directory)
 }

@@ -16,9 +16,13 @@ use crate::storage::fs;
 
 const MARK: &str = "served-with-secure";
 
+pub(super) fn is_marked(dir: &Path) -> bool {
+    dir.join(MARK).exists()
+}
+
 /// Refuses a start that would open marked data. It changes no file.
 pub(super) fn check_node(options: &Options, config: &BrokerConfig) -> anyhow::Result<()> {
-    match directories(config).find(|dir| dir.join(MARK).exists()) {
+    match directories(config).find(|dir| is_marked(dir)) {
         Some(dir) if would_open(options, config) => bail!(refusal(dir, &certificates_of(dir))),
         _ => Ok(()),
     }
@@ -52,9 +56,9 @@ pub(super) fn note_node(
 /// Refuses a start that would open a node of `--nodes`, given its data and its last properties.
 pub(super) fn check_cluster_node(options: &Options, cluster: &Path, data: &Path, properties: &Path) -> anyhow::Result<()> {
     let had_tls = std::fs::read_to_string(properties).is_ok_and(|text| text.contains("\nlisteners=SASL_SSL://"));
-    if !options.secure && !options.insecure && data.exists() && (had_tls || data.join(MARK).exists()) {
+    if !options.secure && !options.insecure && data.exists() && (had_tls || is_marked(data)) {
         let unknown = if cluster.join("certificates").exists() { "" } else { " DIR" };
-        bail!(refusal(cluster, &if data.join(MARK).exists() { certificates_of(data) } else { unknown.to_owned() }));
+        bail!(refusal(cluster, &if is_marked(data) { certificates_of(data) } else { unknown.to_owned() }));
     }
     Ok(())
 }
