@@ -7,8 +7,8 @@
 //!   none names all partitions in every request.
 //! - A session's epoch counts its requests, so that the broker notices a repeated or lost request
 //!   (INVALID_FETCH_SESSION_EPOCH).
-//! - The partitions of a session take turns at being first. After a response, the next request
-//!   begins with the partition after the last one that had records.
+//! - A partition that had records in a response goes behind all others. So one that got none reaches
+//!   the front, which is the only place where a batch above the limits is sent (KIP-74).
 //! - A partition is *awake* or it *rests*. A request reads only those that are awake. One begins to
 //!   rest after a response that leaves nothing to say of it. It wakes when it changes, when a request
 //!   names it, and when the [`Viewpoint`] changes.
@@ -179,8 +179,8 @@ struct FetchSession {
     partitions: Vec<Option<CachedPartition>>,
     /// The position of each partition in `partitions`.
     index: HashMap<(TopicKey, i32), usize>,
-    /// The position in `partitions` at which the next request begins.
-    turn: usize,
+    /// The highest turn that a partition has got.
+    last_turn: u64,
     /// The positions of all partitions that are awake. Between two requests it has others too.
     awake: Vec<usize>,
     news: Arc<News>,
@@ -192,6 +192,8 @@ struct FetchSession {
 #[derive(Debug)]
 struct CachedPartition {
     wanted: WantedPartition,
+    /// Requests read the partitions in the order of this number.
+    turn: u64,
     /// The value that the client knows, or -1 after an error, so that the client is also told when
     /// the error has ended.
     high_watermark: i64,
@@ -312,17 +314,10 @@ impl FetchSessions {
             }
             Kind::Incremental(session, _) => {
                 let mut session = lock(session);
-                let mut last_with_records = None;
                 results.retain(|(topic, data)| {
                     let Some(&at) = session.index.get(&(topic.clone(), data.partition_index)) else { return true };
-                    if has_records(data) {
-                        last_with_records = Some(at);
-                    }
                     session.is_news(at, data)
                 });
-                if let Some(at) = last_with_records {
-                    session.turn = (at + 1) % session.partitions.len().max(1);
-                }
                 (session.id, results)
             }
         }
@@ -352,7 +347,7 @@ impl FetchSessions {
             viewpoint,
             partitions: Vec::new(),
             index: HashMap::new(),
-            turn: 0,
+            last_turn: 0,
             awake: Vec::new(),
             news: Arc::default(),
             swept_ms: now_ms,
@@ -404,7 +399,9 @@ impl FetchSession {
                     self.wake(at);
                 }
                 None => {
-                    let cached = CachedPartition { wanted: wanted.clone(), high_watermark: -1, log_start_offset: -1, watch: None };
+                    self.last_turn += 1;
+                    let turn = self.last_turn;
+                    let cached = CachedPartition { wanted: wanted.clone(), turn, high_watermark: -1, log_start_offset: -1, watch: None };
                     self.partitions.push(Some(cached));
                     self.awake.push(at);
                 }
@@ -422,7 +419,6 @@ impl FetchSession {
 
     /// Wakes all partitions too, because their positions change.
     fn close_holes(&mut self) {
-        self.turn = self.partitions.iter().take(self.turn).flatten().count();
         self.partitions.retain(Option::is_some);
         for (at, cached) in self.partitions.iter_mut().flatten().enumerate() {
             cached.watch = None;
@@ -458,16 +454,21 @@ impl FetchSession {
             self.wake(at);
         }
         self.awake.retain(|&at| self.partitions[at].as_ref().is_some_and(|cached| cached.watch.is_none()));
-        self.awake.sort_unstable();
+        self.awake.sort_unstable_by_key(|&at| self.partitions[at].as_ref().map(|cached| cached.turn));
         self.awake.dedup();
-        let (late, early) = self.awake.split_at(self.awake.partition_point(|&at| at < self.turn));
         let mut wanted = Vec::with_capacity(self.awake.len());
-        wanted.extend(early.iter().chain(late).filter_map(|&at| self.partitions[at].as_ref()).map(|cached| cached.wanted.clone()));
+        wanted.extend(self.awake.iter().filter_map(|&at| self.partitions[at].as_ref()).map(|cached| cached.wanted.clone()));
         wanted
     }
 
+    /// As [`CachedPartition::is_news`]. A partition with records also goes behind the others.
     fn is_news(&mut self, at: usize, data: &PartitionData) -> bool {
-        self.partitions[at].as_mut().is_none_or(|cached| cached.is_news(data))
+        let Some(cached) = &mut self.partitions[at] else { return true };
+        if has_records(data) {
+            self.last_turn += 1;
+            cached.turn = self.last_turn;
+        }
+        cached.is_news(data)
     }
 }
 

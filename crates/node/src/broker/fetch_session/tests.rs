@@ -74,7 +74,25 @@ fn an_incremental_response_leaves_out_what_did_not_change() {
     assert_eq!((same, partitions(&told)), (id, vec![1]));
     // The partition that had records comes last in the next request.
     let context = sessions.open(id, 2, CLIENT, vec![], &[], 0).expect("the session");
-    assert_eq!(context.wanted.iter().map(|wanted| wanted.partition).collect::<Vec<_>>(), [2, 0, 1]);
+    assert_eq!(context.wanted.iter().map(|wanted| wanted.partition).collect::<Vec<_>>(), [0, 2, 1]);
+}
+
+#[test]
+fn a_batch_above_the_limit_is_sent_whichever_partitions_are_busy() {
+    const COUNT: i32 = 5;
+    for (large, busy) in (0..COUNT).flat_map(|large| (0..1 << COUNT).map(move |busy| (large, busy))) {
+        let sessions = sessions(1);
+        let id = new_session(&sessions, COUNT, 0);
+        let is_sent = (1..=2).any(|epoch| {
+            let context = sessions.open(id, epoch, CLIENT, vec![], &[], 0).expect("the session");
+            let is_busy = |partition: i32| partition != large && busy >> partition & 1 == 1;
+            let first = to_read(&context).into_iter().find(|&partition| partition == large || is_busy(partition));
+            let answer = |partition| result(partition, 1, if is_busy(partition) || first == Some(partition) { b"x" } else { b"" });
+            sessions.close(&context, to_read(&context).into_iter().map(answer).collect(), 0);
+            first == Some(large)
+        });
+        assert!(is_sent, "partition {large} beside {busy:05b}");
+    }
 }
 
 #[test]
