@@ -10,6 +10,7 @@ use crate::conn::{ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::consumer::offsets::fetch_committed;
 pub use crate::consumer::partition_reader::{Batches, PartitionReader, Taken};
 pub use crate::consumer::peek::{Peek, Peeked, peek};
+pub use crate::fetch_order::FetchOrder;
 pub use crate::group::Woken;
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 pub use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn, refused};

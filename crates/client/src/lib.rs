@@ -50,6 +50,7 @@ pub mod consumer;
 mod credentials;
 mod dns;
 pub mod error;
+mod fetch_order;
 mod group;
 mod guard;
 #[doc(hidden)]

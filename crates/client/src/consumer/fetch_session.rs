@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::common::uuid::Uuid;
+use crate::fetch_order::FetchOrder;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use crate::protocol::messages::{FetchRequest, FetchResponse};
@@ -55,6 +56,8 @@ pub(super) struct FetchSession {
     epoch: i32,
     by_id: bool,
     partitions: BTreeMap<TopicPartition, Wanted>,
+    /// The order of the next full fetch. Within a session the broker keeps the order.
+    order: FetchOrder<TopicPartition>,
 }
 
 impl FetchSession {
@@ -68,20 +71,22 @@ impl FetchSession {
         }
         (request.session_id, request.session_epoch) = (self.id, self.epoch);
         let full = self.epoch == FULL_EPOCH;
-        let told = next.iter().filter(|(partition, wanted)| full || self.partitions.get(partition) != Some(wanted));
-        let topics = by_topic(told.map(|(partition, wanted)| {
-            let entry = FetchPartition {
+        let mut told: Vec<_> = next.iter().filter(|(partition, wanted)| full || self.partitions.get(partition) != Some(wanted)).collect();
+        if full {
+            self.order.retain(|partition| next.contains_key(partition));
+            self.order.arrange(&mut told, |(partition, _)| partition);
+        }
+        // As in Java's requests, a topic appears again if another comes between its partitions.
+        let topics = told.chunk_by(|(a, of_a), (b, of_b)| a.topic == b.topic && of_a.topic_id == of_b.topic_id).map(|run| {
+            let (topic, topic_id) = name(by_id, &run[0].0.topic, run[0].1.topic_id);
+            let partitions = run.iter().map(|(partition, wanted)| FetchPartition {
                 partition: partition.partition,
                 current_leader_epoch: wanted.leader_epoch,
                 fetch_offset: wanted.offset,
                 partition_max_bytes: wanted.max_bytes,
                 ..Default::default()
-            };
-            ((&partition.topic, wanted.topic_id), entry)
-        }));
-        let topics = topics.into_iter().map(|((topic, topic_id), partitions)| {
-            let (topic, topic_id) = name(by_id, topic, topic_id);
-            FetchTopic { topic, topic_id, partitions, ..Default::default() }
+            });
+            FetchTopic { topic, topic_id, partitions: partitions.collect(), ..Default::default() }
         });
         request.topics = topics.collect();
         // A topic with the same name and another id is another topic.
@@ -124,14 +129,17 @@ impl FetchSession {
                 }
             };
         }
-        let mut answered = 0;
+        let (mut answered, mut served) = (0, Vec::new());
         for topic in &response.responses {
             let name = if self.by_id { self.topic(topic.topic_id) } else { Some(topic.topic.as_str()) };
             for partition in &topic.partitions {
-                let known = name.is_some_and(|name| self.partitions.contains_key(&TopicPartition::new(name, partition.partition_index)));
-                if !known {
+                let named = name.map(|name| TopicPartition::new(name, partition.partition_index));
+                let Some(known) = named.filter(|named| self.partitions.contains_key(named)) else {
                     self.failed();
                     return Answered::Odd;
+                };
+                if self.epoch == FULL_EPOCH && partition.records.as_ref().is_some_and(|records| !records.is_empty()) {
+                    served.push(known);
                 }
                 answered += 1;
             }
@@ -143,6 +151,7 @@ impl FetchSession {
             }
             return Answered::Incremental;
         }
+        served.iter().for_each(|partition| self.order.move_to_end(partition));
         let answer = match answered {
             0 if response.throttle_time_ms > 0 && !self.partitions.is_empty() => Answered::Throttled,
             count if count < self.partitions.len() => Answered::Odd,
@@ -231,6 +240,18 @@ mod tests {
             assert_eq!(session.answered(&response(0, &[0])), Answered::Full);
         }
         assert_eq!(session.farewell(), None);
+    }
+
+    #[test]
+    fn without_a_session_a_partition_that_got_nothing_comes_first() {
+        let (mut session, all) = (FetchSession::default(), [(0, 0), (1, 0), (2, 0)]);
+        plan(&mut session, &all);
+        let mut response = response(0, &[0, 1, 2]);
+        for at in [0, 2] {
+            response.responses[0].partitions[at].records = Some(bytes::Bytes::from_static(b"x").into());
+        }
+        session.answered(&response);
+        assert_eq!(plan(&mut session, &all).1, [(1, 0), (0, 0), (2, 0)]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use super::partition::{FetchedRecords, Partition, PartitionAppendError};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_response::PartitionData;
 
-/// How long a partition is not fetched after the limit for copies was exceeded.
+/// How long at most a partition is not fetched after the limit for copies was exceeded.
 const THROTTLE_PAUSE_MS: u64 = 100;
 /// A fetch from this offset in the leader's own epoch diverges. So the leader does not count it, and
 /// responds with the start and the end of its log. ListOffsets would need a right on the topic.
@@ -117,6 +117,7 @@ impl Copies {
         self.followed.remove(&key);
         self.retries.remove(&key);
         self.session.forget(key);
+        self.session.order.remove(&key);
     }
 
     /// Begins again with the partitions whose pause is over, and returns the milliseconds until the
@@ -150,6 +151,9 @@ impl Copies {
     /// happen before that can be copied further.
     pub(crate) fn take(&mut self, key: PartitionKey, data: &PartitionData, unsettled: &mut Unsettled) {
         let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
+        if !records_of(data).is_empty() {
+            self.session.order.move_to_end(&key);
+        }
         let error = ErrorCode::from_code(data.error_code);
         let result = match error {
             ErrorCode::None if asked.fetch_offset == BEYOND_EVERY_LOG => {
@@ -206,7 +210,8 @@ impl Copies {
                 let host = &self.host;
                 let now_ms = host.clock.monotonic_ms();
                 if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms) {
-                    self.retries.insert(key, now_ms + THROTTLE_PAUSE_MS);
+                    // All come back together, or the first one would use up the limit every time.
+                    self.retries.insert(key, (now_ms + 1).next_multiple_of(THROTTLE_PAUSE_MS));
                     return self.session.forget(key);
                 }
                 if followed.partition.awaits_sync() {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::follower::Position;
+use crate::client::internal::FetchOrder;
 use crate::common::uuid::Uuid;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
@@ -34,6 +35,11 @@ pub struct LeaderSession {
     untold: BTreeSet<PartitionKey>,
     /// The partitions that the leader must forget.
     forgotten: BTreeSet<PartitionKey>,
+    /// The order in which partitions enter the leader's session. A partition that is forgotten for a
+    /// while, as by a throttle, keeps its place.
+    pub(crate) order: FetchOrder<PartitionKey>,
+    /// Some of `untold` are new to the leader's session, which adds them in the request's order.
+    has_new: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +52,12 @@ impl LeaderSession {
     /// Fetches a partition from this position on.
     pub fn want(&mut self, key: PartitionKey, leader_epoch: i32, position: Position) {
         let wanted = Wanted { leader_epoch, position };
-        if self.wanted.insert(key, wanted) != Some(wanted) {
+        let known = self.wanted.insert(key, wanted);
+        if known.is_none() {
+            self.order.join(&key);
+            self.has_new = true;
+        }
+        if known != Some(wanted) {
             self.untold.insert(key);
         }
         self.forgotten.remove(&key);
@@ -103,11 +114,18 @@ impl LeaderSession {
                 ..Default::default()
             });
         };
-        if self.epoch == INITIAL_EPOCH {
-            self.wanted.iter().for_each(|(key, wanted)| add(key, wanted));
+        let is_full = self.epoch == INITIAL_EPOCH;
+        let untold = self.untold.iter().filter_map(|key| self.wanted.get_key_value(key));
+        if is_full || self.has_new {
+            let mut named: Vec<_> = if is_full { self.wanted.iter().collect() } else { untold.collect() };
+            self.order.sort(&mut named, |(key, _)| key);
+            named.into_iter().for_each(|(key, wanted)| add(key, wanted));
+        } else {
+            untold.for_each(|(key, wanted)| add(key, wanted));
+        }
+        if is_full {
             return;
         }
-        self.untold.iter().filter_map(|key| Some((key, self.wanted.get(key)?))).for_each(|(key, wanted)| add(key, wanted));
         for &(topic_id, partition) in &self.forgotten {
             match request.forgotten_topics_data.last_mut().filter(|topic| topic.topic_id == topic_id) {
                 Some(topic) => topic.partitions.push(partition),
@@ -119,6 +137,7 @@ impl LeaderSession {
     /// Notes that the leader has responded to the last request, in a session with this id.
     pub fn confirm(&mut self, session_id: i32) {
         self.untold.clear();
+        self.has_new = false;
         self.forgotten.clear();
         self.epoch = match session_id {
             NO_SESSION => INITIAL_EPOCH,
@@ -195,6 +214,20 @@ mod tests {
         session.want((TOPIC, 0), 1, at(5));
         session.confirm(0);
         assert_eq!(request(&session), ((0, 0), vec![(0, 5)], vec![]));
+    }
+
+    #[test]
+    fn a_partition_that_got_no_records_is_named_first() {
+        // Without a session, and when a throttle has taken the partitions out of one.
+        for session_id in [NO_SESSION, 77] {
+            let mut session = LeaderSession::default();
+            (0..3).for_each(|partition| session.want((TOPIC, partition), 1, at(5)));
+            session.confirm(session_id);
+            [0, 2].iter().for_each(|&partition| session.order.move_to_end(&(TOPIC, partition)));
+            (0..3).for_each(|partition| session.forget((TOPIC, partition)));
+            (0..3).for_each(|partition| session.want((TOPIC, partition), 1, at(5)));
+            assert_eq!(request(&session).1, [(1, 5), (0, 5), (2, 5)]);
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use super::description::Description;
 use super::select::{Piece, select};
 use super::topic::{Again, Topic};
 use crate::client::admin::{IsolationLevel, OffsetSpec};
+use crate::client::internal::FetchOrder;
 use crate::exit::Failure;
 use crate::protocol::error_code::ErrorCode;
 
@@ -22,6 +23,7 @@ pub struct Source {
     origin: Origin,
     /// The offsets of each partition that are still to be read.
     unread: Vec<Range<i64>>,
+    order: FetchOrder<i32>,
     allows_gaps: bool,
     /// The offsets that the source had deleted before they were read, by partition.
     pub gaps: BTreeMap<i32, Range<i64>>,
@@ -45,7 +47,7 @@ impl Source {
 
     fn new(origin: Origin, description: &Description, allows_gaps: bool) -> Source {
         let unread = description.partitions.iter().map(|extent| extent.start..extent.end).collect();
-        Source { origin, unread, allows_gaps, gaps: BTreeMap::new() }
+        Source { origin, unread, order: FetchOrder::default(), allows_gaps, gaps: BTreeMap::new() }
     }
 
     /// Returns the number of offsets from these positions to the ends.
@@ -70,7 +72,8 @@ impl Source {
             Origin::Topic(topic) => &*topic,
             Origin::File(archive) => return archive.next(&mut self.unread),
         };
-        let wanted: Vec<(i32, i64)> = (0..).zip(&self.unread).filter(|(_, it)| !it.is_empty()).map(|(at, it)| (at, it.start)).collect();
+        let mut wanted: Vec<(i32, i64)> = (0..).zip(&self.unread).filter(|(_, it)| !it.is_empty()).map(|(at, it)| (at, it.start)).collect();
+        self.order.arrange(&mut wanted, |(partition, _)| partition);
         let Some(&(first, offset)) = wanted.first() else { return Ok(Vec::new()) };
         let (mut pieces, mut starts) = (Vec::new(), Vec::new());
         for data in topic.fetch(&wanted, IsolationLevel::ReadCommitted).await? {
@@ -97,6 +100,7 @@ impl Source {
             };
             if piece.next > unread.start {
                 unread.start = piece.next;
+                self.order.move_to_end(&partition);
                 pieces.push(piece);
             }
         }

@@ -28,6 +28,7 @@ use crate::common::clock::{Clock, SystemClock};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage, is_broken_pipe};
 use crate::output::Format;
+use crate::protocol::batch::{BatchError, Batches};
 use crate::select::{self, Candidate};
 use crate::session::{Session, runtime};
 use crate::signals::Signals;
@@ -361,7 +362,25 @@ async fn fetch(
     for (broker, offsets) in by_broker {
         let admin = admin.clone();
         let fetch = ReplicaFetch { offsets, max_partition_bytes: request.fetch_size, max_wait };
-        fetching.spawn(async move { (broker, admin.fetch_replicas(broker, &fetch).await) });
+        fetching.spawn(async move { (broker, fetch_from(&admin, broker, fetch).await) });
     }
     fetching.join_all().await.into_iter().collect_map()
+}
+
+/// Reads at least one batch of each partition that has one. A broker sends a batch above the fetch
+/// size only for the first partition with records, so those that it left out are asked for again.
+async fn fetch_from(admin: &Admin, broker: i32, mut fetch: ReplicaFetch) -> Results<TopicPartition, ReplicaRecords> {
+    let mut results = BTreeMap::new();
+    loop {
+        let asked = fetch.offsets.len();
+        results.extend(admin.fetch_replicas(broker, &fetch).await);
+        let is_left_out = |read: &ReplicaRecords, offset: i64| {
+            read.high_watermark > offset && matches!(Batches::new(&read.records).next(), None | Some(Err(BatchError::Truncated { .. })))
+        };
+        fetch.offsets.retain(|partition, offset| matches!(results.get(partition), Some(Ok(read)) if is_left_out(read, *offset)));
+        if fetch.offsets.is_empty() || fetch.offsets.len() == asked {
+            return results;
+        }
+        fetch.max_wait = Duration::ZERO;
+    }
 }

@@ -1,0 +1,75 @@
+//! The order in which a reader names its partitions in a Fetch (KIP-74). Source: `PartitionStates`.
+//!
+//! The partitions of a request share its limit, and a broker sends a batch above a limit only for
+//! the first partition that has records. So a partition that got records goes to the end, and one
+//! that got none reaches the front, however busy the others are.
+
+use std::collections::BTreeMap;
+
+/// The place of each partition in the queue.
+#[derive(Debug)]
+pub struct FetchOrder<K> {
+    turns: BTreeMap<K, u64>,
+    last_turn: u64,
+}
+
+impl<K> Default for FetchOrder<K> {
+    fn default() -> FetchOrder<K> {
+        FetchOrder { turns: BTreeMap::new(), last_turn: 0 }
+    }
+}
+
+impl<K: Ord + Clone> FetchOrder<K> {
+    /// Puts a partition behind all others, because it got records or is new.
+    pub fn move_to_end(&mut self, partition: &K) {
+        self.last_turn += 1;
+        match self.turns.get_mut(partition) {
+            Some(turn) => *turn = self.last_turn,
+            None => drop(self.turns.insert(partition.clone(), self.last_turn)),
+        }
+    }
+
+    /// Puts a partition behind all others unless it has a place.
+    pub fn join(&mut self, partition: &K) {
+        if !self.turns.contains_key(partition) {
+            self.move_to_end(partition);
+        }
+    }
+
+    /// Sorts the entries of a request, whose partitions have all joined.
+    pub fn sort<T>(&self, entries: &mut [T], partition_of: impl Fn(&T) -> &K) {
+        entries.sort_by_cached_key(|entry| self.turns.get(partition_of(entry)).copied());
+    }
+
+    /// Has the partitions of a request join, and sorts its entries.
+    pub fn arrange<T>(&mut self, entries: &mut [T], partition_of: impl Fn(&T) -> &K) {
+        entries.iter().for_each(|entry| self.join(partition_of(entry)));
+        self.sort(entries, partition_of);
+    }
+
+    pub fn remove(&mut self, partition: &K) {
+        self.turns.remove(partition);
+    }
+
+    pub fn retain(&mut self, is_read: impl Fn(&K) -> bool) {
+        self.turns.retain(|partition, _| is_read(partition));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_without_records_reaches_the_front() {
+        let mut order = FetchOrder::default();
+        let mut arranged = |served: &[i32], mut all: Vec<i32>| {
+            served.iter().for_each(|partition| order.move_to_end(partition));
+            order.arrange(&mut all, |partition| partition);
+            all
+        };
+        assert_eq!(arranged(&[], vec![1, 2, 3]), [1, 2, 3]);
+        assert_eq!(arranged(&[1, 3], vec![1, 2, 3]), [2, 1, 3]);
+        assert_eq!(arranged(&[1], vec![0, 1, 2, 3]), [2, 3, 1, 0], "a new one does not jump the queue");
+    }
+}
