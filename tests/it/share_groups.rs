@@ -182,6 +182,41 @@ fn describe(connection: &mut Connection) -> Option<DescribeShareGroupOffsetsResp
 }
 
 #[test]
+fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
+    let (_keep, dir) = data_dir();
+    let broker = start(&dir);
+    let mut connection = broker.connect();
+    connection.call(&FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() }, 3);
+    connection.create_topic("t", 2);
+    set_group_config(&mut connection, "share.auto.offset.reset", "earliest");
+    let mut member = Member::join(&broker, "a");
+    let next_partition = |member: &mut Member| {
+        let partitions = [0, 1].map(|partition_index| FetchPartition { partition_index, ..Default::default() }).into();
+        let topics = vec![FetchTopic { topic_id: member.topic_id, partitions, ..Default::default() }];
+        let request = ShareFetchRequest { topics, max_bytes: 1, ..member.fetch_request(1) };
+        let partitions = member.connection.call(&request, 2).responses.into_iter().flat_map(|topic| topic.partitions);
+        partitions.filter(|it| !it.acquired_records.is_empty()).map(|it| it.partition_index).next()
+    };
+    // The states of both partitions are loaded when each has had a record.
+    for partition in [0, 1] {
+        assert_eq!(connection.produce("t", partition, batch(&["first"]), -1).error_code, 0);
+        assert_eq!(next_partition(&mut member), Some(partition));
+    }
+    (0..20).for_each(|at| assert_eq!(connection.produce("t", at % 2, batch(&["more"]), -1).error_code, 0));
+    // Each fetch is followed by an acknowledgement, so all have even epochs, and then all odd ones.
+    for _ in 0..2 {
+        let mut served = [0; 2];
+        for _ in 0..4 {
+            served[usize::from(next_partition(&mut member) == Some(1))] += 1;
+            member.acknowledge_in(member.session_epoch, 0, -1, &[]);
+            member.session_epoch += 1;
+        }
+        assert_eq!(served, [2, 2]);
+        next_partition(&mut member);
+    }
+}
+
+#[test]
 fn members_share_the_records_of_one_partition() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);

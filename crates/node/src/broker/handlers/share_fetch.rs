@@ -159,7 +159,6 @@ async fn fetch(
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes,
         max_wait_ms,
-        session_epoch: request.share_session_epoch,
     };
     let _waiting = broker.metrics.requests.waits(ctx.api_key);
     fetched.extend(broker.shares.fetch(&fetch, known).await);

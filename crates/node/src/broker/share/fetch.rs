@@ -1,12 +1,14 @@
 //! Handles a ShareFetch: waits until there are records that the member may acquire, and then
-//! acquires them. Sources: `DelayedShareFetch`, `ShareFetchUtils`, `PartitionRotateStrategy`,
-//! `PartitionMaxBytesStrategy`.
+//! acquires them. Sources: `DelayedShareFetch`, `ShareFetchUtils`, `PartitionMaxBytesStrategy`.
 //!
 //! - The broker answers at once if the partitions have `min_bytes` of records that may be acquired,
 //!   or if there is an error. Otherwise it waits until records arrive or become available, or until
 //!   the time is up.
-//! - The partitions take turns at being first, as the session's epoch decides, and share
-//!   `max_bytes` equally.
+//! - The partitions share `max_bytes` equally. Only the first with records may exceed its part, and
+//!   the session puts those that had records last.
+//!
+//! Differs: Kafka also rotates that order by the session's epoch. Acknowledgements raise the epoch
+//! too, so the two can cancel out and leave the same partition first for ever.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,8 +33,6 @@ pub(crate) struct ShareFetch {
     pub(crate) min_bytes: usize,
     pub(crate) max_bytes: usize,
     pub(crate) max_wait_ms: u64,
-    /// The epoch of the request. It decides which partition is first.
-    pub(crate) session_epoch: i32,
 }
 
 /// What a member gets from one partition.
@@ -71,13 +71,9 @@ struct Fetching<'a> {
 impl SharePartitions {
     /// Acquires records of these partitions for a member. The result omits partitions about which
     /// there is nothing to report.
-    pub(crate) async fn fetch(&self, fetch: &ShareFetch, mut partitions: Vec<TopicIdPartition>) -> Vec<FetchedPartition> {
+    pub(crate) async fn fetch(&self, fetch: &ShareFetch, partitions: Vec<TopicIdPartition>) -> Vec<FetchedPartition> {
         if partitions.is_empty() || fetch.max_records <= 0 || fetch.max_bytes == 0 {
             return Vec::new();
-        }
-        if let Ok(epoch) = usize::try_from(fetch.session_epoch) {
-            let turn = epoch % partitions.len();
-            partitions.rotate_left(turn);
         }
         let opened = partitions.into_iter().map(|it| (it, self.open(&fetch.group_id, it).map_err(ShareError::from)));
         let fetching = Fetching { shares: self, fetch, isolation: self.isolation(&fetch.group_id), partitions: opened.collect() };
