@@ -13,6 +13,7 @@ use super::quota::account::Account;
 use crate::common::uuid::Uuid;
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::messages::api_versions_response::ApiVersion;
+use crate::replication::partition::succession::LeaderPatience;
 pub use crate::security::principal::Principal;
 use crate::security::security_protocol::SecurityProtocol;
 
@@ -114,6 +115,7 @@ pub struct ConnectionFacts {
     /// The identifier under which the client sends its metrics.
     telemetry_instance: Mutex<Option<Uuid>>,
     pub(crate) rights: RememberedRights,
+    pub(crate) leader_patience: LeaderPatience,
     /// Whether the newest request is a produce request that has appended all its records, and waits
     /// for a sync or the replicas.
     produce_waits: AtomicBool,

@@ -22,7 +22,7 @@
 mod following;
 mod isr;
 mod reads;
-mod succession;
+pub(crate) mod succession;
 mod syncs;
 
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -340,7 +340,9 @@ async fn append_partition(
         Ok::<_, Refusal>((info, is_done))
     };
     let mut appended = broker.append_queue.run_inspected(&partition, &batch, &append).await;
-    if appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower) && partition.is_about_to_lead().await {
+    if appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower)
+        && partition.comes_to_lead(&ctx.connection.leader_patience).await
+    {
         appended = broker.append_queue.run_inspected(&partition, &batch, &append).await;
     }
     let (info, is_done) = appended?;

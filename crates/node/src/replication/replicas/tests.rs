@@ -4,7 +4,7 @@ mod resting;
 use std::path::Path;
 
 use super::*;
-use crate::common::clock::SystemClock;
+use crate::common::clock::{ManualClock, SystemClock};
 use crate::metadata::image::{LeaderRecoveryState, Provenance};
 use crate::metadata::record::MetadataRecord;
 use crate::protocol::batch::BatchBuilder;
@@ -13,6 +13,7 @@ use crate::protocol::messages::{
     ConfigRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
 };
 use crate::replication::leader::{FollowerFetch, IsrChange};
+use crate::replication::partition::succession::LeaderPatience;
 use crate::replication::partition::{AcceptedIsr, FetchOutcome, FetchParams, FetchedRecords, PartitionAppendError};
 use crate::replication::waiters::Waiter;
 use crate::storage::log::{AppendOrigin, FetchIsolation};
@@ -122,6 +123,27 @@ async fn a_client_that_knows_the_new_leader_first_waits_for_it() {
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     let answer = std::pin::pin!(held.is_about_to_lead()).poll(&mut context);
     assert_eq!(answer, std::task::Poll::Ready(false), "clients of the old leader do not wait");
+}
+
+#[tokio::test]
+async fn a_connection_waits_for_a_wrong_leader_only_once_in_a_second() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut it = open(dir.path());
+    it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
+    let clock = Arc::new(ManualClock::new(0));
+    let host = Arc::new(Host::new(BROKER, Arc::<ManualClock>::clone(&clock), 1000));
+    let registration = it.replicas.partition("t", 0).expect("the partition").registration();
+    let followed: Partition = Partition::new(&host, TopicPartition::new("t", 0), TOPIC, registration, None);
+    let patience = LeaderPatience::default();
+    let waits = || {
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        std::pin::pin!(followed.comes_to_lead(&patience)).poll(&mut context).is_pending()
+    };
+    assert!(waits());
+    assert!(!followed.comes_to_lead(&patience).await);
+    assert!(!waits());
+    clock.advance(1000);
+    assert!(waits());
 }
 
 #[test]
