@@ -24,6 +24,7 @@ use super::coordinators::producer_ids::ProducerIds;
 use super::coordinators::share::ShareCoordinator;
 use super::coordinators::share_persister::SharePersister;
 use super::coordinators::streams_topics::StreamsTopics;
+use super::coordinators::topics_in_creation::TopicsInCreation;
 use super::coordinators::transaction::TransactionCoordinator;
 use super::fetch_session::FetchSessions;
 use super::inter_broker::InterBroker;
@@ -117,6 +118,7 @@ pub(crate) struct Broker {
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) streams_topics: Arc<StreamsTopics>,
+    pub(crate) topics_in_creation: Arc<TopicsInCreation>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) add_partitions_to_txn: AddPartitionsToTxn,
     /// The other brokers of the cluster.

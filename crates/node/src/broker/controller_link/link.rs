@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::envelope;
+use super::patience::Patience;
 use crate::broker::request_context::{ListenerKind, RequestContext};
 use crate::client::conn::{Connection, ConnectionOptions, RequestError};
 use crate::client::nodes::{NodeConnections, NodeError, Purpose};
@@ -100,6 +101,7 @@ pub(crate) struct ControllerLink {
     last_connection: Arc<Mutex<Option<Connection>>>,
     /// A quorum epoch, and the troubles with its leader.
     troubles: Arc<Mutex<(i32, Troubles)>>,
+    patience: Arc<Patience>,
     /// The offset of the last record that this node has published.
     pub(crate) published_offset: watch::Receiver<i64>,
     /// How long a request without a time limit of its own is tried.
@@ -138,6 +140,7 @@ impl ControllerLink {
             connections,
             last_connection: Arc::default(),
             troubles: Arc::default(),
+            patience: Arc::default(),
             published_offset,
             time_limit: TIME_LIMIT,
             response_limit: SOCKET_TIMEOUT,
@@ -155,6 +158,16 @@ impl ControllerLink {
         Search { leader: self.leader.clone(), deadline: Instant::now() + time_limit.unwrap_or(self.time_limit) }
     }
 
+    /// Waits for work that another task has asked of the controller, as long as a client's request
+    /// may; see [`Patience`].
+    pub(crate) async fn wait_briefly(&self, done: impl Future<Output = ()>) {
+        let is_away = || {
+            let leader = self.leader.borrow().id;
+            leader < 0 || (leader != self.node_id && self.patience.is_unreachable())
+        };
+        self.patience.wait(is_away, done).await;
+    }
+
     /// Returns the active controller's response, or `None` if this node is the active controller.
     pub(crate) async fn forward<Q: Refuse>(&self, request: &Q, search: &mut Search) -> Option<Q::Response> {
         loop {
@@ -168,6 +181,7 @@ impl ControllerLink {
             if let Some((host, port)) = &leader.address {
                 let answered = self.ask((host, *port), request, &leader, search.deadline).await;
                 self.note(&leader, (host, *port), answered.as_ref().err());
+                self.patience.set_unreachable(matches!(answered, Err(Unanswered::Lost(_))));
                 match answered {
                     Ok(response) => return Some(response),
                     Err(Unanswered::Refused(code)) => return Some(request.refuse(code)),

@@ -17,6 +17,7 @@ pub(crate) mod heartbeat_connections;
 pub(crate) mod lifecycle;
 pub(crate) mod link;
 pub(crate) mod news;
+mod patience;
 
 #[cfg(test)]
 mod mock;

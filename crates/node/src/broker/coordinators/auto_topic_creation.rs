@@ -2,29 +2,32 @@
 //! not exist, or the topic in which a coordinator keeps its state. Source:
 //! `AutoTopicCreationManager`.
 //!
+//! Invariant: one request to the controller is under way for a topic, however many clients ask.
+//!
 //! Differs: Kafka answers the first request with UNKNOWN_TOPIC_OR_PARTITION while it creates the
-//! topic. This broker answers when the topic exists, so the client need not ask again.
+//! topic. This broker waits briefly if the controller is well, so the client need not ask again.
 
 use std::sync::Arc;
 
+use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::broker::access::Resource;
 use crate::broker::config::BrokerConfig;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::broker::tasks::{boxed, is_stopping};
 use crate::common::topic_name;
 use crate::protocol::acls::AclOperation::Create;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::CreateTopicsRequest;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 /// Asks for the controller's default number of partitions or replicas.
 const NONE: i16 = -1;
 
-/// Creates those of `names` that may be created, with the broker's defaults. Returns the names that
-/// still do not exist, each with the reason. When this function returns, the metadata image
-/// contains the others.
+/// Begins to create those of `names` that may be created, with the broker's defaults, and waits
+/// briefly for them to be in the metadata image. Returns the others, each with the reason.
 ///
 /// The rights and the quota of the `client` that named the topics apply. It is `None` for the
 /// coordinators' topics, because the broker creates those for itself.
@@ -38,18 +41,42 @@ pub(crate) async fn create(broker: &Arc<Broker>, client: Option<&RequestContext>
             Err(error) => refused.push((name.to_owned(), error)),
         }
     }
-    if creatable.is_empty() {
-        return refused;
+    let (ended, end) = watch::channel(());
+    let ends = broker.topics_in_creation.begin(&mut creatable, &end);
+    if !creatable.is_empty() {
+        let config = broker.config();
+        let request = CreateTopicsRequest {
+            topics: creatable.iter().map(|name| creatable_topic(&config, name)).collect(),
+            timeout_ms: config.request_timeout_ms,
+            ..Default::default()
+        };
+        let controller = client.map_or_else(|| broker.controller.clone(), |ctx| broker.controller.on_behalf_of(ctx));
+        let quota = client.and_then(|ctx| broker.quotas.topic_creation(ctx));
+        let (in_creation, mut shutdown) = (Arc::clone(&broker.topics_in_creation), broker.shutdown_signal());
+        let names: Vec<String> = creatable.into_iter().map(str::to_owned).collect();
+        tokio::spawn(boxed(async move {
+            tokio::select! {
+                biased;
+                () = async { drop(shutdown.wait_for(is_stopping).await) } => {}
+                response = controller.create_topics(request, quota) => log_results(response),
+            }
+            in_creation.end(&names);
+            drop(ended);
+        }));
     }
-    let config = broker.config();
-    let request = CreateTopicsRequest {
-        topics: creatable.iter().map(|name| creatable_topic(&config, name)).collect(),
-        timeout_ms: config.request_timeout_ms,
-        ..Default::default()
-    };
-    let controller = client.map_or_else(|| broker.controller.clone(), |ctx| broker.controller.on_behalf_of(ctx));
-    let quota = client.and_then(|ctx| broker.quotas.topic_creation(ctx));
-    for result in controller.create_topics(request, quota).await.topics {
+    if !ends.is_empty() {
+        let all_have_ended = async {
+            for mut end in ends {
+                let _ = end.changed().await;
+            }
+        };
+        broker.controller.wait_briefly(all_have_ended).await;
+    }
+    refused
+}
+
+fn log_results(response: CreateTopicsResponse) {
+    for result in response.topics {
         match ErrorCode::from_code(result.error_code) {
             ErrorCode::None => info!("created topic {} because it was asked for", result.name),
             // Another request has created the topic in the meantime.
@@ -57,11 +84,9 @@ pub(crate) async fn create(broker: &Arc<Broker>, client: Option<&RequestContext>
             code => {
                 let text = result.error_message.as_deref().unwrap_or(code.message());
                 warn!("topic {} could not be created: {} ({text})", result.name, code.name());
-                refused.push((result.name, ErrorCode::UnknownTopicOrPartition));
             }
         }
     }
-    refused
 }
 
 /// Returns the number of partitions, the number of replicas and the configs for a topic of which

@@ -16,5 +16,6 @@ pub(crate) mod producer_ids;
 pub(crate) mod share;
 pub(crate) mod share_persister;
 pub(crate) mod streams_topics;
+pub(crate) mod topics_in_creation;
 pub(crate) mod transaction;
 pub(crate) mod transaction_verification;

@@ -1,11 +1,14 @@
-//! Hands out producer ids, which this broker gets from the controller in blocks. Source:
-//! `RPCProducerIdManager`.
+//! Hands out producer ids, which this broker gets from the controller in blocks. The next block is
+//! fetched in the background before the current one is used up. Source: `RPCProducerIdManager`.
 //!
 //! Invariant: every id is used only once in the life of a cluster. The unused ids of a block are
 //! lost when the process ends.
+//!
+//! Differs: a request that finds no id waits briefly for the block if the controller is well. Kafka
+//! has the client ask again.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, watch};
 
@@ -14,80 +17,120 @@ use crate::broker::tasks::is_stopping;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::AllocateProducerIdsRequest;
 
+/// The next block is fetched when fewer ids are left, which is a tenth of the controller's blocks.
+const RESERVE: i64 = 100;
+
+/// The unused ids. `next` is empty if `current` is.
+#[derive(Debug, Default)]
+struct Blocks {
+    current: Range<i64>,
+    next: Range<i64>,
+}
+
+impl Blocks {
+    fn take(&mut self) -> Option<i64> {
+        let id = self.current.next();
+        if self.current.is_empty() {
+            self.current = std::mem::take(&mut self.next);
+        }
+        id
+    }
+
+    fn add(&mut self, block: Range<i64>) {
+        if self.current.is_empty() { self.current = block } else { self.next = block }
+    }
+
+    fn is_low(&self) -> bool {
+        self.next.is_empty() && self.current.end - self.current.start < RESERVE
+    }
+}
+
 /// Hands out the ids of the current block.
 #[derive(Debug)]
 pub(crate) struct ProducerIds {
     broker_id: i32,
-    block: Mutex<Range<i64>>,
-    /// A request holds this lock while it fetches the next block, so that only one request fetches
-    /// it and the others wait.
-    fetching: tokio::sync::Mutex<()>,
-    /// Notified when [`ProducerIds::take`] has found no id.
+    blocks: Mutex<Blocks>,
+    /// Notified when another block is needed.
     wanted: Notify,
+    /// Notified after each attempt to fetch one.
+    attempted: Notify,
 }
 
 impl ProducerIds {
     pub(crate) fn new(broker_id: i32) -> ProducerIds {
-        ProducerIds { broker_id, block: Mutex::default(), fetching: tokio::sync::Mutex::default(), wanted: Notify::new() }
+        ProducerIds { broker_id, blocks: Mutex::default(), wanted: Notify::new(), attempted: Notify::new() }
     }
 
-    fn try_next(&self) -> Option<i64> {
-        self.block.lock().unwrap_or_else(PoisonError::into_inner).next()
+    fn blocks(&self) -> MutexGuard<'_, Blocks> {
+        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a new id without waiting. If the block is used up, the function returns
-    /// COORDINATOR_LOAD_IN_PROGRESS, after which clients retry, and has the next block fetched.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.blocks().current.is_empty()
+    }
+
+    /// Returns a new id without waiting, or COORDINATOR_LOAD_IN_PROGRESS, after which clients retry.
     pub(crate) fn take(&self) -> Result<i64, ErrorCode> {
-        self.try_next().ok_or_else(|| {
+        let mut blocks = self.blocks();
+        let id = blocks.take();
+        if blocks.is_low() {
             self.wanted.notify_one();
-            ErrorCode::CoordinatorLoadInProgress
-        })
+        }
+        id.ok_or(ErrorCode::CoordinatorLoadInProgress)
     }
 
-    /// Returns a new id, or COORDINATOR_LOAD_IN_PROGRESS if the controller cannot supply a block
-    /// now.
-    pub(crate) async fn next(&self, controller: &ControllerHandle) -> Result<i64, ErrorCode> {
-        loop {
-            if let Some(id) = self.try_next() {
-                return Ok(id);
-            }
-            self.fetch(controller).await?;
+    /// Waits briefly for a block if no id is left.
+    pub(crate) async fn wait_for_block(&self, controller: &ControllerHandle) {
+        let attempted = self.attempted.notified();
+        if self.is_empty() {
+            self.wanted.notify_one();
+            controller.wait_briefly(attempted).await;
         }
     }
 
-    /// Fetches the next block if the current one is used up.
-    pub(crate) async fn fetch(&self, controller: &ControllerHandle) -> Result<(), ErrorCode> {
-        let is_empty = || self.block.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
-        if !is_empty() {
-            return Ok(());
-        }
-        let _turn = self.fetching.lock().await;
-        if !is_empty() {
-            return Ok(());
-        }
+    async fn fetch(&self, controller: &ControllerHandle) {
         let (broker_id, broker_epoch) = (self.broker_id, controller.broker_epoch());
         let response = controller.allocate_producer_ids(AllocateProducerIdsRequest { broker_id, broker_epoch, ..Default::default() }).await;
         if response.error_code != ErrorCode::None.code() || response.producer_id_len <= 0 {
-            tracing::warn!("the controller returned no producer ids: {}", ErrorCode::from_code(response.error_code).name());
-            return Err(ErrorCode::CoordinatorLoadInProgress);
+            return tracing::warn!("the controller returned no producer ids: {}", ErrorCode::from_code(response.error_code).name());
         }
         let start = response.producer_id_start;
-        let block = start..start.saturating_add(i64::from(response.producer_id_len));
-        *self.block.lock().unwrap_or_else(PoisonError::into_inner) = block;
-        Ok(())
+        self.blocks().add(start..start.saturating_add(i64::from(response.producer_id_len)));
     }
 
-    /// Fetches a block whenever [`ProducerIds::take`] has found no id, until `shutdown` becomes
-    /// true.
+    /// Fetches a block whenever one is needed, until `shutdown` becomes true.
     pub(crate) async fn keep_filled(self: Arc<Self>, controller: ControllerHandle, mut shutdown: watch::Receiver<bool>) {
-        loop {
-            tokio::select! {
-                biased;
-                () = async { drop(shutdown.wait_for(is_stopping).await) } => return,
-                () = self.wanted.notified() => {}
+        let fill = async {
+            loop {
+                self.wanted.notified().await;
+                // If this fails, the next request that needs an id causes another attempt.
+                if self.blocks().is_low() {
+                    self.fetch(&controller).await;
+                }
+                self.attempted.notify_waiters();
             }
-            // If this fails, the next request that needs an id causes another attempt.
-            let _ = self.fetch(&controller).await;
+        };
+        tokio::select! {
+            biased;
+            () = async { drop(shutdown.wait_for(is_stopping).await) } => {}
+            () = fill => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_block_is_wanted_early_and_follows_without_a_gap() {
+        let mut blocks = Blocks::default();
+        assert_eq!((blocks.take(), blocks.is_low()), (None, true));
+        blocks.add(0..RESERVE);
+        assert!(!blocks.is_low());
+        assert_eq!((blocks.take(), blocks.is_low()), (Some(0), true));
+        blocks.add(5000..5001);
+        assert!(!blocks.is_low());
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| blocks.take())), Vec::from_iter((1..RESERVE).chain([5000])));
     }
 }

@@ -2,8 +2,8 @@
 //! or a share partition. Source: `KafkaApis.handleFindCoordinatorRequest`.
 //!
 //! The first request creates the coordinator's topic. Kafka answers it with
-//! COORDINATOR_NOT_AVAILABLE, so the client must ask again. This broker answers when the topic
-//! exists.
+//! COORDINATOR_NOT_AVAILABLE, so the client must ask again. This broker first waits briefly for
+//! the topic.
 //!
 //! - From version 1 on, a request has a type of key; before, each key is a group.
 //! - From version 4 on, a request may have many keys, and each gets its own answer (KIP-699).
@@ -28,10 +28,11 @@ const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+    let mut may_create = true;
     if ctx.api_version >= 4 {
         let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
         for key in request.coordinator_keys {
-            let found = find(broker, ctx, request.key_type, &key).await;
+            let found = find(broker, ctx, request.key_type, &key, &mut may_create).await;
             let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
             let (node_id, host, port) = found.unwrap_or_else(|_| no_node());
             // Kafka sends a text only if it refuses the whole request.
@@ -41,7 +42,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         }
         return FindCoordinatorResponse { coordinators, ..Default::default() };
     }
-    let found = find(broker, ctx, request.key_type, &request.key).await;
+    let found = find(broker, ctx, request.key_type, &request.key, &mut may_create).await;
     let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
     let (node_id, host, port) = found.unwrap_or_else(|_| no_node());
     // For an error without a text Kafka sends the error's name, also for NONE.
@@ -53,7 +54,14 @@ fn no_node() -> (i32, String, i32) {
     (-1, String::new(), -1)
 }
 
-async fn find(broker: &Arc<Broker>, ctx: &RequestContext, key_type: i8, key: &str) -> Result<(i32, String, i32), ErrorCode> {
+/// Clears `may_create` when it asks for the topic, so that a request does that only once.
+async fn find(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    key_type: i8,
+    key: &str,
+    may_create: &mut bool,
+) -> Result<(i32, String, i32), ErrorCode> {
     let access = broker.access(ctx);
     let (allowed, topic) = match key_type {
         GROUP => (access.check(Describe, Resource::group(key)), topic_name::CONSUMER_OFFSETS),
@@ -65,7 +73,7 @@ async fn find(broker: &Arc<Broker>, ctx: &RequestContext, key_type: i8, key: &st
     if key_type == SHARE && !is_share_partition(key) {
         return Err(ErrorCode::InvalidRequest);
     }
-    if broker.image().topics.topic(topic).is_none() {
+    if broker.image().topics.topic(topic).is_none() && std::mem::take(may_create) {
         auto_topic_creation::create(broker, None, &[topic]).await;
     }
     let image = broker.image();

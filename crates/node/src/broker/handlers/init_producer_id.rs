@@ -56,10 +56,9 @@ async fn init(broker: &Arc<Broker>, access: Access<'_>, request: InitProducerIdR
         (producer_id, producer_epoch) => Some(ProducerIdAndEpoch { producer_id, producer_epoch }),
     };
     let Some(transactional_id) = request.transactional_id else {
-        let producer_id = broker.producer_ids.next(&broker.controller).await?;
-        return Ok(ProducerIdAndEpoch { producer_id, producer_epoch: 0 });
+        broker.producer_ids.wait_for_block(&broker.controller).await;
+        return Ok(ProducerIdAndEpoch { producer_id: broker.producer_ids.take()?, producer_epoch: 0 });
     };
-    broker.producer_ids.fetch(&broker.controller).await?;
     let request = InitProducerId {
         transactional_id,
         timeout_ms: request.transaction_timeout_ms,
@@ -67,5 +66,12 @@ async fn init(broker: &Arc<Broker>, access: Access<'_>, request: InitProducerIdR
         keep_prepared_transaction: request.keep_prepared_txn,
         expected,
     };
+    if broker.producer_ids.is_empty() {
+        // A transactional id that is known keeps its producer id, and so needs no controller.
+        match broker.transactions.init_producer_id(request.clone()).await {
+            Err(ErrorCode::CoordinatorLoadInProgress) => broker.producer_ids.wait_for_block(&broker.controller).await,
+            answer => return answer,
+        }
+    }
     broker.transactions.init_producer_id(request).await
 }

@@ -154,6 +154,7 @@ impl BrokerParts {
         let broker = Arc::new(Broker {
             streams_topics: Arc::new(StreamsTopics::new(node.controller.clone(), Arc::clone(&node.clock))),
             fetch_sessions: FetchSessions::new(slots, self.random),
+            topics_in_creation: Arc::default(),
             replica_moves: Notify::new(),
             append_queue: AppendQueue::new(Arc::clone(&node.clock)).trusting(config.trusts_compressed_batches()),
             node,

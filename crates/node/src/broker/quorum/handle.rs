@@ -187,6 +187,11 @@ impl ControllerHandle {
         self.link.forward(request, &mut self.link.search(None)).await
     }
 
+    /// See [`ControllerLink::wait_briefly`].
+    pub(crate) async fn wait_briefly(&self, done: impl Future<Output = ()>) {
+        self.link.wait_briefly(done).await;
+    }
+
     /// Returns the versions of an API that the active controller serves, or `None` if it is not known
     /// to be another node.
     pub(crate) fn versions_at_controller(&self, key: ApiKey) -> Option<VersionRange> {

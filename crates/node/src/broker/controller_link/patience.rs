@@ -1,0 +1,72 @@
+//! How long a client's request waits for work of the controller that Kafka does in the background,
+//! such as creating a topic on demand. A short wait spares the client a retry and its pause. But the
+//! requests behind it on the connection wait too, and brokers must serve without a controller.
+//!
+//! Invariant: nobody waits while the controller is known to be away, or soon after a wait ran out.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+/// The longest wait. A controller that is silent for this time loses its place too, with the default
+/// of `controller.quorum.fetch.timeout.ms`.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// After a wait has run out, requests do not wait for this time.
+const IMPATIENCE: Duration = Duration::from_secs(30);
+/// How often a request that waits looks whether the controller is away.
+const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// What a node has learned of whether its controller is worth waiting for.
+#[derive(Debug, Default)]
+pub(crate) struct Patience {
+    /// The last attempt to reach a controller in another process has failed.
+    is_unreachable: AtomicBool,
+    /// When a wait last ran out.
+    ran_out: Mutex<Option<Instant>>,
+}
+
+impl Patience {
+    pub(super) fn set_unreachable(&self, is_unreachable: bool) {
+        self.is_unreachable.store(is_unreachable, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.is_unreachable.load(Ordering::Relaxed)
+    }
+
+    /// Waits for `done` while that is worth it. The work itself must run in another task.
+    pub(super) async fn wait(&self, is_away: impl Fn() -> bool, done: impl Future<Output = ()>) {
+        let ran_out = || self.ran_out.lock().unwrap_or_else(PoisonError::into_inner);
+        let (begun, mut done) = (Instant::now(), std::pin::pin!(done));
+        while !is_away() && ran_out().is_none_or(|at| at.elapsed() >= IMPATIENCE) {
+            if timeout(LOOK_INTERVAL, &mut done).await.is_ok() {
+                return;
+            }
+            if begun.elapsed() >= PATIENCE {
+                *ran_out() = Some(Instant::now());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    fn waits(patience: &Patience, is_away: bool) -> bool {
+        std::pin::pin!(patience.wait(|| is_away, pending())).poll(&mut Context::from_waker(Waker::noop())).is_pending()
+    }
+
+    #[tokio::test]
+    async fn a_controller_that_is_away_or_was_too_slow_is_not_waited_for() {
+        let patience = Patience::default();
+        assert_eq!((waits(&patience, false), waits(&patience, true)), (true, false));
+        patience.wait(|| false, pending()).await;
+        assert!(!waits(&patience, false));
+    }
+}
