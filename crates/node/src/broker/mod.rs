@@ -62,6 +62,7 @@ mod quota;
 mod reply;
 pub mod request_context;
 mod share;
+mod side_by_side;
 mod tasks;
 
 #[doc(hidden)]

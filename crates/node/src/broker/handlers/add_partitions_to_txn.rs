@@ -15,6 +15,7 @@ use std::sync::Arc;
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::broker::side_by_side::side_by_side;
 use crate::common::topic_name;
 use crate::common::topic_partition::{TopicPartition, by_topic, with_each};
 use crate::coordinator::transaction::ProducerIdAndEpoch;
@@ -26,9 +27,6 @@ use crate::protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-
-/// How many transactions of a request are changed at the same time.
-const CONCURRENT_TRANSACTIONS: usize = 100;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
     if ctx.api_version < 4 {
@@ -46,20 +44,8 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         return AddPartitionsToTxnResponse { error_code: error.code(), ..Default::default() };
     }
     ctx.exempt_from_quotas();
-    let mut response = AddPartitionsToTxnResponse::default();
-    let mut transactions = request.transactions.into_iter();
-    loop {
-        // Each waits until its change is replicated, so they must not wait for each other.
-        let adding = transactions.by_ref().take(CONCURRENT_TRANSACTIONS);
-        let adding: Vec<_> =
-            adding.map(|transaction| tokio::spawn(add(Arc::clone(broker), ctx.api_version, transaction, BTreeSet::new()))).collect();
-        if adding.is_empty() {
-            return response;
-        }
-        for result in adding {
-            response.results_by_transaction.extend(result.await);
-        }
-    }
+    let add = |transaction| add(broker, ctx.api_version, transaction, BTreeSet::new());
+    AddPartitionsToTxnResponse { results_by_transaction: side_by_side(request.transactions, add).await, ..Default::default() }
 }
 
 async fn add_for_producer(
@@ -74,7 +60,7 @@ async fn add_for_producer(
     // Only coordinators write to internal topics, so a client's transaction cannot include them.
     let is_denied = |name: &&String| topic_name::is_internal(name) || !access.may(Write, Resource::topic(name));
     let denied = transaction.topics.iter().map(|topic| &topic.name).filter(is_denied).cloned().collect();
-    add(Arc::clone(broker), ctx.api_version, transaction, denied).await.topic_results
+    add(broker, ctx.api_version, transaction, denied).await.topic_results
 }
 
 fn partitions_of(transaction: &AddPartitionsToTxnTransaction) -> BTreeSet<TopicPartition> {
@@ -83,7 +69,7 @@ fn partitions_of(transaction: &AddPartitionsToTxnTransaction) -> BTreeSet<TopicP
 }
 
 async fn add(
-    broker: Arc<Broker>,
+    broker: &Broker,
     api_version: i16,
     transaction: AddPartitionsToTxnTransaction,
     denied_topics: BTreeSet<String>,

@@ -11,6 +11,7 @@ use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::share::groups;
+use crate::broker::side_by_side::side_by_side;
 use crate::protocol::acls::AclOperation::Delete;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -21,8 +22,9 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     request.groups_names.retain(|group| seen.insert(group.clone()));
     let denied = broker.access(ctx).take_denied(Delete, &mut request.groups_names, |id| Resource::group(id));
     let (mut results, mut groups) = (Vec::new(), Vec::new());
-    for group_id in request.groups_names {
-        match groups::prepare_deletion(broker, &group_id).await {
+    let prepare = |group_id: String| async move { (groups::prepare_deletion(broker, &group_id).await, group_id) };
+    for (prepared, group_id) in side_by_side(request.groups_names, prepare).await {
+        match prepared {
             Ok(()) => groups.push(group_id),
             Err(error) => results.push(DeletableGroupResult { group_id, error_code: error.code(), ..Default::default() }),
         }

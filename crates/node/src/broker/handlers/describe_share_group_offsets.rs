@@ -13,6 +13,7 @@ use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::coordinators::end_offsets::end_offsets;
 use crate::broker::request_context::RequestContext;
+use crate::broker::side_by_side::side_by_side;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::coordinator::share::{SharePartitionKey, StateSummary, UNINITIALIZED_DELIVERY_COMPLETE_COUNT, UNINITIALIZED_START_OFFSET};
@@ -32,14 +33,13 @@ pub(crate) async fn handle(
     ctx: &RequestContext,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
-    let mut groups = Vec::with_capacity(request.groups.len());
-    for group in request.groups {
+    let groups = side_by_side(request.groups, |group| async move {
         let group_id = group.group_id.clone();
         let described = match broker.share_groups_enabled() {
             true => describe(broker, broker.access(ctx), group).await,
             false => Err(ErrorCode::UnsupportedVersion),
         };
-        groups.push(match described {
+        match described {
             Ok(topics) => DescribeShareGroupOffsetsResponseGroup { group_id, topics, ..Default::default() },
             Err(error) => DescribeShareGroupOffsetsResponseGroup {
                 group_id,
@@ -47,9 +47,9 @@ pub(crate) async fn handle(
                 error_message: (error != ErrorCode::GroupAuthorizationFailed).then(|| error.message().to_owned()),
                 ..Default::default()
             },
-        });
-    }
-    DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
+        }
+    });
+    DescribeShareGroupOffsetsResponse { groups: groups.await, ..Default::default() }
 }
 
 async fn describe(
@@ -85,16 +85,15 @@ async fn describe(
             }
         }
     }
-    let mut described = Vec::with_capacity(wanted.len() + unknown.len());
-    for (topic_id, (topic_name, indexes)) in wanted {
-        let mut partitions = Vec::with_capacity(indexes.len());
-        for partition in indexes {
-            let key = SharePartitionKey { group_id: group.group_id.clone(), topic_id, partition };
-            partitions.push((partition, read_summary(broker, &key).await));
-        }
-        let partitions = with_lag(broker, &topic_name, partitions).await;
-        described.push(DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions, ..Default::default() });
-    }
+    let group_id = &group.group_id;
+    let described = side_by_side(Vec::from_iter(wanted), |(topic_id, (topic_name, indexes))| async move {
+        let partitions = side_by_side(indexes, |partition| async move {
+            (partition, read_summary(broker, &SharePartitionKey { group_id: group_id.clone(), topic_id, partition }).await)
+        });
+        let partitions = with_lag(broker, &topic_name, partitions.await).await;
+        DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions, ..Default::default() }
+    });
+    let mut described = described.await;
     described.extend(unknown);
     described.extend(denied.into_iter().map(|topic| denied_topic(topic.topic_name, topic.partitions)));
     Ok(described)

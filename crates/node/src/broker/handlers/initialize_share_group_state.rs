@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::broker::side_by_side::side_by_side;
 use crate::coordinator::share::SharePartitionKey;
 use crate::protocol::messages::initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
 use crate::protocol::messages::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
@@ -18,23 +19,23 @@ pub(crate) async fn handle(
     _ctx: &RequestContext,
     request: InitializeShareGroupStateRequest,
 ) -> InitializeShareGroupStateResponse {
-    let mut response = InitializeShareGroupStateResponse::default();
     if request.group_id.is_empty() || request.topics.iter().any(|topic| topic.partitions.is_empty()) {
-        return response;
+        return InitializeShareGroupStateResponse::default();
     }
-    for topic in request.topics {
-        let mut result = InitializeStateResult { topic_id: topic.topic_id, ..Default::default() };
-        for it in topic.partitions {
-            let key = SharePartitionKey { group_id: request.group_id.clone(), topic_id: topic.topic_id, partition: it.partition };
+    let group_id = &request.group_id;
+    let results = side_by_side(request.topics, |topic| async move {
+        let topic_id = topic.topic_id;
+        let partitions = side_by_side(topic.partitions, |it| async move {
+            let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition: it.partition };
             let partition = it.partition;
-            result.partitions.push(match broker.share_coordinator.initialize(key, it.state_epoch, it.start_offset).await {
+            match broker.share_coordinator.initialize(key, it.state_epoch, it.start_offset).await {
                 Ok(()) => PartitionResult { partition, ..Default::default() },
                 Err(error) => {
                     PartitionResult { partition, error_code: error.code.code(), error_message: Some(error.message), ..Default::default() }
                 }
-            });
-        }
-        response.results.push(result);
-    }
-    response
+            }
+        });
+        InitializeStateResult { topic_id, partitions: partitions.await, ..Default::default() }
+    });
+    InitializeShareGroupStateResponse { results: results.await, ..Default::default() }
 }

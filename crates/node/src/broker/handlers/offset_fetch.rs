@@ -13,6 +13,7 @@ use std::sync::Arc;
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::broker::side_by_side::side_by_side;
 use crate::common::uuid::Uuid;
 use crate::protocol::acls::AclOperation::Describe;
 use crate::protocol::error_code::ErrorCode;
@@ -25,10 +26,8 @@ use crate::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
     if ctx.api_version >= 8 {
-        let mut groups = Vec::with_capacity(request.groups.len());
-        for group in request.groups {
-            groups.push(fetch_group(broker, ctx, group, request.require_stable).await);
-        }
+        let require_stable = request.require_stable;
+        let groups = side_by_side(request.groups, |group| fetch_group(broker, ctx, group, require_stable)).await;
         return OffsetFetchResponse { groups, ..Default::default() };
     }
     let topics = request.topics.map(|topics| {

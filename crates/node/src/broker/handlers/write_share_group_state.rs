@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::broker::side_by_side::side_by_side;
 use crate::coordinator::share::{SharePartitionKey, WriteState};
 use crate::protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
 use crate::protocol::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
@@ -18,14 +19,14 @@ pub(crate) async fn handle(
     _ctx: &RequestContext,
     request: WriteShareGroupStateRequest,
 ) -> WriteShareGroupStateResponse {
-    let mut response = WriteShareGroupStateResponse::default();
     if request.group_id.is_empty() || request.topics.iter().any(|topic| topic.partitions.is_empty()) {
-        return response;
+        return WriteShareGroupStateResponse::default();
     }
-    for topic in request.topics {
-        let mut result = WriteStateResult { topic_id: topic.topic_id, ..Default::default() };
-        for it in topic.partitions {
-            let key = SharePartitionKey { group_id: request.group_id.clone(), topic_id: topic.topic_id, partition: it.partition };
+    let group_id = &request.group_id;
+    let results = side_by_side(request.topics, |topic| async move {
+        let topic_id = topic.topic_id;
+        let partitions = side_by_side(topic.partitions, |it| async move {
+            let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition: it.partition };
             let partition = it.partition;
             let write = WriteState {
                 state_epoch: it.state_epoch,
@@ -34,14 +35,14 @@ pub(crate) async fn handle(
                 delivery_complete_count: it.delivery_complete_count,
                 state_batches: it.state_batches.iter().map(Into::into).collect(),
             };
-            result.partitions.push(match broker.share_coordinator.write_state(key, write).await {
+            match broker.share_coordinator.write_state(key, write).await {
                 Ok(()) => PartitionResult { partition, ..Default::default() },
                 Err(error) => {
                     PartitionResult { partition, error_code: error.code.code(), error_message: Some(error.message), ..Default::default() }
                 }
-            });
-        }
-        response.results.push(result);
-    }
-    response
+            }
+        });
+        WriteStateResult { topic_id, partitions: partitions.await, ..Default::default() }
+    });
+    WriteShareGroupStateResponse { results: results.await, ..Default::default() }
 }
