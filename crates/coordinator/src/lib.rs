@@ -20,6 +20,8 @@
 //! seeded generator.
 
 pub mod group;
+#[doc(hidden)]
+pub mod internal;
 pub mod java_hash;
 pub mod runtime;
 pub mod share;

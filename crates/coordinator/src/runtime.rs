@@ -7,13 +7,14 @@
 //! commits) share a batch if they are already in the queue; none waits for others to arrive.
 //!
 //! Invariant: only its own task accesses a shard.
-//! Invariant: a response is sent after everything appended before it is committed, so no client
+//! Invariant: a response is sent after every record that it depends on is committed, so no client
 //! learns of a change that a failure could still undo.
 //! Invariant: records are applied to the state after they are in the log, so a failed append needs
 //! no undoing.
 //! Invariant: a shard's state is that of the log since it was loaded. Once another broker has led
 //! the partition, the log refuses the shard's appends, and the shard ends.
 
+pub(crate) mod reads;
 mod shard_task;
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,7 @@ use super::timers::Now;
 use crate::common::clock::Clock;
 use crate::protocol::codec::EncodeError;
 use crate::protocol::error_code::ErrorCode;
+use reads::{Question, Read, Reads, View};
 use shard_task::ShardTask;
 
 /// Identifies a waiting request.
@@ -129,6 +131,16 @@ pub trait Shard: Send + 'static {
     /// Applies an entry of the log while the shard is loaded.
     fn load(&mut self, entry: LogEntry);
 
+    /// Takes from the shard that serves the partition what reads need and the log does not have,
+    /// such as the cluster's metadata. `self` is its committed copy.
+    #[doc(hidden)]
+    fn take_surroundings(&mut self, latest: &Self)
+    where
+        Self: Sized,
+    {
+        let _ = latest;
+    }
+
     /// Called when the whole log is loaded.
     fn on_loaded(&mut self, now: Now) -> EffectsOf<Self>
     where
@@ -209,6 +221,14 @@ pub trait PartitionLoader: Send + Sync + 'static {
     /// which the log ended. The last entries need not be committed yet. Blocks.
     fn load(&self, partition: i32, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode>;
 
+    /// As [`PartitionLoader::load`], for the entries from `offset` up to the high watermark, which
+    /// it returns. An offset of 0 stands for the start of the log.
+    #[doc(hidden)]
+    fn load_committed(&self, partition: i32, offset: i64, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+        let _ = (partition, offset, visit);
+        Err(ErrorCode::UnsupportedVersion)
+    }
+
     /// Returns whether this broker has the partition but no log for it.
     #[doc(hidden)]
     fn lacks_log(&self, partition: i32) -> bool {
@@ -237,6 +257,7 @@ const LOADING: u8 = 0;
 const ACTIVE: u8 = 1;
 const FAILED: u8 = 2;
 
+type NewShard<S> = Arc<dyn Fn(i32) -> S + Send + Sync>;
 type Reply = Box<dyn FnOnce(Result<(), ErrorCode>) + Send>;
 type Operation<S> = Box<dyn FnOnce(&mut S, Now) -> (EffectsOf<S>, Reply) + Send>;
 type ParkingOperation<S> = Box<dyn FnOnce(&mut S, Now, WaiterId) -> EffectsOf<S> + Send>;
@@ -252,6 +273,7 @@ enum Job<S: Shard> {
         operation: Operation<S>,
         producer: TransactionalProducer,
     },
+    Read(Box<dyn Read<S>>),
     EndTransaction {
         marker: TransactionMarker,
         reply: Reply,
@@ -282,7 +304,7 @@ pub struct Runtime<S: Shard, W> {
     shards: Mutex<HashMap<i32, Handle<S>>>,
     log: Arc<W>,
     clock: Arc<dyn Clock>,
-    new_shard: Box<dyn Fn(i32) -> S + Send + Sync>,
+    new_shard: NewShard<S>,
     loads: Arc<Semaphore>,
     commit_timeout: Duration,
     tasks: tokio::runtime::Handle,
@@ -302,7 +324,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             shards: Mutex::new(HashMap::new()),
             log,
             clock,
-            new_shard: Box::new(new_shard),
+            new_shard: Arc::new(new_shard),
             loads: Arc::new(Semaphore::new(CONCURRENT_LOADS)),
             commit_timeout: Duration::from_millis(commit_timeout_ms),
             tasks: tokio::runtime::Handle::current(),
@@ -335,7 +357,8 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         let mut shard = (self.new_shard)(partition);
         shard.begin_epoch(leader_epoch);
         let (log, clock) = (Arc::clone(&self.log), Arc::clone(&self.clock));
-        let task = ShardTask::new(partition, leader_epoch, shard, log, clock, self.commit_timeout);
+        let reads = Reads::new(partition, Arc::clone(&self.new_shard), Arc::clone(&self.loads));
+        let task = ShardTask::new(partition, leader_epoch, shard, reads, log, clock, self.commit_timeout);
         self.tasks.spawn(task.load_and_run(Arc::clone(&self.loads), state, jobs));
     }
 
@@ -437,7 +460,21 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         }
     }
 
-    /// Reads committed state.
+    /// Reads the state at the high watermark. If the operation returns `None` for that, it gets the
+    /// answer of [`Runtime::read`].
+    #[doc(hidden)]
+    pub async fn read_committed<T: Send + 'static>(
+        &self,
+        partition: i32,
+        operation: impl Fn(&View<'_, S>) -> Option<T> + Send + 'static,
+    ) -> Result<T, ErrorCode> {
+        let (sender, receiver) = oneshot::channel();
+        self.send(partition, Job::Read(Box::new(Question { operation, answer: None, sender })))?;
+        receiver.await.unwrap_or(Err(ErrorCode::NotCoordinator))
+    }
+
+    /// Reads the latest state, and returns the result once that state is committed. So it fails
+    /// while a write cannot commit.
     pub async fn read<T: Send + 'static>(&self, partition: i32, operation: impl FnOnce(&S) -> T + Send + 'static) -> Result<T, ErrorCode> {
         self.write(partition, move |shard, _| Ok((operation(shard), Effects::default()))).await
     }

@@ -10,6 +10,7 @@ mod moves;
 mod placement;
 mod probes;
 mod secured;
+mod service;
 mod start;
 mod story;
 mod tokens;

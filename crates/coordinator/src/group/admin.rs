@@ -2,7 +2,7 @@
 //! `GroupMetadataManager`, `deleteGroups` of `GroupCoordinatorShard`.
 
 use super::records::group_tombstones;
-use super::{ClassicGroupMember, ClassicGroupState, Effects, GroupShard};
+use super::{ClassicGroupMember, ClassicGroupState, Effects, Group, GroupShard};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
 use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
@@ -41,18 +41,7 @@ impl GroupShard {
     /// Returns the groups with one of these states and one of these types, in any letter case. An
     /// empty filter accepts everything.
     pub fn list_groups(&self, states_filter: &[String], types_filter: &[String]) -> Vec<ListedGroup> {
-        let is_in =
-            |filter: &[String], name: &str| filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(name));
-        self.groups()
-            .filter(|group| is_in(states_filter, group.state_name()) && is_in(types_filter, group.group_type().name()))
-            .map(|group| ListedGroup {
-                group_id: group.group_id().to_owned(),
-                protocol_type: group.protocol_type().to_owned(),
-                group_state: group.state_name().to_owned(),
-                group_type: group.group_type().name().to_owned(),
-                ..ListedGroup::default()
-            })
-            .collect()
+        list(self.groups(), states_filter, types_filter)
     }
 
     /// Deletes the groups that exist and have no members, together with their offsets.
@@ -71,6 +60,20 @@ impl GroupShard {
         }
         (results, effects)
     }
+}
+
+pub(super) fn list<'a>(groups: impl Iterator<Item = &'a Group>, states_filter: &[String], types_filter: &[String]) -> Vec<ListedGroup> {
+    let is_in = |filter: &[String], name: &str| filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(name));
+    groups
+        .filter(|group| is_in(states_filter, group.state_name()) && is_in(types_filter, group.group_type().name()))
+        .map(|group| ListedGroup {
+            group_id: group.group_id().to_owned(),
+            protocol_type: group.protocol_type().to_owned(),
+            group_state: group.state_name().to_owned(),
+            group_type: group.group_type().name().to_owned(),
+            ..ListedGroup::default()
+        })
+        .collect()
 }
 
 fn describe_member(member: &ClassicGroupMember, protocol: Option<&str>) -> DescribedGroupMember {

@@ -25,6 +25,7 @@
 
 mod admin;
 mod classic_group;
+pub(crate) mod committed;
 pub mod config;
 pub mod consumer;
 mod expiry;
@@ -436,6 +437,11 @@ impl Shard for GroupShard {
             },
             LogEntry::EndTransaction { producer_id, commit } => self.replay_end_transaction(producer_id, commit),
         }
+    }
+
+    fn take_surroundings(&mut self, latest: &GroupShard) {
+        self.config.clone_from(&latest.config);
+        self.topics = Topics::new(Arc::clone(latest.topics.image()));
     }
 
     fn next_deadline(&self) -> Option<u64> {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use super::reads::Reads;
 use super::{
     ACTIVE, Completed, EffectsOf, FAILED, Job, PartitionLoader, PartitionWriter, Reply, Shard, TransactionMarker, TransactionalProducer,
     WaiterId,
@@ -59,6 +60,8 @@ impl<S: Shard> Default for Batch<S> {
 /// steps that wait for its commit.
 struct Uncommitted<S: Shard> {
     end_offset: i64,
+    /// When it was appended, in monotonic milliseconds.
+    since_ms: u64,
     pending: Vec<Pending<S>>,
     /// When `pending` stops waiting, in monotonic milliseconds.
     deadline_ms: u64,
@@ -70,6 +73,7 @@ pub(super) struct ShardTask<S: Shard, W> {
     /// The leader epoch in which the shard was loaded.
     since_epoch: i32,
     shard: S,
+    reads: Reads<S>,
     log: Arc<W>,
     clock: Arc<dyn Clock>,
     commit_timeout: Duration,
@@ -89,6 +93,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         partition: i32,
         since_epoch: i32,
         shard: S,
+        reads: Reads<S>,
         log: Arc<W>,
         clock: Arc<dyn Clock>,
         commit_timeout: Duration,
@@ -97,6 +102,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             partition,
             since_epoch,
             shard,
+            reads,
             log,
             clock,
             commit_timeout,
@@ -127,6 +133,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 tracing::debug!(partition, epoch = task.since_epoch, "coordinator shard loaded");
                 // The last records may still be lost, so no client may learn of them yet.
                 task.add_uncommitted(end_offset, Vec::new());
+                task.reads.loaded_offset = end_offset;
                 let now = task.now();
                 let effects = task.shard.on_loaded(now);
                 task.take(effects, None);
@@ -165,7 +172,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             if commit_wait.is_none() {
                 commit_wait = self.commit_wait();
             }
-            let deadline = self.shard.next_deadline().into_iter().chain(self.next_expiry()).min();
+            let deadline = self.shard.next_deadline().into_iter().chain(self.next_expiry()).chain(self.poll_reads()).min();
             let until_deadline = deadline.map(|at| Duration::from_millis(at.saturating_sub(self.clock.monotonic_ms())));
             tokio::select! {
                 biased;
@@ -177,6 +184,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     }
                     self.front_committed().await;
                 }
+                loaded = self.reads.load_ended() => self.reads.take_copy(loaded, self.clock.monotonic_ms()),
                 job = jobs.recv() => {
                     if !self.run_queued(job, &mut jobs).await {
                         return self.close();
@@ -188,14 +196,22 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     }
 
     fn add_uncommitted(&mut self, end_offset: i64, pending: Vec<Pending<S>>) {
-        let deadline_ms = self.commit_deadline();
-        self.uncommitted.push_back(Uncommitted { end_offset, pending, deadline_ms });
+        let since_ms = self.clock.monotonic_ms();
+        self.uncommitted.push_back(Uncommitted { end_offset, since_ms, pending, deadline_ms: self.commit_deadline(since_ms) });
+    }
+
+    /// Serves the reads that wait. Returns when they need it again.
+    fn poll_reads(&mut self) -> Option<u64> {
+        if self.reads.is_idle() {
+            return None;
+        }
+        self.reads.poll(&self.log, &self.shard, self.uncommitted.front().map(|it| it.since_ms), self.clock.monotonic_ms())
     }
 
     /// Returns when something that begins to wait for a commit now must stop waiting.
-    fn commit_deadline(&self) -> u64 {
+    fn commit_deadline(&self, now_ms: u64) -> u64 {
         let timeout_ms = u64::try_from(self.commit_timeout.as_millis()).unwrap_or(u64::MAX);
-        self.clock.monotonic_ms().saturating_add(timeout_ms)
+        now_ms.saturating_add(timeout_ms)
     }
 
     /// Returns a wait for the oldest batch that is not known to be committed.
@@ -207,6 +223,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
 
     async fn front_committed(&mut self) {
         if let Some(front) = self.uncommitted.pop_front() {
+            self.reads.committed(front.end_offset);
             self.settle(front.pending, Ok(()));
         }
         self.flush().await;
@@ -254,6 +271,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     self.take(effects, Some(reply));
                     self.batches.iter_mut().for_each(|batch| batch.producer = Some(producer));
                     self.flush().await;
+                }
+                Some(Job::Read(read)) => {
+                    self.flush().await;
+                    let wait = self.uncommitted.back().map(|last| (last.end_offset, self.commit_deadline(self.clock.monotonic_ms())));
+                    self.reads.begin(read, &self.shard, wait);
                 }
                 Some(Job::EndTransaction { marker, reply }) => {
                     self.flush().await;
@@ -340,7 +362,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 continue;
             }
             if batch.records.is_empty() {
-                let deadline_ms = self.commit_deadline();
+                let deadline_ms = self.commit_deadline(self.clock.monotonic_ms());
                 match self.uncommitted.back_mut() {
                     Some(last) => {
                         if last.pending.is_empty() {
@@ -414,6 +436,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         let now = self.now();
         let effects = self.shard.on_unloaded(now);
         self.answer_parked(effects.completed);
+        self.reads.close();
         let of_batches = self.batches.into_iter().flat_map(|batch| batch.pending);
         for pending in self.uncommitted.into_iter().flat_map(|u| u.pending).chain(of_batches) {
             if let Pending::Reply(reply) = pending {

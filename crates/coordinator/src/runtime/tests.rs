@@ -1,5 +1,7 @@
 //! Tests of the runtime with a log in memory. The tests control its appends, commits and loads.
 
+mod overdue_commits;
+
 use std::sync::Mutex;
 
 use tokio::sync::watch;
@@ -80,6 +82,15 @@ impl PartitionLoader for MemoryLog {
         for (key, value) in self.batches().into_iter().flatten() {
             visit(LogEntry::Record { offset: end_offset, producer_id: None, key, value });
             end_offset += 1;
+        }
+        Ok(end_offset)
+    }
+
+    fn load_committed(&self, _partition: i32, from: i64, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+        let (committed, mut end_offset) = (*self.committed.borrow(), from);
+        for (offset, (key, value)) in (0..committed).zip(self.batches().into_iter().flatten()).filter(|(offset, _)| *offset >= from) {
+            visit(LogEntry::Record { offset, producer_id: None, key, value });
+            end_offset = offset + 1;
         }
         Ok(end_offset)
     }

@@ -14,6 +14,7 @@ use super::log::CoordinatorLog;
 use crate::broker::access::TopicFilter;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::request_context::RequestContext;
+use crate::broker::side_by_side::side_by_side;
 use crate::broker::tasks::boxed;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
@@ -27,6 +28,7 @@ use crate::coordinator::group::streams::{StreamsHeartbeatAnswer, validate_stream
 use crate::coordinator::group::{
     ClientContext, GroupShard, GroupType, ParkedResponse, validate_consumer_group_heartbeat, validate_join_group,
 };
+use crate::coordinator::internal::{describe_group, list_groups};
 use crate::coordinator::java_hash;
 use crate::coordinator::runtime::{Effects, Runtime, TransactionMarker, TransactionalProducer};
 use crate::metadata::delta::MetadataDelta;
@@ -246,23 +248,21 @@ impl GroupCoordinator {
     }
 
     pub(crate) async fn describe_consumer_groups(&self, group_ids: Vec<String>) -> Vec<ConsumerDescribedGroup> {
-        let mut described = Vec::with_capacity(group_ids.len());
-        for group_id in group_ids {
+        let described = side_by_side(group_ids, |group_id| async move {
             let failed = |group_id: String, error: ErrorCode| ConsumerDescribedGroup {
                 group_id,
                 error_code: error.code(),
                 ..ConsumerDescribedGroup::default()
             };
             if group_id.is_empty() {
-                described.push(failed(group_id, ErrorCode::InvalidGroupId));
-                continue;
+                return failed(group_id, ErrorCode::InvalidGroupId);
             }
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
-            let group = self.runtime.read(partition, move |shard| shard.describe_consumer_group(&id)).await;
-            described.push(group.unwrap_or_else(|error| failed(group_id, error)));
-        }
-        described
+            let group = self.runtime.read_committed(partition, move |view| Some(view.committed.describe_consumer_group(&id))).await;
+            group.unwrap_or_else(|error| failed(group_id, error))
+        });
+        described.await
     }
 
     /// Returns whether the configs and the features of the cluster let members use the streams
@@ -293,23 +293,21 @@ impl GroupCoordinator {
     }
 
     pub(crate) async fn describe_streams_groups(&self, group_ids: Vec<String>) -> Vec<StreamsDescribedGroup> {
-        let mut described = Vec::with_capacity(group_ids.len());
-        for group_id in group_ids {
+        let described = side_by_side(group_ids, |group_id| async move {
             let failed = |group_id: String, error: ErrorCode| StreamsDescribedGroup {
                 group_id,
                 error_code: error.code(),
                 ..StreamsDescribedGroup::default()
             };
             if group_id.is_empty() {
-                described.push(failed(group_id, ErrorCode::InvalidGroupId));
-                continue;
+                return failed(group_id, ErrorCode::InvalidGroupId);
             }
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
-            let group = self.runtime.read(partition, move |shard| shard.describe_streams_group(&id)).await;
-            described.push(group.unwrap_or_else(|error| failed(group_id, error)));
-        }
-        described
+            let group = self.runtime.read_committed(partition, move |view| Some(view.committed.describe_streams_group(&id))).await;
+            group.unwrap_or_else(|error| failed(group_id, error))
+        });
+        described.await
     }
 
     /// Removes members from their group. `request` has the form of version 3 and later.
@@ -374,10 +372,13 @@ impl GroupCoordinator {
         require_stable: bool,
     ) -> Result<OffsetFetchResponseGroup, ErrorCode> {
         let partition = self.partition_for(&request.group_id);
-        let fetched = self.runtime.read(partition, move |shard| shard.fetch_offsets(&request, require_stable)).await;
+        let fetched = self.runtime.read_committed(partition, move |view| {
+            let fetch = |shard: &GroupShard| shard.fetch_offsets(&request, require_stable);
+            if require_stable { view.stable(fetch) } else { view.acknowledged(fetch) }
+        });
         // Consumers before 3.9 do not know COORDINATOR_NOT_AVAILABLE here. After NOT_COORDINATOR
         // they ask again.
-        fetched.map_err(|error| if error == ErrorCode::CoordinatorNotAvailable { ErrorCode::NotCoordinator } else { error })
+        fetched.await.map_err(|error| if error == ErrorCode::CoordinatorNotAvailable { ErrorCode::NotCoordinator } else { error })
     }
 
     /// Deletes a group's offsets of topics. The topics in `request` must exist.
@@ -394,26 +395,24 @@ impl GroupCoordinator {
     }
 
     pub(crate) async fn describe_groups(&self, group_ids: Vec<String>, api_version: i16) -> Vec<DescribedGroup> {
-        let mut described = Vec::with_capacity(group_ids.len());
-        for group_id in group_ids {
+        let described = side_by_side(group_ids, |group_id| async move {
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
-            let group = self.runtime.read(partition, move |shard| shard.describe_group(&id, api_version)).await;
-            described.push(group.unwrap_or_else(|error| DescribedGroup {
-                group_id,
-                error_code: error.code(),
-                ..DescribedGroup::default()
-            }));
-        }
-        described
+            let group = self.runtime.read_committed(partition, move |view| Some(describe_group(view, &id, api_version))).await;
+            group.unwrap_or_else(|error| DescribedGroup { group_id, error_code: error.code(), ..DescribedGroup::default() })
+        });
+        described.await
     }
 
     pub(crate) async fn list_groups(&self, states_filter: Vec<String>, types_filter: Vec<String>) -> Result<Vec<ListedGroup>, ErrorCode> {
         let (states, types) = (Arc::new(states_filter), Arc::new(types_filter));
-        let mut groups = Vec::new();
-        for partition in self.runtime.partitions() {
+        let of_partitions = side_by_side(self.runtime.partitions(), |partition| {
             let (states, types) = (Arc::clone(&states), Arc::clone(&types));
-            match self.runtime.read(partition, move |shard| shard.list_groups(&states, &types)).await {
+            self.runtime.read_committed(partition, move |view| Some(list_groups(view, &states, &types)))
+        });
+        let mut groups = Vec::new();
+        for listed in of_partitions.await {
+            match listed {
                 Ok(listed) => groups.extend(listed),
                 // Another broker leads this partition now, and lists its groups.
                 Err(ErrorCode::NotCoordinator) => {}
@@ -462,16 +461,13 @@ impl GroupCoordinator {
     }
 
     pub(crate) async fn delete_groups(&self, group_ids: Vec<String>) -> Vec<DeletableGroupResult> {
-        let mut results = Vec::with_capacity(group_ids.len());
-        for group_id in group_ids {
+        let results = side_by_side(group_ids, |group_id| async move {
             let partition = self.partition_for(&group_id);
             let ids = vec![group_id.clone()];
-            match self.runtime.write(partition, move |shard, _| Ok(shard.delete_groups(&ids))).await {
-                Ok(deleted) => results.extend(deleted),
-                Err(error) => results.push(DeletableGroupResult { group_id, error_code: error.code(), ..DeletableGroupResult::default() }),
-            }
-        }
-        results
+            let deleted = self.runtime.write(partition, move |shard, _| Ok(shard.delete_groups(&ids))).await;
+            deleted.unwrap_or_else(|error| vec![DeletableGroupResult { group_id, error_code: error.code(), ..Default::default() }])
+        });
+        results.await.into_iter().flatten().collect()
     }
 
     /// Removes the offsets of deleted topics, in the background.

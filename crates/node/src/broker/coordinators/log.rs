@@ -102,13 +102,21 @@ impl PartitionWriter for CoordinatorLog {
     }
 }
 
-impl PartitionLoader for CoordinatorLog {
-    fn load(&self, partition: i32, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+impl CoordinatorLog {
+    /// Visits the entries from `from` up to the log's end or the high watermark, and returns where
+    /// it has stopped.
+    fn visit_log(&self, partition: i32, from: i64, up_to: FetchIsolation, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
         let log = self.partition(partition)?.leader_log(-1)?;
-        let end_offset = log.log_end_offset();
-        let mut offset = log.log_start_offset();
+        // The high watermark can move meanwhile.
+        let limit = || if up_to == FetchIsolation::LogEnd { log.log_end_offset() } else { log.high_watermark() };
+        let end_offset = limit();
+        let mut offset = if from == 0 { log.log_start_offset() } else { from };
+        if offset < log.log_start_offset() {
+            // The part that was pruned may have had tombstones.
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
         while offset < end_offset {
-            let read = log.read(offset, self.load_buffer_bytes, true, FetchIsolation::LogEnd).map_err(|error| {
+            let read = log.read(offset, self.load_buffer_bytes, true, up_to).map_err(|error| {
                 tracing::error!(topic = self.topic, partition, offset, %error, "a coordinator's topic cannot be read");
                 ErrorCode::KafkaStorageError
             })?;
@@ -128,12 +136,22 @@ impl PartitionLoader for CoordinatorLog {
                 // Compaction may have removed the last records before `end_offset`.
                 break;
             }
-            offset = visit_batches(&bytes, offset..end_offset, visit).inspect_err(|error| {
+            offset = visit_batches(&bytes, offset..limit(), visit).inspect_err(|error| {
                 let dir = log.dir();
                 tracing::error!(dir = %dir.display(), offset, %error, "a coordinator's log is damaged at or after this offset");
             })?;
         }
-        Ok(end_offset)
+        Ok(offset.max(end_offset))
+    }
+}
+
+impl PartitionLoader for CoordinatorLog {
+    fn load(&self, partition: i32, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+        self.visit_log(partition, 0, FetchIsolation::LogEnd, visit)
+    }
+
+    fn load_committed(&self, partition: i32, offset: i64, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+        self.visit_log(partition, offset, FetchIsolation::HighWatermark, visit)
     }
 
     fn lacks_log(&self, partition: i32) -> bool {

@@ -29,6 +29,7 @@ use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::publisher::Publisher;
 use crate::protocol::compression::Compression;
+use crate::protocol::error_code::ErrorCode;
 use crate::replication::replicas::Replicas;
 
 type Answer<T> = Result<(T, crate::coordinator::share::Effects), ShareStateError>;
@@ -109,9 +110,7 @@ impl ShareCoordinator {
             Ok((answer, effects)) => Ok((Ok(answer), effects)),
             Err(refused) => Ok((Err(refused), Effects::default())),
         });
-        answer.await.unwrap_or_else(|code| {
-            Err(ShareStateError { code, message: format!("Unable to {what} share group state: {}", code.message()) })
-        })
+        answer.await.unwrap_or_else(|code| Err(unable(what, code)))
     }
 
     /// See [`ShareShard::initialize_state`].
@@ -143,10 +142,9 @@ impl ShareCoordinator {
 
     /// See [`ShareShard::read_state_summary`].
     pub(crate) async fn read_summary(&self, key: SharePartitionKey) -> Result<StateSummary, ShareStateError> {
-        let operation = move |shard: &mut ShareShard, _, key: SharePartitionKey, exists| {
-            shard.read_state_summary(&key, exists).map(|summary| (summary, Effects::default()))
-        };
-        self.write(key, "read", operation).await
+        let (partition, topic_exists) = (self.partition_for(&key), self.has_topic_partition(&key));
+        let summary = self.runtime.read_committed(partition, move |view| Some(view.committed.read_state_summary(&key, topic_exists)));
+        summary.await.unwrap_or_else(|code| Err(unable("read", code)))
     }
 
     /// Removes the states of deleted topics, in the background.
@@ -191,6 +189,10 @@ impl ShareCoordinator {
             }
         }
     }
+}
+
+fn unable(what: &str, code: ErrorCode) -> ShareStateError {
+    ShareStateError { code, message: format!("Unable to {what} share group state: {}", code.message()) }
 }
 
 async fn prune_regularly(coordinator: Weak<ShareCoordinator>, interval: Duration) {

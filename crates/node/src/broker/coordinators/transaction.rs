@@ -19,6 +19,7 @@ use super::markers::MarkerWriter;
 use super::producer_ids::ProducerIds;
 use crate::broker::config::BrokerConfig;
 use crate::broker::inter_broker::InterBroker;
+use crate::broker::side_by_side::side_by_side;
 use crate::broker::tasks::boxed;
 use crate::common::clock::Clock;
 use crate::common::topic_name;
@@ -99,8 +100,8 @@ impl TransactionCoordinator {
         partition_for(&self.replicas.image(), self.config.state_log_num_partitions, transactional_id)
     }
 
-    /// Handles InitProducerId with a transactional id. Before the call, the caller makes sure that
-    /// there is an unused producer id, because a shard cannot wait for one.
+    /// Handles InitProducerId with a transactional id. The error is COORDINATOR_LOAD_IN_PROGRESS if
+    /// it needs a producer id and none is left, because a shard cannot wait for one.
     pub(crate) async fn init_producer_id(&self, request: InitProducerId) -> Result<ProducerIdAndEpoch, ErrorCode> {
         validate_init_producer_id(&self.config, &request)?;
         let partition = self.partition_for(&request.transactional_id);
@@ -135,8 +136,11 @@ impl TransactionCoordinator {
     ) -> Vec<(TopicPartition, ErrorCode)> {
         let all: Vec<TopicPartition> = partitions.iter().cloned().collect();
         let partition = self.partition_for(&transactional_id);
-        let verified = self.runtime.read(partition, move |shard| shard.verify_partitions(&transactional_id, producer, &partitions)).await;
-        verified.unwrap_or_else(|error| all.into_iter().map(|partition| (partition, error)).collect())
+        let verified = self.runtime.read_committed(partition, move |view| {
+            // An older state could admit records to a transaction that is being ended.
+            view.stable(|shard| shard.verify_partitions(&transactional_id, producer, &partitions))
+        });
+        verified.await.unwrap_or_else(|error| all.into_iter().map(|partition| (partition, error)).collect())
     }
 
     /// Ends a transaction with the producer's decision. With transaction.version 2 it returns the
@@ -151,10 +155,13 @@ impl TransactionCoordinator {
 
     pub(crate) async fn list_transactions(&self, filter: TransactionFilter, now_ms: i64) -> Result<Vec<ListedTransaction>, ErrorCode> {
         let filter = Arc::new(filter);
-        let mut listed = Vec::new();
-        for partition in self.runtime.partitions() {
+        let of_partitions = side_by_side(self.runtime.partitions(), |partition| {
             let filter = Arc::clone(&filter);
-            match self.runtime.read(partition, move |shard| shard.list_transactions(&filter, now_ms)).await {
+            self.runtime.read_committed(partition, move |view| Some(view.committed.list_transactions(&filter, now_ms)))
+        });
+        let mut listed = Vec::new();
+        for of_partition in of_partitions.await {
+            match of_partition {
                 Ok(transactions) => listed.extend(transactions),
                 // Another broker leads this partition now, and lists its transactions.
                 Err(ErrorCode::NotCoordinator) => {}
@@ -175,7 +182,7 @@ impl TransactionCoordinator {
         }
         let partition = self.partition_for(&transactional_id);
         let id = transactional_id.clone();
-        let described = self.runtime.read(partition, move |shard| shard.describe_transaction(&id)).await;
+        let described = self.runtime.read_committed(partition, move |view| Some(view.committed.describe_transaction(&id))).await;
         described.unwrap_or_else(|error| failed(transactional_id, error))
     }
 

@@ -10,6 +10,7 @@ use crate::broker::context::Broker;
 use crate::broker::coordinators::auto_topic_creation;
 use crate::broker::coordinators::group::{GroupCoordinator, client};
 use crate::broker::request_context::RequestContext;
+use crate::broker::side_by_side::side_by_side;
 use crate::broker::tasks::boxed;
 use crate::common::topic_name;
 use crate::common::uuid::Uuid;
@@ -55,8 +56,7 @@ impl GroupCoordinator {
     }
 
     pub(crate) async fn describe_share_groups(&self, group_ids: Vec<String>) -> Vec<DescribedGroup> {
-        let mut described = Vec::with_capacity(group_ids.len());
-        for group_id in group_ids {
+        let described = side_by_side(group_ids, |group_id| async move {
             let failed = |group_id: String, error: ErrorCode| DescribedGroup {
                 group_id,
                 error_code: error.code(),
@@ -64,23 +64,22 @@ impl GroupCoordinator {
                 ..DescribedGroup::default()
             };
             if group_id.is_empty() {
-                described.push(failed(group_id, ErrorCode::InvalidGroupId));
-                continue;
+                return failed(group_id, ErrorCode::InvalidGroupId);
             }
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
-            let group = self.runtime.read(partition, move |shard| shard.describe_share_group(&id)).await;
-            described.push(group.unwrap_or_else(|error| failed(group_id, error)));
-        }
-        described
+            let group = self.runtime.read_committed(partition, move |view| Some(view.committed.describe_share_group(&id))).await;
+            group.unwrap_or_else(|error| failed(group_id, error))
+        });
+        described.await
     }
 
     /// Returns the partitions for which a group has a state. A group that does not exist has none.
     pub(crate) async fn initialized_share_partitions(&self, group_id: &str) -> Result<TopicPartitions, ErrorCode> {
         let (partition, id) = (self.partition_for(group_id), group_id.to_owned());
-        let initialized = self.runtime.read(partition, move |shard| {
-            let state = shard.share_group(&id).ok().and_then(|group| group.state_partitions());
-            state.map(|state| state.initialized_partitions()).unwrap_or_default()
+        let initialized = self.runtime.read_committed(partition, move |view| {
+            let state = view.committed.share_group(&id).ok().and_then(|group| group.state_partitions());
+            Some(state.map(|state| state.initialized_partitions()).unwrap_or_default())
         });
         initialized.await
     }
@@ -139,30 +138,30 @@ async fn initialize(broker: &Arc<Broker>, initialization: &StateInitialization) 
     if !initialization.partitions.is_empty() && !broker.share_coordinator.topic_exists() {
         auto_topic_creation::create(broker, None, &[topic_name::SHARE_GROUP_STATE]).await;
     }
-    let mut errors = StateErrors::new();
-    for &(topic_id, partition, start_offset) in &initialization.partitions {
+    let errors = side_by_side(initialization.partitions.clone(), |(topic_id, partition, start_offset)| async move {
         let key = SharePartitionKey { group_id: initialization.group_id.clone(), topic_id, partition };
-        let asked = broker.share_persister.initialize(&key, initialization.state_epoch, start_offset).await;
-        if let Err(error) = asked {
-            tracing::warn!("the share group state of {key} could not be initialized: {error}");
-            errors.insert((topic_id, partition), error);
-        }
-    }
-    errors
+        let error = broker.share_persister.initialize(&key, initialization.state_epoch, start_offset).await.err()?;
+        tracing::warn!("the share group state of {key} could not be initialized: {error}");
+        Some(((topic_id, partition), error))
+    });
+    errors.await.into_iter().flatten().collect()
 }
 
 /// Asks the share coordinator to delete states. Returns the topics for which it could not delete
 /// all of them, with the reason.
 async fn forget(broker: &Arc<Broker>, deletion: &StateDeletion) -> BTreeMap<Uuid, ShareStateError> {
-    let mut errors = BTreeMap::new();
+    let mut keys = Vec::new();
     for (&topic_id, partitions) in &deletion.partitions {
-        for &partition in partitions {
-            let key = SharePartitionKey { group_id: deletion.group_id.clone(), topic_id, partition };
-            if let Err(error) = broker.share_persister.delete(&key).await {
-                tracing::warn!("the share group state of {key} could not be deleted: {error}");
-                errors.entry(topic_id).or_insert(error);
-            }
-        }
+        keys.extend(partitions.iter().map(|&partition| SharePartitionKey { group_id: deletion.group_id.clone(), topic_id, partition }));
+    }
+    let failures = side_by_side(keys, |key| async move {
+        let error = broker.share_persister.delete(&key).await.err()?;
+        tracing::warn!("the share group state of {key} could not be deleted: {error}");
+        Some((key.topic_id, error))
+    });
+    let mut errors = BTreeMap::new();
+    for (topic_id, error) in failures.await.into_iter().flatten() {
+        errors.entry(topic_id).or_insert(error);
     }
     errors
 }

@@ -1,0 +1,30 @@
+//! Lists and describes the groups that exist at the high watermark.
+//!
+//! As in Kafka, a classic group is shown as it is now. Its rebalances leave no records until they
+//! are complete, so the log would show members that have long gone.
+
+use super::admin::list;
+use super::{Group, GroupShard};
+use crate::protocol::messages::describe_groups_response::DescribedGroup;
+use crate::protocol::messages::list_groups_response::ListedGroup;
+use crate::runtime::reads::View;
+
+/// Returns the state that tells of a group.
+fn source<'a>(view: &View<'a, GroupShard>, group_id: &str) -> &'a GroupShard {
+    let is_classic = |shard: &GroupShard| matches!(shard.group(group_id), Some(Group::Classic(_)));
+    if is_classic(view.committed) && is_classic(view.latest) { view.latest } else { view.committed }
+}
+
+/// See [`GroupShard::describe_group`].
+pub fn describe_group(view: &View<'_, GroupShard>, group_id: &str, api_version: i16) -> DescribedGroup {
+    source(view, group_id).describe_group(group_id, api_version)
+}
+
+/// See [`GroupShard::list_groups`].
+pub fn list_groups(view: &View<'_, GroupShard>, states_filter: &[String], types_filter: &[String]) -> Vec<ListedGroup> {
+    if std::ptr::eq(view.committed, view.latest) {
+        return view.latest.list_groups(states_filter, types_filter);
+    }
+    let groups = view.committed.groups().filter_map(|group| source(view, group.group_id()).group(group.group_id()));
+    list(groups, states_filter, types_filter)
+}

@@ -1,0 +1,5 @@
+//! What the broker needs from the coordinators. It is not part of the API, and may change in any
+//! release.
+
+pub use crate::group::committed::{describe_group, list_groups};
+pub use crate::runtime::reads::View;

@@ -1,0 +1,222 @@
+//! Reads that neither show what is not committed nor wait for a write that cannot commit. Source:
+//! `CoordinatorRuntime.scheduleReadOperation`.
+//!
+//! A shard's state includes records that are not committed yet. A read looks at that state and is
+//! answered when they are, which normally takes a millisecond. If the high watermark stands still,
+//! the log is loaded up to there into a second shard, the *committed copy*, which answers instead.
+//!
+//! Invariant: a read sees every write that this shard had acknowledged when the read arrived.
+//!
+//! Differs: Kafka keeps a snapshot for each uncommitted batch, which every write pays for.
+
+use std::sync::Arc;
+
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::JoinHandle;
+
+use super::{NewShard, PartitionLoader, Shard, operation_error};
+use crate::protocol::error_code::ErrorCode;
+
+/// Reads stop waiting for a batch that has been uncommitted for this time.
+const PATIENCE_MS: u64 = 200;
+/// The committed copy is dropped when no read has needed it for this time.
+const KEEP_MS: u64 = 60_000;
+/// The pause after a committed copy could not be loaded.
+const RETRY_MS: u64 = 5000;
+
+/// What a read looks at. Both states are the same one unless a commit is overdue.
+pub struct View<'a, S> {
+    /// The state at the high watermark.
+    pub committed: &'a S,
+    /// The state at the end of the log.
+    pub latest: &'a S,
+    /// The log had records above the high watermark when it was loaded, and still has. An earlier
+    /// leader may have acknowledged them.
+    may_lack_acknowledged: bool,
+}
+
+impl<S> View<'_, S> {
+    /// Returns the answer unless an uncommitted record changes it.
+    pub fn stable<T: PartialEq>(&self, read: impl Fn(&S) -> T) -> Option<T> {
+        let answer = read(self.committed);
+        (std::ptr::eq(self.committed, self.latest) || answer == read(self.latest)).then_some(answer)
+    }
+
+    /// Returns the committed answer unless it may be older than a write that was acknowledged.
+    pub fn acknowledged<T: PartialEq>(&self, read: impl Fn(&S) -> T) -> Option<T> {
+        if self.may_lack_acknowledged { self.stable(read) } else { Some(read(self.committed)) }
+    }
+}
+
+/// A read, with the type of its answer erased.
+pub(super) trait Read<S>: Send {
+    /// Replaces the answer by the one for `view`. Returns false if that view has none.
+    fn look(&mut self, view: &View<'_, S>) -> bool;
+
+    fn finish(self: Box<Self>, result: Result<(), ErrorCode>);
+}
+
+pub(super) struct Question<F, T> {
+    pub(super) operation: F,
+    pub(super) answer: Option<T>,
+    pub(super) sender: oneshot::Sender<Result<T, ErrorCode>>,
+}
+
+impl<S, T: Send, F: Fn(&View<'_, S>) -> Option<T> + Send> Read<S> for Question<F, T> {
+    fn look(&mut self, view: &View<'_, S>) -> bool {
+        let Some(answer) = (self.operation)(view) else { return false };
+        self.answer = Some(answer);
+        true
+    }
+
+    fn finish(self: Box<Self>, result: Result<(), ErrorCode>) {
+        let _ = self.sender.send(result.map_err(operation_error).and(self.answer.ok_or(ErrorCode::UnknownServerError)));
+    }
+}
+
+/// A read whose answer depends on records that are not committed yet.
+struct WaitingRead<S> {
+    read: Box<dyn Read<S>>,
+    /// Its answer counts when everything below this offset is committed.
+    end_offset: i64,
+    /// What was committed when it arrived, which a copy must have to answer it. `None` after a copy
+    /// had no answer.
+    least_offset: Option<i64>,
+    deadline_ms: u64,
+}
+
+/// The state of the log below `end_offset`, all of which is committed.
+pub(super) struct CommittedCopy<S> {
+    shard: S,
+    end_offset: i64,
+}
+
+/// The reads of one shard.
+pub(super) struct Reads<S> {
+    partition: i32,
+    new_shard: NewShard<S>,
+    loads: Arc<Semaphore>,
+    /// In the order of their arrival.
+    waiting: Vec<WaitingRead<S>>,
+    committed_offset: i64,
+    /// Where the log ended when the shard was loaded.
+    pub(super) loaded_offset: i64,
+    copy: Option<CommittedCopy<S>>,
+    /// The task that has the copy while it is brought up to the high watermark.
+    loading: Option<JoinHandle<Result<CommittedCopy<S>, ErrorCode>>>,
+    /// When a read last met an overdue commit.
+    needed_ms: u64,
+    /// No load begins before this time.
+    retry_ms: u64,
+}
+
+impl<S: Shard> Reads<S> {
+    pub(super) fn new(partition: i32, new_shard: NewShard<S>, loads: Arc<Semaphore>) -> Reads<S> {
+        Reads {
+            partition,
+            new_shard,
+            loads,
+            waiting: Vec::new(),
+            committed_offset: 0,
+            loaded_offset: 0,
+            copy: None,
+            loading: None,
+            needed_ms: 0,
+            retry_ms: 0,
+        }
+    }
+
+    /// Answers a read, or has it wait. If `latest` has uncommitted records, `wait` is the offset at
+    /// which they end, and the read's deadline.
+    pub(super) fn begin(&mut self, mut read: Box<dyn Read<S>>, latest: &S, wait: Option<(i64, u64)>) {
+        read.look(&View { committed: latest, latest, may_lack_acknowledged: false });
+        match wait {
+            None => read.finish(Ok(())),
+            Some((end_offset, deadline_ms)) => {
+                self.waiting.push(WaitingRead { read, end_offset, least_offset: Some(self.committed_offset), deadline_ms });
+            }
+        }
+    }
+
+    /// Notes that everything below `offset` is committed.
+    pub(super) fn committed(&mut self, offset: i64) {
+        self.committed_offset = offset;
+        if !self.waiting.is_empty() {
+            self.waiting.extract_if(.., |it| it.end_offset <= offset).for_each(|it| it.read.finish(Ok(())));
+        }
+    }
+
+    /// Returns whether [`Reads::poll`] has nothing to do.
+    pub(super) fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.copy.is_none()
+    }
+
+    /// Answers the reads that need not or must not wait any longer, and loads, renews or drops the
+    /// copy. `since_ms` is when the oldest uncommitted batch was appended. Returns when it must be
+    /// called next. All times are monotonic.
+    pub(super) fn poll(&mut self, log: &Arc<impl PartitionLoader>, latest: &S, since_ms: Option<u64>, now_ms: u64) -> Option<u64> {
+        let overdue_ms = since_ms.map_or(u64::MAX, |since_ms| since_ms.saturating_add(PATIENCE_MS));
+        if !self.waiting.is_empty() && overdue_ms <= now_ms {
+            self.needed_ms = now_ms;
+        }
+        self.copy.take_if(|_| self.needed_ms.saturating_add(KEEP_MS) <= now_ms);
+        self.answer_from_copy(latest);
+        self.waiting.extract_if(.., |it| it.deadline_ms <= now_ms).for_each(|it| it.read.finish(Err(ErrorCode::RequestTimedOut)));
+        let wants_load = self.loading.is_none() && self.waiting.iter().any(|it| it.least_offset.is_some());
+        let mut load_ms = wants_load.then(|| if self.copy.is_some() { now_ms } else { overdue_ms.max(self.retry_ms) });
+        if load_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
+            self.begin_load(Arc::clone(log));
+        }
+        let drop_ms = self.copy.as_ref().map(|_| self.needed_ms.saturating_add(KEEP_MS));
+        load_ms.into_iter().chain(drop_ms).chain(self.waiting.first().map(|it| it.deadline_ms)).min()
+    }
+
+    fn answer_from_copy(&mut self, latest: &S) {
+        let Some(copy) = self.copy.as_mut().filter(|_| !self.waiting.is_empty()) else { return };
+        copy.shard.take_surroundings(latest);
+        let view = View { committed: &copy.shard, latest, may_lack_acknowledged: copy.end_offset < self.loaded_offset };
+        let is_answered =
+            |it: &mut WaitingRead<S>| it.least_offset.take_if(|least| *least <= copy.end_offset).is_some() && it.read.look(&view);
+        self.waiting.extract_if(.., is_answered).for_each(|it| it.read.finish(Ok(())));
+    }
+
+    fn begin_load(&mut self, log: Arc<impl PartitionLoader>) {
+        let (partition, loads, least_offset) = (self.partition, Arc::clone(&self.loads), self.committed_offset);
+        let mut copy = self.copy.take().unwrap_or_else(|| CommittedCopy { shard: (self.new_shard)(partition), end_offset: 0 });
+        self.loading = Some(tokio::spawn(async move {
+            let permit = loads.acquire_owned().await;
+            let loaded = tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                copy.end_offset = log.load_committed(partition, copy.end_offset, &mut |entry| copy.shard.load(entry))?;
+                // A high watermark goes back only if the log is cut, and then another broker leads.
+                if copy.end_offset < least_offset { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(copy) }
+            });
+            loaded.await.unwrap_or(Err(ErrorCode::UnknownServerError))
+        }));
+    }
+
+    /// Waits for the end of the copy's load, or for ever if there is none. It may be cancelled.
+    pub(super) async fn load_ended(&mut self) -> Result<CommittedCopy<S>, ErrorCode> {
+        let Some(loading) = &mut self.loading else { return std::future::pending().await };
+        let loaded = loading.await.unwrap_or(Err(ErrorCode::UnknownServerError));
+        self.loading = None;
+        loaded
+    }
+
+    pub(super) fn take_copy(&mut self, loaded: Result<CommittedCopy<S>, ErrorCode>, now_ms: u64) {
+        match loaded {
+            Ok(copy) => self.copy = Some(copy),
+            Err(error) => {
+                if error != ErrorCode::NotLeaderOrFollower {
+                    tracing::warn!(partition = self.partition, %error, "could not load a coordinator's committed state, so reads wait");
+                }
+                self.retry_ms = now_ms.saturating_add(RETRY_MS);
+            }
+        }
+    }
+
+    /// Refuses all reads, because another broker now leads the partition.
+    pub(super) fn close(self) {
+        self.waiting.into_iter().for_each(|it| it.read.finish(Err(ErrorCode::NotCoordinator)));
+    }
+}

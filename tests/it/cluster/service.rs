@@ -1,0 +1,200 @@
+//! A broker goes on answering while the controller is away, a replica stands still, or a client has
+//! old metadata. No test takes a time: a wait that should not happen would outlast the connection's
+//! patience.
+
+use ottla::common::uuid::Uuid;
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla::protocol::messages::*;
+use rustix::process::Signal;
+
+use super::*;
+use crate::broker::{Connection, batch, produce_request};
+
+/// Returns three nodes that take no replica out of an ISR, and a connection to the first.
+fn start(properties: &str) -> (Cluster, Connection) {
+    let mut cluster = Cluster::planned();
+    for node in &cluster.nodes {
+        let planned = std::fs::read_to_string(&node.properties).expect("written");
+        let patient = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000";
+        std::fs::write(&node.properties, format!("{planned}{patient}\n{properties}\n")).expect("written");
+        cluster.format(node.id.into());
+    }
+    cluster.start_nodes(&[1, 2, 3]);
+    let connection = cluster.nodes[0].process.as_ref().expect("it runs").connect();
+    (cluster, connection)
+}
+
+fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let end = Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(Instant::now() < end, "{what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+fn metadata(topic: &str, allow_auto_topic_creation: bool) -> MetadataRequest {
+    let topics = Some(vec![MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() }]);
+    MetadataRequest { topics, allow_auto_topic_creation, ..Default::default() }
+}
+
+/// Creates a topic with one partition on these brokers, and returns its id when the first node has it.
+fn create(cluster: &Cluster, connection: &mut Connection, topic: &str, replicas: &str) -> Uuid {
+    let servers = cluster.bootstrap();
+    let words = ["--bootstrap-server", &servers, "--create", "--topic", topic, "--replica-assignment", replicas];
+    tool("kafka-topics", &words);
+    until("the topic appears", || connection.call(&metadata(topic, false), 12).topics[0].error_code == 0);
+    connection.call(&metadata(topic, false), 12).topics[0].topic_id
+}
+
+fn init_producer_id(connection: &mut Connection, id: Option<&str>) -> ErrorCode {
+    let request = InitProducerIdRequest { transactional_id: id.map(str::to_owned), transaction_timeout_ms: 60_000, ..Default::default() };
+    ErrorCode::from_code(connection.call(&request, 4).error_code)
+}
+
+#[test]
+fn partitions_that_another_broker_leads_are_refused_together() {
+    let (cluster, mut connection) = start("");
+    create(&cluster, &mut connection, "t", "2:1");
+    let mut request = produce_request("t", 0, batch(&["value"]), -1);
+    request.topic_data = vec![request.topic_data[0].clone(); 5000];
+    let response = connection.call(&request, 9);
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    assert!(partitions.all(|it| it.error_code == ErrorCode::NotLeaderOrFollower.code()));
+}
+
+#[test]
+fn no_request_of_a_producer_or_consumer_waits_for_an_absent_controller() {
+    let (mut cluster, mut connection) = start("request.timeout.ms=600000");
+    create(&cluster, &mut connection, "t", "1");
+    create(&cluster, &mut connection, "__transaction_state", "1");
+    until("a producer id is given", || init_producer_id(&mut connection, Some("known")) == ErrorCode::None);
+    // The broker has no block of producer ids after a restart.
+    assert_eq!(cluster.take(1).terminate(), Some(0));
+    cluster.start_nodes(&[1]);
+    let mut connection = cluster.nodes[0].process.as_ref().expect("it runs").connect();
+    until("the broker leads", || {
+        let describe = DescribeTransactionsRequest { transactional_ids: vec!["known".to_owned()], ..Default::default() };
+        connection.call(&describe, 0).transaction_states[0].error_code == 0 && connection.produce("t", 0, batch(&["a"]), -1).error_code == 0
+    });
+    let others = [cluster.take(2), cluster.take(3)];
+    others.iter().for_each(|node| node.signal(Signal::STOP));
+
+    assert_eq!(connection.call(&metadata("absent", true), 12).topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
+    for (key_type, key) in [(0, "g"), (2, "g:AAAAAAAAAAAAAAAAAAAAAQ:0")] {
+        let request = FindCoordinatorRequest { key_type, coordinator_keys: vec![key.to_owned(); 100], ..Default::default() };
+        assert!(connection.call(&request, 6).coordinators.iter().all(|it| it.error_code == ErrorCode::CoordinatorNotAvailable.code()));
+    }
+    assert_eq!(init_producer_id(&mut connection, None), ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!(init_producer_id(&mut connection, Some("new")), ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!(init_producer_id(&mut connection, Some("known")), ErrorCode::None);
+    assert_eq!(connection.produce("t", 0, batch(&["b"]), -1).error_code, 0);
+
+    others.iter().for_each(|node| node.signal(Signal::CONT));
+    until("the topic is created in the background", || connection.call(&metadata("absent", false), 12).topics[0].error_code == 0);
+    until("producer ids arrive", || init_producer_id(&mut connection, None) == ErrorCode::None);
+}
+
+/// Writes to each coordinator: an offset, a member of two kinds of groups, a producer's epoch and the
+/// start of a share partition. Returns the error codes.
+fn write_everywhere(connection: &mut Connection, topic_id: Uuid, round: i32) -> [i16; 5] {
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: round.into(), ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: "t".to_owned(), partitions, ..Default::default() }];
+    let commit = OffsetCommitRequest { group_id: "offsets".to_owned(), topics, ..Default::default() };
+    // Nobody reads this topic, so no group has to be assigned anything.
+    let (member_id, topics) = (format!("member-{round}"), Some(vec!["other".to_owned()]));
+    let consume = ConsumerGroupHeartbeatRequest {
+        group_id: "consumers".to_owned(),
+        member_id: member_id.clone(),
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_names: topics.clone(),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    let share =
+        ShareGroupHeartbeatRequest { group_id: "sharers".to_owned(), member_id, subscribed_topic_names: topics, ..Default::default() };
+    [
+        connection.call(&commit, 8).topics[0].partitions[0].error_code,
+        connection.call(&consume, 1).error_code,
+        connection.call(&share, 1).error_code,
+        init_producer_id(connection, Some(&format!("producer-{round}"))).code(),
+        connection.call(&initialize_share_state(topic_id, round, 1), 0).results[0].partitions[0].error_code,
+    ]
+}
+
+fn initialize_share_state(topic_id: Uuid, round: i32, times: usize) -> InitializeShareGroupStateRequest {
+    use initialize_share_group_state_request::{InitializeStateData, PartitionData};
+    let partitions = vec![PartitionData { state_epoch: round, start_offset: round.into(), ..Default::default() }; times];
+    let topics = vec![InitializeStateData { topic_id, partitions, ..Default::default() }];
+    InitializeShareGroupStateRequest { group_id: "state".to_owned(), topics, ..Default::default() }
+}
+
+fn offsets_of(group_id: &str) -> OffsetFetchRequestGroup {
+    OffsetFetchRequestGroup { group_id: group_id.to_owned(), topics: None, ..Default::default() }
+}
+
+/// Returns the response to each request that reads a coordinator.
+fn read_everything(connection: &mut Connection, topic_id: Uuid) -> Vec<String> {
+    use describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+    use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
+    let groups = || ["offsets", "consumers", "sharers"].map(str::to_owned).to_vec();
+    let topics = vec![ReadStateSummaryData { topic_id, partitions: vec![PartitionData::default()], ..Default::default() }];
+    let shared = DescribeShareGroupOffsetsRequestGroup { group_id: "sharers".to_owned(), topics: None, ..Default::default() };
+    let transactional_ids = ["producer-1", "producer-2"].map(str::to_owned).to_vec();
+    macro_rules! responses {
+        ($($version:literal: $request:ident { $($fields:tt)* })*) => {
+            vec![$(format!("{:?}", connection.call(&$request { $($fields)* ..Default::default() }, $version))),*]
+        };
+    }
+    responses! {
+        5: ListGroupsRequest {}
+        5: DescribeGroupsRequest { groups: groups(), }
+        1: ConsumerGroupDescribeRequest { group_ids: groups(), }
+        1: ShareGroupDescribeRequest { group_ids: groups(), }
+        0: StreamsGroupDescribeRequest { group_ids: groups(), }
+        8: OffsetFetchRequest { groups: vec![offsets_of("offsets")], }
+        8: OffsetFetchRequest { groups: vec![offsets_of("consumers")], require_stable: true, }
+        1: DescribeShareGroupOffsetsRequest { groups: vec![shared], }
+        1: ReadShareGroupStateSummaryRequest { group_id: "state".to_owned(), topics, }
+        1: ListTransactionsRequest {}
+        0: DescribeTransactionsRequest { transactional_ids, }
+    }
+}
+
+#[test]
+fn coordinators_answer_from_what_is_committed_while_a_replica_stands_still() {
+    let (mut cluster, mut connection) = start(
+        "offsets.commit.timeout.ms=3000\nshare.coordinator.write.timeout.ms=3000\nrequest.timeout.ms=5000\n\
+         group.consumer.session.timeout.ms=600000\ngroup.consumer.max.session.timeout.ms=600000\n\
+         group.share.session.timeout.ms=600000\ngroup.share.max.session.timeout.ms=600000",
+    );
+    let topic_id = create(&cluster, &mut connection, "t", "1");
+    for topic in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
+        create(&cluster, &mut connection, topic, "1:2");
+    }
+    until("all coordinators write", || write_everywhere(&mut connection, topic_id, 1) == [0; 5]);
+    let committed = read_everything(&mut connection, topic_id);
+    let follower = cluster.take(2);
+    follower.signal(Signal::STOP);
+    let unavailable = ErrorCode::CoordinatorNotAvailable.code();
+    assert_eq!(write_everywhere(&mut connection, topic_id, 2), [unavailable; 5]);
+    for (now, before) in read_everything(&mut connection, topic_id).iter().zip(&committed) {
+        assert_eq!(now, before);
+    }
+
+    // The parts of a request that must wait do so together.
+    let stable = OffsetFetchRequest { groups: vec![offsets_of("offsets"); 100], require_stable: true, ..Default::default() };
+    assert!(connection.call(&stable, 8).groups.iter().all(|it| it.error_code == ErrorCode::NotCoordinator.code()));
+    let delete = DeleteGroupsRequest { groups_names: (0..100).map(|it| it.to_string()).collect(), ..Default::default() };
+    assert!(connection.call(&delete, 2).results.iter().all(|it| it.error_code == unavailable));
+    let initialized = connection.call(&initialize_share_state(topic_id, 2, 100), 0);
+    assert!(initialized.results[0].partitions.iter().all(|it| it.error_code == unavailable));
+
+    follower.signal(Signal::CONT);
+    until("the later offset is committed", || {
+        let fetched = connection.call(&stable, 8).groups.remove(0);
+        fetched.topics.first().is_some_and(|topic| topic.partitions[0].committed_offset == 2)
+    });
+}
