@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tracing::warn;
 
 use super::command_line::Options;
-use super::stays_secure;
+use super::stays_secure::{beside, is_marked};
 use crate::broker::config::endpoint;
 use crate::broker::net::host_name;
 use crate::broker::net::ports::is_wildcard;
@@ -83,14 +83,9 @@ pub(super) fn node_security(options: &Options, directory: &Directory) -> String 
     text + "ssl.crl.partial=true\n"
 }
 
-/// Returns `DATA-certificates`, because Kafka refuses a log directory with other directories in it.
-pub(super) fn beside(data: &Path) -> PathBuf {
-    data.with_file_name(format!("{}-certificates", data.file_name().unwrap_or_default().display()))
-}
-
 /// Makes or renews the certificates in `path` for the nodes with the directories `data`.
 fn update(options: &Options, path: &Path, hosts: Vec<&str>, data: &[PathBuf]) -> anyhow::Result<Directory> {
-    let is_meant = options.expects_no_data() && data.iter().all(|dir| !stays_secure::is_marked(dir));
+    let is_meant = options.expects_no_data() && data.iter().all(|dir| !is_marked(dir));
     if !is_meant
         && !path.join("server").exists()
         && let Some(evidence) = missing_disk::lacks_mount(path)
@@ -105,7 +100,7 @@ fn update(options: &Options, path: &Path, hosts: Vec<&str>, data: &[PathBuf]) ->
     let aliases = own_names.iter().map(String::as_str).chain(hosts).collect();
     let advice = if options.certificates.is_none() { "; --secure DIR keeps the certificates elsewhere" } else { "" };
     let directory = Directory::update(path, &Request { aliases, ..Request::default() }).map_err(|error| anyhow!("{error}{advice}"))?;
-    if directory.is_new && data.iter().any(|dir| stays_secure::is_marked(dir)) {
+    if directory.is_new && data.iter().any(|dir| is_marked(dir)) {
         warn!(
             "{} was empty, so it has a new authority and new passwords, and the clients' files no longer work; give them the new ones, \
              or put the old directory back and start again",

@@ -9,12 +9,16 @@ use anyhow::{Context, bail};
 use tracing::warn;
 
 use super::command_line::Options;
-use super::secure::beside;
 use crate::broker::config::{BrokerConfig, SecurityProtocol};
 use crate::metadata::image::MetadataImage;
 use crate::storage::fs;
 
 const MARK: &str = "served-with-secure";
+
+/// Returns `DATA-certificates`, because Kafka refuses a log directory with other directories in it.
+pub(super) fn beside(data: &Path) -> PathBuf {
+    data.with_file_name(format!("{}-certificates", data.file_name().unwrap_or_default().display()))
+}
 
 pub(super) fn is_marked(dir: &Path) -> bool {
     dir.join(MARK).exists()
