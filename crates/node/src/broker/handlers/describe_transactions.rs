@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::broker::side_by_side::side_by_side;
 use crate::protocol::acls::AclOperation::Describe;
 use crate::protocol::messages::describe_transactions_response::TransactionState;
 use crate::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
@@ -16,14 +17,13 @@ pub(crate) async fn handle(
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let access = broker.access(ctx);
-    let mut response = DescribeTransactionsResponse::default();
-    for transactional_id in request.transactional_ids {
+    let states = side_by_side(request.transactional_ids, |transactional_id| async move {
         let mut state = match access.check(Describe, Resource::transactional_id(&transactional_id)) {
             Ok(()) => broker.transactions.describe_transaction(transactional_id).await,
             Err(error) => TransactionState { transactional_id, error_code: error.code(), ..Default::default() },
         };
         access.hide(&mut state.topics, |topic| Resource::topic(&topic.topic));
-        response.transaction_states.push(state);
-    }
-    response
+        state
+    });
+    DescribeTransactionsResponse { transaction_states: states.await, ..Default::default() }
 }
