@@ -26,6 +26,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_log::internal::Task;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::timers::Now;
@@ -359,7 +360,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         let (log, clock) = (Arc::clone(&self.log), Arc::clone(&self.clock));
         let reads = Reads::new(partition, Arc::clone(&self.new_shard), Arc::clone(&self.loads));
         let task = ShardTask::new(partition, leader_epoch, shard, reads, log, clock, self.commit_timeout);
-        self.tasks.spawn(task.load_and_run(Arc::clone(&self.loads), state, jobs));
+        self.tasks.spawn(Task::new(task.load_and_run(Arc::clone(&self.loads), state, jobs)));
     }
 
     /// Stops serving a partition, because this broker no longer leads it.

@@ -9,5 +9,6 @@ pub mod internal;
 pub mod metadata;
 pub mod raft;
 pub mod storage;
+mod workers;
 
 use ottla_wire::{common, protocol};

@@ -9,6 +9,7 @@ mod dynamic_listeners;
 mod exposition;
 mod flush;
 mod hostile;
+pub(crate) mod hung_disks;
 mod log_dirs;
 mod log_format;
 mod many_partitions;

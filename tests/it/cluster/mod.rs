@@ -6,6 +6,7 @@ mod copy;
 mod failover;
 mod flush;
 mod health;
+mod hung_disks;
 mod moves;
 mod placement;
 mod probes;

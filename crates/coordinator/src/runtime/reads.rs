@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use ottla_log::internal::{Task, is_any_stalled, unless_stalled};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
@@ -183,8 +184,9 @@ impl<S: Shard> Reads<S> {
     fn begin_load(&mut self, log: Arc<impl PartitionLoader>) {
         let (partition, loads, least_offset) = (self.partition, Arc::clone(&self.loads), self.committed_offset);
         let mut copy = self.copy.take().unwrap_or_else(|| CommittedCopy { shard: (self.new_shard)(partition), end_offset: 0 });
-        self.loading = Some(tokio::spawn(async move {
-            let permit = loads.acquire_owned().await;
+        self.loading = Some(tokio::spawn(Task::new(async move {
+            // Loads from a disk that hangs may keep all permits.
+            let permit = unless_stalled(is_any_stalled, loads.acquire_owned()).await;
             let loaded = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 copy.end_offset = log.load_committed(partition, copy.end_offset, &mut |entry| copy.shard.load(entry))?;
@@ -192,7 +194,7 @@ impl<S: Shard> Reads<S> {
                 if copy.end_offset < least_offset { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(copy) }
             });
             loaded.await.unwrap_or(Err(ErrorCode::UnknownServerError))
-        }));
+        })));
     }
 
     /// Waits for the end of the copy's load, or for ever if there is none. It may be cancelled.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_log::internal::{is_any_stalled, unless_stalled};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::reads::Reads;
@@ -121,7 +122,8 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             }
             tokio::time::sleep(LOG_PAUSE).await;
         }
-        let permit = loads.acquire_owned().await;
+        // Loads from a disk that hangs may keep all permits.
+        let permit = unless_stalled(is_any_stalled, loads.acquire_owned()).await;
         let (log, partition) = (Arc::clone(&self.log), self.partition);
         let loading = tokio::task::spawn_blocking(move || {
             let _permit = permit;

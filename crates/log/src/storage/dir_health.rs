@@ -7,10 +7,13 @@
 //! succeed again once there is space. Kafka takes the directory offline, and exits if it was the
 //! last one. Here that happens only while other brokers can take over.
 
+pub(crate) mod stall;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use self::stall::{AtomicStall, Stall};
 use super::dir_checkpoints::DirCheckpoints;
 use super::errors::StorageError;
 use crate::common::histogram::Histogram;
@@ -21,6 +24,8 @@ pub struct DirHealth {
     offline: AtomicBool,
     /// The last write failed because the disk was full.
     full: AtomicBool,
+    stall: AtomicStall,
+    given_up: AtomicBool,
     error: Mutex<Option<StorageError>>,
     /// The directories with committed records that followers have cut.
     cut_records: Mutex<Vec<PathBuf>>,
@@ -86,6 +91,29 @@ impl DirHealth {
         if self.is_full() {
             self.fail(&StorageError::new(dir, std::io::ErrorKind::StorageFull.into()));
         }
+    }
+
+    #[doc(hidden)]
+    #[inline]
+    pub fn stall(&self) -> Stall {
+        self.stall.get()
+    }
+
+    /// Returns the previous stall.
+    pub(super) fn set_stall(&self, stall: Stall) -> Stall {
+        self.stall.replace(stall)
+    }
+
+    /// Returns whether the directory is offline with threads that may never return from it.
+    #[doc(hidden)]
+    pub fn is_given_up(&self) -> bool {
+        self.given_up.load(Ordering::Acquire)
+    }
+
+    /// Takes the directory offline because a call hangs.
+    pub(super) fn give_up(&self, error: &StorageError) {
+        self.fail(error);
+        self.given_up.store(true, Ordering::Release);
     }
 
     /// Takes the directory offline.

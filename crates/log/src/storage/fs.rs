@@ -7,6 +7,7 @@
 //! Invariant: everything in a data directory is opened, written and deleted through this module, so
 //! tests can make any operation fail and discard unsynced data (`faults`). `tests/it/tidy.rs`
 //! checks this.
+//! Invariant: each system call here is made within a `Call`, so that one that hangs is noticed.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
@@ -19,8 +20,10 @@ use std::sync::{Arc, mpsc};
 
 use super::errors::StorageError;
 
+pub(crate) mod calls;
 pub(super) mod descriptors;
 
+use calls::Call;
 use descriptors::with_descriptor;
 #[doc(hidden)]
 pub use descriptors::{close_idle_files, is_reserved};
@@ -43,12 +46,14 @@ fn check_sync(path: &Path) -> Result<(), StorageError> {
 /// Returns the whole content of a file.
 pub fn read(path: &Path) -> Result<Vec<u8>, StorageError> {
     faults::check(path)?;
+    let _call = Call::on(path)?;
     with_descriptor(|| fs::read(path)).map_err(failed(path))
 }
 
 /// Returns the whole content of a file, or None if it does not exist.
 pub fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     faults::check(path)?;
+    let _call = Call::on(path)?;
     match with_descriptor(|| fs::read(path)) {
         Ok(content) => Ok(Some(content)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -113,6 +118,7 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
 /// Syncs the file system that holds `path`. This is faster than syncing many files one by one.
 pub fn sync_file_system(path: &Path) -> Result<(), StorageError> {
     check_sync(path)?;
+    let _call = Call::bulk(path)?;
     let dir = with_descriptor(|| File::open(path)).map_err(failed(path))?;
     rustix::fs::syncfs(&dir).map_err(|error| unsynced(path)(error.into()))
 }
@@ -123,6 +129,7 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_write(path);
     let granted = faults::grant(content.len());
+    let _call = Call::on(path)?;
     with_descriptor(|| fs::write(path, &content[..granted])).map_err(failed(path))?;
     all_granted(path, granted, content.len())
 }
@@ -140,6 +147,7 @@ pub fn sync_path(path: &Path) -> Result<(), StorageError> {
 }
 
 fn sync_unless_gone(path: &Path) -> Result<(), StorageError> {
+    let _call = Call::bulk(path)?;
     match with_descriptor(|| File::open(path)).and_then(|file| file.sync_all()) {
         Ok(()) => faults::has_synced(path),
         Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -168,6 +176,7 @@ pub fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
 pub fn rename_unsynced(from: &Path, to: &Path) -> Result<(), StorageError> {
     faults::check(to)?;
     faults::will_rename(from, to);
+    let _call = Call::on(to)?;
     fs::rename(from, to).map_err(failed(from))
 }
 
@@ -175,12 +184,14 @@ pub fn rename_unsynced(from: &Path, to: &Path) -> Result<(), StorageError> {
 pub(super) fn hard_link(from: &Path, to: &Path) -> Result<(), StorageError> {
     faults::check(to)?;
     faults::will_create(to);
+    let _call = Call::on(to)?;
     fs::hard_link(from, to).map_err(failed(to))
 }
 
 /// Syncs a directory, which makes creations, renames and removals in it durable.
 pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
     check_sync(dir)?;
+    let _call = Call::bulk(dir)?;
     with_descriptor(|| File::open(dir)).and_then(|dir| dir.sync_all()).map_err(unsynced(dir))?;
     faults::has_synced(dir);
     Ok(())
@@ -189,6 +200,7 @@ pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
 /// Creates a directory and its missing parents. Returns false if it exists already.
 pub fn create_dir(dir: &Path) -> Result<bool, StorageError> {
     faults::check(dir)?;
+    let _call = Call::on(dir)?;
     match fs::create_dir(dir) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(false),
@@ -199,6 +211,7 @@ pub fn create_dir(dir: &Path) -> Result<bool, StorageError> {
 
 pub fn create_dir_all(dir: &Path) -> Result<(), StorageError> {
     faults::check(dir)?;
+    let _call = Call::on(dir)?;
     fs::create_dir_all(dir).map_err(failed(dir))
 }
 
@@ -206,6 +219,7 @@ pub fn create_dir_all(dir: &Path) -> Result<(), StorageError> {
 pub fn remove_file(path: &Path) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_remove(path);
+    let _call = Call::bulk(path)?;
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::new(path, error)),
         _ => Ok(()),
@@ -216,6 +230,7 @@ pub fn remove_file(path: &Path) -> Result<(), StorageError> {
 pub fn remove_dir_all(path: &Path) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_remove(path);
+    let _call = Call::bulk(path)?;
     match with_descriptor(|| fs::remove_dir_all(path)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::new(path, error)),
         _ => Ok(()),
@@ -223,15 +238,25 @@ pub fn remove_dir_all(path: &Path) -> Result<(), StorageError> {
 }
 
 pub fn exists(path: &Path) -> bool {
+    // Even in a directory that was given up, because "absent" would be a wrong answer.
+    let _call = Call::unbarred(path);
     path.exists()
 }
 
 pub fn is_dir(path: &Path) -> bool {
+    let _call = Call::unbarred(path);
     path.is_dir()
+}
+
+/// Returns the absolute path without links, or `path` if that cannot be found out.
+pub(super) fn real_path(path: &Path) -> PathBuf {
+    let _call = Call::unbarred(path);
+    fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
 /// Returns a file's size in bytes, or None if the file does not exist.
 pub fn size(path: &Path) -> Result<Option<u64>, StorageError> {
+    let _call = Call::on(path)?;
     match fs::metadata(path) {
         Ok(metadata) => Ok(Some(metadata.len())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -241,6 +266,7 @@ pub fn size(path: &Path) -> Result<Option<u64>, StorageError> {
 
 /// Returns when a file was last changed, in milliseconds since 1970.
 pub fn modified_ms(path: &Path) -> Result<i64, StorageError> {
+    let _call = Call::on(path)?;
     let modified = fs::metadata(path).and_then(|metadata| metadata.modified()).map_err(failed(path))?;
     Ok(modified.duration_since(std::time::UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64))
 }
@@ -249,12 +275,14 @@ pub fn modified_ms(path: &Path) -> Result<i64, StorageError> {
 pub fn set_modified_ms(path: &Path, modified_ms: i64) -> Result<(), StorageError> {
     faults::check(path)?;
     let modified = std::time::UNIX_EPOCH + std::time::Duration::from_millis(u64::try_from(modified_ms).unwrap_or(0));
+    let _call = Call::on(path)?;
     with_descriptor(|| OpenOptions::new().write(true).open(path)).and_then(|file| file.set_modified(modified)).map_err(failed(path))
 }
 
 /// Makes a file read-only for everyone but the superuser.
 pub fn make_read_only(path: &Path) -> Result<(), StorageError> {
     faults::check(path)?;
+    let _call = Call::on(path)?;
     fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o400)).map_err(failed(path))
 }
 
@@ -278,6 +306,7 @@ pub fn list_dirs(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
 /// reads the directory of every partition.
 fn list_with(dir: &Path, wanted: impl Fn(&Path, rustix::fs::FileType) -> bool) -> Result<Vec<PathBuf>, StorageError> {
     faults::check(dir)?;
+    let _call = Call::on(dir)?;
     let opened = with_descriptor(|| File::open(dir)).map_err(failed(dir))?;
     let mut buffer = [std::mem::MaybeUninit::uninit(); 4096];
     let mut entries = rustix::fs::RawDir::new(&opened, &mut buffer);
@@ -300,6 +329,7 @@ fn list_with(dir: &Path, wanted: impl Fn(&Path, rustix::fs::FileType) -> bool) -
 /// Opens a file for reading and writing, and creates it if it is missing.
 pub fn open_or_create(path: &Path) -> Result<File, StorageError> {
     faults::check(path)?;
+    let _call = Call::on(path)?;
     if faults::grant(1) == 0 && !path.exists() {
         return Err(StorageError::new(path, ErrorKind::StorageFull.into()));
     }
@@ -310,12 +340,14 @@ pub fn open_or_create(path: &Path) -> Result<File, StorageError> {
 /// Opens an existing file for reading and writing.
 pub fn open_for_writing(path: &Path) -> Result<File, StorageError> {
     faults::check(path)?;
+    let _call = Call::on(path)?;
     with_descriptor(|| OpenOptions::new().read(true).write(true).open(path)).map_err(failed(path))
 }
 
 /// Opens an existing file for reading.
 pub fn open(path: &Path) -> Result<File, StorageError> {
     faults::check(path)?;
+    let _call = Call::on(path)?;
     with_descriptor(|| File::open(path)).map_err(failed(path))
 }
 
@@ -323,6 +355,7 @@ pub fn open(path: &Path) -> Result<File, StorageError> {
 /// number of bytes read.
 pub fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Result<usize, StorageError> {
     faults::check(path)?;
+    let _call = Call::on(path)?;
     let mut done = 0;
     while done < buffer.len() {
         let end = done + faults::at_most(buffer.len() - done);
@@ -340,6 +373,7 @@ pub fn write_at(file: &File, path: &Path, content: &[u8], position: u64) -> Resu
     faults::check(path)?;
     faults::will_write(path);
     let granted = faults::grant(content.len());
+    let _call = Call::on(path)?;
     file.write_all_at(&content[..granted], position).map_err(failed(path))?;
     all_granted(path, granted, content.len())
 }
@@ -350,6 +384,7 @@ pub fn write_vectored_at(file: &File, path: &Path, mut slices: &mut [IoSlice<'_>
     const IOV_MAX: usize = 1024;
     faults::check(path)?;
     faults::will_write(path);
+    let _call = Call::on(path)?;
     let wanted = slices.iter().map(|slice| slice.len()).sum();
     let granted = faults::grant(wanted);
     if granted < wanted {
@@ -375,12 +410,14 @@ pub fn write_vectored_at(file: &File, path: &Path, mut slices: &mut [IoSlice<'_>
 pub fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_write(path);
+    let _call = Call::on(path)?;
     file.set_len(len).map_err(failed(path))
 }
 
 /// Syncs the content and size of a file.
 pub fn sync(file: &File, path: &Path) -> Result<(), StorageError> {
     check_sync(path)?;
+    let _call = Call::bulk(path)?;
     file.sync_data().map_err(unsynced(path))?;
     faults::has_synced(path);
     Ok(())
@@ -390,6 +427,7 @@ pub fn sync(file: &File, path: &Path) -> Result<(), StorageError> {
 /// writing). Returns false if another process holds it. The lock ends with the process, or when any
 /// descriptor of the file is closed.
 pub fn try_lock(file: &File, path: &Path) -> Result<bool, StorageError> {
+    let _call = Call::on(path)?;
     match rustix::fs::fcntl_lock(file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(true),
         Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => Ok(false),
@@ -400,17 +438,20 @@ pub fn try_lock(file: &File, path: &Path) -> Result<bool, StorageError> {
 /// Returns whether another process has locked the file, without taking the lock.
 pub(crate) fn is_locked(file: &File, path: &Path) -> Result<bool, StorageError> {
     use rustix::process::{Flock, FlockType, fcntl_getlk};
+    let _call = Call::on(path)?;
     let holder = fcntl_getlk(file, &Flock::from(FlockType::WriteLock));
     holder.map(|holder| holder.is_some()).map_err(|error| StorageError::new(path, error.into()))
 }
 
 /// Checks that this process may write to `path`, without writing.
 pub(crate) fn check_writable(path: &Path) -> Result<(), StorageError> {
+    let _call = Call::on(path)?;
     rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(|error| StorageError::new(path, error.into()))
 }
 
 /// Returns the size of the file system that holds `path`, and the bytes available to this process.
 pub fn space(path: &Path) -> Result<(u64, u64), StorageError> {
+    let _call = Call::on(path)?;
     let stat = rustix::fs::statvfs(path).map_err(|error| StorageError::new(path, error.into()))?;
     Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
 }

@@ -27,7 +27,8 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
+use std::time::Duration;
 
 use crate::common::clock::Clock;
 use crate::common::topic_partition::TopicPartition;
@@ -38,6 +39,7 @@ use super::chores::Chores;
 use super::cleaner::state::Cleaning;
 use super::config::LogConfig;
 use super::dir_health::DirHealth;
+use super::dir_health::stall::Stall;
 use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
 use super::fs;
@@ -282,6 +284,27 @@ impl Log {
     /// Returns whether the log's directory is still in use.
     pub fn is_online(&self) -> bool {
         self.dir_health.is_online()
+    }
+
+    #[doc(hidden)]
+    #[inline]
+    pub fn dir_health(&self) -> &Arc<DirHealth> {
+        &self.dir_health
+    }
+
+    /// Returns [`Log::producer_id_count`], and [`Log::active_producers`] if they are wanted. Returns
+    /// `None` instead of waiting for a change that a stalled disk holds up.
+    #[doc(hidden)]
+    pub fn producers_unless_stalled(&self, wants_active: bool) -> Option<(usize, Vec<ActiveProducer>)> {
+        let writer = loop {
+            match self.writer.try_lock() {
+                Ok(writer) => break writer,
+                Err(TryLockError::Poisoned(poisoned)) => break poisoned.into_inner(),
+                Err(TryLockError::WouldBlock) if self.dir_health.stall() != Stall::None => return None,
+                Err(TryLockError::WouldBlock) => std::thread::sleep(Duration::from_micros(100)),
+            }
+        };
+        Some((writer.producers.producer_id_count(), if wants_active { writer.producers.active_producers() } else { Vec::new() }))
     }
 
     fn offsets(&self) -> MutexGuard<'_, Offsets> {

@@ -40,6 +40,7 @@ mod moves;
 mod partitions;
 mod rolled;
 mod strays;
+mod watching;
 
 use by_partition::{Hosted, LogsByPartition};
 pub(super) use clean_shutdown::remove as remove_clean_shutdown;
@@ -135,6 +136,14 @@ impl Dir {
     fn gone(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
         self.gone.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn unlock(&self) {
+        let lock = self.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if self.health.is_given_up() {
+            // A call may still write here, so no other process may begin before this one has ended.
+            std::mem::forget(lock);
+        }
+    }
 }
 
 /// All log directories, shared as `Arc<LogDirs>`.
@@ -142,11 +151,11 @@ pub struct LogDirs {
     options: LogDirsOptions,
     cluster_id: String,
     previous_broker_epoch: AtomicI64,
-    /// Kept only to hold its lock.
-    metadata_only_dir: Mutex<Option<Dir>>,
+    /// Has a lock and a health, but no partitions.
+    metadata_only_dir: Option<Dir>,
     dirs: Vec<Dir>,
-    /// Held while a log is created. Locked before `logs`.
-    creating: Mutex<()>,
+    /// The partitions whose logs are being created, each with its directory once that is chosen.
+    creating: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
     logs: RwLock<LogsByPartition>,
     /// Loaded logs of partitions that `logs` has from another directory, until the start has
     /// decided between them. Locked after `logs`.
@@ -228,7 +237,7 @@ impl LogDirs {
             options,
             cluster_id,
             previous_broker_epoch: AtomicI64::new(previous_broker_epoch),
-            metadata_only_dir: Mutex::new(metadata_only_dir),
+            metadata_only_dir,
             dirs,
             creating: Mutex::default(),
             logs: RwLock::default(),
@@ -324,7 +333,7 @@ impl LogDirs {
     pub fn fatal_failure(&self, metadata_dir: &Path) -> Option<String> {
         let failed = |dir: &&Dir| !dir.health.is_online();
         let reason = |dir: &Dir| dir.health.error().map_or_else(String::new, |error| format!(": {error}"));
-        if let Some(dir) = self.dirs.iter().filter(failed).find(|dir| dir.path == metadata_dir) {
+        if let Some(dir) = self.all_dirs().filter(failed).find(|dir| dir.path == metadata_dir) {
             return Some(format!("the metadata log directory {} has failed{}", dir.path.display(), reason(dir)));
         }
         let last = self.dirs.last().filter(|_| self.dirs.iter().all(|dir| failed(&dir)))?;
@@ -479,11 +488,20 @@ impl LogDirs {
     pub fn shutdown(&self, broker_epoch: i64) {
         self.stop_cleaning();
         std::thread::scope(|scope| {
-            for index in 0..self.dirs.len() {
-                scope.spawn(move || self.shutdown_dir(index, broker_epoch));
+            for dir in self.all_dirs() {
+                scope.spawn(move || self.shutdown_one(&dir.path, broker_epoch));
             }
         });
-        self.metadata_only_dir.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
+
+    /// The part of [`LogDirs::shutdown`] for one directory, so that a caller need not wait for
+    /// another that hangs.
+    #[doc(hidden)]
+    pub fn shutdown_one(&self, path: &Path, broker_epoch: i64) {
+        match self.dirs.iter().position(|dir| dir.path == path) {
+            Some(index) => self.shutdown_dir(index, broker_epoch),
+            None => self.metadata_only_dir.iter().for_each(Dir::unlock),
+        }
     }
 
     fn shutdown_dir(&self, index: usize, broker_epoch: i64) {
@@ -511,7 +529,7 @@ impl LogDirs {
                 let _ = dir.health.note(clean_shutdown::write(&dir.path, broker_epoch));
             }
         }
-        dir.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
+        dir.unlock();
     }
 }
 

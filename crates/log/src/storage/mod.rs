@@ -21,6 +21,7 @@ mod entry_file;
 mod epochs;
 pub mod errors;
 pub mod fs;
+pub(crate) mod hangs;
 mod index;
 #[doc(hidden)]
 pub mod inflate;

@@ -36,6 +36,7 @@ use super::quorum::ControllerHandle;
 use super::quota::Quotas;
 use super::request_context::{ListenerKind, RequestContext};
 use super::share::SharePartitions;
+use crate::broker::net::follower_connections::FollowerConnections;
 use crate::common::clock::Clock;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::image::MetadataImage;
@@ -52,6 +53,7 @@ pub(crate) struct Node {
     pub(crate) controller: ControllerHandle,
     /// The brokers that send their heartbeats to this node.
     pub(crate) heartbeat_connections: HeartbeatConnections,
+    pub(crate) follower_connections: Arc<FollowerConnections>,
     pub(crate) metadata: Arc<MetadataCache>,
     /// `None` if the node has no authorizer; see [`Node::access`].
     pub(crate) access_control: Option<Arc<AccessControl>>,

@@ -1,15 +1,14 @@
 //! Lets the background tasks of a node share the code that Tokio generates for them.
 //!
 //! Tokio compiles a whole task for each type of future or closure that is spawned. Boxing costs
-//! an allocation, so a task that starts for each request or connection is spawned directly.
+//! two allocations, so a task that starts for each request is spawned directly if it uses no partition.
 
-use std::pin::Pin;
-
+use ottla_log::internal::Task;
 use tokio::task::JoinHandle;
 
-/// Erases the type of a future that is about to be spawned.
-pub(crate) fn boxed<T>(task: impl Future<Output = T> + Send + 'static) -> Pin<Box<dyn Future<Output = T> + Send>> {
-    Box::pin(task)
+/// Erases the type of a future that is about to be spawned, and keeps it running beside a hung disk.
+pub(crate) fn boxed<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> Task<T> {
+    Task::new(task)
 }
 
 /// As [`tokio::task::spawn_blocking`], with the type of the closure erased.

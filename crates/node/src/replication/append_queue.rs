@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use ottla_log::internal::{is_any_stalled, unless_stalled};
 use tokio::sync::Semaphore;
 
 use super::partition::Partition;
@@ -91,8 +92,8 @@ impl AppendQueue {
     }
 
     async fn run_heavy<T>(&self, append: impl FnOnce() -> T) -> T {
-        // This only fails if the semaphore is closed, which never happens.
-        let _turn = self.heavy.acquire().await;
+        // Appends to a disk that hangs may keep all turns.
+        let _turn = Box::pin(unless_stalled(is_any_stalled, self.heavy.acquire())).await;
         tokio::task::block_in_place(append)
     }
 }

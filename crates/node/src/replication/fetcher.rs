@@ -5,6 +5,8 @@
 //! Invariants:
 //! - A fetcher changes a log only through its [`Partition`], which refuses every change that does
 //!   not belong to the leader epoch of the fetch.
+//! - Each log directory has its own fetchers, so that one that hangs stops no others. A partition that
+//!   moves to another directory changes its fetcher with its next leader epoch.
 //! - An idle fetcher waits for the leader, which responds as soon as there are records.
 //!
 //! Differs: a partition that is assigned while a request waits at the leader is fetched at once.
@@ -15,6 +17,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_log::internal::Task;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -33,6 +36,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_request::ReplicaState;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
+use crate::storage::dir_health::DirHealth;
 use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 /// After this time, other tasks have their turn on the thread.
@@ -59,8 +63,8 @@ pub struct FetcherConfig {
     pub replica_socket_timeout_ms: u64,
 }
 
-/// A leader, and the number of one of its fetchers here.
-type FetcherKey = (i32, u32);
+/// A leader, the number of one of its fetchers here, and that of the log directory.
+type FetcherKey = (i32, u32, u32);
 
 /// All fetchers of a broker. They end when this is dropped.
 pub struct Fetchers {
@@ -81,8 +85,21 @@ struct State {
     inboxes: HashMap<FetcherKey, Arc<Inbox>>,
     /// Which fetcher has a partition, and under which leader epoch.
     assigned: HashMap<PartitionKey, (FetcherKey, i32)>,
+    /// The log directories that have had a fetcher.
+    disks: Vec<Arc<DirHealth>>,
     tasks: JoinSet<()>,
     is_stopped: bool,
+}
+
+impl State {
+    fn disk_number(&mut self, partition: &Partition) -> u32 {
+        let Some(disk) = partition.disk() else { return 0 };
+        let number = self.disks.iter().take_while(|known| !Arc::ptr_eq(known, &disk)).count();
+        if number == self.disks.len() {
+            self.disks.push(disk);
+        }
+        number as u32
+    }
 }
 
 enum Change {
@@ -164,11 +181,12 @@ impl Fetchers {
         for partition in partitions {
             let key = (partition.topic_id(), partition.topic_partition().partition);
             let leader = partition.leader_to_follow().filter(|_| is_worth_copying(partition, broker_id, is_stopping));
-            let target = leader.map(|(leader, epoch)| ((leader, self.number_of(key)), epoch));
             let known = state.assigned.get(&key).copied();
-            if known == target {
+            // Two fetchers in one leader epoch could both change the log.
+            if known.map(|((leader, ..), epoch)| (leader, epoch)) == leader {
                 continue;
             }
+            let target = leader.map(|(leader, epoch)| ((leader, self.number_of(key), state.disk_number(partition)), epoch));
             if let Some((fetcher, _)) = known.filter(|(fetcher, _)| target.is_none_or(|(next, _)| next != *fetcher)) {
                 changed.push((fetcher, key, Change::Leave));
             }
@@ -188,7 +206,7 @@ impl Fetchers {
             let inbox = state.inboxes.entry(fetcher).or_insert_with(|| {
                 let inbox = Arc::<Inbox>::default();
                 let task = Fetcher::new(fetcher, Arc::clone(&self.context), Arc::clone(&inbox));
-                state.tasks.spawn_on(task.run(), &self.runtime);
+                state.tasks.spawn_on(Task::new(task.run()), &self.runtime);
                 inbox
             });
             inbox.changes().extend(changes);
@@ -222,6 +240,7 @@ fn is_worth_copying(partition: &Partition, broker_id: i32, is_stopping: bool) ->
 struct Fetcher {
     leader: i32,
     number: u32,
+    disk: u32,
     context: Arc<Context>,
     inbox: Arc<Inbox>,
     copies: Copies,
@@ -233,9 +252,9 @@ struct Fetcher {
 }
 
 impl Fetcher {
-    fn new((leader, number): FetcherKey, context: Arc<Context>, inbox: Arc<Inbox>) -> Fetcher {
+    fn new((leader, number, disk): FetcherKey, context: Arc<Context>, inbox: Arc<Inbox>) -> Fetcher {
         let copies = Copies::new(leader, Arc::clone(&context.host), context.config.replica_fetch_backoff_ms);
-        Fetcher { leader, number, context, inbox, copies, backlog: Backlog::default(), failures: 0, troubles: None }
+        Fetcher { leader, number, disk, context, inbox, copies, backlog: Backlog::default(), failures: 0, troubles: None }
     }
 
     async fn run(mut self) {
@@ -331,7 +350,7 @@ impl Fetcher {
         let endpoint = endpoint.ok_or_else(|| format!("it has no listener {listener}"))?;
         let mut lane = 0;
         loop {
-            let purpose = Purpose::Replication(self.number + lane * config.num_replica_fetchers.max(1));
+            let purpose = Purpose::Replication(self.number + (self.disk * MAX_LANES + lane) * config.num_replica_fetchers.max(1));
             let connection = connections.connection(purpose, &endpoint.host, endpoint.port).await.map_err(|error| error.to_string())?;
             lane += 1;
             if connection.in_flight() == 0 || lane == MAX_LANES {

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use ottla_log::internal::Task;
 use tokio::runtime::Handle;
 
 use super::partition::Partition;
@@ -86,10 +87,10 @@ impl FlushTimer {
         let at_ms = self.queue.clock.monotonic_ms().saturating_add(delay_ms);
         if at_ms < self.at_ms.fetch_min(at_ms, Ordering::SeqCst) {
             let timer = Arc::clone(self);
-            self.queue.runtime.spawn(async move {
+            self.queue.runtime.spawn(Task::new(async move {
                 tokio::time::sleep(Duration::from_millis(delay_ms)).await;
                 timer.queue.push(Job::Flush(Arc::clone(&timer)));
-            });
+            }));
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use tokio::sync::Notify;
 
@@ -35,6 +35,7 @@ pub struct Host {
     isr_changes_wanted: Notify,
     /// A partition may have no log.
     lacks_log: AtomicBool,
+    behind: Mutex<BTreeSet<TopicPartition>>,
 }
 
 impl Host {
@@ -53,7 +54,18 @@ impl Host {
             isr_changes: Mutex::default(),
             isr_changes_wanted: Notify::new(),
             lacks_log: AtomicBool::new(false),
+            behind: Mutex::default(),
         }
+    }
+
+    /// Returns the partitions for which work was left because their disk was stalled.
+    pub(super) fn behind(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
+        self.behind.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Has the partition looked at again as soon as its disk answers or has failed.
+    pub(super) fn put_off(&self, topic_partition: &TopicPartition) {
+        self.behind().insert(topic_partition.clone());
     }
 
     /// Returns the newest image. The partitions may not know all of it yet.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 use tracing::{debug, warn};
 
+use super::detour::{self, Work};
 use super::host::Host;
 use super::leader::IsrChange;
 use super::partition::{AcceptedIsr, Partition};
@@ -34,7 +35,7 @@ where
         tokio::select! {
             biased;
             () = host.isr_change_wanted() => {}
-            _ = check.tick() => replicas.take_lagging().iter().for_each(|partition| partition.maybe_shrink_isr()),
+            _ = check.tick() => shrink(replicas),
         }
         let changes = pending_changes(replicas);
         if changes.is_empty() {
@@ -52,7 +53,7 @@ type Changes = Vec<(Arc<Partition>, IsrChange)>;
 
 /// Takes the controller's response to `changes`. Returns whether some of them must be asked for again,
 /// after a pause.
-fn take_response(host: &Host, changes: &Changes, response: &AlterPartitionResponse) -> bool {
+fn take_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartitionResponse) -> bool {
     let error = ErrorCode::from_code(response.error_code);
     let results = response.topics.iter().flat_map(|topic| &topic.partitions);
     let made = results.filter(|result| error == ErrorCode::None && result.error_code == ErrorCode::None.code()).count();
@@ -62,15 +63,14 @@ fn take_response(host: &Host, changes: &Changes, response: &AlterPartitionRespon
         changes.iter().for_each(|(partition, _)| host.want_isr_change(partition.topic_partition()));
         return true;
     }
-    let repeats = |(partition, change): &&(Arc<Partition>, IsrChange)| match result_of(response, partition) {
-        Some(result) => partition.end_isr_change(change, result),
-        None => true,
-    };
-    let repeated: Vec<_> = changes.iter().filter(repeats).collect();
-    if let Some((first, _)) = repeated.first() {
+    let results = changes.iter().map(|(partition, change)| (Arc::clone(partition), (change.clone(), result_of(response, partition))));
+    let repeated = for_each(host, results, |partition, (change, result)| {
+        result.clone().is_none_or(|result| partition.end_isr_change(change, result)).then(|| Arc::clone(partition))
+    });
+    if let Some(first) = repeated.first() {
         warn!(partitions = repeated.len(), first = %first.topic_partition(), "the controller has not changed some ISRs, asking again");
     }
-    for (partition, _) in &repeated {
+    for partition in &repeated {
         host.want_isr_change(partition.topic_partition());
     }
     !repeated.is_empty()
@@ -78,12 +78,48 @@ fn take_response(host: &Host, changes: &Changes, response: &AlterPartitionRespon
 
 fn pending_changes(replicas: &Replicas) -> Changes {
     let wanted = replicas.host().take_isr_changes().into_iter();
-    let pending = wanted.filter_map(|wanted| {
-        let partition = replicas.partition(&wanted.topic, wanted.partition).ok()?;
-        let change = partition.pending_isr_change()?;
-        Some((partition, change))
+    let wanted = wanted.filter_map(|wanted| Some((replicas.partition(&wanted.topic, wanted.partition).ok()?, ())));
+    for_each(replicas.host(), wanted, |partition, ()| Some((Arc::clone(partition), partition.pending_isr_change()?)))
+}
+
+fn shrink(replicas: &Replicas) {
+    let lagging = replicas.take_lagging().into_iter().map(|partition| (partition, ()));
+    for_each(replicas.host(), lagging, |partition, ()| {
+        partition.maybe_shrink_isr();
+        None::<()>
     });
-    pending.collect()
+}
+
+/// Returns what `work` returns for the partitions whose disks answer. The others are looked at again
+/// later. Their followers lag through no fault of their own, and must stay eligible to take over.
+fn for_each<A: Send + Sync + 'static, T: Send + 'static>(
+    host: &Arc<Host>,
+    partitions: impl Iterator<Item = (Arc<Partition>, A)>,
+    work: fn(&Arc<Partition>, &A) -> Option<T>,
+) -> Vec<T> {
+    detour::run_all(OnPartition { host: Arc::clone(host), work }, partitions.collect()).into_iter().flatten().collect()
+}
+
+struct OnPartition<A, T> {
+    host: Arc<Host>,
+    work: fn(&Arc<Partition>, &A) -> Option<T>,
+}
+
+impl<A: Send + Sync + 'static, T: Send + 'static> Work for OnPartition<A, T> {
+    type Item = (Arc<Partition>, A);
+    type Output = Option<T>;
+
+    fn run(&self, (partition, argument): &Self::Item) -> Option<T> {
+        if partition.is_stalled() {
+            self.host.put_off(partition.topic_partition());
+            return None;
+        }
+        (self.work)(partition, argument)
+    }
+
+    fn end_late(&self, (partition, _): &Self::Item) {
+        self.host.put_off(partition.topic_partition());
+    }
 }
 
 /// Returns the request for `changes`, without this broker's epoch.

@@ -22,11 +22,13 @@
 mod following;
 mod isr;
 mod reads;
+mod stalls;
+mod state_lock;
 pub(crate) mod succession;
 mod syncs;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard};
 
 use super::counters::CopyState;
 use super::gaps::Gaps;
@@ -45,6 +47,7 @@ use crate::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderApp
 pub use following::FetchedRecords;
 pub use isr::AcceptedIsr;
 pub use reads::{FetchOutcome, FetchParams};
+use state_lock::StateLock;
 use syncs::SyncState;
 
 /// Why a partition refused an append.
@@ -99,7 +102,7 @@ pub struct Partition<L = Log> {
     sync_state: SyncState,
     /// Set after each change that can leave a follower or the high watermark behind the log's end.
     may_lag: AtomicBool,
-    state: RwLock<State<L>>,
+    state: StateLock<State<L>>,
     gaps: Mutex<Gaps>,
     pub(crate) copy_state: CopyState,
 }
@@ -132,6 +135,7 @@ impl<L: ReplicaLog> Partition<L> {
     ) -> Partition<L> {
         // A failure has taken the directory offline.
         let gaps = log.as_ref().filter(|_| registration.replicas.len() > 1).and_then(|log| log.unexplained_gaps().ok());
+        let disk = log.as_ref().and_then(|log| log.disk());
         let state = State { log, registration, gone: false, leading_since: None, deposed_ms: None, followers: None };
         let partition = Partition {
             host: Arc::clone(host),
@@ -141,7 +145,7 @@ impl<L: ReplicaLog> Partition<L> {
             follower_waiters: Arc::default(),
             sync_state: SyncState::default(),
             may_lag: AtomicBool::new(true),
-            state: RwLock::new(state),
+            state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
             copy_state: CopyState::default(),
         };
@@ -224,6 +228,10 @@ impl<L: ReplicaLog> Partition<L> {
             return Err(PartitionAppendError::Refused(ErrorCode::NotEnoughReplicas));
         }
         let appended = append(log, state.registration.leader_epoch);
+        if appended.is_ok() && !log.is_online() {
+            // The disk may have been given up during the write, and another broker may lead by now.
+            return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
+        }
         let advanced = appended.is_ok() && isr.as_slice() == [self.host.broker_id] && state.advance_high_watermark(&self.host);
         let has_followers = state.followers.is_some();
         drop(state);
@@ -350,6 +358,7 @@ impl<L: ReplicaLog> Partition<L> {
             if state.log.is_some() {
                 return;
             }
+            *self.state.disk() = log.disk();
             state.log = Some(log);
             self.sync_state.forget_failure();
             state.take_role(&self.host, true)
@@ -364,6 +373,7 @@ impl<L: ReplicaLog> Partition<L> {
         let taken = {
             let mut state = self.state_mut();
             let Some(log) = replace()? else { return Ok(false) };
+            *self.state.disk() = log.disk();
             state.log = Some(log);
             self.sync_state.forget_failure();
             // The other log may not know yet where the leader epoch begins.
@@ -403,11 +413,11 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State<L>> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     fn state_mut(&self) -> RwLockWriteGuard<'_, State<L>> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 }
 
@@ -443,6 +453,7 @@ impl Partition {
         sequence: i32,
         supports_epoch_bump: bool,
     ) -> Result<Option<VerificationGuard>, ErrorCode> {
+        self.check_disk()?;
         let log = self.leader_log(-1)?;
         let begun = log.maybe_begin_verification(producer_id, producer_epoch, sequence, supports_epoch_bump);
         begun.map_err(|error| append_error_code(&error))

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::storage::config::LogConfig;
+use crate::storage::dir_health::DirHealth;
 use crate::storage::errors::{AppendError, ReadError, StorageError};
 use crate::storage::log::{AppendInfo, FetchIsolation, LeaderAppend, Log, ReadInfo};
 
@@ -36,11 +37,19 @@ pub trait ReplicaLog {
     fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
         Ok(Vec::new())
     }
+    #[doc(hidden)]
+    fn disk(&self) -> Option<Arc<DirHealth>> {
+        None
+    }
 }
 
 impl ReplicaLog for Log {
     fn config(&self) -> Arc<LogConfig> {
         self.config()
+    }
+
+    fn disk(&self) -> Option<Arc<DirHealth>> {
+        Some(Arc::clone(self.dir_health()))
     }
 
     fn is_online(&self) -> bool {

@@ -6,17 +6,22 @@
 //!   be old, and a process that is refused has no replicas.
 //! - From then on a partition exists here if and only if the newest image lists this broker among
 //!   its replicas.
-//! - When [`Replicas::publish`] returns, clients can produce to the partitions in the image.
+//! - When [`Replicas::publish`] returns, clients can produce to the partitions in the image. The
+//!   exception to both is a partition on a stalled disk; see `changes`.
 //! - An I/O error takes a log directory offline. Its partitions respond with KAFKA_STORAGE_ERROR,
 //!   and all others continue.
 //! - No empty log takes the place of one that may lie in an offline directory.
 
+mod changes;
+
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 
 use tracing::{debug, error, info, warn};
 
+use self::changes::{Arrears, Change};
 use super::fencing;
 use super::fetcher::Fetchers;
 use super::group_commit::GroupCommit;
@@ -58,6 +63,9 @@ pub struct Replicas {
     /// They copy the partitions that other brokers lead.
     fetchers: OnceLock<Fetchers>,
     group_commit: GroupCommit,
+    arrears: Mutex<Arrears>,
+    /// Set by [`Replicas::shared`].
+    this: Weak<Replicas>,
 }
 
 struct HostedTopic {
@@ -85,6 +93,8 @@ impl Replicas {
             changing: Mutex::default(),
             lost: Mutex::default(),
             fetchers: OnceLock::new(),
+            arrears: Mutex::default(),
+            this: Weak::new(),
         }
     }
 
@@ -102,9 +112,11 @@ impl Replicas {
 
     /// Fetches partitions from their present leaders.
     fn assign_fetchers<'a>(&self, partitions: impl IntoIterator<Item = &'a Arc<Partition>>) {
+        let (stalled, others): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|partition| partition.is_stalled());
         if let Some(fetchers) = self.fetchers.get() {
-            fetchers.assign(partitions);
+            fetchers.assign(others);
         }
+        stalled.iter().for_each(|partition| self.host.put_off(partition.topic_partition()));
     }
 
     /// Has the appends of a partition share their syncs. Called when it has got another log.
@@ -168,7 +180,7 @@ impl Replicas {
         }
         // A log that is online and not in use is a copy of one in an offline directory, and may be
         // older.
-        let is_unused = partition.log().is_err() && self.log_dirs.log(partition.topic_partition()).is_some();
+        let is_unused = !partition.is_stalled() && partition.log().is_err() && self.log_dirs.log(partition.topic_partition()).is_some();
         self.log_dirs.announced_directory_of(partition.topic_partition()).filter(|_| !is_unused)
     }
 
@@ -180,10 +192,13 @@ impl Replicas {
         }
         let mut partitions = 0_usize;
         for partition in self.partitions() {
-            if partition.log().is_ok() && self.log_dirs.log(partition.topic_partition()).is_none() {
-                debug!("{} is offline with its log directory", partition.topic_partition());
-                partition.set_offline();
+            let name = partition.topic_partition();
+            let known = || self.host.image().topics.topic_by_id(partition.topic_id())?.partition(name.partition).cloned();
+            if partition.leave_failed_disk(known) {
+                debug!("{name} is offline with its log directory");
                 self.assign_fetchers([&partition]);
+                // An image that was applied meanwhile may have gone to the state that was replaced.
+                self.host.put_off(name);
                 partitions += 1;
             }
         }
@@ -198,28 +213,37 @@ impl Replicas {
         if !self.host.take_missing_log() {
             return;
         }
-        let missing: Vec<_> = self.partitions().into_iter().filter(|partition| partition.log().is_err()).collect();
+        let is_missing = |partition: &Arc<Partition>| partition.is_stalled() || partition.log().is_err();
+        let missing: Vec<_> = self.partitions().into_iter().filter(is_missing).collect();
         if !missing.is_empty() {
             self.host.note_missing_log();
         }
         self.assign_fetchers(&missing);
-        for partition in &missing {
-            // An image that is being applied may wait for a disk, and the next call tries again.
-            let Ok(_changing) = self.changing.try_lock() else { return };
-            let (topic_partition, registration) = (partition.topic_partition(), partition.registration());
-            let assigned = assigned_directory(&registration, self.host.broker_id);
-            let is_wanted = self.partition(&topic_partition.topic, topic_partition.partition).is_ok_and(|it| Arc::ptr_eq(&it, partition));
-            if !is_wanted || !self.log_dirs.can_create(topic_partition, assigned) || self.lost().contains(&key_of(partition)) {
-                continue;
-            }
-            let image = self.image();
-            let config = (self.log_configs)(&image, &topic_partition.topic);
-            let Ok(log) = self.log_dirs.create(topic_partition, partition.topic_id(), assigned, config) else { continue };
-            info!("created the log of {topic_partition}");
-            partition.set_online(log);
-            self.share_syncs(partition);
-            self.assign_fetchers([partition]);
+        // An image that is being applied may take long, and the next call tries again.
+        let Ok(_changing) = self.changing.try_lock() else { return };
+        let image = self.image();
+        let wanted = missing.iter().filter(|partition| !partition.is_stalled() && self.can_open_log(partition));
+        self.change_all(&image, wanted.map(|partition| (Change::OpenLog, partition.topic_partition().clone())).collect());
+    }
+
+    fn can_open_log(&self, partition: &Partition) -> bool {
+        let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
+        self.log_dirs.can_create(partition.topic_partition(), assigned) && !self.lost().contains(&key_of(partition))
+    }
+
+    /// Returns whether the partition has got a log.
+    fn open_missing_log(&self, partition: &Arc<Partition>, image: &MetadataImage) -> bool {
+        let topic_partition = partition.topic_partition();
+        if partition.log().is_ok() || !self.can_open_log(partition) {
+            return false;
         }
+        let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
+        let config = (self.log_configs)(image, &topic_partition.topic);
+        let Ok(log) = self.log_dirs.create(topic_partition, partition.topic_id(), assigned, config) else { return false };
+        info!("created the log of {topic_partition}");
+        partition.set_online(log);
+        self.share_syncs(partition);
+        true
     }
 
     /// Wakes the readers of the partitions whose log start retention has moved, because fetch
@@ -251,45 +275,51 @@ impl Replicas {
         }
     }
 
-    fn apply_delta(&self, delta: &MetadataDelta, image: &MetadataImage) {
+    fn apply_delta(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        let mut changes = Vec::new();
         for topic in delta.deleted_topics() {
-            for &index in topic.partitions.keys() {
-                let same = self.partition(&topic.name, index).is_ok_and(|partition| partition.topic_id() == topic.id);
-                if same {
-                    self.remove(&topic.name, index);
+            let hosted = topic.partitions.keys().map(|&index| TopicPartition::new(topic.name.clone(), index));
+            changes.extend(hosted.filter(|name| self.is_hosted(name)).map(|name| (Change::Remove, name)));
+        }
+        for (topic, changed) in delta.changed_topics() {
+            for &index in &changed.partitions {
+                let name = TopicPartition::new(topic.name.clone(), index);
+                if topic.partition(index).is_some_and(|it| it.replicas.contains(&self.host.broker_id)) || self.is_hosted(&name) {
+                    changes.push((Change::Apply, name));
                 }
             }
         }
-        let mut changed = Vec::new();
-        for (topic, changes) in delta.changed_topics() {
-            let registered = changes.partitions.iter().filter_map(|&index| Some((index, topic.partition(index)?)));
-            changed.extend(registered.filter_map(|(index, registration)| self.apply(topic, index, registration, image)));
-        }
-        // Only now, because a fetcher that has more to do cuts short the request that is under way.
-        self.assign_fetchers(&changed);
+        self.change_all(image, changes);
         let changed = delta.changed_configs();
-        if changed.iter().any(|resource| resource.type_ == ConfigResourceType::Broker) {
-            self.update_configs(image, |_| true);
-        } else if !changed.is_empty() {
-            let topics: Vec<&str> = changed
-                .iter()
-                .filter(|resource| resource.type_ == ConfigResourceType::Topic)
-                .map(|resource| resource.name.as_str())
-                .collect();
-            self.update_configs(image, |topic| topics.contains(&topic));
+        if !changed.is_empty() {
+            let concerns = |topic: &str| {
+                changed
+                    .iter()
+                    .any(|it| it.type_ == ConfigResourceType::Broker || (it.type_ == ConfigResourceType::Topic && it.name == topic))
+            };
+            self.change_hosted(image, Change::Configure, concerns);
         }
+    }
+
+    fn is_hosted(&self, name: &TopicPartition) -> bool {
+        self.partition(&name.topic, name.partition).is_ok()
+    }
+
+    /// Makes a change to the partitions of all topics that `concerns` accepts.
+    fn change_hosted(&self, image: &Arc<MetadataImage>, change: Change, concerns: impl Fn(&str) -> bool) {
+        let partitions = self.partitions();
+        let names = partitions.iter().map(|partition| partition.topic_partition()).filter(|name| concerns(&name.topic));
+        self.change_all(image, names.map(|name| (change, name.clone())).collect());
     }
 
     /// Has all partitions stop leading and following, because this process is no longer the
     /// registered one, or begin again.
-    fn take_roles_again(&self) {
+    fn take_roles_again(&self, image: &Arc<MetadataImage>) {
         if !self.host.is_registered() {
             let id = self.host.broker_id;
             error!("broker {id} was unregistered or is another process now, so this one neither leads nor follows; stop it");
         }
-        let partitions = self.partitions();
-        partitions.iter().for_each(|partition| partition.update(&partition.registration()));
-        self.assign_fetchers(&partitions);
+        self.change_hosted(image, Change::Retake, |_| true);
     }
 
     /// Creates or updates one partition, and returns it unless it has no replica here.
@@ -316,16 +346,23 @@ impl Replicas {
         let log = self.open_log(&topic_partition, topic, registration, image);
         let partition = Arc::new(Partition::new(&self.host, topic_partition, topic.id, Arc::clone(registration), log));
         self.share_syncs(&partition);
-        let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
-        let hosted = topics.entry(topic.name.clone()).or_insert_with(|| HostedTopic { id: topic.id, partitions: HashMap::new() });
-        if hosted.id != topic.id {
-            // The topic was deleted and created again in one delta. Requests that wait for the old
-            // partition must learn that it is gone.
-            hosted.partitions.values().for_each(|old| old.set_gone());
-            self.assign_fetchers(hosted.partitions.values());
-            *hosted = HostedTopic { id: topic.id, partitions: HashMap::new() };
+        let replaced = {
+            let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+            // A disk may have held this thread up while later images were applied.
+            self.host.image().topics.topic_by_id(topic.id)?;
+            let new = || HostedTopic { id: topic.id, partitions: HashMap::new() };
+            let hosted = topics.entry(topic.name.clone()).or_insert_with(new);
+            let replaced = (hosted.id != topic.id).then(|| std::mem::replace(hosted, new()));
+            let Entry::Vacant(place) = hosted.partitions.entry(index) else { return None };
+            place.insert(Arc::clone(&partition));
+            replaced
+        };
+        // The topic was deleted and created again. Requests that wait for the old partitions must learn
+        // that they are gone.
+        for old in replaced.iter().flat_map(|hosted| hosted.partitions.values()) {
+            old.set_gone();
+            self.assign_fetchers([old]);
         }
-        hosted.partitions.insert(index, Arc::clone(&partition));
         if partition.log().is_err() {
             self.host.note_missing_log();
         }
@@ -392,21 +429,6 @@ impl Replicas {
             error!("the log of {} could not be deleted: {failure}", partition.topic_partition());
         }
     }
-
-    /// Updates the configs of the logs of all topics that `concerns` accepts.
-    fn update_configs(&self, image: &MetadataImage, concerns: impl Fn(&str) -> bool) {
-        // Once for each topic, because its lists of throttled replicas can have thousands of entries.
-        let mut configs: HashMap<Uuid, Arc<LogConfig>> = HashMap::new();
-        for partition in self.partitions() {
-            let topic = &partition.topic_partition().topic;
-            if let Some(log) = partition.log().ok().filter(|_| concerns(topic)) {
-                let config = configs.entry(partition.topic_id()).or_insert_with(|| (self.log_configs)(image, topic));
-                log.update_config(Arc::clone(config));
-                partition.note_config_change();
-                self.share_syncs(&partition);
-            }
-        }
-    }
 }
 
 /// Returns the directory that the metadata assigns to this broker's replica.
@@ -437,7 +459,7 @@ impl Publisher for Replicas {
             }
             self.apply_delta(delta, image);
             if registration_changed {
-                self.take_roles_again();
+                self.take_roles_again(image);
             }
         } else if self.host.is_registered() {
             self.apply_first(image);

@@ -96,7 +96,9 @@ impl LogDirs {
     }
 
     fn clean_filthiest(&self) -> bool {
-        let choosing = self.cleaners.choosing.lock().unwrap_or_else(PoisonError::into_inner);
+        // A thread that chooses reads from the disks, and may never return from one that was given up.
+        let is_abandoned = self.dirs.iter().any(|dir| dir.health.is_given_up());
+        let choosing = (!is_abandoned).then(|| self.cleaners.choosing.lock().unwrap_or_else(PoisonError::into_inner));
         let Some((hosted, cleanable)) = self.filthiest() else { return false };
         let Some(running) = hosted.log.cleaning().begin() else { return false };
         drop(choosing);

@@ -9,9 +9,12 @@
 //! with the same name, because the checkpoints are rewritten without the old one before the new one
 //! is created.
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use super::{DELETE_DIR_SUFFIX, Hosted, LogDirs, LogDirsError, MANY_FILES, STRAY_DIR_SUFFIX};
 use crate::common::topic_partition::TopicPartition;
@@ -22,7 +25,48 @@ use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
 
+/// The right to create one partition's log. Other partitions do not wait for it, and it lapses when
+/// the chosen directory fails, because its holder may never return from there.
+struct Claim<'a> {
+    dirs: &'a LogDirs,
+    topic_partition: &'a TopicPartition,
+    dir: Cell<Option<usize>>,
+}
+
+impl<'a> Claim<'a> {
+    fn new(dirs: &'a LogDirs, topic_partition: &'a TopicPartition) -> Claim<'a> {
+        let has_lapsed = |dir: &Option<usize>| dir.is_some_and(|index| !dirs.dirs[index].health.is_online());
+        loop {
+            let mut claims = dirs.claims();
+            if claims.get(topic_partition).is_none_or(has_lapsed) {
+                claims.insert(topic_partition.clone(), None);
+                return Claim { dirs, topic_partition, dir: Cell::new(None) };
+            }
+            drop(claims);
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    fn choose(&self, dir: usize) {
+        self.dir.set(Some(dir));
+        self.dirs.claims().insert(self.topic_partition.clone(), Some(dir));
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        let mut claims = self.dirs.claims();
+        if claims.get(self.topic_partition) == Some(&self.dir.get()) {
+            claims.remove(self.topic_partition);
+        }
+    }
+}
+
 impl LogDirs {
+    fn claims(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Option<usize>>> {
+        self.creating.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn new_logs(&self) -> MutexGuard<'_, Vec<Arc<Log>>> {
         self.new_logs.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -38,7 +82,7 @@ impl LogDirs {
         config: Arc<LogConfig>,
     ) -> Result<Arc<Log>, LogDirsError> {
         // `logs` is not held while a disk is used, because one that hangs would stop all readers.
-        let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+        let claim = Claim::new(self, topic_partition);
         self.recover_future(topic_partition, topic_id, directory)?;
         let known = self.hosted().get(topic_partition).cloned();
         if let Some(hosted) = known {
@@ -64,12 +108,12 @@ impl LogDirs {
         let emptiest = || {
             let logs = self.hosted();
             let futures = self.futures();
-            let is_cordoned = |index: usize| self.dirs[index].cordoned.load(Ordering::Relaxed);
             // If all directories are cordoned, the controller did not know it yet.
-            online().min_by_key(|&index| (is_cordoned(index), logs.count_in(index) + futures.count_in(index)))
+            online().min_by_key(|&index| (self.dirs[index].drawbacks(), logs.count_in(index) + futures.count_in(index)))
         };
         let index = preferred.or_else(wanted).or_else(emptiest).ok_or(LogDirsError::AllOffline)?;
         let dir = &self.dirs[index];
+        claim.choose(index);
         if dir.gone().contains(topic_partition) {
             self.checkpoint_dir(index)?;
         }
@@ -78,8 +122,13 @@ impl LogDirs {
         // unclean stop.
         let options = LogOptions { topic_id: Some(topic_id), ..self.log_options(dir, path, topic_partition, config) };
         let log = Arc::new(Log::open(options)?);
+        {
+            let mut logs = self.hosted_mut();
+            // If the disk has hung meanwhile, the partition may have a log in another directory.
+            dir.health.check()?;
+            logs.insert(topic_partition.clone(), Hosted { dir: index, log: log.clone() });
+        }
         self.new_logs().push(log.clone());
-        self.hosted_mut().insert(topic_partition.clone(), Hosted { dir: index, log: log.clone() });
         Ok(log)
     }
 
@@ -175,13 +224,16 @@ impl LogDirs {
     pub(super) fn sync_new(&self, index: usize) {
         let dir = &self.dirs[index];
         let new_logs: Vec<Arc<Log>> = self.new_logs().extract_if(.., |log| log.dir().parent() == Some(&*dir.path)).collect();
+        if !dir.health.is_online() {
+            return;
+        }
         let (logs, mut paths): (Vec<_>, Vec<_>) = new_logs.iter().filter_map(|log| log.unsynced_topic_id().map(|path| (log, path))).unzip();
         if dir.renames_are_unsynced.swap(false, Ordering::AcqRel) {
             paths.push(dir.path.clone());
         }
         // A failure takes the directory offline.
         let sync = || if paths.len() > MANY_FILES { fs::sync_file_system(&dir.path) } else { fs::sync_together(&paths) };
-        if !paths.is_empty() && dir.health.is_online() && dir.health.note(sync()).is_ok() {
+        if !paths.is_empty() && dir.health.note(sync()).is_ok() {
             logs.iter().for_each(|log| log.topic_id_is_synced());
         }
     }

@@ -47,6 +47,8 @@ pub(crate) const METRICS_LISTENER: &str = "metrics.listener";
 /// The config that lets the header of a compressed batch stand for its records. Kafka does not have
 /// this one either.
 const TRUST_COMPRESSED_BATCHES: &str = "log.trust.compressed.batches";
+/// How long a file call may take before its directory fails. Kafka does not have this config either.
+const HANG_TIMEOUT: &str = "log.dir.hang.timeout.ms";
 /// The config with which a controller stops connecting to brokers to notice their death early. Kafka
 /// does not have this config either.
 pub(crate) const DEATH_WATCH_ENABLE: &str = "controller.death.watch.enable";
@@ -231,10 +233,16 @@ impl BrokerConfig {
         config.warnings.extend(prefixes::check(&config)?);
         structured::check_properties(&config)?;
         parse_trust(&config.originals)?;
+        parse_hang_timeout(&config.originals)?;
         // Only the properties are checked for this, because Kafka accepts any lags in a change at
         // runtime.
         config::rules::compaction_lags(&config.topic_values)?;
         Ok(config)
+    }
+
+    /// Returns `log.dir.hang.timeout.ms`.
+    pub(crate) fn hang_timeout_ms(&self) -> u64 {
+        parse_hang_timeout(&self.originals).unwrap_or(u64::MAX)
     }
 
     /// Returns `log.trust.compressed.batches`.
@@ -565,6 +573,12 @@ impl BrokerConfig {
     }
 }
 
+fn parse_hang_timeout(originals: &BTreeMap<String, String>) -> Result<u64, ConfigError> {
+    let Some(text) = originals.get(HANG_TIMEOUT) else { return Ok(30_000) };
+    let parsed = text.trim().parse().ok().filter(|&timeout_ms| timeout_ms >= 1000);
+    parsed.ok_or_else(|| ConfigError::Config(format!("{HANG_TIMEOUT}={text}: expected milliseconds, at least 1000")))
+}
+
 fn parse_trust(originals: &BTreeMap<String, String>) -> Result<bool, ConfigError> {
     let Some(text) = originals.get(TRUST_COMPRESSED_BATCHES) else { return Ok(false) };
     let parsed = text.trim().to_ascii_lowercase().parse();
@@ -592,7 +606,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
 /// elsewhere.
 fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
-    [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, DEATH_WATCH_ENABLE].contains(&name)
+    [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, HANG_TIMEOUT, DEATH_WATCH_ENABLE].contains(&name)
         || metrics::is_known(name)
         || variables::is_known(name)
         || access_settings::OF_AUTHORIZER.contains(&name)

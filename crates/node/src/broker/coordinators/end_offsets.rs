@@ -8,6 +8,7 @@ use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 
 use crate::broker::inter_broker::{InterBroker, Leader};
+use crate::broker::tasks::boxed;
 use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -35,10 +36,10 @@ pub(crate) async fn end_offsets(brokers: &Arc<InterBroker>, replicas: &Replicas,
     let mut asking = JoinSet::new();
     for (broker, partitions) in elsewhere {
         let brokers = Arc::clone(brokers);
-        asking.spawn(async move {
+        asking.spawn(boxed(async move {
             let response = brokers.call(broker, &request(&partitions)).await;
             ends_of(partitions, response)
-        });
+        }));
     }
     ends.extend(asking.join_all().await.into_iter().flatten());
     ends

@@ -436,7 +436,7 @@ impl GroupCoordinator {
                 });
                 groups.collect::<Vec<_>>()
             });
-            all.extend(read.await.unwrap_or_default());
+            all.extend(self.unless_stalled(partition, read).await);
         }
         all
     }
@@ -455,9 +455,20 @@ impl GroupCoordinator {
                 });
                 committed.collect::<Vec<_>>()
             });
-            all.extend(read.await.unwrap_or_default());
+            all.extend(self.unless_stalled(partition, read).await);
         }
         all
+    }
+
+    /// Returns what a shard answers, or nothing if it fails or may be stuck in its disk.
+    async fn unless_stalled<T>(&self, partition: i32, read: impl Future<Output = Result<Vec<T>, ErrorCode>>) -> Vec<T> {
+        let hosted = self.replicas.partition(topic_name::CONSUMER_OFFSETS, partition);
+        let is_stalled = || hosted.as_ref().is_ok_and(|it| it.is_stalled() || it.disk().is_none());
+        if is_stalled() {
+            Vec::new()
+        } else {
+            ottla_log::internal::unless_stalled(is_stalled, read).await.and_then(Result::ok).unwrap_or_default()
+        }
     }
 
     pub(crate) async fn delete_groups(&self, group_ids: Vec<String>) -> Vec<DeletableGroupResult> {

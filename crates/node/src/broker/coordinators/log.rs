@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::common::clock::Clock;
+use crate::common::topic_partition::TopicPartition;
 use crate::coordinator::runtime::{LogEntry, PartitionLoader, PartitionWriter, TransactionMarker, TransactionalProducer};
 use crate::protocol::batch::{BatchBuilder, Batches, ControlRecord, ControlRecordType};
 use crate::protocol::compression::Compression;
@@ -155,7 +156,8 @@ impl PartitionLoader for CoordinatorLog {
     }
 
     fn lacks_log(&self, partition: i32) -> bool {
-        self.partition(partition).is_ok_and(|partition| partition.log().is_err())
+        self.replicas.is_behind(&TopicPartition::new(self.topic, partition))
+            || self.partition(partition).is_ok_and(|partition| partition.is_stalled() || partition.log().is_err())
     }
 }
 

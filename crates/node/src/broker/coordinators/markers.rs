@@ -110,6 +110,7 @@ impl MarkerWriter {
 
     fn append(&self, marker: &TransactionMarker, it: &TopicPartition) -> Result<(Arc<Partition>, AppendInfo), ErrorCode> {
         let partition = self.replicas.partition(&it.topic, it.partition)?;
+        partition.check_disk()?;
         let batch = marker_batch(marker, self.clock.now_ms())?.finish().map_err(|error| error.error_code())?;
         let transaction = AppendTransaction { version: marker.transaction_version, ..AppendTransaction::default() };
         let append = LeaderAppend { origin: AppendOrigin::Coordinator, transaction };

@@ -273,11 +273,11 @@ async fn write_requested(
     while let Some(TransactionMarkers { transactional_id, marker, partitions }) = requested.recv().await {
         let (writer, runtime, completed) = (Arc::clone(&writer), Weak::clone(&runtime), Arc::clone(&completed));
         let partition = partition_for(&transactional_id);
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             let results = writer.write(marker, partitions).await;
             report(&runtime, partition, MarkersWritten { transactional_id, marker, results }).await;
             completed.notify_waiters();
-        });
+        }));
     }
 }
 

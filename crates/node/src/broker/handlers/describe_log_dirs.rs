@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_log::internal::Stall;
+
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
 use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use crate::storage::fs;
 use crate::storage::log::Log;
 use crate::storage::log_dirs::{FutureReplica, LogDir};
 
@@ -33,11 +36,14 @@ pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request:
             wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
         })
         .collect();
-    let results = broker.replicas.log_dirs().directories().iter().map(|dir| describe(dir, &wanted_logs, &wanted_futures)).collect();
+    let log_dirs = broker.replicas.log_dirs();
+    let answers = |dir: &LogDir| log_dirs.health(&dir.path).is_some_and(|health| health.stall() == Stall::None);
+    let results = log_dirs.directories().iter().map(|dir| describe(dir, answers(dir), &wanted_logs, &wanted_futures)).collect();
     DescribeLogDirsResponse { results, ..Default::default() }
 }
 
-fn describe(dir: &LogDir, logs: &[&Arc<Log>], futures: &[&FutureReplica]) -> DescribeLogDirsResult {
+/// The size of a disk that does not answer is reported as unknown.
+fn describe(dir: &LogDir, answers: bool, logs: &[&Arc<Log>], futures: &[&FutureReplica]) -> DescribeLogDirsResult {
     let log_dir = absolute(&dir.path);
     if !dir.online {
         return DescribeLogDirsResult { log_dir, error_code: ErrorCode::KafkaStorageError.code(), ..Default::default() };
@@ -61,7 +67,7 @@ fn describe(dir: &LogDir, logs: &[&Arc<Log>], futures: &[&FutureReplica]) -> Des
             ..Default::default()
         });
     }
-    let (total_bytes, usable_bytes) = volume(&dir.path).unwrap_or((-1, -1));
+    let (total_bytes, usable_bytes) = answers.then(|| volume(&dir.path)).flatten().unwrap_or((-1, -1));
     DescribeLogDirsResult {
         log_dir,
         topics: topics
@@ -82,7 +88,7 @@ fn absolute(path: &Path) -> String {
 /// Returns the size of the volume that holds `path` and the space that this process may still use,
 /// in bytes.
 fn volume(path: &Path) -> Option<(i64, i64)> {
-    let stat = rustix::fs::statvfs(path).ok()?;
-    let bytes = |blocks: u64| i64::try_from(blocks.saturating_mul(stat.f_frsize)).unwrap_or(i64::MAX);
-    Some((bytes(stat.f_blocks), bytes(stat.f_bavail)))
+    let (total, usable) = fs::space(path).ok()?;
+    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    Some((signed(total), signed(usable)))
 }

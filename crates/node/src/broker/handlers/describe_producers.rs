@@ -45,7 +45,8 @@ fn check_topic(broker: &Broker, ctx: &RequestContext, name: &str) -> Result<(), 
 }
 
 fn producers(broker: &Broker, topic: &str, partition: i32) -> Result<Vec<ProducerState>, ErrorCode> {
-    let log = broker.replicas.partition(topic, partition)?.log()?;
+    let partition = broker.replicas.partition(topic, partition)?;
+    let log = partition.check_disk().and_then(|()| partition.log())?;
     let active = log.active_producers().into_iter();
     Ok(active
         .map(|it| ProducerState {

@@ -96,6 +96,7 @@ fn list(
     isolation_level: i8,
 ) -> Result<Option<TimestampAndOffset>, ErrorCode> {
     let partition = broker.replicas.partition(topic, wanted.partition_index)?;
+    partition.check_disk()?;
     let log = match replica_id {
         DEBUGGING_CONSUMER => partition.log()?,
         _ => partition.leader_log(wanted.current_leader_epoch)?,

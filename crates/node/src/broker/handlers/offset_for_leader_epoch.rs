@@ -24,7 +24,7 @@ pub(crate) async fn handle(
         for wanted in topic.partitions {
             let log = allowed
                 .and_then(|()| broker.replicas.partition(&result.topic, wanted.partition))
-                .and_then(|partition| partition.leader_log(wanted.current_leader_epoch));
+                .and_then(|partition| partition.check_disk().and_then(|()| partition.leader_log(wanted.current_leader_epoch)));
             let unknown = EpochEndOffset { partition: wanted.partition, leader_epoch: -1, end_offset: -1, ..Default::default() };
             result.partitions.push(match log.map(|log| log.end_offset_for_epoch(wanted.leader_epoch)) {
                 Ok(Some((leader_epoch, end_offset))) => EpochEndOffset { leader_epoch, end_offset, ..unknown },

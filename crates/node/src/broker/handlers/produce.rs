@@ -329,6 +329,9 @@ async fn append_partition(
     if !(-1..=1).contains(&acks) {
         return Err(ErrorCode::InvalidRequiredAcks.into());
     }
+    if partition.is_stalled() {
+        Box::pin(partition.await_disk()).await?;
+    }
     let transaction = shared.transaction.of_partition(topic, data.index)?;
     let append = LeaderAppend { origin: AppendOrigin::Client, transaction };
     let append = |content| {

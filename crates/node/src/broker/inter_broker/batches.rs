@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
 use super::InterBroker;
+use crate::broker::tasks::boxed;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 
@@ -58,7 +59,7 @@ impl<C: BatchedCall> Batches<C> {
         waiting.entry(broker).or_default().push((call, sender));
         drop(waiting);
         if !is_sending {
-            tokio::spawn(Arc::clone(self).send_all(broker));
+            tokio::spawn(boxed(Arc::clone(self).send_all(broker)));
         }
         answer
     }

@@ -4,6 +4,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_log::internal::watched;
 use ottla_service::endpoint::{self, Failure, Guard, Pending};
 use ottla_service::exposition::Format;
 use tokio::net::TcpListener;
@@ -78,7 +79,7 @@ impl endpoint::Observed for Observed {
         let broker = self.broker.get().map(Arc::as_ref);
         let node = self.node.get().map(Arc::as_ref);
         let subject = Subject { node, broker, tls: self.guard.tls.as_deref(), per_partition: self.config.per_partition };
-        Box::pin(scrape::scrape(subject, format))
+        Box::pin(watched(scrape::scrape(subject, format)))
     }
 
     fn unhealthy(&self) -> Option<&'static str> {

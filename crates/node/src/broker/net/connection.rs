@@ -15,10 +15,12 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tracing::{debug, info, warn};
 
+use super::follower_connections::Handle;
 use super::handshake;
 use super::login::{Failure, Session};
 use super::socket::{ReadError, Socket, api_key};
 use crate::broker::authentication::Gate;
+use crate::broker::config::BrokerConfig;
 use crate::broker::context::{Node, Role};
 use crate::broker::dispatch::{self, DispatchError, Handled};
 use crate::broker::reply::Reply;
@@ -72,10 +74,14 @@ pub(crate) fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send +
 pub(crate) async fn serve_secured(role: Role, gate: Arc<Gate>, stream: TcpStream, mut peer: Peer, held: impl Send + 'static) {
     let mut shutdown = role.shutdown_signal();
     let serving = async move {
+        let may_be_follower =
+            |config: Arc<BrokerConfig>| config.log_dirs.len() > 1 && config.inter_broker_listener_name == *peer.listener_name;
+        let handle = if may_be_follower(role.node().config()) { Handle::spare(&stream) } else { Handle::None };
         // The future is boxed, so that its memory is free again after the login.
         match Box::pin(handshake::authenticate(&role, &gate, stream, &mut peer)).await {
             Ok((mut socket, mut session)) => {
                 debug!(address = %peer.address, principal = ?peer.principal.name, "authenticated");
+                socket.handle = handle;
                 let ended = Ended { role, peer };
                 serve_requests(&ended.role, &mut socket, &ended.peer, session.as_deref_mut()).await;
             }
@@ -143,6 +149,7 @@ async fn respond(
     let Handled { reply, throttle_ms } = outcome.map_err(|error| complain(node, address, &error)).ok()?;
     match reply {
         Reply::Frame(frame) => {
+            socket.note_client(node, peer.connection.fetches_as_follower(), api_key);
             let handled = Instant::now();
             socket.write_frame(frame).await.map_err(|error| debug!(%address, "writing a response failed: {error}")).ok()?;
             if let Some(api_key) = api_key {

@@ -23,7 +23,7 @@ use crate::broker::dispatch;
 use crate::broker::quota::Quotas;
 use crate::broker::quota::connections::{Admission, ConnectionLimits, Connections};
 use crate::broker::request_context::{Peer, Principal};
-use crate::broker::tasks::is_stopping;
+use crate::broker::tasks::{boxed, is_stopping};
 
 /// How long to wait after the kernel has refused a connection, most often because file descriptors
 /// have run out.
@@ -139,8 +139,8 @@ pub(crate) async fn accept(role: Role, listener: TcpListener, name: Arc<str>, ga
                         let (peer, held) = (stranger(address), (place, listener_metrics.opened()));
                         let facts = Arc::clone(&peer.connection);
                         let task = match gate.clone() {
-                            None => connections.spawn(connection::serve(role.clone(), stream, peer, held)),
-                            Some(gate) => connections.spawn(connection::serve_secured(role.clone(), gate, stream, peer, held)),
+                            None => connections.spawn(boxed(connection::serve(role.clone(), stream, peer, held))),
+                            Some(gate) => connections.spawn(boxed(connection::serve_secured(role.clone(), gate, stream, peer, held))),
                         };
                         admissions.open.add(&name, &facts, task);
                     }

@@ -9,6 +9,7 @@ pub(crate) mod acceptors;
 pub(crate) mod complaints;
 pub(crate) mod connection;
 pub(crate) mod endpoints;
+pub(crate) mod follower_connections;
 mod handshake;
 pub(crate) mod host_name;
 pub(crate) mod listener;

@@ -10,6 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use ottla_log::internal::Call;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -177,6 +178,7 @@ fn read_region(slice: &FileSlice, position: u64, len: usize) -> io::Result<Bytes
 }
 
 fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<()> {
+    let _call = Call::reading(&slice.file);
     slice.file.read_exact_at(bytes, position).map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => too_short(),
         _ => error,
@@ -204,6 +206,7 @@ fn send(stream: &TcpStream, slices: &[IoSlice<'_>], _more: bool) -> io::Result<u
 #[cfg(target_os = "linux")]
 fn send_file(stream: &TcpStream, slice: &FileSlice, mut position: u64, len: usize) -> io::Result<usize> {
     use rustix::io::Errno;
+    let _call = Call::reading(&slice.file);
     match rustix::fs::sendfile(stream, &slice.file, Some(&mut position), len) {
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Err(io::ErrorKind::Unsupported.into()),
         result => Ok(result?),

@@ -19,6 +19,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
+use super::follower_connections::Handle;
 use super::request_memory::RequestMemory;
 use super::sending::{PlainSender, send_encrypted};
 use crate::broker::config::connections_max_idle;
@@ -67,6 +68,7 @@ pub(crate) struct Socket {
     /// that would cost a timer for each request. When it fires, it is set to the end of the current
     /// wait.
     alarm: Pin<Box<Sleep>>,
+    pub(super) handle: Handle,
 }
 
 impl Socket {
@@ -74,7 +76,15 @@ impl Socket {
         let config = node.config();
         let (max_request_bytes, idle, memory) =
             (config.socket_request_max_bytes, connections_max_idle(&config), node.request_memory.clone());
-        Socket { stream, buffer: BytesMut::new(), max_request_bytes, memory, idle, alarm: Box::pin(tokio::time::sleep(idle)) }
+        Socket {
+            stream,
+            buffer: BytesMut::new(),
+            max_request_bytes,
+            memory,
+            idle,
+            alarm: Box::pin(tokio::time::sleep(idle)),
+            handle: Handle::None,
+        }
     }
 
     /// Returns the next frame without its length, or `None` if the client has closed the connection
@@ -169,6 +179,26 @@ impl Socket {
             Transport::Plain(stream) => PlainSender { stream, idle: self.idle }.send(frame).await,
             Transport::Tls(stream) => Box::pin(send_encrypted(stream, frame, self.idle)).await,
         }
+    }
+
+    /// Lets the node end the connection of a follower when one of several disks stalls. Called for each
+    /// request.
+    #[inline]
+    pub(super) fn note_client(&mut self, node: &Node, is_follower: bool, api_key: Option<ApiKey>) {
+        match (&self.handle, is_follower) {
+            (Handle::Listed { .. }, _) | (Handle::None, false) => {}
+            (Handle::Spare(_), false) if api_key == Some(ApiKey::ApiVersions) => {}
+            (Handle::Spare(_), false) => self.handle = Handle::None,
+            (_, true) => self.list_as_follower(node),
+        }
+    }
+
+    fn list_as_follower(&mut self, node: &Node) {
+        let handle = match &self.stream {
+            Transport::Plain(stream) if node.config().log_dirs.len() > 1 => Handle::spare(stream),
+            _ => std::mem::take(&mut self.handle),
+        };
+        self.handle = node.follower_connections.list(handle);
     }
 }
 

@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, warn};
 
+use super::hung_disks::{GivenUp, HungDisks};
 use super::parts::NodeParts;
 use super::start_error::StartError;
 use super::{housekeeping, replication};
@@ -138,6 +139,7 @@ impl BrokerParts {
         node: Arc<Node>,
         reserved: Vec<Bound<Reserved>>,
         admissions: Arc<Admissions>,
+        given_up: GivenUp,
     ) -> Result<BrokerRole, StartError> {
         let config = self.config;
         let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&node.metadata), self.lifecycle);
@@ -170,7 +172,7 @@ impl BrokerParts {
             shares: self.shares,
         });
         let accepting = tokio::spawn(boxed(acceptors::run(Role::Broker(Arc::clone(&broker)), Arc::clone(&config), bound, admissions)));
-        let housekeeping = housekeeping::start(&config, &broker);
+        let housekeeping = housekeeping::start(&config, &broker, &given_up);
         Ok(BrokerRole { broker, lifecycle, accepting, housekeeping })
     }
 }
@@ -186,26 +188,28 @@ pub(super) struct BrokerRole {
 impl BrokerRole {
     /// Hands the partitions over and ends the connections. Requests that are waiting get no
     /// response.
-    pub(super) async fn shutdown(&mut self) {
+    pub(super) async fn shutdown(&mut self, disks: &HungDisks) {
+        let config = self.broker.config();
+        let hand_over = || disks.unless_hung(Some(&config.metadata_log_dir), self.lifecycle.controlled_shutdown(SHUTDOWN_PATIENCE));
         // Other brokers copy records from this one until they know the new leaders, and clients are
         // told who these are. Without other brokers, clients lose their connections first.
         let has_successors = self.broker.has_successors();
         if has_successors {
-            self.lifecycle.controlled_shutdown(SHUTDOWN_PATIENCE).await;
+            hand_over().await;
             tokio::time::sleep(FAREWELL).await;
         }
         self.broker.begin_shutdown();
-        if let Err(failure) = (&mut self.accepting).await {
+        if let Some(Err(failure)) = disks.unless_hung(None, &mut self.accepting).await {
             error!("accepting connections failed: {failure}");
         }
         let ended = async { while self.housekeeping.join_next().await.is_some() {} };
-        if tokio::time::timeout(HOUSEKEEPING_PATIENCE, ended).await.is_err() {
+        if tokio::time::timeout(HOUSEKEEPING_PATIENCE, disks.unless_hung(None, ended)).await.is_err() {
             warn!("closing the logs while a compaction or deletion is still running");
         }
         if !has_successors {
-            self.lifecycle.controlled_shutdown(SHUTDOWN_PATIENCE).await;
+            hand_over().await;
         }
-        self.broker.replicas.stop_fetching().await;
+        disks.unless_hung(None, self.broker.replicas.stop_fetching()).await;
     }
 }
 

@@ -75,8 +75,7 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
         if failed.is_empty() {
             continue;
         }
-        // The replicas stop fetching first, or a leader would ask for their return to the ISR. A disk
-        // that hangs can hold that up, but not the report.
+        // The replicas stop fetching first, or a leader would ask for their return to the ISR.
         let replicas = Arc::clone(&broker.replicas);
         let _ = timeout(INTERVAL, spawn_blocking(move || replicas.take_failed_logs_offline())).await;
         let code = ErrorCode::from_code(broker.controller.report_offline_directories(failed).await.error_code);

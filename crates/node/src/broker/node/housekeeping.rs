@@ -2,7 +2,7 @@
 //! `LogManager.startup`.
 //!
 //! Invariant: different kinds of work may run at the same time, but each kind runs only once at a
-//! time. All of it runs on the pool for work that may block.
+//! time, unless a disk was given up meanwhile. All of it runs on the pool for work that may block.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tracing::error;
 
+use super::hung_disks::GivenUp;
 use super::{directories, replica_moves, replication};
 use crate::broker::config::BrokerConfig;
 use crate::broker::context::Broker;
@@ -20,32 +21,36 @@ use crate::storage::cleaner::CleanerConfig;
 const SWEEP_INTERVAL_MS: i64 = 1000;
 
 /// Starts the regular work. It ends when the broker stops, after the work that is then running.
-pub(crate) fn start(config: &BrokerConfig, broker: &Arc<Broker>) -> JoinSet<()> {
+pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &GivenUp) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(boxed(directories::report_failures(Arc::clone(broker))));
-    tasks.spawn(boxed(directories::report_assignments(Arc::clone(broker))));
+    tasks.spawn(boxed(until_stopping(broker, directories::report_failures(Arc::clone(broker)))));
+    tasks.spawn(boxed(until_stopping(broker, directories::report_assignments(Arc::clone(broker)))));
     tasks.spawn(boxed(directories::follow_cordoned(Arc::clone(broker))));
-    tasks.spawn(boxed(flush_rolled_segments(Arc::clone(broker))));
+    tasks.spawn(boxed(flush_rolled_segments(Arc::clone(broker), given_up.clone())));
     tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
     tasks.spawn(boxed(replication::change_isrs(Arc::clone(broker))));
-    tasks.spawn(boxed(Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone(), broker.shutdown_signal())));
+    let producer_ids = Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone(), broker.shutdown_signal());
+    tasks.spawn(boxed(until_stopping(broker, producer_ids)));
     let mut every = |first_ms: i64, interval_ms: i64, work: fn(&Broker)| {
         // Kafka uses an interval of centuries to say never.
         if let Some(interval) = u64::try_from(interval_ms).ok().filter(|&ms| ms > 0 && ms < u64::from(u32::MAX) * 1000) {
             let first = Duration::from_millis(u64::try_from(first_ms).unwrap_or(0));
-            tasks.spawn(boxed(repeat(first, Duration::from_millis(interval), Arc::clone(broker), work)));
+            tasks.spawn(boxed(repeat(first, Duration::from_millis(interval), Arc::clone(broker), given_up.clone(), work)));
         }
     };
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
         broker.append_queue.release_decoders();
         return_freed_memory();
+        broker.replicas.log_dirs().fail_vanished();
+        broker.replicas.log_dirs().remove_deleted();
     });
     let initial = config.log_initial_task_delay_ms;
+    // None of this waits for a disk that hangs.
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
         broker.replicas.take_failed_logs_offline();
+        broker.replicas.catch_up();
         broker.replicas.open_missing_logs();
         broker.replicas.wake_after_retention();
-        broker.replicas.log_dirs().remove_deleted();
     });
     every(initial, config.log_retention_check_interval_ms, |broker| {
         broker.replicas.log_dirs().delete_old_segments();
@@ -64,14 +69,43 @@ pub(crate) fn start(config: &BrokerConfig, broker: &Arc<Broker>) -> JoinSet<()> 
     });
     broker.replicas.log_dirs().configure_cleaner(cleaner_config(config));
     if config.log_cleaner_enable {
-        tasks.spawn(boxed(cleaners(Arc::clone(broker))));
+        tasks.spawn(boxed(cleaners(Arc::clone(broker), given_up.clone())));
     }
     tasks
 }
 
+/// Ends `work` when the broker stops. Without a quorum it would wait for the controller for as long as
+/// a request may take.
+fn until_stopping<F: Future<Output = ()>>(broker: &Broker, work: F) -> impl Future<Output = ()> + use<F> {
+    let mut shutdown = broker.shutdown_signal();
+    async move {
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(is_stopping) => {}
+            () = work => {}
+        }
+    }
+}
+
+/// Runs `work` on the pool. Stops waiting for it when a disk is given up, because it may never return
+/// from there, and the other disks need their next turn. Returns whether it has ended.
+async fn run_blocking(given_up: &mut GivenUp, what: &str, work: impl FnOnce() + Send + 'static) -> bool {
+    given_up.mark_unchanged();
+    tokio::select! {
+        biased;
+        ended = spawn_blocking(work) => {
+            if let Err(failure) = ended {
+                error!("{what} failed: {failure}");
+            }
+            true
+        }
+        Ok(()) = given_up.changed() => false,
+    }
+}
+
 /// Syncs each segment as soon as it is rolled, so that a power cut can take little more than the
 /// active one.
-async fn flush_rolled_segments(broker: Arc<Broker>) {
+async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: GivenUp) {
     let mut shutdown = broker.shutdown_signal();
     loop {
         let rolled = tokio::select! {
@@ -81,9 +115,7 @@ async fn flush_rolled_segments(broker: Arc<Broker>) {
         };
         let broker = Arc::clone(&broker);
         let flush = move || rolled.iter().for_each(|topic_partition| broker.replicas.log_dirs().flush_rolled(topic_partition));
-        if let Err(failure) = spawn_blocking(flush).await {
-            error!("syncing rolled segments failed: {failure}");
-        }
+        while !run_blocking(&mut given_up, "syncing rolled segments", flush.clone()).await {}
     }
 }
 
@@ -113,13 +145,18 @@ fn cleaner_config(config: &BrokerConfig) -> CleanerConfig {
 /// Runs as many compactions at the same time as `log.cleaner.threads` currently allows. Each looks
 /// for the next log when it has finished. They start at once, because `log.initial.task.delay.ms`
 /// is only for retention, flushes, checkpoints and deletions. Source: `LogCleaner`.
-async fn cleaners(broker: Arc<Broker>) {
+async fn cleaners(broker: Arc<Broker>, mut given_up: GivenUp) {
     let mut shutdown = broker.shutdown_signal();
     let mut running = JoinSet::new();
     let mut pause = Duration::ZERO;
     while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {
         let config = broker.config();
         broker.replicas.log_dirs().configure_cleaner(cleaner_config(&config));
+        if given_up.has_changed().unwrap_or(false) {
+            // Some may never return from that disk.
+            given_up.mark_unchanged();
+            running.detach_all();
+        }
         while running.try_join_next().is_some() {}
         while running.len() < usize::try_from(config.log_cleaner_threads).unwrap_or(0) {
             let broker = Arc::clone(&broker);
@@ -135,14 +172,12 @@ async fn cleaners(broker: Arc<Broker>) {
     }
 }
 
-async fn repeat(first: Duration, interval: Duration, broker: Arc<Broker>, work: fn(&Broker)) {
+async fn repeat(first: Duration, interval: Duration, broker: Arc<Broker>, mut given_up: GivenUp, work: fn(&Broker)) {
     let mut shutdown = broker.shutdown_signal();
     let mut pause = first;
     while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {
         let broker = Arc::clone(&broker);
-        if let Err(failure) = spawn_blocking(move || work(&broker)).await {
-            error!("periodic work on the logs failed: {failure}");
-        }
+        run_blocking(&mut given_up, "periodic work on the logs", move || work(&broker)).await;
         pause = interval;
     }
 }

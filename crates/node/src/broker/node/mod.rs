@@ -8,6 +8,7 @@ mod directories;
 pub(crate) mod founding;
 mod full_disks;
 mod housekeeping;
+mod hung_disks;
 mod load_bar;
 pub(crate) mod loggers;
 mod missing_disk;

@@ -132,6 +132,7 @@ impl NodeParts {
             cluster_id,
             controller,
             heartbeat_connections: HeartbeatConnections::default(),
+            follower_connections: Arc::default(),
             metadata,
             access_control,
             quotas,

@@ -44,7 +44,7 @@ pub(super) fn replicas(
     };
     let connections = NodeConnections::with_credentials(options, credentials);
     replicas.fetch_with(Fetchers::new(host, Arc::new(connections), fetcher_config));
-    Arc::new(replicas)
+    replicas.shared()
 }
 
 /// Has the controller change the in-sync replicas of partitions that this broker leads, until the

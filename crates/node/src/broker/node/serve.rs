@@ -19,8 +19,10 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
+use ottla_log::internal::Workers;
 use ottla_service::companion::Companion;
 use ottla_service::loggers::{self, LogFormat};
 use ottla_service::open_files;
@@ -40,6 +42,9 @@ use crate::common::errors::one_line;
 use crate::common::properties::PropertiesFile;
 use crate::metadata::image::MetadataImage;
 use crate::storage::load_progress::LoadProgress;
+
+/// How long the process waits for its other threads after the node has stopped.
+const LAST_WORK_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Runs a node with the arguments after `ottla serve`, until it ends.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -85,10 +90,14 @@ fn run(options: Options) -> anyhow::Result<()> {
         missing_disk::check_node(&config)?;
     }
     open_files::raise_limit();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
+    let runtime = Workers::start().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, secured.as_ref(), &options));
-    // Work that still runs on the pool must end before its directory is deleted.
-    drop(runtime);
+    if let Some(workers) = runtime.block_on(async { Workers::current() }) {
+        workers.release();
+    }
+    // Work that still runs on the pool should end before its directory is deleted, but a disk or a name
+    // server may hold it for ever.
+    runtime.shutdown_timeout(LAST_WORK_PATIENCE);
     drop(temporary);
     result
 }

@@ -13,6 +13,7 @@
 //! quorum is closed, then the logs.
 
 use std::convert::Infallible;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,6 +22,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
 use super::broker_role::{BrokerParts, BrokerRole};
+use super::hung_disks::HungDisks;
 use super::parts::{NodeParts, format_options, log_dirs_options};
 pub use super::start_error::StartError;
 use super::{directories, founding, full_disks, pauses};
@@ -46,7 +48,7 @@ use crate::storage::log_dirs::LogDirs;
 use crate::storage::meta_properties::META_PROPERTIES;
 
 /// How often the node checks that it still has a working log directory.
-const LOG_DIRS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const LOG_DIRS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Two refusals of a full metadata disk that lie further apart have nothing to do with each other.
 const FULL_EPISODE_MS: u64 = 600_000;
 
@@ -56,6 +58,7 @@ pub struct Server {
     /// `None` on a node that is only a controller.
     broker: Option<BrokerRole>,
     log_dirs: Arc<LogDirs>,
+    hung_disks: HungDisks,
     /// Counts the writes of the metadata log that have found no space.
     metadata_without_space: Arc<AtomicU64>,
     /// The advertised `host:port`.
@@ -146,6 +149,9 @@ impl Server {
         let metadata_without_space = quorum.writes_without_space();
         let node = parts.start(quorum, registration, publishers)?;
         observed.node.get_or_init(|| Arc::clone(&node));
+        let hung_disks = HungDisks::watch(&log_dirs, Arc::clone(&node.follower_connections), config.hang_timeout_ms());
+        let hung_disks =
+            hung_disks.map_err(|error| StartError::Config(format!("cannot start the thread that watches the disks: {error}")))?;
 
         // The other controllers can elect a leader only with this one's vote, so it listens to them
         // before it knows any leader.
@@ -160,6 +166,7 @@ impl Server {
             node,
             broker: None,
             log_dirs,
+            hung_disks,
             metadata_without_space,
             address: address.unwrap_or_default(),
             controllers,
@@ -169,7 +176,7 @@ impl Server {
             let replicas = Arc::clone(broker.replicas());
             let started = tokio::select! {
                 biased;
-                started = broker.start(Arc::clone(&server.node), for_brokers, admissions) => Ok(started?),
+                started = broker.start(Arc::clone(&server.node), for_brokers, admissions, server.hung_disks.given_up()) => Ok(started?),
                 stopped = stop => Err(stopped),
             };
             match started {
@@ -178,7 +185,8 @@ impl Server {
                     server.broker = Some(role);
                 }
                 Err(stopped) => {
-                    replicas.stop_fetching().await;
+                    server.hung_disks.begin_shutdown();
+                    server.hung_disks.unless_hung(None, replicas.stop_fetching()).await;
                     server.shutdown().await;
                     return Ok(Err(stopped));
                 }
@@ -254,22 +262,32 @@ impl Server {
         }
     }
 
-    /// Stops everything in order. When this function returns, all acknowledged records are on disk.
+    /// Stops everything in order. When this function returns, all acknowledged records are on disk,
+    /// except in a directory that has failed.
     pub async fn shutdown(mut self) {
+        let (disks, config) = (&self.hung_disks, self.node.config());
+        disks.begin_shutdown();
         if let Some(broker) = &mut self.broker {
-            broker.shutdown().await;
+            broker.shutdown(disks).await;
         }
         self.node.begin_shutdown();
-        self.node.controller.close().await;
+        disks.unless_hung(Some(&config.metadata_log_dir), self.node.controller.close()).await;
         self.node.quorum_ended.send_replace(true);
-        if let Err(failure) = self.controllers.await {
+        if let Some(Err(failure)) = disks.unless_hung(None, self.controllers).await {
             error!("accepting connections of other nodes failed: {failure}");
         }
         let (log_dirs, broker_epoch) = (self.log_dirs, self.node.controller.broker_epoch());
         // A broker that has not registered has what it had under its last epoch.
         let broker_epoch = if broker_epoch < 0 { log_dirs.previous_broker_epoch() } else { broker_epoch };
-        if let Err(failure) = spawn_blocking(move || log_dirs.shutdown(broker_epoch)).await {
-            error!("the logs could not be closed: {failure}");
+        log_dirs.stop_cleaning();
+        let close = |(dir, _): (PathBuf, _)| {
+            let log_dirs = Arc::clone(&log_dirs);
+            (dir.clone(), spawn_blocking(move || log_dirs.shutdown_one(&dir, broker_epoch)))
+        };
+        for (dir, closing) in log_dirs.healths().into_iter().map(close).collect::<Vec<_>>() {
+            if let Some(Err(failure)) = disks.unless_hung(Some(&dir), closing).await {
+                error!("the logs could not be closed: {failure}");
+            }
         }
     }
 }

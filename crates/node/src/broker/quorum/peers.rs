@@ -113,7 +113,7 @@ impl Peers {
     /// Fetches records. The answer has the same `number`.
     pub(super) fn fetch(&self, (host, port): Address, number: u64, asked: FetchAsked, high_watermark: Option<i64>) {
         let line = Arc::clone(&self.line);
-        self.runtime.spawn(async move {
+        self.runtime.spawn(boxed(async move {
             let request = forms::fetch_request(&line.options, &asked, high_watermark);
             let response = line.exchange(Purpose::Metadata, (&host, port), &request).await;
             let (leader, answer) = match response {
@@ -122,25 +122,25 @@ impl Peers {
                 Err(_) => (None, Err(NoAnswer::Lost)),
             };
             line.tell(leader, AnswerContent::Fetch { number, asked, answer });
-        });
+        }));
     }
 
     /// Fetches the part of a snapshot that begins at `position`. The answer has the same `number`.
     pub(super) fn fetch_snapshot(&self, (host, port): Address, number: u64, epoch: i32, id: SnapshotId, position: u64) {
         let line = Arc::clone(&self.line);
-        self.runtime.spawn(async move {
+        self.runtime.spawn(boxed(async move {
             let request = forms::fetch_snapshot_request(&line.options, epoch, id, position);
             let response = line.call(Purpose::Metadata, (&host, port), &request).await;
             let read = response.and_then(forms::snapshot_part);
             let (leader, part) = read.map_or((None, None), |(leader, part)| (leader, Some(part)));
             line.tell(leader, AnswerContent::SnapshotPart { number, part });
-        });
+        }));
     }
 
     /// Tells the leader this voter's directory, address and levels of kraft.version.
     pub(super) fn update_voter(&self, (host, port): Address, epoch: i32) {
         let line = Arc::clone(&self.line);
-        self.runtime.spawn(async move {
+        self.runtime.spawn(boxed(async move {
             let Ok(connection) = line.connections.connection(Purpose::Votes, &host, port).await else { return };
             let mut error = ErrorCode::UnsupportedVersion;
             if connection.version_of::<UpdateRaftVoterRequest>().is_ok() {
@@ -153,7 +153,7 @@ impl Peers {
                 ErrorCode::None | ErrorCode::UnsupportedVersion => line.tell(None, AnswerContent::VoterUpdate { epoch }),
                 _ => tracing::info!(error = error.name(), "the leader does not take this voter's address and directory yet"),
             }
-        });
+        }));
     }
 
     /// Asks the leader to make this node a voter.
@@ -169,7 +169,7 @@ impl Peers {
     /// Sends a request whose answer changes nothing here. Errors are logged.
     fn send<R: Request + Send + Sync + 'static>(&self, (host, port): Address, request: R) {
         let line = Arc::clone(&self.line);
-        self.runtime.spawn(async move {
+        self.runtime.spawn(boxed(async move {
             let response = line.call(Purpose::Votes, (&host, port), &request).await;
             let mut error = ErrorCode::None;
             if let Some(response) = response {
@@ -178,7 +178,7 @@ impl Peers {
             if error.is_error() {
                 tracing::info!(error = error.name(), api = R::KEY.name(), "the leader does not change the voters yet");
             }
-        });
+        }));
     }
 }
 

@@ -346,7 +346,7 @@ impl SharePartitions {
             && let Some(this) = self.this.upgrade()
         {
             inner.is_writing = true;
-            self.tasks.spawn(write_all(this, Arc::clone(loaded)));
+            self.tasks.spawn(boxed(write_all(this, Arc::clone(loaded))));
         }
     }
 

@@ -157,7 +157,12 @@ impl<L: ReplicaLog> Partition<L> {
                 return Err(PartitionAppendError::Refused(ErrorCode::NotLeaderOrFollower));
             }
             let log = state.log.as_ref().ok_or(PartitionAppendError::Refused(ErrorCode::KafkaStorageError))?;
-            change(log).map(|()| Position {
+            let changed = change(log);
+            if changed.is_ok() && !log.is_online() {
+                // The disk may have been given up meanwhile, so the leader must not count this log.
+                return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
+            }
+            changed.map(|()| Position {
                 fetch_offset: self.gaps().fetch_offset(log.log_start_offset()..log.log_end_offset()),
                 last_fetched_epoch: log.latest_epoch().unwrap_or(-1),
                 log_start_offset: log.log_start_offset(),

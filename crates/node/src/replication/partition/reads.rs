@@ -45,12 +45,14 @@ pub enum FetchOutcome {
 impl<L: ReplicaLog> Partition<L> {
     /// Reads for a client if this broker leads the partition.
     pub fn fetch(&self, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
+        self.check_disk()?;
         let log = self.leader_log(params.current_leader_epoch)?;
         self.read(&log, params)
     }
 
     /// Reads for a client that can also read from followers (KIP-392).
     pub fn fetch_from_replica(&self, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
+        self.check_disk()?;
         let log = {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
@@ -65,6 +67,7 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Returns the follower from which a client should read instead of this leader.
     pub fn preferred_replica(&self, reader: &Reader<'_>) -> Option<i32> {
+        self.check_disk().ok()?;
         let state = self.state();
         let log = state.leader_log(self.host.broker_id).ok()?;
         let image = self.host.image();
@@ -83,6 +86,7 @@ impl<L: ReplicaLog> Partition<L> {
     /// says which records the follower has, which can move the high watermark and add the follower
     /// to the ISR.
     pub fn fetch_as_follower(&self, params: &FetchParams, follower: &FollowerFetch, is_new: bool) -> Result<FetchOutcome, ErrorCode> {
+        self.check_disk()?;
         let log = {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
@@ -199,6 +203,7 @@ impl Partition {
     /// Fails for a topic whose only cleanup policy is compact. A topic with an empty
     /// `cleanup.policy` keeps every record, so this is the only way to free its space.
     pub fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
+        self.check_disk()?;
         // Held over the deletion, so that a move takes over the new start and does not close the log.
         let state = self.state();
         let log = state.leader_log(self.host.broker_id)?;

@@ -53,7 +53,8 @@ pub(super) fn fetch_sessions(out: &mut Exposition, broker: &Broker) {
 /// Kafka has separate threads for the network and for requests. Here the same threads do both, so
 /// all the names have one value.
 pub(super) fn idleness(out: &mut Exposition, now: &Readings, earlier: &Readings) {
-    let threads = tokio::runtime::Handle::current().metrics().num_workers() as f64;
+    let spare = usize::from(ottla_log::internal::Workers::current().is_some());
+    let threads = (tokio::runtime::Handle::current().metrics().num_workers() - spare) as f64;
     let busy = now.busy.saturating_sub(earlier.busy).as_secs_f64() / (now.seconds_since(earlier) * threads);
     let idle = if busy.is_finite() { (1.0 - busy).clamp(0.0, 1.0) } else { 1.0 };
     for name in [

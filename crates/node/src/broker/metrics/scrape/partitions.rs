@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use ottla_log::internal::Stall;
 use ottla_service::exposition::{Distribution, Exposition, Labels};
 
 use super::flag;
@@ -10,7 +11,8 @@ use crate::broker::context::Broker;
 use crate::broker::metrics::recent::Readings;
 use crate::common::topic_partition::TopicPartition;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
-use crate::storage::log::Log;
+use crate::storage::dir_health::DirHealth;
+use crate::storage::log::{ActiveProducer, Log};
 
 /// How much longer than `transaction.max.timeout.ms` a transaction may be open before it counts as
 /// late. Source: `ProducerStateManager.LATE_TRANSACTION_BUFFER_MS`.
@@ -26,6 +28,10 @@ struct Replica {
     /// The number of replicas that must be in sync, or `None` if this broker does not lead the
     /// partition.
     min_isr: Option<i64>,
+    /// 0 while its disk is stalled.
+    producer_id_count: usize,
+    /// Empty unless a transaction is open.
+    active_producers: Vec<ActiveProducer>,
 }
 
 impl Replica {
@@ -47,9 +53,7 @@ impl Replica {
 
     /// Returns whether the partition's oldest transaction has been open for too long.
     fn has_late_transaction(&self, now_ms: i64, max_timeout_ms: i64) -> bool {
-        // Few partitions have an open transaction, and only their producers need to be examined.
-        let Some(log) = self.log.as_ref().filter(|log| log.last_stable_offset() < log.high_watermark()) else { return false };
-        let producers = log.active_producers();
+        let producers = &self.active_producers;
         let oldest = producers.iter().filter(|it| it.current_txn_start_offset >= 0).min_by_key(|it| it.current_txn_start_offset);
         oldest.is_some_and(|oldest| now_ms - oldest.last_timestamp > max_timeout_ms + LATE_TRANSACTION_BUFFER_MS)
     }
@@ -72,10 +76,16 @@ fn replicas(broker: &Broker, per_partition: bool) -> Vec<Replica> {
     }
     let replica = |partition: &Arc<crate::replication::partition::Partition>| {
         let TopicPartition { topic, partition: index } = partition.topic_partition();
+        let log = partition.log().ok();
+        // Few partitions have an open transaction, and only their producers need to be examined.
+        let producers = log.as_ref().and_then(|log| log.producers_unless_stalled(log.last_stable_offset() < log.high_watermark()));
+        let (producer_id_count, active_producers) = producers.unwrap_or_default();
         Replica {
             labels: if per_partition { labels(topic, *index) } else { Labels::none() },
             registration: partition.registration(),
-            log: partition.log().ok(),
+            producer_id_count,
+            active_producers,
+            log,
             min_isr: partition.min_insync_replicas(),
         }
     };
@@ -136,7 +146,7 @@ fn counts(out: &mut Exposition, broker: &Broker, replicas: &[Replica]) {
     count("partitionswithlatetransactionscount", "Led partitions with a transaction that is open for too long.", &|replica| {
         replica.is_led() && replica.has_late_transaction(now_ms, max_timeout_ms)
     });
-    let producers: usize = replicas.iter().filter_map(|replica| replica.log.as_ref()).map(|log| log.producer_id_count()).sum();
+    let producers: usize = replicas.iter().map(|replica| replica.producer_id_count).sum();
     let help = "Producers whose sequences are remembered, in each partition.";
     out.value("kafka_server_replicamanager_produceridcount", help, producers as f64);
     let bytes: f64 = replicas.iter().filter_map(|replica| replica.log.as_ref()).fold(0.0, |sum, log| sum + log.size_bytes() as f64);
@@ -201,6 +211,13 @@ pub(super) fn directories(out: &mut Exposition, broker: &Broker, now: &Readings,
         "kafka_log_logmanager_logdirectoryoffline",
         "1 for a log directory that has failed.",
         directories.iter().map(|dir| (Labels::one("logDirectory", &dir.path.display().to_string()), flag(!dir.online))),
+    );
+    let healths = broker.replicas.log_dirs().healths();
+    let is_stalled = |health: &DirHealth| flag(health.is_online() && health.stall() != Stall::None);
+    out.gauge(
+        "kafka_log_logmanager_logdirectorystalled",
+        "1 for a log directory whose disk has held up a request for a second or more.",
+        healths.iter().map(|(path, health)| (Labels::one("logDirectory", &path.display().to_string()), is_stalled(health))),
     );
     let help = "Directories with committed records that a follower has cut because the leader lacks them; see ottla check.";
     out.value("kafka_log_logmanager_cutcommittedrecordsdirectorycount", help, broker.replicas.log_dirs().cut_records_count() as f64);

@@ -1,0 +1,186 @@
+//! Lets other threads see which file call a thread is in, because a call that hangs cannot tell.
+//!
+//! Each thread has two counters that are odd while it is busy: one for its calls, and one for its
+//! steps. A step is a piece of work that others wait for, such as one poll of a task. No clock is read
+//! here: `storage::hangs` looks at the counters, and sees which of them stand still.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::marker::PhantomData;
+use std::os::fd::{AsRawFd, RawFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use crate::storage::errors::StorageError;
+
+static THREADS: Mutex<Vec<Weak<Thread>>> = Mutex::new(Vec::new());
+static BARRED: Mutex<Vec<Barred>> = Mutex::new(Vec::new());
+static IS_ANY_BARRED: AtomicBool = AtomicBool::new(false);
+
+thread_local! {
+    static THREAD: Arc<Thread> = {
+        let (thread, mut threads) = (Arc::<Thread>::default(), lock(&THREADS));
+        threads.retain(|known| known.strong_count() > 0);
+        threads.push(Arc::downgrade(&thread));
+        thread
+    };
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// What one thread is doing. Only that thread changes it.
+#[derive(Default)]
+pub(in crate::storage) struct Thread {
+    pub(in crate::storage) calls: Counter,
+    pub(in crate::storage) steps: Counter,
+    target: Mutex<Target>,
+}
+
+/// The file of a thread's last call.
+#[derive(Default)]
+struct Target {
+    path: Vec<u8>,
+    /// Replaces `path` if the caller has none.
+    descriptor: Option<RawFd>,
+    is_bulk: bool,
+}
+
+impl Thread {
+    /// Returns the file of the call with this number, and whether that is a bulk call. Returns `None`
+    /// if the call has ended.
+    pub(in crate::storage) fn target(&self, call: u64) -> Option<(PathBuf, bool)> {
+        let target = lock(&self.target);
+        let path = match target.descriptor {
+            // The kernel knows the name without asking the disk.
+            Some(descriptor) => std::fs::read_link(format!("/proc/self/fd/{descriptor}")).unwrap_or_default(),
+            None => OsStr::from_bytes(&target.path).into(),
+        };
+        (self.calls.current() == Some(call)).then_some((path, target.is_bulk))
+    }
+}
+
+#[derive(Default)]
+pub(in crate::storage) struct Counter(AtomicU64);
+
+impl Counter {
+    /// Returns the number of the call or step that is under way.
+    pub(in crate::storage) fn current(&self) -> Option<u64> {
+        Some(self.0.load(Ordering::Acquire)).filter(|count| count & 1 == 1)
+    }
+
+    #[inline]
+    fn begin(&self) {
+        self.0.store((self.0.load(Ordering::Relaxed) + 1) | 1, Ordering::Release);
+    }
+
+    #[inline]
+    fn end(&self) {
+        self.0.store((self.0.load(Ordering::Relaxed) + 1) & !1, Ordering::Release);
+    }
+}
+
+/// Returns the threads that have ever made a call or a step, and still run.
+pub(in crate::storage) fn threads() -> Vec<Arc<Thread>> {
+    lock(&THREADS).iter().filter_map(Weak::upgrade).collect()
+}
+
+/// A directory in which no further call may begin.
+pub(in crate::storage) struct Barred {
+    pub(in crate::storage) dir: PathBuf,
+    /// Directories inside it that may be other disks.
+    pub(in crate::storage) except: Vec<PathBuf>,
+    pub(in crate::storage) error: StorageError,
+}
+
+impl Barred {
+    fn covers(&self, path: &Path) -> bool {
+        path.starts_with(&self.dir) && !self.except.iter().any(|inner| path.starts_with(inner))
+    }
+}
+
+/// Has every later call there fail, as long as the process lives.
+pub(in crate::storage) fn bar(barred: Barred) {
+    lock(&BARRED).push(barred);
+    IS_ANY_BARRED.store(true, Ordering::Release);
+}
+
+/// A file call of this thread. It lasts until this is dropped.
+#[must_use]
+pub struct Call(PhantomData<*const ()>);
+
+impl Call {
+    /// Begins a call that a sound disk answers soon.
+    pub(super) fn on(path: &Path) -> Result<Call, StorageError> {
+        Call::begin(path, false)
+    }
+
+    /// Begins a call that takes the longer the more data there is: a sync or a removal.
+    pub(super) fn bulk(path: &Path) -> Result<Call, StorageError> {
+        Call::begin(path, true)
+    }
+
+    /// As [`Call::on`], for a call that changes nothing and has no way to fail.
+    pub(super) fn unbarred(path: &Path) -> Call {
+        Call::named(path, false)
+    }
+
+    /// Begins a read of a file whose name the caller does not know.
+    pub fn reading(file: &File) -> Call {
+        Call::with(|target| (target.descriptor, target.is_bulk) = (Some(file.as_raw_fd()), false))
+    }
+
+    fn begin(path: &Path, is_bulk: bool) -> Result<Call, StorageError> {
+        if IS_ANY_BARRED.load(Ordering::Acquire)
+            && let Some(barred) = lock(&BARRED).iter().find(|barred| barred.covers(path))
+        {
+            return Err(barred.error.clone());
+        }
+        Ok(Call::named(path, is_bulk))
+    }
+
+    fn named(path: &Path, is_bulk: bool) -> Call {
+        Call::with(|target| {
+            target.path.clear();
+            target.path.extend_from_slice(path.as_os_str().as_bytes());
+            (target.descriptor, target.is_bulk) = (None, is_bulk);
+        })
+    }
+
+    fn with(aim: impl FnOnce(&mut Target)) -> Call {
+        // This fails only while the thread ends.
+        let _ = THREAD.try_with(|thread| {
+            aim(&mut lock(&thread.target));
+            thread.calls.begin();
+        });
+        Call(PhantomData)
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        let _ = THREAD.try_with(|thread| thread.calls.end());
+    }
+}
+
+/// Runs work that others wait for. A disk that holds it up counts as stalled.
+#[inline]
+pub fn step<T>(work: impl FnOnce() -> T) -> T {
+    struct Step<'a>(&'a Counter);
+
+    impl Drop for Step<'_> {
+        #[inline]
+        fn drop(&mut self) {
+            self.0.end();
+        }
+    }
+
+    THREAD.with(|thread| {
+        thread.steps.begin();
+        let _step = Step(&thread.steps);
+        work()
+    })
+}

@@ -1,0 +1,238 @@
+//! Notices file calls that do not return, and fails their directories after a limit.
+//!
+//! Invariant: time counts only as the caller of [`HangWatch::look`] reports it, so a pause of the
+//! whole process is not held against a disk.
+//! Invariant: the limit applies to each call by itself, so a slow disk never reaches it by adding up.
+//! Invariant: no call begins in a directory that was given up. A thread that returns late has made at
+//! most one more change, which is what a crash may leave too.
+//!
+//! Differs: Kafka does not notice a disk that hangs.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::dir_health::DirHealth;
+use super::dir_health::stall::Stall;
+use super::errors::StorageError;
+use super::fs::{self, calls};
+
+/// A call or a step that lasts this long is overdue.
+const OVERDUE_MS: u64 = 200;
+/// A directory is [`Stall::Short`] once it has held up a step for this long.
+const SHORT_STALL_MS: u64 = 1000;
+/// The same for [`Stall::Long`].
+const LONG_STALL_MS: u64 = 3000;
+
+/// How long one call may take before its directory fails.
+#[derive(Clone, Copy, Debug)]
+pub struct HangLimits {
+    pub call_ms: u64,
+    /// For syncs and removals.
+    pub bulk_call_ms: u64,
+}
+
+/// What one look has found.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sight {
+    /// A call is under way.
+    pub has_call: bool,
+    pub has_overdue_call: bool,
+    /// A step is overdue too.
+    pub is_held_up: bool,
+    /// A directory has just become [`Stall::Long`].
+    pub has_new_stall: bool,
+    /// A directory has just been given up.
+    pub has_given_up: bool,
+}
+
+/// Watches the calls of all threads in some directories.
+pub struct HangWatch {
+    dirs: Vec<Watched>,
+    threads: Vec<Seen>,
+}
+
+struct Watched {
+    path: PathBuf,
+    /// The name that the kernel has for it.
+    real_path: PathBuf,
+    health: Arc<DirHealth>,
+}
+
+/// A thread that was busy at the last look.
+struct Seen {
+    thread: Arc<calls::Thread>,
+    call: Age,
+    step: Age,
+}
+
+/// The number of a call or a step, and for how long it has been seen.
+#[derive(Clone, Copy, Default)]
+struct Age {
+    number: Option<u64>,
+    ms: u64,
+}
+
+impl Age {
+    fn next(self, number: Option<u64>, passed_ms: u64) -> Age {
+        Age { number, ms: if number.is_some() && number == self.number { self.ms + passed_ms } else { 0 } }
+    }
+}
+
+impl HangWatch {
+    pub fn new(dirs: Vec<(PathBuf, Arc<DirHealth>)>) -> HangWatch {
+        let watched = |(path, health): (PathBuf, Arc<DirHealth>)| Watched { real_path: fs::real_path(&path), path, health };
+        HangWatch { dirs: dirs.into_iter().map(watched).collect(), threads: Vec::new() }
+    }
+
+    /// Looks at all threads, `passed_ms` after the last look, and updates the directories' health.
+    pub fn look(&mut self, passed_ms: u64, limits: HangLimits) -> Sight {
+        let before = std::mem::take(&mut self.threads);
+        for thread in calls::threads() {
+            let (call, step) = (thread.calls.current(), thread.steps.current());
+            if call.is_some() || step.is_some() {
+                let known = before.iter().find(|seen| Arc::ptr_eq(&seen.thread, &thread));
+                let (last_call, last_step) = known.map(|seen| (seen.call, seen.step)).unwrap_or_default();
+                self.threads.push(Seen { thread, call: last_call.next(call, passed_ms), step: last_step.next(step, passed_ms) });
+            }
+        }
+        let mut sight = Sight { has_call: self.threads.iter().any(|seen| seen.call.number.is_some()), ..Sight::default() };
+        let mut held_up_ms = vec![0; self.dirs.len()];
+        for seen in self.threads.iter().filter(|seen| seen.call.ms >= OVERDUE_MS) {
+            let Some((path, is_bulk)) = seen.call.number.and_then(|call| seen.thread.target(call)) else { continue };
+            let held_ms = self.held_up_ms(seen);
+            sight.has_overdue_call = true;
+            sight.is_held_up |= held_ms >= OVERDUE_MS;
+            let Some(index) = self.index_of(&path) else { continue };
+            held_up_ms[index] = held_ms.max(held_up_ms[index]);
+            let dir = &self.dirs[index];
+            let limit_ms = if is_bulk { limits.bulk_call_ms } else { limits.call_ms };
+            if seen.call.ms >= limit_ms && !dir.health.is_given_up() {
+                let reason = io::Error::new(ErrorKind::TimedOut, format!("the disk has not answered for {limit_ms} ms"));
+                let error = StorageError::new(path, reason);
+                dir.health.give_up(&error);
+                let inner = self.dirs.iter().map(|other| other.path.clone()).filter(|it| it.starts_with(&dir.path) && *it != dir.path);
+                calls::bar(calls::Barred { dir: dir.path.clone(), except: inner.collect(), error });
+                sight.has_given_up = true;
+            }
+        }
+        for (dir, held_up_ms) in self.dirs.iter().zip(held_up_ms) {
+            sight.has_new_stall |= dir.note_stall(held_up_ms);
+        }
+        sight
+    }
+
+    /// Returns for how long a call may have held up a step: its own, or one that waits for a lock. A
+    /// step that was stuck long before the call began has another cause.
+    fn held_up_ms(&self, caller: &Seen) -> u64 {
+        let steps = self.threads.iter().map(|seen| seen.step.ms).filter(|&step_ms| step_ms <= caller.call.ms + SHORT_STALL_MS);
+        steps.fold(caller.step.ms, u64::max).min(caller.call.ms)
+    }
+
+    /// Returns the innermost directory that holds `path`.
+    fn index_of(&self, path: &Path) -> Option<usize> {
+        let depth = |dir: &Watched| [&dir.path, &dir.real_path].into_iter().find(|it| path.starts_with(it)).map(|it| it.as_os_str().len());
+        self.dirs.iter().enumerate().filter_map(|(index, dir)| Some((depth(dir)?, index))).max().map(|(_, index)| index)
+    }
+}
+
+impl Watched {
+    /// Returns whether a long stall begins.
+    fn note_stall(&self, held_up_ms: u64) -> bool {
+        let stall = match held_up_ms {
+            // Its threads keep their locks, even if the last of them is between two calls.
+            _ if self.health.is_given_up() => Stall::Long,
+            LONG_STALL_MS.. => Stall::Long,
+            SHORT_STALL_MS.. => Stall::Short,
+            _ => Stall::None,
+        };
+        let (before, dir) = (self.health.set_stall(stall), self.path.display());
+        match (before == Stall::Long, stall == Stall::Long) {
+            (false, true) if self.health.is_online() => tracing::warn!(%dir, "the disk does not answer: its partitions wait or refuse"),
+            (true, false) => tracing::info!(%dir, "the disk answers again"),
+            _ => {}
+        }
+        before != Stall::Long && stall == Stall::Long
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    const LIMITS: HangLimits = HangLimits { call_ms: 10_000, bulk_call_ms: 40_000 };
+
+    /// Two watched directories, and a file in the first.
+    struct Fixture {
+        watch: HangWatch,
+        healths: [Arc<DirHealth>; 2],
+        file: PathBuf,
+        _root: tempfile::TempDir,
+    }
+
+    fn fixture() -> Fixture {
+        let root = tempfile::tempdir().expect("a directory");
+        // One name begins with the other.
+        let (dirs, healths) = (["data-1", "data"].map(|name| root.path().join(name)), <[Arc<DirHealth>; 2]>::default());
+        dirs.iter().for_each(|dir| fs::create_dir_all(dir).expect("created"));
+        let file = dirs[0].join("file");
+        fs::write(&file, b"content").expect("written");
+        Fixture { watch: HangWatch::new(dirs.into_iter().zip(healths.clone()).collect()), healths, file, _root: root }
+    }
+
+    impl Fixture {
+        /// Returns the stall and the state of the first directory after a further `ms`.
+        fn after(&mut self, ms: u64) -> (Stall, bool) {
+            self.watch.look(ms, LIMITS);
+            assert!(self.healths[1].is_online() && self.healths[1].stall() == Stall::None);
+            (self.healths[0].stall(), self.healths[0].is_online())
+        }
+    }
+
+    #[test]
+    fn a_call_that_does_not_return_stalls_its_directory_and_then_fails_it() {
+        let mut it = fixture();
+        let file = fs::open(&it.file).expect("opened");
+        calls::step(|| {
+            let _call = calls::Call::reading(&file);
+            let seen = [0, 999, 1, 2000, 6999, 1].map(|ms| it.after(ms));
+            let (none, short, long) = ((Stall::None, true), (Stall::Short, true), (Stall::Long, true));
+            assert_eq!(seen, [none, none, short, long, long, (Stall::Long, false)]);
+        });
+        let error = fs::write(&it.file, b"late").expect_err("barred");
+        assert!(error.to_string().ends_with("file: the disk has not answered for 10000 ms"), "{error}");
+    }
+
+    #[test]
+    fn slow_calls_do_not_add_up() {
+        let mut it = fixture();
+        let file = fs::open(&it.file).expect("opened");
+        for _ in 0..3 {
+            calls::step(|| {
+                let _call = calls::Call::reading(&file);
+                assert_eq!([it.after(9000), it.after(9000)], [(Stall::None, true), (Stall::Long, true)]);
+            });
+        }
+        assert_eq!(it.after(9000), (Stall::None, true));
+    }
+
+    #[test]
+    fn a_sync_has_the_longer_limit() {
+        let mut it = fixture();
+        let pipe = fs::with_suffix(&it.file, ".pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).expect("a pipe");
+        let (path, (ended, end)) = (pipe.clone(), mpsc::channel());
+        // A pipe cannot be opened before its other end is.
+        std::thread::spawn(move || ended.send(fs::sync_path(&path)));
+        let is_in_call =
+            |thread: &Arc<calls::Thread>| thread.calls.current().and_then(|call| thread.target(call)) == Some((pipe.clone(), true));
+        while !calls::threads().iter().any(is_in_call) {
+            std::thread::yield_now();
+        }
+        assert_eq!([0, 39_999, 1].map(|ms| it.after(ms).1), [true, true, false]);
+        std::fs::write(&pipe, b"").expect("opened");
+        end.recv().expect("ended").expect_err("a pipe cannot be synced");
+    }
+}

@@ -1,0 +1,74 @@
+//! What a node needs to notice directories that fail without an error: they hang, or they are gone.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::{Dir, LogDirs};
+use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
+use crate::storage::dir_health::DirHealth;
+use crate::storage::dir_health::stall::Stall;
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::meta_properties::META_PROPERTIES;
+
+impl LogDirs {
+    pub(super) fn all_dirs(&self) -> impl Iterator<Item = &Dir> {
+        self.dirs.iter().chain(&self.metadata_only_dir)
+    }
+
+    /// Returns every directory with its health, also one that holds only the metadata log.
+    #[doc(hidden)]
+    pub fn healths(&self) -> Vec<(PathBuf, Arc<DirHealth>)> {
+        self.all_dirs().map(|dir| (dir.path.clone(), dir.health.clone())).collect()
+    }
+
+    /// Takes the directories offline that were removed or unmounted. Files that are open would go on
+    /// taking records, which no later start finds.
+    #[doc(hidden)]
+    pub fn fail_vanished(&self) {
+        for dir in self.all_dirs().filter(|dir| dir.health.is_online()) {
+            // The failure is the result.
+            let _ = dir.health.note(check_presence(&dir.path));
+        }
+    }
+
+    /// Returns whether a directory is stalled, and may still answer again.
+    #[doc(hidden)]
+    pub fn has_stalled_directory(&self) -> bool {
+        self.dirs.iter().any(Dir::is_stalled)
+    }
+
+    /// Returns whether work on a partition's log, or its creation in `directory`, would wait for a
+    /// stalled disk.
+    #[doc(hidden)]
+    pub fn would_stall(&self, topic_partition: &TopicPartition, directory: Option<Uuid>) -> bool {
+        let online = || self.dirs.iter().filter(|dir| dir.health.is_online());
+        let known = self.hosted().get(topic_partition).map(|hosted| &self.dirs[hosted.dir]);
+        match known.or_else(|| online().find(|dir| Some(dir.id) == directory)) {
+            Some(dir) => dir.is_stalled(),
+            None => online().min_by_key(|dir| dir.drawbacks()).is_some_and(Dir::is_stalled),
+        }
+    }
+}
+
+impl Dir {
+    fn is_stalled(&self) -> bool {
+        self.health.stall() != Stall::None && self.health.is_online()
+    }
+
+    /// Returns what speaks against a new replica here, the weightier first.
+    pub(super) fn drawbacks(&self) -> (bool, bool) {
+        (self.cordoned.load(Ordering::Relaxed), self.is_stalled())
+    }
+}
+
+fn check_presence(dir: &Path) -> Result<(), StorageError> {
+    let path = dir.join(META_PROPERTIES);
+    match fs::size(&path)? {
+        Some(_) => Ok(()),
+        None => Err(StorageError::new(path, io::Error::new(ErrorKind::NotFound, "the directory was removed, emptied or unmounted"))),
+    }
+}

@@ -1,0 +1,298 @@
+//! Keeps a node's tasks running while file calls block the threads of its runtime.
+//!
+//! A task calls the disk on its own thread, because a hop to another one would cost more than most
+//! calls. If the disk hangs, the thread is lost, and so are those that then wait for its locks. Tokio
+//! replaces none of them. So the runtime has one spare worker, which is held back until
+//! [`Workers::alarm`]. From then on each [`Task`] gives its worker to another thread before it is
+//! polled, so that it blocks nobody else, whatever it waits for.
+//!
+//! A lost worker also keeps the one task that it was to run next, which Tokio lets no other worker
+//! take. So after an alarm each task that does not react to a wake-up is polled by a substitute.
+//!
+//! Invariant: the spare worker is held back only while tasks run on the workers themselves.
+//! Invariant: a task that can call a disk, or take a lock of a log or a partition, is a [`Task`] or
+//! is [`watched`]. Otherwise it could block the spare worker too.
+
+use std::io;
+use std::num::NonZero;
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError, Weak};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Handle, Runtime};
+
+use crate::storage::fs::calls;
+
+/// How long a task has to react to a wake-up before it gets a substitute.
+const REACTION_TIME: Duration = Duration::from_millis(50);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Each request that waits for a disk keeps a thread, and Tokio's 512 would leave none for the others.
+const MOST_THREADS: usize = 1 << 16;
+
+static WORKERS: OnceLock<Workers> = OnceLock::new();
+static IS_ALARMED: AtomicBool = AtomicBool::new(false);
+
+/// The workers of the one runtime in a process that has a spare one.
+pub struct Workers {
+    runtime: Handle,
+    state: Mutex<State>,
+    released: Condvar,
+    tasks: Mutex<Vec<Weak<dyn Substitutable>>>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The spare worker is held back, or is about to be.
+    is_calm: bool,
+    alarms: u64,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Workers {
+    /// Starts a runtime with as many workers as Tokio would give it, and the spare one. Call
+    /// [`Workers::release`] before it is dropped.
+    pub fn start() -> io::Result<Runtime> {
+        let chosen = std::env::var("TOKIO_WORKER_THREADS").ok().map(|count| count.parse::<NonZero<usize>>()).transpose();
+        let chosen = chosen.map_err(|_| io::Error::other("TOKIO_WORKER_THREADS must be a number above 0"))?;
+        let count = chosen.or_else(|| std::thread::available_parallelism().ok()).map_or(1, NonZero::get);
+        let runtime = Builder::new_multi_thread().worker_threads(count + 1).max_blocking_threads(MOST_THREADS).enable_all().build()?;
+        let new =
+            || Workers { runtime: runtime.handle().clone(), state: Mutex::default(), released: Condvar::new(), tasks: Mutex::default() };
+        WORKERS.get_or_init(new).calm();
+        Ok(runtime)
+    }
+
+    /// Returns the workers of the caller's runtime, if [`Workers::start`] has made it.
+    pub fn current() -> Option<&'static Workers> {
+        WORKERS.get().filter(|workers| Handle::try_current().is_ok_and(|current| current.id() == workers.runtime.id()))
+    }
+
+    /// Gets around the workers that are blocked, and lets no further one be blocked.
+    pub fn alarm(&self) {
+        if self.release() {
+            for task in lock(&self.tasks).iter() {
+                self.runtime.spawn(substitute(Weak::clone(task)));
+            }
+        }
+    }
+
+    /// Lets the spare worker run. Returns whether it was held back.
+    pub fn release(&self) -> bool {
+        let mut state = lock(&self.state);
+        IS_ALARMED.store(true, Ordering::SeqCst);
+        state.alarms += 1;
+        self.released.notify_all();
+        std::mem::take(&mut state.is_calm)
+    }
+
+    /// Ends an alarm. No worker may be blocked any more.
+    pub fn calm(&'static self) {
+        let mut state = lock(&self.state);
+        if !std::mem::replace(&mut state.is_calm, true) {
+            self.runtime.spawn(self.hold_back(state.alarms));
+        }
+    }
+
+    /// Blocks a worker until the next alarm.
+    async fn hold_back(&'static self, alarms: u64) {
+        // After this the worker has no next task, which it would keep from the others.
+        tokio::task::yield_now().await;
+        // It may have been the one that waits for sockets and timers. A task from outside wakes another.
+        let woken = std::thread::Builder::new().spawn(|| drop(self.runtime.spawn(async {})));
+        let mut state = lock(&self.state);
+        if woken.is_err() {
+            state.is_calm = false;
+        } else if state.alarms == alarms {
+            IS_ALARMED.store(false, Ordering::SeqCst);
+            drop(self.released.wait_while(state, |state| state.alarms == alarms));
+        }
+    }
+
+    fn add(&self, task: Weak<dyn Substitutable>) {
+        let mut tasks = lock(&self.tasks);
+        if tasks.len() == tasks.capacity() {
+            tasks.retain(|known| known.strong_count() > 0);
+            let left = tasks.len();
+            tasks.reserve(left);
+        }
+        tasks.push(task);
+    }
+}
+
+/// Runs one poll, during an alarm without a worker.
+#[inline]
+fn step<T>(poll: impl FnOnce() -> T) -> T {
+    let is_alarmed = IS_ALARMED.load(Ordering::Relaxed) && Workers::current().is_some();
+    if is_alarmed { tokio::task::block_in_place(|| calls::step(poll)) } else { calls::step(poll) }
+}
+
+/// Keeps a part of a short task that is not a [`Task`] from blocking a worker during an alarm.
+pub async fn watched<T>(work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    std::future::poll_fn(|context| step(|| work.as_mut().poll(context))).await
+}
+
+/// Waits for `work`, but gives up once `is_stalled` says that a disk may be what it waits for.
+pub async fn unless_stalled<T>(is_stalled: impl Fn() -> bool, work: impl Future<Output = T>) -> Option<T> {
+    let mut work = pin!(work);
+    loop {
+        match tokio::time::timeout(STALL_CHECK_INTERVAL, &mut work).await {
+            Ok(output) => return Some(output),
+            Err(_) if is_stalled() => return None,
+            Err(_) => {}
+        }
+    }
+}
+
+/// A future to spawn, which neither blocks other tasks for long nor is kept back by them.
+pub struct Task<T>(Arc<Shared<T>>);
+
+struct Shared<T> {
+    /// Locked during each poll.
+    work: Mutex<Work<T>>,
+    /// The number of polls by the spawned task.
+    polls: AtomicU64,
+    /// That of the spawned task.
+    waker: OnceLock<Waker>,
+}
+
+enum Work<T> {
+    Running(Pin<Box<dyn Future<Output = T> + Send>>),
+    /// A substitute has finished it.
+    Ended(Option<T>),
+}
+
+impl<T: Send + 'static> Task<T> {
+    pub fn new(work: impl Future<Output = T> + Send + 'static) -> Task<T> {
+        Task::of_box(Box::pin(work))
+    }
+
+    fn of_box(work: Pin<Box<dyn Future<Output = T> + Send>>) -> Task<T> {
+        let shared = Arc::new(Shared { work: Mutex::new(Work::Running(work)), polls: AtomicU64::new(0), waker: OnceLock::new() });
+        if let Some(workers) = WORKERS.get() {
+            workers.add(Arc::<Shared<T>>::downgrade(&shared));
+        }
+        Task(shared)
+    }
+}
+
+impl<T> Future for Task<T> {
+    type Output = T;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        let shared = &*self.0;
+        let polls = shared.polls.load(Ordering::Relaxed);
+        if polls == 0 {
+            shared.waker.get_or_init(|| context.waker().clone());
+        }
+        shared.polls.store(polls + 1, Ordering::Release);
+        match shared.work.try_lock().as_deref_mut() {
+            Ok(Work::Running(work)) => step(|| work.as_mut().poll(context)),
+            Ok(Work::Ended(output)) => output.take().map_or(Poll::Pending, Poll::Ready),
+            // The substitute wakes this task when it stops.
+            Err(TryLockError::WouldBlock) => Poll::Pending,
+            Err(TryLockError::Poisoned(_)) => panic!("the task has panicked in its substitute"),
+        }
+    }
+}
+
+/// A [`Task`], whatever its output.
+trait Substitutable: Send + Sync {
+    fn polls(&self) -> u64;
+    fn wake(&self);
+    /// Polls the work in the place of the spawned task. Is ready when that is no longer needed.
+    fn poll_instead(&self, context: &mut Context<'_>) -> Poll<()>;
+}
+
+impl<T: Send> Substitutable for Shared<T> {
+    fn polls(&self) -> u64 {
+        self.polls.load(Ordering::Acquire)
+    }
+
+    fn wake(&self) {
+        self.waker.get().into_iter().for_each(Waker::wake_by_ref);
+    }
+
+    fn poll_instead(&self, context: &mut Context<'_>) -> Poll<()> {
+        // If it is locked, the task is itself the one that is blocked.
+        let Ok(mut work) = self.work.try_lock() else { return Poll::Ready(()) };
+        let Work::Running(running) = &mut *work else { return Poll::Ready(()) };
+        step(|| running.as_mut().poll(context)).map(|output| *work = Work::Ended(Some(output)))
+    }
+}
+
+/// Polls a task for as long as its worker does not.
+async fn substitute(task: Weak<dyn Substitutable>) {
+    /// Hands the work back, also after a panic.
+    struct Return(Weak<dyn Substitutable>);
+
+    impl Drop for Return {
+        fn drop(&mut self) {
+            self.0.upgrade().inspect(|task| task.wake());
+        }
+    }
+
+    // A poll that began before the alarm may be about to block.
+    tokio::time::sleep(REACTION_TIME).await;
+    let Some(polls) = task.upgrade().map(|task| task.polls()) else { return };
+    drop(Return(Weak::clone(&task)));
+    tokio::time::sleep(REACTION_TIME).await;
+    let task = Return(task);
+    let is_kept_back = |task: &Arc<dyn Substitutable>| task.polls() == polls;
+    std::future::poll_fn(|context| {
+        let Some(task) = task.0.upgrade().filter(is_kept_back) else { return Poll::Ready(()) };
+        if task.poll_instead(context).is_pending() && is_kept_back(&task) { Poll::Pending } else { Poll::Ready(()) }
+    })
+    .await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn tasks_run_although_every_worker_is_blocked() {
+        let runtime = Workers::start().expect("a runtime");
+        let (workers, count) = (WORKERS.get().expect("started"), runtime.metrics().num_workers() - 1);
+        let (events, seen) = mpsc::channel();
+        let disk = Arc::new(Mutex::new(()));
+        let hang = lock(&disk);
+        // Each wakes another task before it blocks, which its worker then keeps.
+        let block = || {
+            let ((wake, woken), disk) = (oneshot::channel(), Arc::clone(&disk));
+            let (waiting, blocking) = (events.clone(), events.clone());
+            runtime.spawn(Task::new(async move {
+                waiting.send("waits").expect("received");
+                woken.await.expect("sent");
+                tokio::time::sleep(Duration::from_millis(1)).await;
+                waiting.send("ran").expect("received");
+            }));
+            assert_eq!(seen.recv(), Ok("waits"));
+            runtime.spawn(Task::new(async move {
+                blocking.send("blocks").expect("received");
+                wake.send(()).expect("received");
+                drop(lock(&disk));
+            }))
+        };
+        let await_events = |count: usize| (0..count).for_each(|_| assert!(seen.recv_timeout(Duration::from_secs(60)).is_ok()));
+        let mut blocked = vec![block()];
+        await_events(1);
+        workers.alarm();
+        await_events(1);
+        for _ in 0..=count {
+            blocked.push(block());
+            await_events(2);
+        }
+        drop(hang);
+        blocked.into_iter().for_each(|task| runtime.block_on(task).expect("ended"));
+    }
+}

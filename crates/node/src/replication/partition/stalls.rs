@@ -1,0 +1,89 @@
+//! What a partition does while its disk does not answer, and when that is given up.
+//!
+//! Invariant: nothing here waits for a lock that a file call can hold.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_log::internal::Stall;
+
+use super::{Partition, State};
+use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration};
+use crate::protocol::error_code::ErrorCode;
+use crate::replication::replica_log::ReplicaLog;
+use crate::storage::dir_health::DirHealth;
+
+/// How often a write that waits for a stalled disk looks at it again.
+const STALL_PAUSE: Duration = Duration::from_millis(20);
+
+impl<L: ReplicaLog> Partition<L> {
+    /// Returns the directory of the partition's log.
+    pub(crate) fn disk(&self) -> Option<Arc<DirHealth>> {
+        self.state.disk().clone()
+    }
+
+    /// Returns whether a thread that uses this partition now may be stuck for long.
+    #[inline]
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.state.stall() != Stall::None
+    }
+
+    /// Fails while the disk is stalled, so that a request for several disks is answered for the others.
+    #[inline]
+    pub(crate) fn check_disk(&self) -> Result<(), ErrorCode> {
+        if self.is_stalled() { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
+    }
+
+    /// Waits without a thread while the disk may be merely slow, and fails after that.
+    pub(crate) async fn await_disk(&self) -> Result<(), ErrorCode> {
+        while self.state.stall() == Stall::Short {
+            tokio::time::sleep(STALL_PAUSE).await;
+        }
+        self.check_disk()
+    }
+
+    /// Takes the partition offline if its directory has failed, and returns whether it was online.
+    /// `known` returns its registration in the metadata, in case a thread is stuck with its own.
+    pub(in crate::replication) fn leave_failed_disk(&self, known: impl FnOnce() -> Option<Arc<PartitionRegistration>>) -> bool {
+        let is_failed = |disk: &Option<Arc<DirHealth>>| disk.as_ref().is_some_and(|disk| !disk.is_online());
+        if !is_failed(&self.state.disk()) {
+            return false;
+        }
+        let was_online = if let Some(mut state) = self.state.try_write() {
+            // A move may have ended just now.
+            if self.state.disk().take_if(|disk| !disk.is_online()).is_none() {
+                return false;
+            }
+            state.lose_log(&self.host).is_some()
+        } else {
+            let known = known();
+            let (gone, registration) = (known.is_none(), known.unwrap_or_else(unassigned));
+            if !self.state.replace(State { log: None, registration, gone, leading_since: None, deposed_ms: None, followers: None }) {
+                // The next call tries the lock again.
+                return false;
+            }
+            *self.state.disk() = None;
+            self.host.note_missing_log();
+            true
+        };
+        self.wake_all();
+        was_online
+    }
+}
+
+/// Returns the registration of a partition that the metadata no longer has.
+fn unassigned() -> Arc<PartitionRegistration> {
+    Arc::new(PartitionRegistration {
+        replicas: Vec::new(),
+        directories: Vec::new(),
+        isr: Vec::new(),
+        removing_replicas: Vec::new(),
+        adding_replicas: Vec::new(),
+        elr: Vec::new(),
+        last_known_elr: Vec::new(),
+        leader: -1,
+        leader_recovery_state: LeaderRecoveryState::Recovered,
+        leader_epoch: -1,
+        partition_epoch: -1,
+    })
+}

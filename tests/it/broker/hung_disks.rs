@@ -1,0 +1,223 @@
+//! Disks that hang. A pipe in the place of a file stands for one: opening it blocks until its other
+//! end is opened.
+
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::{DeleteTopicsRequest, DescribeLogDirsRequest, MetadataRequest, ProduceRequest};
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use super::{Broker, Connection, PATIENCE, batch, command, free_address, metrics, produce_request};
+
+const NEVER_MS: u32 = 3_600_000;
+
+pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < PATIENCE, "never: {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+pub(crate) fn make_pipe(path: &Path) {
+    rustix::fs::mkfifoat(rustix::fs::CWD, path, rustix::fs::Mode::RWXU).expect("a pipe");
+}
+
+/// Returns the file that the first append of a leader epoch writes, with all its locks held.
+pub(crate) fn epoch_file(partition_dir: &Path) -> PathBuf {
+    partition_dir.join("leader-epoch-checkpoint.tmp")
+}
+
+/// Lets the append go on that waits at the pipe. The returned end must stay open until it has.
+fn thaw(pipe: &Path) -> File {
+    let aside = pipe.with_extension("pipe");
+    std::fs::rename(pipe, &aside).expect("renamed");
+    std::fs::write(pipe, "0\n1\n0 0\n").expect("written");
+    File::options().read(true).custom_flags(rustix::fs::OFlags::NONBLOCK.bits().cast_signed()).open(aside).expect("opened")
+}
+
+/// A node with one thread for its requests, and a disk of its own for the metadata.
+struct Node {
+    broker: Broker,
+    endpoint: String,
+    root: TempDir,
+}
+
+impl Node {
+    fn start(disks: &[&str], limit_ms: u32, settings: &[&str]) -> Node {
+        let (root, endpoint) = (tempfile::tempdir().expect("a directory"), free_address().to_string());
+        let path = |name: &&str| root.path().join(name).display().to_string();
+        let own = [
+            format!("log.dirs={}", disks.iter().map(path).collect::<Vec<_>>().join(",")),
+            format!("metadata.log.dir={}", path(&"metadata")),
+            format!("log.dir.hang.timeout.ms={limit_ms}"),
+            format!("metrics.listener={endpoint}"),
+        ];
+        let mut command = command(&["--listen", "127.0.0.1:0"]);
+        command.args(own.iter().map(String::as_str).chain(settings.iter().copied()).flat_map(|setting| ["--override", setting]));
+        command.env("TOKIO_WORKER_THREADS", "1").stderr(Stdio::from(File::create(root.path().join("log")).expect("created")));
+        Node { broker: Broker::start_command(&mut command), endpoint, root }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    /// Returns those of the topic's partitions that are on a disk.
+    fn partitions_on(&self, disk: &str, topic: &str) -> Vec<i32> {
+        (0..8).filter(|index| self.path(&format!("{disk}/{topic}-{index}")).exists()).collect()
+    }
+
+    /// Sends a record whose append hangs on disk `a`.
+    fn hang(&self, topic: &str, partition: i32) -> (Connection, PathBuf) {
+        let (mut connection, pipe) = (self.broker.connect(), epoch_file(&self.path(&format!("a/{topic}-{partition}"))));
+        make_pipe(&pipe);
+        connection.send(&produce_request(topic, partition, batch(&["held up"]), 1), 9);
+        (connection, pipe)
+    }
+
+    /// Waits for a gauge of disk `a` to be 1.
+    fn await_gauge(&self, name: &str) {
+        let series = format!("kafka_log_logmanager_logdirectory{name}{{logDirectory=\"{}\"}}", self.path("a").display());
+        wait_until(&series, || metrics::value(&self.endpoint, &series) == 1.0);
+    }
+
+    fn last_words(self) -> String {
+        last_words(self.broker, &self.root.path().join("log"))
+    }
+}
+
+/// Waits for a node to end by itself, and returns the last line of its log.
+pub(crate) fn last_words(mut broker: Broker, log: &Path) -> String {
+    wait_until("the node ends", || broker.child.try_wait().expect("a child").is_some());
+    assert_eq!(broker.child.wait().expect("ended").code(), Some(1));
+    std::fs::read_to_string(log).expect("read").lines().last().expect("a line").to_owned()
+}
+
+fn answer(connection: &mut Connection) -> i16 {
+    connection.receive::<ProduceRequest>(9).expect("a response").responses[0].partition_responses[0].error_code
+}
+
+fn delete(connection: &mut Connection, topic: &str) {
+    let request = DeleteTopicsRequest { topic_names: vec![topic.to_owned()], timeout_ms: 60_000, ..Default::default() };
+    assert_eq!(connection.call(&request, 5).responses[0].error_code, 0);
+}
+
+#[test]
+fn all_else_goes_on_while_a_disk_hangs_and_the_disk_catches_up_afterwards() {
+    let node = Node::start(&["a", "b"], NEVER_MS, &[]);
+    let mut client = node.broker.connect();
+    client.create_topic("t", 8);
+    client.create_topic("old", 2);
+    let (hung, sound) = (node.partitions_on("a", "t"), node.partitions_on("b", "t")[0]);
+    let mut held_up: Vec<_> = hung.iter().map(|&partition| node.hang("t", partition)).collect();
+    node.await_gauge("stalled");
+
+    assert_eq!(client.produce("t", sound, batch(&["sound"]), -1).error_code, 0);
+    assert_eq!(client.fetch("t", sound, 0).high_watermark, 1);
+    assert_eq!(client.fetch("t", hung[0], 0).error_code, ErrorCode::KafkaStorageError.code());
+    assert_eq!(client.produce("t", hung[0], batch(&["refused"]), 1).error_code, ErrorCode::KafkaStorageError.code());
+    assert_eq!(client.call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics.len(), 2);
+    assert_eq!(client.call(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).results.len(), 2);
+    assert_eq!(metrics::get(&node.endpoint, "GET /health").0, "HTTP/1.1 200 OK");
+    delete(&mut client, "old");
+    client.create_topic("new", 2);
+    assert_eq!((node.partitions_on("b", "old"), node.partitions_on("b", "new")), (vec![], vec![0, 1]));
+
+    let _ends: Vec<File> = held_up.iter().map(|(_, pipe)| thaw(pipe)).collect();
+    // One that came after the stall was noticed may have been refused.
+    let answers: Vec<i16> = held_up.iter_mut().map(|(connection, _)| answer(connection)).collect();
+    assert!(answers.contains(&0) && answers.iter().all(|code| [0, ErrorCode::KafkaStorageError.code()].contains(code)), "{answers:?}");
+    wait_until("the deletion is made up for", || node.partitions_on("a", "old").is_empty());
+    wait_until("the disk takes records again", || client.produce("t", hung[0], batch(&["later"]), -1).error_code == 0);
+    assert_eq!(node.broker.terminate(), Some(0));
+}
+
+#[test]
+fn a_disk_fails_after_the_limit_and_a_late_write_is_not_acknowledged() {
+    let node = Node::start(&["a", "b"], 5000, &[]);
+    let mut client = node.broker.connect();
+    client.create_topic("t", 4);
+    let (hung, sound) = (node.partitions_on("a", "t"), node.partitions_on("b", "t")[0]);
+    let (mut late, pipe) = node.hang("t", hung[0]);
+    node.await_gauge("offline");
+    let offline = "kafka_server_replicamanager_offlinereplicacount";
+    wait_until("its replicas are offline", || metrics::value(&node.endpoint, offline) == 2.0);
+    let _end = thaw(&pipe);
+    assert_eq!(answer(&mut late), ErrorCode::KafkaStorageError.code());
+    assert_eq!(client.produce("t", sound, batch(&["sound"]), -1).error_code, 0);
+}
+
+#[test]
+fn a_partition_whose_creation_hangs_is_created_on_another_disk() {
+    let node = Node::start(&["a", "b"], 5000, &[]);
+    std::fs::create_dir(node.path("a/t-0")).expect("created");
+    make_pipe(&node.path("a/t-0/partition.metadata"));
+    let mut client = node.broker.connect();
+    client.create_topic("t", 3);
+    assert_eq!(client.produce("t", 1, batch(&["sound"]), -1).error_code, 0);
+    wait_until("the partition takes records", || client.produce("t", 0, batch(&["later"]), -1).error_code == 0);
+    assert_eq!(node.partitions_on("b", "t"), [0, 1, 2]);
+}
+
+#[test]
+fn the_other_disks_get_their_checkpoints_after_one_has_hung() {
+    let node = Node::start(&["a", "b"], 5000, &["replica.high.watermark.checkpoint.interval.ms=100"]);
+    let mut client = node.broker.connect();
+    client.create_topic("t", 2);
+    let is_noted = |disk: &str, entry: &str| {
+        std::fs::read_to_string(node.path(disk).join("replication-offset-checkpoint")).is_ok_and(|text| text.contains(entry))
+    };
+    wait_until("the first checkpoint", || is_noted("a", "t 0 0"));
+    make_pipe(&node.path("a/replication-offset-checkpoint.tmp"));
+    assert_eq!([0, 1].map(|partition| client.produce("t", partition, batch(&["record"]), -1).error_code), [0, 0]);
+    node.await_gauge("offline");
+    client.produce("t", 1, batch(&["record"]), -1);
+    wait_until("the next checkpoint", || is_noted("b", "t 1 2"));
+}
+
+#[test]
+fn a_stop_leaves_a_hung_disk_behind_and_closes_the_others() {
+    let node = Node::start(&["a", "b"], NEVER_MS, &[]);
+    node.broker.connect().create_topic("t", 2);
+    let _held_up = node.hang("t", 0);
+    node.await_gauge("stalled");
+    let Node { broker, root, .. } = node;
+    assert_eq!(broker.terminate(), Some(0));
+    assert_eq!(["a", "b"].map(|disk| root.path().join(disk).join(".kafka_cleanshutdown").exists()), [false, true]);
+}
+
+#[test]
+fn a_pause_of_the_process_is_not_held_against_the_disk() {
+    let node = Node::start(&["a"], 5000, &[]);
+    node.broker.connect().create_topic("t", 1);
+    let (mut held_up, pipe) = node.hang("t", 0);
+    node.await_gauge("stalled");
+    node.broker.signal(Signal::STOP);
+    std::thread::sleep(Duration::from_secs(6));
+    node.broker.signal(Signal::CONT);
+    node.await_gauge("stalled");
+    let _end = thaw(&pipe);
+    assert_eq!(answer(&mut held_up), 0);
+}
+
+#[test]
+fn a_node_ends_when_its_last_disk_is_given_up() {
+    let node = Node::start(&["a"], 3000, &[]);
+    node.broker.connect().create_topic("t", 1);
+    let _held_up = node.hang("t", 0);
+    let line = node.last_words();
+    assert!(line.contains("every log directory has failed") && line.ends_with("the disk has not answered for 3000 ms"), "{line}");
+}
+
+#[test]
+fn an_idle_broker_notices_that_a_directory_has_vanished() {
+    let node = Node::start(&["a", "b"], NEVER_MS, &[]);
+    std::fs::rename(node.path("a"), node.path("elsewhere")).expect("renamed");
+    node.await_gauge("offline");
+}

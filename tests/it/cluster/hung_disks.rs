@@ -1,0 +1,95 @@
+//! A node whose disk hangs, in a cluster; see `broker::hung_disks` for how it is made to.
+
+use ottla::protocol::messages::{MetadataRequest, ProduceRequest};
+
+use super::placement::create;
+use super::*;
+use crate::broker::hung_disks::{epoch_file, last_words, make_pipe, wait_until};
+use crate::broker::{batch, produce_request};
+
+fn started_with(settings: impl Fn(&Path, u16) -> String) -> Cluster {
+    let mut cluster = Cluster::planned();
+    for node in &cluster.nodes {
+        let text = std::fs::read_to_string(&node.properties).expect("read");
+        std::fs::write(&node.properties, text + &settings(cluster.dir.path(), node.id)).expect("written");
+        cluster.format(node.id.into());
+    }
+    cluster.start_nodes(&[1, 2, 3]);
+    cluster
+}
+
+/// Returns the leader and the sorted ISR of each partition of `t`.
+fn states(broker: &Broker) -> BTreeMap<i32, (i32, Vec<i32>)> {
+    let topics = broker.connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
+    let partitions = topics.into_iter().filter(|topic| topic.name.as_deref() == Some("t")).flat_map(|topic| topic.partitions);
+    let sorted = |isr: Vec<i32>| isr.into_iter().collect::<std::collections::BTreeSet<_>>().into_iter().collect();
+    partitions.map(|it| (it.partition_index, (it.leader_id, sorted(it.isr_nodes)))).collect()
+}
+
+fn is_acknowledged(leader: &Broker, partition: i32) -> bool {
+    let request = ProduceRequest { timeout_ms: 2000, ..produce_request("t", partition, batch(&["record"]), -1) };
+    leader.connect().call(&request, 9).responses[0].partition_responses[0].error_code == 0
+}
+
+#[test]
+fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
+    let mut cluster = started_with(|dir, id| {
+        // Only the disk may cost a replica its place, however slow the machine is.
+        let patience = "replica.lag.time.max.ms=600000\nbroker.session.timeout.ms=60000\nlog.dir.hang.timeout.ms=15000\n";
+        format!("log.dirs={0}/a-{id},{0}/b-{id}\nmetadata.log.dir={0}/metadata-{id}\n{patience}", dir.display())
+    });
+    create(&cluster, "t", "1:2:3,1:2:3,2:1:3,2:1:3");
+    let [first, second] = [1, 2].map(|id| cluster.take(id));
+    let on = |disk: &str, partition: i32| cluster.dir.path().join(format!("{disk}-1/t-{partition}"));
+    wait_until("the replicas take turns on the disks", || {
+        [("a", 0), ("b", 1), ("a", 2), ("b", 3)].iter().all(|it| on(it.0, it.1).exists())
+    });
+    wait_until("all brokers copy", || is_acknowledged(&first, 1) && is_acknowledged(&second, 3));
+    let mut held_up = [(&first, 0), (&second, 2)].map(|(leader, partition)| {
+        make_pipe(&epoch_file(&on("a", partition)));
+        let mut connection = leader.connect();
+        connection.send(&ProduceRequest { timeout_ms: i32::MAX, ..produce_request("t", partition, batch(&["held up"]), -1) }, 9);
+        connection
+    });
+    // Every replica must copy these, because none leaves an ISR for its lag.
+    wait_until("the sound disk works beside the hung one", || is_acknowledged(&first, 1) && is_acknowledged(&second, 3));
+    wait_until("the hung disk is given up", || states(&second)[&0] == (2, vec![2, 3]) && states(&second)[&2] == (2, vec![2, 3]));
+    assert_eq!(held_up[1].receive::<ProduceRequest>(9).expect("a response").responses[0].partition_responses[0].error_code, 0);
+    wait_until("all partitions work", || is_acknowledged(&first, 1) && [0, 2, 3].iter().all(|&it| is_acknowledged(&second, it)));
+    assert_eq!((&states(&first)[&1], &states(&first)[&3]), (&(1, vec![1, 2, 3]), &(2, vec![1, 2, 3])));
+    assert_eq!(first.terminate(), Some(0));
+}
+
+/// Starts node 1 again, and returns it with its log.
+fn logged_first(cluster: &mut Cluster) -> (Broker, PathBuf) {
+    assert_eq!(cluster.take(1).terminate(), Some(0));
+    let log = cluster.dir.path().join("log");
+    let mut command = command(&["--config", &cluster.nodes[0].properties.display().to_string()]);
+    (Broker::start_command(command.env("KAFKA_LOG", "info").stderr(std::fs::File::create(&log).expect("created"))), log)
+}
+
+#[test]
+fn a_node_ends_when_its_metadata_disk_is_given_up() {
+    let mut cluster = started_with(|dir, id| format!("metadata.log.dir={}/metadata-{id}\nlog.dir.hang.timeout.ms=5000\n", dir.display()));
+    let (first, log) = logged_first(&mut cluster);
+    make_pipe(&cluster.dir.path().join("metadata-1/__cluster_metadata-0/quorum-state.tmp"));
+    // The next election has node 1 write that file.
+    [2, 3].into_iter().for_each(|id| cluster.take(id).kill());
+    cluster.start_nodes(&[2, 3]);
+    let line = last_words(first, &log);
+    assert!(line.contains("the metadata log directory") && line.ends_with("the disk has not answered for 5000 ms"), "{line}");
+}
+
+#[test]
+fn the_last_node_stops_without_waiting_for_a_controller() {
+    let mut cluster = started_with(|dir, id| format!("log.dirs={0}/a-{id},{0}/b-{id}\nbroker.session.timeout.ms=9000\n", dir.display()));
+    create(&cluster, "t", "1,1");
+    let (last, log) = logged_first(&mut cluster);
+    let says = |words: &str| std::fs::read_to_string(&log).expect("read").contains(words);
+    [2, 3].into_iter().for_each(|id| cluster.take(id).kill());
+    // The broker has something to tell the controller.
+    std::fs::rename(cluster.dir.path().join("b-1"), cluster.dir.path().join("elsewhere")).expect("renamed");
+    wait_until("the failure is noticed", || says("replicas have gone offline"));
+    assert_eq!(last.terminate(), Some(0));
+    assert!(says("shut down") && !says("is still running"));
+}
