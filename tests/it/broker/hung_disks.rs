@@ -217,7 +217,9 @@ fn a_node_ends_when_its_last_disk_is_given_up() {
 
 #[test]
 fn an_idle_broker_notices_that_a_directory_has_vanished() {
-    let node = Node::start(&["a", "b"], NEVER_MS, &[]);
+    // The first checkpoints would notice it too.
+    let no_checkpoints = ["replica.high.watermark.checkpoint.interval.ms=3600000", "log.initial.task.delay.ms=3600000"];
+    let node = Node::start(&["a", "b"], NEVER_MS, &no_checkpoints);
     std::fs::rename(node.path("a"), node.path("elsewhere")).expect("renamed");
     node.await_gauge("offline");
 }
