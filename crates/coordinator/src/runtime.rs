@@ -230,7 +230,7 @@ pub trait PartitionLoader: Send + Sync + 'static {
         Err(ErrorCode::UnsupportedVersion)
     }
 
-    /// Returns whether this broker has the partition but no log for it.
+    /// Returns whether this broker has the partition, but no log for it that can be read whole.
     #[doc(hidden)]
     fn lacks_log(&self, partition: i32) -> bool {
         let _ = partition;

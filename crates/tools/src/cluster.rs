@@ -4,10 +4,12 @@
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: it is an error if a broker is too
 //! old for a request, and `unregister` needs `--force` for a broker with a last replica. Beyond
 //! Kafka: `--dry-run`, a question on a terminal before a broker is unregistered, and the commands
-//! that add and remove brokers ([`resize`]). Source: `org.apache.kafka.tools.ClusterTool`.
+//! that add and remove brokers ([`resize`]) or verify their disks ([`scrub`]). Source:
+//! `org.apache.kafka.tools.ClusterTool`.
 
 mod plan;
 mod resize;
+mod scrub;
 mod throttles;
 
 use std::io::Write;
@@ -50,6 +52,7 @@ const COMMANDS: Commands = Commands {
         ToolCommand { name: "add-broker", options: &RESIZING },
         ToolCommand { name: "drain", options: &RESIZING },
         ToolCommand { name: "decommission", options: &RESIZING },
+        ToolCommand { name: "scrub", options: &[CONNECTION[0], CONNECTION[2], CONNECTION[3], "id"] },
     ],
 };
 
@@ -58,7 +61,7 @@ fn command() -> Command {
     let command = args::command("kafka-cluster", "Show a cluster's id and nodes; add, drain or remove a broker")
         .arg(COMMANDS.arg())
         .args([
-            value("id", "ID", "The broker (-i); add-broker, drain and decommission take several, as in 4,5").alias("i"),
+            value("id", "ID", "The broker (-i); add-broker, drain, decommission and scrub take several, as in 4,5").alias("i"),
             value("throttle", "BYTES", "The most bytes a second that each broker copies, such as 50m [default: no limit]"),
             flag("disable-rack-aware", "Do not look at the brokers' racks"),
             flag("dry-run", "Show what would be done, and do nothing"),
@@ -73,7 +76,8 @@ fn command() -> Command {
              add-broker      Give a broker that runs its share of the replicas and leaders\n  \
              drain           Cordon a broker, and move all its replicas to the others\n  \
              decommission    Drain a broker, wait until it has stopped, and unregister it\n  \
-             unregister      Forget a broker that will not come back\n\n\
+             unregister      Forget a broker that will not come back\n  \
+             scrub           Have brokers verify every batch on their disks now, and repair the damage\n\n\
              Examples:\n  \
              kafka-cluster cluster-id --bootstrap-server localhost:9092\n  \
              kafka-cluster add-broker --bootstrap-server localhost:9092 --id 4 --throttle 50m\n  \
@@ -92,6 +96,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         "decommission" => Some(resizing(options, command, Goal::Decommission)?),
         _ => None,
     };
+    let scrubbed = (command == "scrub").then(|| broker_ids(options, command)).transpose()?;
     let broker = match command {
         "unregister" => Some(broker_id(options)?),
         _ => None,
@@ -106,6 +111,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         ("cluster-id", ..) => cluster_id(session, admin).await,
         ("unregister", Some(broker), _) => unregister(session, admin, broker, options.has("dry-run"), options.has("force")).await,
         (.., Some(request)) => Box::pin(resize::run(session, admin, request)).await,
+        ("scrub", ..) => Box::pin(scrub::run(session, admin, scrubbed.as_deref().unwrap_or_default())).await,
         _ => list_endpoints(session, admin, fenced).await,
     })
 }
@@ -114,8 +120,8 @@ fn broker_id(options: &Options) -> Result<i32, Usage> {
     options.integer("id", "/-i")?.ok_or_else(|| options.mistake("argument --id/-i is required", "--id is missing"))
 }
 
-/// Reads the options of a command that moves replicas.
-fn resizing(options: &Options, command: &str, goal: Goal) -> Result<Request, Usage> {
+/// Reads the brokers of a command that takes several.
+fn broker_ids(options: &Options, command: &str) -> Result<Vec<i32>, Usage> {
     // Kafka's tool lacks these commands, and the compatible mode would answer their question with
     // yes.
     if options.is_worded_by_kafka() {
@@ -128,6 +134,12 @@ fn resizing(options: &Options, command: &str, goal: Goal) -> Result<Request, Usa
             ids.push(id);
         }
     }
+    Ok(ids)
+}
+
+/// Reads the options of a command that moves replicas.
+fn resizing(options: &Options, command: &str, goal: Goal) -> Result<Request, Usage> {
+    let ids = broker_ids(options, command)?;
     if ids.is_empty() {
         return Err(Usage::new("--id is missing"));
     }

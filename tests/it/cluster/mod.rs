@@ -3,6 +3,7 @@
 
 mod coordinators;
 mod copy;
+mod damage;
 mod failover;
 mod flush;
 mod health;

@@ -181,9 +181,13 @@ impl<S: Shard> Reads<S> {
         self.waiting.extract_if(.., is_answered).for_each(|it| it.read.finish(Ok(())));
     }
 
+    pub(super) fn new_shard(&self) -> S {
+        (self.new_shard)(self.partition)
+    }
+
     fn begin_load(&mut self, log: Arc<impl PartitionLoader>) {
         let (partition, loads, least_offset) = (self.partition, Arc::clone(&self.loads), self.committed_offset);
-        let mut copy = self.copy.take().unwrap_or_else(|| CommittedCopy { shard: (self.new_shard)(partition), end_offset: 0 });
+        let mut copy = self.copy.take().unwrap_or_else(|| CommittedCopy { shard: self.new_shard(), end_offset: 0 });
         self.loading = Some(tokio::spawn(Task::new(async move {
             // Loads from a disk that hangs may keep all permits.
             let permit = unless_stalled(is_any_stalled, loads.acquire_owned()).await;

@@ -115,22 +115,35 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     }
 
     pub(super) async fn load_and_run(mut self, loads: Arc<Semaphore>, state: Arc<AtomicU8>, jobs: mpsc::UnboundedReceiver<Job<S>>) {
-        // A log that found no space is created later, and no metadata tells of that.
-        while self.log.lacks_log(self.partition) {
-            if jobs.is_closed() {
-                return;
+        let partition = self.partition;
+        let loaded = loop {
+            // A log that found no space is created later, and a damaged one is repaired. No metadata
+            // tells of either.
+            while self.log.lacks_log(partition) {
+                if jobs.is_closed() {
+                    return;
+                }
+                tokio::time::sleep(LOG_PAUSE).await;
             }
-            tokio::time::sleep(LOG_PAUSE).await;
-        }
-        // Loads from a disk that hangs may keep all permits.
-        let permit = unless_stalled(is_any_stalled, loads.acquire_owned()).await;
-        let (log, partition) = (Arc::clone(&self.log), self.partition);
-        let loading = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            let result = log.load(partition, &mut |entry| self.shard.load(entry));
-            (self, result)
-        });
-        match loading.await {
+            // Loads from a disk that hangs may keep all permits.
+            let permit = unless_stalled(is_any_stalled, Arc::clone(&loads).acquire_owned()).await;
+            let log = Arc::clone(&self.log);
+            let loading = tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                let result = log.load(partition, &mut |entry| self.shard.load(entry));
+                (self, result)
+            });
+            match loading.await {
+                Ok((task, Err(ErrorCode::KafkaStorageError))) if !jobs.is_closed() => {
+                    self = task;
+                    self.shard = self.reads.new_shard();
+                    self.shard.begin_epoch(self.since_epoch);
+                    tokio::time::sleep(LOG_PAUSE).await;
+                }
+                loaded => break loaded,
+            }
+        };
+        match loaded {
             Ok((mut task, Ok(end_offset))) => {
                 tracing::debug!(partition, epoch = task.since_epoch, "coordinator shard loaded");
                 // The last records may still be lost, so no client may learn of them yet.

@@ -22,8 +22,8 @@
 //! changed.
 //! Invariant: a log that is truncated during its cleaning keeps its segments, and the cleaning
 //! starts again later.
-//! Invariant: unreadable data is never rewritten. The partition is marked uncleanable and left
-//! alone.
+//! Invariant: unreadable data is never rewritten. The partition counts as uncleanable and is left
+//! alone, until its damage is repaired.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -140,6 +140,7 @@ impl Cleaner<'_> {
         // The active segment is never included.
         let whole = |segment: &&Arc<Segment>| segment.base_offset() < cleanable.end_offset;
         let inactive: Vec<Arc<Segment>> = segments[..segments.len().saturating_sub(1)].iter().filter(whole).cloned().collect();
+        inactive.iter().try_for_each(|segment| self.verify(log, segment))?;
         let mut round = Round { end_offset: cleanable.first_dirty_offset, ..Round::default() };
         let map = self.read_keys(log, &inactive, cleanable, Transactions::new(aborted.clone()), &mut round)?;
         if map.latest_offset() < cleanable.first_dirty_offset {
@@ -182,6 +183,21 @@ impl Cleaner<'_> {
             log.cleaning().sleep(Duration::from_millis(wait_ms));
         }
         if self.is_aborted(log) { Err(CleanError::Aborted) } else { Ok(()) }
+    }
+
+    /// Fails if the segment is damaged. Its batches are about to justify removals, or to be rewritten
+    /// with new checksums.
+    fn verify(&self, log: &Log, segment: &Segment) -> Result<(), CleanError> {
+        let mut at = segment.start();
+        while at.position < segment.size_bytes() && !segment.is_damaged() {
+            let next = segment.verify(at, at.position + (1 << 20))?;
+            if next.position <= at.position && !segment.is_damaged() {
+                return Err(CleanError::Aborted);
+            }
+            self.pause(log, next.position.saturating_sub(at.position) as usize)?;
+            at = next;
+        }
+        segment.damage().pop().map_or(Ok(()), |damage| Err(StorageError::from(damage).into()))
     }
 
     /// Calls `visit` with each batch in `[from, to)`. Fails if anything else is there.

@@ -116,8 +116,11 @@ impl DirHealth {
         self.given_up.store(true, Ordering::Release);
     }
 
-    /// Takes the directory offline.
+    /// Takes the directory offline, unless the error is only damage in one segment.
     pub fn fail(&self, error: &StorageError) {
+        if error.is_damage() {
+            return;
+        }
         let mut first = self.error.lock().unwrap_or_else(PoisonError::into_inner);
         if first.is_none() {
             tracing::error!(%error, "taking the log directory offline");

@@ -10,11 +10,19 @@ pub(super) fn stray_name(topic_partition: &TopicPartition) -> String {
     set_aside_name(topic_partition, STRAY_DIR_SUFFIX)
 }
 
+/// Returns the name of the directory for a partition's damaged bytes, which is always the same.
+pub(super) fn damaged_name(topic_partition: &TopicPartition) -> String {
+    name(topic_partition, &"0".repeat(32), STRAY_DIR_SUFFIX)
+}
+
 /// Returns `<topic>-<partition>.<32 hex digits><suffix>`, with the topic shortened to fit a file
 /// name.
 pub(super) fn set_aside_name(topic_partition: &TopicPartition, suffix: &str) -> String {
     let mut random = Random::from_entropy();
-    let unique = format!("{:016x}{:016x}", random.next_u64(), random.next_u64());
+    name(topic_partition, &format!("{:016x}{:016x}", random.next_u64(), random.next_u64()), suffix)
+}
+
+fn name(topic_partition: &TopicPartition, unique: &str, suffix: &str) -> String {
     let rest = format!("-{}.{unique}{suffix}", topic_partition.partition);
     let topic = &topic_partition.topic;
     // Topic names are ASCII. Another name is cut between two characters.

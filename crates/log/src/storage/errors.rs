@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 /// A failed file operation: which file and why. The error has already taken the file's log
-/// directory offline, unless the disk was full ([`StorageError::is_full`]).
+/// directory offline, unless the disk was full ([`StorageError::is_full`]) or only some bytes of a
+/// segment are damaged.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{path}: {reason}", path = path.display())]
 pub struct StorageError {
@@ -26,7 +27,19 @@ impl StorageError {
     pub fn is_full(&self) -> bool {
         matches!(self.reason.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
     }
+
+    /// Returns whether the disk has answered, but with other bytes than were written. The rest of the
+    /// log and of its directory stays in use.
+    #[doc(hidden)]
+    pub fn is_damage(&self) -> bool {
+        self.reason.get_ref().is_some_and(|reason| reason.is::<Damaged>())
+    }
 }
+
+/// The reason of an error for which [`StorageError::is_damage`] holds.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Damaged(pub(super) String);
 
 /// One record that a produce request must not append. `batch_index` counts the records of the
 /// partition's data from 0.

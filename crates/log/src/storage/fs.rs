@@ -22,6 +22,7 @@ use super::errors::StorageError;
 
 pub(crate) mod calls;
 pub(super) mod descriptors;
+pub(super) mod uncached;
 
 use calls::Call;
 use descriptors::with_descriptor;

@@ -4,6 +4,7 @@
 //! 1. `.deleted` and `.cleaned` files are removed; complete `.swap` files replace the segments that
 //!    they were made from.
 //! 2. Indexes without a log are removed; a segment with missing or malformed indexes is recovered.
+//!    If it is not the last and has lost records, it stays as it is, and the loss is [`damage`].
 //! 3. After an unclean stop every segment from the recovery point on is read, except one that ends
 //!    exactly there. The log is cut at the first batch that is incomplete or invalid, or at a
 //!    hole between two segments ([`super::unsynced_tail`]). Later segments are removed, and indexes
@@ -28,13 +29,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::checkpoint;
+use super::damage::{self, Spoils};
 use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
 use super::fs;
 use super::log::{AppendOrigin, LogOptions};
 use super::producer_state::ProducerState;
 use super::segment::{
-    DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, producer_batch, segment_path,
+    Boundary, DELETED_SUFFIX, Found, INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker,
+    producer_batch, segment_path,
 };
 use super::txn_index_list::{TXN_INDEX_LIST, TxnIndexList};
 use super::unsynced_tail::UnsyncedTail;
@@ -96,7 +99,12 @@ fn complete_epochs(epochs: &mut LeaderEpochs, segments: &Segments, log_start_off
     let mut earlier = epochs.without_entries();
     for segment in segments.range(..known_from).map(|(_, segment)| segment) {
         // A compacted log can begin with a gap, which needs no epoch.
-        if segment.translate_offset(log_start_offset, segment.size_bytes())?.is_some_and(|batch| batch.base_offset < known_from) {
+        let has_earlier = match segment.find(log_start_offset, segment.size_bytes())? {
+            Found::Batch(batch) => batch.base_offset < known_from,
+            Found::Damage(_) => true,
+            Found::Nothing => false,
+        };
+        if has_earlier {
             segment.collect_epochs(&mut earlier)?;
         }
     }
@@ -164,7 +172,9 @@ impl LogLoader<'_> {
         }
         let mut log_end_offset = None;
         if let Some(last) = segments.values().next_back() {
-            let end = last.read_next_offset()?;
+            // It has been recovered, or ends with a whole batch.
+            let end = last.read_end()?.0;
+            last.set_end_offset(end);
             if end >= self.options.log_start_offset {
                 log_end_offset = Some(end);
             } else {
@@ -278,11 +288,11 @@ impl LogLoader<'_> {
 
     fn open_segments(&self, found: Vec<PathBuf>, txn_indexes: &TxnIndexList, epochs: &mut LeaderEpochs) -> Result<Segments, StorageError> {
         let mut segments = Segments::new();
-        let bases = || found.iter().filter(|path| file_name(path).ends_with(LOG_SUFFIX)).filter_map(|path| base_offset_of(path));
+        let bases = segment_base_offsets(&found);
         // All segments from this offset on are recovered later anyway.
         let unflushed_from = match self.options.had_clean_shutdown {
             true => i64::MAX,
-            false => bases().filter(|&base| base <= self.options.recovery_point).max().unwrap_or(i64::MIN),
+            false => bases.iter().copied().filter(|&base| base <= self.options.recovery_point).max().unwrap_or(i64::MIN),
         };
         for path in &found {
             let Some(base_offset) = base_offset_of(path) else { continue };
@@ -294,8 +304,13 @@ impl LogLoader<'_> {
                 }
             } else if name.ends_with(LOG_SUFFIX) {
                 let segment = Arc::new(Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, "")?);
+                let next = bases.get(bases.partition_point(|&base| base <= base_offset));
+                next.inspect(|&&next| segment.set_end_offset(next));
                 let has_lost_entries = txn_indexes.had_more(base_offset, segment.aborted_count());
-                if base_offset < unflushed_from && (has_lost_entries || !segment.indexes_are_sane()?) {
+                let lacks_indexes = base_offset < unflushed_from && (has_lost_entries || !segment.indexes_are_sane()?);
+                if lacks_indexes && next.is_some() && segment.has_lost_records()? {
+                    segment.note_spoiled(0, if has_lost_entries { Spoils::AbortedTransactions } else { Spoils::State });
+                } else if lacks_indexes {
                     // A killed Apache Kafka leaves segments without batches in this state.
                     let is_empty = segment.size_bytes() == 0;
                     if !is_empty {
@@ -341,7 +356,7 @@ impl LogLoader<'_> {
             let kept = keeps_snapshots.then(|| producers.ignore_snapshots_after(segment.base_offset()));
             self.listing_is_stale.set(true);
             rebuild_producer_state(&mut producers, before, self.options.log_start_offset, segment.base_offset(), self.now_ms, false)?;
-            let recovery = segment.recover(&mut producers, epochs, &read, &|| self.delete(later))?;
+            let recovery = segment.recover(&mut producers, epochs, &read, &|cut| self.before_cut(segment, cut, later))?;
             is_cut |= recovery.is_cut;
             if recovery.is_right && !(is_cut && keeps_snapshots) {
                 break kept.unwrap_or_default();
@@ -356,6 +371,26 @@ impl LogLoader<'_> {
         self.unsynced_snapshots.borrow_mut().append(&mut producers.unsynced_snapshots);
         *self.recovered_producers.borrow_mut() = Some(producers);
         Ok(())
+    }
+
+    /// Deletes the segments at the offsets in `later`, because `segment` is about to be cut. What lies
+    /// below the recovery point was synced, so it is not a torn end, and is set aside first.
+    fn before_cut(&self, segment: &Segment, cut: Boundary, later: &[i64]) -> Result<(), StorageError> {
+        if cut.offset < self.options.recovery_point {
+            let keep = || {
+                let aside = damage::create_aside_dir(self.dir(), &self.options.topic_partition)?;
+                damage::set_aside(segment.path(), cut.position..segment.size_bytes(), &aside)?;
+                for path in later.iter().map(|base_offset| segment_path(self.dir(), *base_offset, LOG_SUFFIX, "")) {
+                    damage::set_aside(&path, 0..fs::size(&path)?.unwrap_or(0), &aside)?;
+                }
+                Ok::<_, StorageError>(aside)
+            };
+            let (offset, aside) = (cut.offset, keep()?);
+            let what =
+                format_args!("(recovery cannot pass it): cutting the log at offset {offset}, and keeping the rest in {}", aside.display());
+            damage::announce(segment.path(), cut.position, what);
+        }
+        self.delete(later)
     }
 
     /// Returns whether the segment ends, by its indexes and whole batches, where the last sync
@@ -465,6 +500,11 @@ fn base_offset_of(path: &Path) -> Option<i64> {
     digits.parse().ok()
 }
 
+/// Returns the base offsets of the segments among a log's files.
+pub(super) fn segment_base_offsets(files: &[PathBuf]) -> Vec<i64> {
+    files.iter().filter(|path| file_name(path).ends_with(LOG_SUFFIX)).filter_map(|path| base_offset_of(path)).collect()
+}
+
 /// Brings the producer state to `end_offset`, from the newest snapshot at or below it and the
 /// batches after that.
 pub(super) fn rebuild_producer_state(
@@ -514,9 +554,8 @@ fn advance_producer_state(
             if snapshots_at.contains(&base_offset) {
                 producers.take_snapshot(false)?;
             }
-            let size = segment.size_bytes();
-            let Some(position) = segment.translate_offset(start, size)? else { continue };
-            segment.visit_headers(position.position, |header, control_batch| {
+            let Some(position) = segment.position_of(start)? else { continue };
+            let has_passed_damage = segment.visit_headers(position, |header, control_batch| {
                 if header.base_offset >= end_offset {
                     return Ok(false);
                 }
@@ -531,6 +570,9 @@ fn advance_producer_state(
                 }
                 Ok(true)
             })?;
+            if has_passed_damage {
+                segment.note_spoiled(position, Spoils::State);
+            }
         }
     }
     Ok(())

@@ -23,7 +23,7 @@
 //!
 //! This file defines the log, its locks and how it is opened. Each other concern has its own file:
 //! `append`, `roll`, `read`, `offsets`, `truncation`, `retention`, `deletion`, `flush`,
-//! `flush_settings`, `swap`.
+//! `flush_settings`, `swap`, `repair`.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,6 +59,7 @@ mod flush_settings;
 mod gaps;
 mod offsets;
 mod read;
+mod repair;
 mod repeats;
 mod retention;
 mod roll;
@@ -75,6 +76,9 @@ pub use read::{
     AbortedTransaction, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, FetchIsolation,
     LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP, MAX_TIMESTAMP, ReadInfo, TimestampAndOffset,
 };
+pub(super) use repair::sound_batches;
+#[doc(hidden)]
+pub use repair::{RepairError, Source};
 
 /// A producer that the log remembers, as DescribeProducers reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -279,6 +283,10 @@ impl Log {
     /// As [`Log::note`], for operations that leave the log unchanged if the disk is full.
     fn note_unless_full<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note_unless_full(result) }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        !self.closed.load(Ordering::Acquire)
     }
 
     /// Returns whether the log's directory is still in use.

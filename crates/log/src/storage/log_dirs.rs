@@ -38,7 +38,9 @@ mod cleaning;
 mod loading;
 mod moves;
 mod partitions;
+mod rebuild;
 mod rolled;
+mod scrub;
 mod strays;
 mod watching;
 
@@ -47,6 +49,10 @@ pub(super) use clean_shutdown::remove as remove_clean_shutdown;
 pub use cleaning::CleanerMetrics;
 use cleaning::Cleaners;
 pub use moves::{FutureReplica, MoveError};
+#[doc(hidden)]
+pub use rebuild::Rebuild;
+#[doc(hidden)]
+pub use scrub::Scrub;
 
 /// The directory of the metadata log, which is not managed here.
 pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";
@@ -622,6 +628,8 @@ pub fn java_date(now_ms: i64) -> String {
 
 #[cfg(test)]
 mod checkpoint_tests;
+#[cfg(test)]
+mod damage_tests;
 #[cfg(test)]
 mod move_tests;
 #[cfg(test)]

@@ -14,6 +14,8 @@ pub mod chores;
 pub mod cleaner;
 pub mod config;
 mod cut_records;
+#[doc(hidden)]
+pub mod damage;
 mod dir_checkpoints;
 pub mod dir_health;
 mod dir_names;

@@ -31,13 +31,14 @@ use crate::protocol::batch::BatchHeader;
 use crate::protocol::records::Records;
 
 use super::config::LogConfig;
+use super::damage::Spoils;
 use super::errors::StorageError;
 use super::fs;
 use super::index::OffsetIndex;
 use super::open_files::LazyFile;
 use super::padding::Padding;
 use super::producer_state::CompletedTxn;
-use super::scan::{Headers, Located};
+use super::scan::{Headers, Next};
 use super::time_index::{TimeIndex, TimestampOffset};
 use super::txn_index::{AbortedTxn, TxnIndex};
 
@@ -46,10 +47,14 @@ mod latest;
 mod names;
 mod recovery;
 mod search;
+mod survey;
+mod walk;
 
 pub(super) use batch::{StampedBatch, end_txn_marker, end_txn_marker_of, producer_batch};
 use latest::LatestBatches;
-use search::later_timestamp;
+pub(super) use search::Found;
+use survey::KnownDamage;
+pub(super) use walk::Boundary;
 
 /// The place of a batch in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +86,8 @@ struct Inner {
     created_ms: i64,
     bytes_since_last_index_entry: u64,
     latest: LatestBatches,
+    /// No batch reaches this offset. `i64::MAX` until loading has found it.
+    end_offset: i64,
 }
 
 impl Inner {
@@ -123,6 +130,10 @@ pub(super) struct Segment {
     /// Held during each sync of the `.log` file, and keeps the error of one that failed.
     failed_sync: Mutex<Option<Box<StorageError>>>,
     inner: Mutex<Inner>,
+    damage: KnownDamage,
+    /// Where the bytes begin that this process has written lately, now and after the next
+    /// [`Segment::age`].
+    fresh_from: [AtomicU64; 2],
 }
 
 pub(super) const LOG_SUFFIX: &str = ".log";
@@ -168,7 +179,10 @@ impl Segment {
                 created_ms: now_ms,
                 bytes_since_last_index_entry: 0,
                 latest: LatestBatches::default(),
+                end_offset: base_offset,
             }),
+            damage: KnownDamage::default(),
+            fresh_from: Default::default(),
         }
     }
 
@@ -207,10 +221,14 @@ impl Segment {
             created_ms: now_ms,
             bytes_since_last_index_entry: 0,
             latest: LatestBatches::default(),
+            end_offset: if create { base_offset } else { i64::MAX },
         };
+        let size = fs::size(file.path())?.unwrap_or(0);
         Ok(Segment {
             base_offset,
-            size: AtomicU64::new(fs::size(file.path())?.unwrap_or(0)),
+            size: AtomicU64::new(size),
+            damage: KnownDamage::default(),
+            fresh_from: [size; 2].map(AtomicU64::new),
             padding: Padding::default(),
             file,
             is_created: AtomicBool::new(true),
@@ -253,6 +271,20 @@ impl Segment {
         let read = fs::read_at(&file, self.path(), &mut bytes, position)?;
         bytes.truncate(read);
         Ok(Records::Bytes(bytes.into()))
+    }
+
+    /// Returns whether this process has written the bytes from `position` on since the last but one
+    /// call of [`Segment::age`].
+    pub(super) fn is_fresh(&self, position: u64) -> bool {
+        position >= self.fresh_from[0].load(Ordering::Relaxed)
+    }
+
+    pub(super) fn age(&self) {
+        self.fresh_from[0].store(self.fresh_from[1].swap(self.size_bytes(), Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        self.damage.is_there()
     }
 
     pub(super) fn is_created(&self) -> bool {
@@ -303,22 +335,23 @@ impl Segment {
         Ok(waited > params.max_segment_ms - self.roll_jitter_ms)
     }
 
-    /// Returns the maximum timestamp of the first batch.
+    /// Returns the maximum timestamp of the first batch, or None if there is none or it is damaged.
+    /// It only decides when to roll and to compact.
     pub(super) fn first_batch_timestamp(&self) -> Result<Option<i64>, StorageError> {
         if let Some(known) = self.inner().first_batch_timestamp {
             return Ok(Some(known));
         }
-        let first = self.first_header_from(0)?.map(|located| located.header.max_timestamp);
-        self.inner().first_batch_timestamp = first;
-        Ok(first)
-    }
-
-    fn first_header_from(&self, position: u64) -> Result<Option<Located>, StorageError> {
         let size = self.size_bytes();
-        if position >= size {
+        if size == 0 {
             return Ok(None);
         }
-        Headers::new(&*self.file()?, self.path(), position, size).next()
+        let first = match Headers::new(&*self.file()?, self.path(), 0, size).next()? {
+            Next::Batch(first) => Some(first.header.max_timestamp),
+            Next::Unreadable(_) if !self.is_damaged() => self.survey(self.base_offset, 1).map(|()| None)?,
+            Next::Unreadable(_) | Next::End => None,
+        };
+        self.inner().first_batch_timestamp = first;
+        Ok(first)
     }
 
     /// Creates the files of a segment from [`Segment::begin`], unless they exist.
@@ -364,8 +397,11 @@ impl Segment {
             return Err(error);
         }
         self.padding.is_written(end, zeroes.len());
-        self.size.store(end, Ordering::Release);
         let mut inner = self.inner();
+        self.size.store(end, Ordering::Release);
+        if let Some(last) = batches.last() {
+            inner.end_offset = last.header.next_offset();
+        }
         // Noted before anything that can fail, because no batch may be missing from this list.
         let mut position = start;
         for batch in batches {
@@ -399,6 +435,11 @@ impl Segment {
 
     /// As [`TxnIndex::collect`].
     pub(super) fn collect_aborted(&self, from: i64, to: i64, found: &mut Vec<AbortedTxn>) -> Result<bool, StorageError> {
+        if self.is_damaged()
+            && let Some(damage) = self.damage().into_iter().find(|damage| damage.spoils == Spoils::AbortedTransactions)
+        {
+            return Err(damage.into());
+        }
         self.inner().txn_index.collect(from, to, found)
     }
 
@@ -415,12 +456,15 @@ impl Segment {
 
     /// Truncates the segment at the batch that holds `offset`.
     pub(super) fn truncate_to(&self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
-        let mapping = self.translate_offset(offset, self.size_bytes())?;
+        let position = self.position_of(offset)?;
         let file = self.file()?;
+        let mut damage = self.damage.list();
         self.inner().latest.clear();
-        if let Some(mapping) = mapping {
-            self.size.store(mapping.position, Ordering::Release);
-            fs::set_len(&file, self.path(), mapping.position)?;
+        self.set_end_offset(offset);
+        if let Some(position) = position {
+            self.damage.forget(&mut damage, |damage| damage.bytes.start >= position);
+            self.size.store(position, Ordering::Release);
+            fs::set_len(&file, self.path(), position)?;
             self.padding.is_gone();
             // Recovery finds an index entry without its batch, but not an aborted transaction
             // without its entry.
@@ -439,7 +483,7 @@ impl Segment {
         // The batch with the largest timestamp may be gone: start from the last index entry and
         // look for a larger one in the batches after it.
         let max = inner.time_index.last()?;
-        inner.max_timestamp = Some(later_timestamp(max, self.headers_from(&file, inner.offset_index.lookup(max.offset)?, size)?)?);
+        inner.max_timestamp = Some(self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
         Ok(())
     }
 

@@ -36,12 +36,14 @@ use super::quorum::ControllerHandle;
 use super::quota::Quotas;
 use super::request_context::{ListenerKind, RequestContext};
 use super::share::SharePartitions;
+use super::tasks::spawn_blocking;
 use crate::broker::net::follower_connections::FollowerConnections;
 use crate::common::clock::Clock;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::image::MetadataImage;
 use crate::replication::append_queue::AppendQueue;
 use crate::replication::replicas::Replicas;
+use crate::storage::damage::report::DamageReport;
 
 /// What every node has in each of its roles. Every field synchronises itself.
 pub(crate) struct Node {
@@ -144,6 +146,12 @@ impl Deref for Broker {
 }
 
 impl Broker {
+    pub(crate) async fn damage_report(&self) -> DamageReport {
+        let replicas = Arc::clone(&self.replicas);
+        let report = spawn_blocking(move || replicas.host().repairs.report(replicas.log_dirs(), replicas.host().clock.now_ms()));
+        report.await.unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)))
+    }
+
     /// Returns whether the cluster has share groups (KIP-932).
     pub(crate) fn share_groups_enabled(&self) -> bool {
         self.image().features.level("share.version") >= 1

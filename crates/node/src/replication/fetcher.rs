@@ -214,6 +214,15 @@ impl Fetchers {
         }
     }
 
+    /// Sends one fetch to a broker, over a connection on which no fetcher waits.
+    pub(crate) async fn fetch_once(&self, broker_id: i32, request: &FetchRequest) -> Result<FetchResponse, String> {
+        let Context { host, connections, config } = &*self.context;
+        let endpoint = host.image().cluster.broker(broker_id).and_then(|it| it.listener(&config.inter_broker_listener_name).cloned());
+        let endpoint = endpoint.ok_or("it has no listener for brokers")?;
+        let connection = connections.connection(Purpose::Replication(u32::MAX), &endpoint.host, endpoint.port).await;
+        connection.map_err(|error| error.to_string())?.send(request).await.map_err(|error| error.to_string())
+    }
+
     fn number_of(&self, (topic_id, partition): PartitionKey) -> u32 {
         let spread = u32::from_be_bytes([topic_id.0[0], topic_id.0[1], topic_id.0[2], topic_id.0[3]]);
         spread.wrapping_add(partition.unsigned_abs()) % self.context.config.num_replica_fetchers.max(1)

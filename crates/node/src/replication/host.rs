@@ -13,6 +13,7 @@ use crate::common::uuid::Uuid;
 use crate::metadata::image::MetadataImage;
 
 use super::counters::Counters;
+use super::damage::Repairs;
 use super::throttle::{Side, Throttle};
 
 /// The broker that the partitions are on.
@@ -26,6 +27,7 @@ pub struct Host {
     /// Limits what this broker copies from leaders.
     pub follower_throttle: Throttle,
     pub(crate) counters: Counters,
+    pub(crate) repairs: Repairs,
     image: RwLock<Arc<MetadataImage>>,
     /// The id of this process in the broker's registration, if it waits for one.
     incarnation_id: OnceLock<Uuid>,
@@ -47,6 +49,7 @@ impl Host {
             leader_throttle: Throttle::new(Side::Leader),
             follower_throttle: Throttle::new(Side::Follower),
             counters: Counters::default(),
+            repairs: Repairs::default(),
             image: RwLock::default(),
             incarnation_id: OnceLock::new(),
             is_registered: AtomicBool::new(true),

@@ -22,6 +22,9 @@ pub(crate) const HURRY_EPOCH: i32 = -2;
 /// A session with at most so many partitions is cheap to begin again.
 const SMALL_SESSION: usize = 100;
 
+/// The replica id of a reader that followers serve too, in any version.
+pub(crate) const DEBUGGING_REPLICA: i32 = -2;
+
 /// The wanted partitions, and the session in which the leader remembers them.
 #[derive(Debug, Default)]
 pub struct LeaderSession {

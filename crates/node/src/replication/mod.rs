@@ -8,8 +8,8 @@
 //! [`fetcher`] copies partitions from other brokers, by the decisions in `copies`, and
 //! [`isr_changes`] asks the controller for changes of the in-sync replicas. [`host`] holds what all
 //! partitions share, [`replica_log`] says what they need of their logs, and [`throttle`] limits how
-//! fast they are copied. `counters` has what the metrics show of all this. `detour` keeps work on many
-//! partitions from waiting for a disk that hangs.
+//! fast they are copied. `counters` has what the metrics show of all this, and `damage` how the repair
+//! of damaged logs goes. `detour` keeps work on many partitions from waiting for a disk that hangs.
 //!
 //! Invariant: nothing here responds to a client or to another broker; the handlers do.
 //! Invariant: no lock is held over an `await`.
@@ -19,6 +19,7 @@
 pub mod append_queue;
 mod copies;
 pub(crate) mod counters;
+pub(crate) mod damage;
 mod detour;
 mod fencing;
 pub mod fetcher;

@@ -397,9 +397,9 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Takes the partition offline after a file system error, which has taken its log directory
-    /// offline as well. Does nothing if the disk was only full.
+    /// offline as well. Does nothing if the disk was only full, or a segment is damaged.
     fn log_failed(&self, error: &StorageError) {
-        if error.is_full() && self.log().is_ok_and(|log| log.is_online()) {
+        if (error.is_full() || error.is_damage()) && self.log().is_ok_and(|log| log.is_online()) {
             return;
         }
         if self.state_mut().lose_log(&self.host).is_some() {

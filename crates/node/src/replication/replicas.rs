@@ -103,6 +103,10 @@ impl Replicas {
         let _ = self.fetchers.set(fetchers);
     }
 
+    pub(crate) fn fetchers(&self) -> Option<&Fetchers> {
+        self.fetchers.get()
+    }
+
     /// Stops copying partitions from other brokers, and returns once no log changes by it.
     pub async fn stop_fetching(&self) {
         if let Some(fetchers) = self.fetchers.get() {

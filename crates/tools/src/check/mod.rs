@@ -7,14 +7,14 @@
 //! partition. Each finding is one line: the file, the byte, what is wrong, what recovery would do
 //! and what data that would lose. The exit code is 1 if something is wrong. With `--repair` the tool
 //! does what recovery would do, and then checks again. With `--restore` it puts committed records that
-//! a follower has cut back into their log.
+//! a follower has cut back into their log. With `--accept-loss` it takes the damage out of one log.
 //!
 //! A broker may be using a directory during the check. In that case the tool checks twice and
 //! reports only what it finds both times. Replicas are compared only if all nodes are stopped.
 //!
 //! With `--config`, [`start`] says instead whether a node can change from Apache Kafka to ottla.
 //!
-//! Invariant: without `--repair` and `--restore` the tool changes nothing, creates no file and keeps
+//! Invariant: without one of those three options the tool changes nothing, creates no file and keeps
 //! no lock.
 
 mod metadata;
@@ -37,7 +37,7 @@ use super::args::{self, Options, flag, with_general_args};
 use super::exit::{Exit, Failure, Usage};
 use super::session::Session;
 use nodes::Node;
-use ottla_log::storage::check::{CheckedLog, Checker, Finding, Repair, repair, repair_checkpoints, restore, set_aside};
+use ottla_log::storage::check::{CheckedLog, Checker, Finding, Repair, accept_loss, repair, repair_checkpoints, restore, set_aside};
 use ottla_log::storage::fs;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
 use report::Report;
@@ -58,6 +58,11 @@ pub(super) fn command() -> Command {
                 "Put committed records that a follower has cut back into their log; the broker must not be running",
             )
             .value_hint(ValueHint::DirPath),
+            args::value(
+                "accept-loss",
+                "TOPIC-PARTITION",
+                "Take the damaged bytes out of a log that no other replica can repair, and keep the rest; the broker must not be running",
+            ),
             args::file(
                 "config",
                 "Say whether the node with this server.properties can change from Apache Kafka to ottla; it may be running",
@@ -88,9 +93,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
     }
     let nodes = nodes::tell_apart(&directories)?;
     options.conflict("restore", &["repair"])?;
-    let changes = options.has("repair") || options.has("restore");
-    if nodes.len() > 1 && options.has("restore") {
-        return Err(Failure::new("--restore is for the directories of one node, and these are of several").into());
+    options.conflict("accept-loss", &["repair", "restore"])?;
+    let changes = options.has("repair") || options.has("restore") || options.has("accept-loss");
+    if let Some(option) = ["restore", "accept-loss"].into_iter().find(|option| nodes.len() > 1 && options.has(option)) {
+        return Err(Failure::new(format!("--{option} is for the directories of one node, and these are of several")).into());
     }
     if nodes.len() > 1 && options.has("repair") {
         let failure = Failure::new("--repair is for the directories of one node, and these are of several");
@@ -122,6 +128,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
             .warn(format_args!("restored: the log ends at offset {end_offset}; start the broker, read the records, then delete {stray}"));
         return Ok(Exit::SUCCESS);
     }
+    if let Some(name) = options.value("accept-loss")? {
+        take_damage_out(session, name, &report.logs)?;
+        report = look(session, &nodes)?;
+    }
     if is_in_use && !report.findings.is_empty() {
         // The broker has finished by now what it was writing during the first check. A real fault
         // is still there.
@@ -152,6 +162,22 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
         report::print(session, &report, None)?;
     }
     Ok(if report.is_well() { Exit::SUCCESS } else { Exit::FAILURE })
+}
+
+fn take_damage_out(session: &mut Session, name: &str, logs: &[CheckedLog]) -> anyhow::Result<()> {
+    let log = logs.iter().find(|log| log.topic_partition.to_string() == name);
+    let log = log.ok_or_else(|| Failure::new(format!("these directories have no log of {name}")).advise("name it as TOPIC-PARTITION"))?;
+    if log.dir.ends_with(CLUSTER_METADATA_DIR) {
+        return Err(Failure::new("the metadata log cannot do without any record").advise("replace the node's metadata directory").into());
+    }
+    let lost = accept_loss(log).with_context(|| format!("cannot take the damage out of {}", log.dir.display()))?;
+    for damage in &lost {
+        session.warn(format_args!("{} {damage}; those bytes are now set aside", damage.path.display()));
+    }
+    if lost.is_empty() {
+        session.warn(format_args!("{name} has no damage with sound batches after it; nothing was changed"));
+    }
+    Ok(())
 }
 
 enum Lock {

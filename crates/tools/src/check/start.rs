@@ -18,7 +18,7 @@ use ottla_wire::common::inert;
 pub(crate) type CheckStart = fn(&str, &[&str]) -> StartCheck;
 
 pub(super) fn run(session: &mut Session, options: &Options, file: &str, check_start: Option<CheckStart>) -> anyhow::Result<Exit> {
-    options.conflict("config", &["repair", "restore"])?;
+    options.conflict("config", &["repair", "restore", "accept-loss"])?;
     if !options.stray().is_empty() {
         return Err(Usage::new("--config takes the directories from its file; leave out DIR, or check it in a call of its own").into());
     }

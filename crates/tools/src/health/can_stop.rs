@@ -56,7 +56,7 @@ fn partitions(facts: &Facts, node: i32) -> Check {
         return check;
     }
     check.skip(facts.unlisted_topics.as_ref());
-    let [mut offline, mut below, mut offline_anyway, mut below_anyway] = ["partition"; 4].map(Items::of);
+    let [mut offline, mut below, mut offline_anyway, mut below_anyway, mut damaged] = ["partition"; 5].map(Items::of);
     let mut total = 0;
     for (topic, partition) in facts.partitions().filter(|(_, partition)| partition.isr_nodes.contains(&node)) {
         total += 1;
@@ -66,6 +66,10 @@ fn partitions(facts: &Facts, node: i32) -> Check {
             if let Some(Broker::Running { disks: Err(gap), .. }) = facts.brokers.get(&id) {
                 check.skip(gap.may_pass.then_some(gap));
             }
+        }
+        let name = format!("{}-{}", topic.name, partition.partition_index);
+        if left > 0 && !facts.is_damaged(node, &name) && facts.in_sync(partition).all(|id| id == node || facts.is_damaged(id, &name)) {
+            damaged.add(format_args!("{name}"));
         }
         // If all other replicas are in sync, there is none to wait for.
         let is_whole = left + 1 == partition.replica_nodes.len();
@@ -80,7 +84,7 @@ fn partitions(facts: &Facts, node: i32) -> Check {
                 continue;
             }
         };
-        items.add(format_args!("{}-{}", topic.name, partition.partition_index));
+        items.add(format_args!("{name}"));
     }
     let advice = "waiting does not help; add replicas with kafka-reassign-partitions, or stop the node anyway if they may pause and no \
                   other line objects";
@@ -91,6 +95,8 @@ fn partitions(facts: &Facts, node: i32) -> Check {
     let advice = "start the other brokers, and wait until their replicas have caught up";
     check.list(Status::Problem, "wouldGoOffline", offline, "would go offline", advice);
     check.list(Status::Problem, "wouldFallBelowMinIsr", below, "would fall below min.insync.replicas", advice);
+    let advice = "wait until the other brokers have repaired them from this one; 'ottla health' says how that goes";
+    check.list(Status::Problem, "wouldLeaveDamagedReplicas", damaged, "would have only damaged replicas", advice);
     check.summary = format!("{} would keep enough replicas in sync", counted(total, "partition"));
     check
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_log::storage::damage::report::DamageReport;
 use ottla_security::tls::CertificateInfo;
 
 use crate::common::topic_partition::TopicPartition;
@@ -21,6 +22,8 @@ pub(super) struct Facts {
     pub(super) brokers: BTreeMap<i32, Broker>,
     /// Why `brokers` may lack fenced brokers that have no replica.
     pub(super) unlisted_brokers: Option<Gap>,
+    /// The damage that each broker knows of. Apache Kafka keeps no account of it.
+    pub(super) damage: BTreeMap<i32, DamageReport>,
     pub(super) quorum: Quorum,
     pub(super) topics: Vec<Topic>,
     /// Why `topics` may lack some.
@@ -42,6 +45,10 @@ impl Facts {
 
     pub(super) fn answers(&self, broker: i32) -> bool {
         matches!(self.brokers.get(&broker), Some(Broker::Running { .. }))
+    }
+
+    pub(super) fn is_damaged(&self, broker: i32, partition: &str) -> bool {
+        self.damage.get(&broker).is_some_and(|damage| damage.damaged.iter().any(|it| it.partition == partition))
     }
 
     /// Returns the replicas that are in the ISR and answer. The ISR alone is not enough: a dead

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_log::storage::damage::report::{self, DamageReport};
 use ottla_security::tls::{CertificateInfo, ClientTls};
 use ottla_security::transport::TlsStream;
 use ottla_wire::internal::Collect;
@@ -67,7 +68,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     let routes: Vec<(i32, Route)> = unvisited.map(|it| (it.node_id, route(&it.host, it.port))).collect();
     visits.add(&routes).await;
 
-    let Visits { mut brokers, connections, mut stored_topics } = visits;
+    let Visits { mut brokers, connections, mut stored_topics, damage } = visits;
     let fenced = fenced_brokers(&source).await;
     brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
     // A broker that lacks this listener is in no list of brokers, and yet it may serve. One in an
@@ -105,6 +106,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
         cluster_id: metadata.cluster_id,
         brokers,
         unlisted_brokers: fenced.err(),
+        damage,
         quorum,
         topics: topics.collect(),
         unlisted_topics,
@@ -166,17 +168,24 @@ impl Route {
         }
     }
 
-    /// Returns the connection, what the broker tells about itself, and the topics on its disks.
-    async fn visit(&self) -> Result<(Connection, Broker, Vec<String>), Unreachable> {
+    /// Returns the connection, what the broker tells about itself, and what its disks hold.
+    async fn visit(&self) -> Result<(Connection, Broker, Stored), Unreachable> {
         let connection = self.connect().await?;
         let certificates = match self.credentials.tls() {
             Some(tls) => Some(self.certificates(&connection, tls).await),
             None => None,
         };
-        let mut topics = Vec::new();
-        let disks = disks(&connection, &mut topics).await;
-        Ok((connection, Broker::Running { disks, certificates }, topics))
+        let mut stored = Stored::default();
+        let disks = disks(&connection, &mut stored).await;
+        Ok((connection, Broker::Running { disks, certificates }, stored))
     }
+}
+
+/// What one broker's disks hold.
+#[derive(Default)]
+struct Stored {
+    topics: Vec<String>,
+    damage: DamageReport,
 }
 
 /// What the brokers have told about themselves.
@@ -186,6 +195,7 @@ struct Visits {
     connections: BTreeMap<i32, Connection>,
     /// The topics in the log directories. A broker names them even if the user may not see them.
     stored_topics: BTreeSet<String>,
+    damage: BTreeMap<i32, DamageReport>,
 }
 
 impl Visits {
@@ -197,9 +207,10 @@ impl Visits {
         }
         for (id, outcome) in tasks.join_all().await {
             let broker = match outcome {
-                Ok((connection, broker, topics)) => {
+                Ok((connection, broker, stored)) => {
                     self.connections.insert(id, connection);
-                    self.stored_topics.extend(topics);
+                    self.stored_topics.extend(stored.topics);
+                    self.damage.insert(id, stored.damage);
                     broker
                 }
                 Err(unreachable) => Broker::Unreachable(unreachable),
@@ -231,15 +242,18 @@ impl Visits {
     }
 }
 
-/// Returns a broker's log directories, and adds their topics to `topics`.
-async fn disks(connection: &Connection, topics: &mut Vec<String>) -> Known<Vec<Disk>> {
-    let response = ask(connection, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await?;
+/// Returns a broker's log directories, and adds what they hold to `stored`.
+async fn disks(connection: &Connection, stored: &mut Stored) -> Known<Vec<Disk>> {
+    let has_tagged_fields = connection.version_of::<DescribeLogDirsRequest>().is_ok_and(|version| version >= 2);
+    let unknown_tagged_fields = if has_tagged_fields { report::request() } else { Default::default() };
+    let response = ask(connection, &DescribeLogDirsRequest { topics: None, unknown_tagged_fields }).await?;
+    stored.damage = DamageReport::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
     // Before version 3 a refusal has no error code, and only lists nothing.
     let is_refused = response.error_code == 0 && response.results.is_empty();
     accepted(if is_refused { ErrorCode::ClusterAuthorizationFailed.code() } else { response.error_code }, DESCRIBE_CLUSTER)?;
     let mut disks = Vec::new();
     for it in response.results {
-        topics.extend(it.topics.into_iter().map(|topic| topic.name));
+        stored.topics.extend(it.topics.into_iter().map(|topic| topic.name));
         disks.push(Disk { path: it.log_dir, is_offline: it.error_code != 0, total_bytes: it.total_bytes, usable_bytes: it.usable_bytes });
     }
     Ok(disks)

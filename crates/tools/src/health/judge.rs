@@ -192,6 +192,21 @@ fn disks(facts: &Facts) -> Check {
         }
     }
     check.list(Status::Problem, "diskOffline", offline, "offline", "repair or replace each, and restart its broker");
+    for (id, damage) in &facts.damage {
+        for of_log in damage.damaged.chunk_by(|a, b| a.partition == b.partition) {
+            let (first, more) = (&of_log[0], of_log.len() - 1);
+            let more = if more > 0 { format!(", and {} more in this log", counted(more, "range")) } else { String::new() };
+            let advice = first.advice.as_deref().unwrap_or("wait: the broker is repairing it from another replica");
+            check.fail("logDamaged", format!("{} on broker {id}: {}{more}", first.partition, first.description), advice);
+        }
+    }
+    for (id, damage) in facts.damage.iter().filter(|(_, damage)| damage.damaged.is_empty()) {
+        if let Some(latest) = &damage.latest {
+            let counts = format!("{} found and {} repaired since its start", damage.found, damage.repaired);
+            let advice = "test that disk; 'ottla cluster scrub' looks for more damage";
+            check.warn("damageFound", format!("broker {id} has met damage within a day ({counts}): {latest}"), advice);
+        }
+    }
     let advice = "add space, lower retention or move replicas; 'kafka-log-dirs --describe' shows what takes the space";
     check.list(Status::Problem, "diskFull", full, "full", advice);
     check.list(Status::Warning, "diskNearlyFull", nearly_full, "nearly full", advice);

@@ -113,14 +113,15 @@ impl Check {
 
     /// Adds a problem that is not a list of items.
     pub(super) fn fail(&mut self, kind: &'static str, message: String, advice: &str) {
-        self.findings.push(Finding {
-            severity: Status::Problem,
-            kind,
-            message,
-            advice: advice.to_owned(),
-            items: Items::of(""),
-            is_lasting: false,
-        });
+        self.add(Status::Problem, kind, message, advice);
+    }
+
+    pub(super) fn warn(&mut self, kind: &'static str, message: String, advice: &str) {
+        self.add(Status::Warning, kind, message, advice);
+    }
+
+    fn add(&mut self, severity: Status, kind: &'static str, message: String, advice: &str) {
+        self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items: Items::of(""), is_lasting: false });
     }
 
     /// Adds a finding such as "2 partitions offline: a-0, a-1", unless there are no items.

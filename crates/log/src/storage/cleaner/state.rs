@@ -125,9 +125,13 @@ impl Cleaning {
     }
 
     /// Marks the log as uncleanable because a batch is unreadable. It is not cleaned again until a
-    /// restart.
+    /// restart or a repair.
     pub(in crate::storage) fn mark_uncleanable(&self) {
         self.state().uncleanable = true;
+    }
+
+    pub(in crate::storage) fn mark_cleanable(&self) {
+        self.state().uncleanable = false;
     }
 
     pub(in crate::storage) fn is_uncleanable(&self) -> bool {

@@ -56,8 +56,8 @@ impl Log {
             if offset <= segment_base_offset && segment.size_bytes() > 0 {
                 return Ok(OffsetMetadata { offset, segment_base_offset, position: 0 });
             }
-            if let Some(found) = segment.translate_offset(offset, segment.size_bytes())? {
-                return Ok(OffsetMetadata { offset, segment_base_offset, position: found.position });
+            if let Some(position) = segment.position_of(offset)? {
+                return Ok(OffsetMetadata { offset, segment_base_offset, position });
             }
             candidate = self.higher_segment(segment_base_offset);
         }

@@ -2,14 +2,23 @@
 //! `UnifiedLog.fetchOffsetByTimestamp`.
 //!
 //! Invariant: a read of an open log takes no writer lock, so reads run in parallel with an append.
+//! Invariant: a read never passes over damage, and returns none that is known.
+//!
+//! Differs: Kafka sends what the file holds. Here a read verifies its batches first, unless they are
+//! fresh: in the active segment, and written by this process in the last minutes. Those were verified
+//! on their way in and are almost always still in memory, so readers that keep up pay nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+
 use super::{Log, OffsetMetadata, Offsets};
+use crate::protocol::batch::Batches;
 use crate::protocol::records::Records;
 use crate::storage::errors::{ReadError, StorageError};
-use crate::storage::segment::Segment;
+use crate::storage::fs;
+use crate::storage::segment::{Boundary, Position, Segment};
 
 /// Which records a reader may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +72,27 @@ pub const EARLIEST_LOCAL_TIMESTAMP: i64 = -4;
 pub const LATEST_TIERED_TIMESTAMP: i64 = -5;
 pub const EARLIEST_PENDING_UPLOAD_TIMESTAMP: i64 = -6;
 
+/// What a reader asks for.
+#[derive(Clone, Copy)]
+struct Wanted {
+    fetch_offset: i64,
+    max_bytes: usize,
+    min_one_message: bool,
+    trusts_fresh: bool,
+}
+
+/// Verifies `len` bytes from the batch `start` on, and returns how many of them come before any
+/// damage. Fails if none do.
+fn sound_len(segment: &Segment, start: Position, fetch_offset: i64, len: usize) -> Result<usize, StorageError> {
+    let from = Boundary { position: start.position, offset: start.base_offset.min(fetch_offset).max(segment.base_offset()) };
+    segment.verify(from, start.position + len as u64)?;
+    match segment.damage_from(start.position) {
+        Some(damage) if damage.bytes.start <= start.position => Err(damage.into()),
+        Some(damage) => Ok(len.min(usize::try_from(damage.bytes.start - start.position).unwrap_or(len))),
+        None => Ok(len),
+    }
+}
+
 impl Log {
     /// Returns batches from the one that holds `fetch_offset` on, at most `max_bytes`. If
     /// `min_one_message` is set, the first batch is returned whole even if it is larger.
@@ -73,9 +103,38 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
+        self.read_wanted(Wanted { fetch_offset, max_bytes, min_one_message, trusts_fresh: true }, isolation)
+    }
+
+    /// Returns the whole, verified batches from the one that holds `offset` on: at least one, and else
+    /// at most `max_bytes`. Returns none only if no batch follows. It is for the node's own readers.
+    #[doc(hidden)]
+    pub fn read_verified(&self, offset: i64, max_bytes: usize) -> Result<Bytes, ReadError> {
+        self.read_verified_up_to(offset, max_bytes, FetchIsolation::LogEnd)
+    }
+
+    #[doc(hidden)]
+    pub fn read_verified_up_to(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Bytes, ReadError> {
+        let wanted = Wanted { fetch_offset: offset, max_bytes, min_one_message: true, trusts_fresh: false };
+        let bytes = match self.read_wanted(wanted, isolation)?.records {
+            Records::Bytes(bytes) => bytes,
+            Records::File(slice) => {
+                let mut bytes = vec![0; slice.len];
+                let read = self.note(fs::read_at(&slice.file, &self.dir(), &mut bytes, slice.position))?;
+                bytes.truncate(read);
+                bytes.into()
+            }
+        };
+        // The last batch may be cut off.
+        let mut batches = Batches::new(&bytes);
+        while batches.next().is_some_and(|batch| batch.is_ok()) {}
+        Ok(bytes.slice(..batches.position()))
+    }
+
+    fn read_wanted(&self, wanted: Wanted, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
         loop {
             let offsets = *self.offsets();
-            let info = self.read_at(offsets, fetch_offset, max_bytes, min_one_message, isolation)?;
+            let info = self.read_at(offsets, wanted, isolation)?;
             // If segments were swapped meanwhile, positions in the old segments may have been
             // applied to the new ones, which could return batches that the reader must not see yet.
             if self.offsets().swaps == offsets.swaps {
@@ -84,15 +143,8 @@ impl Log {
         }
     }
 
-    fn read_at(
-        &self,
-        offsets: Offsets,
-        fetch_offset: i64,
-        max_bytes: usize,
-        min_one_message: bool,
-        isolation: FetchIsolation,
-    ) -> Result<ReadInfo, ReadError> {
-        let log_end_offset = offsets.log_end.offset;
+    fn read_at(&self, offsets: Offsets, mut wanted: Wanted, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
+        let (fetch_offset, log_end_offset) = (wanted.fetch_offset, offsets.log_end.offset);
         let mut info = ReadInfo {
             records: Records::default(),
             first_entry_incomplete: false,
@@ -114,7 +166,9 @@ impl Log {
             return Ok(info);
         }
         self.dir_health.check()?;
-        self.reading(|| self.read_below(fetch_offset, max_bytes, min_one_message, max, &mut info))?;
+        // A replica that asks for committed records is making a copy, or has refused these batches.
+        wanted.trusts_fresh &= isolation != FetchIsolation::LogEnd || fetch_offset >= offsets.high_watermark.offset;
+        self.reading(|| self.read_below(wanted, max, offsets.log_end.segment_base_offset, &mut info))?;
         Ok(info)
     }
 
@@ -130,14 +184,8 @@ impl Log {
         }
     }
 
-    pub(super) fn read_below(
-        &self,
-        fetch_offset: i64,
-        max_bytes: usize,
-        min_one_message: bool,
-        max: OffsetMetadata,
-        info: &mut ReadInfo,
-    ) -> Result<(), StorageError> {
+    fn read_below(&self, wanted: Wanted, max: OffsetMetadata, active_base_offset: i64, info: &mut ReadInfo) -> Result<(), StorageError> {
+        let Wanted { fetch_offset, max_bytes, min_one_message, trusts_fresh } = wanted;
         let mut candidate = self.floor_segment(fetch_offset);
         while let Some(segment) = candidate {
             let base_offset = segment.base_offset();
@@ -151,11 +199,15 @@ impl Log {
                 continue;
             };
             let wanted = if min_one_message { max_bytes.max(start.size_bytes) } else { max_bytes };
-            let len = wanted.min((end - start.position) as usize);
+            let mut len = wanted.min((end - start.position) as usize);
             if len == 0 {
                 return Ok(());
             }
             info.first_entry_incomplete = wanted < start.size_bytes;
+            let is_trusted = trusts_fresh && base_offset == active_base_offset && segment.is_fresh(start.position) && !segment.is_damaged();
+            if !is_trusted && !info.first_entry_incomplete {
+                len = sound_len(&segment, start, fetch_offset, len)?;
+            }
             info.records = segment.records(start.position, len)?;
             if let Some(aborted) = &mut info.aborted_transactions {
                 let next_segment = || self.higher_segment(base_offset).map(|next| next.base_offset());

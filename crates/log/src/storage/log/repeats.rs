@@ -21,8 +21,8 @@ impl Log {
             let Some(segment) = self.segments().range(..end).next_back().map(|(_, segment)| segment.clone()) else { break };
             let start = (end - offsets).max(segment.base_offset());
             let (mut found, mut is_passed) = (None, false);
-            if let Some(from) = segment.translate_offset(start, segment.size_bytes())? {
-                segment.visit_headers(from.position, |header, _| {
+            if let Some(from) = segment.position_of(start)? {
+                segment.visit_headers(from, |header, _| {
                     searched_bytes += header.size_bytes();
                     if header.base_offset < end && header.producer_id == batch.producer_id && !header.is_control() {
                         let is_of_epoch = header.producer_epoch == batch.producer_epoch;

@@ -58,14 +58,15 @@ impl Log {
         old.iter().try_for_each(|segment| self.mark_deleted(writer, segment, || Ok(())))?;
         finish_swap(&dir, &segment_files(&dir, base_offset, SWAP_SUFFIX))?;
         let segment = Arc::new(Segment::open(&dir, base_offset, &self.config(), self.clock.now_ms(), false, "")?);
+        segment.set_end_offset(old.last().unwrap_or(&segment).end().offset);
 
         let is_old = |base_offset: i64| old.iter().any(|segment| segment.base_offset() == base_offset);
         let place_now = |known: OffsetMetadata| -> Result<OffsetMetadata, StorageError> {
             if !is_old(known.segment_base_offset) {
                 return Ok(known);
             }
-            if let Some(found) = segment.translate_offset(known.offset, segment.size_bytes())? {
-                return Ok(OffsetMetadata { segment_base_offset: base_offset, position: found.position, ..known });
+            if let Some(position) = segment.position_of(known.offset)? {
+                return Ok(OffsetMetadata { segment_base_offset: base_offset, position, ..known });
             }
             // The offset lies beyond the last batch, so its place is the beginning of the next
             // segment. There is one, because the active segment is never replaced.

@@ -13,7 +13,7 @@ use crate::storage::dir_checkpoints;
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;
 use crate::storage::loader;
-use crate::storage::segment::Segment;
+use crate::storage::segment::{Found, Segment};
 
 impl Log {
     /// For DeleteRecords: moves the log start offset to `offset`, durably, and returns it. Fails with
@@ -91,12 +91,13 @@ impl Log {
             self.start_at(writer, offset)?;
             return Ok(true);
         }
+        let offset = self.before_damage(offset)?;
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log");
         self.cleaning.on_truncated(offset);
         let active = self.floor_segment(offset).expect("the first segment does not begin after the offset");
         // Lower the high watermark first, so that readers do not follow it beyond the cut.
         let log_end = {
-            let end = active.translate_offset(offset, active.size_bytes())?.map_or(active.size_bytes(), |found| found.position);
+            let end = active.position_of(offset)?.unwrap_or(active.size_bytes());
             OffsetMetadata { offset, segment_base_offset: active.base_offset(), position: end }
         };
         {
@@ -130,6 +131,13 @@ impl Log {
         self.offsets().first_unstable = None;
         self.update_first_unstable(writer)?;
         Ok(true)
+    }
+
+    /// Returns `offset`, or the first offset of the damage that it lies in. Damaged bytes can only be
+    /// cut as a whole, and a log that then ended at `offset` would have a hole.
+    fn before_damage(&self, offset: i64) -> Result<i64, StorageError> {
+        let found = self.floor_segment(offset).map(|segment| segment.find(offset, segment.size_bytes())).transpose()?;
+        Ok(if let Some(Found::Damage(damage)) = found { damage.offsets.start.min(offset) } else { offset })
     }
 
     /// Empties the log, which continues at `offset`.

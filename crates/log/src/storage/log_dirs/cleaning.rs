@@ -125,7 +125,7 @@ impl LogDirs {
     fn filthiest(&self) -> Option<(Hosted, Cleanable)> {
         let now_ms = self.options.clock.now_ms();
         let mut compacted = self.compacted();
-        compacted.retain(|hosted| hosted.log.cleaning().is_idle() && !hosted.log.cleaning().is_uncleanable());
+        compacted.retain(|hosted| hosted.log.cleaning().is_idle() && !hosted.log.is_uncleanable());
         let (mut filthiest, mut max_ratio, mut max_overdue_ms) = (None::<(f64, Hosted, Cleanable)>, 0.0f64, 0);
         for hosted in compacted {
             let Ok(found) = self.dirs[hosted.dir].health.note(cleaner::cleanable(&hosted.log, now_ms)) else { continue };
@@ -189,7 +189,7 @@ impl LogDirs {
                 if error.is_full() {
                     tracing::warn!(%topic_partition, %error, "no space to compact the log, trying again later");
                 }
-                // Takes the directory offline, unless the disk is full.
+                // Takes the directory offline, unless the disk is full or the log is damaged.
                 let _: Result<(), _> = self.dirs[hosted.dir].health.note_unless_full(Err(error));
                 false
             }
@@ -240,7 +240,7 @@ impl LogDirs {
             .iter()
             .enumerate()
             .map(|(index, dir)| {
-                let logs = self.logs_in(index).into_iter().filter(|(_, log)| log.cleaning().is_uncleanable());
+                let logs = self.logs_in(index).into_iter().filter(|(_, log)| log.is_uncleanable());
                 (dir.path.clone(), logs.map(|(topic_partition, _)| topic_partition).collect())
             })
             .collect();

@@ -24,11 +24,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, Hosted, LogDirs, LogDirsError, LogsByPartition, STRAY_DIR_SUFFIX, set_aside_name};
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
-use crate::protocol::records::Records;
 use crate::storage::checkpoint::{HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT};
 use crate::storage::errors::{AppendError, ReadError, StorageError};
 use crate::storage::fs;
-use crate::storage::log::{FetchIsolation, Log, LogOptions, parse_topic_partition_name};
+use crate::storage::log::{Log, LogOptions, parse_topic_partition_name};
 
 /// Why a replica cannot be moved.
 #[derive(Debug, thiserror::Error)]
@@ -74,7 +73,7 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    fn turn(&self) -> MutexGuard<'_, ()> {
+    pub(super) fn turn(&self) -> MutexGuard<'_, ()> {
         self.turn.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -177,7 +176,7 @@ impl LogDirs {
         self.futures().insert(topic_partition.clone(), future);
     }
 
-    fn future(&self, topic_partition: &TopicPartition) -> Option<Hosted> {
+    pub(super) fn future(&self, topic_partition: &TopicPartition) -> Option<Hosted> {
         self.futures().get(topic_partition).cloned()
     }
 
@@ -195,7 +194,7 @@ impl LogDirs {
     pub fn cancel_move(&self, topic_partition: &TopicPartition) -> Result<(), MoveError> {
         // Other partitions must not wait for a move's disk.
         let Some(_turn) = self.future(topic_partition).map(|_| self.moves.turn()) else { return Ok(()) };
-        self.end_move(topic_partition).map_or(Ok(()), |future| self.discard(topic_partition, &future))
+        Ok(self.end_move(topic_partition).map_or(Ok(()), |future| self.discard(topic_partition, &future))?)
     }
 
     /// Ends a move whose copy does not belong to the current log, and keeps the copy as a stray.
@@ -256,7 +255,7 @@ impl LogDirs {
     }
 
     /// Renames a log's directory for deletion.
-    fn discard(&self, topic_partition: &TopicPartition, hosted: &Hosted) -> Result<(), MoveError> {
+    pub(super) fn discard(&self, topic_partition: &TopicPartition, hosted: &Hosted) -> Result<(), StorageError> {
         let dir = &self.dirs[hosted.dir];
         let path = dir.path.join(set_aside_name(topic_partition, DELETE_DIR_SUFFIX));
         hosted.log.set_aside(&path)?;
@@ -270,37 +269,30 @@ impl LogDirs {
     /// bytes copied, 0 if nothing is left.
     pub fn copy_to_future(&self, topic_partition: &TopicPartition, max_bytes: usize) -> Result<usize, MoveError> {
         let _turn = self.moves.turn();
-        let Some((Hosted { log: current, dir: source }, Hosted { log: future, .. })) = self.moving(topic_partition)? else { return Ok(0) };
+        let Some((Hosted { log: current, .. }, Hosted { log: future, .. })) = self.moving(topic_partition)? else { return Ok(0) };
         let truncations = current.truncations();
         let (start, end) = (current.log_start_offset(), current.log_end_offset());
         cut_diverged(&current, &future)?;
         if future.log_end_offset() > end {
             future.truncate_to(end)?;
         }
-        if future.log_end_offset() < start || future.log_start_offset() > start {
+        // A copy that was cut in a gap has no batch, and so no epoch to show that the current log has
+        // since got records there.
+        let is_empty = future.size_bytes() == 0 && future.log_end_offset() > start;
+        if future.log_end_offset() < start || future.log_start_offset() > start || is_empty {
             future.truncate_fully_and_start_at(start)?;
         }
         let max_bytes = max_bytes.min(future.config().segment_bytes.max(0) as usize);
-        let read = match current.read(future.log_end_offset(), max_bytes, true, FetchIsolation::LogEnd) {
-            Ok(read) => read,
+        let bytes = match current.read_verified(future.log_end_offset(), max_bytes) {
+            Ok(bytes) => bytes,
             Err(ReadError::OffsetOutOfRange { .. }) => return Ok(1),
             Err(ReadError::Storage(error)) => return Err(error.into()),
-        };
-        let bytes = match read.records {
-            Records::Bytes(bytes) => bytes.to_vec(),
-            Records::File(slice) => {
-                let mut bytes = vec![0; slice.len];
-                let read = self.dirs[source].health.note(fs::read_at(&slice.file, &current.dir(), &mut bytes, slice.position))?;
-                bytes.truncate(read);
-                bytes
-            }
         };
         if current.truncations() != truncations {
             // New records after stale ones would hide from the next step where the logs part.
             return Ok(1);
         }
         if !bytes.is_empty() {
-            // The last batch may be incomplete; the first one is whole.
             match future.append_as_follower(&bytes) {
                 Ok(_) => {}
                 Err(AppendError::Storage(error)) => return Err(error.into()),
@@ -354,7 +346,21 @@ impl LogDirs {
 
     /// Gives a copy the partition's name, and makes it the partition's log in place of `current`.
     fn install(&self, topic_partition: &TopicPartition, future: &Hosted, current: Option<&Log>) -> Result<Arc<Log>, StorageError> {
-        let (dir, source) = (&self.dirs[future.dir], current.unwrap_or(&future.log));
+        let log = self.install_copy(topic_partition, future, current.unwrap_or(&future.log), current)?;
+        self.futures().remove(topic_partition);
+        self.moves.announced().remove(topic_partition);
+        Ok(log)
+    }
+
+    /// As `install`. The copy gets the offsets of `source`, and the producers of `current`.
+    pub(super) fn install_copy(
+        &self,
+        topic_partition: &TopicPartition,
+        future: &Hosted,
+        source: &Log,
+        current: Option<&Log>,
+    ) -> Result<Arc<Log>, StorageError> {
+        let dir = &self.dirs[future.dir];
         let (log_start_offset, high_watermark) = (source.log_start_offset(), source.high_watermark());
         future.log.flush()?;
         for (name, offset) in [(LOG_START_OFFSET_CHECKPOINT, log_start_offset), (HIGH_WATERMARK_CHECKPOINT, high_watermark)] {
@@ -380,8 +386,6 @@ impl LogDirs {
         let log = Arc::new(dir.health.note(opened).inspect_err(|_| drop(fs::rename(&path, &from)))?);
         log.cleaning().set_cleaned_to(source.cleaning().cleaned_to());
         self.hosted_mut().insert(topic_partition.clone(), Hosted { dir: future.dir, log: log.clone() });
-        self.futures().remove(topic_partition);
-        self.moves.announced().remove(topic_partition);
         // Listed so that the next checkpoints of this directory, which name the partition, are
         // written soon.
         dir.gone().insert(topic_partition.clone());

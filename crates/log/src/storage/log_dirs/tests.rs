@@ -5,7 +5,7 @@ use crate::storage::log::tests::{START_MS, plain_batch, produce};
 
 pub(super) struct Node {
     pub(super) dirs: Vec<tempfile::TempDir>,
-    clock: Arc<ManualClock>,
+    pub(super) clock: Arc<ManualClock>,
 }
 
 impl Node {
@@ -339,7 +339,7 @@ fn a_replica_moves_to_another_directory_with_everything_it_has() {
     log.delete_records_before(3).expect("deleted");
     let (from, to) = (node.dirs[0].path(), node.dirs[1].path());
     assert!(dirs.begin_move(&tp(0), to).expect("begun"));
-    assert_eq!(dirs.copy_to_future(&tp(0), 100).expect("copied"), 100);
+    assert_eq!(dirs.copy_to_future(&tp(0), 100).expect("copied"), 75, "one whole batch");
     let future = dirs.future_replicas().remove(0);
     assert!(future.offset_lag > 0 && future.log.dir().to_string_lossy().ends_with("-future"));
     assert!(dirs.promote_future(&tp(0)).expect("looked at").is_none());

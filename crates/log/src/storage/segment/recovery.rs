@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::sync::atomic::Ordering;
 
-use super::{Inner, Segment, end_txn_marker, later_timestamp, producer_batch};
+use super::{Boundary, Inner, Segment, end_txn_marker, producer_batch};
 use crate::protocol::batch::{BatchError, BatchHeader, BatchView, HEADER_SIZE_UP_TO_MAGIC};
 use crate::storage::epochs::LeaderEpochs;
 use crate::storage::errors::StorageError;
@@ -12,7 +12,7 @@ use crate::storage::fs;
 use crate::storage::inspect::{InspectError, LogEntry, LogFile};
 use crate::storage::log::AppendOrigin;
 use crate::storage::producer_state::{CompletedTxn, ProducerState};
-use crate::storage::scan::WholeBatches;
+use crate::storage::scan::{Next, WholeBatches};
 use crate::storage::txn_index::AbortedTxn;
 
 /// The result of [`Segment::recover`].
@@ -27,7 +27,7 @@ pub(in crate::storage) struct Recovery {
 impl Segment {
     /// Reads the whole segment, cuts it at the first batch that is incomplete or invalid, rebuilds
     /// its indexes, and brings `producers` and `epochs` up to its end. Calls `read` with the size
-    /// of each batch, and `before_cut` before it cuts.
+    /// of each batch, and `before_cut` with the place of the cut.
     ///
     /// No checksum covers a batch's base offset. If a batch leaves a gap before it and overlaps the
     /// next batch, it is the wrong one of the two.
@@ -36,11 +36,12 @@ impl Segment {
         producers: &mut ProducerState,
         epochs: &mut LeaderEpochs,
         read: &dyn Fn(u64),
-        before_cut: &dyn Fn() -> Result<(), StorageError>,
+        before_cut: &dyn Fn(Boundary) -> Result<(), StorageError>,
     ) -> Result<Recovery, StorageError> {
         let size = self.size_bytes();
         let file = self.file()?;
         self.refuse_old_messages(&file, size)?;
+        self.damage.forget(&mut self.damage.list(), |_| true);
         let mut inner = self.inner();
         inner.offset_index.file.reset()?;
         inner.time_index.reset()?;
@@ -96,7 +97,7 @@ impl Segment {
         };
         let is_cut = valid < self.size_bytes();
         if is_cut {
-            before_cut()?;
+            before_cut(Boundary { position: valid, offset: next_offset })?;
             fs::set_len(&file, self.path(), valid)?;
             // Synced here, because the cut may end at the recovery point, in which case no later
             // flush covers it.
@@ -113,7 +114,7 @@ impl Segment {
     /// Refuses a segment that begins with messages from before Apache Kafka 0.11, since cutting
     /// them off as torn would lose them. Such messages come before all others, and their checksum
     /// tells them from damage.
-    fn refuse_old_messages(&self, file: &File, size: u64) -> Result<(), StorageError> {
+    pub(super) fn refuse_old_messages(&self, file: &File, size: u64) -> Result<(), StorageError> {
         const MOST_BYTES: u64 = 256 << 20;
         let path = self.path();
         let mut begin = [0; HEADER_SIZE_UP_TO_MAGIC];
@@ -182,7 +183,6 @@ impl Segment {
     /// largest timestamp after the last entries, because an unclean stop does not add it to the
     /// index.
     pub(in crate::storage) fn indexes_end_below(&self, end: i64) -> Result<bool, StorageError> {
-        let size = self.size_bytes();
         let mut inner = self.inner();
         let time_is_below = inner.time_index.file.len() == 0 || inner.time_index.last()?.offset < end;
         if !time_is_below || inner.offset_index.last()?.0 >= end {
@@ -195,8 +195,7 @@ impl Segment {
         }
         self.know_max_timestamp(&mut inner)?;
         let max = inner.max_timestamp()?;
-        let file = self.file()?;
-        inner.max_timestamp = Some(later_timestamp(max, self.headers_from(&file, inner.offset_index.lookup(max.offset)?, size)?)?);
+        inner.max_timestamp = Some(self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
         Ok(true)
     }
 
@@ -214,7 +213,8 @@ impl Segment {
             let txn = inner.txn_index.entry(n)?;
             let mut batch_at = |offset| {
                 let from = inner.offset_index.lookup(offset)?;
-                self.first_reaching(&file, from, offset, size).map(|found| found.map(|located| located.header))
+                let found = self.first_reaching(self.headers_from(&file, from, size)?, offset)?;
+                Ok::<_, StorageError>(if let Next::Batch(located) = found { Some(located.header) } else { None })
             };
             let is_of_it = |header: &BatchHeader| header.producer_id == txn.producer_id && header.is_transactional();
             let marker = batch_at(txn.last_offset)?;

@@ -2,84 +2,172 @@
 
 use std::fs::File;
 
-use super::{Inner, Position, Segment};
+use super::survey::{end_of, start_of};
+use super::walk::resume;
+use super::{Boundary, Inner, Position, Segment};
 use crate::protocol::batch::{BatchError, BatchHeader, BatchView};
+use crate::storage::damage::Damage;
 use crate::storage::epochs::LeaderEpochs;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::scan::{Headers, Located, WholeBatches};
+use crate::storage::scan::{Headers, Located, Next, WholeBatches};
 use crate::storage::time_index::TimestampOffset;
 
-/// Returns `max`, or the largest timestamp of these batches if it is larger, with the first batch
-/// that has it.
-pub(super) fn later_timestamp(mut max: TimestampOffset, mut headers: Headers<'_>) -> Result<TimestampOffset, StorageError> {
-    while let Some(Located { header, .. }) = headers.next()? {
-        if header.max_timestamp > max.timestamp {
-            max = TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() };
-        }
+/// What a segment has at or after an offset.
+pub(in crate::storage) enum Found {
+    Batch(Position),
+    Damage(Box<Damage>),
+    Nothing,
+}
+
+impl From<Located> for Found {
+    fn from(Located { header, position }: Located) -> Found {
+        Found::Batch(Position { base_offset: header.base_offset, position, size_bytes: header.size_bytes() })
     }
-    Ok(max)
 }
 
 impl Segment {
     /// Returns the first batch whose last offset is at least `offset`, or None if it does not lie
-    /// below byte `end`.
+    /// below byte `end`. Fails if it may be among damaged bytes.
     pub(in crate::storage) fn translate_offset(&self, offset: i64, end: u64) -> Result<Option<Position>, StorageError> {
+        match self.find(offset, end)? {
+            Found::Batch(batch) => Ok(Some(batch)),
+            Found::Damage(damage) => Err((*damage).into()),
+            Found::Nothing => Ok(None),
+        }
+    }
+
+    /// Returns the byte from which on the segment has `offset` and later ones, damaged or not.
+    pub(in crate::storage) fn position_of(&self, offset: i64) -> Result<Option<u64>, StorageError> {
+        Ok(match self.find(offset, self.size_bytes())? {
+            Found::Batch(batch) => Some(batch.position),
+            Found::Damage(damage) => Some(damage.bytes.start),
+            Found::Nothing => None,
+        })
+    }
+
+    pub(in crate::storage) fn find(&self, offset: i64, end: u64) -> Result<Found, StorageError> {
+        if self.is_damaged() {
+            return self.find_with_care(offset, end);
+        }
         if end == 0 {
-            return Ok(None);
+            return Ok(Found::Nothing);
         }
         let entry = {
             let mut inner = self.inner();
             if let Some(batch) = inner.latest.reaching(offset) {
-                return Ok((batch.position + batch.size_bytes as u64 <= end).then_some(batch));
+                return Ok(if batch.position + batch.size_bytes as u64 <= end { Found::Batch(batch) } else { Found::Nothing });
             }
             inner.offset_index.lookup(offset)?
         };
-        let file = self.file()?;
-        let found = self.first_reaching(&file, entry, offset, end)?;
-        Ok(found.map(|Located { header, position }| Position {
-            base_offset: header.base_offset,
-            position,
-            size_bytes: header.size_bytes(),
-        }))
+        match self.first_reaching(self.headers_from(&*self.file()?, entry, end)?, offset)? {
+            Next::Batch(located) if located.header.base_offset <= offset => Ok(located.into()),
+            _ => self.find_with_care(offset, end),
+        }
+    }
+
+    /// As [`Segment::find`], where no header has the offset or the segment has damage. A damaged
+    /// header can look like a gap, so a gap counts only after the batches around it are verified.
+    #[cold]
+    fn find_with_care(&self, offset: i64, end: u64) -> Result<Found, StorageError> {
+        let (mut is_surveyed, mut trusts_index) = (false, true);
+        loop {
+            let known = self.damage();
+            let floor = known.iter().rfind(|damage| damage.offsets.end <= offset).map_or(self.start(), end_of);
+            // A file that has lost its end has damage of no length there.
+            let is_below_end = |damage: &Damage| damage.bytes.start < end || damage.bytes.end == end;
+            let ahead = known.into_iter().find(|damage| damage.offsets.end > offset).filter(is_below_end);
+            let stop = ahead.as_ref().map_or(end, |damage| damage.bytes.start).min(self.size_bytes());
+            let next = if floor.position >= stop || ahead.as_ref().is_some_and(|damage| damage.offsets.start <= offset) {
+                is_surveyed = true;
+                Next::End
+            } else {
+                let (file, entry) = (self.file()?, self.inner().offset_index.lookup(offset)?);
+                let indexed = if trusts_index && entry.1 > floor.position { self.headers_at(&file, entry, stop)? } else { None };
+                self.first_reaching(indexed.unwrap_or_else(|| Headers::new(&file, self.path(), floor.position, stop)), offset)?
+            };
+            let until = match next {
+                Next::Batch(located) if is_surveyed || located.header.base_offset <= offset => return Ok(located.into()),
+                Next::End if is_surveyed => return Ok(ahead.map_or(Found::Nothing, |damage| Found::Damage(damage.into()))),
+                // The bytes are sound, so the segment was truncated after the caller took `end`.
+                Next::Unreadable(_) if !trusts_index => return Ok(Found::Nothing),
+                Next::Batch(Located { position, .. }) | Next::Unreadable(position) => position + 1,
+                Next::End => stop,
+            };
+            self.survey(offset, until)?;
+            (is_surveyed, trusts_index) = (true, !is_surveyed);
+        }
     }
 
     /// Returns the headers from an offset index entry up to byte `end`, or from the beginning of
     /// the segment if the entry does not point to a batch at or before its offset.
-    pub(super) fn headers_from<'a>(
-        &'a self,
-        file: &'a File,
-        (offset, position): (i64, u64),
-        end: u64,
-    ) -> Result<Headers<'a>, StorageError> {
+    pub(super) fn headers_from<'a>(&'a self, file: &'a File, entry: (i64, u64), end: u64) -> Result<Headers<'a>, StorageError> {
+        Ok(self.headers_at(file, entry, end)?.unwrap_or_else(|| Headers::new(file, self.path(), 0, end)))
+    }
+
+    fn headers_at<'a>(&'a self, file: &'a File, (offset, position): (i64, u64), end: u64) -> Result<Option<Headers<'a>>, StorageError> {
         if position > 0 {
             let mut headers = Headers::new(file, self.path(), position, end);
             let is_right = |header: &BatchHeader| header.base_offset >= self.base_offset && header.last_offset() <= offset;
-            if headers.peek()?.is_some_and(|located| is_right(&located.header)) {
-                return Ok(headers);
+            if matches!(headers.peek()?, Next::Batch(located) if is_right(&located.header)) {
+                return Ok(Some(headers));
             }
             tracing::debug!(path = %self.path().display(), position, offset, "an index entry is wrong, or its batch is being cut off");
-        }
-        Ok(Headers::new(file, self.path(), 0, end))
-    }
-
-    /// Returns the first batch from `entry` on whose last offset is at least `offset`.
-    pub(super) fn first_reaching(&self, file: &File, entry: (i64, u64), offset: i64, end: u64) -> Result<Option<Located>, StorageError> {
-        let mut headers = self.headers_from(file, entry, end)?;
-        while let Some(located) = headers.next()? {
-            if located.header.last_offset() >= offset {
-                return Ok(Some(located));
-            }
         }
         Ok(None)
     }
 
-    /// Returns whether the batch that a time index entry points to has the entry's timestamp.
-    fn is_true(&self, inner: &mut Inner, entry: TimestampOffset) -> Result<bool, StorageError> {
-        let from = inner.offset_index.lookup(entry.offset)?;
-        let found = self.first_reaching(&*self.file()?, from, entry.offset, self.size_bytes())?;
-        let is_it = |header: BatchHeader| header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp;
-        Ok(found.is_some_and(|located| is_it(located.header)))
+    /// Returns the first batch whose last offset is at least `offset`, or what comes instead.
+    pub(super) fn first_reaching(&self, mut headers: Headers<'_>, offset: i64) -> Result<Next, StorageError> {
+        loop {
+            match headers.next()? {
+                Next::Batch(located) if located.header.last_offset() < offset => {}
+                next => return Ok(next),
+            }
+        }
+    }
+
+    /// Calls `visit` with every header from an index entry on that can be read. It is for callers
+    /// that hold `inner` or load a torn log, and so cannot ask for a survey.
+    fn visit_readable(&self, entry: (i64, u64), mut visit: impl FnMut(&BatchHeader)) -> Result<(), StorageError> {
+        let size = self.size_bytes();
+        if size == 0 {
+            return Ok(());
+        }
+        let file = self.file()?;
+        let mut headers = self.headers_from(&file, entry, size)?;
+        loop {
+            match headers.next()? {
+                Next::Batch(located) => visit(&located.header),
+                Next::End => return Ok(()),
+                Next::Unreadable(position) => headers.go_on(|window, end| {
+                    let (at, end) = (Boundary { position, ..self.start() }, Boundary { position: end, offset: i64::MAX });
+                    Ok(resume(window, at, end, |_, _| Ok(false))?.position)
+                })?,
+            }
+        }
+    }
+
+    /// Returns `max`, or the largest timestamp from an index entry on if it is larger, with the first
+    /// batch that has it.
+    pub(super) fn later_timestamp(&self, mut max: TimestampOffset, entry: (i64, u64)) -> Result<TimestampOffset, StorageError> {
+        self.visit_readable(entry, |header| {
+            if header.max_timestamp > max.timestamp {
+                max = TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() };
+            }
+        })?;
+        Ok(max)
+    }
+
+    /// Returns whether the batch that a time index entry points to has the entry's timestamp, or None
+    /// if that batch cannot be read.
+    fn is_true(&self, inner: &mut Inner, entry: TimestampOffset) -> Result<Option<bool>, StorageError> {
+        let (file, from) = (self.file()?, inner.offset_index.lookup(entry.offset)?);
+        Ok(match self.first_reaching(self.headers_from(&file, from, self.size_bytes())?, entry.offset)? {
+            Next::Batch(Located { header, .. }) => Some(header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp),
+            Next::End => Some(false),
+            Next::Unreadable(_) => None,
+        })
     }
 
     /// Finds the largest timestamp: in the last entry of the time index if that is right, otherwise
@@ -91,11 +179,10 @@ impl Segment {
         let mut max = inner.time_index.last()?;
         let size = self.size_bytes();
         let is_empty = inner.time_index.file.len() == 0;
-        if !is_empty && size > 0 && !self.is_true(inner, max)? {
+        // If the batch cannot be read, the entry stands, or retention would take the segment early.
+        if !is_empty && size > 0 && self.is_true(inner, max)? == Some(false) {
             tracing::warn!(path = %inner.time_index.file.path().display(), "the last time index entry is wrong; looking for the largest timestamp");
-            max = TimestampOffset { timestamp: -1, offset: self.base_offset };
-            let file = self.file()?;
-            max = later_timestamp(max, Headers::new(&file, self.path(), 0, size))?;
+            max = self.later_timestamp(TimestampOffset { timestamp: -1, offset: self.base_offset }, (self.base_offset, 0))?;
         }
         inner.max_timestamp = Some(max);
         Ok(())
@@ -107,14 +194,33 @@ impl Segment {
         self.inner().offset_index.upper_bound(position)
     }
 
-    /// Returns the offset after the last batch.
+    /// Returns the offset after the last batch, or after the damage at the segment's end.
     pub(in crate::storage) fn read_next_offset(&self) -> Result<i64, StorageError> {
-        let known = self.inner().latest.next_offset();
-        known.map_or_else(|| self.read_end().map(|(next_offset, _)| next_offset), Ok)
+        if let Some(known) = self.inner().latest.next_offset() {
+            return Ok(known);
+        }
+        let ((next_offset, position), end) = (self.read_end()?, self.end());
+        if next_offset == end.offset || (position == end.position && end.offset == i64::MAX) {
+            return Ok(next_offset);
+        }
+        self.survey(next_offset.min(end.offset), u64::MAX)?;
+        match self.damage().pop() {
+            Some(damage) if end.offset == i64::MAX => Err(damage.into()),
+            Some(damage) if damage.bytes.end == end.position => Ok(end.offset),
+            Some(damage) if damage.bytes.end > position => {
+                let mut next_offset = damage.offsets.end;
+                self.visit_headers(damage.bytes.end, |header, _| {
+                    next_offset = header.next_offset();
+                    Ok(true)
+                })?;
+                Ok(next_offset)
+            }
+            _ => Ok(next_offset),
+        }
     }
 
-    /// Returns the offset after the last batch and the byte after it. That byte is the segment's
-    /// size, unless the segment ends with something that is not a batch.
+    /// Returns the offset and the byte at which the headers after the last index entry end. Unless that
+    /// byte is the segment's size, something follows that is not a batch.
     pub(in crate::storage) fn read_end(&self) -> Result<(i64, u64), StorageError> {
         let size = self.size_bytes();
         if size == 0 {
@@ -124,7 +230,7 @@ impl Segment {
         let file = self.file()?;
         let (mut next_offset, mut end) = (self.base_offset, 0);
         let mut headers = self.headers_from(&file, last, size)?;
-        while let Some(Located { header, position }) = headers.next()? {
+        while let Next::Batch(Located { header, position }) = headers.next()? {
             (next_offset, end) = (header.next_offset(), position + header.size_bytes() as u64);
         }
         Ok((next_offset, end))
@@ -137,52 +243,56 @@ impl Segment {
         timestamp: i64,
         starting_offset: i64,
     ) -> Result<Option<(i64, i64, i32)>, StorageError> {
-        let from = {
+        let floor = {
             let mut inner = self.inner();
             let entry = inner.time_index.lookup(timestamp)?;
-            let floor = if entry.timestamp >= 0 && self.is_true(&mut inner, entry)? { entry.offset } else { self.base_offset };
-            inner.offset_index.lookup(floor.max(starting_offset))?
+            if entry.timestamp >= 0 && self.is_true(&mut inner, entry)? != Some(false) { entry.offset } else { self.base_offset }
         };
-        self.find_record(from, |header| header.max_timestamp >= timestamp, |at, offset| at >= timestamp && offset >= starting_offset)
+        let is_it = |at, offset| at >= timestamp && offset >= starting_offset;
+        self.find_record(floor.max(starting_offset), |header| header.max_timestamp >= timestamp, is_it)
     }
 
     /// Returns the first record with the segment's largest timestamp, as
     /// [`Segment::find_offset_by_timestamp`] does.
     pub(in crate::storage) fn find_max_timestamp(&self) -> Result<Option<(i64, i64, i32)>, StorageError> {
-        let (max, from) = {
+        let max = {
             let mut inner = self.inner();
             self.know_max_timestamp(&mut inner)?;
-            let max = inner.max_timestamp()?;
-            (max.timestamp, inner.offset_index.lookup(max.offset)?)
+            inner.max_timestamp()?
         };
-        self.find_record(from, |header| header.max_timestamp == max, |at, _| at == max)
+        self.find_record(max.offset, |header| header.max_timestamp == max.timestamp, |at, _| at == max.timestamp)
     }
 
+    /// Returns the first record that `is_it`, from the batch with the offset `from` on. Fails if damage
+    /// comes before that record, because an earlier one may lie there.
     fn find_record(
         &self,
-        from: (i64, u64),
+        from: i64,
         in_batch: impl Fn(&BatchHeader) -> bool,
         is_it: impl Fn(i64, i64) -> bool,
     ) -> Result<Option<(i64, i64, i32)>, StorageError> {
+        const STEP_BYTES: u64 = 16 << 10;
         let size = self.size_bytes();
-        if size == 0 {
-            return Ok(None);
-        }
-        let file = self.file()?;
-        let mut headers = self.headers_from(&file, from, size)?;
-        while let Some(Located { header, position }) = headers.next()? {
-            if !in_batch(&header) {
-                continue;
+        let Some(first) = self.translate_offset(from, size)? else { return Ok(None) };
+        let (mut at, mut found) = (Boundary { position: first.position, offset: first.base_offset.min(from).max(self.base_offset) }, None);
+        while found.is_none() {
+            let verified = if at.position < size { self.verify(at, size.min(at.position + STEP_BYTES))? } else { at };
+            if verified.position <= at.position {
+                return self.damage_from(at.position).map_or(Ok(None), |damage| Err(damage.into()));
             }
-            let mut batches = WholeBatches::new(&file, self.path(), position, size);
-            let Some(Ok(batch)) = batches.next()? else { break };
-            // An unreadable record ends the search in its batch, as if no later record matched.
-            let mut summaries = batch.summaries(Default::default()).map_while(Result::ok);
-            if let Some(record) = summaries.find(|record| is_it(record.timestamp, record.offset)) {
-                return Ok(Some((record.timestamp, record.offset, header.partition_leader_epoch)));
-            }
+            self.visit_whole_batches(at.position, verified.position, |batch, _| {
+                // The batches were sound just now, so an error here is a truncation.
+                if let Some(batch) = batch.ok().filter(|batch| in_batch(batch.header())) {
+                    // A record that its producer has malformed cannot be the answer, nor can those after it.
+                    let mut summaries = batch.summaries(Default::default()).map_while(Result::ok);
+                    let record = summaries.find(|record| is_it(record.timestamp, record.offset));
+                    found = record.map(|record| (record.timestamp, record.offset, batch.header().partition_leader_epoch));
+                }
+                Ok::<_, StorageError>(found.is_none())
+            })?;
+            at = verified;
         }
-        Ok(None)
+        Ok(found)
     }
 
     /// Returns the largest timestamp, or -1 if there is none.
@@ -201,30 +311,34 @@ impl Segment {
         }
     }
 
-    /// Calls `visit` with the header of each whole batch from byte `from` on, and with the batch
-    /// itself if it is a control batch, until `visit` returns false.
+    /// Calls `visit` with the header of each sound batch from byte `from` on, and with the batch
+    /// itself if it is a control batch, until `visit` returns false. Returns whether it has passed
+    /// over damage.
     pub(in crate::storage) fn visit_headers(
         &self,
-        from: u64,
+        mut from: u64,
         mut visit: impl FnMut(&BatchHeader, Option<&BatchView<'_>>) -> Result<bool, StorageError>,
-    ) -> Result<(), StorageError> {
-        let size = self.size_bytes();
-        let file = self.file()?;
-        let mut headers = Headers::new(&file, self.path(), from, size);
-        while let Some(Located { header, position }) = headers.next()? {
-            let goes_on = if header.is_control() {
-                match WholeBatches::new(&file, self.path(), position, position + header.size_bytes() as u64).next()? {
-                    Some(Ok(batch)) => visit(&header, Some(&batch))?,
-                    _ => return Ok(()),
-                }
-            } else {
-                visit(&header, None)?
-            };
-            if !goes_on {
-                return Ok(());
+    ) -> Result<bool, StorageError> {
+        const STEP_BYTES: u64 = 256 << 10;
+        let (size, mut has_passed_damage, mut goes_on) = (self.size_bytes(), false, true);
+        let mut offset = match Headers::new(&*self.file()?, self.path(), from, size).next()? {
+            Next::Batch(first) => first.header.base_offset.max(self.base_offset),
+            Next::End | Next::Unreadable(_) => self.base_offset,
+        };
+        while goes_on {
+            let at = Boundary { position: from, offset };
+            let mut next = if from < size { self.verify(at, size.min(from + STEP_BYTES))? } else { at };
+            self.visit_whole_batches(from, next.position, |batch, _| {
+                goes_on = batch.map_or(Ok(false), |batch| visit(batch.header(), batch.header().is_control().then_some(&batch)))?;
+                Ok::<_, StorageError>(goes_on)
+            })?;
+            if let Some(damage) = self.damage_from(next.position).filter(|damage| goes_on && start_of(damage).position <= next.position) {
+                (has_passed_damage, next) = (true, end_of(&damage));
             }
+            goes_on &= next.position > from;
+            (from, offset) = (next.position, next.offset);
         }
-        Ok(())
+        Ok(has_passed_damage)
     }
 
     /// Calls `visit` with each batch in `[from, to)` until it returns false. The first invalid
@@ -252,15 +366,6 @@ impl Segment {
 
     /// Adds to `epochs` where each leader epoch in this segment begins.
     pub(in crate::storage) fn collect_epochs(&self, epochs: &mut LeaderEpochs) -> Result<(), StorageError> {
-        let size = self.size_bytes();
-        if size == 0 {
-            return Ok(());
-        }
-        let file = self.file()?;
-        let mut headers = Headers::new(&file, self.path(), 0, size);
-        while let Some(Located { header, .. }) = headers.next()? {
-            epochs.assign_if_later(header.partition_leader_epoch, header.base_offset);
-        }
-        Ok(())
+        self.visit_readable((self.base_offset, 0), |header| epochs.assign_if_later(header.partition_leader_epoch, header.base_offset))
     }
 }

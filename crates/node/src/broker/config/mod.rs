@@ -16,6 +16,7 @@ mod metrics;
 mod prefixes;
 mod references;
 mod schema;
+mod scrub;
 mod structured;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ pub use endpoint::{Endpoint, SecurityProtocol};
 pub(crate) use listeners::connections_max_idle;
 pub(crate) use metrics::{MetricsConfig, split_scheme};
 pub use schema::NodeConfigSchema;
+pub(crate) use scrub::ScrubConfig;
 pub(crate) use structured::connection_overrides;
 
 use crate::broker::access::settings as access_settings;
@@ -504,6 +506,7 @@ impl BrokerConfig {
         {
             return Err(ConfigError::Config(format!("{DEATH_WATCH_ENABLE}={text}: expected true or false")));
         }
+        ScrubConfig::of(&self.originals)?;
         self.originals.iter().try_for_each(|(name, text)| definition(name).map_or(Ok(()), |definition| definition.check_effect(text)))?;
         let require = |holds: bool, text: &str| if holds { Ok(()) } else { Err(ConfigError::Requirement(text.to_owned())) };
         if self.value("broker.id") != self.value("node.id") {
@@ -608,6 +611,7 @@ fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
     [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, HANG_TIMEOUT, DEATH_WATCH_ENABLE].contains(&name)
         || metrics::is_known(name)
+        || scrub::NAMES.contains(&name)
         || variables::is_known(name)
         || access_settings::OF_AUTHORIZER.contains(&name)
         || definition(name).is_some()

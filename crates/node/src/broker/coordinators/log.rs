@@ -13,11 +13,9 @@ use crate::coordinator::runtime::{LogEntry, PartitionLoader, PartitionWriter, Tr
 use crate::protocol::batch::{BatchBuilder, Batches, ControlRecord, ControlRecordType};
 use crate::protocol::compression::Compression;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::records::Records;
 use crate::replication::partition::Partition;
 use crate::replication::replicas::Replicas;
-use crate::storage::fs;
-use crate::storage::log::{AppendOrigin, AppendTransaction, FetchIsolation, LeaderAppend, VerificationGuard};
+use crate::storage::log::{AppendOrigin, AppendTransaction, FetchIsolation, LeaderAppend, Log, VerificationGuard};
 
 /// The log of one coordinator: an internal topic.
 pub(crate) struct CoordinatorLog {
@@ -117,22 +115,10 @@ impl CoordinatorLog {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         while offset < end_offset {
-            let read = log.read(offset, self.load_buffer_bytes, true, up_to).map_err(|error| {
+            let bytes = log.read_verified_up_to(offset, self.load_buffer_bytes, up_to).map_err(|error| {
                 tracing::error!(topic = self.topic, partition, offset, %error, "a coordinator's topic cannot be read");
                 ErrorCode::KafkaStorageError
             })?;
-            let bytes = match read.records {
-                Records::Bytes(bytes) => bytes,
-                Records::File(slice) => {
-                    let mut buffer = vec![0; slice.len];
-                    let read = fs::read_at(&slice.file, &log.dir(), &mut buffer, slice.position).map_err(|error| {
-                        tracing::error!(topic = self.topic, partition, offset, %error, "a coordinator's topic cannot be read");
-                        ErrorCode::KafkaStorageError
-                    })?;
-                    buffer.truncate(read);
-                    Bytes::from(buffer)
-                }
-            };
             if bytes.is_empty() {
                 // Compaction may have removed the last records before `end_offset`.
                 break;
@@ -156,8 +142,9 @@ impl PartitionLoader for CoordinatorLog {
     }
 
     fn lacks_log(&self, partition: i32) -> bool {
+        let awaits_repair = |log: Arc<Log>| log.damage().iter().any(|damage| !damage.offsets.is_empty());
         self.replicas.is_behind(&TopicPartition::new(self.topic, partition))
-            || self.partition(partition).is_ok_and(|partition| partition.is_stalled() || partition.log().is_err())
+            || self.partition(partition).is_ok_and(|partition| partition.is_stalled() || partition.log().ok().is_none_or(awaits_repair))
     }
 }
 

@@ -5,6 +5,8 @@
 //! [`crate::broker::node::replica_moves`] does the work. If this broker does not have the replica
 //! yet, the response has an error, but the broker remembers the directory and later creates the
 //! replica there.
+//!
+//! Differs: a request without directories can start a scrub; see [`report`].
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,6 +20,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
 use crate::protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
+use crate::storage::damage::report;
 use crate::storage::log_dirs::MoveError;
 
 pub(crate) async fn handle(
@@ -25,6 +28,11 @@ pub(crate) async fn handle(
     _ctx: &RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
+    if request.dirs.is_empty() && report::is_requested(&request.unknown_tagged_fields) {
+        let unknown_tagged_fields = broker.damage_report().await.to_fields();
+        broker.replicas.host().repairs.scrubs_requested.send_modify(|requests| *requests += 1);
+        return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
+    }
     let broker = Arc::clone(broker);
     // Before a move begins, it blocks until the log cleaner has released the log.
     let results = tokio::task::spawn_blocking(move || {

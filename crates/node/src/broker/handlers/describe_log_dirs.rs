@@ -1,5 +1,7 @@
 //! DescribeLogDirs, versions 1-5: returns the log directories, and the partitions in them with
 //! their sizes (KIP-113, KIP-827). Source: `ReplicaManager.describeLogDirs`.
+//!
+//! Differs: a client can also ask for the [`report`] on damage.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
@@ -12,6 +14,7 @@ use crate::broker::request_context::RequestContext;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
 use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use crate::storage::damage::report;
 use crate::storage::fs;
 use crate::storage::log::Log;
 use crate::storage::log_dirs::{FutureReplica, LogDir};
@@ -39,7 +42,11 @@ pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request:
     let log_dirs = broker.replicas.log_dirs();
     let answers = |dir: &LogDir| log_dirs.health(&dir.path).is_some_and(|health| health.stall() == Stall::None);
     let results = log_dirs.directories().iter().map(|dir| describe(dir, answers(dir), &wanted_logs, &wanted_futures)).collect();
-    DescribeLogDirsResponse { results, ..Default::default() }
+    let mut response = DescribeLogDirsResponse { results, ..Default::default() };
+    if report::is_requested(&request.unknown_tagged_fields) {
+        response.unknown_tagged_fields = broker.damage_report().await.to_fields();
+    }
+    response
 }
 
 /// The size of a disk that does not answer is reported as unknown.

@@ -38,12 +38,10 @@ use crate::protocol::messages::fetch_response::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::records::Records;
 use crate::replication::leader::{FollowerFetch, Reader};
+use crate::replication::leader_session::DEBUGGING_REPLICA;
 use crate::replication::partition::{FetchOutcome, FetchParams, Partition};
 use crate::replication::waiters::Waiter;
 use crate::storage::log::{FetchIsolation, ReadInfo};
-
-/// The replica id of a client that reads a follower's log.
-const DEBUGGING_CONSUMER: i32 = -2;
 
 /// The only `replica.selector.class` that does not always choose the leader.
 const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
@@ -80,6 +78,8 @@ struct Limits {
     follower: Option<(i32, i64)>,
     /// The reader is a follower, and has the right to be one.
     is_privileged: bool,
+    /// The reader is a broker that repairs its log, which needs the right of a follower.
+    repairs: bool,
     /// The client can read from followers.
     reads_followers: bool,
     /// The rack and listener of a client that wants to read from a replica in its rack.
@@ -137,7 +137,7 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
         (_, 1) => FetchIsolation::TransactionCommitted,
         _ => FetchIsolation::HighWatermark,
     };
-    let reads_followers = ctx.api_version >= 11 || replica_id == DEBUGGING_CONSUMER;
+    let reads_followers = ctx.api_version >= 11 || replica_id == DEBUGGING_REPLICA;
     let place = (follower.is_none() && !request.rack_id.is_empty() && has_rack_aware_selector(broker))
         .then(|| (request.rack_id.clone(), Arc::clone(&ctx.listener_name)));
     let viewpoint = Viewpoint {
@@ -160,6 +160,7 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
         isolation,
         follower,
         is_privileged,
+        repairs: replica_id == DEBUGGING_REPLICA && broker_epoch >= 0 && broker.access(ctx).may(ClusterAction, Resource::CLUSTER),
         reads_followers,
         place,
     };
@@ -281,7 +282,7 @@ fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], limits:
             }
         })
         .collect();
-    if access.is_restricted() && limits.follower.is_none() {
+    if access.is_restricted() && limits.follower.is_none() && !limits.repairs {
         deny_unreadable(access, &image, wanted, &mut partitions);
     }
     partitions

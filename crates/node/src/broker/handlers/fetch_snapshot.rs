@@ -31,9 +31,13 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchSnap
         return refused(ErrorCode::BrokerNotAvailable);
     };
     let is_metadata_log = topic.name == CLUSTER_METADATA && asked.partition == 0;
+    let id = SnapshotId { end_offset: asked.snapshot_id.end_offset, epoch: asked.snapshot_id.epoch };
     let part = match answered.answer.error {
         _ if !is_metadata_log => Err(ErrorCode::UnknownTopicOrPartition),
-        ErrorCode::None => part(node, asked, request.max_bytes),
+        // Differs: Kafka sends it, and the other node fetches it again for ever. Here that node asks
+        // again which snapshot is the newest.
+        ErrorCode::None if asked.position == 0 && node.controller.is_snapshot_damaged(Some(id)).await => Err(ErrorCode::SnapshotNotFound),
+        ErrorCode::None => part(node, id, asked, request.max_bytes),
         error => Err(error),
     };
     let mut partition = part.unwrap_or_else(|error| PartitionSnapshot { error_code: error.code(), ..Default::default() });
@@ -48,8 +52,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchSnap
 }
 
 /// Returns the part of a snapshot that a request asks for.
-fn part(node: &Node, asked: &AskedPartition, max_bytes: i32) -> Result<PartitionSnapshot, ErrorCode> {
-    let id = SnapshotId { end_offset: asked.snapshot_id.end_offset, epoch: asked.snapshot_id.epoch };
+fn part(node: &Node, id: SnapshotId, asked: &AskedPartition, max_bytes: i32) -> Result<PartitionSnapshot, ErrorCode> {
     // The snapshot that ends at offset 0 is from the format step. The first leader has copied its
     // content to the log.
     let opened = if id.end_offset > 0 { node.controller.open_snapshot(id) } else { Ok(None) };

@@ -113,7 +113,7 @@ fn list(
             return Ok(Some(TimestampAndOffset { timestamp: -1, offset: last_fetchable, leader_epoch: partition.leader_epoch() }));
         }
         LATEST_TIERED_TIMESTAMP | EARLIEST_PENDING_UPLOAD_TIMESTAMP => return Ok(None),
-        timestamp => log.offset_for_timestamp(timestamp).map_err(|_| ErrorCode::KafkaStorageError)?,
+        timestamp => log.offset_for_timestamp(timestamp).map_err(|error| partition.read_error_code(&error))?,
     };
     let always = [EARLIEST_TIMESTAMP, EARLIEST_LOCAL_TIMESTAMP].contains(&wanted.timestamp);
     match found.filter(|found| always || found.offset < last_fetchable) {

@@ -82,6 +82,7 @@ async fn of_node(out: &mut Exposition, node: &Node, serves: bool, now: &Readings
         access::authorizer(out, node, &image);
     }
     node::connections(out, node);
+    node::damage(out);
     authentication::logins(out, node);
     node::idleness(out, now, earlier);
 }

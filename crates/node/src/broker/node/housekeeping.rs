@@ -11,14 +11,16 @@ use tokio::task::JoinSet;
 use tracing::error;
 
 use super::hung_disks::GivenUp;
-use super::{directories, replica_moves, replication};
-use crate::broker::config::BrokerConfig;
+use super::{directories, repairs, replica_moves, replication, scrubs};
+use crate::broker::config::{BrokerConfig, ScrubConfig};
 use crate::broker::context::Broker;
 use crate::broker::tasks::{boxed, is_stopping, spawn_blocking};
 use crate::storage::cleaner::CleanerConfig;
 
 /// How often deleted files are removed and failed directories are detected.
 const SWEEP_INTERVAL_MS: i64 = 1000;
+/// Reads trust the batches of an active segment for at least this long, and at most twice as long.
+const FRESH_MS: i64 = 5 * 60_000;
 
 /// Starts the regular work. It ends when the broker stops, after the work that is then running.
 pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &GivenUp) -> JoinSet<()> {
@@ -28,6 +30,11 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     tasks.spawn(boxed(directories::follow_cordoned(Arc::clone(broker))));
     tasks.spawn(boxed(flush_rolled_segments(Arc::clone(broker), given_up.clone())));
     tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
+    tasks.spawn(boxed(repairs::run(Arc::clone(broker))));
+    let initial_delay = Duration::from_millis(u64::try_from(config.log_initial_task_delay_ms).unwrap_or(0));
+    for dir in 0..broker.replicas.log_dirs().directories().len() {
+        tasks.spawn(boxed(scrubs::run(Arc::clone(broker), dir, ScrubConfig::of(config.originals()).unwrap_or_default(), initial_delay)));
+    }
     tasks.spawn(boxed(replication::change_isrs(Arc::clone(broker))));
     let producer_ids = Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone(), broker.shutdown_signal());
     tasks.spawn(boxed(until_stopping(broker, producer_ids)));
@@ -61,6 +68,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     let high_watermark_ms = config.replica_high_watermark_checkpoint_interval_ms;
     every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().checkpoint_high_watermarks());
     every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().remove_idle_padding());
+    every(FRESH_MS, FRESH_MS, |broker| broker.replicas.log_dirs().logs().iter().for_each(|log| log.age()));
     let producer_check_ms = i64::from(config.producer_id_expiration_check_interval_ms);
     every(producer_check_ms, producer_check_ms, |broker| {
         let log_dirs = broker.replicas.log_dirs();

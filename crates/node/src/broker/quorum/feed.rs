@@ -171,7 +171,8 @@ impl Feed {
 
     fn take_snapshot_if_due(&mut self) -> Result<(), QuorumError> {
         let now_ms = self.clock.monotonic_ms();
-        let is_due = self.policy.is_due(self.bytes_since_snapshot, now_ms.saturating_sub(self.last_snapshot_ms));
+        let is_due = self.policy.is_due(self.bytes_since_snapshot, now_ms.saturating_sub(self.last_snapshot_ms))
+            || self.snapshots.awaits_replacement(self.metadata.next_offset());
         if now_ms >= self.next_snapshot_ms && is_due { self.take_snapshot() } else { Ok(()) }
     }
 

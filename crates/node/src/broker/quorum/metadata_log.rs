@@ -13,12 +13,10 @@ use bytes::Bytes;
 use crate::common::clock::Clock;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
-use crate::protocol::batch::Batches;
-use crate::protocol::records::Records;
 use crate::raft::log::{RaftLog, RaftLogError};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::AppendError;
-use crate::storage::log::{AppendOrigin, FetchIsolation, Log, LogOptions};
+use crate::storage::log::{AppendOrigin, Log, LogOptions};
 
 /// The name of the metadata log's directory.
 pub const METADATA_DIR: &str = "__cluster_metadata-0";
@@ -63,21 +61,7 @@ impl MetadataLogReader {
     /// empty at the end of the log.
     pub(super) fn read(&self, offset: i64, max_bytes: usize) -> Result<Bytes, RaftLogError> {
         let _unreplaced = self.replacement.read().unwrap_or_else(PoisonError::into_inner);
-        let bytes = match self.log.read(offset, max_bytes, true, FetchIsolation::LogEnd).map_err(failed)?.records {
-            Records::Bytes(bytes) => bytes,
-            Records::File(slice) => {
-                let mut bytes = vec![0; slice.len];
-                std::os::unix::fs::FileExt::read_exact_at(&*slice.file, &mut bytes, slice.position).map_err(failed)?;
-                bytes.into()
-            }
-        };
-        let mut batches = Batches::new(&bytes);
-        while batches.next().is_some_and(|batch| batch.is_ok()) {}
-        // The last batch may be cut off.
-        match batches.position() {
-            0 if !bytes.is_empty() => Err(failed(format!("no valid batch at offset {offset}"))),
-            whole => Ok(bytes.slice(..whole)),
-        }
+        self.log.read_verified(offset, max_bytes).map_err(failed)
     }
 
     /// Returns the first offset that can be read.

@@ -64,6 +64,13 @@ impl ControllerHandle {
         self.snapshots.open(id)
     }
 
+    /// Verifies a snapshot, or without an id the newest. A damaged one is soon replaced.
+    pub(crate) async fn is_snapshot_damaged(&self, id: Option<SnapshotId>) -> bool {
+        let snapshots = self.snapshots.clone();
+        let verify = move || id.or_else(|| snapshots.range().ok()?.latest).is_some_and(|id| snapshots.is_damaged(id));
+        crate::broker::tasks::spawn_blocking(verify).await.unwrap_or(false)
+    }
+
     /// Another node says that it leads.
     pub(crate) async fn leader_announced(&self, announcement: Announcement) -> Option<Answered<LeaderAnswer>> {
         self.ask_thread(|reply| PeerRequest::LeaderAnnounced { announcement, reply }).await

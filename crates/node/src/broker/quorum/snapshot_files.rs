@@ -5,12 +5,15 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
+use crate::protocol::batch::Batches;
 use crate::raft::control::{BatchContent, LogBatch, RaftRecord, read_batches};
 use crate::raft::fetching::SnapshotRange;
 use crate::raft::snapshot::{Snapshot, SnapshotError, SnapshotId};
+use crate::storage::damage;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 
@@ -21,6 +24,8 @@ const MAX_HEADER_BYTES: usize = 64 << 10;
 #[derive(Debug, Clone)]
 pub(super) struct SnapshotFiles {
     dir: PathBuf,
+    /// A snapshot that was found damaged, until one that reaches as far is written.
+    damaged: Arc<Mutex<Option<SnapshotId>>>,
 }
 
 /// Why a snapshot's file cannot be read or written.
@@ -36,7 +41,7 @@ impl SnapshotFiles {
     /// Returns the snapshots in the directory of the metadata log. The directory need not exist
     /// yet.
     pub(super) fn new(dir: PathBuf) -> SnapshotFiles {
-        SnapshotFiles { dir }
+        SnapshotFiles { dir, damaged: Arc::default() }
     }
 
     /// Removes incomplete files that a crash left.
@@ -67,7 +72,35 @@ impl SnapshotFiles {
     }
 
     pub(super) fn read(&self, id: SnapshotId) -> Result<Snapshot, SnapshotFileError> {
-        read_snapshot(&self.dir.join(id.file_name()))
+        let read = read_snapshot(&self.dir.join(id.file_name()));
+        if let Err(SnapshotFileError::Malformed { path, source }) = &read {
+            let bytes = fs::read(path)?;
+            let sound = Batches::new(&bytes).map_while(|batch| batch.ok().filter(|batch| batch.verify_crc().is_ok()));
+            damage::announce(path, sound.map(|batch| batch.bytes().len() as u64).sum(), format_args!("({source})"));
+        }
+        read
+    }
+
+    fn damaged(&self) -> MutexGuard<'_, Option<SnapshotId>> {
+        self.damaged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether a snapshot's bytes are not as they were written. The feed then writes another.
+    pub(super) fn is_damaged(&self, id: SnapshotId) -> bool {
+        if *self.damaged() == Some(id) {
+            return true;
+        }
+        let is_damaged = matches!(self.read(id), Err(SnapshotFileError::Malformed { .. }));
+        if is_damaged {
+            let mut damaged = self.damaged();
+            *damaged = Some(id).max(*damaged);
+        }
+        is_damaged
+    }
+
+    /// Returns whether a snapshot that ends at `end_offset` is needed in place of a damaged one.
+    pub(super) fn awaits_replacement(&self, end_offset: i64) -> bool {
+        self.damaged().is_some_and(|id| id.end_offset <= end_offset)
     }
 
     /// Returns the time of the last record that a snapshot covers, in milliseconds. Only the header
@@ -102,7 +135,9 @@ impl SnapshotFiles {
     pub(super) fn write(&self, id: SnapshotId, content: &[u8]) -> Result<(), StorageError> {
         let mut part = self.begin(id)?;
         part.append(content)?;
-        part.finish()
+        part.finish()?;
+        self.damaged().take_if(|damaged| damaged.end_offset <= id.end_offset);
+        Ok(())
     }
 
     /// Begins a snapshot that arrives in parts.

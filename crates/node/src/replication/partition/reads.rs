@@ -8,7 +8,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::replication::leader::{FollowerFetch, Moment, Reader};
 use crate::replication::replica_log::ReplicaLog;
 use crate::replication::waiters::news::Watch;
-use crate::storage::errors::ReadError;
+use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::log::{FetchIsolation, ReadInfo};
 
 /// The parameters of a fetch from one partition.
@@ -183,9 +183,16 @@ impl<L: ReplicaLog> Partition<L> {
                 if self.log().is_ok_and(|current| std::ptr::eq(Arc::as_ptr(&current), log)) {
                     self.log_failed(&error);
                 }
-                Err(ErrorCode::KafkaStorageError)
+                Err(self.read_error_code(&error))
             }
         }
+    }
+
+    /// Returns the code for a read that has failed. Clients try again after KAFKA_STORAGE_ERROR, which
+    /// is right until damage is repaired. Where it cannot be, they get Kafka's code, and tell their user.
+    pub(crate) fn read_error_code(&self, error: &StorageError) -> ErrorCode {
+        let is_lost = || self.state().registration.replicas.len() == 1 || self.host.repairs.is_lost(&self.topic_partition);
+        if error.is_damage() && is_lost() { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }
     }
 
     /// Returns the lowest log start offset of the replicas whose brokers are alive.

@@ -9,7 +9,7 @@ use super::{Replica, records};
 use crate::protocol::batch::{BatchHeader, BatchView};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::scan::{Headers, Located};
+use crate::storage::scan::{Headers, Located, Next};
 use crate::storage::segment::{LOG_SUFFIX, segment_path};
 
 /// The number of headers that are read at a time.
@@ -105,8 +105,9 @@ impl<'a> ReplicaBatches<'a> {
     fn read_ahead(&mut self) -> Result<bool, StorageError> {
         if let Some(segment) = &mut self.open {
             let mut headers = Headers::new(&segment.file, &segment.path, segment.position, segment.size);
+            // The check of this log has reported unreadable bytes, and its end lies before them.
             while self.ahead.len() < AHEAD
-                && let Some(batch) = headers.next()?
+                && let Next::Batch(batch) = headers.next()?
             {
                 segment.position = batch.position + batch.header.size_bytes() as u64;
                 self.ahead.push_back(batch);

@@ -436,7 +436,8 @@ fn a_batch_that_cannot_be_read_is_never_written_anew() {
     content[last] ^= 1;
     fs::write(&path, &content).expect("written");
     let failed = clean_within(&log, &fixture.clock, 1 << 20);
-    assert!(matches!(failed, Err(CleanError::Unreadable { position, .. }) if position > 0), "{failed:?}");
+    assert!(matches!(failed, Err(CleanError::Storage(ref error)) if error.is_damage()), "{failed:?}");
+    assert!(log.damage()[0].bytes.start > 0 && log.is_online());
     assert_eq!(fs::read(&path).expect("read"), content);
     assert!(fs::list(&log.dir()).expect("listed").iter().all(|path| !path.to_string_lossy().contains(".cleaned")));
 }

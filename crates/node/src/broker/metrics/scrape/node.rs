@@ -25,6 +25,11 @@ pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
     counter("unknown_subscription_request", "Metrics of clients that answered another subscription than theirs.", unknown_subscriptions);
 }
 
+pub(super) fn damage(out: &mut Exposition) {
+    let found = crate::storage::damage::discoveries().borrow().count;
+    out.count("kafka_log_logmanager_damagedranges", "Damaged ranges of segments and metadata snapshots that were found.", found as f64);
+}
+
 pub(super) fn connections(out: &mut Exposition, node: &Node) {
     let connections = node.metrics.connections();
     let labels: Vec<Labels> = connections.iter().map(|(listener, ..)| Labels::one("listener", listener)).collect();

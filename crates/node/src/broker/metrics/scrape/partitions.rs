@@ -221,6 +221,18 @@ pub(super) fn directories(out: &mut Exposition, broker: &Broker, now: &Readings,
     );
     let help = "Directories with committed records that a follower has cut because the leader lacks them; see ottla check.";
     out.value("kafka_log_logmanager_cutcommittedrecordsdirectorycount", help, broker.replicas.log_dirs().cut_records_count() as f64);
+    let repairs = &broker.replicas.host().repairs;
+    out.value(
+        "kafka_log_logmanager_damagedlogcount",
+        "Logs with damage that is not repaired; see ottla health.",
+        repairs.damaged_logs() as f64,
+    );
+    for (name, help, count) in [
+        ("kafka_log_logmanager_repairedranges", "Damaged ranges that were repaired from another replica.", &repairs.repaired),
+        ("kafka_log_logmanager_scrubbedbytes", "Bytes that scrubs have verified.", &repairs.scrubbed_bytes),
+    ] {
+        out.count(name, help, count.load(std::sync::atomic::Ordering::Relaxed) as f64);
+    }
     let flushes = Distribution { recent: now.flushes.since(&earlier.flushes), total: now.flushes.clone() };
     out.summary(
         "kafka_log_logflushstats_logflushrateandtimems",

@@ -1,0 +1,88 @@
+//! Takes the damage out of a log that no other replica can repair, and keeps every sound batch.
+//! Recovery would cut the log at the first damage instead.
+//!
+//! Invariant: a batch without records takes the place of each damaged range, as after a compaction. So
+//! no offset is given out twice, and no replica takes the range for a hole.
+//! Invariant: the damaged bytes are set aside first, and a segment is replaced in one step.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::CheckedLog;
+use crate::common::clock::SystemClock;
+use crate::protocol::batch::{BatchBuilder, BatchView, empty_batch};
+use crate::protocol::compression::Compression;
+use crate::storage::config::LogConfig;
+use crate::storage::damage::{self, Damage};
+use crate::storage::epochs::LeaderEpochs;
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::loader::{CLEANED_SUFFIX, segment_base_offsets};
+use crate::storage::log::{Log, LogOptions};
+use crate::storage::segment::{INDEX_SUFFIX, Segment, TIME_INDEX_SUFFIX, segment_path};
+
+/// Returns the damage that was taken out. Damage at the very end of the log is left to recovery, because
+/// nothing says which offsets it had.
+pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
+    let (config, bases) = (Arc::new(LogConfig::default()), segment_base_offsets(&fs::list(&log.dir)?));
+    let epochs = LeaderEpochs::load(&log.dir).unwrap_or_else(|_| LeaderEpochs::new(&log.dir));
+    let mut lost = Vec::new();
+    for (n, &base_offset) in bases.iter().enumerate() {
+        let segment = Segment::open(&log.dir, base_offset, &config, 0, false, "")?;
+        let end_offset = bases.get(n + 1).copied().unwrap_or(base_offset.saturating_add(i64::from(i32::MAX)));
+        segment.set_end_offset(end_offset);
+        segment.has_lost_records()?;
+        let mut damage = segment.damage();
+        damage.retain(|damage| n + 1 < bases.len() || damage.bytes.end < segment.size_bytes());
+        if damage.is_empty() {
+            continue;
+        }
+        let aside = damage::create_aside_dir(&log.dir, &log.topic_partition)?;
+        damage.iter().try_for_each(|damage| damage::set_aside(segment.path(), damage.bytes.clone(), &aside))?;
+        let new = fs::with_suffix(segment.path(), CLEANED_SUFFIX);
+        write_without(&segment, &damage, &epochs, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
+        // Their positions are wrong for the new file, and the next start rebuilds them.
+        [INDEX_SUFFIX, TIME_INDEX_SUFFIX]
+            .iter()
+            .try_for_each(|suffix| fs::remove_file(&segment_path(&log.dir, base_offset, suffix, "")))?;
+        fs::sync_dir(&log.dir)?;
+        fs::rename(&new, segment.path())?;
+        lost.extend(damage);
+    }
+    if !lost.is_empty() {
+        // Recovery begins at the last segment, so the earlier snapshots of the producers stay.
+        let options = LogOptions::new(&log.dir, log.topic_partition.clone(), config, SystemClock::shared());
+        let (log_start_offset, recovery_point) = (log.log_start_offset, bases.last().copied().unwrap_or(0));
+        let log = Log::open(LogOptions { log_start_offset, recovery_point, was_compacted: true, ..options })?;
+        log.flush()?;
+        log.close()?;
+    }
+    Ok(lost)
+}
+
+fn write_without(segment: &Segment, damage: &[Damage], epochs: &LeaderEpochs, path: &Path) -> Result<(), StorageError> {
+    fs::remove_file(path)?;
+    let (file, mut written, mut from) = (fs::open_or_create(path)?, 0, 0);
+    let mut write = |bytes: &[u8]| fs::write_at(&file, path, bytes, written).map(|()| written += bytes.len() as u64);
+    for damage in damage.iter().map(Some).chain([None]) {
+        let to = damage.map_or(segment.size_bytes(), |damage| damage.bytes.start);
+        segment.visit_whole_batches(from, to, |batch, _| {
+            write(batch.map_err(|error| invalid(segment.path(), error))?.bytes()).map(|()| true)
+        })?;
+        let Some(damage) = damage else { break };
+        if !damage.offsets.is_empty() {
+            let epoch = epochs.epoch_of(damage.offsets.start).unwrap_or(0);
+            let mut builder = BatchBuilder::new(Compression::None).base_offset(damage.offsets.start).partition_leader_epoch(epoch);
+            builder.append(-1, None, None, &[]).map_err(|error| invalid(path, error))?;
+            builder.override_last_offset(damage.offsets.end - 1);
+            let spanning = builder.finish().map_err(|error| invalid(path, error))?;
+            write(&empty_batch(BatchView::parse(&spanning).map_err(|error| invalid(path, error))?.header()))?;
+        }
+        from = damage.bytes.end;
+    }
+    fs::sync(&file, path)
+}
+
+fn invalid(path: &Path, error: impl std::fmt::Display) -> StorageError {
+    StorageError::new(path, std::io::Error::other(error.to_string()))
+}

@@ -1,0 +1,138 @@
+//! Bytes of a segment that are not the batches that were written there. Kafka has no such notion: it
+//! fails each read that meets them, for ever.
+//!
+//! ```text
+//!   a read, the cleaner, a move or the scrub meets bytes that it cannot verify
+//!     -> the segment finds where they begin and end, logs that once and remembers it  (segment::survey)
+//!     -> reads of those offsets fail, and all other reads go on
+//!     -> the node fetches the offsets from another replica, and the log takes them    (log::repair, log_dirs::rebuild)
+//! ```
+//!
+//! Invariant: offsets that cannot be read are never passed over as if they had no records.
+//! Invariant: damage does not take the log directory offline.
+//! Invariant: damaged bytes are set aside before anything replaces them.
+//!
+//! Damage is known in memory only. After a restart the same checks find it again.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use tokio::sync::watch;
+
+use super::dir_names::damaged_name;
+use super::errors::{Damaged, StorageError};
+use super::fs;
+use crate::common::clock::{Clock, SystemClock};
+use crate::common::topic_partition::TopicPartition;
+
+pub mod report;
+
+/// The damage that this process has found in any file.
+static FOUND: LazyLock<watch::Sender<Discoveries>> = LazyLock::new(watch::Sender::default);
+
+#[derive(Default)]
+pub struct Discoveries {
+    pub count: u64,
+    /// When the latest was found, in milliseconds since 1970, and what the log has said of it.
+    pub latest: Option<(i64, String)>,
+}
+
+/// Returns a channel that changes whenever damage is found, so that nobody has to ask each log.
+pub fn discoveries() -> watch::Receiver<Discoveries> {
+    FOUND.subscribe()
+}
+
+/// Logs and counts damage in any file, and has `ottla health` tell of it. `what` follows the file's
+/// name and the position.
+pub fn announce(path: &Path, position: u64, what: std::fmt::Arguments<'_>) {
+    let text = format!("{} is damaged at byte {position} {what}", path.display());
+    tracing::error!("{text}");
+    FOUND.send_modify(|found| *found = Discoveries { count: found.count + 1, latest: Some((SystemClock::new().now_ms(), text)) });
+}
+
+/// A damaged range of one segment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    pub path: PathBuf,
+    pub bytes: Range<u64>,
+    /// The offsets between the sound batches before and after it.
+    pub offsets: Range<i64>,
+    pub problem: String,
+    pub(super) segment_base_offset: i64,
+    pub(super) spoils: Spoils,
+}
+
+/// What else is wrong because it had to be rebuilt without the damaged batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Spoils {
+    Nothing,
+    /// The indexes or the state of the producers.
+    State,
+    /// The transaction index too, so nobody knows which records before it were aborted.
+    AbortedTransactions,
+}
+
+impl Damage {
+    pub(super) fn announce(&self) {
+        announce(&self.path, self.bytes.start, format_args!("{}", self.harm()));
+    }
+
+    fn harm(&self) -> String {
+        if self.offsets.is_empty() {
+            return format!("({}): {} bytes hold no batch", self.problem, self.len());
+        }
+        format!("({}): offsets {} to {} cannot be read", self.problem, self.offsets.start, self.offsets.end - 1)
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.bytes.end - self.bytes.start
+    }
+}
+
+/// What follows the name of the file.
+impl std::fmt::Display for Damage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "is damaged at byte {} {}", self.bytes.start, self.harm())
+    }
+}
+
+impl From<Damage> for StorageError {
+    fn from(damage: Damage) -> StorageError {
+        let reason = std::io::Error::new(std::io::ErrorKind::InvalidData, Damaged(format!("the file {damage}")));
+        StorageError::new(damage.path, reason)
+    }
+}
+
+/// Returns the directory for what is taken out of the log in `dir`, and creates it. It lies in a
+/// stray directory, because Apache Kafka refuses other names and does not look into this one.
+pub(super) fn create_aside_dir(dir: &Path, topic_partition: &TopicPartition) -> Result<PathBuf, StorageError> {
+    let aside = dir.with_file_name(damaged_name(topic_partition)).join("damaged");
+    fs::create_dir(&aside)?;
+    aside.ancestors().skip(1).take(2).try_for_each(fs::sync_dir)?;
+    Ok(aside)
+}
+
+/// Returns `path`, with a number after it if something has that name already.
+pub(super) fn unused(path: &Path) -> PathBuf {
+    let numbered = (2u64..).map(|n| fs::with_suffix(path, &format!(".{n}")));
+    std::iter::once(path.to_owned()).chain(numbered).find(|path| !fs::exists(path)).unwrap_or_default()
+}
+
+/// Copies `bytes` of the file at `path` to `<aside>/<its name>.at-<position>`, durably.
+pub(super) fn set_aside(path: &Path, bytes: Range<u64>, aside: &Path) -> Result<(), StorageError> {
+    const COPY_BYTES: usize = 1 << 20;
+    let name = aside.join(path.file_name().unwrap_or_default());
+    let to = unused(&fs::with_suffix(&name, &format!(".at-{}", bytes.start)));
+    let copy = || {
+        let (source, target) = (fs::open(path)?, fs::open_or_create(&to)?);
+        for from in bytes.clone().step_by(COPY_BYTES) {
+            let mut buffer = vec![0; usize::try_from(bytes.end - from).unwrap_or(COPY_BYTES).min(COPY_BYTES)];
+            let read = fs::read_at(&source, path, &mut buffer, from)?;
+            fs::write_at(&target, &to, &buffer[..read], from - bytes.start)?;
+        }
+        fs::sync(&target, &to)?;
+        fs::sync_dir(aside)
+    };
+    copy().inspect_err(|_| drop(fs::remove_file(&to)))
+}

@@ -1,0 +1,94 @@
+//! What a broker tells `ottla health` and `ottla cluster scrub` about damage. Kafka's protocol has no
+//! field for that, so it travels in a tagged field, which Apache Kafka ignores.
+//!
+//! | Request with [`TAG`] | Asks for | The response's [`TAG`] |
+//! |---|---|---|
+//! | DescribeLogDirs | the report | the report, as JSON |
+//! | AlterReplicaLogDirs | a scrub, now | the report before that scrub |
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+
+use crate::protocol::codec::{TaggedField, TaggedFields};
+
+/// Far above the tags that Kafka gives out, which count from 0.
+pub const TAG: u32 = 10_000;
+
+/// The damage on one broker. The counts begin with its process.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DamageReport {
+    /// The damage that is not repaired yet.
+    pub damaged: Vec<DamagedRange>,
+    pub found: u64,
+    /// What the log has said of the latest damage in any file, if that was within a day.
+    pub latest: Option<String>,
+    pub repaired: u64,
+    pub scrubs_requested: u64,
+    /// The number of those requests after which a whole scrub has run.
+    pub scrubs_answered: u64,
+    pub scrubbed_bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DamagedRange {
+    /// `TOPIC-PARTITION`.
+    pub partition: String,
+    /// The file, the position, and which offsets cannot be read.
+    pub description: String,
+    /// Why the last repair has failed, and what to do. `None` while the first one runs.
+    pub advice: Option<String>,
+}
+
+/// Returns the tagged fields of a request for the report, or for a scrub.
+pub fn request() -> TaggedFields {
+    tagged(Bytes::new())
+}
+
+pub fn is_requested(fields: &TaggedFields) -> bool {
+    data(fields).is_some()
+}
+
+fn tagged(data: Bytes) -> TaggedFields {
+    let mut fields = TaggedFields::default();
+    fields.push(TaggedField { tag: TAG, data });
+    fields
+}
+
+fn data(fields: &TaggedFields) -> Option<&Bytes> {
+    fields.as_slice().iter().find(|field| field.tag == TAG).map(|field| &field.data)
+}
+
+impl DamageReport {
+    pub fn to_fields(&self) -> TaggedFields {
+        let range = |it: &DamagedRange| json!({ "partition": it.partition, "description": it.description, "advice": it.advice });
+        let report = json!({
+            "damaged": self.damaged.iter().map(range).collect::<Vec<_>>(),
+            "found": self.found,
+            "latest": self.latest,
+            "repaired": self.repaired,
+            "scrubsRequested": self.scrubs_requested,
+            "scrubsAnswered": self.scrubs_answered,
+            "scrubbedBytes": self.scrubbed_bytes,
+        });
+        tagged(report.to_string().into())
+    }
+
+    /// Returns `None` for the response of a broker that makes no such report.
+    pub fn from_fields(fields: &TaggedFields) -> Option<DamageReport> {
+        let report: Value = serde_json::from_slice(data(fields)?).ok()?;
+        let text = |of: &Value, name| of.get(name)?.as_str().map(str::to_owned);
+        let range = |it: &Value| {
+            Some(DamagedRange { partition: text(it, "partition")?, description: text(it, "description")?, advice: text(it, "advice") })
+        };
+        let count = |name| report.get(name)?.as_u64();
+        Some(DamageReport {
+            damaged: report.get("damaged")?.as_array()?.iter().map(range).collect::<Option<_>>()?,
+            found: count("found")?,
+            latest: text(&report, "latest"),
+            repaired: count("repaired")?,
+            scrubs_requested: count("scrubsRequested")?,
+            scrubs_answered: count("scrubsAnswered")?,
+            scrubbed_bytes: count("scrubbedBytes")?,
+        })
+    }
+}

@@ -1,0 +1,41 @@
+//! Reads a file from its disk instead of the page cache. Such a read finds what the disk has lost, and
+//! pushes nothing out of the cache.
+
+use std::fs::{File, OpenOptions};
+use std::io::ErrorKind;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+
+use rustix::fs::OFlags;
+
+use super::{Call, StorageError, failed, faults, with_descriptor};
+
+/// The memory, the position and the length of such a read must be multiples of the disk's block.
+pub(in crate::storage) const BLOCK_BYTES: usize = 4096;
+
+/// Returns `None` if the file system has no such reads.
+pub(in crate::storage) fn open(path: &Path) -> Result<Option<File>, StorageError> {
+    faults::check(path)?;
+    let _call = Call::on(path)?;
+    match with_descriptor(|| OpenOptions::new().read(true).custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path)) {
+        Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(None),
+        opened => opened.map(Some).map_err(failed(path)),
+    }
+}
+
+/// As [`super::read_at`]. It fails with `InvalidInput` if the disk has larger blocks.
+pub(in crate::storage) fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Result<usize, StorageError> {
+    faults::check(path)?;
+    let _call = Call::on(path)?;
+    let mut done = 0;
+    // Only the end of the file leaves a part of a block.
+    while done < buffer.len() && done % BLOCK_BYTES == 0 {
+        match file.read_at(&mut buffer[done..], position + done as u64) {
+            Ok(0) => break,
+            Ok(n) => done += n,
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(StorageError::new(path, error)),
+        }
+    }
+    Ok(done)
+}

@@ -1,0 +1,377 @@
+//! Tests of damaged segments: every reader stops at the damage and none passes it, and another replica
+//! repairs it.
+
+use std::io::{Seek, SeekFrom, Write};
+
+use bytes::Bytes;
+
+use super::tests::{Node, tp};
+use super::*;
+use crate::common::histories;
+use crate::protocol::batch::Batches;
+use crate::storage::check::{Checker, Finding, accept_loss};
+use crate::storage::cleaner::tests::{batch, clean_within, committed, end_transaction};
+use crate::storage::config::CleanupPolicy;
+use crate::storage::errors::ReadError;
+use crate::storage::log::tests::{START_MS, bytes_of, plain_batch, produce};
+use crate::storage::log::{FetchIsolation, RepairError, Source};
+use crate::storage::segment::Segment;
+
+const BATCHES: i64 = 60;
+
+fn config(compact: bool) -> Arc<LogConfig> {
+    let cleanup_policy = CleanupPolicy { compact, delete: !compact };
+    Arc::new(LogConfig { segment_bytes: 1500, index_interval_bytes: 200, cleanup_policy, ..LogConfig::default() })
+}
+
+/// One broker's replica of `t-0`.
+struct Replica {
+    dirs: Arc<LogDirs>,
+    node: Node,
+}
+
+impl Replica {
+    fn empty(compact: bool) -> Replica {
+        let node = Node::new(2);
+        let dirs = Arc::new(node.start());
+        dirs.create(&tp(0), Uuid::from_u128(5), None, config(compact)).expect("created");
+        Replica { dirs, node }
+    }
+
+    /// Returns a replica with batches of two records, in several segments.
+    fn filled() -> Replica {
+        let replica = Replica::empty(false);
+        for n in 0..BATCHES {
+            produce(&replica.log(), &plain_batch(START_MS + n, &[&format!("a{n:02}"), &format!("b{n:02}")]));
+        }
+        replica
+    }
+
+    fn log(&self) -> Arc<Log> {
+        self.dirs.log(&tp(0)).expect("online")
+    }
+
+    fn segment(&self, n: usize) -> PathBuf {
+        self.log().segment_paths().swap_remove(n)
+    }
+
+    fn content(&self) -> Vec<u8> {
+        let content = |segment: Arc<Segment>| fs::read(segment.path()).expect("read").into_iter().take(segment.size_bytes() as usize);
+        self.log().all_segments().into_iter().flat_map(content).collect()
+    }
+
+    /// Stops cleanly, calls `meanwhile`, and starts again.
+    fn restart(self, meanwhile: impl FnOnce(&Path)) -> Replica {
+        let dir = self.log().dir();
+        self.dirs.shutdown(1);
+        drop(self.dirs);
+        meanwhile(&dir);
+        Replica { dirs: Arc::new(self.node.start()), node: self.node }
+    }
+
+    fn scrub(&self) {
+        let mut scrub = Scrub::resume(Arc::clone(&self.dirs), 0);
+        scrub.begin();
+        while scrub.is_running() {
+            scrub.step(300);
+        }
+    }
+
+    /// Repairs all known damage as the node does, and returns whether that took a rebuild.
+    fn repair_from(&self, source: &Replica) -> Result<bool, RepairError> {
+        let (log, sources): (_, [&dyn Source; 1]) = (self.log(), [source]);
+        match log.damage().iter().try_for_each(|damage| log.repair(damage, &sources)) {
+            Err(RepairError::NeedsRebuild) => {
+                let mut rebuild = self.dirs.begin_rebuild(&log, &sources)?;
+                while rebuild.step()? {}
+                rebuild.finish().map(|_| true)
+            }
+            repaired => repaired.map(|()| false),
+        }
+    }
+
+    fn set_aside(&self) -> Vec<PathBuf> {
+        fs::list(&self.node.dirs[0].path().join(format!("t-0.{}-stray/damaged", "0".repeat(32)))).unwrap_or_default()
+    }
+}
+
+impl std::fmt::Display for Replica {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the other replica")
+    }
+}
+
+impl Source for Replica {
+    fn read(&self, offset: i64) -> Result<Bytes, String> {
+        self.log().read_verified(offset, 400).map_err(|error| error.to_string())
+    }
+
+    fn is_in_sync(&self) -> bool {
+        true
+    }
+}
+
+fn overwrite(path: &Path, position: usize, bytes: &[u8]) {
+    let mut file = fs::open_for_writing(path).expect("opened");
+    file.seek(SeekFrom::Start(position as u64)).and_then(|_| file.write_all(bytes)).expect("written");
+}
+
+fn is_damage<T>(result: &Result<T, ReadError>) -> bool {
+    matches!(result, Err(ReadError::Storage(error)) if error.is_damage())
+}
+
+/// Reads at every offset, in an order of its own. Each read must fail, or return the sound replica's
+/// batches but for their leader epochs, which nothing covers. Returns the offsets that failed.
+fn unreadable(log: &Log, sound: &Log, random: &mut Random) -> BTreeSet<i64> {
+    let batches = |bytes: Vec<u8>| -> Vec<Vec<u8>> {
+        Batches::new(&bytes).map_while(Result::ok).map(|batch| [&batch.bytes()[..12], &batch.bytes()[16..]].concat()).collect()
+    };
+    let (end, first) = (sound.log_end_offset(), random.below(1000) as i64);
+    let fails = |offset: &i64| {
+        let max_bytes = [1, 250, 5000][(*offset % 3) as usize];
+        let read = log.read(*offset, max_bytes, true, FetchIsolation::HighWatermark);
+        if is_damage(&read) {
+            return true;
+        }
+        let got = batches(bytes_of(&read.expect("read").records));
+        let right = batches(bytes_of(&sound.read(*offset, max_bytes, true, FetchIsolation::HighWatermark).expect("read").records));
+        // A rebuilt log has other segments, so either read may be the longer one.
+        assert!(!got.is_empty() && got.iter().zip(&right).all(|(got, right)| got == right), "offset {offset}: {:?}", log.damage());
+        false
+    };
+    (0..end).map(|n| (first + n * 7) % end).filter(fails).collect()
+}
+
+#[test]
+fn histories_of_damage_in_an_old_segment() {
+    let sound = Replica::filled();
+    histories::play("histories_of_damage_in_an_old_segment", 120, |seed| {
+        let (mut random, mut replica) = (Random::new(seed), Replica::filled());
+        let path = replica.segment(random.below(3) as usize);
+        let (all, content) = (replica.content(), fs::read(&path).expect("read"));
+        let batch_bytes = replica.log().size_bytes() as usize / BATCHES as usize;
+        let batch = random.below((content.len() / batch_bytes) as u64) as usize * batch_bytes;
+        let (position, bytes) = match seed % 4 {
+            0 => {
+                let position = batch + [random.below(12), 16 + random.below(45)][random.below(2) as usize] as usize;
+                (position, vec![content[position] ^ 1 << random.below(8)])
+            }
+            1 => (random.below(content.len() as u64) as usize, vec![0; 100 + random.below(400) as usize]),
+            // Whole, valid batches of another place.
+            2 => (batch, all[random.below(BATCHES as u64 - 3) as usize * batch_bytes..][..batch_bytes * (1 + seed as usize % 3)].to_vec()),
+            // A block of another place, which begins inside a batch.
+            _ => (batch + 30 + random.below(40) as usize, all[random.below(1000) as usize..][..512].to_vec()),
+        };
+        let spoil = |_: &Path| overwrite(&path, position, &bytes[..bytes.len().min(content.len() - position)]);
+        match random.below(3) {
+            0 => spoil(&path),
+            1 => replica = replica.restart(spoil),
+            _ => {
+                replica = replica.restart(|dir| {
+                    spoil(dir);
+                    fs::remove_file(&path.with_extension("index")).expect("removed");
+                });
+            }
+        }
+        let (log, spoiled) = (replica.log(), fs::read(&path).expect("read"));
+        assert_eq!(spoiled.len(), content.len(), "nothing is cut");
+        if random.one_in(2) {
+            replica.scrub();
+        }
+        let failed = unreadable(&log, &sound.log(), &mut random);
+        let named: BTreeSet<i64> = log.damage().into_iter().flat_map(|damage| damage.offsets).collect();
+        // The read that finds the damage can fail for an offset that a damaged header claims.
+        assert!(failed.difference(&named).count() <= 1 && named.len() <= 24, "{failed:?} {:?}", log.damage());
+        assert_eq!(unreadable(&log, &sound.log(), &mut random), named);
+        replica.repair_from(&sound).expect("repaired");
+        assert!(unreadable(&replica.log(), &sound.log(), &mut random).is_empty());
+        assert_eq!(replica.set_aside().is_empty(), named.is_empty());
+        assert!(replica.content() == all || named.is_empty(), "{:?}", log.damage());
+    });
+}
+
+/// Returns a replica whose second segment begins with zeroes, and the first offset there.
+fn zeroed() -> (Replica, i64) {
+    let replica = Replica::filled();
+    overwrite(&replica.segment(1), 0, &[0; 100]);
+    let offset = replica.log().all_segments()[1].base_offset();
+    (replica, offset)
+}
+
+#[test]
+fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
+    type Reader = fn(&Replica, i64) -> bool;
+    let readers: [(&str, Reader); 7] = [
+        ("a consumer", |it, offset| is_damage(&it.log().read(offset, 100, true, FetchIsolation::TransactionCommitted))),
+        ("a follower", |it, offset| is_damage(&it.log().read(offset, 100, true, FetchIsolation::LogEnd))),
+        ("a coordinator", |it, offset| is_damage(&it.log().read_verified(offset, 100))),
+        ("a search by time", |it, offset| it.log().offset_for_timestamp(START_MS + offset / 2).is_err_and(|error| error.is_damage())),
+        ("the cleaner", |it, _| {
+            it.log().update_config(config(true));
+            !it.dirs.clean() && it.dirs.cleaner_metrics().uncleanable.iter().any(|(_, logs)| logs.contains(&tp(0)))
+        }),
+        ("a move", |it, _| {
+            assert!(it.dirs.begin_move(&tp(0), it.node.dirs[1].path()).expect("begun"));
+            (0..100).any(|_| it.dirs.copy_to_future(&tp(0), 1000).is_err()) && it.dirs.promote_future(&tp(0)).is_ok_and(|log| log.is_none())
+        }),
+        ("the scrub", |it, _| {
+            it.scrub();
+            true
+        }),
+    ];
+    for (name, stops) in readers {
+        let (replica, offset) = zeroed();
+        let before = replica.content();
+        assert!(stops(&replica, offset), "{name}");
+        let found: Vec<_> = replica.log().damage().into_iter().map(|it| (it.path, it.bytes.start, it.offsets)).collect();
+        assert_eq!(found, [(replica.segment(1), 0, offset..offset + 4)], "{name}");
+        assert!(replica.content() == before, "{name}");
+        produce(&replica.log(), &batch(-1, -1, false, &[("key", Some("value"))]));
+    }
+}
+
+#[test]
+fn the_active_segment_is_verified_for_a_copy_and_once_it_has_aged() {
+    for is_aged in [false, true] {
+        let replica = Replica::filled();
+        let (log, offset) = (replica.log(), BATCHES * 2 - 1);
+        let active = log.all_segments().pop().expect("a segment");
+        overwrite(active.path(), active.size_bytes() as usize - 3, b"x");
+        assert!(log.read(offset, 100, true, FetchIsolation::HighWatermark).is_ok());
+        (0..2).filter(|_| is_aged).for_each(|_| log.age());
+        assert!(is_damage(&log.read(offset, 100, true, if is_aged { FetchIsolation::HighWatermark } else { FetchIsolation::LogEnd })));
+        assert!(!replica.repair_from(&Replica::filled()).expect("repaired"));
+        assert!(log.read_verified(offset, 100).is_ok());
+    }
+}
+
+#[test]
+fn a_segment_that_has_lost_its_end_is_damaged_and_not_short() {
+    let (sound, replica) = (Replica::filled(), Replica::filled());
+    let (path, batch_bytes) = (replica.segment(1), replica.log().size_bytes() / BATCHES as u64);
+    let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, batch_bytes * 2).expect("cut"));
+    let lost = replica.log().all_segments()[1].base_offset() + 4..replica.log().all_segments()[2].base_offset();
+    assert_eq!(unreadable(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect());
+    assert!(replica.repair_from(&sound).expect("repaired"));
+    assert!(replica.content() == sound.content());
+}
+
+#[test]
+fn a_source_with_the_same_damage_or_a_hole_repairs_nothing() {
+    let ((replica, offset), (twin, _)) = (zeroed(), zeroed());
+    replica.scrub();
+    let with_hole = Replica::empty(false);
+    for batch in Batches::new(&Replica::filled().content()).flatten().filter(|batch| batch.header().base_offset != offset) {
+        with_hole.log().append_as_follower(batch.bytes()).expect("appended");
+    }
+    let before = replica.content();
+    for source in [twin, with_hole] {
+        assert!(matches!(replica.repair_from(&source), Err(RepairError::NoSource(_))));
+        assert!(replica.content() == before && replica.log().has_damage());
+        assert_eq!(fs::list_dirs(replica.node.dirs[0].path()).expect("listed"), [replica.log().dir()]);
+    }
+}
+
+#[test]
+fn a_log_that_is_compacted_otherwise_than_its_source_is_replaced_whole() {
+    let [replica, source] = [(); 2].map(|()| {
+        let replica = Replica::empty(true);
+        for n in 0..40 {
+            produce(&replica.log(), &batch(7, n, true, &[(&format!("k{}", n % 9), Some(&n.to_string()))]));
+            end_transaction(&replica.log(), 7, n % 3 > 0);
+        }
+        replica
+    });
+    clean_within(&source.log(), &source.node.clock, 1 << 20).expect("compacted");
+    overwrite(&replica.segment(0), 0, &[0; 300]);
+    replica.scrub();
+    assert!(replica.repair_from(&source).expect("repaired"));
+    assert_eq!(committed(&replica.log(), 1000), committed(&source.log(), 1000));
+    assert!(replica.set_aside().iter().any(|path| fs::exists(&path.join(format!("{:020}.log", 0)))));
+    let replica = replica.restart(|_| {});
+    assert_eq!(committed(&replica.log(), 1000), committed(&source.log(), 1000));
+}
+
+#[test]
+fn a_truncation_into_damage_leaves_no_hole() {
+    let (replica, offset) = zeroed();
+    replica.log().truncate_to(offset + 2).expect("cut");
+    assert_eq!((replica.log().log_end_offset(), replica.log().has_damage()), (offset, false));
+}
+
+#[test]
+fn recovery_keeps_the_segments_after_a_damaged_end_and_the_synced_bytes_that_it_cuts() {
+    let replica = Replica::filled();
+    let (log, count) = (replica.log(), replica.log().segment_count());
+    log.flush().expect("flushed");
+    replica.dirs.checkpoint_offsets();
+    produce(&log, &plain_batch(START_MS, &["unsynced"]));
+    let [before, active] = [count - 2, count - 1].map(|n| log.all_segments().swap_remove(n));
+    overwrite(before.path(), before.size_bytes() as usize - 200, &[0; 200]);
+    overwrite(active.path(), 100, &[0; 10]);
+    let (size, Replica { dirs, node }) = (active.size_bytes(), replica);
+    drop((dirs, log));
+    let replica = Replica { dirs: Arc::new(node.start()), node };
+    assert_eq!(replica.log().log_end_offset(), active.base_offset() + 2);
+    let kept: Vec<_> = replica.set_aside().iter().map(|path| fs::size(path).expect("read")).collect();
+    assert!(kept.len() == 1 && kept[0] >= Some(size - 100), "{kept:?}");
+}
+
+#[test]
+fn a_scrub_goes_on_after_a_restart_where_it_was() {
+    let (replica, _) = zeroed();
+    let total = replica.content().len() as u64;
+    let mut scrub = Scrub::resume(Arc::clone(&replica.dirs), 0);
+    scrub.begin();
+    let first = scrub.step(1 << 20);
+    scrub.checkpoint();
+    drop(scrub);
+    let replica = replica.restart(|_| {});
+    let (mut scrub, mut rest) = (Scrub::resume(Arc::clone(&replica.dirs), 0), 0);
+    while scrub.is_running() {
+        rest += scrub.step(1 << 20);
+    }
+    assert!(first > 0 && first + rest == total && replica.log().has_damage());
+}
+
+#[test]
+fn an_accepted_loss_takes_only_the_damaged_offsets() {
+    let (replica, offset) = zeroed();
+    let check = |dir: &Path| {
+        let mut findings: Vec<Finding> = Vec::new();
+        let mut report = |finding| findings.push(finding);
+        let mut checker = Checker::new(&mut report, &|_| {});
+        checker.check_dir(dir.parent().expect("a log directory")).expect("read");
+        (checker.logs.remove(0), findings)
+    };
+    let replica = replica.restart(|dir| {
+        assert_eq!(accept_loss(&check(dir).0).expect("taken out").len(), 1);
+        assert_eq!(check(dir).1, []);
+    });
+    let records = crate::storage::log::tests::records_from(&replica.log(), 0, 1000, FetchIsolation::HighWatermark);
+    assert!(records.iter().map(|record| record.offset).eq((0..offset).chain(offset + 4..BATCHES * 2)));
+    assert_eq!(replica.set_aside().len(), 1);
+}
+
+#[test]
+fn a_copy_that_was_cut_in_a_gap_gets_the_records_that_fill_it() {
+    let replica = Replica::empty(true);
+    let append = |offset: i64, epoch: i32| {
+        let mut batch = plain_batch(START_MS, &["value"]);
+        batch[..8].copy_from_slice(&offset.to_be_bytes());
+        batch[12..16].copy_from_slice(&epoch.to_be_bytes());
+        replica.log().append_as_follower(&batch).expect("appended");
+    };
+    let copy = || assert!((0..3).all(|_| replica.dirs.copy_to_future(&tp(0), 1000).is_ok()));
+    append(9, 1);
+    assert!(replica.dirs.begin_move(&tp(0), replica.node.dirs[1].path()).expect("begun"));
+    copy();
+    replica.log().truncate_to(5).expect("cut");
+    copy();
+    replica.log().truncate_to(0).expect("cut");
+    (0..7).for_each(|offset| append(offset, 2));
+    let content = replica.content();
+    copy();
+    assert!(replica.dirs.promote_future(&tp(0)).expect("moved").is_some());
+    assert!(replica.content() == content);
+}

@@ -1,0 +1,180 @@
+//! Replaces a damaged log by a new copy, where a repair in place is impossible. The log stays in use
+//! until the copy has caught up, as in a move.
+//!
+//! | The log | The copy gets |
+//! |---|---|
+//! | was never compacted | the log's own sound batches, and the damaged offsets from any other replica, without a gap |
+//! | is compacted | everything before the active segment from one in-sync replica |
+//!
+//! Replicas compact on their own. A mixture of two could have a value without the tombstone that one of
+//! them has dropped, or an aborted record without its marker.
+//!
+//! Invariant: the copy has the name of a future log, so a start after a crash sets it aside, or takes
+//! it if the log is gone already.
+
+use std::sync::Arc;
+
+use super::{FUTURE_DIR_SUFFIX, Hosted, LogDirs, set_aside_name};
+use crate::protocol::batch::BatchHeader;
+use crate::storage::damage::{self, Spoils};
+use crate::storage::errors::{ReadError, StorageError};
+use crate::storage::fs;
+use crate::storage::log::{Log, LogOptions, RepairError, Source, sound_batches};
+
+const STEP_BYTES: usize = 1 << 20;
+
+/// A copy that is being made. It is deleted when this is dropped before its end.
+pub struct Rebuild<'a> {
+    dirs: &'a LogDirs,
+    sources: &'a [&'a dyn Source],
+    current: Hosted,
+    copy: Hosted,
+    truncations: u64,
+    /// If the log is compacted: the offset from which on its own batches are copied.
+    own_from: Option<i64>,
+    is_kept: bool,
+}
+
+fn failed(reason: impl std::fmt::Display) -> RepairError {
+    RepairError::Failed(reason.to_string())
+}
+
+impl LogDirs {
+    /// Begins a new copy of `log`. Of a compacted log it asks only the first of `sources`.
+    #[doc(hidden)]
+    pub fn begin_rebuild<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source]) -> Result<Rebuild<'a>, RepairError> {
+        let topic_partition = log.topic_partition();
+        let current = self.hosted().get(topic_partition).filter(|hosted| Arc::ptr_eq(&hosted.log, log)).cloned();
+        let current = current.ok_or_else(|| failed("the log was moved or deleted"))?;
+        let (truncations, damage, start) = (log.truncations(), log.damage(), log.log_start_offset());
+        let is_compacted = log.config().cleanup_policy.compact || log.cleaning().cleaned_to().is_some_and(|offset| offset > start);
+        let active = log.all_segments().last().map_or(start, |segment| segment.base_offset());
+        let own_from = is_compacted.then(|| damage.iter().map(|damage| damage.offsets.end).fold(active, i64::max));
+        let sources = if is_compacted { &sources[..sources.len().min(1)] } else { sources };
+        if is_compacted && !sources.iter().any(|source| source.is_in_sync()) {
+            return Err(RepairError::NoSource("no other replica is in sync".to_owned()));
+        }
+        // Nothing is copied for a hole that nobody can fill.
+        for damage in damage.iter().filter(|damage| !damage.offsets.is_empty()) {
+            sound_batches(log, sources, damage.offsets.start.max(start), |_| true)?;
+        }
+        let dir = &self.dirs[current.dir].path;
+        // The copy must not take the last space from the other logs.
+        let (needed, available) = (log.size_bytes() + log.size_bytes() / 4, fs::space(dir)?.1);
+        if needed > available {
+            return Err(failed(format_args!("a new copy needs {needed} bytes in {}, which has {available}", dir.display())));
+        }
+        // It does not get the directory's checkpoints, whose entries for the partition are the log's.
+        let path = dir.join(set_aside_name(topic_partition, FUTURE_DIR_SUFFIX));
+        let options = LogOptions::new(&path, topic_partition.clone(), log.config(), self.options.clock.clone());
+        let copy = Log::open(LogOptions { topic_id: log.topic_id(), log_start_offset: start, had_clean_shutdown: true, ..options });
+        let copy = Hosted { dir: current.dir, log: Arc::new(copy.inspect_err(|_| drop(fs::remove_dir_all(&path)))?) };
+        Ok(Rebuild { dirs: self, sources, current, copy, truncations, own_from, is_kept: false })
+    }
+}
+
+impl Rebuild<'_> {
+    /// Copies the next batches. Returns false if there were none.
+    pub fn step(&self) -> Result<bool, RepairError> {
+        let (current, copy) = (&self.current.log, &self.copy.log);
+        if copy.log_end_offset() < current.log_start_offset() {
+            copy.truncate_fully_and_start_at(current.log_start_offset())?;
+        }
+        let offset = copy.log_end_offset();
+        if let Some(own_from) = self.own_from.filter(|own_from| offset < *own_from) {
+            let end = current.log_end_offset();
+            if self.fetch(own_from, |header| header.next_offset() <= end)? {
+                return Ok(true);
+            }
+            // The source has compacted the rest away, and this log's own batches there must go too.
+            return self.copy_own(own_from);
+        }
+        self.copy_own(offset)
+    }
+
+    fn copy_own(&self, offset: i64) -> Result<bool, RepairError> {
+        let (current, copy) = (&self.current.log, &self.copy.log);
+        match current.read_verified(offset, STEP_BYTES.min(copy.config().segment_bytes.max(0) as usize)) {
+            Ok(batches) => copy.append_as_follower(&batches).map(|_| !batches.is_empty()).map_err(failed),
+            Err(ReadError::Storage(error)) if error.is_damage() => {
+                let damage = current.damage().into_iter().find(|damage| damage.offsets.end > offset).ok_or(error)?;
+                if self.fetch(damage.offsets.end, |_| true)? { Ok(true) } else { Err(lacks(offset)) }
+            }
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    /// Appends the sources' next batches that begin below `end` and `fit`. Returns whether there were any.
+    fn fetch(&self, end: i64, fit: impl Fn(&BatchHeader) -> bool) -> Result<bool, RepairError> {
+        let copy = &self.copy.log;
+        let batches = sound_batches(&self.current.log, self.sources, copy.log_end_offset(), |it| it.base_offset < end && fit(it))?;
+        for (header, bytes) in &batches {
+            if self.own_from.is_none() && header.base_offset > copy.log_end_offset() {
+                return Err(lacks(copy.log_end_offset()));
+            }
+            copy.append_as_follower(bytes).map_err(failed)?;
+        }
+        Ok(!batches.is_empty())
+    }
+
+    /// Syncs the copy, so that [`Rebuild::finish`] has little to wait for.
+    pub fn flush(&self) -> Result<(), RepairError> {
+        Ok(self.copy.log.flush()?)
+    }
+
+    /// Copies the rest, sets the damage aside and replaces the log. The caller prevents appends.
+    pub fn finish(&mut self) -> Result<Arc<Log>, RepairError> {
+        let (dirs, current) = (self.dirs, &self.current.log);
+        let topic_partition = current.topic_partition();
+        // Appends wait now, so no other replica is asked any more.
+        self.sources = &[];
+        while self.step()? {}
+        let _turn = dirs.moves.turn();
+        let is_current = dirs.log(topic_partition).is_some_and(|log| Arc::ptr_eq(&log, current));
+        if !is_current || current.truncations() != self.truncations || self.copy.log.log_end_offset() != current.log_end_offset() {
+            return Err(failed("the log has changed meanwhile"));
+        }
+        self.flush()?;
+        let _paused = current.cleaning().abort_and_pause();
+        let (damage, aside) = (current.damage(), damage::create_aside_dir(&current.dir(), topic_partition)?);
+        for damage in damage.iter().filter(|_| self.own_from.is_none()) {
+            damage::set_aside(&damage.path, damage.bytes.clone(), &aside)?;
+        }
+        self.is_kept = true;
+        let replace = || {
+            match self.own_from {
+                // Its sound batches are not in the copy either, so all of it is kept.
+                Some(_) => current.set_aside(&damage::unused(&aside.join("log")))?,
+                None => dirs.discard(topic_partition, &self.current)?,
+            }
+            let knows_producers = damage.iter().all(|damage| damage.spoils == Spoils::Nothing);
+            dirs.install_copy(topic_partition, &self.copy, current, knows_producers.then_some(current))
+        };
+        // The log is closed now. Only a start can go on from there.
+        let log = replace().inspect_err(|error: &StorageError| {
+            dirs.dirs[self.current.dir].health.fail(&StorageError::new(&error.path, std::io::Error::other(error.reason.to_string())));
+        })?;
+        if self.own_from.is_some() {
+            log.cleaning().set_cleaned_to(current.cleaning().cleaned_to().filter(|_| !log.config().cleanup_policy.compact));
+        }
+        if let Some(future) = dirs.future(topic_partition) {
+            log.cleaning().pause();
+            // A failure has taken that directory offline, which ends the move.
+            let _ = future.log.truncate_fully_and_start_at(log.log_start_offset());
+        }
+        Ok(log)
+    }
+}
+
+fn lacks(offset: i64) -> RepairError {
+    RepairError::NoSource(format!("the other replicas lack offset {offset}"))
+}
+
+impl Drop for Rebuild<'_> {
+    fn drop(&mut self) {
+        if !self.is_kept {
+            // If this fails, the next start sets the copy aside.
+            let _ = fs::remove_dir_all(&self.copy.log.dir());
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The scrub of one log directory, which reads every batch from the disk to find damage before a reader
+//! does; see [`crate::storage::damage`]. Kafka has none.
+//!
+//! `scrub-checkpoint` lets a scrub outlast restarts. It is not synced, and Apache Kafka ignores it. If
+//! it cannot be read, a scrub is due.
+//!
+//! ```text
+//!   1767225600000        when the last scrub began
+//!   orders 3 1048576     the partition and the segment at which it goes on, unless it has ended
+//! ```
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use super::LogDirs;
+use crate::common::topic_partition::TopicPartition;
+use crate::storage::fs;
+use crate::storage::meta_properties::META_PROPERTIES;
+use crate::storage::segment::{Boundary, Segment};
+
+const SCRUB_CHECKPOINT: &str = "scrub-checkpoint";
+
+/// The state of a directory's scrub.
+pub struct Scrub {
+    dirs: Arc<LogDirs>,
+    dir: usize,
+    began_ms: i64,
+    /// The partitions that are left. The first is being read.
+    left: BTreeSet<TopicPartition>,
+    /// The offset from which on the segments of that partition are left.
+    offset: i64,
+    /// The segment that is being read, and how far.
+    within: Option<(Weak<Segment>, Boundary)>,
+}
+
+impl Scrub {
+    /// Returns the scrub of the directory with this index in [`LogDirs::directories`], where the last
+    /// process left it. A directory that has had none counts as scrubbed when it was formatted.
+    pub fn resume(dirs: Arc<LogDirs>, dir: usize) -> Scrub {
+        let mut scrub = Scrub { dirs, dir, began_ms: 0, left: BTreeSet::new(), offset: 0, within: None };
+        let Ok(Some(content)) = fs::read_if_exists(&scrub.path()) else {
+            scrub.began_ms = fs::modified_ms(&scrub.path().with_file_name(META_PROPERTIES)).unwrap_or(0);
+            return scrub;
+        };
+        let content = String::from_utf8_lossy(&content);
+        let (began_ms, place) = match content.split_whitespace().collect::<Vec<_>>()[..] {
+            [began_ms] => (began_ms.parse().ok(), None),
+            [began_ms, topic, partition, offset] => {
+                let place = partition.parse().ok().map(|partition| TopicPartition::new(topic, partition)).zip(offset.parse().ok());
+                (began_ms.parse().ok().filter(|_| place.is_some()), place)
+            }
+            _ => (None, None),
+        };
+        // A time in the future would put the scrub off.
+        scrub.began_ms = began_ms.filter(|&began_ms| began_ms <= scrub.now_ms()).unwrap_or(0);
+        if let Some((first, offset)) = place {
+            scrub.left = scrub.partitions().split_off(&first);
+            scrub.offset = if scrub.left.contains(&first) { offset } else { 0 };
+        }
+        scrub
+    }
+
+    fn path(&self) -> PathBuf {
+        self.dirs.dirs[self.dir].path.join(SCRUB_CHECKPOINT)
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.dirs.options.clock.now_ms()
+    }
+
+    fn partitions(&self) -> BTreeSet<TopicPartition> {
+        self.dirs.logs_in(self.dir).into_iter().map(|(topic_partition, _)| topic_partition).collect()
+    }
+
+    /// Returns how long ago the last scrub began.
+    pub fn age_ms(&self) -> u64 {
+        u64::try_from(self.now_ms().saturating_sub(self.began_ms)).unwrap_or(0)
+    }
+
+    pub fn is_running(&self) -> bool {
+        !self.left.is_empty()
+    }
+
+    /// Begins a scrub, in place of one that is running.
+    pub fn begin(&mut self) {
+        (self.began_ms, self.left, self.offset, self.within) = (self.now_ms(), self.partitions(), 0, None);
+    }
+
+    /// Verifies about `bytes` more, and returns how many.
+    pub fn step(&mut self, bytes: u64) -> u64 {
+        let Some(log) = self.left.first().map(|first| self.dirs.log(first)) else { return 0 };
+        // Compaction may have joined the next segment to an earlier one.
+        let segments = log.iter().flat_map(|log| log.all_segments());
+        let segment = segments.into_iter().find(|segment| segment.end().offset > self.offset && segment.size_bytes() > 0);
+        let Some(segment) = segment else {
+            self.left.pop_first();
+            (self.offset, self.within) = (0, None);
+            return 0;
+        };
+        let within = self.within.take().filter(|(known, _)| known.as_ptr() == Arc::as_ptr(&segment));
+        let (from, end) = (within.map_or(segment.start(), |(_, at)| at), segment.end());
+        let next = match segment.scrub(from, end.position.min(from.position + bytes)) {
+            Ok(next) => next,
+            Err(error) => {
+                // The files of a log that was moved or deleted meanwhile are gone, and nothing is wrong.
+                let is_current = |log: &Arc<_>| self.dirs.log(self.left.first()?).filter(|current| Arc::ptr_eq(current, log));
+                if log.as_ref().and_then(is_current).is_some_and(|log| log.is_open()) {
+                    self.dirs.dirs[self.dir].health.fail(&error);
+                }
+                end
+            }
+        };
+        if (from.position + 1..end.position).contains(&next.position) {
+            self.within = Some((Arc::downgrade(&segment), next));
+        } else {
+            self.offset = end.offset;
+            if log.is_some_and(|log| log.all_segments().last().is_some_and(|it| Arc::ptr_eq(it, &segment))) {
+                // What is appended from now on is for the next scrub.
+                self.offset = i64::MAX;
+            }
+        }
+        next.position.saturating_sub(from.position)
+    }
+
+    /// Writes the checkpoint. If that fails, the next process reads more than it had to.
+    pub fn checkpoint(&self) {
+        let place = self.left.first().map(|first| format!("{} {} {}\n", first.topic, first.partition, self.offset));
+        if self.dirs.dirs[self.dir].health.is_online() {
+            let _ = fs::write(&self.path(), format!("{}\n{}", self.began_ms, place.unwrap_or_default()).as_bytes());
+        }
+    }
+}

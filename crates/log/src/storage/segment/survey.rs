@@ -1,0 +1,242 @@
+//! Finds the damage in a segment, remembers it, and writes sound batches in its place; see
+//! [`crate::storage::damage`].
+//!
+//! A reader holds no lock, so what looks damaged to it may only have been truncated. It therefore asks
+//! for a survey, which reads those bytes again under a lock that truncation takes too.
+//!
+//! Locks: the list of damage, then the segment's `inner`.
+
+use std::fs::File;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::Segment;
+use super::walk::{Boundary, Walk, resume};
+use crate::storage::damage::{Damage, Spoils};
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::scan::Window;
+
+/// The damage that surveys have found in a segment, in the order of its positions.
+#[derive(Default)]
+pub(super) struct KnownDamage {
+    /// Spares the reads of a sound segment the lock.
+    is_there: AtomicBool,
+    list: Mutex<Vec<Damage>>,
+}
+
+impl KnownDamage {
+    pub(super) fn is_there(&self) -> bool {
+        self.is_there.load(Ordering::Acquire)
+    }
+
+    pub(super) fn list(&self) -> MutexGuard<'_, Vec<Damage>> {
+        self.list.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Forgets the damage in `list`, which the caller has locked, that `is_gone`.
+    pub(super) fn forget(&self, list: &mut Vec<Damage>, is_gone: impl Fn(&Damage) -> bool) {
+        list.retain(|damage| !is_gone(damage));
+        self.is_there.store(!list.is_empty(), Ordering::Release);
+    }
+}
+
+pub(super) fn start_of(damage: &Damage) -> Boundary {
+    Boundary { position: damage.bytes.start, offset: damage.offsets.start }
+}
+
+pub(super) fn end_of(damage: &Damage) -> Boundary {
+    Boundary { position: damage.bytes.end, offset: damage.offsets.end }
+}
+
+impl Segment {
+    pub(in crate::storage) fn start(&self) -> Boundary {
+        Boundary { position: 0, offset: self.base_offset }
+    }
+
+    pub(in crate::storage) fn end(&self) -> Boundary {
+        let inner = self.inner();
+        Boundary { position: self.size_bytes(), offset: inner.end_offset }
+    }
+
+    /// Notes where the next segment begins, or the log ends.
+    pub(in crate::storage) fn set_end_offset(&self, end_offset: i64) {
+        self.inner().end_offset = end_offset;
+    }
+
+    pub(in crate::storage) fn damage(&self) -> Vec<Damage> {
+        if self.damage.is_there() { self.damage.list().clone() } else { Vec::new() }
+    }
+
+    /// Returns the first known damage that does not end at or before `position`.
+    pub(in crate::storage) fn damage_from(&self, position: u64) -> Option<Damage> {
+        self.damage().into_iter().find(|damage| damage.bytes.end > position || damage.bytes.start == position)
+    }
+
+    /// Notes that something was rebuilt without the damaged batches from byte `position` on.
+    pub(in crate::storage) fn note_spoiled(&self, position: u64, spoils: Spoils) {
+        for damage in self.damage.list().iter_mut().filter(|damage| damage.bytes.start >= position) {
+            damage.spoils = damage.spoils.max(spoils);
+        }
+    }
+
+    /// Verifies the batch at `from` and those that end at or before byte `until`. Returns the boundary
+    /// after them, or where damage begins.
+    pub(in crate::storage) fn verify(&self, from: Boundary, until: u64) -> Result<Boundary, StorageError> {
+        let (file, end) = (self.file()?, self.end());
+        let mut window = Window::for_bytes(&file, self.path(), end.position, until.saturating_sub(from.position));
+        let stop = self.damage_from(from.position).map_or(end, |damage| start_of(&damage));
+        let mut walk = Walk::new(&mut window, from, stop);
+        let fault = match walk.verify(until)? {
+            Ok(verified) => return Ok(verified),
+            Err(fault) => fault,
+        };
+        let reached = walk.at.position;
+        self.survey(from.offset, reached + 1)?;
+        if self.damage_from(from.position).is_none_or(|damage| damage.bytes.start > reached) {
+            // The offset may come from a damaged header, and have led to another place.
+            self.survey(self.base_offset, reached + 1)?;
+        }
+        // Without damage, the segment was truncated meanwhile, or the caller's boundary was wrong.
+        Ok(self.damage_from(from.position).map_or(fault.at, |damage| start_of(&damage)))
+    }
+
+    /// As [`Segment::verify`], from the disk instead of the page cache, and on past damage. Returns
+    /// where to go on.
+    pub(in crate::storage) fn scrub(&self, from: Boundary, until: u64) -> Result<Boundary, StorageError> {
+        let (path, end, next) = (self.file.current_path(), self.end(), self.damage_from(from.position));
+        if let Some(damage) = next.as_ref().filter(|damage| damage.bytes.start <= from.position) {
+            return Ok(end_of(damage));
+        }
+        let on_disk = |file: File| {
+            let mut window = Window::uncached(&file, &path, end.position);
+            Walk::new(&mut window, from, next.as_ref().map_or(end, start_of)).verify(until)
+        };
+        // The ordinary read below reports an error that is more than a lack of such reads.
+        let fault = match fs::uncached::open(&path).and_then(|file| file.map(on_disk).transpose()) {
+            Ok(Some(Ok(verified))) => return Ok(verified),
+            Ok(Some(Err(fault))) => Some(fault),
+            Ok(None) | Err(_) => None,
+        };
+        let verified = self.verify(from, until)?;
+        if let Some(fault) = fault.filter(|fault| fault.at.position < verified.position) {
+            let (path, position, problem) = (path.display(), fault.at.position, fault.problem);
+            tracing::warn!("{path} reads wrong from its disk at byte {position} ({problem}); writing it again from memory");
+            self.write_again(position..verified.position)?;
+        }
+        Ok(self.damage_from(verified.position).filter(|damage| damage.bytes.start <= verified.position).map_or(verified, |it| end_of(&it)))
+    }
+
+    fn write_again(&self, bytes: Range<u64>) -> Result<(), StorageError> {
+        {
+            let (_untruncated, file) = (self.damage.list(), self.file()?);
+            let mut content = vec![0; bytes.end.min(self.size_bytes()).saturating_sub(bytes.start) as usize];
+            let read = fs::read_at(&file, self.path(), &mut content, bytes.start)?;
+            fs::write_at(&file, self.path(), &content[..read], bytes.start)?;
+        }
+        self.flush_records()
+    }
+
+    /// Verifies the batches from one before `offset` up to the one that holds the byte before `until`,
+    /// and notes the damage among them.
+    #[cold]
+    pub(in crate::storage) fn survey(&self, offset: i64, until: u64) -> Result<(), StorageError> {
+        let mut known = self.damage.list();
+        let end = self.end();
+        if end.position == 0 {
+            return Ok(());
+        }
+        let file = self.file()?;
+        let mut window = Window::for_bytes(&file, self.path(), end.position, 16 << 10);
+        let floor = known.iter().rfind(|damage| damage.offsets.start <= offset).map_or(self.start(), end_of);
+        let mut at = self.confirmed_boundary(&mut window, floor, offset, end)?;
+        while at.position < until.min(end.position) {
+            let next = known.partition_point(|damage| damage.bytes.start < at.position);
+            let stop = known.get(next).map_or(end, start_of);
+            if stop.position == at.position {
+                at = known.get(next).map_or(end, end_of);
+                continue;
+            }
+            let mut walk = Walk::new(&mut window, at, stop);
+            let fault = match walk.verify(until)? {
+                Ok(verified) => {
+                    at = verified;
+                    continue;
+                }
+                Err(fault) => fault,
+            };
+            let is_indexed = |offset, position| Ok(self.inner().offset_index.lookup(offset)? == (offset, position));
+            let gap = walk.gap.unwrap_or(fault.at);
+            at = resume(&mut window, Boundary { offset: gap.offset, ..fault.at }, stop, is_indexed)?;
+            // If the batches after a gap leave no offsets for these bytes, they are not in their place.
+            let begins = if at.offset <= fault.at.offset { gap } else { fault.at };
+            self.add_damage(&mut known, begins..at, fault.problem);
+        }
+        Ok(())
+    }
+
+    fn add_damage(&self, known: &mut Vec<Damage>, between: Range<Boundary>, problem: String) {
+        let damage = Damage {
+            path: self.file.current_path(),
+            bytes: between.start.position..between.end.position,
+            offsets: between.start.offset..between.end.offset.max(between.start.offset),
+            problem,
+            segment_base_offset: self.base_offset,
+            spoils: Spoils::Nothing,
+        };
+        known.insert(known.partition_point(|it| it.bytes.start < damage.bytes.start), damage.clone());
+        self.damage.is_there.store(true, Ordering::Release);
+        damage.announce();
+    }
+
+    /// Returns the latest boundary at or below `offset` on which the index and the batches agree, or
+    /// `floor`.
+    fn confirmed_boundary(&self, window: &mut Window<'_>, floor: Boundary, offset: i64, end: Boundary) -> Result<Boundary, StorageError> {
+        let mut below = offset;
+        loop {
+            let (last_offset, position) = self.inner().offset_index.lookup(below.saturating_sub(1))?;
+            if position <= floor.position || last_offset >= below {
+                return Ok(floor);
+            }
+            // Before Kafka 4.0 an entry could have the position of the first of several batches.
+            let mut walk = Walk::new(window, Boundary { position, offset: floor.offset }, end);
+            while walk.at.position < end.position && walk.at.offset <= last_offset && walk.step(u64::MAX)?.is_ok() {}
+            if walk.at.position > position && walk.at.offset == last_offset + 1 {
+                return Ok(walk.at);
+            }
+            below = last_offset;
+        }
+    }
+
+    /// Surveys a whole segment whose indexes do not fit it, and returns whether it has lost records.
+    /// Rebuilding the indexes would then cut the segment and hide the loss.
+    pub(in crate::storage) fn has_lost_records(&self) -> Result<bool, StorageError> {
+        let end = self.end();
+        if end.position > 0 {
+            self.refuse_old_messages(&*self.file()?, end.position)?;
+        }
+        self.survey(self.base_offset, u64::MAX)?;
+        let (indexed_offset, indexed_position) = self.inner().offset_index.last()?;
+        let mut known = self.damage.list();
+        if indexed_position >= end.position.max(1) && known.last().is_none_or(|damage| damage.bytes.end < end.position) {
+            let (offset, position) = self.read_end()?;
+            if position == end.position && (offset..end.offset).contains(&indexed_offset) {
+                self.add_damage(&mut known, Boundary { position, offset }..end, "the file is shorter than its index says".to_owned());
+            }
+        }
+        Ok(known.iter().any(|damage| !damage.offsets.is_empty()))
+    }
+
+    /// Writes `batches`, which are as long as the damage, in its place, without a sync. Returns false
+    /// if the damage is no longer known.
+    pub(in crate::storage) fn overwrite(&self, damage: &Damage, batches: &[u8]) -> Result<bool, StorageError> {
+        let mut known = self.damage.list();
+        if !known.contains(damage) {
+            return Ok(false);
+        }
+        fs::write_at(&*self.file()?, self.path(), batches, damage.bytes.start)?;
+        self.damage.forget(&mut known, |it| it == damage);
+        Ok(true)
+    }
+}

@@ -1,0 +1,147 @@
+//! Walks over the batches of a segment and verifies each: its header, its checksum, and the order of
+//! its offsets, which no checksum covers. Finds where sound batches go on after bytes that fail.
+
+use crate::protocol::batch::{BATCH_OVERHEAD, BatchHeader, HEADER_SIZE_UP_TO_MAGIC};
+use crate::storage::errors::StorageError;
+use crate::storage::scan::Window;
+
+/// A batch's checksum covers everything from this byte on.
+const CHECKSUM_BEGINS: u64 = 21;
+/// The most bytes that are looked at in one piece.
+const PIECE_BYTES: usize = 64 << 10;
+/// After a gap in the offsets, this many more bytes must be in order. Valid batches from a later
+/// place look like a gap until the right ones follow.
+const LOOK_AHEAD_BYTES: u64 = 128 << 10;
+/// A record's value can hold batches too. Batches that go on for this long are not such a value.
+const CONVINCING_BYTES: u64 = 4 << 20;
+
+/// The boundary between two batches. The one before it ends below `offset`, and the one after it does
+/// not begin below.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::storage) struct Boundary {
+    pub(in crate::storage) position: u64,
+    pub(in crate::storage) offset: i64,
+}
+
+/// The first bytes that are not a sound batch.
+pub(super) struct Fault {
+    pub(super) at: Boundary,
+    pub(super) problem: String,
+}
+
+pub(super) struct Walk<'w, 'f> {
+    window: &'w mut Window<'f>,
+    pub(super) at: Boundary,
+    end: Boundary,
+    /// Where the latest gap in the offsets is.
+    pub(super) gap: Option<Boundary>,
+}
+
+impl<'w, 'f> Walk<'w, 'f> {
+    pub(super) fn new(window: &'w mut Window<'f>, at: Boundary, end: Boundary) -> Walk<'w, 'f> {
+        Walk { window, at, end, gap: None }
+    }
+
+    /// Passes one batch, and verifies its checksum if it does not reach beyond byte `verified_to`.
+    pub(super) fn step(&mut self, verified_to: u64) -> Result<Result<BatchHeader, Fault>, StorageError> {
+        let at = self.at;
+        let fault = |at, problem: &str| Ok(Err(Fault { at, problem: problem.to_owned() }));
+        let bytes = self.window.bytes(at.position, BATCH_OVERHEAD)?;
+        let header = match BatchHeader::parse(bytes) {
+            Ok(header) => header,
+            Err(_) if bytes.len() < BATCH_OVERHEAD => return fault(at, "the file ends inside a batch"),
+            Err(_) if bytes.iter().all(|byte| *byte == 0) => return fault(at, "there are zeroes instead of a batch"),
+            Err(_) => return fault(at, "there is no header of a batch with magic 2"),
+        };
+        let batch_end = at.position + header.size_bytes() as u64;
+        if batch_end > self.end.position {
+            return fault(at, "the batch's length is impossible");
+        }
+        if batch_end <= verified_to && self.checksum(at.position + CHECKSUM_BEGINS, batch_end)? != Some(header.crc) {
+            return fault(at, "the batch's checksum is wrong");
+        }
+        if header.base_offset < at.offset {
+            // If the batch would fit without those after the gap, they are the wrong ones.
+            let gap = self.gap.filter(|gap| header.base_offset >= gap.offset);
+            return fault(gap.unwrap_or(at), "the offsets are out of order");
+        }
+        if !(header.base_offset..self.end.offset).contains(&header.last_offset()) {
+            return fault(at, "the offsets are out of order");
+        }
+        if header.base_offset > at.offset {
+            self.gap = Some(at);
+        }
+        self.at = Boundary { position: batch_end, offset: header.next_offset() };
+        Ok(Ok(header))
+    }
+
+    /// Returns `None` if the file ends before `to`.
+    fn checksum(&mut self, mut from: u64, to: u64) -> Result<Option<u32>, StorageError> {
+        let mut crc = 0;
+        while from < to {
+            let piece = self.window.bytes(from, usize::try_from(to - from).unwrap_or(PIECE_BYTES).min(PIECE_BYTES))?;
+            if piece.is_empty() {
+                return Ok(None);
+            }
+            crc = crc32c::crc32c_append(crc, piece);
+            from += piece.len() as u64;
+        }
+        Ok(Some(crc))
+    }
+
+    /// Verifies the next batch and those that end at or before byte `until`, and the header after
+    /// them, which vouches for their offsets. Returns the boundary after the last that it has verified whole.
+    pub(super) fn verify(&mut self, until: u64) -> Result<Result<Boundary, Fault>, StorageError> {
+        let (first, mut verified) = (self.at.position, self.at);
+        while self.at.position < self.end.position.min(until.saturating_add(self.gap.map_or(1, |_| LOOK_AHEAD_BYTES))) {
+            let verified_to = if self.at.position == first { u64::MAX } else { until };
+            if let Err(fault) = self.step(verified_to)? {
+                return Ok(Err(fault));
+            }
+            if self.at.position <= verified_to {
+                verified = self.at;
+            }
+        }
+        Ok(Ok(verified))
+    }
+}
+
+/// Returns the first boundary after a fault `at` from which sound batches go on, or `end`.
+/// `is_indexed` says whether the offset index has a batch's last offset and position.
+pub(super) fn resume(
+    window: &mut Window<'_>,
+    at: Boundary,
+    end: Boundary,
+    mut is_indexed: impl FnMut(i64, u64) -> Result<bool, StorageError>,
+) -> Result<Boundary, StorageError> {
+    let may_begin = |bytes: &[u8]| {
+        let header = (bytes[HEADER_SIZE_UP_TO_MAGIC - 1] == 2).then(|| BatchHeader::parse(bytes).ok()).flatten();
+        header.map(|header| header.base_offset).filter(|offset| (at.offset..end.offset).contains(offset))
+    };
+    let mut position = at.position + 1;
+    while position + BATCH_OVERHEAD as u64 <= end.position {
+        let bytes = window.bytes(position, PIECE_BYTES)?;
+        if bytes.len() < BATCH_OVERHEAD {
+            break;
+        }
+        let mut headers = bytes.windows(BATCH_OVERHEAD).zip(position..end.position);
+        let Some(candidate) = headers.find_map(|(bytes, position)| Some(Boundary { position, offset: may_begin(bytes)? })) else {
+            position += (bytes.len() - BATCH_OVERHEAD + 1) as u64;
+            continue;
+        };
+        let mut walk = Walk::new(window, candidate, end);
+        position = loop {
+            let before = walk.at.position;
+            let Ok(header) = walk.step(u64::MAX)? else { break before.max(candidate.position + 1) };
+            // Zeroes that end inside a header leave a valid batch at offset 0.
+            if candidate.offset == at.offset && walk.gap.is_some_and(|gap| gap.position == before) {
+                break before;
+            }
+            let is_long = walk.at.position == end.position || walk.at.position - candidate.position >= CONVINCING_BYTES;
+            if is_long || is_indexed(header.last_offset(), before)? {
+                return Ok(candidate);
+            }
+        };
+    }
+    Ok(end)
+}

@@ -1,0 +1,235 @@
+//! Repairs the damage that is found in this broker's logs from their other replicas, whether the broker
+//! leads or follows; see [`crate::storage::damage`]. Kafka does not repair.
+//!
+//! Most repairs take one fetch. A leader whose repair takes longer hands the partition over, if that
+//! helps its readers.
+
+mod peer;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_log::internal::{is_any_stalled, unless_stalled};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use tracing::{error, info, warn};
+
+use crate::broker::context::Broker;
+use crate::broker::tasks::{boxed, is_stopping, spawn_blocking};
+use crate::common::topic_partition::TopicPartition;
+use crate::metadata::image::directory;
+use crate::replication::partition::Partition;
+use crate::storage::damage::{self, Damage};
+use crate::storage::log::{Log, RepairError, Source};
+use peer::Peer;
+
+const REPAIRS_AT_ONCE: usize = 4;
+/// The pause after a failed repair doubles from the first to the longest.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const HAND_OVER_AFTER: Duration = Duration::from_secs(3);
+/// Replicas that are all damaged must not hand the partition round and round.
+const HAND_OVER_AGAIN_AFTER: Duration = Duration::from_secs(60);
+/// When no replica has given the batches for this long, readers get an error that they do not retry.
+const LOST_AFTER: Duration = Duration::from_secs(30);
+/// The most steps of a rebuild between its sync and the moment when appends must wait.
+const CATCH_UP_STEPS: usize = 64;
+
+/// Why a log is still damaged.
+struct Failure {
+    advice: String,
+    /// As far as this broker can tell, no other replica can read those offsets now.
+    has_no_source: bool,
+}
+
+/// Repairs logs until the broker stops.
+pub(super) async fn run(broker: Arc<Broker>) {
+    let (mut shutdown, mut discoveries) = (broker.shutdown_signal(), damage::discoveries());
+    let turns = Arc::new(Semaphore::new(REPAIRS_AT_ONCE));
+    let (mut tasks, mut running, mut due) = (JoinSet::new(), BTreeSet::new(), BTreeSet::new());
+    // Loading may have found some.
+    discoveries.mark_changed();
+    loop {
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(is_stopping) => break,
+            _ = discoveries.changed() => {
+                let logs = broker.replicas.log_dirs().logs();
+                due.extend(logs.iter().filter(|log| log.has_damage()).map(|log| log.topic_partition().clone()));
+            }
+            Some(Ok(ended)) = tasks.join_next() => drop(running.remove(&ended)),
+        }
+        // A task that is about to end has missed what was found last.
+        for topic_partition in due.extract_if(.., |it| running.insert(it.clone())) {
+            let (broker, turns) = (Arc::clone(&broker), Arc::clone(&turns));
+            tasks.spawn(boxed(async move {
+                repair_until_sound(&broker, &topic_partition, &turns).await;
+                topic_partition
+            }));
+        }
+    }
+    // No log may change once the broker closes them.
+    while tasks.join_next().await.is_some() {}
+}
+
+async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartition, turns: &Semaphore) {
+    let (mut shutdown, repairs) = (broker.shutdown_signal(), &broker.replicas.host().repairs);
+    let (mut pause, mut failing_since, mut hand_over_at) = (FIRST_PAUSE, None, Instant::now() + HAND_OVER_AFTER);
+    loop {
+        let mut attempt = std::pin::pin!(async {
+            // Repairs on a disk that hangs may keep all turns.
+            let _turn = unless_stalled(is_any_stalled, turns.acquire()).await;
+            let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
+            spawn_blocking(move || repair(&broker, &topic_partition)).await
+        });
+        let outcome = match timeout(HAND_OVER_AFTER, &mut attempt).await {
+            Ok(outcome) => outcome,
+            Err(_) => {
+                if failing_since.is_none() {
+                    hand_over(broker, topic_partition, &mut hand_over_at).await;
+                }
+                attempt.await
+            }
+        };
+        let failure = match outcome {
+            Ok(Ok(false)) => return,
+            Ok(Ok(true)) => {
+                (pause, failing_since) = (FIRST_PAUSE, None);
+                continue;
+            }
+            Ok(Err(failure)) => failure,
+            Err(panic) => Failure { advice: format!("the repair failed: {panic}"), has_no_source: false },
+        };
+        let failing = failing_since.get_or_insert_with(Instant::now).elapsed();
+        if broker.is_stopping() {
+            return;
+        }
+        // The first tries often come before the metadata or the other brokers.
+        if failing >= FIRST_PAUSE * 5 && repairs.advise(topic_partition, &failure.advice, failure.has_no_source && failing >= LOST_AFTER) {
+            error!("{topic_partition} is still damaged: {}", failure.advice);
+        }
+        if !failure.has_no_source {
+            hand_over(broker, topic_partition, &mut hand_over_at).await;
+        }
+        if timeout(pause, shutdown.wait_for(is_stopping)).await.is_ok() {
+            return;
+        }
+        pause = LONGEST_PAUSE.min(pause * 2);
+    }
+}
+
+/// Has another in-sync replica lead, unless it is before `not_before`. The controller, Apache's too,
+/// takes a replica in the lost directory out of the ISR. [`super::directories`] then reports the true
+/// directory, and the replica comes back as a follower.
+async fn hand_over(broker: &Broker, topic_partition: &TopicPartition, not_before: &mut Instant) {
+    let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else { return };
+    let image = broker.image();
+    let has_successor = partition.registration().isr.iter().any(|&id| id != broker.node_id() && image.cluster.is_active(id));
+    if Instant::now() >= *not_before && partition.is_leader() && has_successor {
+        *not_before = Instant::now() + HAND_OVER_AGAIN_AFTER;
+        warn!("{topic_partition}: handing the partition to another replica, because this one is damaged");
+        let replica = [(partition.topic_id(), topic_partition.partition, directory::LOST)];
+        // Without a controller the repair goes on all the same.
+        let _ = timeout(HAND_OVER_AFTER, broker.controller.assign_directories(&replica)).await;
+    }
+}
+
+/// Tries to repair all damage of a log. Returns false if it has none. Blocks.
+fn repair(broker: &Broker, topic_partition: &TopicPartition) -> Result<bool, Failure> {
+    let log = broker.replicas.log_dirs().log(topic_partition);
+    let damage = log.as_ref().map(|log| log.damage()).unwrap_or_default();
+    broker.replicas.host().repairs.note(topic_partition, !damage.is_empty());
+    let (Some(log), Some(last)) = (log, damage.last()) else { return Ok(false) };
+    let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else {
+        return Err(Failure { advice: "the repair waits for the cluster's metadata".to_owned(), has_no_source: false });
+    };
+    let peers = Peer::all(broker, &partition);
+    if peers.is_empty() {
+        let advice = format!("the partition has no other replica, so {}", how_to_go_on(&log, last));
+        return Err(Failure { advice, has_no_source: true });
+    }
+    let sources: Vec<&dyn Source> = peers.iter().map(|peer| peer as &dyn Source).collect();
+    let mut failed = None;
+    for damage in &damage {
+        // A replica that has compacted otherwise does not fit, and the next may.
+        match with_each_first(&sources, |sources| log.repair(damage, sources)) {
+            Ok(()) => note_repaired(broker, topic_partition, std::slice::from_ref(damage)),
+            Err(error) if failed.is_none() || matches!(error, RepairError::NeedsRebuild) => failed = Some(error),
+            Err(_) => {}
+        }
+    }
+    if matches!(failed, Some(RepairError::NeedsRebuild)) {
+        failed = with_each_first(&sources, |sources| rebuild(broker, &partition, &log, sources)).err();
+    }
+    match failed {
+        None => Ok(true),
+        Some(RepairError::NoSource(reason)) if peers.iter().any(|peer| peer.has_denied.get()) => {
+            Err(Failure { advice: format!("{reason}; Apache Kafka needs that right for a repair"), has_no_source: false })
+        }
+        Some(RepairError::NoSource(reason)) => {
+            let advice =
+                format!("{reason}; the repair goes on when a replica can give the records. If none ever can, {}", how_to_go_on(&log, last));
+            Err(Failure { advice, has_no_source: true })
+        }
+        Some(error) => Err(Failure { advice: format!("the repair failed, and is tried again: {error}"), has_no_source: false }),
+    }
+}
+
+/// Calls `repair` with each of `sources` in front, until it succeeds. Otherwise returns the error that
+/// leaves most hope.
+fn with_each_first(sources: &[&dyn Source], repair: impl Fn(&[&dyn Source]) -> Result<(), RepairError>) -> Result<(), RepairError> {
+    let (mut sources, mut outcome) = (sources.to_vec(), Ok(()));
+    for _ in 0..sources.len() {
+        match repair(&sources) {
+            Err(RepairError::NoSource(_)) if outcome.is_err() => {}
+            Err(error @ (RepairError::NoSource(_) | RepairError::NeedsRebuild)) => outcome = Err(error),
+            done => return done,
+        }
+        sources.rotate_left(1);
+    }
+    outcome
+}
+
+fn rebuild(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, sources: &[&dyn Source]) -> Result<(), RepairError> {
+    let topic_partition = log.topic_partition();
+    let mut rebuild = broker.replicas.log_dirs().begin_rebuild(log, sources)?;
+    info!("{topic_partition}: making a new copy of the log, because its damage cannot be repaired in place");
+    let step = || if broker.is_stopping() { Err(RepairError::Failed("the broker stops".to_owned())) } else { rebuild.step() };
+    while step()? {}
+    rebuild.flush()?;
+    for _ in 0..CATCH_UP_STEPS {
+        if !step()? {
+            break;
+        }
+    }
+    let damage = log.damage();
+    partition.replace_log(|| rebuild.finish().map(Some))?;
+    broker.replicas.share_syncs(partition);
+    note_repaired(broker, topic_partition, &damage);
+    Ok(())
+}
+
+fn note_repaired(broker: &Broker, topic_partition: &TopicPartition, damage: &[Damage]) {
+    broker.replicas.host().repairs.repaired.fetch_add(damage.len() as u64, Ordering::Relaxed);
+    for Damage { path, bytes, .. } in damage {
+        warn!(
+            "{topic_partition}: repaired {} at byte {} from another replica; the damaged bytes are set aside",
+            path.display(),
+            bytes.start
+        );
+    }
+}
+
+/// Says what an operator can do about offsets that no replica has.
+fn how_to_go_on(log: &Log, last: &Damage) -> String {
+    let (name, dir) = (log.topic_partition(), log.dir());
+    format!(
+        "those offsets are lost, unless a backup has the file. Consumers can go on at offset {}. To take the damage out, stop this \
+         broker and run: ottla check --accept-loss {name} {}",
+        last.offsets.end,
+        dir.parent().unwrap_or(&dir).display()
+    )
+}

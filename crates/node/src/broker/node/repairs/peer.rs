@@ -1,0 +1,89 @@
+//! Reads from another replica of a partition for a repair. It fetches as Kafka's debugging replica,
+//! which leaders and followers both serve, and which does not count for the ISR.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::runtime::Handle;
+
+use crate::broker::context::Broker;
+use crate::broker::tasks::is_stopping;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use crate::replication::leader_session::DEBUGGING_REPLICA;
+use crate::replication::partition::Partition;
+use crate::storage::log::Source;
+
+const FETCH_BYTES: i32 = 1 << 20;
+/// After this time the next replica is asked.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// A replica on another broker. Its reads block.
+pub(super) struct Peer<'a> {
+    broker: &'a Broker,
+    partition: &'a Partition,
+    id: i32,
+    /// It has refused this broker the right to read.
+    pub(super) has_denied: Cell<bool>,
+}
+
+impl<'a> Peer<'a> {
+    /// Returns the other replicas, those in sync first.
+    pub(super) fn all(broker: &'a Broker, partition: &'a Partition) -> Vec<Peer<'a>> {
+        let registration = partition.registration();
+        let others = registration.replicas.iter().filter(|&&id| id != broker.node_id());
+        let mut peers: Vec<Peer<'a>> = others.map(|&id| Peer { broker, partition, id, has_denied: Cell::new(false) }).collect();
+        peers.sort_by_key(|peer| !peer.is_in_sync());
+        peers
+    }
+
+    fn request(&self, fetch_offset: i64) -> FetchRequest {
+        let (name, topic_id) = (self.partition.topic_partition(), self.partition.topic_id());
+        let partition = FetchPartition { partition: name.partition, fetch_offset, partition_max_bytes: FETCH_BYTES, ..Default::default() };
+        // The epoch tells ottla that a broker asks, whose right to copy is enough.
+        let replica_epoch = self.broker.replicas.host().broker_epoch();
+        FetchRequest {
+            replica_state: ReplicaState { replica_id: DEBUGGING_REPLICA, replica_epoch, ..Default::default() },
+            max_bytes: FETCH_BYTES,
+            topics: vec![FetchTopic { topic_id, partitions: vec![partition], ..Default::default() }],
+            ..Default::default()
+        }
+    }
+}
+
+impl std::fmt::Display for Peer<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "broker {}", self.id)
+    }
+}
+
+impl Source for Peer<'_> {
+    fn read(&self, offset: i64) -> Result<Bytes, String> {
+        let is_running = self.broker.image().cluster.broker(self.id).is_some_and(|broker| !broker.fenced);
+        let fetchers = self.broker.replicas.fetchers().filter(|_| is_running).ok_or("is down")?;
+        let (request, mut shutdown) = (self.request(offset), self.broker.shutdown_signal());
+        let response = Handle::current().block_on(async {
+            tokio::select! {
+                response = tokio::time::timeout(PATIENCE, fetchers.fetch_once(self.id, &request)) => response.ok().and_then(Result::ok),
+                _ = shutdown.wait_for(is_stopping) => None,
+            }
+        });
+        let response = response.ok_or("does not answer")?;
+        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        match ErrorCode::from_code(data.as_ref().map_or(response.error_code, |data| data.error_code)) {
+            ErrorCode::None => Ok(data.and_then(|data| data.records?.as_bytes().cloned()).unwrap_or_default()),
+            ErrorCode::TopicAuthorizationFailed => {
+                self.has_denied.set(true);
+                Err("denies this broker Read on the topic".to_owned())
+            }
+            ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage => Err(format!("cannot read offset {offset} either")),
+            error => Err(format!("answers {}", error.name())),
+        }
+    }
+
+    fn is_in_sync(&self) -> bool {
+        self.partition.registration().isr.contains(&self.id)
+    }
+}

@@ -1,0 +1,97 @@
+//! What a broker knows of the damage in its logs beyond the logs themselves: how their repair goes,
+//! and the counts for `ottla health` and the metrics. See [`crate::storage::damage`].
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ottla_log::internal::Stall;
+use tokio::sync::watch;
+
+use crate::common::topic_partition::TopicPartition;
+use crate::storage::damage::report::{DamageReport, DamagedRange};
+use crate::storage::damage::{Discoveries, discoveries};
+use crate::storage::log_dirs::LogDirs;
+
+/// Damage says something about its disk even when it is repaired, for this long.
+const WORTH_TELLING_MS: i64 = 24 * 3_600_000;
+
+/// A log with damage.
+#[derive(Default)]
+struct Case {
+    advice: Option<String>,
+    is_lost: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Repairs {
+    cases: Mutex<BTreeMap<TopicPartition, Case>>,
+    pub(crate) repaired: AtomicU64,
+    pub(crate) scrubbed_bytes: AtomicU64,
+    /// Counts the requests for a scrub.
+    pub(crate) scrubs_requested: watch::Sender<u64>,
+    /// By log directory: the requests that came before its last whole scrub.
+    scrubs_answered: Mutex<BTreeMap<usize, u64>>,
+}
+
+impl Repairs {
+    fn cases(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Case>> {
+        self.cases.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn scrubs_answered(&self) -> MutexGuard<'_, BTreeMap<usize, u64>> {
+        self.scrubs_answered.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn note(&self, topic_partition: &TopicPartition, is_damaged: bool) {
+        if is_damaged {
+            self.cases().entry(topic_partition.clone()).or_default();
+        } else {
+            self.cases().remove(topic_partition);
+        }
+    }
+
+    /// Notes why a log's repair has failed, and whether its readers should give up. Returns whether the
+    /// advice is new.
+    pub(crate) fn advise(&self, topic_partition: &TopicPartition, advice: &str, is_lost: bool) -> bool {
+        let mut cases = self.cases();
+        let Some(case) = cases.get_mut(topic_partition) else { return false };
+        case.is_lost = is_lost;
+        case.advice.replace(advice.to_owned()).as_deref() != Some(advice)
+    }
+
+    /// Returns whether no other replica has been able to give what a log lacks.
+    pub(crate) fn is_lost(&self, topic_partition: &TopicPartition) -> bool {
+        self.cases().get(topic_partition).is_some_and(|case| case.is_lost)
+    }
+
+    pub(crate) fn damaged_logs(&self) -> usize {
+        self.cases().len()
+    }
+
+    pub(crate) fn note_scrubbed(&self, dir: usize, requests: u64) {
+        self.scrubs_answered().insert(dir, requests);
+    }
+
+    /// It may wait for a disk, but leaves out one that is known to hang.
+    pub(crate) fn report(&self, log_dirs: &LogDirs, now_ms: i64) -> DamageReport {
+        // Read first, so that the damage includes all that these scrubs have found.
+        let (scrubs_requested, answered) = (*self.scrubs_requested.borrow(), self.scrubs_answered().clone());
+        let online = log_dirs.directories().into_iter().enumerate().filter(|(_, dir)| dir.online);
+        let scrubs_answered = online.map(|(dir, _)| answered.get(&dir).copied().unwrap_or(0)).min().unwrap_or(scrubs_requested);
+        let mut damaged = Vec::new();
+        for log in log_dirs.logs().iter().filter(|log| log.has_damage() && log.dir_health().stall() == Stall::None) {
+            let advice = self.cases().get(log.topic_partition()).and_then(|case| case.advice.clone());
+            damaged.extend(log.damage().iter().map(|damage| DamagedRange {
+                partition: log.topic_partition().to_string(),
+                description: format!("{} {damage}", damage.path.display()),
+                advice: advice.clone(),
+            }));
+        }
+        let [repaired, scrubbed_bytes] = [&self.repaired, &self.scrubbed_bytes].map(|it| it.load(Ordering::Relaxed));
+        let discoveries = discoveries();
+        let Discoveries { count: found, latest } = &*discoveries.borrow();
+        let latest = latest.as_ref().filter(|(at_ms, _)| now_ms - at_ms < WORTH_TELLING_MS).map(|(_, text)| text.clone());
+        DamageReport { damaged, found: *found, latest, repaired, scrubs_requested, scrubs_answered, scrubbed_bytes }
+    }
+}

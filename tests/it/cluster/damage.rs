@@ -1,0 +1,149 @@
+//! Bytes of a segment change under running nodes. Readers get every record, or an error that lasts.
+
+use std::os::unix::fs::FileExt;
+
+use ottla::protocol::error_code::ErrorCode;
+
+use super::*;
+use crate::broker::{batch, data_dir};
+use crate::tools::call;
+
+const RECORDS: usize = 3000;
+
+fn lines() -> String {
+    (0..RECORDS).map(|n| format!("{n:01000}\n")).collect()
+}
+
+/// Returns the paths of a partition's segments.
+fn segments(dir: &Path) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(dir).expect("listed").map(|entry| entry.expect("an entry").path());
+    let mut paths: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|it| it == "log")).collect();
+    paths.sort();
+    paths
+}
+
+fn overwrite(path: &Path, position: u64, bytes: &[u8]) {
+    std::fs::OpenOptions::new().write(true).open(path).and_then(|file| file.write_all_at(bytes, position)).expect("written");
+}
+
+/// Runs a tool that prints JSON, and returns its exit code and that.
+async fn json(line: &str) -> (Option<i32>, Value) {
+    let output = call(&format!("{line} --output json")).output().await;
+    (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}")))
+}
+
+async fn until(what: &str, holds: impl AsyncFn() -> bool) {
+    let end = Instant::now() + PATIENCE;
+    while !holds().await {
+        assert!(Instant::now() < end, "never: {what}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Returns a cluster with [`lines`] in `t-0`, which node 1 leads.
+async fn filled() -> Cluster {
+    let cluster = Cluster::start();
+    let servers = cluster.bootstrap();
+    let create = ["--create", "--topic", "t", "--replica-assignment", "1:2:3", "--config", "segment.bytes=1048576"];
+    tool("kafka-topics", &[&["--bootstrap-server", &servers][..], &create].concat());
+    cluster.whole("t").await;
+    let line = format!("kafka-console-producer --bootstrap-server {servers} --topic t --command-property acks=all");
+    assert!(call(&line).input(lines().as_bytes()).output().await.status.success());
+    until("all have the segments", async || (1..=3).all(|id| segments(&cluster.dir.path().join(format!("data-{id}/t-0"))).len() > 2)).await;
+    cluster
+}
+
+#[tokio::test]
+async fn a_reader_gets_what_the_leader_has_lost_and_a_scrub_repairs_the_followers() {
+    let cluster = filled().await;
+    let servers = cluster.bootstrap();
+    let first = |id: i32| segments(&cluster.dir.path().join(format!("data-{id}/t-0"))).swap_remove(0);
+    // Two nodes have lost the same block, and the leader another one too.
+    for (id, position) in [(1, 0), (2, 0), (1, 400_000)] {
+        overwrite(&first(id), position, &[0; 4096]);
+    }
+    let read =
+        call(&format!("kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning --exit-at-end")).output().await;
+    assert!(read.status.success() && read.stdout == lines().as_bytes(), "{}", String::from_utf8_lossy(&read.stderr));
+    overwrite(&first(3), 800_000, &[0; 4096]);
+    let (code, outcome) = json(&format!("kafka-cluster scrub --bootstrap-server {servers}")).await;
+    assert_eq!((code, &outcome[2]["found"], &outcome[2]["repaired"]), (Some(0), &1.into(), &1.into()), "{outcome:#}");
+    cluster.stop_and_compare(&["t"]);
+}
+
+#[tokio::test]
+async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
+    let cluster = filled().await;
+    let (servers, leader) = (cluster.bootstrap(), cluster.whole("t").await[&0]);
+    let data = cluster.dir.path().join(format!("data-{leader}"));
+    // The damaged bytes must be set aside first, and a file is in the way.
+    std::fs::create_dir_all(data.join(format!("t-0.{}-stray", "0".repeat(32)))).expect("created");
+    let aside = data.join(format!("t-0.{}-stray/damaged", "0".repeat(32)));
+    std::fs::write(&aside, "in the way").expect("written");
+    overwrite(&segments(&data.join("t-0"))[0], 0, &[0; 4096]);
+    let read =
+        call(&format!("kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning --exit-at-end")).output().await;
+    assert!(read.status.success() && read.stdout == lines().as_bytes(), "{}", String::from_utf8_lossy(&read.stderr));
+    assert_ne!(cluster.whole("t").await[&0], leader);
+    let (code, report) = json(&format!("ottla health --bootstrap-server {servers}")).await;
+    assert!(code == Some(1) && report.to_string().contains("logDamaged"), "{report:#}");
+    std::fs::remove_file(aside).expect("removed");
+    assert_eq!(json(&format!("ottla health --bootstrap-server {servers} --wait 60s")).await.0, Some(0));
+    cluster.stop_and_compare(&["t"]);
+}
+
+#[tokio::test]
+async fn a_coordinator_loads_after_its_log_is_repaired() {
+    let mut cluster = Cluster::start();
+    let servers = cluster.bootstrap();
+    cluster.create("t", 1).await;
+    let create =
+        ["--create", "--topic", "__consumer_offsets", "--replica-assignment", "1:2:3,1:2:3,1:2:3", "--config", "cleanup.policy=compact"];
+    tool("kafka-topics", &[&["--bootstrap-server", &servers][..], &create].concat());
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
+    for offset in ["1", "2"] {
+        send(&producer, "t", 0, offset).await;
+        let reset = ["--group", "readers", "--topic", "t", "--reset-offsets", "--to-offset", offset, "--execute"];
+        tool("kafka-consumer-groups", &[&["--bootstrap-server", &servers][..], &reset].concat());
+    }
+    let partition = ottla::coordinator::java_hash::partition_for("readers", 3);
+    let leader = cluster.whole("__consumer_offsets").await[&partition];
+    // Each follower has another byte wrong, so whichever leads needs the other.
+    for (id, is_first) in (1..=3).filter(|id| *id != leader).zip([true, false]) {
+        let path = segments(&cluster.dir.path().join(format!("data-{id}/__consumer_offsets-{partition}"))).swap_remove(0);
+        let names = || -> Vec<u64> {
+            let content = std::fs::read(&path).expect("read");
+            (0..).zip(content.windows(7)).filter(|(_, bytes)| *bytes == b"readers").map(|(position, _)| position).collect()
+        };
+        until("both commits are copied", async || names().len() >= 2).await;
+        overwrite(&path, if is_first { names()[0] } else { names().pop().expect("a name") }, b"l");
+    }
+    assert_eq!(cluster.take(leader).terminate(), Some(0));
+    let (code, groups) = json(&format!("kafka-consumer-groups --bootstrap-server {servers} --describe --group readers")).await;
+    assert!(code == Some(0) && groups.to_string().contains(r#""currentOffset":2"#), "{groups:#}");
+}
+
+#[tokio::test]
+async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
+    let (_dir, data) = data_dir();
+    let broker = Broker::start_in(&data);
+    let mut connection = broker.connect();
+    connection.create_topic_with("t", 1, &[("segment.bytes", "1048576")]);
+    let value = "x".repeat(300_000);
+    (0..6).for_each(|_| assert_eq!(connection.produce("t", 0, batch(&[&value]), -1).error_code, 0));
+    overwrite(&segments(&data.join("t-0"))[0], 400_000, b"y");
+    assert_eq!(connection.fetch("t", 0, 1).error_code, ErrorCode::CorruptMessage.code());
+    assert_eq!([0, 2].map(|offset| connection.fetch("t", 0, offset).error_code), [0, 0]);
+    let health = format!("ottla health --bootstrap-server {}", broker.address);
+    let advice = format!("ottla check --accept-loss t-0 {}", data.display());
+    until("health gives advice", async || json(&health).await.1.to_string().contains(&advice)).await;
+    let (code, report) = json(&health).await;
+    assert!(code == Some(1) && report.to_string().contains("offsets 1 to 1 cannot be read"), "{report:#}");
+    assert_eq!(broker.terminate(), Some(0));
+
+    let output = call(&advice).output().await;
+    assert!(output.status.success(), "{output:?}");
+    let broker = Broker::start_in(&data);
+    let line = format!("kafka-console-consumer --bootstrap-server {} --topic t --from-beginning --exit-at-end", broker.address);
+    assert_eq!(call(&line).output().await.stdout.len(), 5 * (value.len() + 1));
+}
