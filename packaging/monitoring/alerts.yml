@@ -37,6 +37,13 @@ groups:
         annotations:
           summary: "A log directory of {{ $labels.instance }} has failed."
           description: kafka-log-dirs --describe names it. Mend or replace the disk, and restart the node.
+      - alert: KafkaLogDamaged
+        expr: kafka_log_logmanager_damagedlogcount > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot repair a damaged log."
+          description: ottla health names the file, the offsets and the next step.
       - alert: KafkaMetadataErrors
         expr: kafka_controller_kafkacontroller_metadataerrorcount > 0
         labels: {severity: critical}

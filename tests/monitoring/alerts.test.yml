@@ -66,6 +66,18 @@ tests:
               description: kafka-log-dirs --describe names it. Mend or replace the disk, and restart the node.
   - interval: 1m
     input_series:
+      - {series: 'kafka_log_logmanager_damagedlogcount{job="k",instance="a"}', values: 1x60}
+      - {series: 'kafka_log_logmanager_damagedlogcount{job="quiet",instance="b"}', values: 0x28 1x1 0x30}
+    alert_rule_test:
+      - alertname: KafkaLogDamaged
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: a cannot repair a damaged log.
+              description: ottla health names the file, the offsets and the next step.
+  - interval: 1m
+    input_series:
       - {series: 'kafka_controller_kafkacontroller_metadataerrorcount{job="k",instance="a"}', values: 1x60}
       - {series: 'kafka_controller_kafkacontroller_metadataerrorcount{job="quiet",instance="b"}', values: 0x60}
     alert_rule_test:

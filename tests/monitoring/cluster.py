@@ -94,14 +94,14 @@ class Cluster:
     def brokers(self):
         return [node for node in BROKERS if node in self.running]
 
-    def run(self, name, *words):
+    def run(self, name, *words, exit_code=0):
         done = subprocess.run([self.programs / name, *map(str, words)], capture_output=True, text=True, timeout=2 * PATIENCE, check=False)
-        assert done.returncode == 0, done
+        assert done.returncode == exit_code, done
         return done.stdout
 
-    def tool(self, line):
+    def tool(self, line, exit_code=0):
         name, *words = line.split()
-        return self.run(f"kafka-{name}", "--bootstrap-server", f"127.0.0.1:{self.port[self.brokers[0]]}", *words)
+        return self.run(f"kafka-{name}", "--bootstrap-server", f"127.0.0.1:{self.port[self.brokers[0]]}", *words, exit_code=exit_code)
 
     def get(self, node, path):
         return get(f"http://127.0.0.1:{self.http[node]}{path}")

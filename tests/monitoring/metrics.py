@@ -421,6 +421,21 @@ def deaths(cluster):
     hold_partitions(cluster)
 
 
+def damaged_logs(cluster):
+    """Of two damaged logs, the one with another replica is repaired."""
+    names = ["kafka_log_logmanager_" + name for name in ("damagedlogcount", "damagedranges_total", "repairedranges_total")]
+    for name in names:
+        hold(cluster, name, 0)
+    for topic, replicas in (("damaged", "4"), ("repaired", "4:5")):
+        cluster.tool(f"topics --create --topic {topic} --replica-assignment {replicas}")
+        until("a record", lambda topic=topic: cluster.connect(4).produce(topic, batch()) == 0)
+        with (cluster.work / f"4/{topic}-0/{0:020}.log").open("r+b") as segment:
+            segment.write(bytes(20))
+    cluster.tool("cluster scrub --id 4", exit_code=1)
+    for name, truth in zip(names, (1, 2, 1), strict=True):
+        hold(cluster, name, truth)
+
+
 def failed_disk(cluster):
     names = ["kafka_log_logmanager_offlinelogdirectorycount", REPLICAS + "offlinereplicacount"]
     for name in names:
@@ -492,7 +507,7 @@ def unchecked():
     return sorted(name for name in used if len(held[name]) < (1 if name in AT_REST else 2))
 
 
-STEPS = [start, traffic, process, groups, transactions, scrape_during_a_stall, move, deaths, failed_disk, lost_majority, guarded]
+STEPS = [start, traffic, process, groups, transactions, scrape_during_a_stall, move, deaths, damaged_logs, failed_disk, lost_majority, guarded]
 
 
 def main():
