@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::{Arg, ArgAction, Command, value_parser};
 
+use crate::faults::FAULTS;
 use crate::history::histories_for_all_pairs;
 use crate::kernel::tracee::become_program;
 use crate::load::Task;
@@ -25,6 +26,15 @@ fn command() -> Command {
         number("histories", format!("The number of histories [default: {}, for every pair of faults]", histories_for_all_pairs())),
         number("seconds", "Begins histories for this long".to_owned()),
         number("jobs", "The number of processors to use [default: all]".to_owned()),
+        Arg::new("fault")
+            .long("fault")
+            .value_name("NAME")
+            .value_parser(|name: &str| {
+                let names = || FAULTS.iter().map(|fault| format!("{fault:?}"));
+                let found = names().position(|it| it == name).map(|index| FAULTS[index]);
+                found.ok_or_else(|| format!("the faults are {}", names().collect::<Vec<_>>().join(", ")))
+            })
+            .help("Adds this fault to every round, under the name that --tell prints"),
         flag("keep-going", "Goes on after a history has failed"),
         flag("repeat", "Plays each history twice, and fails if they differ"),
         Arg::new("tell")
@@ -54,6 +64,7 @@ pub fn run() -> Result<bool> {
         programs: Programs { ottla, simulator, tells: matches.get_one::<String>("tell").cloned() },
         first_seed: number("seed").unwrap_or(0),
         histories: number("histories").or(number("seconds").map(|_| u64::from(u32::MAX))).unwrap_or_else(histories_for_all_pairs),
+        focus: matches.get_one("fault").copied(),
         time_limit: number("seconds").map_or(Duration::MAX, Duration::from_secs),
         jobs: number("jobs").map_or(usize::MAX, |jobs| jobs.max(1) as usize),
         stops_at_failure: !matches.get_flag("keep-going"),

@@ -8,6 +8,7 @@ pub(crate) enum Cause {
     NoController,
     SecondProcess,
     WrongFormat,
+    DamagedMetadata,
 }
 
 /// Words of the node's last line, each with its cause.
@@ -21,6 +22,7 @@ pub(crate) const ENDINGS: &[(&str, Cause)] = &[
     ("No space left on device", Cause::DiskFault),
     ("no active controller could be reached", Cause::NoController),
     ("has the same node.id", Cause::SecondProcess),
+    ("is damaged or incomplete at offset", Cause::DamagedMetadata),
     ("without --standalone", Cause::WrongFormat),
 ];
 

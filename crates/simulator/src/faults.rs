@@ -7,14 +7,16 @@ use anyhow::Result;
 
 use crate::ambush::{Ambush, Work};
 use crate::chance::pick;
+use crate::damage::Part;
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::network::{Connection, Host};
 use crate::kernel::{MILLISECOND, ProcessId, SECOND};
-use crate::load::Role;
-use crate::operator::{Format, is_disposable};
+use crate::load::{OFFSETS, Role};
+use crate::operator::{CROWD, Format, is_disposable};
 use crate::plan::{CONTROLLER_PORT, TOPICS};
+use crate::service;
 use crate::witness::Amnesia;
-use crate::world::{World, registered};
+use crate::world::{World, registered, topics};
 
 /// How long a service manager waits for a node to stop.
 pub(crate) const STOP_PATIENCE_NS: u64 = 20 * SECOND;
@@ -49,6 +51,8 @@ pub(crate) enum Fault {
     OldDisk,
     /// The operator deletes a partition's directory on a stopped node.
     DeletedReplica,
+    /// A block of a file is zeroed or misplaced, or a bit flips.
+    Damage(Part),
     Isolation,
     CutFromControllers,
     OneWayCut,
@@ -66,12 +70,16 @@ pub(crate) enum Fault {
     DeleteRecords,
     TopicMadeAgain,
     Churn,
+    /// Two brokers get hundreds of partitions until the round ends.
+    Crowd,
     PreferredElection,
     UncleanElection,
     ClientKill,
     ClientPause,
     ClientIsolation,
     MalformedBatches,
+    /// A reader begins with the oldest records of all topics.
+    Latecomer,
 }
 
 pub(crate) const FAULTS: &[Fault] = &[
@@ -105,6 +113,12 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::EmptyDisk,
     Fault::OldDisk,
     Fault::DeletedReplica,
+    Fault::Damage(Part::Segment),
+    Fault::Damage(Part::CoordinatorSegment),
+    Fault::Damage(Part::Index),
+    Fault::Damage(Part::ProducerSnapshot),
+    Fault::Damage(Part::Checkpoint),
+    Fault::Damage(Part::Metadata),
     Fault::Isolation,
     Fault::CutFromControllers,
     Fault::OneWayCut,
@@ -119,12 +133,14 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::DeleteRecords,
     Fault::TopicMadeAgain,
     Fault::Churn,
+    Fault::Crowd,
     Fault::PreferredElection,
     Fault::UncleanElection,
     Fault::ClientKill,
     Fault::ClientPause,
     Fault::ClientIsolation,
     Fault::MalformedBatches,
+    Fault::Latecomer,
 ];
 
 /// The faults that take no node out of service, and so can happen again and again beside the others.
@@ -152,7 +168,10 @@ pub(crate) enum Cure {
     Repair(usize, usize),
     Mount(usize, usize, Image),
     List(usize, usize),
-    Connect(Vec<(Host, Host)>),
+    /// Puts back the damaged files of a metadata log.
+    Restore(usize),
+    /// Opens the links that were cut around a host.
+    Connect(Host, Vec<(Host, Host)>),
     Reset(Vec<Connection>),
 }
 
@@ -190,8 +209,9 @@ impl Round {
 
     pub(crate) fn inflict(&mut self, world: &mut World<'_>, fault: Fault) -> Result<()> {
         let mut index = if world.random.one_in(4) { self.anybody(world) } else { self.victim };
-        // Only the active controller can have a tail of metadata that must go.
-        if matches!(fault, Fault::Ambush(Work::Truncation | Work::Installation)) && world.random.one_in(2) {
+        // Only the active controller can have a tail of metadata that must go, and only a controller
+        // can found another cluster.
+        if matches!(fault, Fault::Ambush(Work::Truncation | Work::Installation) | Fault::MissingDisk) && world.random.one_in(2) {
             index = active_controller(world).unwrap_or(index);
         }
         let (host, node_id) = (world.machines[index].host, world.machines[index].node_id);
@@ -237,6 +257,7 @@ impl Round {
             Fault::MissingDisk | Fault::UnlistedDisk | Fault::EmptyDisk | Fault::OldDisk | Fault::DeletedReplica => {
                 self.change_disk(world, index, fault)?;
             }
+            Fault::Damage(part) => self.damage(world, index, part)?,
             Fault::Isolation => self.cut(world, host, (1..=Host::MAX).collect(), true),
             Fault::CutFromControllers => self.cut(world, host, world.plan.controllers.clone(), true),
             Fault::OneWayCut if world.random.one_in(3) => self.cut(world, host, world.clients.iter().map(|it| it.host).collect(), false),
@@ -244,11 +265,11 @@ impl Round {
             Fault::Firewall => {
                 let pairs: Vec<_> = world.plan.controllers.iter().map(|&controller| (controller, host)).collect();
                 world.kernel.network.rejecting.extend(&pairs);
-                self.cures.push(Cure::Connect(pairs));
+                self.cures.push(Cure::Connect(host, pairs));
             }
             Fault::SilentConnections | Fault::LateAnswers | Fault::LateRequests => self.stall(world, fault, host, client),
             Fault::Reassignment => {
-                let topic = pick(&mut world.random, &[self.topic, self.topic, self.topic, "__consumer_offsets", "__transaction_state"]);
+                let topic = pick(&mut world.random, &[self.topic, self.topic, self.topic, OFFSETS, "__transaction_state"]);
                 world.reassign(topic, if topic == self.topic { self.partition } else { 0 }, node_id)?;
             }
             Fault::Move => self.move_replicas(world, index)?,
@@ -261,6 +282,7 @@ impl Round {
                 TOPICS.iter().filter(|it| it.name == topic).try_for_each(|it| world.create(it).map(drop))?;
             }
             Fault::Churn => drop(world.churn()?),
+            Fault::Crowd => self.crowd(world, index)?,
             Fault::PreferredElection | Fault::UncleanElection => drop(world.elect(fault == Fault::UncleanElection)?),
             Fault::ClientKill => {
                 world.kill_client(client);
@@ -269,8 +291,68 @@ impl Round {
             Fault::ClientPause => self.pause(world, world.clients[client].process),
             Fault::ClientIsolation => self.cut(world, world.clients[client].host, (1..=Host::MAX).collect(), true),
             Fault::MalformedBatches => world.run_once(Role::Forger, vec![(topic.to_owned(), 1)])?,
+            Fault::Latecomer => world.run_once(Role::Latecomer, topics())?,
         }
         Ok(())
+    }
+
+    /// Holds the faults as they are, and checks that the cluster serves meanwhile.
+    pub(crate) fn watch(&self, world: &mut World<'_>, duration_ns: u64) -> Result<()> {
+        let suspects: Vec<Host> =
+            self.cures.iter().filter_map(|cure| if let Cure::Connect(host, _) = cure { Some(*host) } else { None }).collect();
+        service::watch(world, &suspects, duration_ns)
+    }
+
+    /// Damages a file, and mostly gives the cluster a reason to read it.
+    fn damage(&mut self, world: &mut World<'_>, index: usize, part: Part) -> Result<()> {
+        let image = world.witness.image();
+        let (mut topic, mut partition) = (self.topic, self.partition);
+        if part == Part::CoordinatorSegment {
+            let mut all = vec![(OFFSETS, 0), (OFFSETS, 1), ("__transaction_state", 0), ("__share_group_state", 0)];
+            all.retain(|(name, _)| image.topics.topic(name).is_some());
+            if !all.is_empty() {
+                (topic, partition) = pick(&mut world.random, &all);
+            }
+        }
+        let Some(state) = image.topics.topic(topic).and_then(|it| it.partition(partition)) else { return Ok(()) };
+        let machine_of = |id: &i32| registered(&world.machines, &image, *id);
+        let leader = machine_of(&state.leader);
+        let heir = state.replicas.iter().find(|id| **id != state.leader && state.isr.contains(id)).and_then(machine_of);
+        let hands_over = part != Part::Metadata && world.random.one_in(2);
+        let mut candidates: Vec<usize> = heir.filter(|_| hands_over).into_iter().chain([index]).collect();
+        candidates.extend(state.replicas.iter().filter_map(machine_of));
+        for index in candidates {
+            if world.machines[index].is_retired || !world.damage(index, part, topic, partition)? {
+                continue;
+            }
+            self.cures.extend((part == Part::Metadata).then_some(Cure::Restore(index)));
+            return match (leader.filter(|&leader| hands_over && leader != index), world.random.below(6)) {
+                (Some(leader), _) => self.bring_down(world, Fault::Stop, leader),
+                (_, 0) if part.is_segment() => world.reassign(topic, partition, world.machines[index].node_id),
+                (_, 1) if part.is_segment() => world.move_replicas(index, &[(topic, partition)]),
+                (_, 2) => Ok(()),
+                _ => {
+                    let how = pick(&mut world.random, &[Fault::Stop, Fault::Kill]);
+                    self.bring_down(world, how, index)?;
+                    world.start(index)
+                }
+            };
+        }
+        Ok(())
+    }
+
+    /// Gives a broker many partitions to lead, has them written to, and often stops it.
+    fn crowd(&mut self, world: &mut World<'_>, index: usize) -> Result<()> {
+        let leader = |world: &World<'_>| Some(world.witness.image().topics.topic(CROWD)?.partition(0)?.leader);
+        if leader(world).is_none() {
+            world.crowd(world.machines[index].node_id)?;
+            world.run_until(2 * SECOND, |world| leader(world).is_some())?;
+        }
+        self.watch(world, 0)?;
+        match leader(world).and_then(|id| registered(&world.machines, &world.witness.image(), id)) {
+            Some(index) if world.random.one_in(2) => self.bring_down(world, Fault::Stop, index),
+            _ => Ok(()),
+        }
     }
 
     fn bring_down(&mut self, world: &mut World<'_>, how: Fault, index: usize) -> Result<()> {
@@ -358,7 +440,7 @@ impl Round {
 
     /// Changes what a disk holds while its node is down.
     fn change_disk(&mut self, world: &mut World<'_>, index: usize, fault: Fault) -> Result<()> {
-        let place = self.disk(world, index);
+        let place = if fault == Fault::MissingDisk && world.random.one_in(3) { 0 } else { self.disk(world, index) };
         let machine = &world.machines[index];
         let (disk, id, is_whole) = (
             machine.disks[place],
@@ -369,13 +451,11 @@ impl Round {
         let has_votes = place == 0 && world.plan.controllers.contains(&machine.node_id);
         let is_possible = match fault {
             Fault::UnlistedDisk => place != 0 && machine.data_disks.len() > 1,
-            // The only controller cannot tell this from its first start, and founds another cluster.
-            Fault::MissingDisk => !has_votes || world.plan.controllers.len() > 1,
             Fault::EmptyDisk => !has_votes,
             Fault::OldDisk => !has_votes && disk < self.old_disks.len(),
             _ => true,
         };
-        if !is_possible || !is_whole || world.has_disk_fault(index) {
+        if !is_possible || !is_whole || !world.bad_disks(index).is_empty() {
             return Ok(());
         }
         let how = pick(&mut world.random, &[Fault::Stop, Fault::Stop, Fault::Kill]);
@@ -385,7 +465,7 @@ impl Round {
             Fault::MissingDisk => {
                 self.cures.push(Cure::Mount(index, place, world.kernel.disks[disk].image()?));
                 world.kernel.disks[disk].restore(&Image::default())?;
-                world.machines[index].lacks_disk = true;
+                world.machines[index].missing_disk = Some(place);
                 world.witness.stopped_cleanly.remove(&id);
             }
             Fault::UnlistedDisk => {
@@ -404,7 +484,7 @@ impl Round {
                 world.kernel.disks[disk].restore(&self.old_disks[disk])?;
             }
             _ => {
-                world.witness.deleted_replicas.push((id, self.topic, self.partition));
+                world.witness.harms_replica(id, self.topic, self.partition);
                 world.witness.stopped_cleanly.remove(&id);
                 let directory = world.kernel.disks[disk].root.join(format!("data/{}-{}", self.topic, self.partition));
                 if directory.exists() {
@@ -422,7 +502,7 @@ impl Round {
         let pairs: Vec<_> =
             others.flat_map(|other| [(host, other), (other, host)].into_iter().take(1 + usize::from(is_both_ways))).collect();
         world.kernel.network.cut.extend(&pairs);
-        self.cures.push(Cure::Connect(pairs));
+        self.cures.push(Cure::Connect(host, pairs));
     }
 
     fn stall(&mut self, world: &mut World<'_>, fault: Fault, host: Host, client: usize) {
@@ -469,7 +549,7 @@ impl Round {
                 self.bring_down(world, Fault::Stop, index)?;
                 world.tell("cure", &format!("disk {place} of node {} is mounted", world.machines[index].host));
                 world.kernel.disks[world.machines[index].disks[place]].restore(&image)?;
-                world.machines[index].lacks_disk = false;
+                world.machines[index].missing_disk = None;
             }
             Cure::List(index, place) => {
                 self.bring_down(world, Fault::Stop, index)?;
@@ -479,7 +559,8 @@ impl Round {
                 world.witness.stopped_cleanly.remove(&world.machines[index].id());
                 world.configure(index)?;
             }
-            Cure::Connect(pairs) => {
+            Cure::Restore(index) => world.undo_damage(|_, of, damage| of == index && damage.part == Part::Metadata)?,
+            Cure::Connect(_, pairs) => {
                 world.tell("cure", "a link works again");
                 for pair in pairs {
                     world.kernel.network.cut.remove(&pair);

@@ -6,18 +6,23 @@
 //! Some bugs need three events, or two in a short time. So a history also has a few habits: mild
 //! faults that it repeats between the others. In some histories the clients wait for answers
 //! whenever a fault begins, and in some rounds the last fault outlasts every timeout.
+//!
+//! After some faults the history stands still, and `service` checks what the cluster serves meanwhile.
 
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 
 use crate::chance::pick;
+use crate::damage::Part;
 use crate::faults::{Cure, FAULTS, Fault, HABITS, Round, STOP_PATIENCE_NS, in_service, linger};
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::{MILLISECOND, SECOND};
-use crate::load::{OUTPUT, Role};
+use crate::load::{INPUT, OUTPUT, Role};
+use crate::operator::CROWD;
 use crate::plan::TOPICS;
-use crate::violation::require;
+use crate::service;
+use crate::violation::{Violation, require};
 use crate::witness::segments::list;
 use crate::world::{Client, World, registered, topics};
 
@@ -34,7 +39,7 @@ pub(crate) fn histories_for_all_pairs() -> u64 {
     (FAULTS.len() as u64).pow(2).div_ceil(ROUNDS)
 }
 
-pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
+pub(crate) fn play(world: &mut World<'_>, seed: u64, focus: Option<Fault>) -> Result<()> {
     found(world)?;
     let mut old_disks = copy_disks(world)?;
     let habits: Vec<_> = (0..world.random.below(4)).map(|_| pick(&mut world.random, HABITS)).collect();
@@ -46,10 +51,13 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
             settle(world)?;
         }
         // A step that is prime to the number of pairs reaches each, and unlike ones in a row.
-        let pair = ((seed % (1 << 32) * ROUNDS + number) * 1009) as usize % FAULTS.len().pow(2);
+        let pair = ((seed % (1 << 32) * ROUNDS + number) * 2081) as usize % FAULTS.len().pow(2);
         let mut faults = vec![FAULTS[pair / FAULTS.len()], FAULTS[pair % FAULTS.len()]];
         for _ in 0..world.random.below(4) {
             faults.insert(world.random.below(faults.len() as u64 + 1) as usize, pick(&mut world.random, FAULTS));
+        }
+        if let Some(fault) = focus {
+            faults.insert(world.random.below(faults.len() as u64 + 1) as usize, fault);
         }
         for fault in faults {
             if answers_late {
@@ -58,6 +66,13 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
             }
             round.inflict(world, fault)?;
             linger(world)?;
+            match fault {
+                // Threads get stuck one by one, and a limit ends the wait, so this is worth a longer look.
+                Fault::Disk(Health::Hung) => round.watch(world, 6 * SECOND)?,
+                Fault::Damage(_) if !world.random.one_in(3) => round.watch(world, 0)?,
+                _ if world.random.one_in(4) => round.watch(world, 0)?,
+                _ => {}
+            }
             for &habit in &habits {
                 if world.random.one_in(2) {
                     round.inflict(world, habit)?;
@@ -72,7 +87,7 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
         while !round.cures.is_empty() {
             // A node that is cut off still answers with what it knew, so cuts last long most often.
             if let [last] = &round.cures[..]
-                && world.random.one_in(if matches!(last, Cure::Connect(_)) { 2 } else { 10 })
+                && world.random.one_in(if matches!(last, Cure::Connect(..)) { 2 } else { 10 })
             {
                 world.run_for(LONG_OUTAGE_NS)?;
             }
@@ -141,20 +156,21 @@ fn settle(world: &mut World<'_>) -> Result<()> {
         world.kernel.set_health(disk, Health::Good);
     }
     retire_twins(world);
+    world.undo_damage(|_, _, damage| damage.part == Part::Metadata)?;
     for index in in_service(world) {
         // A log directory that has failed comes back only with a restart, as in Kafka.
-        if world.machines[index].life.as_ref().is_some_and(|life| life.had_disk_fault) {
+        if world.machines[index].life.as_ref().is_some_and(|life| !life.bad_disks.is_empty() || life.had_damaged_metadata()) {
             world.stop(index, STOP_PATIENCE_NS)?;
         }
         world.start(index)?;
     }
     world.tell("cure", "all faults have ended");
-    world.witness.served().clear();
+    world.witness.clear_served();
     let deadline_ns = world.kernel.now_ns + CALM_WITHIN_NS;
-    while let Some(trouble) = trouble(world) {
+    while let Some((invariant, detail)) = unrest(world)? {
         if world.kernel.now_ns > deadline_ns {
             world.witness.check_doubts()?;
-            require!(false, "a_healed_cluster_serves", "{trouble}");
+            return Err(Violation { invariant, detail }.into());
         }
         let is_idle = world.tools.values().all(|(end, _)| end.is_some());
         let image = world.witness.image();
@@ -166,8 +182,38 @@ fn settle(world: &mut World<'_>) -> Result<()> {
         }
         world.run_for(100 * MILLISECOND)?;
     }
+    // Before the clients begin, the logs must stay empty for `begin_at`.
+    if !world.clients.is_empty() {
+        service::watch(world, &[], 0)?;
+    }
     world.tell("cure", "the cluster is calm");
-    judge(world)
+    judge(world)?;
+    world.undo_damage(|_, _, _| true)?;
+    let image = world.witness.image();
+    world.machines.iter_mut().filter_map(|machine| machine.life.as_mut()).for_each(|life| life.last_calm = Some(image.clone()));
+    // So many partitions would make the rest of the history slow.
+    if image.topics.topic(CROWD).is_some() {
+        let tool = world.delete(CROWD)?;
+        world.failure_of(tool)?;
+    }
+    Ok(())
+}
+
+/// Puts back the segments that no replica can mend. Returns the invariant that fails if the cluster
+/// stays as it is, and why.
+fn unrest(world: &mut World<'_>) -> Result<Option<(&'static str, String)>> {
+    let all_run = in_service(world).iter().all(|&index| world.machines[index].life.is_some());
+    world.undo_damage(|world, index, damage| damage.part.is_segment() && all_run && !world.can_mend(index, damage, |_| true))?;
+    for index in in_service(world) {
+        if world.machines[index].life.as_ref().is_some_and(|life| life.needs_restart) {
+            world.stop(index, STOP_PATIENCE_NS)?;
+            world.start(index)?;
+        }
+    }
+    let mut damage = world.machines.iter().flat_map(|machine| &machine.damage);
+    let left =
+        damage.find(|damage| damage.part.is_segment() && damage.is_there()).map(|it| format!("{} is still damaged", it.path.display()));
+    Ok(trouble(world).map(|detail| ("a_healed_cluster_serves", detail)).or(left.map(|detail| ("damage_is_mended", detail))))
 }
 
 fn judge(world: &mut World<'_>) -> Result<()> {
@@ -187,7 +233,7 @@ fn retire_twins(world: &mut World<'_>) {
 }
 
 /// Returns what keeps the cluster from being calm.
-fn trouble(world: &mut World<'_>) -> Option<String> {
+fn trouble(world: &World<'_>) -> Option<String> {
     let image = world.witness.image();
     for machine in world.machines.iter().filter(|machine| !machine.is_retired) {
         let is_broker = world.plan.brokers.contains(&machine.node_id);
@@ -216,11 +262,12 @@ fn trouble(world: &mut World<'_>) -> Option<String> {
         if image.topics.topic(topic.name).is_none() {
             return Some(format!("the topic {} cannot be created", topic.name));
         }
-        if is_written && topic.name != OUTPUT && world.witness.served().iter().all(|(name, _)| name != topic.name) {
+        if is_written && topic.name != OUTPUT && !world.witness.has_acknowledged(topic.name) {
             return Some(format!("{} acknowledges nothing", topic.name));
         }
     }
-    None
+    let is_shared = world.clients.iter().any(|client| client.role == Role::Sharer);
+    (is_shared && !world.witness.has_shared()).then(|| "the share group accepts nothing".to_owned())
 }
 
 /// Ends the load, has every topic read, stops the cluster and has its disks compared.
@@ -233,6 +280,9 @@ fn examine(world: &mut World<'_>) -> Result<()> {
         require!(left.is_none(), "exactly_once", "the copiers never copy {left:?}");
         world.run_for(SECOND)?;
     }
+    world.run_until(CALM_WITHIN_NS, |world| world.witness.not_shared().is_none())?;
+    let left = world.witness.not_shared();
+    require!(left.is_none(), "share_groups_skip_nothing", "the share group never gets {left:?} of {INPUT}");
     (0..world.clients.len()).for_each(|index| world.kill_client(index));
     world.clients = vec![Client { role: Role::Auditor, host: 110, process: None, starts_at_ns: Some(world.kernel.now_ns) }];
     let has_read =
@@ -256,11 +306,13 @@ fn examine(world: &mut World<'_>) -> Result<()> {
         |line: &str| line.contains("not compacted") && world.witness.ever_compacted().any(|it| line.contains(&format!("/{it}-")));
     // A node that was killed while it waited for a controller may list a replica on its former disk.
     let is_old_entry = |line: &str| line.contains("has no directory") && killed.iter().any(|host| line.starts_with(host));
-    let is_harmless = |line: &&str| is_old_gap(line) || is_old_entry(line) || line.starts_with("note: ");
+    let losses = world.witness.permitted_losses();
+    let is_of_loss = |line: &str| line.split(['/', ':', ' ']).any(|word| losses.iter().any(|name| name == word));
+    let is_harmless = |line: &&str| is_old_gap(line) || is_old_entry(line) || is_of_loss(line) || line.starts_with("note: ");
     let lines: Vec<&str> = output.lines().collect();
     // The last line counts the findings.
     let are_harmless = lines.len() > 1 && lines[..lines.len() - 1].iter().all(is_harmless);
-    require!(output.is_empty() || are_harmless || world.witness.permitted_losses() > 0, "replicas_are_equal", "{output}");
+    require!(output.is_empty() || are_harmless, "replicas_are_equal", "{output}");
     ensure!(world.witness.committed_records() > 0, "the witness has seen no record");
     Ok(())
 }

@@ -7,8 +7,8 @@
 //! | `kernel` | threads, time, TCP and disks, below the system calls |
 //! | `plan`, `machine`, `world` | the cluster, and the loop that runs it |
 //! | `load`, `operator` | what clients and an operator do |
-//! | `faults`, `ambush` | what goes wrong |
-//! | `witness`, `endings` | what must hold |
+//! | `faults`, `ambush`, `damage`, `decay` | what goes wrong |
+//! | `witness`, `service`, `endings` | what must hold |
 //! | `history`, `runs` | the course of one history, and of many |
 
 // The kernel knows the registers and system calls of one kind of processor.
@@ -17,6 +17,8 @@
 mod ambush;
 mod chance;
 mod command_line;
+mod damage;
+mod decay;
 mod endings;
 mod faults;
 mod history;
@@ -26,6 +28,7 @@ mod machine;
 mod operator;
 mod plan;
 mod runs;
+mod service;
 mod violation;
 mod witness;
 mod world;

@@ -1,22 +1,47 @@
 //! A machine that runs a node: its disks, and the state of its process.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
 
+use ottla_log::metadata::image::MetadataImage;
+
+use crate::damage::{Damage, Part};
 use crate::kernel::network::Host;
-use crate::kernel::{DiskId, ProcessId};
+use crate::kernel::{DiskId, FSTAB, MOUNTINFO, ProcessId};
 use crate::witness::Node;
 
 /// The process of a node.
+#[derive(Default)]
 pub(crate) struct Life {
     pub(crate) process: ProcessId,
     pub(crate) is_ready: bool,
     /// It was sent SIGTERM.
     pub(crate) is_stopping: bool,
-    /// One of the machine's disks had a fault during this life.
-    pub(crate) had_disk_fault: bool,
+    /// The places of the disks that had a fault during this life.
+    pub(crate) bad_disks: BTreeSet<usize>,
+    /// The damage that its files had at some time during this life.
+    pub(crate) damage: Vec<Rc<Damage>>,
+    /// The operator has put a segment back under it.
+    pub(crate) needs_restart: bool,
+    /// The metadata when the cluster was last calm, if this process ran then.
+    pub(crate) last_calm: Option<Arc<MetadataImage>>,
     pub(crate) last_error: String,
 }
 
+impl Life {
+    /// Returns the names of the files of the metadata log that were damaged during this life.
+    pub(crate) fn damaged_metadata(&self) -> impl Iterator<Item = &str> {
+        self.damage.iter().filter(|damage| damage.part == Part::Metadata).filter_map(|damage| damage.path.file_name()?.to_str())
+    }
+
+    pub(crate) fn had_damaged_metadata(&self) -> bool {
+        self.damaged_metadata().next().is_some()
+    }
+}
+
+#[derive(Default)]
 pub(crate) struct Machine {
     pub(crate) host: Host,
     /// It differs from the host on a machine that replaces or duplicates another one.
@@ -29,8 +54,10 @@ pub(crate) struct Machine {
     pub(crate) life: Option<Life>,
     /// When the node is started if it does not run then. `None` leaves it down.
     pub(crate) starts_at_ns: Option<u64>,
-    /// A disk is not mounted.
-    pub(crate) lacks_disk: bool,
+    /// The place of a disk that is not mounted.
+    pub(crate) missing_disk: Option<usize>,
+    /// What its files have suffered since the last calm. The node may have mended it.
+    pub(crate) damage: Vec<Rc<Damage>>,
     /// It was formatted as a cluster of its own, so what it claims is not the cluster's.
     pub(crate) is_misformatted: bool,
     /// It has been taken out of the cluster for good.
@@ -63,8 +90,32 @@ impl Machine {
         self.data_disks.iter().map(|&place| self.directory.join(Machine::log_dir(place))).collect()
     }
 
+    /// Writes the tables of the disks that should be mounted, and of those that are.
+    pub(crate) fn write_mount_tables(&self, has_fstab: bool) -> std::io::Result<()> {
+        let point = |place: usize| self.directory.join(format!("disk{place}")).display().to_string();
+        let wanted = (0..self.disks.len()).filter(|_| has_fstab).map(|place| format!("/dev/disk{place} {} xfs nofail 0 0\n", point(place)));
+        let mounted = (0..self.disks.len()).filter(|&place| Some(place) != self.missing_disk).map(point);
+        let present =
+            (1..).zip(["/".to_owned()].into_iter().chain(mounted)).map(|(id, point)| format!("{id} 1 8:{id} / {point} rw - xfs disk rw\n"));
+        for (name, table) in [(FSTAB, wanted.collect::<String>()), (MOUNTINFO, present.collect())] {
+            let path = self.directory.join(name.trim_start_matches('/'));
+            path.parent().into_iter().try_for_each(std::fs::create_dir_all)?;
+            std::fs::write(path, table)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn metadata_log(&self) -> PathBuf {
+        self.directory.join(Machine::log_dir(0)).join("__cluster_metadata-0")
+    }
+
     pub(crate) fn node(&self) -> Option<Node> {
-        let metadata_log = self.directory.join(Machine::log_dir(0)).join("__cluster_metadata-0");
-        Some(Node { id: self.id(), process: self.process().filter(|_| !self.is_misformatted)?, log_dirs: self.log_dirs(), metadata_log })
+        Some(Node {
+            id: self.id(),
+            process: self.process().filter(|_| !self.is_misformatted)?,
+            log_dirs: self.log_dirs(),
+            metadata_log: self.metadata_log(),
+            damage: self.damage.clone(),
+        })
     }
 }

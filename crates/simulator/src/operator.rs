@@ -13,6 +13,11 @@ use crate::machine::Machine;
 use crate::plan::Topic;
 use crate::world::World;
 
+/// A topic that takes two brokers past every number of partitions from which on a node works in
+/// another way. The highest is that of a hand-over in steps, 250.
+pub(crate) const CROWD: &str = "crowd";
+const CROWD_PARTITIONS: usize = 260;
+
 /// How a controller of a dynamic quorum is formatted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -35,19 +40,7 @@ impl World<'_> {
         let directory = self.root.join(format!("host{host}"));
         let disks = (0..first + data_disks.len()).map(|place| self.kernel.add_disk(directory.join(format!("disk{place}"))));
         let disks = disks.collect::<Result<_>>()?;
-        let (life, starts_at_ns, lacks_disk, is_misformatted, is_retired) = Default::default();
-        self.machines.push(Machine {
-            host,
-            node_id,
-            directory,
-            disks,
-            data_disks,
-            life,
-            starts_at_ns,
-            lacks_disk,
-            is_misformatted,
-            is_retired,
-        });
+        self.machines.push(Machine { host, node_id, directory, disks, data_disks, ..Default::default() });
         let index = self.machines.len() - 1;
         self.configure(index)?;
         self.format(index, Format::Founding)?;
@@ -110,6 +103,15 @@ impl World<'_> {
             Some(_) => self.delete("wide"),
             None => self.create(&Topic { name: "wide", partitions: 20, replication_factor: 2, config: None }),
         }
+    }
+
+    /// Creates [`CROWD`], with all its leaders on one broker and all its followers on another.
+    pub(crate) fn crowd(&mut self, leader: Host) -> Result<ProcessId> {
+        let mut brokers = self.plan.brokers.clone();
+        self.random.shuffle(&mut brokers);
+        brokers.sort_by_key(|&id| id != leader);
+        let assignment = vec![format!("{}:{}", brokers[0], brokers[1]); CROWD_PARTITIONS].join(",");
+        self.ask("topics", &format!("--create --topic {CROWD} --replica-assignment {assignment}"))
     }
 
     /// Sets a config of a topic, or removes it if it is set.

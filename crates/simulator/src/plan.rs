@@ -7,10 +7,13 @@ use ottla_wire::common::uuid::Uuid;
 
 use crate::chance::pick;
 use crate::kernel::network::{Host, address_of};
-use crate::load::{INPUT, OUTPUT, Role};
+use crate::load::{DELIVERY_COUNT_LIMIT, INPUT, OUTPUT, Role, SMALL_FETCH_BYTES};
 
 pub(crate) const BROKER_PORT: u16 = 9092;
 pub(crate) const CONTROLLER_PORT: u16 = 9093;
+
+pub(crate) const MIN_INSYNC_REPLICAS: usize = 2;
+pub(crate) const OFFSETS_PARTITIONS: i32 = 2;
 
 pub(crate) struct Topic {
     pub(crate) name: &'static str,
@@ -40,6 +43,8 @@ pub(crate) struct Plan {
     pub(crate) dynamic_quorum: Option<Vec<Uuid>>,
     pub(crate) data_disks: usize,
     pub(crate) has_metadata_disk: bool,
+    /// The disks stand in `/etc/fstab`. Otherwise a node has a folder for its notes about them.
+    pub(crate) has_fstab: bool,
     /// The features that are not at their default levels.
     pub(crate) features: Vec<&'static str>,
     pub(crate) syncs_all: bool,
@@ -55,10 +60,12 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn new(random: &mut Random) -> Plan {
-        let layouts: [(&[Host], &[Host]); 4] =
-            [(&[1, 2, 3], &[1, 2, 3]), (&[1, 2, 3], &[1, 2, 3, 4]), (&[9], &[1, 2, 3]), (&[7, 8, 9], &[1, 2, 3])];
+        let layouts: [(&[Host], &[Host]); 5] =
+            [(&[1], &[1, 2, 3]), (&[1, 2, 3], &[1, 2, 3]), (&[1, 2, 3], &[1, 2, 3, 4]), (&[9], &[1, 2, 3]), (&[7, 8, 9], &[1, 2, 3])];
         let (controllers, brokers) = pick(random, &layouts);
         let checkpoint_ms = pick(random, &[3000, 20_000, 60_000]);
+        let mut clients = CLIENTS[..pick(random, &[1, 2, 4, 4])].to_vec();
+        clients.extend(random.one_in(3).then_some(Role::Sharer));
         Plan {
             cluster_id: Uuid::random(random),
             dynamic_quorum: random.one_in(2).then(|| controllers.iter().map(|_| Uuid::random(random)).collect()),
@@ -66,13 +73,14 @@ impl Plan {
             brokers: brokers.to_vec(),
             data_disks: pick(random, &[1, 2, 2, 2]),
             has_metadata_disk: !random.one_in(3),
+            has_fstab: random.one_in(2),
             features: ["eligible.leader.replicas.version=0", "transaction.version=1"].into_iter().filter(|_| random.one_in(3)).collect(),
             syncs_all: random.one_in(5),
             first_offset: pick(random, &[0, 0, 0, 0, (1 << 31) - 40, (1 << 32) - 40]),
             max_open_files: pick(random, &[200, 4096]),
             worker_threads: pick(random, &["1", "2"]),
             group_protocol: pick(random, &["classic", "consumer"]),
-            clients: pick(random, &[1, 2, 4, 4].map(|count| CLIENTS[..count].to_vec())),
+            clients,
             settings: vec![
                 ("log.roll.ms", pick(random, &[1500, 5000, 15_000])),
                 ("log.flush.offset.checkpoint.interval.ms", checkpoint_ms),
@@ -83,6 +91,11 @@ impl Plan {
                 ("metadata.max.retention.bytes", pick(random, &[1, 1, 20_000])),
                 ("metadata.max.idle.interval.ms", pick(random, &[500, 2000])),
                 ("initial.broker.registration.timeout.ms", pick(random, &[8000, 20_000])),
+                ("replica.fetch.max.bytes", pick(random, &[SMALL_FETCH_BYTES as u64, 1 << 20])),
+                ("replica.fetch.response.max.bytes", pick(random, &[2 * SMALL_FETCH_BYTES as u64, 10 << 20, 10 << 20])),
+                ("log.dir.hang.timeout.ms", pick(random, &[4000, 6000])),
+                ("log.scrub.interval.ms", pick(random, &[10_000, 25_000])),
+                ("share.coordinator.snapshot.update.records.per.snapshot", pick(random, &[5, 500])),
             ],
         }
     }
@@ -107,6 +120,9 @@ impl Plan {
             format!("listeners={}", listeners.join(",")),
             format!("log.dirs={}", log_dirs.join(",")),
             format!("metadata.log.dir={metadata_dir}"),
+            format!("min.insync.replicas={MIN_INSYNC_REPLICAS}"),
+            format!("offsets.topic.num.partitions={OFFSETS_PARTITIONS}"),
+            format!("group.share.delivery.count.limit={DELIVERY_COUNT_LIMIT}"),
         ];
         if self.dynamic_quorum.is_some() {
             lines.push(format!("controller.quorum.bootstrap.servers={}", servers(&self.controllers, CONTROLLER_PORT)));
@@ -127,8 +143,6 @@ pub(crate) fn servers(hosts: &[Host], port: u16) -> String {
 const SETTINGS: &str = "
 controller.listener.names=CONTROLLER
 auto.create.topics.enable=false
-min.insync.replicas=2
-offsets.topic.num.partitions=2
 offsets.topic.replication.factor=3
 transaction.state.log.num.partitions=1
 transaction.state.log.replication.factor=3
@@ -143,6 +157,7 @@ socket.connection.setup.timeout.ms=3000
 socket.connection.setup.timeout.max.ms=8000
 leader.imbalance.check.interval.seconds=20
 log.dir.failure.timeout.ms=10000
+log.index.interval.bytes=200
 log.initial.task.delay.ms=1000
 log.retention.check.interval.ms=2000
 log.segment.delete.delay.ms=3000
@@ -155,4 +170,15 @@ group.consumer.min.session.timeout.ms=4000
 group.consumer.session.timeout.ms=4000
 group.consumer.min.heartbeat.interval.ms=1000
 group.consumer.heartbeat.interval.ms=1000
+group.share.min.session.timeout.ms=4000
+group.share.session.timeout.ms=4000
+group.share.min.heartbeat.interval.ms=1000
+group.share.heartbeat.interval.ms=1000
+group.share.min.record.lock.duration.ms=4000
+group.share.record.lock.duration.ms=4000
+group.share.initialize.retry.interval.ms=5000
+share.coordinator.state.topic.num.partitions=1
+share.coordinator.state.topic.replication.factor=3
+share.coordinator.state.topic.min.isr=2
+share.coordinator.state.topic.prune.interval.ms=20000
 ";

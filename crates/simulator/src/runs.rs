@@ -12,6 +12,7 @@ use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::Pid;
 
+use crate::faults::Fault;
 use crate::history;
 use crate::kernel::SECOND;
 use crate::violation::Violation;
@@ -21,6 +22,8 @@ pub(crate) struct Options {
     pub(crate) programs: Programs,
     pub(crate) first_seed: u64,
     pub(crate) histories: u64,
+    /// Every round has this fault too.
+    pub(crate) focus: Option<Fault>,
     /// No history begins after this time.
     pub(crate) time_limit: Duration,
     pub(crate) jobs: usize,
@@ -40,6 +43,7 @@ struct Outcome {
     fingerprint: u64,
     records: usize,
     permitted_losses: usize,
+    reached: BTreeMap<&'static str, u64>,
 }
 
 fn play(seed: u64, options: &Options) -> Result<Outcome> {
@@ -48,7 +52,7 @@ fn play(seed: u64, options: &Options) -> Result<Outcome> {
     let parent = options.keep.clone().unwrap_or_else(|| if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() });
     let root = tempfile::Builder::new().prefix("ottla-").disable_cleanup(options.keep.is_some()).tempdir_in(parent.canonicalize()?)?;
     let mut world = World::new(seed, &options.programs, root.path());
-    let failure = history::play(&mut world, seed).err().map(|error| match error.downcast::<Violation>() {
+    let failure = history::play(&mut world, seed, options.focus).err().map(|error| match error.downcast::<Violation>() {
         Ok(Violation { invariant, detail }) => (invariant, detail),
         Err(error) => ("the simulator failed", format!("{error:#}")),
     });
@@ -58,7 +62,8 @@ fn play(seed: u64, options: &Options) -> Result<Outcome> {
         calls: world.kernel.calls,
         fingerprint: world.kernel.fingerprint,
         records: world.witness.committed_records(),
-        permitted_losses: world.witness.permitted_losses(),
+        permitted_losses: world.witness.permitted_losses().len(),
+        reached: world.witness.reached.clone(),
     })
 }
 
@@ -114,6 +119,9 @@ fn summarize(outcomes: &BTreeMap<u64, Outcome>, elapsed: Duration) -> Result<boo
         sum(|it| it.records as u64),
         sum(|it| it.permitted_losses as u64),
     )?;
+    let mut reached: BTreeMap<&str, u64> = BTreeMap::new();
+    outcomes.values().flat_map(|outcome| &outcome.reached).for_each(|(place, count)| *reached.entry(place).or_default() += count);
+    reached.iter().try_for_each(|(place, count)| writeln!(out, "{place}: {count}"))?;
     let failed: Vec<u64> = outcomes.iter().filter(|(_, outcome)| outcome.failure.is_some()).map(|(&seed, _)| seed).collect();
     if let Some(seed) = failed.first() {
         writeln!(out, "to see a history, add: --seed {seed} --histories 1 --tell")?;

@@ -3,7 +3,7 @@
 //! The world also does what a service manager does: it starts a node or a client again that has
 //! ended by itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -90,7 +90,8 @@ impl<'a> World<'a> {
         // The level is the same whether or not anybody reads the log, because writing it takes turns.
         let level = self.programs.tells.clone().filter(|filter| !filter.is_empty()).unwrap_or_else(|| "info".to_owned());
         let variables = [("RUST_LOG", &*level), ("TZ", "UTC0"), ("TOKIO_WORKER_THREADS", self.plan.worker_threads), ("HOME", ".")];
-        let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let mut variables: Vec<_> = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        variables.extend((!self.plan.has_fstab).then(|| ("XDG_STATE_HOME".to_owned(), directory.join("state").display().to_string())));
         self.kernel.spawn(host, &Program { path: path.to_owned(), arguments, directory, variables, max_open_files })
     }
 
@@ -118,15 +119,17 @@ impl<'a> World<'a> {
         servers(&hosts, BROKER_PORT)
     }
 
-    pub(crate) fn has_disk_fault(&self, index: usize) -> bool {
+    /// Returns the places of a machine's disks that have a fault now.
+    pub(crate) fn bad_disks(&self, index: usize) -> BTreeSet<usize> {
         let machine = &self.machines[index];
-        machine.lacks_disk || machine.disks.iter().any(|&disk| self.kernel.disks[disk].health != Health::Good)
+        let is_bad = |place: &usize| self.kernel.disks[machine.disks[*place]].health != Health::Good;
+        (0..machine.disks.len()).filter(is_bad).chain(machine.missing_disk).collect()
     }
 
     pub(crate) fn spoil_disk(&mut self, index: usize, place: usize, health: Health) {
         self.tell("fault", &format!("disk {place} of node {} is {health:?}", self.machines[index].host));
         self.kernel.set_health(self.machines[index].disks[place], health);
-        self.machines[index].life.iter_mut().for_each(|life| life.had_disk_fault = true);
+        self.machines[index].life.iter_mut().for_each(|life| life.bad_disks.extend([place]));
         self.witness.stopped_cleanly.remove(&self.machines[index].id());
     }
 
@@ -137,12 +140,13 @@ impl<'a> World<'a> {
         if machine.life.is_some() || machine.is_retired {
             return Ok(());
         }
+        machine.write_mount_tables(self.plan.has_fstab)?;
         let (host, directory) = (machine.host, machine.directory.clone());
         self.tell(&format!("node {host}"), "is started");
         let arguments = ["serve", "--config", "server.properties"].map(str::to_owned).to_vec();
         let process = self.spawn(host, &self.programs.ottla, directory, arguments, self.plan.max_open_files)?;
-        let had_disk_fault = self.has_disk_fault(index);
-        self.machines[index].life = Some(Life { process, is_ready: false, is_stopping: false, had_disk_fault, last_error: String::new() });
+        let damage = self.machines[index].damage.iter().filter(|damage| damage.is_there()).cloned().collect();
+        self.machines[index].life = Some(Life { process, bad_disks: self.bad_disks(index), damage, ..Default::default() });
         self.machines[index].node().iter().for_each(|node| self.witness.starts(node));
         self.begins(index, Work::Start);
         Ok(())
@@ -298,13 +302,24 @@ impl<'a> World<'a> {
         let machine = &self.machines[index];
         let Some(node) = machine.node() else { return Ok(()) };
         let has_suffix = |suffix| path.to_string_lossy().ends_with(suffix);
+        let is_under_mount = machine.missing_disk.is_some_and(|place| path.starts_with(&self.kernel.disks[machine.disks[place]].root));
+        require!(
+            !(is_under_mount && has_suffix("/meta.properties")),
+            "a_missing_disk_is_not_new",
+            "node {} writes {}",
+            machine.host,
+            path.display()
+        );
         match operation {
+            FileOperation::SyncAll => self.witness.reach("syncs of a whole file system"),
             FileOperation::Rename if has_suffix("-delete") => {
                 let disks = machine.disks.iter().map(|&disk| &self.kernel.disks[disk]);
                 let failed: Vec<_> = disks.filter(|disk| disk.health == Health::Broken).map(|disk| disk.root.clone()).collect();
                 self.witness.discarded(&node, path, &failed)?;
             }
             FileOperation::Rename => self.witness.renamed(&node, path)?,
+            // A repair writes into an old segment.
+            FileOperation::Write if machine.life.iter().flat_map(|life| &life.damage).any(|damage| damage.path == path) => {}
             FileOperation::Write if has_suffix(".log") => files::appended(&node, path)?,
             FileOperation::Truncate | FileOperation::Remove if has_suffix(".log") && machine.is_starting() => {
                 self.witness.recovered(&node, path);
@@ -345,7 +360,8 @@ impl<'a> World<'a> {
             let (life, id, host) = (machine.life.take().context("a life")?, machine.id(), machine.host);
             let is_unfenced = self.witness.image().cluster.broker(id).is_some_and(|broker| !broker.fenced);
             let is_true = |cause: Cause| match cause {
-                Cause::DiskFault => life.had_disk_fault,
+                Cause::DiskFault => !life.bad_disks.is_empty(),
+                Cause::DamagedMetadata => life.had_damaged_metadata(),
                 Cause::NoController => !life.is_ready,
                 // A controller that has just become active gives one more session to a process that
                 // was killed, or that stopped while it was cut off.
@@ -354,6 +370,7 @@ impl<'a> World<'a> {
             };
             let is_named =
                 ENDINGS.iter().any(|&(words, cause)| is_true(cause) && life.last_error.to_lowercase().contains(&words.to_lowercase()));
+            let is_named = is_named || life.damaged_metadata().any(|file| life.last_error.contains(file));
             let was_asked = life.is_stopping && matches!(end, End::Exit(0) | End::Signal(Signal::SIGTERM));
             require!(
                 was_asked || (end == End::Exit(1) && is_named),
@@ -362,7 +379,7 @@ impl<'a> World<'a> {
                 life.last_error
             );
             machine.starts_at_ns = again_ns.filter(|_| !life.is_stopping);
-            if life.had_disk_fault || has_twin || (life.is_ready && !was_asked) {
+            if !life.bad_disks.is_empty() || life.had_damaged_metadata() || has_twin || (life.is_ready && !was_asked) {
                 self.witness.stopped_cleanly.remove(&id);
             } else if life.is_ready {
                 self.witness.stopped_cleanly.insert(id);

@@ -153,6 +153,17 @@ impl Disk {
         Ok(())
     }
 
+    /// Changes the first bytes of a file behind the back of its program, synced or not.
+    pub(crate) fn overwrite(&mut self, path: &Path, beginning: &[u8]) -> io::Result<()> {
+        match self.inode(path).map(|inode| &mut self.nodes[inode].content) {
+            Some(Content::File { real, synced }) => {
+                synced.iter_mut().flatten().zip(beginning).for_each(|(byte, new)| *byte = *new);
+                real.write_all_at(beginning, 0)
+            }
+            _ => Err(io::Error::other(format!("{} is not a file on the disk", path.display()))),
+        }
+    }
+
     pub(super) fn real_file(&self, inode: Inode) -> Option<&File> {
         match &self.nodes[inode].content {
             Content::File { real, .. } => Some(real),

@@ -35,7 +35,13 @@ pub(crate) const MILLISECOND: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1000 * MILLISECOND;
 
 /// The wall clock when the simulated time is 0: 2026-01-01T00:00:00Z.
-const WALL_LEAD_NS: u64 = 1_767_225_600 * SECOND;
+pub(crate) const WALL_LEAD_NS: u64 = 1_767_225_600 * SECOND;
+
+pub(crate) const FSTAB: &str = "/etc/fstab";
+pub(crate) const MOUNTINFO: &str = "/proc/self/mountinfo";
+
+/// The files in which the hosts differ. A program finds them below its working directory.
+const HOST_FILES: [&str; 2] = [FSTAB, MOUNTINFO];
 
 /// How a process has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +58,8 @@ pub(crate) enum FileOperation {
     Rename,
     Remove,
     Sync,
+    /// A sync of the whole file system.
+    SyncAll,
 }
 
 /// Something that a process did.
@@ -155,6 +163,10 @@ impl Kernel {
 
     pub(crate) fn is_running(&self, id: ProcessId) -> bool {
         self.processes.contains_key(&id)
+    }
+
+    pub(crate) fn is_paused(&self, id: ProcessId) -> bool {
+        self.processes.get(&id).is_some_and(|process| process.is_paused)
     }
 
     pub(crate) fn set_paused(&mut self, id: ProcessId, is_paused: bool) {

@@ -190,6 +190,25 @@ impl Network {
         accepted.filter_map(connection).collect()
     }
 
+    /// Connects and sends for a caller that is not a process.
+    pub(crate) fn call(&mut self, from: Host, to: SocketAddrV4, bytes: Vec<u8>, now_ns: u64) -> SocketId {
+        let id = self.open(from);
+        self.connect(id, to, now_ns);
+        self.send(id, bytes, now_ns);
+        id
+    }
+
+    /// Returns all that has arrived for such a caller, and whether nothing more will.
+    pub(crate) fn received(&mut self, id: SocketId) -> (&[u8], bool) {
+        let has_ended = self.sockets[id].has_ended();
+        (self.sockets[id].received.make_contiguous(), has_ended)
+    }
+
+    pub(crate) fn hang_up(&mut self, id: SocketId, now_ns: u64) {
+        self.sockets[id].received.clear();
+        self.close(id, now_ns);
+    }
+
     /// Holds back what a socket sends.
     pub(crate) fn stall(&mut self, id: SocketId, until_ns: u64) {
         self.sockets[id].stalled_until_ns = until_ns;

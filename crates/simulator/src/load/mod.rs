@@ -5,13 +5,14 @@ mod copier;
 mod forger;
 mod provisioner;
 mod reader;
+mod sharer;
 mod writer;
 
 use std::io::Write;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_client::{ClientConfig, ClientKind, ConsumerRecord};
 use ottla_wire::common::random::Random;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,14 @@ use serde::{Deserialize, Serialize};
 /// removes no record from either.
 pub(crate) const INPUT: &str = "input";
 pub(crate) const OUTPUT: &str = "output";
+
+pub(crate) const OFFSETS: &str = "__consumer_offsets";
+
+/// A limit for the fetches of a partition that holds a few usual batches, but not a large one.
+pub(crate) const SMALL_FETCH_BYTES: i32 = 400;
+
+/// How often a share group hands out a record before it gives up on it.
+pub(crate) const DELIVERY_COUNT_LIMIT: i16 = 10;
 
 /// What a client is to do.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,6 +49,10 @@ pub(crate) enum Role {
     Reader,
     /// Copies [`INPUT`] to [`OUTPUT`] exactly once, under the transactional ID with this number.
     Copier(u8),
+    /// Reads [`INPUT`] in a share group, and accepts or releases each record.
+    Sharer,
+    /// Reads all topics from their beginning for a few seconds, and exits.
+    Latecomer,
     /// Sends a few batches that may be malformed, and exits.
     Forger,
     /// Sets many quotas through the broker with this ID, and exits.
@@ -69,6 +82,13 @@ pub(crate) enum Report {
     },
     /// The reader's group has committed this offset.
     Committed(Place),
+    /// The share group has got this record.
+    Delivered {
+        place: Place,
+        value: String,
+    },
+    /// A broker has confirmed that the share group is done with this record.
+    Accepted(Place),
     /// The records of a transaction have its name as their key.
     TransactionEnded {
         name: String,
@@ -94,10 +114,12 @@ impl Task {
             ("socket.connection.setup.timeout.max.ms", "4000"),
         ];
         let builder = ClientConfig::builder(kind).flag("bootstrap.servers", &self.servers).property("client.id", &self.name);
+        let builder = if self.role == Role::Sharer { builder.of_share_group() } else { builder };
         Ok(usual.iter().chain(properties).fold(builder, |builder, (key, value)| builder.property(*key, *value)).build()?)
     }
 
     fn consumer_config(&self, group: Option<&str>) -> Result<ClientConfig> {
+        let small_fetch_bytes = SMALL_FETCH_BYTES.to_string();
         let mut properties = vec![
             ("enable.auto.commit", "false"),
             ("auto.offset.reset", "earliest"),
@@ -110,6 +132,8 @@ impl Task {
             if self.group_protocol == "classic" {
                 properties.extend([("session.timeout.ms", "4000"), ("heartbeat.interval.ms", "1000")]);
             }
+        } else {
+            properties.push(("max.partition.fetch.bytes", &small_fetch_bytes));
         }
         self.config(ClientKind::Consumer, &properties)
     }
@@ -121,6 +145,8 @@ impl Task {
                 Role::Writer => writer::write(self).await,
                 Role::Reader => reader::read(&self).await,
                 Role::Copier(number) => copier::copy(&self, number).await,
+                Role::Sharer => sharer::share(&self).await,
+                Role::Latecomer => reader::catch_up(&self).await,
                 Role::Forger => forger::forge(&self).await,
                 Role::Provisioner(broker) => provisioner::provision(&self, broker).await,
                 Role::Auditor => reader::audit(&self).await,
@@ -131,6 +157,10 @@ impl Task {
 
 async fn pause(random: &mut Random, max_ms: u64) {
     tokio::time::sleep(Duration::from_millis(random.below(max_ms))).await;
+}
+
+fn place(record: &ConsumerRecord) -> Place {
+    Place { topic: record.topic.to_string(), partition: record.partition, offset: record.offset }
 }
 
 fn text(value: Option<&[u8]>) -> String {

@@ -1,17 +1,13 @@
 //! Reads committed records: as they come, or once from the beginning.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use ottla_client::consumer::{Consumer, ConsumerRecord};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{Place, Report, Task, pause, text};
-
-fn place(record: &ConsumerRecord) -> Place {
-    Place { topic: record.topic.to_string(), partition: record.partition, offset: record.offset }
-}
+use super::{Place, Report, Task, pause, place, text};
 
 async fn poll(consumer: &Consumer) -> Result<Vec<ConsumerRecord>> {
     let records = consumer.poll(Duration::from_millis(500)).await?;
@@ -49,11 +45,26 @@ async fn read_and_commit(consumer: &Consumer, polls: u64, random: &mut Random) -
     Ok(())
 }
 
-pub(super) async fn audit(task: &Task) -> Result<()> {
+async fn assigned_to_all(task: &Task) -> Result<(Consumer, Vec<TopicPartition>)> {
     let consumer = Consumer::new(&task.consumer_config(None)?).await?;
     let all = task.topics.iter().flat_map(|(topic, count)| (0..*count).map(move |index| TopicPartition::new(topic.as_str(), index)));
     let partitions: Vec<TopicPartition> = all.collect();
     consumer.assign(partitions.clone());
+    Ok((consumer, partitions))
+}
+
+/// The witness judges these fetches on the wire.
+pub(super) async fn catch_up(task: &Task) -> Result<()> {
+    let (consumer, _) = assigned_to_all(task).await?;
+    let end = Instant::now() + Duration::from_secs(4);
+    while Instant::now() < end {
+        consumer.poll(Duration::from_millis(500)).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn audit(task: &Task) -> Result<()> {
+    let (consumer, partitions) = assigned_to_all(task).await?;
     for (partition, end) in consumer.end_offsets(&partitions).await {
         let end = end?.offset;
         while consumer.position(&partition).await? < end {

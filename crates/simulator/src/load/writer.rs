@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_client::producer::RecordMetadata;
-use ottla_client::{ClientKind, Producer, ProducerRecord};
+use ottla_client::{ClientKind, Producer, ProducerRecord, RecordHeader};
 use ottla_wire::common::random::Random;
 use tokio::task::JoinSet;
 
-use super::{OUTPUT, Place, Report, Task, pause};
+use super::{INPUT, OUTPUT, Place, Report, SMALL_FETCH_BYTES, Task, pause};
 
 pub(super) async fn write(task: Task) -> Result<()> {
     let mut writers = JoinSet::new();
@@ -38,7 +38,10 @@ async fn write_topic(task: Task, topic: String, partitions: i32) -> Result<()> {
             // Compaction removes every other record, and so leaves gaps.
             let key = if random.one_in(2) { "same" } else { &value };
             let (key, bytes) = (Some(key.as_bytes()), Some(value.as_bytes()));
-            let record = ProducerRecord { topic: &topic, partition: Some(partition), key, value: bytes, ..Default::default() };
+            // Some topics get batches that are larger than a fetch, between others that do not.
+            let is_large = topic != INPUT && random.one_in(10);
+            let headers: &[RecordHeader] = if is_large { &[ballast(&mut random)] } else { &[] };
+            let record = ProducerRecord { topic: &topic, partition: Some(partition), key, value: bytes, headers, ..Default::default() };
             let (topic, value) = (topic.clone(), value.clone());
             let report = move |result: Result<RecordMetadata, _>| {
                 if let Ok(RecordMetadata { offset, .. }) = result {
@@ -51,4 +54,10 @@ async fn write_topic(task: Task, topic: String, partitions: i32) -> Result<()> {
         }
         pause(&mut random, 1400).await;
     }
+}
+
+/// Returns a header that no codec makes smaller.
+fn ballast(random: &mut Random) -> RecordHeader {
+    let noise: Vec<u8> = (0..SMALL_FETCH_BYTES).map(|_| random.next_u64() as u8).collect();
+    RecordHeader { key: "ballast".into(), value: Some(noise.into()) }
 }

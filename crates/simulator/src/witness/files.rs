@@ -47,6 +47,9 @@ impl Witness {
             return;
         }
         for (&key, ledger) in self.ledgers.iter().filter(|(key, _)| self.metadata.image().topics.topic_by_id(key.0).is_some()) {
+            if self.is_harmed(node.id, &ledger.topic, key.1) {
+                continue;
+            }
             let is_committed = |(offset, record): &(i64, _)| ledger.records.get(offset) == Some(record);
             if let Some((offset, _)) = self.replica(node, key, 0).into_iter().rfind(is_committed) {
                 self.at_start.insert((node.id, key), offset);

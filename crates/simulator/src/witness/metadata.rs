@@ -2,7 +2,6 @@
 //! nodes.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
@@ -16,7 +15,7 @@ use ottla_log::raft::snapshot::{Snapshot, SnapshotId};
 use ottla_log::raft::voters::{ReplicaKey, VoterSet};
 use ottla_wire::protocol::batch::BatchHeader;
 
-use super::segments;
+use super::{Node, segments};
 use crate::violation::require;
 
 /// The images before and after a batch.
@@ -57,19 +56,20 @@ impl Metadata {
         self.leaders.values().next_back().copied()
     }
 
-    /// Returns whether a log has batches of the newest epoch. Before that it may end with some that
+    /// Returns whether a node has batches of the newest epoch. Before that it may end with some that
     /// were never committed.
-    pub(super) fn is_followed_in(&self, directory: &Path) -> bool {
+    pub(super) fn is_followed_by(&self, node: &Node) -> bool {
         const RECENT_OFFSETS: i64 = 100;
-        let last = segments::batches(directory, self.end_offset() - RECENT_OFFSETS).pop_last();
+        let last = segments::batches(&node.metadata_log, self.end_offset() - RECENT_OFFSETS, &node.damage).pop_last();
         last.and_then(|(_, batch)| BatchHeader::parse(&batch).ok())
             .is_some_and(|it| it.partition_leader_epoch >= self.image().provenance.epoch)
     }
 
     /// Holds a node's log between two offsets against what is committed, and replays what is new.
-    pub(super) fn committed(&mut self, node: i32, directory: &Path, from: i64, high_watermark: i64) -> Result<Vec<Step>> {
+    pub(super) fn committed(&mut self, node: &Node, from: i64, high_watermark: i64) -> Result<Vec<Step>> {
+        let (stored, node) = (segments::batches(&node.metadata_log, from.min(self.end_offset()), &node.damage), node.id);
         let mut steps = Vec::new();
-        for (&offset, batch) in segments::batches(directory, from.min(self.end_offset())).range(..high_watermark) {
+        for (&offset, batch) in stored.range(..high_watermark) {
             if offset == self.end_offset() {
                 steps.extend(self.replay(batch)?);
                 self.batches.insert(offset, batch.clone());
@@ -152,8 +152,9 @@ impl Metadata {
 
 /// Holds the end that a node names for its log against its files. A leader takes two logs for equal
 /// up to an offset at which they have the same epoch.
-pub(super) fn check_end(node: i32, directory: &Path, offset: i64, epoch: i32) -> Result<()> {
-    if let Some((_, batch)) = segments::batches(directory, offset - 1).range(..offset).next_back() {
+pub(super) fn check_end(node: &Node, offset: i64, epoch: i32) -> Result<()> {
+    let (batches, node) = (segments::batches(&node.metadata_log, offset - 1, &node.damage), node.id);
+    if let Some((_, batch)) = batches.range(..offset).next_back() {
         let stored = BatchHeader::parse(batch)?.partition_leader_epoch;
         require!(stored == epoch, "fetches_name_the_true_epoch", "node {node} names epoch {epoch} before {offset}, but has {stored}");
     }

@@ -9,10 +9,14 @@ mod ledger;
 mod metadata;
 mod reports;
 pub(crate) mod segments;
+mod sessions;
+mod shares;
 mod tap;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -26,13 +30,16 @@ use self::ledger::Ledger;
 use self::metadata::Metadata;
 use self::reports::Reports;
 use self::segments::{Kind, Record, Records};
+use self::sessions::Omission;
 use self::tap::{Claim, Tap};
+use crate::damage::Damage;
 use crate::kernel::ProcessId;
 use crate::kernel::network::SocketId;
 use crate::load::{INPUT, OUTPUT, Report, Role};
 use crate::violation::require;
 
-type Key = (Uuid, i32);
+/// A partition, by the ID of its topic.
+pub(crate) type Key = (Uuid, i32);
 
 /// A process of a node, and where its files are.
 pub(crate) struct Node {
@@ -40,6 +47,7 @@ pub(crate) struct Node {
     pub(crate) process: ProcessId,
     pub(crate) log_dirs: Vec<PathBuf>,
     pub(crate) metadata_log: PathBuf,
+    pub(crate) damage: Vec<Rc<Damage>>,
 }
 
 /// How a broker may have lost records since the last calm.
@@ -73,17 +81,18 @@ pub(crate) struct Witness {
     /// The brokers sync every append.
     syncs_all: bool,
     pub(crate) amnesia: BTreeMap<i32, Amnesia>,
-    /// The brokers that had a disk taken out of `log.dirs` since the last calm, each with the metadata
-    /// of that time. They lack logs of those topics, and may still register as cleanly stopped.
-    unlisted: Vec<(i32, Arc<MetadataImage>)>,
+    /// The brokers that had a disk taken out of `log.dirs` since the last calm.
+    unlisted: BTreeSet<i32>,
     /// The process that fetches as a broker in an epoch.
     fetchers: BTreeMap<(i32, i64), ProcessId>,
-    /// The replicas that the operator has deleted since the last calm: broker, topic and partition.
-    pub(crate) deleted_replicas: Vec<(i32, &'static str, i32)>,
+    /// The replicas that were deleted or damaged since the last calm: broker, topic and partition.
+    harmed_replicas: Vec<(i32, String, i32)>,
     /// The operator has asked for an unclean election since the last calm.
     pub(crate) elects_uncleanly: bool,
     /// The brokers that stopped cleanly and have not registered since.
     pub(crate) stopped_cleanly: BTreeSet<i32>,
+    /// How often the history has got to places that few histories reach.
+    pub(crate) reached: BTreeMap<&'static str, u64>,
 }
 
 fn changed_partitions<'a>(
@@ -98,6 +107,15 @@ fn changed_partitions<'a>(
             .filter_map(move |(&index, old)| Some((topic, index, &**old, &**topic.partition(index)?)));
         pairs.filter(|(_, _, old, new)| old != new)
     })
+}
+
+/// Returns whether a stopping broker has given up some of its partitions, and still leads others that
+/// have a second replica in sync.
+fn is_step_of_handover(before: &MetadataImage, after: &MetadataImage) -> bool {
+    let is_stopping = |id: &i32| after.cluster.broker(*id).is_some_and(|broker| broker.in_controlled_shutdown && !broker.fenced);
+    let mut former_leaders = changed_partitions(before, after).filter(|(_, _, old, new)| old.leader != new.leader).map(|it| it.2.leader);
+    let all = || after.topics.iter().flat_map(|topic| topic.partitions.values());
+    former_leaders.find(is_stopping).is_some_and(|id| all().any(|partition| partition.leader == id && partition.isr.len() > 1))
 }
 
 impl Witness {
@@ -116,11 +134,12 @@ impl Witness {
             joined: Vec::new(),
             syncs_all,
             amnesia: BTreeMap::new(),
-            unlisted: Vec::new(),
+            unlisted: BTreeSet::new(),
             fetchers: BTreeMap::new(),
-            deleted_replicas: Vec::new(),
+            harmed_replicas: Vec::new(),
             elects_uncleanly: false,
             stopped_cleanly: BTreeSet::new(),
+            reached: BTreeMap::new(),
         }
     }
 
@@ -130,7 +149,7 @@ impl Witness {
     }
 
     pub(crate) fn follows_the_quorum(&self, node: &Node) -> bool {
-        self.metadata.is_followed_in(&node.metadata_log)
+        self.metadata.is_followed_by(node)
     }
 
     pub(crate) fn active_controller(&self) -> Option<i32> {
@@ -145,9 +164,25 @@ impl Witness {
         self.ledgers.values().map(|ledger| ledger.records.len()).sum()
     }
 
-    /// Returns the number of partitions in which an election was allowed to lose records.
-    pub(crate) fn permitted_losses(&self) -> usize {
-        self.ledgers.values().filter(|ledger| ledger.may_have_lost).count()
+    /// Returns the names of the partitions in which an election was allowed to lose records.
+    pub(crate) fn permitted_losses(&self) -> Vec<String> {
+        self.ledgers.values().filter(|ledger| ledger.may_have_lost).map(|ledger| format!("{}-{}", ledger.topic, ledger.partition)).collect()
+    }
+
+    pub(crate) fn reach(&mut self, place: &'static str) {
+        *self.reached.entry(place).or_default() += 1;
+    }
+
+    pub(crate) fn is_committed(&self, key: Key, offset: i64) -> bool {
+        self.ledgers.get(&key).is_some_and(|ledger| offset < ledger.end())
+    }
+
+    /// Returns whether a node has the committed records at these offsets, and must keep them.
+    pub(crate) fn has(&self, node: &Node, key: Key, offsets: &RangeInclusive<i64>) -> bool {
+        let (ledger, (first, last)) = (&self.ledgers[&key], offsets.clone().into_inner());
+        let replica = self.replica(node, key, first);
+        let is_whole = ledger.contradiction(&replica, first, last + 1).is_none() && replica.range(last..).next().is_some();
+        is_whole && !ledger.may_lose && first >= ledger.deletable_below.min(ledger.end())
     }
 
     /// Returns the topics that were compacted at some time.
@@ -164,8 +199,18 @@ impl Witness {
     }
 
     pub(crate) fn unlists_disk(&mut self, broker: i32) {
-        self.unlisted.push((broker, self.image()));
+        self.unlisted.insert(broker);
         self.forgets(broker, Amnesia::Noticed);
+    }
+
+    /// Notes that a broker's replica was deleted or damaged, so that it may have lost records.
+    pub(crate) fn harms_replica(&mut self, broker: i32, topic: &str, partition: i32) {
+        self.at_start.retain(|(id, key), _| (*id, &*self.ledgers[key].topic, key.1) != (broker, topic, partition));
+        self.harmed_replicas.push((broker, topic.to_owned(), partition));
+    }
+
+    fn is_harmed(&self, broker: i32, topic: &str, partition: i32) -> bool {
+        self.harmed_replicas.iter().any(|(id, name, index)| (*id, &**name, *index) == (broker, topic, partition))
     }
 
     /// Allows that most or all of a partition's records are deleted, and returns the offset after them.
@@ -185,6 +230,13 @@ impl Witness {
             let Some(node) = node else { continue };
             match claim {
                 Claim::WantsSnapshot => wants_snapshot = true,
+                Claim::Hurries => self.reach("hurried fetch sessions"),
+                Claim::Omitted(key, omission) => self.omitted(node, key, omission)?,
+                Claim::Acquired { key, offsets, delivery_count } => {
+                    let partition = self.metadata.image().topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
+                    self.reports.shares.acquired(key.1, offsets, delivery_count, partition.is_some_and(|it| it.leader == node.id));
+                    self.reach("acquisitions of a share group");
+                }
                 Claim::IsReplica { id, epoch } => {
                     // From here on a leader may have it cut records that were retried at the same offsets.
                     self.at_start.retain(|(of, _), _| *of != id);
@@ -203,7 +255,7 @@ impl Witness {
                 // Only the first fetch is checked, because the log can change while a later one is sent.
                 Claim::MetadataEnd { offset, epoch } => {
                     if self.metadata_fetchers.insert(node.process) {
-                        metadata::check_end(node.id, &node.metadata_log, offset, epoch)?;
+                        metadata::check_end(node, offset, epoch)?;
                     }
                 }
                 Claim::HighWatermark { topic_id, partition, offset, log_start_offset } => {
@@ -234,6 +286,22 @@ impl Witness {
         Ok(wants_snapshot)
     }
 
+    fn omitted(&mut self, node: &Node, key: Key, omission: Omission) -> Result<()> {
+        let Some(ledger) = self.ledgers.get_mut(&key) else { return Ok(()) };
+        match omission {
+            Omission::Skipped(offsets) => {
+                if let Some((offset, ..)) = ledger.contradiction(&Records::new(), offsets.start, offsets.end) {
+                    ledger
+                        .doubt("fetches_skip_nothing", format!("node {} answers a fetch without {offset}, up to {}", node.id, offsets.end));
+                }
+            }
+            Omission::Starved(times) => {
+                require!(false, "no_partition_starves", "node {} passes {}-{} over {times} times in a row", node.id, ledger.topic, key.1);
+            }
+        }
+        Ok(())
+    }
+
     /// Looks at a file that a node has given its final name.
     pub(crate) fn renamed(&mut self, node: &Node, path: &Path) -> Result<()> {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
@@ -254,12 +322,15 @@ impl Witness {
     }
 
     fn replay(&mut self, node: &Node, from: i64, high_watermark: i64) -> Result<()> {
-        for (before, after) in self.metadata.committed(node.id, &node.metadata_log, from, high_watermark)? {
+        for (before, after) in self.metadata.committed(node, from, high_watermark)? {
             self.follow_configs(&after, false);
             let is_new = |id: &i32| after.cluster.broker(*id).map(|it| it.epoch) != before.cluster.broker(*id).map(|it| it.epoch);
             // No stop counts as clean while the metadata places replicas on a disk that has left `log.dirs`.
-            let has_all_disks = |id: &i32| self.unlisted.iter().all(|(broker, _)| broker != id);
+            let has_all_disks = |id: &i32| !self.unlisted.contains(id);
             let returned: Vec<i32> = self.stopped_cleanly.extract_if(.., is_new).filter(has_all_disks).collect();
+            if is_step_of_handover(&before, &after) {
+                self.reach("hand-overs in steps");
+            }
             for (topic, index, old, new) in changed_partitions(&before, &after) {
                 let is_dropped = |id: &&i32| old.elr.contains(id) && !new.elr.contains(id) && !new.isr.contains(id);
                 let dropped = returned.iter().find(is_dropped);
@@ -288,16 +359,9 @@ impl Witness {
         let is_unclean = !old.isr.contains(&new.leader) && !old.elr.contains(&new.leader);
         let is_last_resort = is_unclean || old.isr == [new.leader] && !image.features.elr_enabled();
         let is_synced = self.syncs_all || image.configs.value(&ConfigResource::topic(topic), "flush.messages") == Some("1");
-        let id = image.topics.topic(topic).map(|topic| topic.id);
-        let had_topic = |then: &MetadataImage| then.topics.topic(topic).map(|topic| topic.id) == id;
-        (is_unclean && self.elects_uncleanly)
-            || self.unlisted.iter().any(|(broker, then)| *broker == new.leader && had_topic(then))
-            || self.deleted_replicas.contains(&(new.leader, topic, index))
-            || match self.amnesia.get(&new.leader) {
-                None => false,
-                Some(Amnesia::PowerCut) => is_last_resort && !is_synced,
-                Some(Amnesia::Noticed) => is_last_resort,
-            }
+        let has_lost_data = self.is_harmed(new.leader, topic, index)
+            || self.amnesia.get(&new.leader).is_some_and(|&amnesia| amnesia == Amnesia::Noticed || !is_synced);
+        (is_unclean && self.elects_uncleanly) || (is_last_resort && has_lost_data)
     }
 
     /// Opens ledgers for new partitions, and notes what the configs allow to be removed. A config
@@ -326,7 +390,7 @@ impl Witness {
     /// later counts, since the other is on a failed disk or about to be deleted.
     fn replica(&self, node: &Node, key: Key, from: i64) -> Records {
         let directories = segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
-        let mut copies = directories.iter().map(|directory| segments::records(directory, from));
+        let mut copies = directories.iter().map(|directory| segments::records(directory, from, &node.damage));
         let ledger = &self.ledgers[&key];
         let rank =
             |copy: &Records| (ledger.contradiction(copy, from, i64::MAX).map_or(i64::MAX, |it| it.0), copy.keys().next_back().copied());
@@ -407,7 +471,7 @@ impl Witness {
     pub(crate) fn calm(&mut self, nodes: &[Node]) -> Result<()> {
         let image = self.image();
         for node in nodes {
-            self.metadata.committed(node.id, &node.metadata_log, 0, self.metadata.end_offset())?;
+            self.metadata.committed(node, 0, self.metadata.end_offset())?;
         }
         for topic in image.topics.iter() {
             for (&index, partition) in &topic.partitions {
@@ -430,7 +494,7 @@ impl Witness {
             let (topic, node) = (&self.ledgers[&key].topic, nodes.iter().find(|node| node.process == process));
             let Some(node) = node.filter(|_| self.exists(key)) else { continue };
             let places = segments::set_aside(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
-            let is_kept = places.into_iter().any(|place| segments::records(&place, offset).get(&offset) == Some(&record));
+            let is_kept = places.into_iter().any(|place| segments::records(&place, offset, &node.damage).get(&offset) == Some(&record));
             require!(
                 is_kept,
                 "committed_records_are_set_aside",
@@ -444,14 +508,30 @@ impl Witness {
         self.follow_configs(&image, true);
         self.amnesia.clear();
         self.unlisted.clear();
-        self.deleted_replicas.clear();
+        self.harmed_replicas.clear();
         self.elects_uncleanly = false;
         Ok(())
     }
 
-    /// Returns the partitions that have acknowledged a record since this was last cleared.
-    pub(crate) fn served(&mut self) -> &mut BTreeSet<(String, i32)> {
-        &mut self.reports.served
+    /// Forgets which clients have been served.
+    pub(crate) fn clear_served(&mut self) {
+        self.reports.served.clear();
+        self.reports.has_accepted = false;
+    }
+
+    /// Returns whether a topic has acknowledged a record of the writer since then.
+    pub(crate) fn has_acknowledged(&self, topic: &str) -> bool {
+        self.reports.served.iter().any(|(name, _)| name == topic)
+    }
+
+    /// Returns whether the share group has accepted a record since then, or may have lost its place.
+    pub(crate) fn has_shared(&self) -> bool {
+        self.reports.has_accepted || !self.transactions_hold()
+    }
+
+    /// Returns a partition and an offset of the input that the share group has yet to get.
+    pub(crate) fn not_shared(&self) -> Option<(i32, i64)> {
+        self.reports.shares.not_delivered(self.ledgers.values()).filter(|_| self.transactions_hold())
     }
 
     /// Returns whether all partitions on which transactions and groups rest are sure to be whole.

@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use super::ledger::Ledger;
 use super::segments::Record;
+use super::shares::Shares;
 use crate::load::{INPUT, OUTPUT, Place, Report, Role};
 use crate::violation::require;
 
@@ -25,6 +26,9 @@ pub(super) struct Reports {
     transactions: BTreeMap<String, usize>,
     /// The topics and partitions with an acknowledgement since this was cleared.
     pub(super) served: BTreeSet<(String, i32)>,
+    pub(super) shares: Shares,
+    /// The share group has accepted a record since this was cleared.
+    pub(super) has_accepted: bool,
 }
 
 fn text(bytes: Option<&bytes::Bytes>) -> String {
@@ -57,6 +61,14 @@ impl Reports {
             Report::Committed(Place { topic, partition, offset }) => {
                 self.committed.insert((topic, partition), offset);
             }
+            Report::Delivered { place, value } => {
+                self.shares.delivered.insert((place.partition, place.offset));
+                self.unchecked.push((place, value, "readers_see_committed_records_only"));
+            }
+            Report::Accepted(place) => {
+                self.shares.accepted.insert((place.partition, place.offset));
+                self.has_accepted = true;
+            }
             Report::TransactionEnded { name, is_committed, records } => {
                 self.transactions.insert(name, if is_committed { records } else { 0 });
             }
@@ -88,6 +100,8 @@ impl Reports {
     pub(super) fn check_groups(&self, ledgers: &[&Ledger]) -> Result<()> {
         let again = self.read_again.iter().find(|place| [INPUT, OUTPUT].contains(&&*place.topic));
         require!(again.is_none(), "committed_offsets_stay", "the readers got {again:?} again");
+        let again = self.shares.acquired_again;
+        require!(again.is_none(), "accepted_records_stay_accepted", "the share group gets {again:?} of {INPUT} again");
         let mut shown: BTreeMap<String, usize> = BTreeMap::new();
         for ledger in ledgers.iter().filter(|ledger| [INPUT, OUTPUT].contains(&&*ledger.topic)) {
             let (topic, partition, visible) = (&ledger.topic, ledger.partition, ledger.visible());

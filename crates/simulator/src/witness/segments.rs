@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{BatchView, Batches};
+
+use crate::damage::Damage;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -29,8 +32,9 @@ pub(super) struct Record {
 pub(super) type Records = BTreeMap<i64, Record>;
 
 /// Returns the valid batches that end at `from` or later, by their base offsets. Each segment counts
-/// up to its first invalid batch. A compacted segment counts from when it is complete.
-pub(super) fn batches(directory: &Path, from: i64) -> BTreeMap<i64, Bytes> {
+/// up to its first invalid batch. A compacted segment counts from when it is complete. The
+/// `damage` that the simulator has made is seen through, but not a copy of it.
+pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTreeMap<i64, Bytes> {
     let segment = |path: PathBuf| {
         let (base_offset, suffix) = path.file_name()?.to_str()?.split_once('.')?;
         let is_swap = suffix == "log.swap";
@@ -41,7 +45,9 @@ pub(super) fn batches(directory: &Path, from: i64) -> BTreeMap<i64, Bytes> {
     let first = segments.iter().rposition(|&(base_offset, is_swap, _)| base_offset <= from && !is_swap).unwrap_or(0);
     let mut found = BTreeMap::new();
     for (_, (_, _, path)) in segments.iter().enumerate().filter(|&(index, &(_, is_swap, _))| is_swap || index >= first) {
-        let content = Bytes::from(std::fs::read(path).unwrap_or_default());
+        let mut content = std::fs::read(path).unwrap_or_default();
+        damage.iter().for_each(|damage| damage.undo(path, &mut content));
+        let content = Bytes::from(content);
         let wanted = Batches::new(&content).map_while(Result::ok).filter(|batch| batch.header().last_offset() >= from);
         for batch in wanted.take_while(|batch| batch.verify_crc().is_ok()) {
             found.entry(batch.header().base_offset).or_insert_with(|| content.slice_ref(batch.bytes()));
@@ -51,8 +57,8 @@ pub(super) fn batches(directory: &Path, from: i64) -> BTreeMap<i64, Bytes> {
 }
 
 /// Returns the records of a log from an offset on.
-pub(super) fn records(directory: &Path, from: i64) -> Records {
-    batches(directory, from).values().flat_map(records_of).filter(|(offset, _)| *offset >= from).collect()
+pub(super) fn records(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> Records {
+    batches(directory, from, damage).values().flat_map(records_of).filter(|(offset, _)| *offset >= from).collect()
 }
 
 pub(super) fn records_of(batch: &Bytes) -> Vec<(i64, Record)> {

@@ -2,6 +2,7 @@
 //! committed.
 
 use std::collections::HashMap;
+use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result};
 use bytes::{Buf, Bytes, BytesMut};
@@ -9,12 +10,16 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::frame::{decode_request_header, decode_response_header};
-use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, ShareFetchResponse};
 
+use super::sessions::{Omission, Session};
 use crate::kernel::network::SocketId;
 
 /// The ID that stands for the metadata log in a Fetch request.
 const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
+
+/// The session epoch with which a follower asks its leader to answer the request that waits.
+const HURRY_EPOCH: i32 = -2;
 
 pub(super) enum Claim {
     MetadataHighWatermark(i64),
@@ -44,14 +49,32 @@ pub(super) enum Claim {
     },
     /// Not a claim, but the sign that the sender installs a snapshot.
     WantsSnapshot,
+    /// Nor is this: the sender asks its leader to hurry.
+    Hurries,
+    /// The sender has left something of a partition out of its answer to a fetch.
+    Omitted((Uuid, i32), Omission),
+    /// The sender hands these records to a member of the share group.
+    Acquired {
+        key: (Uuid, i32),
+        offsets: RangeInclusive<i64>,
+        delivery_count: i16,
+    },
+}
+
+/// A request that matters.
+enum Asked {
+    Produce(Bytes),
+    Fetch(Box<FetchRequest>),
+    ShareFetch,
 }
 
 #[derive(Default)]
 struct Connection {
     /// The unfinished frames of the client and of the server.
     unfinished: [BytesMut; 2],
-    /// The key, the version and the body of requests that matter, by correlation ID.
-    requests: HashMap<i32, (ApiKey, i16, Bytes)>,
+    /// The requests that wait, each with its key and its version, by correlation ID.
+    requests: HashMap<i32, (ApiKey, i16, Asked)>,
+    session: Session,
 }
 
 #[derive(Default)]
@@ -74,32 +97,63 @@ impl Tap {
                 let mut reader = Reader::new(frame);
                 let header = decode_request_header(&mut reader)?;
                 let is = |key: &ApiKey| *key as i16 == header.request_api_key;
-                if let Some(key) = [ApiKey::Produce, ApiKey::Fetch].into_iter().find(is) {
+                if let Some(key) = [ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch].into_iter().find(is) {
                     let (version, body) = (header.request_api_version, reader.into_rest());
-                    if key == ApiKey::Fetch {
-                        let FetchRequest { replica_state: replica, topics, .. } = FetchRequest::from_bytes(body.clone(), version)?;
-                        let of_metadata = topics.iter().filter(|it| it.topic_id == METADATA_TOPIC_ID).flat_map(|it| &it.partitions);
-                        claims.extend(of_metadata.map(|it| Claim::MetadataEnd { offset: it.fetch_offset, epoch: it.last_fetched_epoch }));
-                        claims.extend(
-                            (replica.replica_epoch >= 0)
-                                .then_some(Claim::IsReplica { id: replica.replica_id, epoch: replica.replica_epoch }),
-                        );
+                    let asked = match key {
+                        ApiKey::Produce => Asked::Produce(body),
+                        ApiKey::Fetch => Asked::Fetch(Box::new(FetchRequest::from_bytes(body, version)?)),
+                        _ => Asked::ShareFetch,
+                    };
+                    if let Asked::Fetch(request) = &asked {
+                        claims.extend(fetching(request));
                     }
-                    connection.requests.insert(header.correlation_id, (key, version, body));
+                    connection.requests.insert(header.correlation_id, (key, version, asked));
                 }
                 claims.extend(is(&ApiKey::FetchSnapshot).then_some(Claim::WantsSnapshot));
-            } else if let Some((key, version, request)) = connection.requests.remove(&frame.clone().try_get_i32()?) {
+            } else if let Some((key, version, asked)) = connection.requests.remove(&frame.clone().try_get_i32()?) {
                 let mut reader = Reader::new(frame);
                 decode_response_header(&mut reader, key, version)?;
-                match key {
-                    ApiKey::Fetch => claims.extend(fetched(FetchResponse::decode(&mut reader, version)?)),
-                    _ => claims
-                        .extend(produced(ProduceRequest::from_bytes(request, version)?, ProduceResponse::decode(&mut reader, version)?)?),
+                match asked {
+                    Asked::Produce(body) => {
+                        claims
+                            .extend(produced(ProduceRequest::from_bytes(body, version)?, ProduceResponse::decode(&mut reader, version)?)?);
+                    }
+                    Asked::Fetch(request) => {
+                        let response = FetchResponse::decode(&mut reader, version)?;
+                        let omissions = connection.session.follow(&request, &response);
+                        claims.extend(fetched(response));
+                        claims.extend(omissions.into_iter().map(|(key, omission)| Claim::Omitted(key, omission)));
+                    }
+                    Asked::ShareFetch => claims.extend(acquired(&ShareFetchResponse::decode(&mut reader, version)?)),
                 }
             }
         }
         Ok(claims)
     }
+}
+
+fn fetching(request: &FetchRequest) -> Vec<Claim> {
+    let of_metadata = request.topics.iter().filter(|it| it.topic_id == METADATA_TOPIC_ID).flat_map(|it| &it.partitions);
+    let mut claims: Vec<Claim> =
+        of_metadata.map(|it| Claim::MetadataEnd { offset: it.fetch_offset, epoch: it.last_fetched_epoch }).collect();
+    let replica = &request.replica_state;
+    claims.extend((replica.replica_epoch >= 0).then_some(Claim::IsReplica { id: replica.replica_id, epoch: replica.replica_epoch }));
+    claims.extend((request.session_epoch == HURRY_EPOCH).then_some(Claim::Hurries));
+    claims
+}
+
+fn acquired(response: &ShareFetchResponse) -> Vec<Claim> {
+    let mut claims = Vec::new();
+    for topic in &response.responses {
+        for data in &topic.partitions {
+            claims.extend(data.acquired_records.iter().map(|range| Claim::Acquired {
+                key: (topic.topic_id, data.partition_index),
+                offsets: range.first_offset..=range.last_offset,
+                delivery_count: range.delivery_count,
+            }));
+        }
+    }
+    claims
 }
 
 fn fetched(response: FetchResponse) -> Vec<Claim> {

@@ -10,7 +10,7 @@ use nix::libc;
 use super::{Call, Outcome, REAL, fails, returns};
 use crate::kernel::disk::{Health, Inode, Sync};
 use crate::kernel::process::{Descriptor, DiskId, Next, Wait};
-use crate::kernel::{Event, FileOperation, SECOND, WALL_LEAD_NS};
+use crate::kernel::{Event, FileOperation, HOST_FILES, SECOND, WALL_LEAD_NS};
 
 impl Call<'_> {
     /// Reads a path, which is relative to a descriptor or to the working directory.
@@ -42,6 +42,9 @@ impl Call<'_> {
     }
 
     pub(super) fn open(&mut self, path: PathBuf, flags: i32) -> Result<Outcome> {
+        if HOST_FILES.iter().any(|file| path == Path::new(file)) {
+            return self.open_in_directory(flags);
+        }
         let Some(disk) = self.disk_of(&path) else { return REAL };
         let existing = self.disks[disk].inode(&path);
         let creates = existing.is_none() && flags & libc::O_CREAT != 0;
@@ -63,6 +66,14 @@ impl Call<'_> {
             let inode = existing.or_else(|| self.disks[disk].inode(&path)).context("an opened file is on its disk")?;
             self.process.descriptors.insert(number, Descriptor::Stored(disk, inode, path));
         }
+        REAL
+    }
+
+    /// Opens an absolute path without its first slash, and so below the working directory.
+    fn open_in_directory(&self, flags: i32) -> Result<Outcome> {
+        let address = self.arguments[usize::from(self.registers.orig_rax as i64 == libc::SYS_openat)];
+        let number = self.tracee.make_other_call(&self.registers, libc::SYS_open, [address + 1, flags as u64, 0])?;
+        self.tracee.answer(&self.registers, number)?;
         REAL
     }
 
@@ -174,7 +185,8 @@ impl Call<'_> {
         }
         self.disks[disk].end_sync(sync);
         if let Descriptor::Stored(_, _, path) = self.descriptor(self.arguments[0]) {
-            self.report(FileOperation::Sync, path);
+            let is_of_all = self.registers.orig_rax as i64 == libc::SYS_syncfs;
+            self.report(if is_of_all { FileOperation::SyncAll } else { FileOperation::Sync }, path);
         }
         returns(0)
     }

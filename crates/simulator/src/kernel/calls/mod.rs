@@ -145,7 +145,7 @@ impl Call<'_> {
             libc::SYS_pwrite64 => self.write(&[(b, c as usize)], Some(d)),
             libc::SYS_pwritev | libc::SYS_pwritev2 => self.write(&self.tracee.read_pieces(b, c)?, Some(d)),
             libc::SYS_read if matches!(self.descriptor(a), Descriptor::Socket(_)) => self.receive(false),
-            libc::SYS_read | libc::SYS_pread64 | libc::SYS_getdents64 => self.read_file(),
+            libc::SYS_read | libc::SYS_pread64 | libc::SYS_preadv | libc::SYS_preadv2 | libc::SYS_getdents64 => self.read_file(),
             libc::SYS_fcntl if matches!(b as i32, libc::F_DUPFD | libc::F_DUPFD_CLOEXEC) => {
                 let original = self.descriptor(a);
                 self.opened(|_, _| original)

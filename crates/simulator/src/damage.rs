@@ -1,0 +1,142 @@
+//! Bytes that a disk returns in the place of those that were written.
+//!
+//! Only damage that can be noticed is made. Kafka's formats have no checksum for the offset and the
+//! leader epoch of a batch, nor for the digits of a checkpoint.
+
+use std::ops::{Range, RangeInclusive};
+use std::path::{Path, PathBuf};
+
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::Batches;
+
+use crate::chance::pick;
+
+/// The kinds of files that get damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// An old segment of a topic of the load.
+    Segment,
+    /// An old segment of a topic that a coordinator loads.
+    CoordinatorSegment,
+    Index,
+    ProducerSnapshot,
+    Checkpoint,
+    /// A snapshot or an old segment of the metadata log.
+    Metadata,
+}
+
+impl Part {
+    pub(crate) fn is_segment(self) -> bool {
+        matches!(self, Part::Segment | Part::CoordinatorSegment)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Damage {
+    pub(crate) part: Part,
+    pub(crate) path: PathBuf,
+    /// The file as it was and as it is. A segment counts up to the end of its last damaged batch,
+    /// because what follows can be cut and written again.
+    pub(crate) sound: Vec<u8>,
+    pub(crate) damaged: Vec<u8>,
+    /// The partition and the offsets that are read through the damaged bytes.
+    pub(crate) offsets: Option<((Uuid, i32), RangeInclusive<i64>)>,
+}
+
+impl Damage {
+    pub(crate) fn is_there(&self) -> bool {
+        std::fs::read(&self.path).is_ok_and(|content| self.is_in(&content))
+    }
+
+    /// A repair that was interrupted leaves a mixture of sound and damaged bytes.
+    fn is_in(&self, content: &[u8]) -> bool {
+        let mut bytes = content.iter().zip(self.sound.iter().zip(&self.damaged));
+        content.len() >= self.sound.len()
+            && !content.starts_with(&self.sound)
+            && bytes.all(|(byte, (one, other))| byte == one || byte == other)
+    }
+
+    /// Turns the content of a file into what it would be without this damage.
+    pub(crate) fn undo(&self, path: &Path, content: &mut [u8]) {
+        if path == self.path && self.is_in(content) {
+            content[..self.sound.len()].copy_from_slice(&self.sound);
+        }
+    }
+}
+
+/// Returns `sound` with one block zeroed, one bit flipped, or one block or batch that belongs
+/// elsewhere in `log`. The files are small, and so are the blocks.
+pub(crate) fn spoil(sound: &[u8], log: &[u8], has_checksums: bool, random: &mut Random) -> Vec<u8> {
+    let mut damaged = sound.to_vec();
+    let (at, size) = (random.below(sound.len() as u64) as usize, pick(random, &[64, 128, 512]));
+    let block = at / size * size..(at / size * size + size).min(sound.len());
+    match random.below(if has_checksums { 4 } else { 2 }) {
+        0 => damaged[block].fill(0),
+        1 => {
+            let other = log.iter().cycle().skip(random.below((log.len() / size + 1) as u64) as usize * size);
+            damaged[block].iter_mut().zip(other).for_each(|(byte, other)| *byte = *other);
+        }
+        2 => damaged[at] ^= 1 << random.below(8),
+        _ => {
+            if let Some((place, _)) = batches(sound).into_iter().find(|(place, _)| place.contains(&at)) {
+                let mut others: Vec<_> = batches(log).into_iter().filter(|(other, _)| other.len() == place.len()).collect();
+                random.shuffle(&mut others);
+                others.pop().into_iter().for_each(|(other, _)| damaged[place.clone()].copy_from_slice(&log[other]));
+            }
+        }
+    }
+    damaged
+}
+
+/// Returns the place and the offsets of each batch.
+pub(crate) fn batches(segment: &[u8]) -> Vec<(Range<usize>, RangeInclusive<i64>)> {
+    let mut end = 0;
+    let located = Batches::new(segment).map_while(Result::ok).map(|batch| {
+        let start = end;
+        end += batch.bytes().len();
+        (start..end, batch.header().base_offset..=batch.header().last_offset())
+    });
+    located.collect()
+}
+
+/// Returns where the last damaged batch of a segment ends, and the offsets of the damaged ones.
+/// Returns `None` if the first differs in nothing but its offset or its leader epoch.
+pub(crate) fn extent(sound: &[u8], damaged: &[u8]) -> Option<(usize, RangeInclusive<i64>)> {
+    const LENGTH: Range<usize> = 8..12;
+    const MAGIC_AT: usize = 16;
+    let hit: Vec<_> = batches(sound).into_iter().filter(|(place, _)| sound[place.clone()] != damaged[place.clone()]).collect();
+    let ((first, from), (last, to)) = (hit.first()?, hit.last()?);
+    let (was, is) = (&sound[first.clone()], &damaged[first.clone()]);
+    (was[LENGTH] != is[LENGTH] || was[MAGIC_AT..] != is[MAGIC_AT..]).then(|| (last.end, *from.start()..=*to.end()))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_wire::protocol::batch::BatchBuilder;
+    use ottla_wire::protocol::compression::Compression;
+
+    use super::*;
+
+    #[test]
+    fn all_damage_to_a_segment_can_be_noticed_and_undone() {
+        let batch = |offset: i64| {
+            let mut batch = BatchBuilder::new(Compression::None).base_offset(offset);
+            batch.append(0, None, Some(&offset.to_be_bytes()), &[]).expect("appended");
+            batch.finish_vec().expect("a batch")
+        };
+        let sound: Vec<u8> = (0..10).flat_map(batch).collect();
+        let spoiled = (0..500).map(|seed| spoil(&sound, &sound, true, &mut Random::new(seed)));
+        let made: Vec<_> = spoiled.filter_map(|content| Some((extent(&sound, &content)?, content))).collect();
+        assert!(made.len() > 300, "{}", made.len());
+        for ((end, offsets), mut content) in made {
+            let valid = Batches::new(&content).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok());
+            let in_order = (0..).zip(valid).take_while(|(offset, batch)| batch.header().base_offset == *offset).count();
+            assert_eq!(in_order as i64, *offsets.start());
+            let (path, damaged) = (PathBuf::from("0.log"), content[..end].to_vec());
+            let damage = Damage { part: Part::Segment, path, sound: sound[..end].to_vec(), damaged, offsets: None };
+            damage.undo(&damage.path, &mut content);
+            assert_eq!(content, sound);
+        }
+    }
+}

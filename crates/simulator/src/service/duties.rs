@@ -1,0 +1,191 @@
+//! What a cluster owes its clients in its present state. This is the column "Service" of
+//! `docs/durability.md`.
+//!
+//! A broker is sound for a partition if it runs, is not paused or cut off, and the disks with its
+//! metadata and with that partition have worked since its start. Its other disks do not count.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
+
+use crate::kernel::disk::Health;
+use crate::kernel::network::Host;
+use crate::load::OFFSETS;
+use crate::machine::Machine;
+use crate::plan::{BROKER_PORT, CONTROLLER_PORT, MIN_INSYNC_REPLICAS};
+use crate::witness::Key;
+use crate::witness::segments::list;
+use crate::world::World;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Duty {
+    /// A node answers on a port.
+    Answer(Host, u16),
+    /// A partition acknowledges a record with `acks=all`.
+    Acknowledge(Key),
+    /// A partition serves the offsets from the first to the last, for which some replica has damage.
+    Read(Key, i64, i64),
+    /// The coordinator for a partition of [`OFFSETS`] tells a group's offsets, or describes it.
+    TellOffsets(Key),
+    DescribeGroup(Key),
+}
+
+impl Duty {
+    pub(super) fn invariant(&self) -> &'static str {
+        match self {
+            Duty::Answer(..) => "a_sound_node_answers",
+            Duty::Acknowledge(_) => "a_sound_partition_acknowledges",
+            Duty::Read(..) => "a_sound_copy_is_served",
+            Duty::TellOffsets(_) | Duty::DescribeGroup(_) => "groups_can_be_read",
+        }
+    }
+
+    pub(super) fn describe(&self, image: &MetadataImage) -> String {
+        let (key, lack) = match self {
+            Duty::Answer(host, port) => return format!("node {host} is silent on port {port}"),
+            Duty::Acknowledge(key) => (key, "acknowledges nothing".to_owned()),
+            Duty::Read(key, first, last) => (key, format!("does not serve {first} to {last}")),
+            Duty::TellOffsets(key) => (key, "tells no offsets".to_owned()),
+            Duty::DescribeGroup(key) => (key, "describes no group".to_owned()),
+        };
+        let found = image.topics.topic_by_id(key.0).and_then(|topic| Some((&topic.name, topic.partition(key.1)?)));
+        found.map_or(String::new(), |(name, it)| format!("{name}-{} with the leader {} and the ISR {:?} {lack}", key.1, it.leader, it.isr))
+    }
+}
+
+pub(super) struct Debt {
+    pub(super) duty: Duty,
+    /// The node to ask, and whether it is sound for this. There is none while a leader is missing.
+    pub(super) debtor: Option<(Host, bool)>,
+    /// Otherwise it is asked for once, and may be refused, but must not be answered wrongly.
+    pub(super) is_owed: bool,
+}
+
+pub(super) struct Soundness<'a> {
+    world: &'a World<'a>,
+    image: Arc<MetadataImage>,
+    suspects: &'a [Host],
+    /// The places of the disks with a replica and with the copy that moves it, on the hosts that have
+    /// a bad disk.
+    disks: BTreeMap<(Host, String), Vec<usize>>,
+}
+
+impl<'a> Soundness<'a> {
+    pub(super) fn new(world: &'a World<'a>, suspects: &'a [Host]) -> Soundness<'a> {
+        let mut disks: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for machine in world.machines.iter().filter(|machine| machine.life.as_ref().is_some_and(|life| !life.bad_disks.is_empty())) {
+            for (&place, log_dir) in machine.data_disks.iter().zip(machine.log_dirs()) {
+                for file in list(&log_dir).iter().filter_map(|path| path.file_name()?.to_str()) {
+                    let name = file.split_once('.').filter(|_| file.ends_with("-future")).map_or(file, |(name, _)| name);
+                    disks.entry((machine.host, name.to_owned())).or_default().push(place);
+                }
+            }
+        }
+        Soundness { world, image: world.witness.image(), suspects, disks }
+    }
+
+    /// Returns those of the duties that `is_due` picks.
+    pub(super) fn debts(&self, is_due: impl Fn(&Duty) -> bool) -> Vec<Debt> {
+        let mut debts = Vec::new();
+        for machine in self.world.machines.iter().filter(|machine| self.is_sound(machine)) {
+            let roles = [(&self.world.plan.brokers, BROKER_PORT), (&self.world.plan.controllers, CONTROLLER_PORT)];
+            let duties =
+                roles.into_iter().filter(|(ids, _)| ids.contains(&machine.node_id)).map(|(_, port)| Duty::Answer(machine.host, port));
+            debts.extend(duties.filter(&is_due).map(|duty| Debt { duty, debtor: Some((machine.host, true)), is_owed: true }));
+        }
+        let has_quorum = self.has_quorum();
+        let damaged: Vec<_> = self.world.machines.iter().flat_map(|machine| &machine.damage).filter_map(|it| it.offsets.as_ref()).collect();
+        for topic in self.image.topics.iter() {
+            for (&index, partition) in &topic.partitions {
+                let key = (topic.id, index);
+                let reads =
+                    damaged.iter().filter(|(of, _)| *of == key).map(|(_, offsets)| Duty::Read(key, *offsets.start(), *offsets.end()));
+                let mut duties: Vec<Duty> = reads.collect();
+                duties.extend((!topic.name.starts_with("__")).then_some(Duty::Acknowledge(key)));
+                duties.extend([Duty::TellOffsets(key), Duty::DescribeGroup(key)].into_iter().filter(|_| topic.name == OFFSETS));
+                duties.retain(&is_due);
+                if !duties.is_empty() {
+                    debts.extend(self.debts_of(&format!("{}-{index}", topic.name), key, partition, has_quorum, duties));
+                }
+            }
+        }
+        debts
+    }
+
+    fn debts_of(&self, name: &str, key: Key, partition: &PartitionRegistration, has_quorum: bool, duties: Vec<Duty>) -> Vec<Debt> {
+        let is_sound = |id: &i32| self.machine(*id).is_some_and(|machine| self.is_sound_for(machine, name));
+        let leader = self.machine(partition.leader);
+        let leads_soundly = is_sound(&partition.leader);
+        let must_yield = !partition.has_leader() || leader.is_some_and(|machine| self.must_yield(machine, name));
+        let finds_leader = leads_soundly || (must_yield && partition.isr.iter().any(is_sound));
+        let has_enough = partition.replicas.iter().filter(|id| is_sound(id)).count() >= MIN_INSYNC_REPLICAS.min(partition.replicas.len());
+        let is_whole = self.world.damaged_segment(key).is_none_or(|(index, damage)| {
+            let is_source = |other: usize| self.is_sound_for(&self.world.machines[other], name);
+            self.world.can_mend(index, damage, |other| is_source(other) && partition.isr.contains(&self.world.machines[other].id()))
+        });
+        let serves = has_quorum && finds_leader && has_enough && is_whole;
+        // A coordinator that has loaded its groups needs nobody else to read them.
+        let life = leader.and_then(|machine| machine.life.as_ref()).filter(|_| leads_soundly);
+        let then = life.and_then(|life| life.last_calm.as_ref()?.topics.topic_by_id(key.0)?.partition(key.1));
+        let has_loaded = is_whole && then.is_some_and(|then| then.leader_epoch == partition.leader_epoch);
+        let debt = |duty: Duty| {
+            let is_owed = serves || (has_loaded && matches!(duty, Duty::TellOffsets(_) | Duty::DescribeGroup(_)));
+            let is_asked = is_owed || (leads_soundly && matches!(duty, Duty::Read(..)));
+            is_asked.then(|| Debt { duty, debtor: leader.map(|machine| (machine.host, leads_soundly)), is_owed })
+        };
+        duties.into_iter().filter_map(debt).collect()
+    }
+
+    /// Returns the machine with a node's ID, unless there are two.
+    fn machine(&self, id: i32) -> Option<&'a Machine> {
+        let mut all = self.world.machines.iter().filter(|machine| machine.id() == id && !machine.is_retired);
+        all.next().filter(|_| all.next().is_none())
+    }
+
+    fn is_paused(&self, machine: &Machine) -> bool {
+        machine.process().is_some_and(|process| self.world.kernel.is_paused(process))
+    }
+
+    fn is_sound(&self, machine: &Machine) -> bool {
+        let has_metadata = machine.life.as_ref().is_some_and(|life| !life.bad_disks.contains(&0) && !life.had_damaged_metadata());
+        let is_reached = !self.is_paused(machine) && !self.suspects.contains(&machine.host);
+        machine.is_ready() && has_metadata && is_reached && self.machine(machine.id()).is_some()
+    }
+
+    fn disks_with(&self, machine: &Machine, name: &str) -> &[usize] {
+        self.disks.get(&(machine.host, name.to_owned())).map_or(&[], Vec::as_slice)
+    }
+
+    fn is_sound_for(&self, machine: &Machine, name: &str) -> bool {
+        let Some(life) = machine.life.as_ref().filter(|_| self.is_sound(machine)) else { return false };
+        if life.bad_disks.is_empty() {
+            return true;
+        }
+        let disks = self.disks_with(machine, name);
+        !disks.is_empty() && disks.iter().all(|place| !life.bad_disks.contains(place))
+    }
+
+    /// Returns whether a node has ended, is paused, or is cut off from all the other `hosts`.
+    fn is_gone(&self, machine: &Machine, hosts: &[Host]) -> bool {
+        let cut = &self.world.kernel.network.cut;
+        let is_cut = |&other: &Host| cut.contains(&(machine.host, other)) && cut.contains(&(other, machine.host));
+        let others: Vec<Host> = hosts.iter().copied().filter(|&other| other != machine.host).collect();
+        machine.life.is_none() || self.is_paused(machine) || (!others.is_empty() && others.iter().all(is_cut))
+    }
+
+    /// Returns whether a leader is sure to lose its partition. One that is half cut off may keep it.
+    fn must_yield(&self, machine: &Machine, name: &str) -> bool {
+        let health = |place: usize| self.world.kernel.disks[machine.disks[place]].health;
+        let has_failed = || matches!(*self.disks_with(machine, name), [place] if !matches!(health(place), Health::Good | Health::Full(_)));
+        self.is_gone(machine, &self.world.plan.controllers) || (self.is_sound(machine) && has_failed())
+    }
+
+    /// Returns whether most controllers are sound, and the active one is among them or must give way.
+    fn has_quorum(&self) -> bool {
+        let voters = &self.world.plan.controllers;
+        let sound = voters.iter().filter_map(|&id| self.machine(id.into())).filter(|machine| self.is_sound(machine));
+        let active = self.world.witness.active_controller().and_then(|id| self.machine(id));
+        2 * sound.count() > voters.len() && active.is_some_and(|machine| self.is_sound(machine) || self.is_gone(machine, voters))
+    }
+}

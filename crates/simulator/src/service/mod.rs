@@ -1,0 +1,65 @@
+//! Checks that the cluster serves *while* faults last.
+//!
+//! The faults are held as they are. `duties` says from the true state of machines, disks and links
+//! what the cluster owes, and `probes` asks for it until it is given. A duty that has been owed
+//! without a break for longer than its bound is a failure.
+
+mod duties;
+mod probes;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+
+use self::duties::{Duty, Soundness};
+use self::probes::Probes;
+use crate::kernel::network::Host;
+use crate::kernel::{MILLISECOND, SECOND};
+use crate::violation::Violation;
+use crate::world::World;
+
+/// A late answer, an election of a controller and a shrinking ISR in a row take about 30 seconds.
+const SERVES_WITHIN_NS: u64 = 45 * SECOND;
+
+/// A node that is silent for longer loses its session, or its place as the active controller.
+const ANSWERS_WITHIN_NS: u64 = 2 * SECOND;
+
+/// Asks for all that the cluster owes, and again each second for `duration_ns`. The links of the
+/// `suspects` are cut in some way.
+pub(crate) fn watch(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) -> Result<()> {
+    let end_ns = world.kernel.now_ns + duration_ns;
+    world.tell("service", "is checked");
+    let mut probes = Probes::default();
+    // When each duty was last done, and since when it has been owed.
+    let mut done: BTreeMap<Duty, u64> = BTreeMap::new();
+    let mut owed_since: BTreeMap<Duty, u64> = BTreeMap::new();
+    loop {
+        let now_ns = world.kernel.now_ns;
+        let is_due = |duty: &Duty| done.get(duty).is_none_or(|&at_ns| at_ns + SECOND <= now_ns.min(end_ns));
+        let debts = Soundness::new(world, suspects).debts(is_due);
+        let owed: BTreeSet<&Duty> = debts.iter().filter(|debt| debt.is_owed).map(|debt| &debt.duty).collect();
+        owed_since.retain(|duty, _| owed.contains(duty));
+        for duty in owed {
+            let waited_ns = now_ns - *owed_since.entry(duty.clone()).or_insert(now_ns);
+            if waited_ns > if matches!(duty, Duty::Answer(..)) { ANSWERS_WITHIN_NS } else { SERVES_WITHIN_NS } {
+                // A loss explains more than its consequences do.
+                world.witness.check_doubts()?;
+                let detail =
+                    format!("{} for {} s; {}", duty.describe(&world.witness.image()), waited_ns / SECOND, probes.last_answer(duty));
+                return Err(Violation { invariant: duty.invariant(), detail }.into());
+            }
+        }
+        if debts.is_empty() && now_ns >= end_ns {
+            probes.hang_up(world);
+            world.tell("service", "is as it should be");
+            return Ok(());
+        }
+        probes.send(world, &debts)?;
+        world.run_for(100 * MILLISECOND)?;
+        let tried = debts.iter().filter(|debt| !debt.is_owed && probes.has_failed(&debt.duty)).map(|debt| debt.duty.clone());
+        for duty in tried.collect::<Vec<_>>().into_iter().chain(probes.collect(world)?) {
+            owed_since.remove(&duty);
+            done.insert(duty, world.kernel.now_ns);
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Asks nodes for their duties. The simulator sends these requests itself, each on a new connection,
+//! so that no client's retries or old metadata stand between a node and the verdict.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddrV4;
+
+use anyhow::{Context, Result};
+use ottla_wire::internal::java::hash::hash_code;
+use ottla_wire::protocol::batch::{BatchBuilder, Batches};
+use ottla_wire::protocol::codec::{Message, Reader, Request};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::{decode_response_header, encode_request};
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_wire::protocol::messages::{ApiVersionsRequest, DescribeGroupsRequest, FetchRequest, OffsetFetchRequest, ProduceRequest};
+
+use super::duties::{Debt, Duty};
+use crate::kernel::network::{Host, SocketId, address_of};
+use crate::kernel::{MILLISECOND, SECOND, WALL_LEAD_NS};
+use crate::load::SMALL_FETCH_BYTES;
+use crate::plan::{BROKER_PORT, OFFSETS_PARTITIONS};
+use crate::witness::Key;
+use crate::world::World;
+
+/// The host from which the probes come.
+const PROBER: Host = 99;
+
+/// A probe is given up after this time, and one that has failed is repeated after the other.
+const PATIENCE_NS: u64 = 3 * SECOND;
+const BACKOFF_NS: u64 = 500 * MILLISECOND;
+
+/// Each partition may need a sync, and all of those must fit into the patience.
+const PARTITIONS_IN_A_WRITE: usize = 20;
+
+/// What an answer says about a duty.
+enum Verdict {
+    Done,
+    /// A read goes on at this offset.
+    GoesOn(i64),
+    Refused(i16),
+}
+
+type Judge = Box<dyn FnOnce(&mut Reader) -> Result<Vec<(Duty, Verdict)>>>;
+
+struct Probe {
+    socket: SocketId,
+    duties: Vec<Duty>,
+    sent_ns: u64,
+    judge: Judge,
+}
+
+#[derive(Default)]
+pub(super) struct Probes {
+    under_way: Vec<Probe>,
+    /// When the last probe for a duty has failed, and how.
+    failures: BTreeMap<Duty, (u64, String)>,
+    read_positions: BTreeMap<Duty, i64>,
+}
+
+impl Probes {
+    pub(super) fn last_answer(&self, duty: &Duty) -> &str {
+        self.failures.get(duty).map_or("no probe has ended", |(_, how)| how)
+    }
+
+    pub(super) fn has_failed(&self, duty: &Duty) -> bool {
+        self.failures.contains_key(duty)
+    }
+
+    /// Sends a probe for each debt that has none.
+    pub(super) fn send(&mut self, world: &mut World<'_>, debts: &[Debt]) -> Result<()> {
+        let asked: BTreeSet<Duty> = self.under_way.iter().flat_map(|probe| probe.duties.clone()).collect();
+        // A request waits for its slowest partition, so those of a failing leader get their own.
+        let mut writes: BTreeMap<(Host, bool), Vec<Key>> = BTreeMap::new();
+        for Debt { duty, debtor, .. } in debts.iter().filter(|debt| !asked.contains(&debt.duty)) {
+            let has_rested = self.failures.get(duty).is_none_or(|(at_ns, _)| at_ns + BACKOFF_NS <= world.kernel.now_ns);
+            let Some((host, is_sound)) = debtor.filter(|_| has_rested) else { continue };
+            let broker = (host, BROKER_PORT);
+            match *duty {
+                Duty::Answer(_, port) => self.ask(world, (host, port), &ApiVersionsRequest::default(), 0, duty)?,
+                Duty::Acknowledge(key) => writes.entry((host, is_sound)).or_default().push(key),
+                Duty::Read(key, first, last) => self.read(world, host, key, first, last)?,
+                Duty::TellOffsets((_, index)) => {
+                    let groups = vec![OffsetFetchRequestGroup { group_id: group_in(index)?, topics: None, ..Default::default() }];
+                    self.ask(world, broker, &OffsetFetchRequest { groups, ..Default::default() }, 8, duty)?;
+                }
+                Duty::DescribeGroup((_, index)) => {
+                    self.ask(world, broker, &DescribeGroupsRequest { groups: vec![group_in(index)?], ..Default::default() }, 5, duty)?;
+                }
+            }
+        }
+        for ((host, _), keys) in writes {
+            keys.chunks(PARTITIONS_IN_A_WRITE).try_for_each(|keys| self.write(world, host, keys))?;
+        }
+        Ok(())
+    }
+
+    /// Sends a request that does its duty if the answer has no error.
+    fn ask<R: Request>(&mut self, world: &mut World<'_>, to: (Host, u16), request: &R, version: i16, duty: &Duty) -> Result<()> {
+        let duty = duty.clone();
+        self.call(world, to, (request, version), vec![duty.clone()], move |response| {
+            let mut error = 0;
+            response.each_error_code(&mut |code| error = if code == 0 { error } else { code });
+            vec![(duty, Verdict::of(error))]
+        })
+    }
+
+    fn write(&mut self, world: &mut World<'_>, host: Host, keys: &[Key]) -> Result<()> {
+        let mut topic_data = Vec::new();
+        for of_topic in keys.chunk_by(|a, b| a.0 == b.0) {
+            let topic_id = of_topic[0].0;
+            let mut partition_data = Vec::new();
+            for &(_, index) in of_topic {
+                let now_ns = world.kernel.now_ns;
+                let value = format!("probe-{topic_id}-{index}-{now_ns}");
+                let mut batch = BatchBuilder::new(Compression::None);
+                batch.append(((WALL_LEAD_NS + now_ns) / MILLISECOND) as i64, Some(b"probe"), Some(value.as_bytes()), &[])?;
+                partition_data.push(PartitionProduceData { index, records: Some(batch.finish()?.into()), ..Default::default() });
+            }
+            topic_data.push(TopicProduceData { topic_id, partition_data, ..Default::default() });
+        }
+        let request = ProduceRequest { acks: -1, timeout_ms: 2000, topic_data, ..Default::default() };
+        self.call(world, (host, BROKER_PORT), (&request, 13), keys.iter().copied().map(Duty::Acknowledge).collect(), |response| {
+            let all = response.responses.iter().flat_map(|topic| topic.partition_responses.iter().map(|answer| (topic.topic_id, answer)));
+            all.map(|(topic_id, answer)| (Duty::Acknowledge((topic_id, answer.index)), Verdict::of(answer.error_code))).collect()
+        })
+    }
+
+    /// Fetches the next piece of a range. The witness sees on the wire if that skips a record.
+    fn read(&mut self, world: &mut World<'_>, host: Host, key: Key, first: i64, last: i64) -> Result<()> {
+        let duty = Duty::Read(key, first, last);
+        let fetch_offset = self.read_positions.get(&duty).copied().unwrap_or(first);
+        let wanted = FetchPartition { partition: key.1, fetch_offset, partition_max_bytes: SMALL_FETCH_BYTES, ..Default::default() };
+        let topics = vec![FetchTopic { topic_id: key.0, partitions: vec![wanted], ..Default::default() }];
+        self.call(world, (host, BROKER_PORT), (&FetchRequest { topics, ..Default::default() }, 13), vec![duty.clone()], move |response| {
+            let Some(data) = response.responses.first().and_then(|topic| topic.partitions.first()) else { return Vec::new() };
+            let records = data.records.as_ref().and_then(|records| records.as_bytes().cloned()).unwrap_or_default();
+            let valid = Batches::new(&records).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok());
+            let verdict = match valid.map(|batch| batch.header().next_offset()).max().filter(|&next| next > fetch_offset) {
+                Some(next) if next <= last => Verdict::GoesOn(next),
+                Some(_) => Verdict::Done,
+                // The records were deleted or lost, which the witness judges.
+                None if data.error_code == ErrorCode::OffsetOutOfRange.code() => Verdict::Done,
+                None if data.error_code == 0 && data.high_watermark <= fetch_offset => Verdict::Done,
+                None => Verdict::Refused(data.error_code),
+            };
+            vec![(duty, verdict)]
+        })
+    }
+
+    fn call<R: Request>(
+        &mut self,
+        world: &mut World<'_>,
+        (host, port): (Host, u16),
+        (request, version): (&R, i16),
+        duties: Vec<Duty>,
+        judge: impl FnOnce(R::Response) -> Vec<(Duty, Verdict)> + 'static,
+    ) -> Result<()> {
+        let (bytes, sent_ns) = (encode_request(0, Some("probe"), request, version)?.to_bytes(), world.kernel.now_ns);
+        let socket = world.kernel.network.call(PROBER, SocketAddrV4::new(address_of(host), port), bytes.to_vec(), sent_ns);
+        world.witness.sent(None, socket, false, &bytes)?;
+        let judge: Judge = Box::new(move |reader| {
+            decode_response_header(reader, R::KEY, version)?;
+            Ok(judge(R::Response::decode(reader, version)?))
+        });
+        self.under_way.push(Probe { socket, duties, sent_ns, judge });
+        Ok(())
+    }
+
+    /// Takes the answers that have come, and returns the duties that are done.
+    pub(super) fn collect(&mut self, world: &mut World<'_>) -> Result<Vec<Duty>> {
+        let (now_ns, network) = (world.kernel.now_ns, &mut world.kernel.network);
+        let mut done = Vec::new();
+        for probe in std::mem::take(&mut self.under_way) {
+            let (received, has_ended) = network.received(probe.socket);
+            let frame =
+                received.split_first_chunk().and_then(|(len, rest)| rest.get(..u32::from_be_bytes(*len) as usize)).map(<[u8]>::to_vec);
+            if frame.is_none() && !has_ended && now_ns < probe.sent_ns + PATIENCE_NS {
+                self.under_way.push(probe);
+                continue;
+            }
+            network.hang_up(probe.socket, now_ns);
+            let mut verdicts: BTreeMap<Duty, Verdict> = BTreeMap::new();
+            if let Some(frame) = frame {
+                verdicts.extend((probe.judge)(&mut Reader::new(frame.into()))?);
+            }
+            for duty in probe.duties {
+                match verdicts.remove(&duty) {
+                    Some(Verdict::Done) => {
+                        self.read_positions.remove(&duty);
+                        done.push(duty);
+                    }
+                    Some(Verdict::GoesOn(offset)) => drop(self.read_positions.insert(duty, offset)),
+                    Some(Verdict::Refused(code)) => {
+                        drop(self.failures.insert(duty, (now_ns, format!("the last answer has the error {code}"))))
+                    }
+                    None => drop(self.failures.insert(duty, (now_ns, "the last probe got no answer".to_owned()))),
+                }
+            }
+        }
+        Ok(done)
+    }
+
+    pub(super) fn hang_up(self, world: &mut World<'_>) {
+        self.under_way.into_iter().for_each(|probe| world.kernel.network.hang_up(probe.socket, world.kernel.now_ns));
+    }
+}
+
+impl Verdict {
+    fn of(error_code: i16) -> Verdict {
+        if error_code == 0 { Verdict::Done } else { Verdict::Refused(error_code) }
+    }
+}
+
+/// Returns a group that a partition of the offsets holds: one of the load, if there is one.
+fn group_in(partition: i32) -> Result<String> {
+    let is_there = |group: &&str| (hash_code(group) % OFFSETS_PARTITIONS).abs() == partition;
+    Ok(["readers", "copiers", "a", "b"].into_iter().find(is_there).context("no group for a partition")?.to_owned())
+}

@@ -1,0 +1,42 @@
+//! What the share group has acquired, got and accepted of [`INPUT`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use super::ledger::Ledger;
+use crate::load::{DELIVERY_COUNT_LIMIT, INPUT};
+
+/// A partition and an offset.
+type Spot = (i32, i64);
+
+#[derive(Default)]
+pub(super) struct Shares {
+    /// The group begins at the end of a partition, so it is owed the records from here on.
+    first_acquired: BTreeMap<i32, i64>,
+    /// The records that a member has got, and those that were acquired as often as the limit allows.
+    pub(super) delivered: BTreeSet<Spot>,
+    pub(super) accepted: BTreeSet<Spot>,
+    /// The first record that its leader has handed out after it was accepted.
+    pub(super) acquired_again: Option<Spot>,
+}
+
+impl Shares {
+    /// A former leader that is cut off hands out what it still takes for available, as in Kafka.
+    pub(super) fn acquired(&mut self, partition: i32, offsets: RangeInclusive<i64>, delivery_count: i16, is_leader: bool) {
+        let (first, last) = offsets.clone().into_inner();
+        self.first_acquired.entry(partition).and_modify(|offset| *offset = first.min(*offset)).or_insert(first);
+        if delivery_count >= DELIVERY_COUNT_LIMIT {
+            self.delivered.extend(offsets.map(|offset| (partition, offset)));
+        }
+        let again = self.accepted.range((partition, first)..=(partition, last)).next().filter(|_| is_leader);
+        self.acquired_again = self.acquired_again.or(again.copied());
+    }
+
+    /// Returns a record that the group has yet to get.
+    pub(super) fn not_delivered<'a>(&self, ledgers: impl Iterator<Item = &'a Ledger>) -> Option<Spot> {
+        ledgers.filter(|ledger| ledger.topic == INPUT).find_map(|ledger| {
+            let owed = ledger.records.range(self.first_acquired.get(&ledger.partition)?..);
+            owed.map(|(&offset, _)| (ledger.partition, offset)).find(|spot| !self.delivered.contains(spot))
+        })
+    }
+}
