@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::Pid;
 
 use crate::faults::Fault;
@@ -69,9 +68,6 @@ fn play(seed: u64, options: &Options) -> Result<Outcome> {
 
 /// Returns whether all histories passed.
 pub(crate) fn run(options: &Options) -> Result<bool> {
-    // The disks keep each of their files open.
-    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
     let allowed = sched_getaffinity(Pid::from_raw(0))?;
     let processors: Vec<usize> = (0..CpuSet::count()).filter(|&cpu| allowed.is_set(cpu).unwrap_or(false)).take(options.jobs).collect();
     let (started, next) = (Instant::now(), AtomicU64::new(0));

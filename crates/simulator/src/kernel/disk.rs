@@ -42,8 +42,9 @@ type Name = (Inode, OsString);
 enum Content {
     /// The names that are synced.
     Directory(BTreeMap<OsString, Inode>),
-    /// The real file, and its content at the last sync if it has changed since.
-    File { real: File, synced: Option<Vec<u8>> },
+    /// A second name of the real file, and its content at the last sync if it has changed since. The
+    /// name outlasts a removal as a descriptor would, of which there are too few for a history.
+    File { real: PathBuf, synced: Option<Vec<u8>> },
 }
 
 struct Node {
@@ -106,11 +107,19 @@ impl Disk {
         name.ok_or_else(|| io::Error::other(format!("{} is not on the disk", path.display())))
     }
 
+    fn second_names(&self) -> PathBuf {
+        self.root.with_extension("inodes")
+    }
+
     fn adopt(&mut self, path: &Path, modified_ns: u64) -> io::Result<Inode> {
         let metadata = fs::metadata(path)?;
         let content = match metadata.is_dir() {
             true => Content::Directory(BTreeMap::new()),
-            false => Content::File { real: File::options().read(true).write(true).open(path)?, synced: None },
+            false => {
+                let real = self.second_names().join(self.nodes.len().to_string());
+                fs::hard_link(path, &real)?;
+                Content::File { real, synced: None }
+            }
         };
         self.nodes.push(Node { content, modified_ns, written_at: 0, synced_at: 0 });
         self.by_real_inode.insert(metadata.ino(), self.nodes.len() - 1);
@@ -148,7 +157,7 @@ impl Disk {
         let node = &mut self.nodes[inode];
         (node.written_at, node.modified_ns) = (at, now_ns);
         if let Content::File { real, synced: synced @ None } = &mut node.content {
-            *synced = Some(read_all(real)?);
+            *synced = Some(fs::read(real)?);
         }
         Ok(())
     }
@@ -158,16 +167,16 @@ impl Disk {
         match self.inode(path).map(|inode| &mut self.nodes[inode].content) {
             Some(Content::File { real, synced }) => {
                 synced.iter_mut().flatten().zip(beginning).for_each(|(byte, new)| *byte = *new);
-                real.write_all_at(beginning, 0)
+                File::options().write(true).open(real)?.write_all_at(beginning, 0)
             }
             _ => Err(io::Error::other(format!("{} is not a file on the disk", path.display()))),
         }
     }
 
-    pub(super) fn real_file(&self, inode: Inode) -> Option<&File> {
+    pub(super) fn real_file(&self, inode: Inode) -> io::Result<File> {
         match &self.nodes[inode].content {
-            Content::File { real, .. } => Some(real),
-            Content::Directory(_) => None,
+            Content::File { real, .. } => File::options().read(true).write(true).open(real),
+            Content::Directory(_) => Err(io::ErrorKind::IsADirectory.into()),
         }
     }
 
@@ -181,7 +190,7 @@ impl Disk {
         for inode in only.map_or(0..self.nodes.len(), |inode| inode..inode + 1) {
             match &self.nodes[inode].content {
                 Content::Directory(_) => nodes.push((inode, None)),
-                Content::File { real, synced: Some(_) } => nodes.push((inode, Some(read_all(real)?))),
+                Content::File { real, synced: Some(_) } => nodes.push((inode, Some(fs::read(real)?))),
                 Content::File { synced: None, .. } => {}
             }
         }
@@ -243,9 +252,9 @@ impl Disk {
                     open.extend(names.iter().map(|(name, &inode)| (path.join(name), inode)));
                     None
                 }
-                Content::File { real, synced: None } => Some(read_all(real)?),
+                Content::File { real, synced: None } => Some(fs::read(real)?),
                 Content::File { synced: Some(synced), .. } if loses_all_content => Some(synced.clone()),
-                Content::File { real, synced: Some(synced) } => Some(torn(synced, read_all(real)?, random)),
+                Content::File { real, synced: Some(synced) } => Some(torn(synced, fs::read(real)?, random)),
             };
             if inode != 0 {
                 image.0.insert(path, (content, self.nodes[inode].modified_ns));
@@ -273,10 +282,12 @@ impl Disk {
     /// Replaces all content by an image, synced. No process may have the disk open.
     pub(crate) fn restore(&mut self, image: &Image) -> io::Result<()> {
         (self.nodes, self.by_real_inode, self.unsynced) = Default::default();
-        if self.root.exists() {
-            fs::remove_dir_all(&self.root)?;
+        for directory in [self.root.clone(), self.second_names()] {
+            if directory.exists() {
+                fs::remove_dir_all(&directory)?;
+            }
+            fs::create_dir_all(&directory)?;
         }
-        fs::create_dir_all(&self.root)?;
         self.adopt(&self.root.clone(), 0)?;
         for (path, (content, modified_ns)) in &image.0 {
             let path = self.root.join(path);
@@ -289,12 +300,6 @@ impl Disk {
         self.store_names(|_| true);
         Ok(())
     }
-}
-
-fn read_all(file: &File) -> io::Result<Vec<u8>> {
-    let mut content = vec![0; file.metadata()?.len() as usize];
-    file.read_exact_at(&mut content, 0)?;
-    Ok(content)
 }
 
 /// Returns a content between the synced one and the written one.

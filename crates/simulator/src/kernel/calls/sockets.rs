@@ -149,7 +149,7 @@ impl Call<'_> {
         }
         let position = u64::from_le_bytes(self.tracee.read(position_address)?);
         let mut bytes = vec![0; len as usize];
-        let read = self.disks[disk].real_file(inode).context("a directory cannot be sent")?.read_at(&mut bytes, position)?;
+        let read = self.disks[disk].real_file(inode)?.read_at(&mut bytes, position)?;
         bytes.truncate(read);
         self.tracee.write(position_address, &(position + read as u64).to_le_bytes())?;
         self.send(self.socket_id()?, bytes)
