@@ -42,7 +42,7 @@ pub(crate) enum Fault {
     Disk(Health),
     /// A disk of a stopped node turns bad, and the node is started.
     BadDiskAtStart,
-    /// A node starts without one of its disks mounted.
+    /// A node starts without one or all of its disks mounted.
     MissingDisk,
     /// The operator takes a disk out of `log.dirs`, and later puts it back.
     UnlistedDisk,
@@ -326,6 +326,10 @@ impl Round {
                 continue;
             }
             self.cures.extend((part == Part::Metadata).then_some(Cure::Restore(index)));
+            // Otherwise a start or the scrub nearly always finds it before a reader does.
+            if part.is_segment() && leader == Some(index) && !world.random.one_in(3) {
+                self.watch(world, 0)?;
+            }
             return match (leader.filter(|&leader| hands_over && leader != index), world.random.below(6)) {
                 (Some(leader), _) => self.bring_down(world, Fault::Stop, leader),
                 (_, 0) if part.is_segment() => world.reassign(topic, partition, world.machines[index].node_id),
@@ -442,11 +446,8 @@ impl Round {
     fn change_disk(&mut self, world: &mut World<'_>, index: usize, fault: Fault) -> Result<()> {
         let place = if fault == Fault::MissingDisk && world.random.one_in(3) { 0 } else { self.disk(world, index) };
         let machine = &world.machines[index];
-        let (disk, id, is_whole) = (
-            machine.disks[place],
-            machine.id(),
-            machine.disks.len() == machine.data_disks.len() + usize::from(world.plan.has_metadata_disk),
-        );
+        let (disk, id) = (machine.disks[place], machine.id());
+        let is_whole = (1..machine.disks.len()).all(|place| machine.data_disks.contains(&place));
         // A voter that forgets can undo Raft in any system. `replace_voter` takes the needed care.
         let has_votes = place == 0 && world.plan.controllers.contains(&machine.node_id);
         let is_possible = match fault {
@@ -463,9 +464,14 @@ impl Round {
         self.bring_down(world, how, index)?;
         match fault {
             Fault::MissingDisk => {
-                self.cures.push(Cure::Mount(index, place, world.kernel.disks[disk].image()?));
-                world.kernel.disks[disk].restore(&Image::default())?;
-                world.machines[index].missing_disk = Some(place);
+                // A node that finds some of its directories can tell more easily that others are missing.
+                let places = if world.random.one_in(2) { 0..world.machines[index].disks.len() } else { place..place + 1 };
+                for place in places {
+                    let disk = &mut world.kernel.disks[world.machines[index].disks[place]];
+                    self.cures.push(Cure::Mount(index, place, disk.image()?));
+                    disk.restore(&Image::default())?;
+                    world.machines[index].missing_disks.insert(place);
+                }
                 world.witness.stopped_cleanly.remove(&id);
             }
             Fault::UnlistedDisk => {
@@ -549,7 +555,7 @@ impl Round {
                 self.bring_down(world, Fault::Stop, index)?;
                 world.tell("cure", &format!("disk {place} of node {} is mounted", world.machines[index].host));
                 world.kernel.disks[world.machines[index].disks[place]].restore(&image)?;
-                world.machines[index].missing_disk = None;
+                world.machines[index].missing_disks.remove(&place);
             }
             Cure::List(index, place) => {
                 self.bring_down(world, Fault::Stop, index)?;

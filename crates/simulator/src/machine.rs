@@ -54,8 +54,8 @@ pub(crate) struct Machine {
     pub(crate) life: Option<Life>,
     /// When the node is started if it does not run then. `None` leaves it down.
     pub(crate) starts_at_ns: Option<u64>,
-    /// The place of a disk that is not mounted.
-    pub(crate) missing_disk: Option<usize>,
+    /// The places of the disks that are not mounted.
+    pub(crate) missing_disks: BTreeSet<usize>,
     /// What its files have suffered since the last calm. The node may have mended it.
     pub(crate) damage: Vec<Rc<Damage>>,
     /// It was formatted as a cluster of its own, so what it claims is not the cluster's.
@@ -94,7 +94,7 @@ impl Machine {
     pub(crate) fn write_mount_tables(&self, has_fstab: bool) -> std::io::Result<()> {
         let point = |place: usize| self.directory.join(format!("disk{place}")).display().to_string();
         let wanted = (0..self.disks.len()).filter(|_| has_fstab).map(|place| format!("/dev/disk{place} {} xfs nofail 0 0\n", point(place)));
-        let mounted = (0..self.disks.len()).filter(|&place| Some(place) != self.missing_disk).map(point);
+        let mounted = (0..self.disks.len()).filter(|place| !self.missing_disks.contains(place)).map(point);
         let present =
             (1..).zip(["/".to_owned()].into_iter().chain(mounted)).map(|(id, point)| format!("{id} 1 8:{id} / {point} rw - xfs disk rw\n"));
         for (name, table) in [(FSTAB, wanted.collect::<String>()), (MOUNTINFO, present.collect())] {

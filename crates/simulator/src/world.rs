@@ -123,7 +123,7 @@ impl<'a> World<'a> {
     pub(crate) fn bad_disks(&self, index: usize) -> BTreeSet<usize> {
         let machine = &self.machines[index];
         let is_bad = |place: &usize| self.kernel.disks[machine.disks[*place]].health != Health::Good;
-        (0..machine.disks.len()).filter(is_bad).chain(machine.missing_disk).collect()
+        (0..machine.disks.len()).filter(is_bad).chain(machine.missing_disks.iter().copied()).collect()
     }
 
     pub(crate) fn spoil_disk(&mut self, index: usize, place: usize, health: Health) {
@@ -302,7 +302,7 @@ impl<'a> World<'a> {
         let machine = &self.machines[index];
         let Some(node) = machine.node() else { return Ok(()) };
         let has_suffix = |suffix| path.to_string_lossy().ends_with(suffix);
-        let is_under_mount = machine.missing_disk.is_some_and(|place| path.starts_with(&self.kernel.disks[machine.disks[place]].root));
+        let is_under_mount = machine.missing_disks.iter().any(|&place| path.starts_with(&self.kernel.disks[machine.disks[place]].root));
         require!(
             !(is_under_mount && has_suffix("/meta.properties")),
             "a_missing_disk_is_not_new",
