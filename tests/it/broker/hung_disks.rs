@@ -122,6 +122,8 @@ fn all_else_goes_on_while_a_disk_hangs_and_the_disk_catches_up_afterwards() {
     assert_eq!(client.fetch("t", sound, 0).high_watermark, 1);
     assert_eq!(client.fetch("t", hung[0], 0).error_code, ErrorCode::KafkaStorageError.code());
     assert_eq!(client.produce("t", hung[0], batch(&["refused"]), 1).error_code, ErrorCode::KafkaStorageError.code());
+    let mut unacknowledged = node.broker.connect();
+    unacknowledged.send(&produce_request("t", hung[1], batch(&["waits"]), 0), 9);
     assert_eq!(client.call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics.len(), 2);
     assert_eq!(client.call(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).results.len(), 2);
     assert_eq!(metrics::get(&node.endpoint, "GET /health").0, "HTTP/1.1 200 OK");
@@ -133,6 +135,8 @@ fn all_else_goes_on_while_a_disk_hangs_and_the_disk_catches_up_afterwards() {
     // One that came after the stall was noticed may have been refused.
     let answers: Vec<i16> = held_up.iter_mut().map(|(connection, _)| answer(connection)).collect();
     assert!(answers.contains(&0) && answers.iter().all(|code| [0, ErrorCode::KafkaStorageError.code()].contains(code)), "{answers:?}");
+    // A refusal would have closed this connection.
+    assert_eq!(unacknowledged.call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics.len(), 2);
     wait_until("the deletion is made up for", || node.partitions_on("a", "old").is_empty());
     wait_until("the disk takes records again", || client.produce("t", hung[0], batch(&["later"]), -1).error_code == 0);
     assert_eq!(node.broker.terminate(), Some(0));

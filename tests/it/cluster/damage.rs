@@ -147,3 +147,27 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
     let line = format!("kafka-console-consumer --bootstrap-server {} --topic t --from-beginning --exit-at-end", broker.address);
     assert_eq!(call(&line).output().await.stdout.len(), 5 * (value.len() + 1));
 }
+
+#[tokio::test]
+async fn a_leader_whose_followers_refuse_an_uncommitted_batch_hands_the_partition_over() {
+    let mut cluster = Cluster::planned();
+    for (id, node) in (1..).zip(&cluster.nodes) {
+        let properties = std::fs::read_to_string(&node.properties).expect("read");
+        let patient = properties.replace("timeout.ms=3000", "timeout.ms=60000").replace("max.ms=3000", "max.ms=60000");
+        std::fs::write(&node.properties, patient).expect("written");
+        cluster.format(id);
+    }
+    cluster.start_nodes(&[1, 2, 3]);
+    tool("kafka-topics", &["--bootstrap-server", &cluster.bootstrap(), "--create", "--topic", "t", "--replica-assignment", "1:2"]);
+    let [leader, follower] = [0, 1].map(|n| cluster.nodes[n].process.as_ref().expect("it runs"));
+    let mut connection = leader.connect();
+    until("node 1 leads", async || leader.connect().produce("t", 0, batch(&["committed"]), -1).error_code == 0).await;
+    follower.signal(rustix::process::Signal::STOP);
+    // The fetch that waits at the leader takes the first batch, and with the second the follower has none under way.
+    let path = segments(&cluster.dir.path().join("data-1/t-0")).swap_remove(0);
+    assert_eq!(connection.produce("t", 0, batch(&["sent"]), 1).error_code, 0);
+    assert_eq!(connection.produce("t", 0, batch(&["uncommitted"]), 1).error_code, 0);
+    overwrite(&path, std::fs::metadata(&path).expect("there").len() - 3, b"x");
+    follower.signal(rustix::process::Signal::CONT);
+    send(&Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects"), "t", 0, "later").await;
+}

@@ -17,6 +17,7 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use tokio::sync::watch;
 
@@ -49,6 +50,24 @@ pub fn announce(path: &Path, position: u64, what: std::fmt::Arguments<'_>) {
     let text = format!("{} is damaged at byte {position} {what}", path.display());
     tracing::error!("{text}");
     FOUND.send_modify(|found| *found = Discoveries { count: found.count + 1, latest: Some((SystemClock::new().now_ms(), text)) });
+}
+
+/// For how many more calls of [`age`] reads verify fresh bytes too.
+static DISTRUST: AtomicU8 = AtomicU8::new(0);
+
+/// Has reads verify all bytes until those that are fresh now have aged. It is for a sender that finds a
+/// file shorter than it should be, and does not know whose it is.
+pub fn distrust_fresh_bytes() {
+    DISTRUST.store(2, Ordering::Relaxed);
+}
+
+/// Called with `Log::age`.
+pub fn age() {
+    let _ = DISTRUST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |calls| calls.checked_sub(1));
+}
+
+pub(super) fn trusts_fresh_bytes() -> bool {
+    DISTRUST.load(Ordering::Relaxed) == 0
 }
 
 /// A damaged range of one segment.

@@ -3,8 +3,9 @@
 //!
 //! 1. `.deleted` and `.cleaned` files are removed; complete `.swap` files replace the segments that
 //!    they were made from.
-//! 2. Indexes without a log are removed; a segment with missing or malformed indexes is recovered.
-//!    If it is not the last and has lost records, it stays as it is, and the loss is [`damage`].
+//! 2. Indexes without a log are removed, unless they show that it is lost. A segment with missing or
+//!    malformed indexes is recovered. If it is not the last and has lost records, it stays as it is,
+//!    and the loss is [`damage`].
 //! 3. After an unclean stop every segment from the recovery point on is read, except one that ends
 //!    exactly there. The log is cut at the first batch that is incomplete or invalid, or at a
 //!    hole between two segments ([`super::unsynced_tail`]). Later segments are removed, and indexes
@@ -145,7 +146,7 @@ impl LogLoader<'_> {
     }
 
     fn load(&self) -> Result<Loaded, StorageError> {
-        let found = self.finish_swaps(self.found.clone())?;
+        let found = self.finish_swaps(self.explain_orphans()?)?;
         let has_epochs = self.has(checkpoint::LEADER_EPOCH_CHECKPOINT);
         let mut epochs = match if has_epochs { LeaderEpochs::load(self.dir()) } else { Ok(LeaderEpochs::new(self.dir())) } {
             Err(error) if error.reason.kind() == std::io::ErrorKind::InvalidData => {
@@ -173,8 +174,17 @@ impl LogLoader<'_> {
         let mut log_end_offset = None;
         if let Some(last) = segments.values().next_back() {
             // It has been recovered, or ends with a whole batch.
-            let end = last.read_end()?.0;
+            let (mut end, synced_end) = (last.read_end()?.0, self.options.recovery_point);
+            if self.options.had_clean_shutdown && end != synced_end && last.would_end_at(synced_end)? {
+                end = synced_end;
+                last.set_end_offset(end);
+                last.survey(end - 1, u64::MAX)?;
+            }
             last.set_end_offset(end);
+            if end < synced_end && !self.recovered.borrow().values().any(|is_cut| *is_cut) {
+                let what = format_args!("(the log ends there): offsets {end} to {} were synced, and are gone", synced_end - 1);
+                damage::announce(last.path(), last.size_bytes(), what);
+            }
             if end >= self.options.log_start_offset {
                 log_end_offset = Some(end);
             } else {
@@ -232,6 +242,42 @@ impl LogLoader<'_> {
             unsynced_tail: self.unsynced_tail,
             txn_indexes,
         })
+    }
+
+    /// Looks at each offset index without a log. If a deletion was interrupted, the index goes before the
+    /// evidence of that. If the segment was synced and others follow it, its log is lost. It then gets an
+    /// empty one, which is [`damage`], so that neither readers nor replicas pass over it. Returns the
+    /// files that the directory then holds.
+    fn explain_orphans(&self) -> Result<Vec<PathBuf>, StorageError> {
+        let (bases, mut has_changed) = (segment_base_offsets(&self.found), false);
+        let is_swapping = self.found.iter().any(|path| file_name(path).ends_with(SWAP_SUFFIX));
+        for index in self.found.iter().filter(|path| file_name(path).ends_with(INDEX_SUFFIX)) {
+            let Some(base_offset) = base_offset_of(index) else { continue };
+            let Err(at) = bases.binary_search(&base_offset) else { continue };
+            let is_deleted = is_swapping || self.found.contains(&segment_path(self.dir(), base_offset, LOG_SUFFIX, DELETED_SUFFIX));
+            let is_kept = |&next: &i64| next > self.options.log_start_offset && next <= self.options.recovery_point;
+            let is_lost = !is_deleted
+                && bases.get(at).is_some_and(is_kept)
+                && self.indexes_a_gap(base_offset, at.checked_sub(1).map(|at| bases[at]))?;
+            if is_lost {
+                fs::open_or_create(&segment_path(self.dir(), base_offset, LOG_SUFFIX, ""))?;
+            } else if is_deleted {
+                fs::remove_file(index)?;
+            }
+            has_changed |= is_lost || is_deleted;
+        }
+        if !has_changed {
+            return Ok(self.found.clone());
+        }
+        fs::sync_dir(self.dir())?;
+        fs::list(self.dir())
+    }
+
+    /// Returns whether the index at `base_offset` has an entry, and the segment before it ends below.
+    fn indexes_a_gap(&self, base_offset: i64, previous: Option<i64>) -> Result<bool, StorageError> {
+        let open = |base_offset| Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, "");
+        let previous_end = previous.map(|previous| open(previous)?.read_end()).transpose()?;
+        Ok(open(base_offset)?.has_index_entry()? && previous_end.is_none_or(|(end, _)| end <= base_offset))
     }
 
     /// Removes leftovers, finishes interrupted swaps and returns the files that the directory then

@@ -285,6 +285,11 @@ impl Log {
         if self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note_unless_full(result) }
     }
 
+    /// Waits for the change that is under way, and returns whether the log is in use.
+    pub(super) fn is_settled(&self) -> bool {
+        self.open_writer().is_ok()
+    }
+
     pub(super) fn is_open(&self) -> bool {
         !self.closed.load(Ordering::Acquire)
     }

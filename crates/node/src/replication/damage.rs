@@ -89,9 +89,11 @@ impl Repairs {
             }));
         }
         let [repaired, scrubbed_bytes] = [&self.repaired, &self.scrubbed_bytes].map(|it| it.load(Ordering::Relaxed));
+        let stalled = log_dirs.healths().into_iter().filter(|(_, health)| health.is_online() && health.stall() != Stall::None);
+        let stalled = stalled.map(|(path, _)| std::path::absolute(&path).unwrap_or(path).display().to_string()).collect();
         let discoveries = discoveries();
         let Discoveries { count: found, latest } = &*discoveries.borrow();
         let latest = latest.as_ref().filter(|(at_ms, _)| now_ms - at_ms < WORTH_TELLING_MS).map(|(_, text)| text.clone());
-        DamageReport { damaged, found: *found, latest, repaired, scrubs_requested, scrubs_answered, scrubbed_bytes }
+        DamageReport { damaged, found: *found, latest, repaired, stalled, scrubs_requested, scrubs_answered, scrubbed_bytes }
     }
 }

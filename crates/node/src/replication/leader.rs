@@ -173,6 +173,11 @@ impl Followers {
         self.of(replica_id).is_some()
     }
 
+    /// Returns whether a follower asks once more for records that its last fetch could have got.
+    pub(crate) fn is_stuck(&self, replica_id: i32, fetch_offset: i64) -> bool {
+        self.of(replica_id).is_some_and(|it| it.log_end_offset == fetch_offset && it.leader_end_at_last_fetch > fetch_offset)
+    }
+
     /// Notes that a follower fetched from `fetch_offset` on, so it has all records before it.
     /// Fails for a fetch that the follower sent before it restarted. Source:
     /// `Replica.updateFetchStateOrThrow`.

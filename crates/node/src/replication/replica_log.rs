@@ -37,6 +37,9 @@ pub trait ReplicaLog {
     fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
         Ok(Vec::new())
     }
+    /// Verifies the batches that a read from `offset` on returns. The log reports what it finds.
+    #[doc(hidden)]
+    fn look_for_damage(&self, _offset: i64, _max_bytes: usize) {}
     #[doc(hidden)]
     fn disk(&self) -> Option<Arc<DirHealth>> {
         None
@@ -118,5 +121,10 @@ impl ReplicaLog for Log {
 
     fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
         self.unexplained_gaps()
+    }
+
+    fn look_for_damage(&self, offset: i64, max_bytes: usize) {
+        // The follower's next read gets the same error.
+        let _ = self.read_verified(offset, max_bytes);
     }
 }

@@ -93,7 +93,7 @@ fn print(session: &mut Session, outcomes: &[(i32, DamageReport)]) -> anyhow::Res
                 it.damaged.iter().map(|it| json!({"partition": it.partition, "description": it.description, "advice": it.advice}));
             json!({"broker": id, "bytes": it.scrubbed_bytes, "found": it.found, "repaired": it.repaired, "damaged": damaged.collect::<Value>()})
         };
-        return Ok(print_json(session, &outcomes.iter().map(broker).collect::<Value>())?);
+        return print_json(session, &outcomes.iter().map(broker).collect::<Value>());
     }
     let mut table = Table::new(["BROKER", "BYTES", "FOUND", "REPAIRED", "DAMAGED"].map(number));
     for (id, it) in outcomes {

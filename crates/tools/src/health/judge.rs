@@ -169,7 +169,7 @@ fn absent(facts: &Facts) -> Option<Gap> {
 
 fn disks(facts: &Facts) -> Check {
     let mut check = Check::new("disks");
-    let [mut offline, mut full, mut nearly_full] = ["disk"; 3].map(Items::of);
+    let [mut offline, mut stalled, mut full, mut nearly_full] = ["disk"; 4].map(Items::of);
     let (mut total, mut fullest) = (0, 0);
     for (id, broker) in &facts.brokers {
         let Broker::Running { disks, .. } = broker else { continue };
@@ -178,6 +178,8 @@ fn disks(facts: &Facts) -> Check {
             total += 1;
             if disk.is_offline {
                 offline.add(format_args!("{} of broker {id}", disk.path));
+            } else if facts.damage.get(id).is_some_and(|report| report.stalled.contains(&disk.path)) {
+                stalled.add(format_args!("{} of broker {id}", disk.path));
             } else if disk.total_bytes <= 0 || disk.usable_bytes < 0 {
                 check.skip(Some(&Gap::lasting("a broker does not tell its free space, as in Kafka before 3.3")));
             } else {
@@ -192,6 +194,13 @@ fn disks(facts: &Facts) -> Check {
         }
     }
     check.list(Status::Problem, "diskOffline", offline, "offline", "repair or replace each, and restart its broker");
+    check.list(
+        Status::Problem,
+        "diskStalled",
+        stalled,
+        "not answering",
+        "look at each disk; it goes offline after log.dir.hang.timeout.ms",
+    );
     for (id, damage) in &facts.damage {
         for of_log in damage.damaged.chunk_by(|a, b| a.partition == b.partition) {
             let (first, more) = (&of_log[0], of_log.len() - 1);

@@ -4,13 +4,17 @@
 //! Invariant: a batch without records takes the place of each damaged range, as after a compaction. So
 //! no offset is given out twice, and no replica takes the range for a hole.
 //! Invariant: the damaged bytes are set aside first, and a segment is replaced in one step.
+//! Invariant: a lost marker is written again, or the producer's next one would decide its transaction.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::CheckedLog;
 use crate::common::clock::SystemClock;
-use crate::protocol::batch::{BatchBuilder, BatchView, empty_batch};
+use crate::protocol::batch::{BatchBuilder, BatchError, BatchView, ControlRecord, empty_batch};
 use crate::protocol::compression::Compression;
 use crate::storage::config::LogConfig;
 use crate::storage::damage::{self, Damage};
@@ -20,27 +24,29 @@ use crate::storage::fs;
 use crate::storage::loader::{CLEANED_SUFFIX, segment_base_offsets};
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::segment::{INDEX_SUFFIX, Segment, TIME_INDEX_SUFFIX, segment_path};
+use crate::storage::txn_index_list::TxnIndexList;
 
 /// Returns the damage that was taken out. Damage at the very end of the log is left to recovery, because
 /// nothing says which offsets it had.
 pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
     let (config, bases) = (Arc::new(LogConfig::default()), segment_base_offsets(&fs::list(&log.dir)?));
     let epochs = LeaderEpochs::load(&log.dir).unwrap_or_else(|_| LeaderEpochs::new(&log.dir));
-    let mut lost = Vec::new();
+    let mut segments = Vec::new();
     for (n, &base_offset) in bases.iter().enumerate() {
         let segment = Segment::open(&log.dir, base_offset, &config, 0, false, "")?;
-        let end_offset = bases.get(n + 1).copied().unwrap_or(base_offset.saturating_add(i64::from(i32::MAX)));
-        segment.set_end_offset(end_offset);
+        segment.set_end_offset(bases.get(n + 1).copied().unwrap_or(base_offset.saturating_add(i64::from(i32::MAX))));
         segment.has_lost_records()?;
         let mut damage = segment.damage();
         damage.retain(|damage| n + 1 < bases.len() || damage.bytes.end < segment.size_bytes());
-        if damage.is_empty() {
-            continue;
-        }
+        segments.push((segment, damage));
+    }
+    let (markers, mut lost) = (lost_markers(&log.dir, &segments)?, Vec::new());
+    for (segment, damage) in segments.into_iter().filter(|(_, damage)| !damage.is_empty()) {
+        let base_offset = segment.base_offset();
         let aside = damage::create_aside_dir(&log.dir, &log.topic_partition)?;
         damage.iter().try_for_each(|damage| damage::set_aside(segment.path(), damage.bytes.clone(), &aside))?;
         let new = fs::with_suffix(segment.path(), CLEANED_SUFFIX);
-        write_without(&segment, &damage, &epochs, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
+        write_without(&segment, &damage, &markers, &epochs, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
         // Their positions are wrong for the new file, and the next start rebuilds them.
         [INDEX_SUFFIX, TIME_INDEX_SUFFIX]
             .iter()
@@ -60,27 +66,100 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
     Ok(lost)
 }
 
-fn write_without(segment: &Segment, damage: &[Damage], epochs: &LeaderEpochs, path: &Path) -> Result<(), StorageError> {
+/// The end of a transaction.
+struct Marker {
+    producer_id: i64,
+    producer_epoch: i16,
+    commits: bool,
+}
+
+/// Returns the markers that lay in the damage and that readers cannot do without, by offset. The
+/// transaction indexes have every abort, so a transaction that ended there without one was committed.
+fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<BTreeMap<i64, Marker>, StorageError> {
+    let (listed, mut aborted, mut batches) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
+    for (segment, _) in segments.iter().filter(|(segment, _)| segment.size_bytes() > 0) {
+        if listed.had_more(segment.base_offset(), segment.aborted_count()) {
+            return Err(invalid(segment.path(), "its .txnindex is lost too, so nothing says which transactions were aborted"));
+        }
+        segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
+        segment.visit_headers(0, |header, _| {
+            batches.extend(
+                header.is_transactional().then(|| (header.base_offset, header.producer_id, header.producer_epoch, header.is_control())),
+            );
+            Ok(true)
+        })?;
+    }
+    let (mut markers, mut open, mut rest) = (BTreeMap::new(), BTreeMap::new(), &batches[..]);
+    for offsets in segments.iter().flat_map(|(_, damage)| damage).map(|damage| &damage.offsets) {
+        let (before, after) = rest.split_at(rest.partition_point(|&(offset, ..)| offset < offsets.start));
+        for &(offset, producer_id, producer_epoch, is_marker) in before {
+            if is_marker {
+                open.remove(&producer_id);
+            } else {
+                open.entry(producer_id).or_insert((offset, producer_epoch));
+            }
+        }
+        rest = after;
+        open.retain(|&producer_id, &mut (first_offset, producer_epoch)| {
+            let Some(abort) = aborted.iter().find(|it| it.producer_id == producer_id && it.last_offset > first_offset) else { return true };
+            let commits = abort.first_offset > first_offset;
+            let has_marker = after.iter().any(|&(offset, id, _, is_marker)| is_marker && id == producer_id && offset < abort.first_offset);
+            let is_free = |offset: &i64| !markers.contains_key(offset) && !aborted.iter().any(|it| it.last_offset == *offset);
+            let offset = match commits {
+                true => offsets.clone().find(is_free).filter(|_| !has_marker),
+                false => Some(abort.last_offset).filter(|offset| offsets.contains(offset)),
+            };
+            markers.extend(offset.map(|offset| (offset, Marker { producer_id, producer_epoch, commits })));
+            offset.is_none()
+        });
+    }
+    Ok(markers)
+}
+
+fn write_without(
+    segment: &Segment,
+    damage: &[Damage],
+    markers: &BTreeMap<i64, Marker>,
+    epochs: &LeaderEpochs,
+    path: &Path,
+) -> Result<(), StorageError> {
     fs::remove_file(path)?;
     let (file, mut written, mut from) = (fs::open_or_create(path)?, 0, 0);
-    let mut write = |bytes: &[u8]| fs::write_at(&file, path, bytes, written).map(|()| written += bytes.len() as u64);
+    let mut write = |bytes: Result<&[u8], &BatchError>| {
+        let bytes = bytes.map_err(|error| invalid(segment.path(), error))?;
+        fs::write_at(&file, path, bytes, written).map(|()| written += bytes.len() as u64)
+    };
+    let begin =
+        |offset| BatchBuilder::new(Compression::None).base_offset(offset).partition_leader_epoch(epochs.epoch_of(offset).unwrap_or(0));
     for damage in damage.iter().map(Some).chain([None]) {
         let to = damage.map_or(segment.size_bytes(), |damage| damage.bytes.start);
-        segment.visit_whole_batches(from, to, |batch, _| {
-            write(batch.map_err(|error| invalid(segment.path(), error))?.bytes()).map(|()| true)
-        })?;
-        let Some(damage) = damage else { break };
-        if !damage.offsets.is_empty() {
-            let epoch = epochs.epoch_of(damage.offsets.start).unwrap_or(0);
-            let mut builder = BatchBuilder::new(Compression::None).base_offset(damage.offsets.start).partition_leader_epoch(epoch);
-            builder.append(-1, None, None, &[]).map_err(|error| invalid(path, error))?;
-            builder.override_last_offset(damage.offsets.end - 1);
-            let spanning = builder.finish().map_err(|error| invalid(path, error))?;
-            write(&empty_batch(BatchView::parse(&spanning).map_err(|error| invalid(path, error))?.header()))?;
+        segment.visit_whole_batches(from, to, |batch, _| write(batch.as_ref().map(BatchView::bytes)).map(|()| true))?;
+        let Some(Damage { offsets, bytes, .. }) = damage else { break };
+        let mut next = offsets.start;
+        for (end, marker) in markers.range(offsets.clone()).map(|(offset, marker)| (*offset, Some(marker))).chain([(offsets.end, None)]) {
+            if next < end {
+                write(without_records(begin(next), end - 1).as_deref())?;
+            }
+            if let Some(marker) = marker {
+                write(marker_batch(begin(end), marker).as_deref())?;
+            }
+            next = end + 1;
         }
-        from = damage.bytes.end;
+        from = bytes.end;
     }
     fs::sync(&file, path)
+}
+
+fn without_records(mut builder: BatchBuilder, last_offset: i64) -> Result<Bytes, BatchError> {
+    builder.append(-1, None, None, &[])?;
+    builder.override_last_offset(last_offset);
+    Ok(empty_batch(BatchView::parse(&builder.finish()?)?.header()))
+}
+
+fn marker_batch(builder: BatchBuilder, marker: &Marker) -> Result<Bytes, BatchError> {
+    let mut builder = builder.producer(marker.producer_id, marker.producer_epoch, -1).transactional(true).control(true);
+    builder.append_control(-1, &ControlRecord::end_transaction(marker.commits, 0))?;
+    builder.finish()
 }
 
 fn invalid(path: &Path, error: impl std::fmt::Display) -> StorageError {

@@ -23,6 +23,8 @@ pub struct DamageReport {
     /// What the log has said of the latest damage in any file, if that was within a day.
     pub latest: Option<String>,
     pub repaired: u64,
+    /// The log directories whose disks do not answer.
+    pub stalled: Vec<String>,
     pub scrubs_requested: u64,
     /// The number of those requests after which a whole scrub has run.
     pub scrubs_answered: u64,
@@ -66,6 +68,7 @@ impl DamageReport {
             "found": self.found,
             "latest": self.latest,
             "repaired": self.repaired,
+            "stalled": self.stalled,
             "scrubsRequested": self.scrubs_requested,
             "scrubsAnswered": self.scrubs_answered,
             "scrubbedBytes": self.scrubbed_bytes,
@@ -86,6 +89,7 @@ impl DamageReport {
             found: count("found")?,
             latest: text(&report, "latest"),
             repaired: count("repaired")?,
+            stalled: report.get("stalled")?.as_array()?.iter().filter_map(|path| path.as_str().map(str::to_owned)).collect(),
             scrubs_requested: count("scrubsRequested")?,
             scrubs_answered: count("scrubsAnswered")?,
             scrubbed_bytes: count("scrubbedBytes")?,

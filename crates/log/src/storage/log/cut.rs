@@ -27,12 +27,21 @@ impl Log {
     /// aside, beside the partition's directory.
     #[doc(hidden)]
     pub fn truncate_keeping_committed(&self, offset: i64) -> Result<bool, StorageError> {
+        let offset = self.note(self.before_gap(offset))?;
         match self.set_committed_aside(offset) {
             Ok(()) => self.truncate_to(offset),
             // The disk may well have space for appends, so it does not count as full.
             Err(error) if error.is_full() => Err(error),
             Err(error) => self.note(Err(error)),
         }
+    }
+
+    /// Returns where the gap begins that `offset` lies in, unless compaction can have left it. A last
+    /// batch whose base offset is damaged makes such a gap, and its records must be fetched again.
+    fn before_gap(&self, offset: i64) -> Result<i64, StorageError> {
+        let is_compacted = self.config().cleanup_policy.compact || self.cleaning.cleaned_to().is_some();
+        let segment = self.floor_segment(offset).filter(|_| !is_compacted && offset < self.log_end_offset());
+        Ok(segment.map_or(Ok(offset), |segment| segment.end_below(offset))?.max(self.log_start_offset().min(offset)))
     }
 
     fn set_committed_aside(&self, offset: i64) -> Result<(), StorageError> {

@@ -82,6 +82,10 @@ impl Log {
     /// Unlinks deleted files whose `file.delete.delay.ms` has passed, unless they are still read.
     pub fn remove_deleted_files(&self) -> Result<(), StorageError> {
         let now_ms = self.clock.monotonic_ms();
+        if self.writer().deleted.iter().any(|deleted| deleted.due_ms <= now_ms) {
+            // An index that got its name back after its log has gone would look like a loss.
+            fs::sync_path(&self.dir()).inspect_err(|_| self.chores.note_deletion(now_ms))?;
+        }
         loop {
             let mut writer = self.writer();
             let is_due = |deleted: &Deleted| deleted.due_ms <= now_ms && deleted.segment.strong_count() == 0;

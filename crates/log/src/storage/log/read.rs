@@ -16,6 +16,7 @@ use bytes::Bytes;
 use super::{Log, OffsetMetadata, Offsets};
 use crate::protocol::batch::Batches;
 use crate::protocol::records::Records;
+use crate::storage::damage;
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;
 use crate::storage::segment::{Boundary, Position, Segment};
@@ -103,7 +104,7 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        self.read_wanted(Wanted { fetch_offset, max_bytes, min_one_message, trusts_fresh: true }, isolation)
+        self.read_wanted(Wanted { fetch_offset, max_bytes, min_one_message, trusts_fresh: damage::trusts_fresh_bytes() }, isolation)
     }
 
     /// Returns the whole, verified batches from the one that holds `offset` on: at least one, and else

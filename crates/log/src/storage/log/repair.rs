@@ -22,6 +22,8 @@ pub trait Source: std::fmt::Display {
     /// Returns its committed batches from the one that holds `offset` on, unverified, or why not.
     fn read(&self, offset: i64) -> Result<Bytes, String>;
     fn is_in_sync(&self) -> bool;
+    /// Returns whether its last read has failed because of its own disk.
+    fn is_damaged(&self) -> bool;
 }
 
 /// Why damage is still there.
@@ -105,6 +107,12 @@ impl Log {
     #[doc(hidden)]
     pub fn age(&self) {
         self.active().age();
+    }
+
+    /// Returns whether `source` has a sound batch of this log at `offset`.
+    #[doc(hidden)]
+    pub fn can_read_from(&self, source: &dyn Source, offset: i64) -> bool {
+        sound_batches(self, &[source], offset, |_| true).is_ok()
     }
 
     /// Sets the damaged bytes aside, and writes the batches of `sources` in their place.

@@ -10,7 +10,7 @@ use super::*;
 use crate::common::histories;
 use crate::protocol::batch::Batches;
 use crate::storage::check::{Checker, Finding, accept_loss};
-use crate::storage::cleaner::tests::{batch, clean_within, committed, end_transaction};
+use crate::storage::cleaner::tests::{batch, clean_within, committed, end_transaction, last_values};
 use crate::storage::config::CleanupPolicy;
 use crate::storage::errors::ReadError;
 use crate::storage::log::tests::{START_MS, bytes_of, plain_batch, produce};
@@ -83,6 +83,7 @@ impl Replica {
         match log.damage().iter().try_for_each(|damage| log.repair(damage, &sources)) {
             Err(RepairError::NeedsRebuild) => {
                 let mut rebuild = self.dirs.begin_rebuild(&log, &sources)?;
+                rebuild.mixes = true;
                 while rebuild.step()? {}
                 rebuild.finish().map(|_| true)
             }
@@ -104,6 +105,10 @@ impl std::fmt::Display for Replica {
 impl Source for Replica {
     fn read(&self, offset: i64) -> Result<Bytes, String> {
         self.log().read_verified(offset, 400).map_err(|error| error.to_string())
+    }
+
+    fn is_damaged(&self) -> bool {
+        self.log().has_damage()
     }
 
     fn is_in_sync(&self) -> bool {
@@ -274,14 +279,7 @@ fn a_source_with_the_same_damage_or_a_hole_repairs_nothing() {
 
 #[test]
 fn a_log_that_is_compacted_otherwise_than_its_source_is_replaced_whole() {
-    let [replica, source] = [(); 2].map(|()| {
-        let replica = Replica::empty(true);
-        for n in 0..40 {
-            produce(&replica.log(), &batch(7, n, true, &[(&format!("k{}", n % 9), Some(&n.to_string()))]));
-            end_transaction(&replica.log(), 7, n % 3 > 0);
-        }
-        replica
-    });
+    let [replica, source] = [true; 2].map(transactional);
     clean_within(&source.log(), &source.node.clock, 1 << 20).expect("compacted");
     overwrite(&replica.segment(0), 0, &[0; 300]);
     replica.scrub();
@@ -334,20 +332,68 @@ fn a_scrub_goes_on_after_a_restart_where_it_was() {
     assert!(first > 0 && first + rest == total && replica.log().has_damage());
 }
 
-#[test]
-fn an_accepted_loss_takes_only_the_damaged_offsets() {
-    let (replica, offset) = zeroed();
-    let check = |dir: &Path| {
+fn take_damage_out(dir: &Path) {
+    let check = || {
         let mut findings: Vec<Finding> = Vec::new();
         let mut report = |finding| findings.push(finding);
         let mut checker = Checker::new(&mut report, &|_| {});
         checker.check_dir(dir.parent().expect("a log directory")).expect("read");
         (checker.logs.remove(0), findings)
     };
-    let replica = replica.restart(|dir| {
-        assert_eq!(accept_loss(&check(dir).0).expect("taken out").len(), 1);
-        assert_eq!(check(dir).1, []);
-    });
+    assert_eq!(accept_loss(&check().0).expect("taken out").len(), 1);
+    assert_eq!(check().1, []);
+}
+
+/// Returns a replica with transactions of one record, of which every third is aborted.
+fn transactional(compact: bool) -> Replica {
+    let replica = Replica::empty(compact);
+    for n in 0..40 {
+        produce(&replica.log(), &batch(7, n, true, &[(&format!("k{}", n % 9), Some(&n.to_string()))]));
+        end_transaction(&replica.log(), 7, n % 3 > 0);
+    }
+    replica
+}
+
+#[test]
+fn an_accepted_loss_of_a_marker_leaves_its_transaction_as_it_ended() {
+    // An abort before a commit, a commit before a commit, and a commit before an abort.
+    for marker in [1, 3, 5] {
+        let replica = transactional(false);
+        let (before, segment) = (committed(&replica.log(), 1000), replica.log().all_segments().remove(0));
+        overwrite(segment.path(), segment.position_of(marker).expect("read").expect("there") as usize + 30, b"x");
+        assert_eq!(committed(&replica.restart(take_damage_out).log(), 1000), before, "{marker}");
+    }
+}
+
+#[test]
+fn a_base_offset_that_is_too_low_is_found_by_a_read_that_begins_there() {
+    let replica = Replica::filled();
+    let position = replica.log().all_segments()[0].position_of(34).expect("read").expect("there");
+    for (position, offset) in [(position, 34), (position - 162, 30)] {
+        overwrite(&replica.segment(0), position as usize + 7, &[offset as u8 - 1]);
+        assert!(is_damage(&replica.log().read(offset, 1, true, FetchIsolation::HighWatermark)), "{offset}");
+    }
+}
+
+#[test]
+fn two_replicas_that_are_compacted_otherwise_and_both_damaged_repair_each_other() {
+    let [first, second] = [true; 2].map(transactional);
+    clean_within(&second.log(), &second.node.clock, 1 << 20).expect("compacted");
+    let last_values = |replica: &Replica| last_values(committed(&replica.log(), 1000));
+    let (before, old) = (last_values(&second), second.log().segment_count() - 2);
+    overwrite(&first.segment(0), 0, &[0; 300]);
+    overwrite(&second.segment(old), fs::read(&second.segment(old)).expect("read").len() - 5, b"x");
+    for (replica, source) in [(&first, &second), (&second, &first)] {
+        replica.scrub();
+        replica.repair_from(source).expect("repaired");
+        assert_eq!(last_values(replica), before);
+    }
+}
+
+#[test]
+fn an_accepted_loss_takes_only_the_damaged_offsets() {
+    let (replica, offset) = zeroed();
+    let replica = replica.restart(take_damage_out);
     let records = crate::storage::log::tests::records_from(&replica.log(), 0, 1000, FetchIsolation::HighWatermark);
     assert!(records.iter().map(|record| record.offset).eq((0..offset).chain(offset + 4..BATCHES * 2)));
     assert_eq!(replica.set_aside().len(), 1);
@@ -374,4 +420,47 @@ fn a_copy_that_was_cut_in_a_gap_gets_the_records_that_fill_it() {
     copy();
     assert!(replica.dirs.promote_future(&tp(0)).expect("moved").is_some());
     assert!(replica.content() == content);
+}
+
+#[test]
+fn a_segment_whose_log_is_gone_is_damage_while_its_index_is_there() {
+    for n in [0, 1] {
+        let (sound, replica) = (Replica::filled(), Replica::filled());
+        let (path, segments) = (replica.segment(n), sound.log().all_segments());
+        let replica = replica.restart(|_| fs::remove_file(&path).expect("removed")).restart(|_| {});
+        let lost = segments[n].base_offset()..segments[n + 1].base_offset();
+        assert_eq!(unreadable(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect());
+        replica.repair_from(&sound).expect("repaired");
+        assert!(replica.content() == sound.content());
+    }
+}
+
+#[test]
+fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
+    for is_clean in [true, false] {
+        let (sound, replica) = (Replica::filled(), Replica::filled());
+        let active = replica.log().all_segments().pop().expect("a segment");
+        let position = active.position_of(BATCHES * 2 - 1).expect("read").expect("there") as usize;
+        let replica = replica.restart(|dir| {
+            overwrite(active.path(), position + 6, &[1]);
+            if !is_clean {
+                remove_clean_shutdown(dir.parent().expect("a log directory")).expect("removed");
+            }
+        });
+        if is_clean {
+            assert!(replica.log().has_damage() && replica.repair_from(&sound).is_ok() && replica.content() == sound.content());
+        } else {
+            // The leader says where its log ends.
+            replica.log().truncate_keeping_committed(BATCHES * 2).expect("cut");
+            assert_eq!(replica.log().log_end_offset(), BATCHES * 2 - 2);
+        }
+    }
+}
+
+#[test]
+fn a_time_index_that_has_lost_its_end_hides_no_record() {
+    let replica = Replica::filled();
+    let path = replica.segment(0).with_extension("timeindex");
+    let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, 24).expect("cut"));
+    assert_eq!(replica.log().offset_for_timestamp(START_MS + 15).expect("read").map(|found| found.offset), Some(30));
 }

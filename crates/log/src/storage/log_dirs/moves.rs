@@ -17,7 +17,7 @@
 //! current log is lost, the copy may be all that is left, so it stays or is set aside.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -346,19 +346,22 @@ impl LogDirs {
 
     /// Gives a copy the partition's name, and makes it the partition's log in place of `current`.
     fn install(&self, topic_partition: &TopicPartition, future: &Hosted, current: Option<&Log>) -> Result<Arc<Log>, StorageError> {
-        let log = self.install_copy(topic_partition, future, current.unwrap_or(&future.log), current)?;
+        let log = self.install_copy(topic_partition, future, current.unwrap_or(&future.log), current, |copy| Ok(copy.to_owned()))?;
         self.futures().remove(topic_partition);
         self.moves.announced().remove(topic_partition);
         Ok(log)
     }
 
     /// As `install`. The copy gets the offsets of `source`, and the producers of `current`.
+    /// `make_room` gets the closed copy's directory, frees the partition's name and returns where the
+    /// copy is then.
     pub(super) fn install_copy(
         &self,
         topic_partition: &TopicPartition,
         future: &Hosted,
         source: &Log,
         current: Option<&Log>,
+        make_room: impl FnOnce(&Path) -> Result<PathBuf, StorageError>,
     ) -> Result<Arc<Log>, StorageError> {
         let dir = &self.dirs[future.dir];
         let (log_start_offset, high_watermark) = (source.log_start_offset(), source.high_watermark());
@@ -370,7 +373,7 @@ impl LogDirs {
         // Once for the snapshot, and once more below for what a snapshot does not hold.
         continue_producers(&future.log)?;
         future.log.close()?;
-        let (from, path) = (future.log.dir(), dir.path.join(topic_partition.to_string()));
+        let (from, path) = (make_room(&future.log.dir())?, dir.path.join(topic_partition.to_string()));
         let options = LogOptions {
             log_start_offset,
             recovery_point: future.log.recovery_point(),

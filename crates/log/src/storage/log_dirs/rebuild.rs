@@ -7,14 +7,18 @@
 //! | is compacted | everything before the active segment from one in-sync replica |
 //!
 //! Replicas compact on their own. A mixture of two could have a value without the tombstone that one of
-//! them has dropped, or an aborted record without its marker.
+//! them has dropped, or an aborted record without its marker. So the log's own batches take over early
+//! only as a last resort, where the other replica is damaged too. That is as safe as a replica that was
+//! away for longer than `delete.retention.ms`.
 //!
-//! Invariant: the copy has the name of a future log, so a start after a crash sets it aside, or takes
-//! it if the log is gone already.
+//! Invariant: a start after a crash deletes an unfinished copy. A finished one has the name of a future
+//! log before the old log goes, so a start takes it if that is gone already.
 
+use std::cell::Cell;
+use std::path::Path;
 use std::sync::Arc;
 
-use super::{FUTURE_DIR_SUFFIX, Hosted, LogDirs, set_aside_name};
+use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, Hosted, LogDirs, set_aside_name};
 use crate::protocol::batch::BatchHeader;
 use crate::storage::damage::{self, Spoils};
 use crate::storage::errors::{ReadError, StorageError};
@@ -31,8 +35,9 @@ pub struct Rebuild<'a> {
     copy: Hosted,
     truncations: u64,
     /// If the log is compacted: the offset from which on its own batches are copied.
-    own_from: Option<i64>,
-    is_kept: bool,
+    own_from: Cell<Option<i64>>,
+    /// Lets a compacted log's own batches take over where its source is damaged.
+    pub mixes: bool,
 }
 
 fn failed(reason: impl std::fmt::Display) -> RepairError {
@@ -65,11 +70,11 @@ impl LogDirs {
             return Err(failed(format_args!("a new copy needs {needed} bytes in {}, which has {available}", dir.display())));
         }
         // It does not get the directory's checkpoints, whose entries for the partition are the log's.
-        let path = dir.join(set_aside_name(topic_partition, FUTURE_DIR_SUFFIX));
+        let path = dir.join(set_aside_name(topic_partition, DELETE_DIR_SUFFIX));
         let options = LogOptions::new(&path, topic_partition.clone(), log.config(), self.options.clock.clone());
         let copy = Log::open(LogOptions { topic_id: log.topic_id(), log_start_offset: start, had_clean_shutdown: true, ..options });
         let copy = Hosted { dir: current.dir, log: Arc::new(copy.inspect_err(|_| drop(fs::remove_dir_all(&path)))?) };
-        Ok(Rebuild { dirs: self, sources, current, copy, truncations, own_from, is_kept: false })
+        Ok(Rebuild { dirs: self, sources, current, copy, truncations, own_from: Cell::new(own_from), mixes: false })
     }
 }
 
@@ -81,13 +86,23 @@ impl Rebuild<'_> {
             copy.truncate_fully_and_start_at(current.log_start_offset())?;
         }
         let offset = copy.log_end_offset();
-        if let Some(own_from) = self.own_from.filter(|own_from| offset < *own_from) {
+        if let Some(own_from) = self.own_from.get().filter(|own_from| offset < *own_from) {
             let end = current.log_end_offset();
-            if self.fetch(own_from, |header| header.next_offset() <= end)? {
-                return Ok(true);
-            }
-            // The source has compacted the rest away, and this log's own batches there must go too.
-            return self.copy_own(own_from);
+            let is_past_damage = || current.damage().iter().all(|damage| damage.offsets.end <= offset);
+            return match self.fetch(own_from, |header| header.next_offset() <= end) {
+                Ok(true) => Ok(true),
+                // The source has compacted the rest away, and this log's own batches there must go too.
+                Ok(false) => self.copy_own(own_from),
+                Err(RepairError::NoSource(_)) if self.mixes && self.sources.iter().any(|it| it.is_damaged()) && is_past_damage() => {
+                    tracing::warn!(
+                        "{}: the other replica is damaged too; using this log from offset {offset} on",
+                        current.topic_partition()
+                    );
+                    self.own_from.set(Some(offset));
+                    Ok(true)
+                }
+                Err(error) => Err(error),
+            };
         }
         self.copy_own(offset)
     }
@@ -109,7 +124,7 @@ impl Rebuild<'_> {
         let copy = &self.copy.log;
         let batches = sound_batches(&self.current.log, self.sources, copy.log_end_offset(), |it| it.base_offset < end && fit(it))?;
         for (header, bytes) in &batches {
-            if self.own_from.is_none() && header.base_offset > copy.log_end_offset() {
+            if self.own_from.get().is_none() && header.base_offset > copy.log_end_offset() {
                 return Err(lacks(copy.log_end_offset()));
             }
             copy.append_as_follower(bytes).map_err(failed)?;
@@ -137,24 +152,29 @@ impl Rebuild<'_> {
         self.flush()?;
         let _paused = current.cleaning().abort_and_pause();
         let (damage, aside) = (current.damage(), damage::create_aside_dir(&current.dir(), topic_partition)?);
-        for damage in damage.iter().filter(|_| self.own_from.is_none()) {
+        for damage in damage.iter().filter(|_| self.own_from.get().is_none()) {
             damage::set_aside(&damage.path, damage.bytes.clone(), &aside)?;
         }
-        self.is_kept = true;
-        let replace = || {
-            match self.own_from {
+        let (dir, has_made_room) = (&dirs.dirs[self.current.dir], Cell::new(false));
+        let make_room = |copy: &Path| {
+            let future = dir.path.join(set_aside_name(topic_partition, FUTURE_DIR_SUFFIX));
+            has_made_room.set(true);
+            fs::rename(copy, &future)?;
+            match self.own_from.get() {
                 // Its sound batches are not in the copy either, so all of it is kept.
                 Some(_) => current.set_aside(&damage::unused(&aside.join("log")))?,
                 None => dirs.discard(topic_partition, &self.current)?,
             }
-            let knows_producers = damage.iter().all(|damage| damage.spoils == Spoils::Nothing);
-            dirs.install_copy(topic_partition, &self.copy, current, knows_producers.then_some(current))
+            Ok(future)
         };
-        // The log is closed now. Only a start can go on from there.
-        let log = replace().inspect_err(|error: &StorageError| {
-            dirs.dirs[self.current.dir].health.fail(&StorageError::new(&error.path, std::io::Error::other(error.reason.to_string())));
-        })?;
-        if self.own_from.is_some() {
+        let knows_producers = damage.iter().all(|damage| damage.spoils == Spoils::Nothing);
+        let installed = dirs.install_copy(topic_partition, &self.copy, current, knows_producers.then_some(current), make_room);
+        if let (Err(error), true) = (&installed, has_made_room.get()) {
+            // The log may be closed now. Only a start can go on from there.
+            dir.health.fail(&StorageError::new(&error.path, std::io::Error::other(error.reason.to_string())));
+        }
+        let log = installed?;
+        if self.own_from.get().is_some() {
             log.cleaning().set_cleaned_to(current.cleaning().cleaned_to().filter(|_| !log.config().cleanup_policy.compact));
         }
         if let Some(future) = dirs.future(topic_partition) {
@@ -172,9 +192,7 @@ fn lacks(offset: i64) -> RepairError {
 
 impl Drop for Rebuild<'_> {
     fn drop(&mut self) {
-        if !self.is_kept {
-            // If this fails, the next start sets the copy aside.
-            let _ = fs::remove_dir_all(&self.copy.log.dir());
-        }
+        // A finished copy has another name. If this fails, the next start deletes the copy.
+        let _ = fs::remove_dir_all(&self.copy.log.dir());
     }
 }

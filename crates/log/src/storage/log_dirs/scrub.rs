@@ -15,7 +15,9 @@ use std::sync::{Arc, Weak};
 
 use super::LogDirs;
 use crate::common::topic_partition::TopicPartition;
+use crate::storage::damage;
 use crate::storage::fs;
+use crate::storage::log::Log;
 use crate::storage::meta_properties::META_PROPERTIES;
 use crate::storage::segment::{Boundary, Segment};
 
@@ -100,6 +102,14 @@ impl Scrub {
         };
         let within = self.within.take().filter(|(known, _)| known.as_ptr() == Arc::as_ptr(&segment));
         let (from, end) = (within.map_or(segment.start(), |(_, at)| at), segment.end());
+        let is_listed = |log: &Arc<Log>| log.is_open() && log.all_segments().iter().any(|it| Arc::ptr_eq(it, &segment));
+        // A swap holds the writer lock until the list has changed.
+        if from.position == 0
+            && !fs::exists(segment.path())
+            && log.as_ref().is_some_and(|log| log.is_settled() && is_listed(log) && !fs::exists(segment.path()))
+        {
+            damage::announce(segment.path(), 0, format_args!("(the file is gone): its records last only while it stays open"));
+        }
         let next = match segment.scrub(from, end.position.min(from.position + bytes)) {
             Ok(next) => next,
             Err(error) => {

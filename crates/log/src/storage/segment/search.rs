@@ -184,8 +184,42 @@ impl Segment {
             tracing::warn!(path = %inner.time_index.file.path().display(), "the last time index entry is wrong; looking for the largest timestamp");
             max = self.later_timestamp(TimestampOffset { timestamp: -1, offset: self.base_offset }, (self.base_offset, 0))?;
         }
+        // An index that has lost its end has only true entries, but the last batches are later.
+        if inner.latest.next_offset().is_none() && self.later_timestamp(max, inner.offset_index.last()?)?.timestamp > max.timestamp {
+            max = self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?;
+        }
         inner.max_timestamp = Some(max);
         Ok(())
+    }
+
+    pub(in crate::storage) fn has_index_entry(&self) -> Result<bool, StorageError> {
+        Ok(self.inner().offset_index.last()?.1 > 0)
+    }
+
+    /// Returns whether the segment would end at `end_offset` if its last batch followed the one before.
+    pub(in crate::storage) fn would_end_at(&self, end_offset: i64) -> Result<bool, StorageError> {
+        let entry = {
+            let mut inner = self.inner();
+            let last = inner.offset_index.last()?.0;
+            inner.offset_index.lookup(last - 1)?
+        };
+        let (mut next_offset, mut would_end) = (self.base_offset, None);
+        self.visit_readable(entry, |header| {
+            would_end = next_offset.checked_add(i64::from(header.last_offset_delta) + 1);
+            next_offset = header.next_offset();
+        })?;
+        Ok(would_end == Some(end_offset))
+    }
+
+    /// Returns the offset after the last batch below `offset`, or `offset` if a batch has it.
+    pub(in crate::storage) fn end_below(&self, offset: i64) -> Result<i64, StorageError> {
+        let Found::Batch(next) = self.find(offset, self.size_bytes())? else { return Ok(offset) };
+        if next.base_offset <= offset {
+            return Ok(offset);
+        }
+        let (entry, mut end) = (self.inner().offset_index.lookup(offset - 1)?, self.base_offset);
+        self.visit_readable(entry, |header| end = if header.next_offset() <= offset { end.max(header.next_offset()) } else { end })?;
+        Ok(end)
     }
 
     /// Returns the offset of the first index entry at or after a byte, or None beyond the last

@@ -89,7 +89,12 @@ impl Segment {
         let stop = self.damage_from(from.position).map_or(end, |damage| start_of(&damage));
         let mut walk = Walk::new(&mut window, from, stop);
         let fault = match walk.verify(until)? {
-            Ok(verified) => return Ok(verified),
+            Ok(verified) if !walk.doubts_first || from.position == 0 => return Ok(verified),
+            Ok(verified) => {
+                self.survey(from.offset, from.position + 1)?;
+                let damage = self.damage_from(from.position).filter(|damage| damage.bytes.start < verified.position);
+                return Ok(damage.map_or(verified, |damage| start_of(&damage)));
+            }
             Err(fault) => fault,
         };
         let reached = walk.at.position;

@@ -35,11 +35,14 @@ pub(super) struct Walk<'w, 'f> {
     end: Boundary,
     /// Where the latest gap in the offsets is.
     pub(super) gap: Option<Boundary>,
+    /// Set by [`Walk::verify`] if a gap follows the first batch. Its base offset may then be too low,
+    /// which only the batch before it can show.
+    pub(super) doubts_first: bool,
 }
 
 impl<'w, 'f> Walk<'w, 'f> {
     pub(super) fn new(window: &'w mut Window<'f>, at: Boundary, end: Boundary) -> Walk<'w, 'f> {
-        Walk { window, at, end, gap: None }
+        Walk { window, at, end, gap: None, doubts_first: false }
     }
 
     /// Passes one batch, and verifies its checksum if it does not reach beyond byte `verified_to`.
@@ -92,16 +95,19 @@ impl<'w, 'f> Walk<'w, 'f> {
     /// Verifies the next batch and those that end at or before byte `until`, and the header after
     /// them, which vouches for their offsets. Returns the boundary after the last that it has verified whole.
     pub(super) fn verify(&mut self, until: u64) -> Result<Result<Boundary, Fault>, StorageError> {
-        let (first, mut verified) = (self.at.position, self.at);
+        let (first, mut first_end, mut verified) = (self.at.position, None, self.at);
         while self.at.position < self.end.position.min(until.saturating_add(self.gap.map_or(1, |_| LOOK_AHEAD_BYTES))) {
             let verified_to = if self.at.position == first { u64::MAX } else { until };
             if let Err(fault) = self.step(verified_to)? {
                 return Ok(Err(fault));
             }
+            first_end.get_or_insert(self.at);
+            self.doubts_first |= self.gap == first_end;
             if self.at.position <= verified_to {
                 verified = self.at;
             }
         }
+        self.doubts_first |= first_end.is_some_and(|at| at.position == self.end.position && at.offset < self.end.offset);
         Ok(Ok(verified))
     }
 }

@@ -330,7 +330,7 @@ async fn append_partition(
         return Err(ErrorCode::InvalidRequiredAcks.into());
     }
     if partition.is_stalled() {
-        Box::pin(partition.await_disk()).await?;
+        Box::pin(partition.await_disk(acks != 0)).await?;
     }
     let transaction = shared.transaction.of_partition(topic, data.index)?;
     let append = LeaderAppend { origin: AppendOrigin::Client, transaction };

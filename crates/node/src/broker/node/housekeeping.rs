@@ -68,7 +68,10 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     let high_watermark_ms = config.replica_high_watermark_checkpoint_interval_ms;
     every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().checkpoint_high_watermarks());
     every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().remove_idle_padding());
-    every(FRESH_MS, FRESH_MS, |broker| broker.replicas.log_dirs().logs().iter().for_each(|log| log.age()));
+    every(FRESH_MS, FRESH_MS, |broker| {
+        broker.replicas.log_dirs().logs().iter().for_each(|log| log.age());
+        crate::storage::damage::age();
+    });
     let producer_check_ms = i64::from(config.producer_id_expiration_check_interval_ms);
     every(producer_check_ms, producer_check_ms, |broker| {
         let log_dirs = broker.replicas.log_dirs();

@@ -19,6 +19,7 @@ use tracing::{error, info, warn};
 
 use crate::broker::context::Broker;
 use crate::broker::tasks::{boxed, is_stopping, spawn_blocking};
+use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
 use crate::metadata::image::directory;
 use crate::replication::partition::Partition;
@@ -88,9 +89,7 @@ async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartiti
         let outcome = match timeout(HAND_OVER_AFTER, &mut attempt).await {
             Ok(outcome) => outcome,
             Err(_) => {
-                if failing_since.is_none() {
-                    hand_over(broker, topic_partition, &mut hand_over_at).await;
-                }
+                hand_over(broker, topic_partition, &mut hand_over_at).await;
                 attempt.await
             }
         };
@@ -111,9 +110,7 @@ async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartiti
         if failing >= FIRST_PAUSE * 5 && repairs.advise(topic_partition, &failure.advice, failure.has_no_source && failing >= LOST_AFTER) {
             error!("{topic_partition} is still damaged: {}", failure.advice);
         }
-        if !failure.has_no_source {
-            hand_over(broker, topic_partition, &mut hand_over_at).await;
-        }
+        hand_over(broker, topic_partition, &mut hand_over_at).await;
         if timeout(pause, shutdown.wait_for(is_stopping)).await.is_ok() {
             return;
         }
@@ -124,17 +121,31 @@ async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartiti
 /// Has another in-sync replica lead, unless it is before `not_before`. The controller, Apache's too,
 /// takes a replica in the lost directory out of the ISR. [`super::directories`] then reports the true
 /// directory, and the replica comes back as a follower.
-async fn hand_over(broker: &Broker, topic_partition: &TopicPartition, not_before: &mut Instant) {
+async fn hand_over(broker: &Arc<Broker>, topic_partition: &TopicPartition, not_before: &mut Instant) {
     let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else { return };
-    let image = broker.image();
-    let has_successor = partition.registration().isr.iter().any(|&id| id != broker.node_id() && image.cluster.is_active(id));
-    if Instant::now() >= *not_before && partition.is_leader() && has_successor {
+    let (asking, asked) = (Arc::clone(broker), Arc::clone(&partition));
+    if Instant::now() >= *not_before && spawn_blocking(move || has_better_leader(&asking, &asked)).await.unwrap_or(false) {
         *not_before = Instant::now() + HAND_OVER_AGAIN_AFTER;
         warn!("{topic_partition}: handing the partition to another replica, because this one is damaged");
         let replica = [(partition.topic_id(), topic_partition.partition, directory::LOST)];
         // Without a controller the repair goes on all the same.
         let _ = timeout(HAND_OVER_AFTER, broker.controller.assign_directories(&replica)).await;
     }
+}
+
+/// Returns whether this broker leads, and its successor would serve more. Blocks.
+fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
+    let Some((log, damage)) = partition.leader_log(-1).ok().and_then(|log| log.damage().pop().map(|damage| (log, damage))) else {
+        return false;
+    };
+    let mut peers = Peer::all(broker, partition);
+    peers.retain(|peer| peer.is_in_sync());
+    // Followers cannot pass an uncommitted batch, so all writes wait. A new leader goes on without it.
+    let is_uncommitted = damage.offsets.end > log.high_watermark();
+    let offset = damage.offsets.start.max(log.log_start_offset());
+    let helps = |peer: &Peer<'_>| log.can_read_from(peer, offset) || peer.has_denied() || is_uncommitted;
+    // The controller elects the first. If that has just died, the partition would have no leader.
+    peers.iter().any(helps) && peers[0].has_answered()
 }
 
 /// Tries to repair all damage of a log. Returns false if it has none. Blocks.
@@ -162,11 +173,12 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition) -> Result<bool, Fai
         }
     }
     if matches!(failed, Some(RepairError::NeedsRebuild)) {
-        failed = with_each_first(&sources, |sources| rebuild(broker, &partition, &log, sources)).err();
+        let rebuild = |mixes| with_each_first(&sources, |sources| rebuild(broker, &partition, &log, sources, mixes));
+        failed = rebuild(false).or_else(|error| if peers.iter().any(Peer::is_damaged) { rebuild(true) } else { Err(error) }).err();
     }
     match failed {
         None => Ok(true),
-        Some(RepairError::NoSource(reason)) if peers.iter().any(|peer| peer.has_denied.get()) => {
+        Some(RepairError::NoSource(reason)) if peers.iter().any(|peer| peer.has_denied()) => {
             Err(Failure { advice: format!("{reason}; Apache Kafka needs that right for a repair"), has_no_source: false })
         }
         Some(RepairError::NoSource(reason)) => {
@@ -193,9 +205,10 @@ fn with_each_first(sources: &[&dyn Source], repair: impl Fn(&[&dyn Source]) -> R
     outcome
 }
 
-fn rebuild(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, sources: &[&dyn Source]) -> Result<(), RepairError> {
+fn rebuild(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, sources: &[&dyn Source], mixes: bool) -> Result<(), RepairError> {
     let topic_partition = log.topic_partition();
     let mut rebuild = broker.replicas.log_dirs().begin_rebuild(log, sources)?;
+    rebuild.mixes = mixes;
     info!("{topic_partition}: making a new copy of the log, because its damage cannot be repaired in place");
     let step = || if broker.is_stopping() { Err(RepairError::Failed("the broker stops".to_owned())) } else { rebuild.step() };
     while step()? {}
@@ -226,10 +239,13 @@ fn note_repaired(broker: &Broker, topic_partition: &TopicPartition, damage: &[Da
 /// Says what an operator can do about offsets that no replica has.
 fn how_to_go_on(log: &Log, last: &Damage) -> String {
     let (name, dir) = (log.topic_partition(), log.dir());
+    let meanwhile = match topic_name::is_internal(&name.topic) {
+        true => "Its coordinator cannot load it".to_owned(),
+        false => format!("Consumers can go on at offset {}", last.offsets.end),
+    };
     format!(
-        "those offsets are lost, unless a backup has the file. Consumers can go on at offset {}. To take the damage out, stop this \
-         broker and run: ottla check --accept-loss {name} {}",
-        last.offsets.end,
+        "those offsets are lost, unless a backup has the file. {meanwhile}. To take the damage out, stop this broker and run: \
+         ottla check --accept-loss {name} {}",
         dir.parent().unwrap_or(&dir).display()
     )
 }

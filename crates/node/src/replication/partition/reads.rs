@@ -126,7 +126,7 @@ impl<L: ReplicaLog> Partition<L> {
     /// Source: `Partition.updateFollowerFetchState`.
     fn note_fetch(&self, params: &FetchParams, follower: &FollowerFetch, log_end_offset: i64) -> Result<(), ErrorCode> {
         let image = self.host.image();
-        let (advanced, wants_change, is_overtaken) = {
+        let (advanced, wants_change, is_overtaken, doubted) = {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
             let log = state.leader_log(self.host.broker_id)?;
@@ -134,6 +134,8 @@ impl<L: ReplicaLog> Partition<L> {
             let moment = state.moment(&self.host, log, &image.cluster);
             // The end as the read saw it, because later appends do not make the follower late.
             let at_read = Moment { log_end_offset, ..moment };
+            // Reads below the high watermark are verified anyway.
+            let is_stuck = params.fetch_offset >= moment.high_watermark && followers.is_stuck(follower.replica_id, params.fetch_offset);
             let progressed = followers.note_fetch(follower, params.fetch_offset, &at_read)?;
             let wants_change = followers.maybe_expand(follower.replica_id, &at_read);
             let high_watermark = if progressed.end { followers.high_watermark(&moment) } else { None };
@@ -142,8 +144,12 @@ impl<L: ReplicaLog> Partition<L> {
                 self.note_lag();
             }
             let is_overtaken = (progressed.end || progressed.start) && followers.is_resting(follower.replica_id);
-            (advanced || progressed.start, wants_change, is_overtaken)
+            (advanced || progressed.start, wants_change, is_overtaken, is_stuck.then(|| Arc::clone(log)))
         };
+        if let Some(log) = doubted {
+            // The follower may have refused these batches, which the read has taken on trust.
+            log.look_for_damage(params.fetch_offset, params.max_bytes);
+        }
         if is_overtaken {
             // This may be a late request that the follower has given up. Its session must then say
             // again where the log ends.

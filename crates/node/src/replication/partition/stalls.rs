@@ -34,9 +34,11 @@ impl<L: ReplicaLog> Partition<L> {
         if self.is_stalled() { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
     }
 
-    /// Waits without a thread while the disk may be merely slow, and fails after that.
-    pub(crate) async fn await_disk(&self) -> Result<(), ErrorCode> {
-        while self.state.stall() == Stall::Short {
+    /// Waits without a thread while the disk may be merely slow, and fails after that. A writer who
+    /// would not learn of a refusal waits until the directory has failed.
+    pub(crate) async fn await_disk(&self, can_retry: bool) -> Result<(), ErrorCode> {
+        let may_answer = || self.is_stalled() && self.disk().is_some_and(|disk| disk.is_online());
+        while self.state.stall() == Stall::Short || (!can_retry && may_answer()) {
             tokio::time::sleep(STALL_PAUSE).await;
         }
         self.check_disk()

@@ -153,7 +153,7 @@ pub(in crate::storage) fn committed(log: &Log, max_bytes: usize) -> Content {
 }
 
 /// Returns the last value of each key, or None for a tombstone.
-pub(super) fn last_values(content: Content) -> BTreeMap<String, Option<String>> {
+pub(in crate::storage) fn last_values(content: Content) -> BTreeMap<String, Option<String>> {
     content.into_iter().map(|(_, key, value)| (key, value)).collect()
 }
 

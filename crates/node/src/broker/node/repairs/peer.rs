@@ -25,8 +25,8 @@ pub(super) struct Peer<'a> {
     broker: &'a Broker,
     partition: &'a Partition,
     id: i32,
-    /// It has refused this broker the right to read.
-    pub(super) has_denied: Cell<bool>,
+    /// The code in its last answer, unless it has given none.
+    last_answer: Cell<Option<ErrorCode>>,
 }
 
 impl<'a> Peer<'a> {
@@ -34,9 +34,17 @@ impl<'a> Peer<'a> {
     pub(super) fn all(broker: &'a Broker, partition: &'a Partition) -> Vec<Peer<'a>> {
         let registration = partition.registration();
         let others = registration.replicas.iter().filter(|&&id| id != broker.node_id());
-        let mut peers: Vec<Peer<'a>> = others.map(|&id| Peer { broker, partition, id, has_denied: Cell::new(false) }).collect();
+        let mut peers: Vec<Peer<'a>> = others.map(|&id| Peer { broker, partition, id, last_answer: Cell::new(None) }).collect();
         peers.sort_by_key(|peer| !peer.is_in_sync());
         peers
+    }
+
+    pub(super) fn has_answered(&self) -> bool {
+        self.last_answer.get().is_some()
+    }
+
+    pub(super) fn has_denied(&self) -> bool {
+        self.last_answer.get() == Some(ErrorCode::TopicAuthorizationFailed)
     }
 
     fn request(&self, fetch_offset: i64) -> FetchRequest {
@@ -61,6 +69,7 @@ impl std::fmt::Display for Peer<'_> {
 
 impl Source for Peer<'_> {
     fn read(&self, offset: i64) -> Result<Bytes, String> {
+        self.last_answer.set(None);
         let is_running = self.broker.image().cluster.broker(self.id).is_some_and(|broker| !broker.fenced);
         let fetchers = self.broker.replicas.fetchers().filter(|_| is_running).ok_or("is down")?;
         let (request, mut shutdown) = (self.request(offset), self.broker.shutdown_signal());
@@ -72,15 +81,18 @@ impl Source for Peer<'_> {
         });
         let response = response.ok_or("does not answer")?;
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        match ErrorCode::from_code(data.as_ref().map_or(response.error_code, |data| data.error_code)) {
+        let code = ErrorCode::from_code(data.as_ref().map_or(response.error_code, |data| data.error_code));
+        self.last_answer.set(Some(code));
+        match code {
             ErrorCode::None => Ok(data.and_then(|data| data.records?.as_bytes().cloned()).unwrap_or_default()),
-            ErrorCode::TopicAuthorizationFailed => {
-                self.has_denied.set(true);
-                Err("denies this broker Read on the topic".to_owned())
-            }
+            ErrorCode::TopicAuthorizationFailed => Err("denies this broker Read on the topic".to_owned()),
             ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage => Err(format!("cannot read offset {offset} either")),
             error => Err(format!("answers {}", error.name())),
         }
+    }
+
+    fn is_damaged(&self) -> bool {
+        matches!(self.last_answer.get(), Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage))
     }
 
     fn is_in_sync(&self) -> bool {
