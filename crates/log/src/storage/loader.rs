@@ -86,8 +86,18 @@ pub(super) fn load(options: &LogOptions) -> Result<Loaded, StorageError> {
     let found = fs::list(&options.dir)?;
     let (unsynced_snapshots, recovered, recovered_producers) = (RefCell::default(), RefCell::default(), RefCell::default());
     let unsynced_tail = UnsyncedTail::among(&found);
-    LogLoader { options, now_ms, found, unsynced_tail, listing_is_stale: false.into(), unsynced_snapshots, recovered, recovered_producers }
-        .load()
+    LogLoader {
+        options,
+        lost: RefCell::default(),
+        now_ms,
+        found,
+        unsynced_tail,
+        listing_is_stale: false.into(),
+        unsynced_snapshots,
+        recovered,
+        recovered_producers,
+    }
+    .load()
 }
 
 /// Adds the epochs of the records before the first entry. Deleted records come back when the log
@@ -126,6 +136,8 @@ struct LogLoader<'a> {
     unsynced_snapshots: RefCell<Vec<PathBuf>>,
     /// The recovered segments by base offset, and whether something was cut off.
     recovered: RefCell<BTreeMap<i64, bool>>,
+    /// The segments whose logs were found missing.
+    lost: RefCell<Vec<i64>>,
     /// The producer state after the last recovered segment.
     recovered_producers: RefCell<Option<ProducerState>>,
 }
@@ -255,12 +267,14 @@ impl LogLoader<'_> {
             let Some(base_offset) = base_offset_of(index) else { continue };
             let Err(at) = bases.binary_search(&base_offset) else { continue };
             let is_deleted = is_swapping || self.found.contains(&segment_path(self.dir(), base_offset, LOG_SUFFIX, DELETED_SUFFIX));
-            let is_kept = |&next: &i64| next > self.options.log_start_offset && next <= self.options.recovery_point;
+            // The name of the first segment is durable before there is a second.
+            let is_kept = |&next: &i64| next > self.options.log_start_offset && (at == 0 || next <= self.options.recovery_point);
             let is_lost = !is_deleted
                 && bases.get(at).is_some_and(is_kept)
                 && self.indexes_a_gap(base_offset, at.checked_sub(1).map(|at| bases[at]))?;
             if is_lost {
                 fs::open_or_create(&segment_path(self.dir(), base_offset, LOG_SUFFIX, ""))?;
+                self.lost.borrow_mut().push(base_offset);
             } else if is_deleted {
                 fs::remove_file(index)?;
             }
@@ -273,7 +287,7 @@ impl LogLoader<'_> {
         fs::list(self.dir())
     }
 
-    /// Returns whether the index at `base_offset` has an entry, and the segment before it ends below.
+    /// Returns whether the indexes at `base_offset` have an entry, and the segment before it ends below.
     fn indexes_a_gap(&self, base_offset: i64, previous: Option<i64>) -> Result<bool, StorageError> {
         let open = |base_offset| Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, "");
         let previous_end = previous.map(|previous| open(previous)?.read_end()).transpose()?;
@@ -353,7 +367,8 @@ impl LogLoader<'_> {
                 let next = bases.get(bases.partition_point(|&base| base <= base_offset));
                 next.inspect(|&&next| segment.set_end_offset(next));
                 let has_lost_entries = txn_indexes.had_more(base_offset, segment.aborted_count());
-                let lacks_indexes = base_offset < unflushed_from && (has_lost_entries || !segment.indexes_are_sane()?);
+                let is_recovered_later = base_offset >= unflushed_from && !self.lost.borrow().contains(&base_offset);
+                let lacks_indexes = !is_recovered_later && (has_lost_entries || !segment.indexes_are_sane()?);
                 if lacks_indexes && next.is_some() && segment.has_lost_records()? {
                     segment.note_spoiled(0, if has_lost_entries { Spoils::AbortedTransactions } else { Spoils::State });
                 } else if lacks_indexes {
@@ -458,7 +473,9 @@ impl LogLoader<'_> {
         epochs: &mut LeaderEpochs,
     ) -> Result<(), StorageError> {
         let from = segments.range(..=self.options.recovery_point).next_back().map_or(i64::MIN, |(base, _)| *base);
-        let unflushed: Vec<i64> = segments.range(from..).map(|(base, _)| *base).collect();
+        // Such a segment is not torn, and those after it must stay.
+        let is_lost = |base: &i64| self.lost.borrow().contains(base) && segments[base].is_damaged();
+        let unflushed: Vec<i64> = segments.range(from..).map(|(base, _)| *base).skip_while(is_lost).collect();
         for (n, base_offset) in unflushed.iter().enumerate() {
             let segment = segments[base_offset].clone();
             if n == 0 && !txn_indexes.had_more(*base_offset, segment.aborted_count()) && self.is_synced(&segment, epochs)? {

@@ -22,6 +22,7 @@
 
 use std::fs::File;
 use std::io::IoSlice;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -88,6 +89,8 @@ struct Inner {
     latest: LatestBatches,
     /// No batch reaches this offset. `i64::MAX` until loading has found it.
     end_offset: i64,
+    /// See [`Segment::gap_before_last`].
+    gap_before_last: Option<Box<Range<i64>>>,
 }
 
 impl Inner {
@@ -180,6 +183,7 @@ impl Segment {
                 bytes_since_last_index_entry: 0,
                 latest: LatestBatches::default(),
                 end_offset: base_offset,
+                gap_before_last: None,
             }),
             damage: KnownDamage::default(),
             fresh_from: Default::default(),
@@ -222,6 +226,7 @@ impl Segment {
             bytes_since_last_index_entry: 0,
             latest: LatestBatches::default(),
             end_offset: if create { base_offset } else { i64::MAX },
+            gap_before_last: None,
         };
         let size = fs::size(file.path())?.unwrap_or(0);
         Ok(Segment {

@@ -120,7 +120,7 @@ impl ReplicaLog for Log {
     }
 
     fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
-        self.unexplained_gaps()
+        Ok(self.unexplained_gaps()?.into_iter().chain(self.gap_before_last_batch()).collect())
     }
 
     fn look_for_damage(&self, offset: i64, max_bytes: usize) {

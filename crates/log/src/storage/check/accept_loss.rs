@@ -77,7 +77,7 @@ struct Marker {
 /// transaction indexes have every abort, so a transaction that ended there without one was committed.
 fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<BTreeMap<i64, Marker>, StorageError> {
     let (listed, mut aborted, mut batches) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
-    for (segment, _) in segments.iter().filter(|(segment, _)| segment.size_bytes() > 0) {
+    for (segment, _) in segments {
         if listed.had_more(segment.base_offset(), segment.aborted_count()) {
             return Err(invalid(segment.path(), "its .txnindex is lost too, so nothing says which transactions were aborted"));
         }

@@ -6,6 +6,14 @@ use super::Log;
 use crate::storage::errors::StorageError;
 
 impl Log {
+    /// Returns the gap before the last batch of a log that was recovered. Nothing vouches for that
+    /// batch's base offset, so only the leader can tell such a gap from damage.
+    #[doc(hidden)]
+    pub fn gap_before_last_batch(&self) -> Option<Range<i64>> {
+        let gap = self.all_segments().iter().rfind(|segment| segment.size_bytes() > 0)?.gap_before_last()?;
+        (gap.end > self.log_start_offset() && gap.end < self.log_end_offset()).then_some(gap)
+    }
+
     /// Returns the gaps between segments that no compaction of this replica explains, in their
     /// order. Each is a hole, or was copied from a leader that had compacted its log.
     #[doc(hidden)]

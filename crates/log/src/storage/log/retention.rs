@@ -36,7 +36,8 @@ impl Log {
         }
         if config.retention_ms >= 0 {
             let now_ms = self.clock.now_ms();
-            let expired = |segment: &Segment, _| Ok(now_ms - segment.largest_timestamp()? > config.retention_ms);
+            let is_old = |segment: &Segment| Ok::<_, StorageError>(now_ms - segment.largest_timestamp()? > config.retention_ms);
+            let expired = |segment: &Segment, _| Ok(is_old(segment)? && segment.verify_max_timestamp().and_then(|()| is_old(segment))?);
             deleted += self.delete_while(writer, &config, "retention.ms", expired)?;
         }
         Ok(deleted)

@@ -10,7 +10,7 @@ use super::*;
 use crate::common::histories;
 use crate::protocol::batch::Batches;
 use crate::storage::check::{Checker, Finding, accept_loss};
-use crate::storage::cleaner::tests::{batch, clean_within, committed, end_transaction, last_values};
+use crate::storage::cleaner::tests::{DAY_MS, batch, clean_within, committed, end_transaction, last_values};
 use crate::storage::config::CleanupPolicy;
 use crate::storage::errors::ReadError;
 use crate::storage::log::tests::{START_MS, bytes_of, plain_batch, produce};
@@ -450,6 +450,7 @@ fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
         if is_clean {
             assert!(replica.log().has_damage() && replica.repair_from(&sound).is_ok() && replica.content() == sound.content());
         } else {
+            assert_eq!(replica.log().gap_before_last_batch().map(|gap| gap.start), Some(BATCHES * 2 - 2));
             // The leader says where its log ends.
             replica.log().truncate_keeping_committed(BATCHES * 2).expect("cut");
             assert_eq!(replica.log().log_end_offset(), BATCHES * 2 - 2);
@@ -463,4 +464,44 @@ fn a_time_index_that_has_lost_its_end_hides_no_record() {
     let path = replica.segment(0).with_extension("timeindex");
     let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, 24).expect("cut"));
     assert_eq!(replica.log().offset_for_timestamp(START_MS + 15).expect("read").map(|found| found.offset), Some(30));
+}
+
+#[test]
+fn a_first_segment_of_one_batch_that_is_gone_is_damage_after_a_kill_too() {
+    let replica = Replica::empty(false);
+    for _ in 0..3 {
+        replica.log().roll().expect("rolled");
+        produce(&replica.log(), &plain_batch(START_MS, &["value"]));
+    }
+    let (path, Replica { dirs, node }) = (replica.segment(0), replica);
+    drop(dirs);
+    fs::remove_file(&path).expect("removed");
+    let log = node.start().log(&tp(0)).expect("loaded");
+    assert!(is_damage(&log.read_verified(0, 100)));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 3));
+}
+
+#[test]
+fn an_accepted_loss_of_a_whole_segment_keeps_the_abort_that_ended_there() {
+    let replica = Replica::empty(false);
+    produce(&replica.log(), &batch(7, 0, true, &[("aborted", Some("value"))]));
+    replica.log().roll().expect("rolled");
+    end_transaction(&replica.log(), 7, false);
+    replica.log().roll().expect("rolled");
+    produce(&replica.log(), &batch(7, 1, true, &[("committed", Some("value"))]));
+    end_transaction(&replica.log(), 7, true);
+    let (before, path) = (committed(&replica.log(), 1000), replica.segment(1));
+    let replica = replica.restart(|_| fs::remove_file(&path).expect("removed")).restart(take_damage_out);
+    assert_eq!(committed(&replica.log(), 1000), before);
+}
+
+#[test]
+fn retention_looks_at_the_batches_that_a_time_index_has_lost() {
+    let replica = Replica::empty(false);
+    for n in 0..30 {
+        produce(&replica.log(), &plain_batch(START_MS - DAY_MS * if n == 10 { 2 } else { 8 }, &["aaa", "bbb"]));
+    }
+    let path = replica.segment(0).with_extension("timeindex");
+    let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, 12).expect("cut"));
+    assert_eq!(replica.log().delete_old_segments().expect("done"), 0);
 }

@@ -8,8 +8,8 @@
 //!
 //! Replicas compact on their own. A mixture of two could have a value without the tombstone that one of
 //! them has dropped, or an aborted record without its marker. So the log's own batches take over early
-//! only as a last resort, where the other replica is damaged too. That is as safe as a replica that was
-//! away for longer than `delete.retention.ms`.
+//! only as a last resort, where the other replica is damaged too, and between transactions. That is as
+//! safe as a replica that was away for longer than `delete.retention.ms`.
 //!
 //! Invariant: a start after a crash deletes an unfinished copy. A finished one has the name of a future
 //! log before the old log goes, so a start takes it if that is gone already.
@@ -88,23 +88,36 @@ impl Rebuild<'_> {
         let offset = copy.log_end_offset();
         if let Some(own_from) = self.own_from.get().filter(|own_from| offset < *own_from) {
             let end = current.log_end_offset();
-            let is_past_damage = || current.damage().iter().all(|damage| damage.offsets.end <= offset);
             return match self.fetch(own_from, |header| header.next_offset() <= end) {
                 Ok(true) => Ok(true),
                 // The source has compacted the rest away, and this log's own batches there must go too.
                 Ok(false) => self.copy_own(own_from),
-                Err(RepairError::NoSource(_)) if self.mixes && self.sources.iter().any(|it| it.is_damaged()) && is_past_damage() => {
-                    tracing::warn!(
-                        "{}: the other replica is damaged too; using this log from offset {offset} on",
-                        current.topic_partition()
-                    );
-                    self.own_from.set(Some(offset));
-                    Ok(true)
+                Err(error @ RepairError::NoSource(_)) if self.mixes && self.sources.iter().any(|it| it.is_damaged()) => {
+                    if self.take_over()? { Ok(true) } else { Err(error) }
                 }
                 Err(error) => Err(error),
             };
         }
         self.copy_own(offset)
+    }
+
+    /// Has the log's own batches follow those that are copied. Returns false if its damage is still ahead.
+    fn take_over(&self) -> Result<bool, RepairError> {
+        let (current, copy) = (&self.current.log, &self.copy.log);
+        // This log may have dropped the marker of a transaction that is open in the copy.
+        let first_open = || copy.active_producers().iter().map(|it| it.current_txn_start_offset).filter(|offset| *offset >= 0).min();
+        while let Some(offset) = first_open() {
+            if !copy.truncate_to(offset)? {
+                return Ok(false);
+            }
+        }
+        let offset = copy.log_end_offset();
+        if current.damage().iter().any(|damage| damage.offsets.end > offset) {
+            return Ok(false);
+        }
+        tracing::warn!("{}: the other replica is damaged too; using this log from offset {offset} on", current.topic_partition());
+        self.own_from.set(Some(offset));
+        Ok(true)
     }
 
     fn copy_own(&self, offset: i64) -> Result<bool, RepairError> {

@@ -2,6 +2,7 @@
 //! valid part ends.
 
 use std::fs::File;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use super::{Boundary, Inner, Segment, end_txn_marker, producer_batch};
@@ -48,6 +49,7 @@ impl Segment {
         inner.txn_index.reset()?;
         inner.max_timestamp = None;
         inner.first_batch_timestamp = None;
+        inner.gap_before_last = None;
         inner.bytes_since_last_index_entry = 0;
         let mut batches = WholeBatches::new(&file, self.path(), 0, size);
         let mut next_offset = self.base_offset;
@@ -72,6 +74,7 @@ impl Segment {
                 }
             };
             let header = batch.header();
+            inner.gap_before_last = (header.base_offset > next_offset).then(|| Box::new(next_offset..header.base_offset));
             late = (header.base_offset > next_offset).then_some(position);
             inner.note_batch(header, position, self.index_interval_bytes)?;
             epochs.assign_if_later(header.partition_leader_epoch, header.base_offset);
@@ -109,6 +112,11 @@ impl Segment {
         inner.offset_index.file.write_out()?;
         inner.time_index.file.write_out()?;
         Ok(Recovery { is_cut, is_right })
+    }
+
+    /// Returns the gap before the last batch that recovery has read.
+    pub(in crate::storage) fn gap_before_last(&self) -> Option<Range<i64>> {
+        self.inner().gap_before_last.as_deref().cloned()
     }
 
     /// Refuses a segment that begins with messages from before Apache Kafka 0.11, since cutting
@@ -176,7 +184,8 @@ impl Segment {
             && (index_size == 0 || inner.offset_index.last()?.0 > self.base_offset)
             && inner.offset_index.last()?.1 < self.size_bytes().max(1)
             && (time_index_size == 0 || inner.time_index.last()?.timestamp > 0 || time_index_size == 12);
-        Ok(sane && self.txn_index_is_sane(&mut inner)?)
+        let is_emptied = self.size_bytes() == 0 && inner.time_index.last()?.timestamp > 0;
+        Ok(sane && !is_emptied && self.txn_index_is_sane(&mut inner)?)
     }
 
     /// Returns whether the indexes have no entry at or beyond `end`. If so, it also looks for the

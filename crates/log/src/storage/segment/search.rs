@@ -193,7 +193,20 @@ impl Segment {
     }
 
     pub(in crate::storage) fn has_index_entry(&self) -> Result<bool, StorageError> {
-        Ok(self.inner().offset_index.last()?.1 > 0)
+        let mut inner = self.inner();
+        Ok(inner.offset_index.last()?.1 > 0 || inner.time_index.last()?.timestamp > 0)
+    }
+
+    /// Makes sure of the largest timestamp of a segment that was loaded. Its time index may have lost
+    /// entries for batches anywhere after the last one that it has.
+    pub(in crate::storage) fn verify_max_timestamp(&self) -> Result<(), StorageError> {
+        let mut inner = self.inner();
+        if inner.latest.next_offset().is_none() {
+            self.know_max_timestamp(&mut inner)?;
+            let max = inner.max_timestamp()?;
+            inner.max_timestamp = Some(self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
+        }
+        Ok(())
     }
 
     /// Returns whether the segment would end at `end_offset` if its last batch followed the one before.

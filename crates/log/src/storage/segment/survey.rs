@@ -223,8 +223,9 @@ impl Segment {
         }
         self.survey(self.base_offset, u64::MAX)?;
         let (indexed_offset, indexed_position) = self.inner().offset_index.last()?;
+        let is_emptied = end.position == 0 && self.has_index_entry()?;
         let mut known = self.damage.list();
-        if indexed_position >= end.position.max(1) && known.last().is_none_or(|damage| damage.bytes.end < end.position) {
+        if (is_emptied || indexed_position >= end.position.max(1)) && known.last().is_none_or(|damage| damage.bytes.end < end.position) {
             let (offset, position) = self.read_end()?;
             if position == end.position && (offset..end.offset).contains(&indexed_offset) {
                 self.add_damage(&mut known, Boundary { position, offset }..end, "the file is shorter than its index says".to_owned());

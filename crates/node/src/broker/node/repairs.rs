@@ -34,6 +34,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 const HAND_OVER_AFTER: Duration = Duration::from_secs(3);
 /// Replicas that are all damaged must not hand the partition round and round.
 const HAND_OVER_AGAIN_AFTER: Duration = Duration::from_secs(60);
+/// A replica that only restarts or stalls gets this long before two damaged, compacted logs are mixed.
+const MIX_AFTER: Duration = Duration::from_secs(20);
 /// When no replica has given the batches for this long, readers get an error that they do not retry.
 const LOST_AFTER: Duration = Duration::from_secs(30);
 /// The most steps of a rebuild between its sync and the moment when appends must wait.
@@ -80,11 +82,12 @@ async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartiti
     let (mut shutdown, repairs) = (broker.shutdown_signal(), &broker.replicas.host().repairs);
     let (mut pause, mut failing_since, mut hand_over_at) = (FIRST_PAUSE, None, Instant::now() + HAND_OVER_AFTER);
     loop {
+        let may_mix = failing_since.is_some_and(|since: Instant| since.elapsed() >= MIX_AFTER);
         let mut attempt = std::pin::pin!(async {
             // Repairs on a disk that hangs may keep all turns.
             let _turn = unless_stalled(is_any_stalled, turns.acquire()).await;
             let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
-            spawn_blocking(move || repair(&broker, &topic_partition)).await
+            spawn_blocking(move || repair(&broker, &topic_partition, may_mix)).await
         });
         let outcome = match timeout(HAND_OVER_AFTER, &mut attempt).await {
             Ok(outcome) => outcome,
@@ -149,7 +152,7 @@ fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
 }
 
 /// Tries to repair all damage of a log. Returns false if it has none. Blocks.
-fn repair(broker: &Broker, topic_partition: &TopicPartition) -> Result<bool, Failure> {
+fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool) -> Result<bool, Failure> {
     let log = broker.replicas.log_dirs().log(topic_partition);
     let damage = log.as_ref().map(|log| log.damage()).unwrap_or_default();
     broker.replicas.host().repairs.note(topic_partition, !damage.is_empty());
@@ -174,7 +177,8 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition) -> Result<bool, Fai
     }
     if matches!(failed, Some(RepairError::NeedsRebuild)) {
         let rebuild = |mixes| with_each_first(&sources, |sources| rebuild(broker, &partition, &log, sources, mixes));
-        failed = rebuild(false).or_else(|error| if peers.iter().any(Peer::is_damaged) { rebuild(true) } else { Err(error) }).err();
+        failed =
+            rebuild(false).or_else(|error| if may_mix && peers.iter().any(Peer::is_damaged) { rebuild(true) } else { Err(error) }).err();
     }
     match failed {
         None => Ok(true),
