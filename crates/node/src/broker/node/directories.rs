@@ -54,8 +54,8 @@ fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, brok
             let topic_partition = TopicPartition::new(topic.name.clone(), index);
             let Some(log) = log_dirs.log(&topic_partition) else { continue };
             // A failure takes the directory offline.
-            if !log.unexplained_gaps().is_ok_and(|gaps| gaps.is_empty()) {
-                warn!("{topic_partition} may lack records between its segments, so the last stop does not count as clean");
+            if !log.damage().is_empty() || !log.unexplained_gaps().is_ok_and(|gaps| gaps.is_empty()) {
+                warn!("{topic_partition} may lack records, so the last stop does not count as clean");
                 return true;
             }
         }
