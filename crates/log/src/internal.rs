@@ -3,11 +3,15 @@
 use std::path::Path;
 
 use crate::metadata::format::{self, FormatError, FormatOptions};
+pub use crate::storage::check::accept_loss::accept_loss;
 pub use crate::storage::dir_health::stall::{Stall, is_any_stalled};
 use crate::storage::errors::StorageError;
 pub use crate::storage::fs::calls::{Call, step};
 pub use crate::storage::hangs::{HangLimits, HangWatch, Sight};
+pub use crate::storage::log::repair::{RepairError, Source};
 use crate::storage::log_dirs;
+pub use crate::storage::log_dirs::rebuild::Rebuild;
+pub use crate::storage::log_dirs::scrub::Scrub;
 pub use crate::workers::{Task, Workers, unless_stalled, watched};
 
 /// Returns whether a start would format the directories, or why it would refuse them.

@@ -13,7 +13,7 @@
 //! Invariant: memory is limited to the largest batch, the open transactions, and the aborted
 //! transactions of one segment.
 
-mod accept_loss;
+pub(crate) mod accept_loss;
 mod indexes;
 mod repair;
 pub mod replicas;
@@ -37,8 +37,6 @@ use super::meta_properties::{META_PROPERTIES, MetaProperties};
 use super::partition_metadata::{self, PARTITION_METADATA};
 use super::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, segment_path};
 use super::unsynced_tail::UnsyncedTail;
-#[doc(hidden)]
-pub use accept_loss::accept_loss;
 use indexes::{IndexWalk, TimeIndexWalk, txn_index_problem};
 pub use repair::{repair, repair_checkpoints, set_aside};
 #[doc(hidden)]

@@ -116,6 +116,7 @@ impl std::fmt::Display for Damage {
     }
 }
 
+#[doc(hidden)]
 impl From<Damage> for StorageError {
     fn from(damage: Damage) -> StorageError {
         let reason = std::io::Error::new(std::io::ErrorKind::InvalidData, Damaged(format!("the file {damage}")));

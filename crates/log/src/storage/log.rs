@@ -59,7 +59,7 @@ mod flush_settings;
 mod gaps;
 mod offsets;
 mod read;
-mod repair;
+pub(crate) mod repair;
 mod repeats;
 mod retention;
 mod roll;
@@ -76,9 +76,6 @@ pub use read::{
     AbortedTransaction, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, FetchIsolation,
     LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP, MAX_TIMESTAMP, ReadInfo, TimestampAndOffset,
 };
-pub(super) use repair::sound_batches;
-#[doc(hidden)]
-pub use repair::{RepairError, Source};
 
 /// A producer that the log remembers, as DescribeProducers reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -38,9 +38,9 @@ mod cleaning;
 mod loading;
 mod moves;
 mod partitions;
-mod rebuild;
+pub(crate) mod rebuild;
 mod rolled;
-mod scrub;
+pub(crate) mod scrub;
 mod strays;
 mod watching;
 
@@ -49,10 +49,6 @@ pub(super) use clean_shutdown::remove as remove_clean_shutdown;
 pub use cleaning::CleanerMetrics;
 use cleaning::Cleaners;
 pub use moves::{FutureReplica, MoveError};
-#[doc(hidden)]
-pub use rebuild::Rebuild;
-#[doc(hidden)]
-pub use scrub::Scrub;
 
 /// The directory of the metadata log, which is not managed here.
 pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";

@@ -8,13 +8,14 @@ use bytes::Bytes;
 use super::tests::{Node, tp};
 use super::*;
 use crate::common::histories;
+use crate::internal::{RepairError, Scrub, Source, accept_loss};
 use crate::protocol::batch::Batches;
-use crate::storage::check::{Checker, Finding, accept_loss};
+use crate::storage::check::{Checker, Finding};
 use crate::storage::cleaner::tests::{DAY_MS, batch, clean_within, committed, end_transaction, last_values};
 use crate::storage::config::CleanupPolicy;
 use crate::storage::errors::ReadError;
+use crate::storage::log::FetchIsolation;
 use crate::storage::log::tests::{START_MS, bytes_of, plain_batch, produce};
-use crate::storage::log::{FetchIsolation, RepairError, Source};
 use crate::storage::segment::Segment;
 
 const BATCHES: i64 = 60;

@@ -23,7 +23,8 @@ use crate::protocol::batch::BatchHeader;
 use crate::storage::damage::{self, Spoils};
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;
-use crate::storage::log::{Log, LogOptions, RepairError, Source, sound_batches};
+use crate::storage::log::repair::{RepairError, Source, sound_batches};
+use crate::storage::log::{Log, LogOptions};
 
 const STEP_BYTES: usize = 1 << 20;
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_log::internal::{is_any_stalled, unless_stalled};
+use ottla_log::internal::{RepairError, Source, is_any_stalled, unless_stalled};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -24,7 +24,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::metadata::image::directory;
 use crate::replication::partition::Partition;
 use crate::storage::damage::{self, Damage};
-use crate::storage::log::{Log, RepairError, Source};
+use crate::storage::log::Log;
 use peer::Peer;
 
 const REPAIRS_AT_ONCE: usize = 4;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_log::internal::Scrub;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
 use crate::broker::config::ScrubConfig;
 use crate::broker::context::Broker;
 use crate::broker::tasks::{is_stopping, spawn_blocking};
-use crate::storage::log_dirs::Scrub;
 
 /// A step reads what the rate allows in a tenth of a second, within these limits.
 const STEP_BYTES: (u64, u64) = (16 << 10, 4 << 20);

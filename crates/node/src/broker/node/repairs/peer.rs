@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_log::internal::Source;
 use tokio::runtime::Handle;
 
 use crate::broker::context::Broker;
@@ -14,7 +15,6 @@ use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use crate::replication::leader_session::DEBUGGING_REPLICA;
 use crate::replication::partition::Partition;
-use crate::storage::log::Source;
 
 const FETCH_BYTES: i32 = 1 << 20;
 /// After this time the next replica is asked.
