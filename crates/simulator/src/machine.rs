@@ -19,6 +19,8 @@ pub(crate) struct Life {
     pub(crate) is_ready: bool,
     /// It was sent SIGTERM.
     pub(crate) is_stopping: bool,
+    /// It has begun to end by itself because of a disk. One that hangs keeps its process from ending.
+    pub(crate) is_ending: bool,
     /// The places of the disks that had a fault during this life.
     pub(crate) bad_disks: BTreeSet<usize>,
     /// The damage that its files had at some time during this life.

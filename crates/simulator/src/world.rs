@@ -338,6 +338,7 @@ impl<'a> World<'a> {
         require!(!line.contains("panicked at"), "nothing_panics", "{}: {line}", who.unwrap_or_default());
         if let Some(life) = index.and_then(|index| self.machines[index].life.as_mut()) {
             life.is_ready |= line.starts_with("ottla ready");
+            life.is_ending |= !life.bad_disks.is_empty() && line.ends_with("serve: shutting down");
             life.last_error = line;
         } else if let Some((_, output)) = self.tools.get_mut(&process) {
             *output += &(line + "\n");

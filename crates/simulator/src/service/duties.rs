@@ -150,7 +150,8 @@ impl<'a> Soundness<'a> {
     fn is_sound(&self, machine: &Machine) -> bool {
         let has_metadata = machine.life.as_ref().is_some_and(|life| !life.bad_disks.contains(&0) && !life.had_damaged_metadata());
         let is_reached = !self.is_paused(machine) && !self.suspects.contains(&machine.host);
-        machine.is_ready() && has_metadata && is_reached && self.machine(machine.id()).is_some()
+        let is_ending = machine.life.as_ref().is_some_and(|life| life.is_ending);
+        machine.is_ready() && !is_ending && has_metadata && is_reached && self.machine(machine.id()).is_some()
     }
 
     fn disks_with(&self, machine: &Machine, name: &str) -> &[usize] {
