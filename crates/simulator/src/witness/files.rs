@@ -25,6 +25,11 @@ pub(crate) fn appended(node: &Node, segment: &Path) -> Result<()> {
     let Some((log_dir, partition)) = segment.parent().and_then(|directory| directory.parent().zip(partition_of(directory))) else {
         return Ok(());
     };
+    // The checkpoint speaks of the log that is served, and not of a new copy beside it.
+    let served = log_dir.join(partition.to_string());
+    if !segment.starts_with(&served) && served.exists() {
+        return Ok(());
+    }
     if let Some(&point) = read_offsets_or_none(&log_dir.join(RECOVERY_POINT_CHECKPOINT))?.get(&partition)
         && let Some(last) = segments::last_offset(segment)
     {
