@@ -14,6 +14,11 @@ pub use crate::storage::log_dirs::rebuild::Rebuild;
 pub use crate::storage::log_dirs::scrub::Scrub;
 pub use crate::workers::{Task, Workers, unless_stalled, watched};
 
+/// Damaged bytes: how they are told, and what a broker reports of them.
+pub mod damage {
+    pub use crate::storage::damage::{Damage, Discoveries, age, announce, discoveries, distrust_fresh_bytes, report};
+}
+
 /// Returns whether a start would format the directories, or why it would refuse them.
 pub fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
     format::needs_formatting(options)

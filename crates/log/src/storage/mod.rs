@@ -14,8 +14,7 @@ pub mod chores;
 pub mod cleaner;
 pub mod config;
 mod cut_records;
-#[doc(hidden)]
-pub mod damage;
+pub(crate) mod damage;
 mod dir_checkpoints;
 pub mod dir_health;
 mod dir_names;

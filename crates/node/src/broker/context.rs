@@ -12,6 +12,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use ottla_log::internal::damage::report::DamageReport;
 use tokio::sync::{Notify, watch};
 
 use super::access::{Access, AccessControl};
@@ -43,7 +44,6 @@ use crate::metadata::cache::MetadataCache;
 use crate::metadata::image::MetadataImage;
 use crate::replication::append_queue::AppendQueue;
 use crate::replication::replicas::Replicas;
-use crate::storage::damage::report::DamageReport;
 
 /// What every node has in each of its roles. Every field synchronises itself.
 pub(crate) struct Node {

@@ -1,16 +1,16 @@
 //! What a broker knows of the damage in its logs beyond the logs themselves: how their repair goes,
-//! and the counts for `ottla health` and the metrics. See [`crate::storage::damage`].
+//! and the counts for `ottla health` and the metrics. See `storage::damage` of the log.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_log::internal::Stall;
+use ottla_log::internal::damage::report::{DamageReport, DamagedRange};
+use ottla_log::internal::damage::{Discoveries, discoveries};
 use tokio::sync::watch;
 
 use crate::common::topic_partition::TopicPartition;
-use crate::storage::damage::report::{DamageReport, DamagedRange};
-use crate::storage::damage::{Discoveries, discoveries};
 use crate::storage::log_dirs::LogDirs;
 
 /// Damage says something about its disk even when it is repaired, for this long.

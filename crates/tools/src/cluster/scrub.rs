@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_log::storage::damage::report::{self, DamageReport};
+use ottla_log::internal::damage::report::{self, DamageReport};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_log::storage::damage::report::DamageReport;
+use ottla_log::internal::damage::report::DamageReport;
 use ottla_security::tls::CertificateInfo;
 
 use crate::common::topic_partition::TopicPartition;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_log::storage::damage::report::{self, DamageReport};
+use ottla_log::internal::damage::report::{self, DamageReport};
 use ottla_security::tls::{CertificateInfo, ClientTls};
 use ottla_security::transport::TlsStream;
 use ottla_wire::internal::Collect;

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_log::internal::damage::report;
 use tracing::warn;
 
 use crate::broker::context::Broker;
@@ -20,7 +21,6 @@ use crate::common::topic_partition::TopicPartition;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
 use crate::protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
-use crate::storage::damage::report;
 use crate::storage::log_dirs::MoveError;
 
 pub(crate) async fn handle(

@@ -8,13 +8,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_log::internal::Stall;
+use ottla_log::internal::damage::report;
 
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
 use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use crate::storage::damage::report;
 use crate::storage::fs;
 use crate::storage::log::Log;
 use crate::storage::log_dirs::{FutureReplica, LogDir};

@@ -188,7 +188,7 @@ fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<(
 /// Returns the error for a file that is too short. The frame's length already includes the region,
 /// so the connection must be closed. The reader's next fetch is verified, which finds the damage.
 fn too_short() -> io::Error {
-    crate::storage::damage::distrust_fresh_bytes();
+    ottla_log::internal::damage::distrust_fresh_bytes();
     io::Error::new(io::ErrorKind::UnexpectedEof, "a log segment is shorter than what was read from it")
 }
 

@@ -70,7 +70,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().remove_idle_padding());
     every(FRESH_MS, FRESH_MS, |broker| {
         broker.replicas.log_dirs().logs().iter().for_each(|log| log.age());
-        crate::storage::damage::age();
+        ottla_log::internal::damage::age();
     });
     let producer_check_ms = i64::from(config.producer_id_expiration_check_interval_ms);
     every(producer_check_ms, producer_check_ms, |broker| {

@@ -1,5 +1,5 @@
 //! Repairs the damage that is found in this broker's logs from their other replicas, whether the broker
-//! leads or follows; see [`crate::storage::damage`]. Kafka does not repair.
+//! leads or follows; see `storage::damage` of the log. Kafka does not repair.
 //!
 //! Most repairs take one fetch. A leader whose repair takes longer hands the partition over, if that
 //! helps its readers.
@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_log::internal::damage::{self, Damage};
 use ottla_log::internal::{RepairError, Source, is_any_stalled, unless_stalled};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -23,7 +24,6 @@ use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
 use crate::metadata::image::directory;
 use crate::replication::partition::Partition;
-use crate::storage::damage::{self, Damage};
 use crate::storage::log::Log;
 use peer::Peer;
 

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use ottla_log::internal::damage;
 
 use crate::protocol::batch::Batches;
 use crate::raft::control::{BatchContent, LogBatch, RaftRecord, read_batches};
 use crate::raft::fetching::SnapshotRange;
 use crate::raft::snapshot::{Snapshot, SnapshotError, SnapshotId};
-use crate::storage::damage;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 

@@ -26,7 +26,7 @@ pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
 }
 
 pub(super) fn damage(out: &mut Exposition) {
-    let found = crate::storage::damage::discoveries().borrow().count;
+    let found = ottla_log::internal::damage::discoveries().borrow().count;
     out.count("kafka_log_logmanager_damagedranges", "Damaged ranges of segments and metadata snapshots that were found.", found as f64);
 }
 
