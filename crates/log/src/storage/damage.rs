@@ -141,17 +141,10 @@ pub(super) fn unused(path: &Path) -> PathBuf {
 
 /// Copies `bytes` of the file at `path` to `<aside>/<its name>.at-<position>`, durably.
 pub(super) fn set_aside(path: &Path, bytes: Range<u64>, aside: &Path) -> Result<(), StorageError> {
-    const COPY_BYTES: usize = 1 << 20;
     let name = aside.join(path.file_name().unwrap_or_default());
     let to = unused(&fs::with_suffix(&name, &format!(".at-{}", bytes.start)));
     let copy = || {
-        let (source, target) = (fs::open(path)?, fs::open_or_create(&to)?);
-        for from in bytes.clone().step_by(COPY_BYTES) {
-            let mut buffer = vec![0; usize::try_from(bytes.end - from).unwrap_or(COPY_BYTES).min(COPY_BYTES)];
-            let read = fs::read_at(&source, path, &mut buffer, from)?;
-            fs::write_at(&target, &to, &buffer[..read], from - bytes.start)?;
-        }
-        fs::sync(&target, &to)?;
+        fs::sync(&fs::copy_range(&fs::open(path)?, path, bytes, &to)?, &to)?;
         fs::sync_dir(aside)
     };
     copy().inspect_err(|_| drop(fs::remove_file(&to)))

@@ -12,6 +12,7 @@
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice};
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -413,6 +414,19 @@ pub fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
     faults::will_write(path);
     let _call = Call::on(path)?;
     file.set_len(len).map_err(failed(path))
+}
+
+/// Copies `bytes` of `source`, whose name is `from`, to the beginning of the file `to`. Returns that
+/// file, which is not synced.
+pub(super) fn copy_range(source: &File, from: &Path, bytes: Range<u64>, to: &Path) -> Result<File, StorageError> {
+    const PIECE_BYTES: u64 = 1 << 20;
+    let (target, mut buffer) = (open_or_create(to)?, Vec::new());
+    for position in bytes.clone().step_by(PIECE_BYTES as usize) {
+        buffer.resize(PIECE_BYTES.min(bytes.end - position) as usize, 0);
+        let read = read_at(source, from, &mut buffer, position)?;
+        write_at(&target, to, &buffer[..read], position - bytes.start)?;
+    }
+    Ok(target)
 }
 
 /// Syncs the content and size of a file.

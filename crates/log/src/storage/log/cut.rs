@@ -12,8 +12,6 @@ use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::segment::{LOG_SUFFIX, Segment, segment_path};
 
-const COPY_BYTES: usize = 1 << 20;
-
 /// The end of a segment, from a position on.
 struct Piece {
     segment: Arc<Segment>,
@@ -81,25 +79,14 @@ fn write(stray: &Path, pieces: &[Piece], cut: &CutRecords) -> Result<(), Storage
     let dir = CutRecords::segments_dir(stray);
     fs::create_dir(stray)?;
     fs::create_dir(&dir)?;
-    for piece in pieces {
-        let path = segment_path(&dir, piece.segment.base_offset(), LOG_SUFFIX, "");
+    for Piece { segment, position, is_linked } in pieces {
+        let path = segment_path(&dir, segment.base_offset(), LOG_SUFFIX, "");
         // Some file systems have no links.
-        if !piece.is_linked || fs::hard_link(piece.segment.path(), &path).is_err() {
-            copy(piece, &path)?;
+        if !is_linked || fs::hard_link(segment.path(), &path).is_err() {
+            fs::copy_range(&*segment.file()?, segment.path(), *position..segment.size_bytes(), &path)?;
         }
         fs::sync_path(&path)?;
     }
     cut.write(stray)?;
     stray.ancestors().take(2).try_for_each(fs::sync_dir)
-}
-
-fn copy(Piece { segment, position, .. }: &Piece, path: &Path) -> Result<(), StorageError> {
-    let (source, target) = (segment.file()?, fs::open_or_create(path)?);
-    let mut buffer = vec![0; COPY_BYTES];
-    for from in (*position..segment.size_bytes()).step_by(COPY_BYTES) {
-        let wanted = usize::try_from(segment.size_bytes() - from).unwrap_or(COPY_BYTES).min(COPY_BYTES);
-        let read = fs::read_at(&source, segment.path(), &mut buffer[..wanted], from)?;
-        fs::write_at(&target, path, &buffer[..read], from - position)?;
-    }
-    Ok(())
 }
