@@ -99,6 +99,12 @@ impl DirHealth {
         self.stall.get()
     }
 
+    /// Returns whether the disk holds up work, and may still answer again.
+    #[doc(hidden)]
+    pub fn is_stalled(&self) -> bool {
+        self.stall() != Stall::None && self.is_online()
+    }
+
     /// Returns the previous stall.
     pub(super) fn set_stall(&self, stall: Stall) -> Stall {
         self.stall.replace(stall)

@@ -89,7 +89,7 @@ impl Repairs {
             }));
         }
         let [repaired, scrubbed_bytes] = [&self.repaired, &self.scrubbed_bytes].map(|it| it.load(Ordering::Relaxed));
-        let stalled = log_dirs.healths().into_iter().filter(|(_, health)| health.is_online() && health.stall() != Stall::None);
+        let stalled = log_dirs.healths().into_iter().filter(|(_, health)| health.is_stalled());
         let stalled = stalled.map(|(path, _)| std::path::absolute(&path).unwrap_or(path).display().to_string()).collect();
         let discoveries = discoveries();
         let Discoveries { count: found, latest } = &*discoveries.borrow();

@@ -80,6 +80,16 @@ struct Context {
     config: FetcherConfig,
 }
 
+impl Context {
+    /// Returns the connection with this number to another broker.
+    async fn connection(&self, broker_id: i32, number: u32) -> Result<Connection, String> {
+        let listener = &self.config.inter_broker_listener_name;
+        let endpoint = self.host.image().cluster.broker(broker_id).and_then(|broker| broker.listener(listener).cloned());
+        let endpoint = endpoint.ok_or_else(|| format!("it has no listener {listener}"))?;
+        self.connections.connection(Purpose::Replication(number), &endpoint.host, endpoint.port).await.map_err(|error| error.to_string())
+    }
+}
+
 #[derive(Default)]
 struct State {
     inboxes: HashMap<FetcherKey, Arc<Inbox>>,
@@ -216,11 +226,8 @@ impl Fetchers {
 
     /// Sends one fetch to a broker, over a connection on which no fetcher waits.
     pub(crate) async fn fetch_once(&self, broker_id: i32, request: &FetchRequest) -> Result<FetchResponse, String> {
-        let Context { host, connections, config } = &*self.context;
-        let endpoint = host.image().cluster.broker(broker_id).and_then(|it| it.listener(&config.inter_broker_listener_name).cloned());
-        let endpoint = endpoint.ok_or("it has no listener for brokers")?;
-        let connection = connections.connection(Purpose::Replication(u32::MAX), &endpoint.host, endpoint.port).await;
-        connection.map_err(|error| error.to_string())?.send(request).await.map_err(|error| error.to_string())
+        let connection = self.context.connection(broker_id, u32::MAX).await?;
+        connection.send(request).await.map_err(|error| error.to_string())
     }
 
     fn number_of(&self, (topic_id, partition): PartitionKey) -> u32 {
@@ -353,14 +360,10 @@ impl Fetcher {
     /// Returns a connection to the leader on which no request waits. There can be one after a
     /// partition was assigned meanwhile.
     async fn connection(&self) -> Result<Connection, String> {
-        let Context { host, connections, config } = &*self.context;
-        let listener = &config.inter_broker_listener_name;
-        let endpoint = host.image().cluster.broker(self.leader).and_then(|broker| broker.listener(listener).cloned());
-        let endpoint = endpoint.ok_or_else(|| format!("it has no listener {listener}"))?;
+        let fetchers = self.context.config.num_replica_fetchers.max(1);
         let mut lane = 0;
         loop {
-            let purpose = Purpose::Replication(self.number + (self.disk * MAX_LANES + lane) * config.num_replica_fetchers.max(1));
-            let connection = connections.connection(purpose, &endpoint.host, endpoint.port).await.map_err(|error| error.to_string())?;
+            let connection = self.context.connection(self.leader, self.number + (self.disk * MAX_LANES + lane) * fetchers).await?;
             lane += 1;
             if connection.in_flight() == 0 || lane == MAX_LANES {
                 return Ok(connection);

@@ -9,7 +9,6 @@ use super::{Dir, LogDirs};
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::storage::dir_health::DirHealth;
-use crate::storage::dir_health::stall::Stall;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::meta_properties::META_PROPERTIES;
@@ -38,7 +37,7 @@ impl LogDirs {
     /// Returns whether a directory is stalled, and may still answer again.
     #[doc(hidden)]
     pub fn has_stalled_directory(&self) -> bool {
-        self.dirs.iter().any(Dir::is_stalled)
+        self.dirs.iter().any(|dir| dir.health.is_stalled())
     }
 
     /// Returns whether work on a partition's log, or its creation in `directory`, would wait for a
@@ -48,20 +47,16 @@ impl LogDirs {
         let online = || self.dirs.iter().filter(|dir| dir.health.is_online());
         let known = self.hosted().get(topic_partition).map(|hosted| &self.dirs[hosted.dir]);
         match known.or_else(|| online().find(|dir| Some(dir.id) == directory)) {
-            Some(dir) => dir.is_stalled(),
-            None => online().min_by_key(|dir| dir.drawbacks()).is_some_and(Dir::is_stalled),
+            Some(dir) => dir.health.is_stalled(),
+            None => online().min_by_key(|dir| dir.drawbacks()).is_some_and(|dir| dir.health.is_stalled()),
         }
     }
 }
 
 impl Dir {
-    fn is_stalled(&self) -> bool {
-        self.health.stall() != Stall::None && self.health.is_online()
-    }
-
     /// Returns what speaks against a new replica here, the weightier first.
     pub(super) fn drawbacks(&self) -> (bool, bool) {
-        (self.cordoned.load(Ordering::Relaxed), self.is_stalled())
+        (self.cordoned.load(Ordering::Relaxed), self.health.is_stalled())
     }
 }
 

@@ -10,10 +10,9 @@
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use crate::broker::quorum::ControllerHandle;
-use crate::broker::tasks::is_stopping;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::AllocateProducerIdsRequest;
 
@@ -98,22 +97,15 @@ impl ProducerIds {
         self.blocks().add(start..start.saturating_add(i64::from(response.producer_id_len)));
     }
 
-    /// Fetches a block whenever one is needed, until `shutdown` becomes true.
-    pub(crate) async fn keep_filled(self: Arc<Self>, controller: ControllerHandle, mut shutdown: watch::Receiver<bool>) {
-        let fill = async {
-            loop {
-                self.wanted.notified().await;
-                // If this fails, the next request that needs an id causes another attempt.
-                if self.blocks().is_low() {
-                    self.fetch(&controller).await;
-                }
-                self.attempted.notify_waiters();
+    /// Fetches a block whenever one is needed, for ever.
+    pub(crate) async fn keep_filled(self: Arc<Self>, controller: ControllerHandle) {
+        loop {
+            self.wanted.notified().await;
+            // If this fails, the next request that needs an id causes another attempt.
+            if self.blocks().is_low() {
+                self.fetch(&controller).await;
             }
-        };
-        tokio::select! {
-            biased;
-            () = async { drop(shutdown.wait_for(is_stopping).await) } => {}
-            () = fill => {}
+            self.attempted.notify_waiters();
         }
     }
 }

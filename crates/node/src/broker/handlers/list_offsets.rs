@@ -27,6 +27,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use crate::replication::leader_session::DEBUGGING_REPLICA;
 use crate::storage::log::{
     EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP,
     MAX_TIMESTAMP, TimestampAndOffset,
@@ -34,8 +35,6 @@ use crate::storage::log::{
 
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
-/// The replica id of a client that reads a follower's log.
-const DEBUGGING_CONSUMER: i32 = -2;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: ListOffsetsRequest) -> ListOffsetsResponse {
     let denied = broker.access(ctx).take_denied(Describe, &mut request.topics, |topic| Resource::topic(&topic.name));
@@ -98,7 +97,7 @@ fn list(
     let partition = broker.replicas.partition(topic, wanted.partition_index)?;
     partition.check_disk()?;
     let log = match replica_id {
-        DEBUGGING_CONSUMER => partition.log()?,
+        DEBUGGING_REPLICA => partition.log()?,
         _ => partition.leader_log(wanted.current_leader_epoch)?,
     };
     let last_fetchable = match (replica_id, isolation_level) {

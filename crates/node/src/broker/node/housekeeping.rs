@@ -36,7 +36,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
         tasks.spawn(boxed(scrubs::run(Arc::clone(broker), dir, ScrubConfig::of(config.originals()).unwrap_or_default(), initial_delay)));
     }
     tasks.spawn(boxed(replication::change_isrs(Arc::clone(broker))));
-    let producer_ids = Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone(), broker.shutdown_signal());
+    let producer_ids = Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone());
     tasks.spawn(boxed(until_stopping(broker, producer_ids)));
     let mut every = |first_ms: i64, interval_ms: i64, work: fn(&Broker)| {
         // Kafka uses an interval of centuries to say never.

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use ottla_log::internal::Stall;
 use ottla_service::exposition::{Distribution, Exposition, Labels};
 
 use super::flag;
@@ -11,7 +10,6 @@ use crate::broker::context::Broker;
 use crate::broker::metrics::recent::Readings;
 use crate::common::topic_partition::TopicPartition;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
-use crate::storage::dir_health::DirHealth;
 use crate::storage::log::{ActiveProducer, Log};
 
 /// How much longer than `transaction.max.timeout.ms` a transaction may be open before it counts as
@@ -213,11 +211,10 @@ pub(super) fn directories(out: &mut Exposition, broker: &Broker, now: &Readings,
         directories.iter().map(|dir| (Labels::one("logDirectory", &dir.path.display().to_string()), flag(!dir.online))),
     );
     let healths = broker.replicas.log_dirs().healths();
-    let is_stalled = |health: &DirHealth| flag(health.is_online() && health.stall() != Stall::None);
     out.gauge(
         "kafka_log_logmanager_logdirectorystalled",
         "1 for a log directory whose disk has held up a request for a second or more.",
-        healths.iter().map(|(path, health)| (Labels::one("logDirectory", &path.display().to_string()), is_stalled(health))),
+        healths.iter().map(|(path, health)| (Labels::one("logDirectory", &path.display().to_string()), flag(health.is_stalled()))),
     );
     let help = "Directories with committed records that a follower has cut because the leader lacks them; see ottla check.";
     out.value("kafka_log_logmanager_cutcommittedrecordsdirectorycount", help, broker.replicas.log_dirs().cut_records_count() as f64);
