@@ -124,6 +124,22 @@ impl<'a> ReplicaBatches<'a> {
         Ok(true)
     }
 
+    /// Returns the number of records in the current batch, or `None` if it begins after `last_offset`.
+    pub(super) fn record_count(&self, last_offset: i64) -> Option<i32> {
+        self.header().filter(|header| header.base_offset <= last_offset).map(|header| header.record_count)
+    }
+
+    /// Returns whether this replica's own compaction can have removed records at `offset`.
+    pub(super) fn may_have_compacted(&self, offset: i64) -> bool {
+        self.header().is_some() && (self.log().log_start_offset..self.compacted_to).contains(&offset)
+    }
+
+    /// Notes that another replica has compacted the batch up to `last_offset`. A follower that copies
+    /// it afterwards has it so in its active segment.
+    pub(super) fn may_have_copied_compacted(&mut self, last_offset: i64) {
+        self.compacted_to = self.compacted_to.max(last_offset + 1);
+    }
+
     /// Returns whether this replica must have a batch of these offsets, given that it has none and
     /// that another replica has one.
     pub(super) fn must_have(&self, first_offset: i64, last_offset: i64) -> bool {

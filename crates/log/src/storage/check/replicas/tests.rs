@@ -1,6 +1,6 @@
 use super::*;
 use crate::common::topic_partition::TopicPartition;
-use crate::protocol::batch::BatchViewMut;
+use crate::protocol::batch::{BatchViewMut, Batches};
 use crate::storage::check::Checker;
 use crate::storage::checkpoint::{CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, offsets_text};
 use crate::storage::cleaner::tests::{batch, clean_within, compacted};
@@ -201,6 +201,30 @@ fn compaction_on_one_node_only_is_no_difference() {
     let sizes: [Option<u64>; 2] = [size(&whole), size(&cleaned)];
     assert!(sizes[1] < sizes[0], "records were removed: {sizes:?}");
     assert_eq!(compared(&[&whole, &cleaned, &whole]), []);
+}
+
+#[test]
+fn a_copy_of_a_compacted_log_is_no_difference() {
+    // All their batches lie in the active segment.
+    let copy_of = |node: &Node| {
+        let (fixture, source) = (compacted(1 << 20), node.fixture.open());
+        let log = fixture.open();
+        while log.log_end_offset() < source.log_end_offset() {
+            log.append_as_follower(&source.read_verified(log.log_end_offset(), 1 << 20).expect("read")).expect("appended");
+        }
+        Node::stopped(fixture, &log)
+    };
+    let (whole, cleaned) = (copy_of(&compacted_node("value")), cleaned(compacted_node("value")));
+    assert_eq!(compared(&[&cleaned, &whole, &copy_of(&cleaned)]), []);
+    // A batch that the compaction has kept must be there.
+    let lacking = copy_of(&cleaned);
+    lacking.damage(0, |content| {
+        let before = Batches::new(content).flatten().take_while(|batch| batch.header().base_offset < 12);
+        let position = before.map(|batch| batch.bytes().len()).sum();
+        let size = BatchViewMut::parse(&mut content[position..]).expect("a batch").header().size_bytes();
+        content.drain(position..position + size);
+    });
+    assert_eq!(only(&[&cleaned, &copy_of(&cleaned), &lacking]), fault("t-0 on node 3 lacks offsets 12 to 13, unlike nodes 1 and 2"));
 }
 
 #[test]
