@@ -134,6 +134,11 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
     overwrite(&segments(&data.join("t-0"))[0], 400_000, b"y");
     assert_eq!(connection.fetch("t", 0, 1).error_code, ErrorCode::CorruptMessage.code());
     assert_eq!([0, 2].map(|offset| connection.fetch("t", 0, offset).error_code), [0, 0]);
+    let from_start = ["--alter", "--group", "queue", "--add-config", "share.auto.offset.reset=earliest"];
+    tool("kafka-configs", &[&["--bootstrap-server", &broker.address.to_string()][..], &from_start].concat());
+    let share = format!("kafka-console-share-consumer --bootstrap-server {} --topic t --group queue --timeout-ms 30000", broker.address);
+    let shared = call(&share).output().await;
+    assert_eq!((shared.status.code(), shared.stdout.len()), (Some(1), value.len() + 1), "{}", String::from_utf8_lossy(&shared.stderr));
     let health = format!("ottla health --bootstrap-server {}", broker.address);
     let advice = format!("ottla check --accept-loss t-0 {}", data.display());
     until("health gives advice", async || json(&health).await.1.to_string().contains(&advice)).await;

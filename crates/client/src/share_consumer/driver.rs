@@ -352,6 +352,8 @@ impl Driver {
             self.back_off(node);
             return match recovery(code) {
                 Recovery::Fatal if code != ErrorCode::UnknownServerError => Err(ClientError::from(code).into()),
+                // Kafka's table calls this code retriable, but its consumers report it too.
+                _ if code == ErrorCode::CorruptMessage => Err(ClientError::from(code).into()),
                 _ => Ok(None),
             };
         }

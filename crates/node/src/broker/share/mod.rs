@@ -435,7 +435,7 @@ fn initial_offset(shares: &SharePartitions, loaded: &Loaded) -> Result<i64, Shar
         OffsetReset::Latest => Ok(log.high_watermark()),
         OffsetReset::ByDuration(duration_ms) => {
             let timestamp = shares.clock.now_ms().saturating_sub(duration_ms).max(0);
-            let found = log.offset_for_timestamp(timestamp).map_err(|_| ErrorCode::KafkaStorageError)?;
+            let found = log.offset_for_timestamp(timestamp).map_err(|error| loaded.partition.read_error_code(&error))?;
             let found = found.map(|found| found.offset).filter(|&offset| offset < log.high_watermark());
             found.ok_or_else(|| {
                 let message = format!("Offset for timestamp {timestamp} not found for topic partition: {}", loaded.key);
