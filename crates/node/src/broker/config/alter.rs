@@ -320,6 +320,16 @@ mod tests {
     }
 
     #[test]
+    fn the_scrub_and_the_limit_for_a_hung_disk_change_only_with_a_restart() {
+        for name in ["log.scrub.interval.ms", "log.scrub.io.max.bytes.per.second", "log.dir.hang.timeout.ms"] {
+            assert_eq!(
+                verdict((4, "1"), &[(name, SET, Some("5000"))]),
+                invalid(&format!("Cannot update these configs dynamically: [{name}]"))
+            );
+        }
+    }
+
+    #[test]
     fn the_guards_of_the_metrics_change_only_with_a_restart() {
         assert_eq!(
             verdict((4, "1"), &[("metrics.password", SET, Some("new")), ("metrics.ssl.client.auth", SET, Some("required"))]),
