@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::broker::node::server::StartError;
-use crate::broker::quorum::QuorumError;
+use crate::broker::quorum::{QuorumError, SnapshotFileError};
 use crate::common::inert::shell_quoted;
 use crate::common::properties::is_quoted;
 use crate::metadata::config::ConfigError;
@@ -63,6 +63,13 @@ pub(super) fn explained(error: StartError) -> anyhow::Error {
             return anyhow::anyhow!(
                 "no active controller could be reached within initial.broker.registration.timeout.ms; \
                  start most of the controllers, and check that their directories have the same cluster.id in {META_PROPERTIES}"
+            );
+        }
+        StartError::Quorum(QuorumError::Snapshot(damaged @ SnapshotFileError::Malformed { path, .. })) => {
+            return anyhow::anyhow!(
+                "{damaged}; put this snapshot back from a backup. A node of a cluster can instead fetch the metadata again: remove {} \
+                 while all other controllers run",
+                path.parent().unwrap_or(path).display()
             );
         }
         StartError::Format(FormatError::Storage(storage))
