@@ -3,17 +3,15 @@
 //!
 //! `ottla check` names the file and the position. Recovery names both in its warning and truncates
 //! the log there. A clean start verifies nothing, as in Apache Kafka, unless an index is damaged
-//! too: rebuilding the index then cuts the segment, but keeps the segments after it.
+//! too. A read that meets the damage fails.
 //!
 //! Which check covers which bits:
-//! - A batch's checksum covers everything from its attributes on. Neither this broker nor Apache
-//!   Kafka's verifies it for a fetch; the consumer does, and stops at that batch. Recovery and
-//!   compaction verify it. Damage to the length, the magic or the checksum itself is noticed as
-//!   well.
+//! - A batch's checksum covers everything from its attributes on. Reads, recovery and compaction
+//!   verify it. Damage to the length, the magic or the checksum itself is noticed as well.
 //! - Nothing covers a batch's base offset and leader epoch, because leaders stamp them. Both are
-//!   compared with their neighbours. If the base offset of the very last batch became larger, that
-//!   is not found, and its records are served at wrong offsets. In the last batch of another
-//!   segment `ottla check` finds it, but recovery keeps that batch and rejects the next segment.
+//!   compared with their neighbours. If the base offset of the very last batch became larger, only
+//!   a clean start finds that. In the last batch of another segment `ottla check` finds it, but
+//!   recovery keeps that batch and rejects the next segment.
 //! - The offset and time indexes have no checksums. Each entry is verified against the log when it
 //!   is used, so the answers stay right. But a time index entry that moved to another batch with
 //!   the same largest timestamp may hide earlier records with exactly that timestamp.
