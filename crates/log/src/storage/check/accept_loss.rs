@@ -6,12 +6,15 @@
 //! Invariant: the damaged bytes are set aside first, and a segment is replaced in one step.
 //! Invariant: a lost marker is written again, or the producer's next one would decide its transaction.
 
+mod markers;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use self::markers::{Marker, lost_markers};
 use super::CheckedLog;
 use crate::common::clock::SystemClock;
 use crate::protocol::batch::{BatchBuilder, BatchError, BatchView, ControlRecord, empty_batch};
@@ -24,7 +27,6 @@ use crate::storage::fs;
 use crate::storage::loader::{CLEANED_SUFFIX, segment_base_offsets};
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::segment::{INDEX_SUFFIX, Segment, TIME_INDEX_SUFFIX, segment_path};
-use crate::storage::txn_index_list::TxnIndexList;
 
 /// Returns the damage that was taken out. Damage at the very end of the log is left to recovery, because
 /// nothing says which offsets it had.
@@ -64,56 +66,6 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         log.close()?;
     }
     Ok(lost)
-}
-
-/// The end of a transaction.
-struct Marker {
-    producer_id: i64,
-    producer_epoch: i16,
-    commits: bool,
-}
-
-/// Returns the markers that lay in the damage and that readers cannot do without, by offset. The
-/// transaction indexes have every abort, so a transaction that ended there without one was committed.
-fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<BTreeMap<i64, Marker>, StorageError> {
-    let (listed, mut aborted, mut batches) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
-    for (segment, _) in segments {
-        if listed.had_more(segment.base_offset(), segment.aborted_count()) {
-            return Err(invalid(segment.path(), "its .txnindex is lost too, so nothing says which transactions were aborted"));
-        }
-        segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
-        segment.visit_headers(0, |header, _| {
-            batches.extend(
-                header.is_transactional().then(|| (header.base_offset, header.producer_id, header.producer_epoch, header.is_control())),
-            );
-            Ok(true)
-        })?;
-    }
-    let (mut markers, mut open, mut rest) = (BTreeMap::new(), BTreeMap::new(), &batches[..]);
-    for offsets in segments.iter().flat_map(|(_, damage)| damage).map(|damage| &damage.offsets) {
-        let (before, after) = rest.split_at(rest.partition_point(|&(offset, ..)| offset < offsets.start));
-        for &(offset, producer_id, producer_epoch, is_marker) in before {
-            if is_marker {
-                open.remove(&producer_id);
-            } else {
-                open.entry(producer_id).or_insert((offset, producer_epoch));
-            }
-        }
-        rest = after;
-        open.retain(|&producer_id, &mut (first_offset, producer_epoch)| {
-            let Some(abort) = aborted.iter().find(|it| it.producer_id == producer_id && it.last_offset > first_offset) else { return true };
-            let commits = abort.first_offset > first_offset;
-            let has_marker = after.iter().any(|&(offset, id, _, is_marker)| is_marker && id == producer_id && offset < abort.first_offset);
-            let is_free = |offset: &i64| !markers.contains_key(offset) && !aborted.iter().any(|it| it.last_offset == *offset);
-            let offset = match commits {
-                true => offsets.clone().find(is_free).filter(|_| !has_marker),
-                false => Some(abort.last_offset).filter(|offset| offsets.contains(offset)),
-            };
-            markers.extend(offset.map(|offset| (offset, Marker { producer_id, producer_epoch, commits })));
-            offset.is_none()
-        });
-    }
-    Ok(markers)
 }
 
 fn write_without(

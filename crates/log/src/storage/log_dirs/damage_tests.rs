@@ -334,6 +334,10 @@ fn a_scrub_goes_on_after_a_restart_where_it_was() {
 }
 
 fn take_damage_out(dir: &Path) {
+    take_ranges_out(dir, 1);
+}
+
+fn take_ranges_out(dir: &Path, count: usize) {
     let check = || {
         let mut findings: Vec<Finding> = Vec::new();
         let mut report = |finding| findings.push(finding);
@@ -341,7 +345,7 @@ fn take_damage_out(dir: &Path) {
         checker.check_dir(dir.parent().expect("a log directory")).expect("read");
         (checker.logs.remove(0), findings)
     };
-    assert_eq!(accept_loss(&check().0).expect("taken out").len(), 1);
+    assert_eq!(accept_loss(&check().0).expect("taken out").len(), count);
     assert_eq!(check().1, []);
 }
 
@@ -363,6 +367,40 @@ fn an_accepted_loss_of_a_marker_leaves_its_transaction_as_it_ended() {
         let (before, segment) = (committed(&replica.log(), 1000), replica.log().all_segments().remove(0));
         overwrite(segment.path(), segment.position_of(marker).expect("read").expect("there") as usize + 30, b"x");
         assert_eq!(committed(&replica.restart(take_damage_out).log(), 1000), before, "{marker}");
+    }
+}
+
+#[test]
+fn an_accepted_loss_keeps_a_commit_wherever_its_transaction_is_damaged() {
+    // The offsets 0 to 4 are a transaction, and 5 commits it. The log rolls at 3.
+    for (damaged, next_is_open) in [(&[2, 5][..], false), (&[1, 4], false), (&[5], true), (&[2, 5], true)] {
+        let replica = Replica::empty(false);
+        let append = |replica: &Replica, sequence| drop(produce(&replica.log(), &batch(7, sequence, true, &[("key", Some("value"))])));
+        for sequence in 0..5 {
+            if sequence == 3 {
+                replica.log().roll().expect("rolled");
+            }
+            append(&replica, sequence);
+        }
+        end_transaction(&replica.log(), 7, true);
+        append(&replica, 5);
+        if !next_is_open {
+            end_transaction(&replica.log(), 7, false);
+        }
+        let place = |&offset: &i64| {
+            let segment = replica.log().all_segments().swap_remove(usize::from(offset >= 3));
+            (segment.path().to_owned(), segment.position_of(offset).expect("read").expect("there") as usize + 30)
+        };
+        let places: Vec<_> = damaged.iter().map(place).collect();
+        let replica = replica.restart(|dir| {
+            places.iter().for_each(|(path, position)| overwrite(path, *position, b"x"));
+            take_ranges_out(dir, damaged.len());
+        });
+        if next_is_open {
+            end_transaction(&replica.log(), 7, false);
+        }
+        let sound = 5 - damaged.iter().filter(|&&offset| offset < 5).count();
+        assert_eq!(committed(&replica.log(), 1000).len(), sound, "{damaged:?} {next_is_open}");
     }
 }
 

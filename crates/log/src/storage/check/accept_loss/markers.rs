@@ -1,0 +1,102 @@
+//! Finds out which transactions have ended in damaged bytes, and how.
+//!
+//! The transaction indexes have every abort, so a transaction that ended without one was committed.
+//! They and the producer snapshots also show by when it had ended, and how long it was still open.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::Path;
+
+use super::invalid;
+use crate::storage::damage::Damage;
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::producer_state::snapshot_producers;
+use crate::storage::segment::Segment;
+use crate::storage::txn_index_list::TxnIndexList;
+
+/// The end of a transaction.
+pub(super) struct Marker {
+    pub(super) producer_id: i64,
+    pub(super) producer_epoch: i16,
+    pub(super) commits: bool,
+}
+
+/// What is known of one offset. Within an offset the facts count in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Fact {
+    /// Before the offset, all transactions have ended but those of these producers.
+    Snapshot(BTreeSet<i64>),
+    /// The producer begins a transaction here.
+    Begins(i64),
+    /// The producer's transaction, with this epoch, ends after the offset.
+    IsOpen(i64, i16),
+    /// The producer has a sound marker here.
+    Ends(i64),
+    Aborts(i64),
+}
+
+/// Returns the markers that lay in the damage and that readers cannot do without, by offset.
+pub(super) fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<BTreeMap<i64, Marker>, StorageError> {
+    let lost: Vec<&Range<i64>> = segments.iter().flat_map(|(_, damage)| damage).map(|damage| &damage.offsets).collect();
+    let (mut markers, mut open, mut commits) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    for (offset, fact) in facts(dir, segments)? {
+        let mut commit = |(producer_id, (after, producer_epoch)): (i64, (i64, i16))| {
+            commits.push((after + 1..offset, Marker { producer_id, producer_epoch, commits: true }));
+        };
+        match fact {
+            Fact::Snapshot(others) => open.extract_if(.., |producer_id, _| !others.contains(producer_id)).for_each(commit),
+            Fact::Begins(producer_id) => open.remove_entry(&producer_id).into_iter().for_each(&mut commit),
+            Fact::IsOpen(producer_id, producer_epoch) => drop(open.insert(producer_id, (offset, producer_epoch))),
+            Fact::Ends(producer_id) => drop(open.remove(&producer_id)),
+            Fact::Aborts(producer_id) => {
+                if let Some((_, producer_epoch)) = open.remove(&producer_id).filter(|_| lost.iter().any(|it| it.contains(&offset))) {
+                    markers.insert(offset, Marker { producer_id, producer_epoch, commits: false });
+                }
+            }
+        }
+    }
+    // They are in the order of their ends, so the first free offset leaves a place for each.
+    for (between, marker) in commits {
+        let mut places = lost.iter().flat_map(|it| it.start.max(between.start)..it.end.min(between.end));
+        if let Some(offset) = places.find(|offset| !markers.contains_key(offset)) {
+            markers.insert(offset, marker);
+        }
+    }
+    Ok(markers)
+}
+
+/// Returns what the sound batches, the transaction indexes and the snapshots say, in order.
+fn facts(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, Fact)>, StorageError> {
+    let (listed, mut aborted, mut facts) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
+    for (segment, _) in segments {
+        if listed.had_more(segment.base_offset(), segment.aborted_count()) {
+            return Err(invalid(segment.path(), "its .txnindex is lost too, so nothing says which transactions were aborted"));
+        }
+        segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
+        segment.visit_headers(0, |header, _| {
+            let fact =
+                if header.is_control() { Fact::Ends(header.producer_id) } else { Fact::IsOpen(header.producer_id, header.producer_epoch) };
+            facts.extend(header.is_transactional().then_some((header.base_offset, fact)));
+            Ok(true)
+        })?;
+    }
+    for abort in aborted {
+        facts.extend([(abort.first_offset, Fact::Begins(abort.producer_id)), (abort.last_offset, Fact::Aborts(abort.producer_id))]);
+    }
+    for path in fs::list(dir)? {
+        let Some(offset) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".snapshot")?.parse::<i64>().ok()) else {
+            continue;
+        };
+        // A start passes over a damaged snapshot too.
+        let Ok(producers) = snapshot_producers(&fs::read(&path)?) else { continue };
+        let mut open = BTreeSet::new();
+        for (first_offset, it) in producers.iter().filter_map(|it| Some((it.current_txn_first_offset?, it))) {
+            facts.extend([(first_offset, Fact::Begins(it.producer_id)), (offset - 1, Fact::IsOpen(it.producer_id, it.producer_epoch))]);
+            open.insert(it.producer_id);
+        }
+        facts.push((offset, Fact::Snapshot(open)));
+    }
+    facts.sort_unstable();
+    Ok(facts)
+}
