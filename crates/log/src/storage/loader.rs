@@ -88,7 +88,7 @@ pub(super) fn load(options: &LogOptions) -> Result<Loaded, StorageError> {
     let unsynced_tail = UnsyncedTail::among(&found);
     LogLoader {
         options,
-        lost: RefCell::default(),
+        lost_below: Cell::new(0),
         now_ms,
         found,
         unsynced_tail,
@@ -136,8 +136,8 @@ struct LogLoader<'a> {
     unsynced_snapshots: RefCell<Vec<PathBuf>>,
     /// The recovered segments by base offset, and whether something was cut off.
     recovered: RefCell<BTreeMap<i64, bool>>,
-    /// The segments whose logs were found missing.
-    lost: RefCell<Vec<i64>>,
+    /// Where the last segment ends whose log was found missing or emptied.
+    lost_below: Cell<i64>,
     /// The producer state after the last recovered segment.
     recovered_producers: RefCell<Option<ProducerState>>,
 }
@@ -256,6 +256,18 @@ impl LogLoader<'_> {
         })
     }
 
+    /// Returns the offset below which closed segments were synced. The mark moves with each roll, long
+    /// before the checkpoint does.
+    fn synced_below(&self) -> i64 {
+        self.options.recovery_point.max(self.unsynced_tail.start().unwrap_or(0))
+    }
+
+    /// Returns the offset from which on an unclean stop can have torn the log. A segment that was lost
+    /// is not torn, and those after it must stay.
+    fn recovery_start(&self) -> i64 {
+        self.options.recovery_point.max(self.lost_below.get())
+    }
+
     /// Looks at each offset index without a log. If a deletion was interrupted, the index goes before the
     /// evidence of that. If the segment was synced and others follow it, its log is lost. It then gets an
     /// empty one, which is [`damage`], so that neither readers nor replicas pass over it. Returns the
@@ -268,17 +280,24 @@ impl LogLoader<'_> {
             let Err(at) = bases.binary_search(&base_offset) else { continue };
             let is_deleted = is_swapping || self.found.contains(&segment_path(self.dir(), base_offset, LOG_SUFFIX, DELETED_SUFFIX));
             // The name of the first segment is durable before there is a second.
-            let is_kept = |&next: &i64| next > self.options.log_start_offset && (at == 0 || next <= self.options.recovery_point);
+            let is_kept = |&next: &i64| next > self.options.log_start_offset && (at == 0 || next <= self.synced_below());
             let is_lost = !is_deleted
                 && bases.get(at).is_some_and(is_kept)
                 && self.indexes_a_gap(base_offset, at.checked_sub(1).map(|at| bases[at]))?;
             if is_lost {
                 fs::open_or_create(&segment_path(self.dir(), base_offset, LOG_SUFFIX, ""))?;
-                self.lost.borrow_mut().push(base_offset);
+                self.lost_below.set(bases[at]);
             } else if is_deleted {
                 fs::remove_file(index)?;
             }
             has_changed |= is_lost || is_deleted;
+        }
+        // Recovery would take a log that was emptied, perhaps by an earlier start, for a torn one.
+        for pair in bases.windows(2).filter(|pair| !is_swapping && pair[1] <= self.synced_below()) {
+            let is_empty = || Ok::<_, StorageError>(fs::size(&segment_path(self.dir(), pair[0], LOG_SUFFIX, ""))? == Some(0));
+            if pair[1] > self.recovery_start() && is_empty()? && self.indexes_a_gap(pair[0], None)? {
+                self.lost_below.set(pair[1]);
+            }
         }
         if !has_changed {
             return Ok(self.found.clone());
@@ -352,7 +371,7 @@ impl LogLoader<'_> {
         // All segments from this offset on are recovered later anyway.
         let unflushed_from = match self.options.had_clean_shutdown {
             true => i64::MAX,
-            false => bases.iter().copied().filter(|&base| base <= self.options.recovery_point).max().unwrap_or(i64::MIN),
+            false => bases.iter().copied().filter(|&base| base <= self.recovery_start()).max().unwrap_or(i64::MIN),
         };
         for path in &found {
             let Some(base_offset) = base_offset_of(path) else { continue };
@@ -367,8 +386,7 @@ impl LogLoader<'_> {
                 let next = bases.get(bases.partition_point(|&base| base <= base_offset));
                 next.inspect(|&&next| segment.set_end_offset(next));
                 let has_lost_entries = txn_indexes.had_more(base_offset, segment.aborted_count());
-                let is_recovered_later = base_offset >= unflushed_from && !self.lost.borrow().contains(&base_offset);
-                let lacks_indexes = !is_recovered_later && (has_lost_entries || !segment.indexes_are_sane()?);
+                let lacks_indexes = base_offset < unflushed_from && (has_lost_entries || !segment.indexes_are_sane()?);
                 if lacks_indexes && next.is_some() && segment.has_lost_records()? {
                     segment.note_spoiled(0, if has_lost_entries { Spoils::AbortedTransactions } else { Spoils::State });
                 } else if lacks_indexes {
@@ -434,10 +452,10 @@ impl LogLoader<'_> {
         Ok(())
     }
 
-    /// Deletes the segments at the offsets in `later`, because `segment` is about to be cut. What lies
-    /// below the recovery point was synced, so it is not a torn end, and is set aside first.
+    /// Deletes the segments at the offsets in `later`, because `segment` is about to be cut. What was
+    /// synced is not a torn end, and is set aside first.
     fn before_cut(&self, segment: &Segment, cut: Boundary, later: &[i64]) -> Result<(), StorageError> {
-        if cut.offset < self.options.recovery_point {
+        if cut.offset < self.synced_below() {
             let keep = || {
                 let aside = damage::create_aside_dir(self.dir(), &self.options.topic_partition)?;
                 damage::set_aside(segment.path(), cut.position..segment.size_bytes(), &aside)?;
@@ -472,10 +490,8 @@ impl LogLoader<'_> {
         txn_indexes: &TxnIndexList,
         epochs: &mut LeaderEpochs,
     ) -> Result<(), StorageError> {
-        let from = segments.range(..=self.options.recovery_point).next_back().map_or(i64::MIN, |(base, _)| *base);
-        // Such a segment is not torn, and those after it must stay.
-        let is_lost = |base: &i64| self.lost.borrow().contains(base) && segments[base].is_damaged();
-        let unflushed: Vec<i64> = segments.range(from..).map(|(base, _)| *base).skip_while(is_lost).collect();
+        let from = segments.range(..=self.recovery_start()).next_back().map_or(i64::MIN, |(base, _)| *base);
+        let unflushed: Vec<i64> = segments.range(from..).map(|(base, _)| *base).collect();
         for (n, base_offset) in unflushed.iter().enumerate() {
             let segment = segments[base_offset].clone();
             if n == 0 && !txn_indexes.had_more(*base_offset, segment.aborted_count()) && self.is_synced(&segment, epochs)? {

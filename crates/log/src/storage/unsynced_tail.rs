@@ -45,6 +45,11 @@ impl UnsyncedTail {
         UnsyncedTail { from: files.iter().filter_map(|path| offset_of(path)).max(), is_durable: false }
     }
 
+    /// Returns the base offset of the marked segment. Those before it are synced.
+    pub(super) fn start(&self) -> Option<i64> {
+        self.from
+    }
+
     pub(super) fn is_file(&self, path: &Path) -> bool {
         self.from.is_some() && offset_of(path) == self.from
     }

@@ -475,6 +475,27 @@ fn a_segment_whose_log_is_gone_is_damage_while_its_index_is_there() {
 }
 
 #[test]
+fn a_log_that_is_gone_or_emptied_is_damage_before_a_checkpoint_knows_that_it_was_synced() {
+    for (n, is_emptied) in [(0, true), (1, true), (1, false)] {
+        let (sound, mut replica) = (Replica::filled(), Replica::filled());
+        let (path, segments) = (replica.segment(n), sound.log().all_segments());
+        replica.log().flush().expect("flushed");
+        // Two kills in a row.
+        for is_first in [true, false] {
+            let Replica { dirs, node } = replica;
+            drop(dirs);
+            if is_first {
+                if is_emptied { fs::write(&path, &[]) } else { fs::remove_file(&path) }.expect("lost");
+            }
+            replica = Replica { dirs: Arc::new(node.start()), node };
+            replica.log().update_high_watermark(BATCHES * 2);
+            let lost = segments[n].base_offset()..segments[n + 1].base_offset();
+            assert_eq!(unreadable(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect(), "{n} {is_emptied} {is_first}");
+        }
+    }
+}
+
+#[test]
 fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
     for is_clean in [true, false] {
         let (sound, replica) = (Replica::filled(), Replica::filled());
