@@ -44,7 +44,8 @@ pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, b
 }
 
 /// Returns whether a replica that the controller could elect may have a hole. It would lead without
-/// those records, or without all later ones while it copies them again.
+/// those records, or without all later ones while it copies them again. Known damage does not count:
+/// nobody reads past it, and an unclean stop would cost the broker's sound replicas their eligibility.
 fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> bool {
     for topic in image.topics.iter() {
         for (&index, partition) in topic.partitions.iter() {
@@ -54,8 +55,8 @@ fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, brok
             let topic_partition = TopicPartition::new(topic.name.clone(), index);
             let Some(log) = log_dirs.log(&topic_partition) else { continue };
             // A failure takes the directory offline.
-            if !log.damage().is_empty() || !log.unexplained_gaps().is_ok_and(|gaps| gaps.is_empty()) {
-                warn!("{topic_partition} may lack records, so the last stop does not count as clean");
+            if !log.unexplained_gaps().is_ok_and(|gaps| gaps.is_empty()) {
+                warn!("{topic_partition} may lack records between its segments, so the last stop does not count as clean");
                 return true;
             }
         }
@@ -255,6 +256,10 @@ mod tests {
         assert_eq!([present, directory::UNASSIGNED, removed].map(epoch), [42, 42, -1]);
         assert_eq!(epoch_with(present, &[1]), 42);
         std::fs::remove_file(dir.path().join("t-0/00000000000000000001.log")).expect("removed");
+        assert_eq!(epoch_with(present, &[1]), 42, "its index makes it damage, which is repaired");
+        for suffix in ["log", "index", "timeindex"] {
+            std::fs::remove_file(dir.path().join(format!("t-0/00000000000000000001.{suffix}"))).expect("removed");
+        }
         assert_eq!((epoch_with(present, &[2]), epoch_with(present, &[1])), (42, -1));
         std::fs::remove_dir_all(dir.path().join("t-0")).expect("removed");
         assert_eq!(epoch(present), -1);
