@@ -455,7 +455,8 @@ impl LogLoader<'_> {
     /// Deletes the segments at the offsets in `later`, because `segment` is about to be cut. What was
     /// synced is not a torn end, and is set aside first.
     fn before_cut(&self, segment: &Segment, cut: Boundary, later: &[i64]) -> Result<(), StorageError> {
-        if cut.offset < self.synced_below() {
+        // The mark says nothing of the last segment, because a truncation leaves it where it was.
+        if cut.offset < self.options.recovery_point || later.first().is_some_and(|&next| next <= self.synced_below()) {
             let keep = || {
                 let aside = damage::create_aside_dir(self.dir(), &self.options.topic_partition)?;
                 damage::set_aside(segment.path(), cut.position..segment.size_bytes(), &aside)?;

@@ -93,14 +93,16 @@ fn gaps_that_another_program_left_between_segments_stay() {
     assert_eq!(offsets(&fixture.open()), [0, 1, 2, 10, 20, 21, 22, 30]);
 }
 
-/// An operator removes a damaged segment, and the recovery point is lost as well.
+/// An operator removes a damaged segment with its indexes, and the recovery point is lost as well.
 #[test]
 fn a_segment_that_was_removed_after_its_sync_takes_no_others_with_it() {
     let fixture = small();
     let log = fixture.open();
     copy(&log, &[0, 1, 2, 3, 4, 5, 6]);
     log.flush_rolled().expect("flushed");
-    fs::remove_file(&log.segment_paths()[1]).expect("removed");
+    for extension in ["log", "index", "timeindex"] {
+        fs::remove_file(&log.segment_paths()[1].with_extension(extension)).expect("removed");
+    }
     drop(log);
     assert_eq!(offsets(&fixture.open()), [0, 1, 4, 5, 6]);
 }
