@@ -136,7 +136,7 @@ struct LogLoader<'a> {
     unsynced_snapshots: RefCell<Vec<PathBuf>>,
     /// The recovered segments by base offset, and whether something was cut off.
     recovered: RefCell<BTreeMap<i64, bool>>,
-    /// Where the last segment ends whose log was found missing or emptied.
+    /// Where the last segment ends whose log was found missing or shortened.
     lost_below: Cell<i64>,
     /// The producer state after the last recovered segment.
     recovered_producers: RefCell<Option<ProducerState>>,
@@ -278,7 +278,9 @@ impl LogLoader<'_> {
         for index in self.found.iter().filter(|path| file_name(path).ends_with(INDEX_SUFFIX)) {
             let Some(base_offset) = base_offset_of(index) else { continue };
             let Err(at) = bases.binary_search(&base_offset) else { continue };
-            let is_deleted = is_swapping || self.found.contains(&segment_path(self.dir(), base_offset, LOG_SUFFIX, DELETED_SUFFIX));
+            // Deleted files with an index are those of the segment that compaction has replaced.
+            let has_deleted = |suffix| self.found.contains(&segment_path(self.dir(), base_offset, suffix, DELETED_SUFFIX));
+            let is_deleted = is_swapping || (has_deleted(LOG_SUFFIX) && !has_deleted(INDEX_SUFFIX));
             // The name of the first segment is durable before there is a second.
             let is_kept = |&next: &i64| next > self.options.log_start_offset && (at == 0 || next <= self.synced_below());
             let is_lost = !is_deleted
@@ -292,10 +294,9 @@ impl LogLoader<'_> {
             }
             has_changed |= is_lost || is_deleted;
         }
-        // Recovery would take a log that was emptied, perhaps by an earlier start, for a torn one.
+        // Recovery would take a log that has lost its end, or an earlier start's empty one, for torn.
         for pair in bases.windows(2).filter(|pair| !is_swapping && pair[1] <= self.synced_below()) {
-            let is_empty = || Ok::<_, StorageError>(fs::size(&segment_path(self.dir(), pair[0], LOG_SUFFIX, ""))? == Some(0));
-            if pair[1] > self.recovery_start() && is_empty()? && self.indexes_a_gap(pair[0], None)? {
+            if pair[1] > self.recovery_start() && self.open(pair[0])?.is_shorter_than_index()? {
                 self.lost_below.set(pair[1]);
             }
         }
@@ -308,9 +309,12 @@ impl LogLoader<'_> {
 
     /// Returns whether the indexes at `base_offset` have an entry, and the segment before it ends below.
     fn indexes_a_gap(&self, base_offset: i64, previous: Option<i64>) -> Result<bool, StorageError> {
-        let open = |base_offset| Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, "");
-        let previous_end = previous.map(|previous| open(previous)?.read_end()).transpose()?;
-        Ok(open(base_offset)?.has_index_entry()? && previous_end.is_none_or(|(end, _)| end <= base_offset))
+        let previous_end = previous.map(|previous| self.open(previous)?.read_end()).transpose()?;
+        Ok(self.open(base_offset)?.has_index_entry()? && previous_end.is_none_or(|(end, _)| end <= base_offset))
+    }
+
+    fn open(&self, base_offset: i64) -> Result<Segment, StorageError> {
+        Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, "")
     }
 
     /// Removes leftovers, finishes interrupted swaps and returns the files that the directory then
@@ -382,7 +386,7 @@ impl LogLoader<'_> {
                     fs::remove_file(path)?;
                 }
             } else if name.ends_with(LOG_SUFFIX) {
-                let segment = Arc::new(Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, "")?);
+                let segment = Arc::new(self.open(base_offset)?);
                 let next = bases.get(bases.partition_point(|&base| base <= base_offset));
                 next.inspect(|&&next| segment.set_end_offset(next));
                 let has_lost_entries = txn_indexes.had_more(base_offset, segment.aborted_count());

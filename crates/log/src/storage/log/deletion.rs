@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use super::{Log, Writer};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::segment::Segment;
+use crate::storage::segment::{DELETED_SUFFIX, INDEX_SUFFIX, Segment, segment_path};
 
 /// The renamed files of a segment.
 pub(super) struct Deleted {
@@ -54,6 +54,8 @@ impl Log {
         // An earlier segment at this offset loses its names to this one.
         for earlier in writer.deleted.extract_if(.., |earlier| earlier.base_offset == base_offset) {
             earlier.segment.upgrade().map_or(Ok(()), |segment| segment.pin_files())?;
+            // Loading tells by this file whether the deletion of the index is still to come.
+            fs::remove_file(&segment_path(&self.dir(), base_offset, INDEX_SUFFIX, DELETED_SUFFIX))?;
             paths.extend(earlier.paths);
         }
         paths.extend(segment.mark_records_deleted()?);

@@ -475,8 +475,8 @@ fn a_segment_whose_log_is_gone_is_damage_while_its_index_is_there() {
 }
 
 #[test]
-fn a_log_that_is_gone_or_emptied_is_damage_before_a_checkpoint_knows_that_it_was_synced() {
-    for (n, is_emptied) in [(0, true), (1, true), (1, false)] {
+fn a_log_that_is_gone_or_shortened_is_damage_before_a_checkpoint_knows_that_it_was_synced() {
+    for (n, batches_left) in [(0, Some(0)), (1, Some(0)), (1, Some(3)), (1, None)] {
         let (sound, mut replica) = (Replica::filled(), Replica::filled());
         let (path, segments) = (replica.segment(n), sound.log().all_segments());
         replica.log().flush().expect("flushed");
@@ -485,14 +485,24 @@ fn a_log_that_is_gone_or_emptied_is_damage_before_a_checkpoint_knows_that_it_was
             let Replica { dirs, node } = replica;
             drop(dirs);
             if is_first {
-                if is_emptied { fs::write(&path, &[]) } else { fs::remove_file(&path) }.expect("lost");
+                let shorten = |batches: usize| fs::write(&path, &fs::read(&path)?[..batches * sound.content().len() / BATCHES as usize]);
+                batches_left.map_or_else(|| fs::remove_file(&path), shorten).expect("lost");
             }
             replica = Replica { dirs: Arc::new(node.start()), node };
             replica.log().update_high_watermark(BATCHES * 2);
-            let lost = segments[n].base_offset()..segments[n + 1].base_offset();
-            assert_eq!(unreadable(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect(), "{n} {is_emptied} {is_first}");
+            let lost = segments[n].base_offset() + 2 * batches_left.unwrap_or(0) as i64..segments[n + 1].base_offset();
+            assert_eq!(unreadable(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect(), "{n} {batches_left:?} {is_first}");
         }
     }
+}
+
+#[test]
+fn a_log_that_is_gone_is_damage_beside_the_files_that_compaction_has_replaced() {
+    let replica = transactional(true);
+    clean_within(&replica.log(), &replica.node.clock, 1 << 20).expect("compacted");
+    let path = replica.segment(1);
+    assert!(fs::exists(&path.with_extension("log.deleted")));
+    assert!(replica.restart(|_| fs::remove_file(&path).expect("removed")).log().has_damage());
 }
 
 #[test]

@@ -214,6 +214,13 @@ impl Segment {
         }
     }
 
+    pub(in crate::storage) fn is_shorter_than_index(&self) -> Result<bool, StorageError> {
+        match self.size_bytes() {
+            0 => self.has_index_entry(),
+            size => Ok(self.inner().offset_index.last()?.1 >= size),
+        }
+    }
+
     /// Surveys a whole segment whose indexes do not fit it, and returns whether it has lost records.
     /// Rebuilding the indexes would then cut the segment and hide the loss.
     pub(in crate::storage) fn has_lost_records(&self) -> Result<bool, StorageError> {
@@ -222,10 +229,10 @@ impl Segment {
             self.refuse_old_messages(&*self.file()?, end.position)?;
         }
         self.survey(self.base_offset, u64::MAX)?;
-        let (indexed_offset, indexed_position) = self.inner().offset_index.last()?;
-        let is_emptied = end.position == 0 && self.has_index_entry()?;
+        let (indexed_offset, _) = self.inner().offset_index.last()?;
+        let is_short = self.is_shorter_than_index()?;
         let mut known = self.damage.list();
-        if (is_emptied || indexed_position >= end.position.max(1)) && known.last().is_none_or(|damage| damage.bytes.end < end.position) {
+        if is_short && known.last().is_none_or(|damage| damage.bytes.end < end.position) {
             let (offset, position) = self.read_end()?;
             if position == end.position && (offset..end.offset).contains(&indexed_offset) {
                 self.add_damage(&mut known, Boundary { position, offset }..end, "the file is shorter than its index says".to_owned());
