@@ -405,6 +405,16 @@ fn an_accepted_loss_keeps_a_commit_wherever_its_transaction_is_damaged() {
 }
 
 #[test]
+fn an_accepted_loss_keeps_a_commit_before_an_abort_without_records() {
+    let replica = Replica::empty(false);
+    produce(&replica.log(), &batch(7, 0, true, &[("committed", Some("value"))]));
+    [true, false].into_iter().for_each(|commits| end_transaction(&replica.log(), 7, commits));
+    let (before, segment) = (committed(&replica.log(), 1000), replica.log().all_segments().remove(0));
+    overwrite(segment.path(), segment.position_of(1).expect("read").expect("there") as usize + 30, b"x");
+    assert_eq!(committed(&replica.restart(take_damage_out).log(), 1000), before);
+}
+
+#[test]
 fn a_base_offset_that_is_too_low_is_found_by_a_read_that_begins_there() {
     let replica = Replica::filled();
     let position = replica.log().all_segments()[0].position_of(34).expect("read").expect("there");

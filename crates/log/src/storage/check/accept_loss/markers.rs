@@ -12,7 +12,7 @@ use crate::storage::damage::Damage;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::producer_state::snapshot_producers;
-use crate::storage::segment::Segment;
+use crate::storage::segment::{Segment, end_txn_marker};
 use crate::storage::txn_index_list::TxnIndexList;
 
 /// The end of a transaction.
@@ -74,10 +74,15 @@ fn facts(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, Fa
             return Err(invalid(segment.path(), "its .txnindex is lost too, so nothing says which transactions were aborted"));
         }
         segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
-        segment.visit_headers(0, |header, _| {
-            let fact =
-                if header.is_control() { Fact::Ends(header.producer_id) } else { Fact::IsOpen(header.producer_id, header.producer_epoch) };
-            facts.extend(header.is_transactional().then_some((header.base_offset, fact)));
+        segment.visit_headers(0, |header, control_batch| {
+            let (offset, producer_id) = (header.base_offset, header.producer_id);
+            let fact = if header.is_control() { Fact::Ends(producer_id) } else { Fact::IsOpen(producer_id, header.producer_epoch) };
+            facts.extend(header.is_transactional().then_some((offset, fact)));
+            // An abort that no index has is that of a transaction without records here.
+            let is_abort = control_batch.and_then(end_txn_marker).is_some_and(|marker| !marker.commit);
+            if is_abort && aborted.binary_search_by_key(&offset, |abort| abort.last_offset).is_err() {
+                facts.push((offset, Fact::Begins(producer_id)));
+            }
             Ok(true)
         })?;
     }
