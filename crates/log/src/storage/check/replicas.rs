@@ -6,8 +6,8 @@
 //! - A record below a node's high watermark must be on the other nodes too. A replica may begin
 //!   later, because each node deletes old segments by itself.
 //! - Compaction may have removed records on one node and not yet on another. Up to the offset where
-//!   a log was compacted, only a record that is on both nodes must be the same. So it is for a batch
-//!   that one node has compacted, because the others may have copied it from there.
+//!   a log was compacted, only a record that is on both nodes must be the same. A node may also
+//!   lack as much of a batch as another has compacted, because it may have copied it from there.
 //! - Each leader epoch has one leader, so different batches of the same epoch are always a fault. Of
 //!   different epochs the newest stays, and followers truncate the others. That is a fault only if
 //!   the others were committed.
@@ -73,8 +73,10 @@ impl Comparison<'_> {
             return Ok(false);
         };
         let most = self.rest.iter().map(|replica| replica.record_count(last)).max();
-        if self.rest.iter().any(|replica| replica.may_have_compacted(offset) && Some(replica.record_count(last)) < most) {
-            self.rest.iter_mut().for_each(|replica| replica.may_have_copied_compacted(last));
+        let least = self.rest.iter().filter(|replica| replica.may_have_compacted(offset)).map(|replica| replica.record_count(last)).min();
+        if let Some(compacted) = least.zip(most).map(|(least, most)| least..most) {
+            let copies = self.rest.iter_mut().filter(|replica| compacted.contains(&replica.record_count(last)));
+            copies.for_each(|replica| replica.may_have_copied_compacted(last));
         }
         let mut groups = self.groups(last)?;
         // If only one replica of an epoch is different, it is more likely to be the damaged one.

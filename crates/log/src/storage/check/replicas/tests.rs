@@ -224,7 +224,7 @@ fn a_copy_of_a_compacted_log_is_no_difference() {
         let size = BatchViewMut::parse(&mut content[position..]).expect("a batch").header().size_bytes();
         content.drain(position..position + size);
     });
-    assert_eq!(only(&[&cleaned, &copy_of(&cleaned), &lacking]), fault("t-0 on node 3 lacks offsets 12 to 13, unlike nodes 1 and 2"));
+    assert_eq!(only(&[&cleaned, &whole, &lacking]), fault("t-0 on node 3 lacks offsets 12 to 13, unlike nodes 1 and 2"));
 }
 
 #[test]
