@@ -67,8 +67,8 @@ pub(super) fn explained(error: StartError) -> anyhow::Error {
         }
         StartError::Quorum(QuorumError::Snapshot(damaged @ SnapshotFileError::Malformed { path, .. })) => {
             return anyhow::anyhow!(
-                "{damaged}; put this snapshot back from a backup. A node of a cluster can instead fetch the metadata again: remove {} \
-                 while all other controllers run",
+                "{damaged}; put this snapshot back from a backup. If other nodes are controllers, this one can instead fetch the \
+                 metadata again: remove {} while all of them run",
                 path.parent().unwrap_or(path).display()
             );
         }
