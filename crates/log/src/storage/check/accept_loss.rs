@@ -1,4 +1,4 @@
-//! Takes the damage out of a log that no other replica can repair, and keeps every sound batch.
+//! Takes the damage out of a log that no other replica can repair, and keeps the batches around it.
 //! Recovery would cut the log at the first damage instead.
 //!
 //! Invariant: a batch without records takes the place of each damaged range, as after a compaction. So
