@@ -294,9 +294,10 @@ impl LogLoader<'_> {
             }
             has_changed |= is_lost || is_deleted;
         }
-        // Recovery would take a log that has lost its end, or an earlier start's empty one, for torn.
+        // Recovery would see nothing wrong in a log that has lost whole batches at its end, as an earlier
+        // start's empty one has, and rebuild the indexes that show it.
         for pair in bases.windows(2).filter(|pair| !is_swapping && pair[1] <= self.synced_below()) {
-            if pair[1] > self.recovery_start() && self.open(pair[0])?.is_shorter_than_index()? {
+            if pair[1] > self.recovery_start() && self.open(pair[0])?.lacks_last_batches()? {
                 self.lost_below.set(pair[1]);
             }
         }

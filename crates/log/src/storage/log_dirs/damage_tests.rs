@@ -263,6 +263,30 @@ fn a_segment_that_has_lost_its_end_is_damaged_and_not_short() {
 }
 
 #[test]
+fn the_time_index_shows_that_a_segment_has_lost_its_last_batch() {
+    for (is_clean, scrubs) in [(true, false), (true, true), (false, false)] {
+        let (sound, replica) = (Replica::filled(), Replica::filled());
+        let (path, next) = (replica.segment(1), sound.log().all_segments()[2].base_offset());
+        let position = sound.log().all_segments()[1].position_of(next - 1).expect("read").expect("there");
+        replica.log().flush().expect("flushed");
+        let Replica { dirs, node } = replica;
+        is_clean.then(|| dirs.shutdown(1));
+        drop(dirs);
+        fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, position).expect("cut");
+        // The offset index has no entry for the last batch.
+        fs::write(&path.with_extension("index"), &[]).expect("emptied");
+        let replica = Replica { dirs: Arc::new(node.start()), node };
+        replica.log().update_high_watermark(BATCHES * 2);
+        if scrubs {
+            replica.scrub();
+            assert!(replica.log().has_damage());
+        }
+        assert_eq!(unreadable(&replica.log(), &sound.log(), &mut Random::new(0)), (next - 2..next).collect(), "{is_clean}");
+        assert!(replica.repair_from(&sound).expect("repaired") && replica.content() == sound.content());
+    }
+}
+
+#[test]
 fn a_source_with_the_same_damage_or_a_hole_repairs_nothing() {
     let ((replica, offset), (twin, _)) = (zeroed(), zeroed());
     replica.scrub();
@@ -375,7 +399,7 @@ fn an_accepted_loss_keeps_a_commit_wherever_its_transaction_is_damaged() {
     // The offsets 0 to 4 are a transaction, and 5 commits it. The log rolls at 3.
     for (damaged, next_is_open) in [(&[2, 5][..], false), (&[1, 4], false), (&[5], true), (&[2, 5], true)] {
         let replica = Replica::empty(false);
-        let append = |replica: &Replica, sequence| drop(produce(&replica.log(), &batch(7, sequence, true, &[("key", Some("value"))])));
+        let append = |replica: &Replica, sequence| produce(&replica.log(), &batch(7, sequence, true, &[("key", Some("value"))]));
         for sequence in 0..5 {
             if sequence == 3 {
                 replica.log().roll().expect("rolled");

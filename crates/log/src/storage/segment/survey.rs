@@ -17,6 +17,7 @@ use crate::storage::damage::{Damage, Spoils};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::scan::Window;
+use crate::storage::time_index::TimestampOffset;
 
 /// The damage that surveys have found in a segment, in the order of its positions.
 #[derive(Default)]
@@ -89,11 +90,11 @@ impl Segment {
         let stop = self.damage_from(from.position).map_or(end, |damage| start_of(&damage));
         let mut walk = Walk::new(&mut window, from, stop);
         let fault = match walk.verify(until)? {
-            Ok(verified) if !walk.doubts_first || from.position == 0 => return Ok(verified),
+            Ok(verified) if !walk.doubts_first || from.position == 0 => return self.survey_if_short(verified, end),
             Ok(verified) => {
                 self.survey(from.offset, from.position + 1)?;
                 let damage = self.damage_from(from.position).filter(|damage| damage.bytes.start < verified.position);
-                return Ok(damage.map_or(verified, |damage| start_of(&damage)));
+                return damage.map_or_else(|| self.survey_if_short(verified, end), |damage| Ok(start_of(&damage)));
             }
             Err(fault) => fault,
         };
@@ -120,7 +121,7 @@ impl Segment {
         };
         // The ordinary read below reports an error that is more than a lack of such reads.
         let fault = match fs::uncached::open(&path).and_then(|file| file.map(on_disk).transpose()) {
-            Ok(Some(Ok(verified))) => return Ok(verified),
+            Ok(Some(Ok(verified))) => return self.survey_if_short(verified, end),
             Ok(Some(Err(fault))) => Some(fault),
             Ok(None) | Err(_) => None,
         };
@@ -178,7 +179,17 @@ impl Segment {
             let begins = if at.offset <= fault.at.offset { gap } else { fault.at };
             self.add_damage(&mut known, begins..at, fault.problem);
         }
+        let ends_soundly = at.position == end.position && known.last().is_none_or(|damage| damage.bytes.end < end.position);
+        if ends_soundly && self.lacks_latest_timestamp(at.offset)? {
+            self.add_lost_end(&mut known, at..end);
+        }
         Ok(())
+    }
+
+    fn add_lost_end(&self, known: &mut Vec<Damage>, between: Range<Boundary>) {
+        self.add_damage(known, between, "the file is shorter than its index says".to_owned());
+        // The batches cannot be written in the place of no bytes.
+        known.last_mut().into_iter().for_each(|damage| damage.spoils = Spoils::State);
     }
 
     fn add_damage(&self, known: &mut Vec<Damage>, between: Range<Boundary>, problem: String) {
@@ -214,7 +225,32 @@ impl Segment {
         }
     }
 
-    pub(in crate::storage) fn is_shorter_than_index(&self) -> Result<bool, StorageError> {
+    /// Returns whether the segment ends with a whole batch, and its indexes have later ones.
+    pub(in crate::storage) fn lacks_last_batches(&self) -> Result<bool, StorageError> {
+        let (next_offset, position) = self.read_end()?;
+        Ok(position == self.size_bytes() && (self.is_shorter_than_index()? || self.lacks_latest_timestamp(next_offset)?))
+    }
+
+    /// Returns whether the time index ends with a batch from `next_offset` on. No batch that is there
+    /// may have that entry's timestamp, or the entry is the wrong one.
+    fn lacks_latest_timestamp(&self, next_offset: i64) -> Result<bool, StorageError> {
+        let (last, none) = (self.inner().time_index.last()?, TimestampOffset { timestamp: -1, offset: self.base_offset });
+        let is_beyond = last.timestamp > 0 && (next_offset..self.end().offset).contains(&last.offset);
+        Ok(is_beyond && self.later_timestamp(none, (self.base_offset, 0))?.timestamp < last.timestamp)
+    }
+
+    /// Looks for lost batches if a walk has reached the end of the file before the end of the offsets,
+    /// and returns `verified`. Mostly compaction has left that gap.
+    fn survey_if_short(&self, verified: Boundary, end: Boundary) -> Result<Boundary, StorageError> {
+        let is_short = verified.position == end.position && verified.offset < end.offset;
+        let is_indexed = is_short && self.inner().time_index.last()?.offset >= verified.offset;
+        if is_indexed {
+            self.survey(verified.offset, u64::MAX)?;
+        }
+        Ok(verified)
+    }
+
+    fn is_shorter_than_index(&self) -> Result<bool, StorageError> {
         match self.size_bytes() {
             0 => self.has_index_entry(),
             size => Ok(self.inner().offset_index.last()?.1 >= size),
@@ -235,7 +271,7 @@ impl Segment {
         if is_short && known.last().is_none_or(|damage| damage.bytes.end < end.position) {
             let (offset, position) = self.read_end()?;
             if position == end.position && (offset..end.offset).contains(&indexed_offset) {
-                self.add_damage(&mut known, Boundary { position, offset }..end, "the file is shorter than its index says".to_owned());
+                self.add_lost_end(&mut known, Boundary { position, offset }..end);
             }
         }
         Ok(known.iter().any(|damage| !damage.offsets.is_empty()))
