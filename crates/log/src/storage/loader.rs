@@ -392,7 +392,7 @@ impl LogLoader<'_> {
                 next.inspect(|&&next| segment.set_end_offset(next));
                 let has_lost_entries = txn_indexes.had_more(base_offset, segment.aborted_count());
                 let lacks_indexes = base_offset < unflushed_from && (has_lost_entries || !segment.indexes_are_sane()?);
-                if lacks_indexes && next.is_some() && segment.has_lost_records()? {
+                if lacks_indexes && (next.is_some() || (!has_lost_entries && self.can_go_on_in(&segment)?)) && segment.has_lost_records()? {
                     segment.note_spoiled(0, if has_lost_entries { Spoils::AbortedTransactions } else { Spoils::State });
                 } else if lacks_indexes {
                     // A killed Apache Kafka leaves segments without batches in this state.
@@ -412,6 +412,17 @@ impl LogLoader<'_> {
             }
         }
         Ok(segments)
+    }
+
+    /// Returns whether the last segment can take appends although its transaction index does not fit it.
+    /// That happens when a marker is damaged, and recovery would cut the sound batches after it.
+    fn can_go_on_in(&self, last: &Segment) -> Result<bool, StorageError> {
+        let end_offset = self.options.recovery_point;
+        let ends_well = last.offset_and_time_indexes_are_sane()? && last.read_end()? == (end_offset, last.size_bytes());
+        if ends_well {
+            last.set_end_offset(end_offset);
+        }
+        Ok(ends_well)
     }
 
     /// Recovers a segment. If it must be cut, the segments at the offsets in `later` are deleted

@@ -439,6 +439,26 @@ fn an_accepted_loss_keeps_a_commit_before_an_abort_without_records() {
 }
 
 #[test]
+fn a_damaged_abort_marker_does_not_cut_the_active_segment() {
+    let filled = || {
+        let replica = Replica::empty(false);
+        produce(&replica.log(), &batch(7, 0, true, &[("aborted", Some("value"))]));
+        end_transaction(&replica.log(), 7, false);
+        for _ in 0..10 {
+            produce(&replica.log(), &batch(-1, -1, false, &[("key", Some("value"))]));
+        }
+        replica
+    };
+    let (sound, replica) = (filled(), filled());
+    let segment = replica.log().all_segments().remove(0);
+    let position = segment.position_of(1).expect("read").expect("there") as usize;
+    let replica = replica.restart(|_| overwrite(segment.path(), position, &[0; 61]));
+    assert_eq!((replica.log().log_end_offset(), replica.log().has_damage()), (12, true));
+    replica.repair_from(&sound).expect("repaired");
+    assert_eq!(committed(&replica.log(), 1000), committed(&sound.log(), 1000));
+}
+
+#[test]
 fn a_base_offset_that_is_too_low_is_found_by_a_read_that_begins_there() {
     let replica = Replica::filled();
     let position = replica.log().all_segments()[0].position_of(34).expect("read").expect("there");

@@ -173,6 +173,10 @@ impl Segment {
     /// Returns whether the transaction index matches this segment and the other two indexes exist
     /// and are well-formed. If not, the caller rebuilds them.
     pub(in crate::storage) fn indexes_are_sane(&self) -> Result<bool, StorageError> {
+        Ok(self.offset_and_time_indexes_are_sane()? && self.txn_index_is_sane(&mut self.inner())?)
+    }
+
+    pub(in crate::storage) fn offset_and_time_indexes_are_sane(&self) -> Result<bool, StorageError> {
         let mut inner = self.inner();
         let index_size = fs::size(inner.offset_index.file.path())?;
         let time_index_size = fs::size(inner.time_index.file.path())?;
@@ -185,7 +189,7 @@ impl Segment {
             && inner.offset_index.last()?.1 < self.size_bytes().max(1)
             && (time_index_size == 0 || inner.time_index.last()?.timestamp > 0 || time_index_size == 12);
         let is_emptied = self.size_bytes() == 0 && inner.time_index.last()?.timestamp > 0;
-        Ok(sane && !is_emptied && self.txn_index_is_sane(&mut inner)?)
+        Ok(sane && !is_emptied)
     }
 
     /// Returns whether the indexes have no entry at or beyond `end`. If so, it also looks for the
