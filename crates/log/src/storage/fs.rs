@@ -371,6 +371,23 @@ pub fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Re
     Ok(done)
 }
 
+/// As [`read_at`], into a new buffer of `len` bytes, which is not zeroed first.
+pub(super) fn read_new_at(file: &File, path: &Path, len: usize, position: u64) -> Result<Vec<u8>, StorageError> {
+    faults::check(path)?;
+    let _call = Call::on(path)?;
+    let mut buffer = Vec::with_capacity(len);
+    while buffer.len() < len {
+        let next = position + buffer.len() as u64;
+        match rustix::io::pread(file, rustix::buffer::spare_capacity(&mut buffer), next) {
+            Ok(0) => break,
+            Ok(_) | Err(rustix::io::Errno::INTR) => {}
+            Err(error) => return Err(StorageError::new(path, error.into())),
+        }
+    }
+    buffer.truncate(len);
+    Ok(buffer)
+}
+
 pub fn write_at(file: &File, path: &Path, content: &[u8], position: u64) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_write(path);

@@ -61,8 +61,12 @@ impl<'a> Window<'a> {
     fn read(&mut self, position: u64, len: usize) -> Result<(), StorageError> {
         (self.start, self.held) = (position, 0..0);
         if !self.is_uncached {
-            self.buffer.resize(len, 0);
-            self.held.end = fs::read_at(self.file, self.path, &mut self.buffer, position)?;
+            self.held.end = if let Some(buffer) = self.buffer.get_mut(..len) {
+                fs::read_at(self.file, self.path, buffer, position)?
+            } else {
+                self.buffer = fs::read_new_at(self.file, self.path, len, position)?;
+                self.buffer.len()
+            };
             return Ok(());
         }
         let before = (position % BLOCK_BYTES as u64) as usize;
