@@ -37,8 +37,7 @@ impl Log {
     /// Returns where the gap begins that `offset` lies in, unless compaction can have left it. A last
     /// batch whose base offset is damaged makes such a gap, and its records must be fetched again.
     fn before_gap(&self, offset: i64) -> Result<i64, StorageError> {
-        let is_compacted = self.config().cleanup_policy.compact || self.cleaning.cleaned_to().is_some();
-        let segment = self.floor_segment(offset).filter(|_| !is_compacted && offset < self.log_end_offset());
+        let segment = self.floor_segment(offset).filter(|_| !self.may_be_compacted() && offset < self.log_end_offset());
         Ok(segment.map_or(Ok(offset), |segment| segment.end_below(offset))?.max(self.log_start_offset().min(offset)))
     }
 

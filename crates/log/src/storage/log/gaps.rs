@@ -7,11 +7,16 @@ use crate::storage::errors::StorageError;
 
 impl Log {
     /// Returns the gap before the last batch of a log that was recovered. Nothing vouches for that
-    /// batch's base offset, so only the leader can tell such a gap from damage.
+    /// batch's base offset, so only the leader can tell such a gap from damage. It cannot if the replicas
+    /// compact, because their gaps differ.
     #[doc(hidden)]
     pub fn gap_before_last_batch(&self) -> Option<Range<i64>> {
         let gap = self.all_segments().iter().rfind(|segment| segment.size_bytes() > 0)?.gap_before_last()?;
-        (gap.end > self.log_start_offset() && gap.end < self.log_end_offset()).then_some(gap)
+        (!self.may_be_compacted() && gap.end > self.log_start_offset() && gap.end < self.log_end_offset()).then_some(gap)
+    }
+
+    pub(super) fn may_be_compacted(&self) -> bool {
+        self.config().cleanup_policy.compact || self.cleaning.cleaned_to().is_some()
     }
 
     /// Returns the gaps between segments that no compaction of this replica explains, in their

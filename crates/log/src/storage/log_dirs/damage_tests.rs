@@ -575,6 +575,9 @@ fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
             assert!(replica.log().has_damage() && replica.repair_from(&sound).is_ok() && replica.content() == sound.content());
         } else {
             assert_eq!(replica.log().gap_before_last_batch().map(|gap| gap.start), Some(BATCHES * 2 - 2));
+            replica.log().update_config(config(true));
+            assert_eq!(replica.log().gap_before_last_batch(), None, "compaction can have left it");
+            replica.log().update_config(config(false));
             // The leader says where its log ends.
             replica.log().truncate_keeping_committed(BATCHES * 2).expect("cut");
             assert_eq!(replica.log().log_end_offset(), BATCHES * 2 - 2);

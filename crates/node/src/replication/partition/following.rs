@@ -79,15 +79,7 @@ impl<L: ReplicaLog> Partition<L> {
         if self.state().registration.isr.contains(&self.host.broker_id) {
             return Err(AppendError::UnexpectedAppendOffset(problem).into());
         }
-        if self.log().is_ok_and(|log| log.config().cleanup_policy.compact) {
-            // Only the gap before the last batch is asked about, and another leader may have left it.
-            tracing::info!(
-                "{}: fetching the last batch again, because the leader has not compacted the gap before it",
-                self.topic_partition
-            );
-        } else {
-            tracing::error!("{}: {problem}; copying the log again from there", self.topic_partition);
-        }
+        tracing::error!("{}: {problem}; copying the log again from there", self.topic_partition);
         Ok(true)
     }
 
