@@ -492,7 +492,9 @@ impl Witness {
         self.check_doubts()?;
         for (process, key, offset, record) in std::mem::take(&mut self.to_keep) {
             let (topic, node) = (&self.ledgers[&key].topic, nodes.iter().find(|node| node.process == process));
-            let Some(node) = node.filter(|_| self.exists(key)) else { continue };
+            // A reassignment before the loss has had its former replica deleted.
+            let replicas = image.topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1)).map(|partition| &partition.replicas);
+            let Some(node) = node.filter(|node| replicas.is_some_and(|replicas| replicas.contains(&node.id))) else { continue };
             let places = segments::set_aside(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
             let is_kept = places.into_iter().any(|place| segments::records(&place, offset, &node.damage).get(&offset) == Some(&record));
             require!(
