@@ -68,7 +68,7 @@ impl LifecycleOptions {
 enum State {
     Starting,
     Running,
-    /// No controller has registered the broker in time; the last answer was this error.
+    /// No controller has registered the broker in time, or another process has taken its place.
     NotRegistered(ErrorCode),
 }
 
@@ -213,6 +213,12 @@ impl Task {
         }
     }
 
+    /// Returns whether another process has registered with this id since this one did.
+    fn is_replaced(&self) -> bool {
+        let image = self.metadata.image();
+        image.cluster.broker(self.controller.node_id()).is_some_and(|registered| registered.epoch > self.controller.broker_epoch())
+    }
+
     /// Logs why the broker is not registered yet.
     fn explain(&self, code: ErrorCode) {
         let id = self.controller.node_id();
@@ -245,6 +251,11 @@ impl Task {
             }
             // No controller could be reached for a while. The session may run out soon.
             ErrorCode::RequestTimedOut => FENCED_INTERVAL,
+            // Two processes can register one after the other, because a session begins with a heartbeat.
+            ErrorCode::StaleBrokerEpoch if *self.state.borrow() == State::Starting && self.is_replaced() => {
+                self.state.send_replace(State::NotRegistered(ErrorCode::DuplicateBrokerRegistration));
+                self.options.heartbeat_interval
+            }
             code => {
                 warn!("the controller did not accept a heartbeat: {}", code.name());
                 self.options.heartbeat_interval
