@@ -199,17 +199,18 @@ impl ProducerState {
     /// Returns a state that has no producers yet but knows the snapshots among `files`.
     pub(super) fn with_snapshots(dir: &Path, topic_partition: TopicPartition, expiration_ms: i64, files: &[PathBuf]) -> ProducerState {
         let mut state = ProducerState::new(dir, topic_partition, expiration_ms);
-        state.snapshots = files
-            .iter()
-            .filter(|path| path.extension().is_some_and(|extension| extension == "snapshot"))
-            .filter_map(|path| path.file_stem()?.to_str()?.parse().ok())
-            .collect();
+        state.snapshots = files.iter().filter_map(|path| ProducerState::snapshot_offset(path)).collect();
         state
     }
 
     /// Leaves the snapshots after `offset` alone from now on, and returns their offsets.
     pub(super) fn ignore_snapshots_after(&mut self, offset: i64) -> BTreeSet<i64> {
         self.snapshots.split_off(&offset.saturating_add(1))
+    }
+
+    /// Returns the offset in the name of a snapshot, or `None` for another file.
+    pub(super) fn snapshot_offset(path: &Path) -> Option<i64> {
+        path.extension().filter(|extension| *extension == "snapshot").and(path.file_stem())?.to_str()?.parse().ok()
     }
 
     fn snapshot_path(&self, offset: i64) -> PathBuf {

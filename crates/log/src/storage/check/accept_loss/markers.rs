@@ -11,7 +11,7 @@ use super::invalid;
 use crate::storage::damage::Damage;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::producer_state::snapshot_producers;
+use crate::storage::producer_state::{ProducerState, snapshot_producers};
 use crate::storage::segment::{Segment, end_txn_marker};
 use crate::storage::txn_index_list::TxnIndexList;
 
@@ -90,9 +90,7 @@ fn facts(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, Fa
         facts.extend([(abort.first_offset, Fact::Begins(abort.producer_id)), (abort.last_offset, Fact::Aborts(abort.producer_id))]);
     }
     for path in fs::list(dir)? {
-        let Some(offset) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".snapshot")?.parse::<i64>().ok()) else {
-            continue;
-        };
+        let Some(offset) = ProducerState::snapshot_offset(&path) else { continue };
         // A start passes over a damaged snapshot too.
         let Ok(producers) = snapshot_producers(&fs::read(&path)?) else { continue };
         let mut open = BTreeSet::new();
