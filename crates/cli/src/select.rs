@@ -176,6 +176,18 @@ mod tests {
     }
 
     #[test]
+    fn a_pattern_selects_what_it_does_in_java() {
+        for line in include_str!("../../../tests/golden/regex/cases.jsonl").lines() {
+            let (regex, name, matches, ..): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
+            // Kafka rewrites commas and blanks before it compiles a pattern.
+            if pattern_text(&regex) == regex {
+                let selection = to_change(&[Candidate { name, internal: false }], &[regex], false).unwrap();
+                assert_eq!(selection.names.len(), usize::from(matches), "{line}");
+            }
+        }
+    }
+
+    #[test]
     fn internal_topics_can_be_left_out() {
         let selection = select(&all(), &[], true, true).unwrap();
         assert_eq!(selection.names, ["a.b", "axb", "orders", "orders-eu"]);

@@ -18,7 +18,7 @@ pub mod connect_records {
     pub use crate::protocol::connect_records::*;
 }
 
-/// Numbers, times and hashes as Java has them.
+/// Numbers, times, regular expressions and hashes as Java has them.
 pub mod java {
     pub use crate::common::java::*;
 }

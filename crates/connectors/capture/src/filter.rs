@@ -46,7 +46,7 @@ impl Patterns {
                 _ => last.push(character),
             }
         }
-        let compile = |expression: &str| Pattern::whole(&format!("(?i){expression}")).map_err(|error| format!("{expression}: {error}"));
+        let compile = |expression: &str| Pattern::whole(&format!("(?iu){expression}")).map_err(|error| format!("{expression}: {error}"));
         expressions.iter().map(|it| it.trim()).filter(|it| !it.is_empty()).map(compile).collect::<Result<_, _>>().map(Patterns)
     }
 

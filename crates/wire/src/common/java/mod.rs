@@ -1,9 +1,10 @@
 //! What Kafka's output, configs and placements inherit from Java's library: the texts of numbers
-//! and times, the hashes of strings, and the order of hash maps.
+//! and times, regular expressions, the hashes of strings, and the order of hash maps.
 
 pub mod date_format;
 pub mod hash;
 pub mod number;
+pub mod regex;
 
 /// Trims as `String.trim` does: it removes spaces and ASCII control characters, but not the other
 /// spaces of Unicode.

@@ -1,0 +1,104 @@
+//! Translates `^`, `$`, `\Z` and `\b`.
+//!
+//! To say exactly what they mean in Java takes look-around, and so backtracking. The engine's own
+//! anchors mean the same in nearly all texts, and match in linear time. A quick translation uses
+//! them and notes its [`BlindSpots`]; only a text that falls into one needs the exact translation.
+
+use std::sync::LazyLock;
+
+use regex::bytes::Regex;
+
+use super::reader::Flags;
+
+/// The line terminators that the engine does not know.
+const RARE_TERMINATOR: &str = r"[\x{85}\x{2028}\x{2029}]";
+
+/// For Java's `\b`, a word has letters, digits and `_`. The marks behind a letter or a digit
+/// belong to it.
+const WORD_BOUNDARY: &str = concat!(
+    r"(?:(?<=[\p{L}\p{Nd}]\p{Mn}*)(?![\p{L}\p{Nd}_\p{Mn}])",
+    r"|(?<=_)(?![\p{L}\p{Nd}_])",
+    r"|(?=[\p{L}\p{Nd}_])(?<!_)(?<![\p{L}\p{Nd}]\p{Mn}*))",
+);
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Precision {
+    /// Avoids backtracking where it can, at the price of being wrong in some texts.
+    Quick,
+    Exact,
+}
+
+/// The kinds of text in which a quick translation can be wrong.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct BlindSpots {
+    /// The text is empty or ends with a line terminator.
+    pub(super) empty_last_line: bool,
+    rare_terminator: bool,
+    /// The text has a character that the engine counts to a word, and Java does not or not always.
+    disputed_word_character: bool,
+}
+
+impl BlindSpots {
+    pub(super) fn cover(self, text: &[u8]) -> bool {
+        static RARE: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(RARE_TERMINATOR).ok());
+        static DISPUTED: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"[\w--\p{L}\p{Nd}_]").ok());
+        let has = |set: &LazyLock<Option<Regex>>| beyond_ascii(text).is_some_and(|part| set.as_ref().is_none_or(|set| set.is_match(part)));
+        let has_empty_last_line = matches!(text, [] | [.., b'\n' | b'\r'] | [.., 0xc2, 0x85] | [.., 0xe2, 0x80, 0xa8 | 0xa9]);
+        (self.empty_last_line && has_empty_last_line)
+            || (self.rare_terminator && has(&RARE))
+            || (self.disputed_word_character && has(&DISPUTED))
+    }
+
+    /// `^` under `(?m)`. In Java no line begins at the end of the text. That matters only if the
+    /// match can end there, so the caller notes it.
+    pub(super) fn line_start(&mut self, flags: Flags, precision: Precision) -> String {
+        self.rare_terminator |= !flags.unix_lines;
+        match (precision, flags.unix_lines) {
+            (Precision::Quick, true) => "(?m:^)".to_owned(),
+            (Precision::Quick, false) => "(?mR:^)".to_owned(),
+            (Precision::Exact, true) => r"(?m:^)(?!\z)".to_owned(),
+            (Precision::Exact, false) => format!(r"(?:(?mR:^)|(?<={RARE_TERMINATOR}))(?!\z)"),
+        }
+    }
+
+    /// `$` under `(?m)`.
+    pub(super) fn line_end(&mut self, flags: Flags, precision: Precision) -> String {
+        self.rare_terminator |= !flags.unix_lines;
+        match (precision, flags.unix_lines) {
+            (_, true) => "(?m:$)".to_owned(),
+            (Precision::Quick, false) => "(?mR:$)".to_owned(),
+            (Precision::Exact, false) => format!("(?=(?mR:$)|{RARE_TERMINATOR})"),
+        }
+    }
+
+    /// `$` and `\Z`, which also match before a terminator that ends the text. The engine needs no
+    /// backtracking for a look-ahead that ends the expression.
+    pub(super) fn last_line_end(&mut self, flags: Flags, precision: Precision) -> String {
+        self.empty_last_line = true;
+        match (precision, flags.unix_lines) {
+            (Precision::Quick, _) => r"\z".to_owned(),
+            (Precision::Exact, true) => r"(?=\n?\z)".to_owned(),
+            (Precision::Exact, false) => format!(r"(?=(?:(?mR:$)\r?\n?|{RARE_TERMINATOR})\z)"),
+        }
+    }
+
+    /// `\b`, or `\B` if it is negated.
+    pub(super) fn word_boundary(&mut self, is_negated: bool, flags: Flags, precision: Precision) -> String {
+        self.disputed_word_character |= !flags.unicode_character_class;
+        match (precision == Precision::Quick || flags.unicode_character_class, is_negated) {
+            (true, false) => r"\b".to_owned(),
+            (true, true) => r"\B".to_owned(),
+            (false, false) => WORD_BOUNDARY.to_owned(),
+            (false, true) => format!("(?!{WORD_BOUNDARY})"),
+        }
+    }
+}
+
+/// Returns a part of a text outside which it is all ASCII, or `None` if all of it is. Skipping
+/// ASCII is many times faster than searching it.
+fn beyond_ascii(text: &[u8]) -> Option<&[u8]> {
+    const CHUNK_BYTES: usize = 32;
+    let first = text.chunks(CHUNK_BYTES).position(|chunk| !chunk.is_ascii())?;
+    let last = text.chunks(CHUNK_BYTES).rposition(|chunk| !chunk.is_ascii())?;
+    Some(&text[first * CHUNK_BYTES..text.len().min((last + 1) * CHUNK_BYTES)])
+}

@@ -1,0 +1,70 @@
+//! Translates a class in brackets, with its ranges, nested classes and intersections.
+
+use super::error::{InvalidRegex, refuse};
+use super::escape::{Escaped, escape};
+use super::literal::{literal, range};
+use super::reader::{Reader, append};
+
+const UNCLOSED: &str = "unclosed character class";
+
+/// Reads what follows a `[`.
+pub(super) fn class(reader: &mut Reader) -> Result<String, InvalidRegex> {
+    reader.descend()?;
+    let is_negated = reader.peek_raw(0) == Some('^') && reader.eat("^");
+    let mut translation = String::from(if is_negated { "[^" } else { "[" });
+    let (mut is_empty, mut is_intersection) = (true, false);
+    // After `&&` and nested classes alone, Java takes a single `&` for the end of the operand.
+    let mut has_plain_member = false;
+    loop {
+        let Some(next) = reader.peek() else { return refuse(UNCLOSED) };
+        let is_operator = reader.eat("&&");
+        let is_open_operand = is_intersection && !has_plain_member;
+        if (is_empty && (is_operator || (next == ']' && is_intersection))) || (next == '&' && !is_operator && is_open_operand) {
+            return refuse("&& in a character class needs a set on each side");
+        }
+        if is_operator {
+            translation.push_str("&&");
+            (is_empty, is_intersection, has_plain_member) = (true, true, false);
+            continue;
+        }
+        // At the start of a class, `]` stands for itself.
+        if !is_empty && reader.eat("]") {
+            reader.ascend();
+            return Ok(translation + "]");
+        }
+        let members = if reader.eat("[") { class(reader)? } else { member(reader)? };
+        append(&mut translation, &members)?;
+        is_empty = false;
+        has_plain_member |= next != '[';
+    }
+}
+
+/// Reads a character, a range, or an escape for a set.
+fn member(reader: &mut Reader) -> Result<String, InvalidRegex> {
+    let begins_range = reader.peek_raw(2) == Some('-');
+    let first = match element(reader, begins_range)? {
+        Escaped::Set(set) => return Ok(set),
+        Escaped::CodePoint(first) => first,
+    };
+    if reader.peek() != Some('-') || matches!(reader.peek_raw(1), Some('[' | ']')) {
+        // The engine would find the names of POSIX in `[[:digit:]]` even with escaped colons.
+        return Ok(if first == u32::from(':') { range(first, first, reader.flags) } else { literal(first, reader.flags) });
+    }
+    reader.next();
+    match element(reader, true)? {
+        Escaped::CodePoint(last) if first <= last => Ok(range(first, last, reader.flags)),
+        _ => refuse("invalid range in a character class"),
+    }
+}
+
+fn element(reader: &mut Reader, is_in_range: bool) -> Result<Escaped, InvalidRegex> {
+    // As a bound of a range, `\v` has its older meaning, the vertical tab.
+    if is_in_range && reader.peek() == Some('\\') && reader.peek_raw(1) == Some('v') && reader.eat(r"\v") {
+        return Ok(Escaped::CodePoint(0x0b));
+    }
+    match reader.next() {
+        Some('\\') => escape(reader),
+        Some(character) => Ok(Escaped::CodePoint(character.into())),
+        None => refuse(UNCLOSED),
+    }
+}

@@ -1,0 +1,76 @@
+//! The text that takes the place of a match, in which `$1` and `${name}` stand for groups.
+//! Source: `Matcher.appendReplacement`.
+
+use super::error::TooSlow;
+use super::matcher::{Found, Regex};
+
+#[derive(Debug)]
+pub struct Replacement(Vec<Piece>);
+
+#[derive(Debug)]
+enum Piece {
+    Literal(String),
+    Group(usize),
+}
+
+/// What `$2` means in a replacement if the pattern has only one group.
+#[derive(Clone, Copy, PartialEq)]
+pub enum MissingGroup {
+    Refused,
+    Literal,
+}
+
+impl Regex {
+    /// Reads a replacement for the matches of this expression.
+    pub fn replacement(&self, text: &str, missing: MissingGroup) -> Result<Replacement, &'static str> {
+        let (mut characters, mut pieces) = (text.chars(), Vec::new());
+        while let Some(character) = characters.next() {
+            pieces.push(match character {
+                '\\' => Piece::Literal(characters.next().ok_or("the replacement must not end with a backslash")?.into()),
+                '$' => {
+                    let reference = self.reference(characters.as_str(), missing);
+                    let (piece, rest) = reference.ok_or("a $ in the replacement must name a group of the pattern")?;
+                    characters = rest.chars();
+                    piece
+                }
+                _ => Piece::Literal(character.into()),
+            });
+        }
+        Ok(Replacement(pieces))
+    }
+
+    /// Replaces the first match, or `all`.
+    pub fn replace(&self, text: &str, replacement: &Replacement, all: bool) -> Result<String, TooSlow> {
+        let (mut replaced, mut copied) = (String::new(), 0);
+        for found in self.find_all(text).take(if all { usize::MAX } else { 1 }) {
+            let found = found?;
+            replaced.push_str(text.get(copied..found.place.start).unwrap_or_default());
+            replaced.extend(replacement.parts(&found));
+            copied = found.place.end;
+        }
+        Ok(replaced + &text[copied..])
+    }
+
+    /// Reads what follows a `$`: `{name}`, or as many digits as still give the number of a group.
+    fn reference<'a>(&self, text: &'a str, missing: MissingGroup) -> Option<(Piece, &'a str)> {
+        if let Some(named) = text.strip_prefix('{') {
+            let (name, rest) = named.split_once('}')?;
+            return Some((Piece::Group(self.group_named(name)?), rest));
+        }
+        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+        let number = |end: usize| text[..end].parse().ok().filter(|number| *number <= self.group_count());
+        let longest = (1..=digits).map_while(|end| Some((Piece::Group(number(end)?), &text[end..]))).last();
+        let is_literal = missing == MissingGroup::Literal && digits > 0 && self.group_count() > 0;
+        longest.or(is_literal.then_some((Piece::Literal('$'.into()), text)))
+    }
+}
+
+impl Replacement {
+    /// Returns the texts that together take the place of a match.
+    pub fn parts<'a>(&'a self, found: &'a Found<'a>) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter_map(|piece| match piece {
+            Piece::Literal(text) => Some(text.as_str()),
+            Piece::Group(number) => *found.groups.get(*number)?,
+        })
+    }
+}

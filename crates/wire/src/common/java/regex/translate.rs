@@ -1,0 +1,342 @@
+//! Translates the structure of an expression: alternatives, groups, repetition and references.
+//! The translation has the same groups under the same numbers, and no flag outlasts one atom.
+
+use std::collections::HashMap;
+
+use super::anchors::{BlindSpots, Precision};
+use super::case::Case;
+use super::class::class;
+use super::error::{InvalidRegex, TOO_LARGE, refuse};
+use super::escape::{Escaped, escape};
+use super::literal::{NOTHING, literal};
+use super::reader::{Reader, append};
+
+const UNCLOSED_GROUP: &str = "unclosed group";
+
+/// Each `\X` and each exact `\b` compiles to automata of about 200 KB.
+const MAX_COSTLY_ESCAPES: usize = 500;
+
+/// `\R`. The second form never takes only the first half of `\r\n`, as in Java when it is repeated.
+const LINE_BREAK: &str = r"(?:\r\n|[\n-\r\x{85}\x{2028}\x{2029}])";
+const REPEATED_LINE_BREAK: &str = r"(?:\r\n|\r(?mR:^)|[\n-\x0c\x{85}\x{2028}\x{2029}])";
+
+/// `\X`: an extended grapheme cluster, as Unicode's annex 29 defines it for Unicode 13.
+const GRAPHEME: &str = concat!(
+    r"(?>\r\n|[\r\n\p{gcb=Control}]|\p{gcb=Prepend}*",
+    r"(?:\p{gcb=L}*(?:\p{gcb=V}+|\p{gcb=LV}\p{gcb=V}*|\p{gcb=LVT})\p{gcb=T}*|\p{gcb=L}+|\p{gcb=T}+|\p{gcb=RI}{2}",
+    r"|\p{Extended_Pictographic}(?:\p{gcb=Extend}*\x{200d}\p{Extended_Pictographic})*|[^\r\n\p{gcb=Control}])",
+    r"[\p{gcb=Extend}\x{200d}\p{gcb=SpacingMark}]*)",
+);
+
+/// Assertions that Java refuses, and that the engine has under the same spelling.
+const FOREIGN_ASSERTIONS: [&str; 5] = [r"\K", r"\b{start}", r"\b{end}", r"\b{start-half}", r"\b{end-half}"];
+
+/// What a translation has learnt about its expression.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Facts {
+    pub(super) group_count: usize,
+    pub(super) group_names: HashMap<String, usize>,
+    /// How the back-references under `(?i)` compare.
+    pub(super) reference_case: Option<Case>,
+    /// Whether it has `\G`.
+    pub(super) continues_last_match: bool,
+    /// Whether it repeats a part that can be empty, as `(a*)+` does. Java stops after an empty
+    /// round and keeps it, so only the exact translation finds the same places and groups.
+    pub(super) repeats_empty_text: bool,
+    blind_spots: BlindSpots,
+}
+
+impl Facts {
+    pub(super) fn precision_for(&self, text: &[u8]) -> Precision {
+        if self.blind_spots.cover(text) { Precision::Exact } else { Precision::Quick }
+    }
+}
+
+pub(super) fn translate(expression: &str, precision: Precision) -> Result<(String, Facts), InvalidRegex> {
+    let reader = Reader::new(expression);
+    let mut translator = Translator { reader, precision, facts: Facts::default(), highest_reference: 0, costly_escapes: 0 };
+    let whole = translator.alternatives()?;
+    if translator.reader.peek().is_some() {
+        return refuse("unopened group");
+    }
+    if translator.costly_escapes > MAX_COSTLY_ESCAPES {
+        return refuse(TOO_LARGE);
+    }
+    if translator.highest_reference > translator.facts.group_count {
+        return refuse(format!("there is no group {} to refer to", translator.highest_reference));
+    }
+    Ok((whole.text, translator.facts))
+}
+
+/// A translated part of an expression.
+struct Part {
+    text: String,
+    can_be_empty: bool,
+    /// Whether it has alternatives, or a repetition without a fixed count.
+    has_choices: bool,
+}
+
+impl Part {
+    fn consuming(text: impl Into<String>) -> Part {
+        Part { text: text.into(), can_be_empty: false, has_choices: false }
+    }
+
+    fn maybe_empty(text: impl Into<String>) -> Part {
+        Part { text: text.into(), can_be_empty: true, has_choices: false }
+    }
+}
+
+/// The least and the greatest number of rounds.
+type Bounds = (u32, Option<u32>);
+
+struct Translator {
+    reader: Reader,
+    precision: Precision,
+    facts: Facts,
+    highest_reference: usize,
+    costly_escapes: usize,
+}
+
+impl Translator {
+    fn alternatives(&mut self) -> Result<Part, InvalidRegex> {
+        let mut all = self.sequence()?;
+        while self.reader.eat("|") {
+            let next = self.sequence()?;
+            all.text.push('|');
+            append(&mut all.text, &next.text)?;
+            all.can_be_empty |= next.can_be_empty;
+            all.has_choices = true;
+        }
+        Ok(all)
+    }
+
+    fn sequence(&mut self) -> Result<Part, InvalidRegex> {
+        let mut all = Part::maybe_empty("");
+        let mut can_end_at_line_start = false;
+        while let Some(next) = self.reader.peek().filter(|next| !matches!(next, '|' | ')')) {
+            can_end_at_line_start |= next == '^' && self.reader.flags.multiline;
+            let Some(atom) = self.atom()? else { continue };
+            let part = self.repeated(atom)?;
+            append(&mut all.text, &part.text)?;
+            all.can_be_empty &= part.can_be_empty;
+            all.has_choices |= part.has_choices;
+            can_end_at_line_start &= part.can_be_empty;
+        }
+        self.facts.blind_spots.empty_last_line |= can_end_at_line_start;
+        Ok(all)
+    }
+
+    /// Returns `None` for a group that only sets flags.
+    fn atom(&mut self) -> Result<Option<Part>, InvalidRegex> {
+        // Java lets a count repeat nothing, so the `{3}` of `a{2}{3}` has no effect.
+        if self.reader.peek_raw(1) != Some(',') && self.reader.attempt(counted).is_some() {
+            let _ = self.reader.eat("?") || self.reader.eat("+");
+            return Ok(None);
+        }
+        if let Some(assertion) = FOREIGN_ASSERTIONS.into_iter().find(|assertion| self.reader.eat(assertion)) {
+            return Ok(Some(Part::maybe_empty(assertion)));
+        }
+        let (flags, precision, anchors) = (self.reader.flags, self.precision, &mut self.facts.blind_spots);
+        Ok(Some(match self.reader.next().unwrap_or_default() {
+            '(' => return self.group(),
+            '[' => Part::consuming(class(&mut self.reader)?),
+            '\\' => self.escape()?,
+            '.' if flags.dotall => Part::consuming("(?s:.)"),
+            '.' if flags.unix_lines => Part::consuming("."),
+            '.' => Part::consuming(r"[^\n\r\x{85}\x{2028}\x{2029}]"),
+            '^' if flags.multiline => Part::maybe_empty(anchors.line_start(flags, precision)),
+            '^' => Part::maybe_empty(r"\A"),
+            '$' if flags.multiline => Part::maybe_empty(anchors.line_end(flags, precision)),
+            '$' => Part::maybe_empty(anchors.last_line_end(flags, precision)),
+            operator @ ('*' | '+' | '?') => return refuse(format!("{operator} has nothing to repeat")),
+            // Java refuses a `{` that begins no count. Here it is itself, as in a search for JSON.
+            character => Part::consuming(literal(character.into(), flags)),
+        }))
+    }
+
+    /// Reads the quantifier behind an atom, if it has one.
+    fn repeated(&mut self, atom: Part) -> Result<Part, InvalidRegex> {
+        let Some((min, max)) = self.reader.attempt(quantifier) else { return Ok(atom) };
+        if max.is_some_and(|max| max < min) || max.unwrap_or(min) > i32::MAX.unsigned_abs() {
+            return refuse("invalid repetition count");
+        }
+        let is_loop = max.is_none_or(|max| max > 1);
+        let is_empty_loop = is_loop && atom.can_be_empty;
+        let has_choices = atom.has_choices || max != Some(min);
+        self.facts.repeats_empty_text |= is_empty_loop;
+        let body = match atom.text.as_str() {
+            LINE_BREAK => REPEATED_LINE_BREAK.to_owned(),
+            // Java never goes back into a round that seems to have no choices, and overlooks `\R`.
+            text if is_loop && !atom.has_choices && text.contains(LINE_BREAK) => format!("(?>{text})"),
+            // Any look-around makes the engine run the loop by backtracking.
+            text if is_empty_loop && self.precision == Precision::Exact => format!("(?:{text}(?!{NOTHING})|{NOTHING})"),
+            // The engine refuses to repeat a bare assertion, but repeats a choice.
+            text if atom.can_be_empty => format!("(?:{text}|{NOTHING})"),
+            _ => atom.text,
+        };
+        let mode = ["?", "+"].into_iter().find(|mode| self.reader.eat(mode)).unwrap_or_default();
+        if max == Some(0) {
+            // The engine can misnumber the groups behind one that is repeated zero times.
+            return Ok(Part::maybe_empty(format!("(?:{NOTHING}{body})?")));
+        }
+        let max = max.map(|max| max.to_string()).unwrap_or_default();
+        Ok(Part { text: format!("{body}{{{min},{max}}}{mode}"), can_be_empty: atom.can_be_empty || min == 0, has_choices })
+    }
+
+    /// Reads what follows a `(`.
+    fn group(&mut self) -> Result<Option<Part>, InvalidRegex> {
+        let outer_flags = self.reader.flags;
+        let look_around = ["?=", "?!", "?<=", "?<!"].into_iter().find(|opening| self.reader.eat(opening));
+        let opening = if let Some(opening) = look_around {
+            opening
+        } else if self.reader.eat("?>") {
+            "?>"
+        } else if self.reader.eat("?<") || self.reader.eat("?P<") {
+            self.named_group('>')?
+        } else if self.reader.eat("?'") {
+            self.named_group('\'')?
+        } else if self.reader.eat("?P=") {
+            return self.named_reference(')').map(Some);
+        } else if self.reader.eat("?(") {
+            &self.condition()?
+        } else if !self.reader.flags.comments && self.reader.eat("?#") {
+            return self.reader.until(')').map_or_else(|| refuse(UNCLOSED_GROUP), |_| Ok(None));
+        } else if self.reader.eat("?") {
+            if self.flags()? == ')' {
+                return Ok(None);
+            }
+            "?:"
+        } else {
+            self.facts.group_count += 1;
+            ""
+        };
+        self.reader.descend()?;
+        let inner = self.alternatives()?;
+        if !self.reader.eat(")") {
+            return refuse(UNCLOSED_GROUP);
+        }
+        self.reader.ascend();
+        self.reader.flags = outer_flags;
+        let can_be_empty = inner.can_be_empty || look_around.is_some() || opening.starts_with("?(");
+        Ok(Some(Part { text: format!("({opening}{})", inner.text), can_be_empty, ..inner }))
+    }
+
+    /// Reads the number in `(?(1)yes|no)`, which Java refuses, and returns the group's opening.
+    fn condition(&mut self) -> Result<String, InvalidRegex> {
+        let Some(number) = self.reader.number(10).filter(|_| self.reader.eat(")")) else {
+            return refuse("a condition must be the number of a group");
+        };
+        self.highest_reference = self.highest_reference.max(number as usize);
+        Ok(format!("?({number})"))
+    }
+
+    /// Sets the flags that follow a `(?`, and returns the `)` or `:` behind them.
+    fn flags(&mut self) -> Result<char, InvalidRegex> {
+        let mut is_on = true;
+        loop {
+            let Some(letter) = self.reader.next() else { return refuse(UNCLOSED_GROUP) };
+            let flags = &mut self.reader.flags;
+            match letter {
+                ')' | ':' => return Ok(letter),
+                '-' if is_on => is_on = false,
+                'd' => flags.unix_lines = is_on,
+                'i' => flags.case_insensitive = is_on,
+                'm' => flags.multiline = is_on,
+                's' => flags.dotall = is_on,
+                'u' => flags.unicode_case = is_on,
+                'x' => flags.comments = is_on,
+                'U' => (flags.unicode_character_class, flags.unicode_case) = (is_on, is_on),
+                // Rust's `(?mR)` ends lines at `\r\n` too, as Java's `(?m)` does anyway.
+                'R' if flags.multiline || self.reader.peek() == Some('m') => {}
+                _ => return refuse(format!("(?{} is not supported", letter.escape_debug())),
+            }
+        }
+    }
+
+    /// Notes the name of the next group, and returns the opening of a group without one.
+    fn named_group(&mut self, end: char) -> Result<&'static str, InvalidRegex> {
+        let name = self.name(end)?;
+        self.facts.group_count += 1;
+        if self.facts.group_names.insert(name.clone(), self.facts.group_count).is_some() {
+            return refuse(format!("two groups have the name {name}"));
+        }
+        Ok("")
+    }
+
+    /// Java allows only ASCII's letters and digits, but other engines' names are no less clear.
+    fn name(&mut self, end: char) -> Result<String, InvalidRegex> {
+        let is_name = |name: &String| !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "_-.".contains(letter));
+        self.reader.until(end).filter(is_name).map_or_else(|| refuse("invalid name of a group"), Ok)
+    }
+
+    /// Reads what follows a backslash outside brackets.
+    fn escape(&mut self) -> Result<Part, InvalidRegex> {
+        let (flags, precision) = (self.reader.flags, self.precision);
+        let Some(letter @ ('1'..='9' | 'A' | 'B' | 'G' | 'R' | 'X' | 'Z' | 'b' | 'k' | 'z')) = self.reader.peek_raw(0) else {
+            return Ok(Part::consuming(match escape(&mut self.reader)? {
+                Escaped::CodePoint(code_point) => literal(code_point, flags),
+                Escaped::Set(set) => set,
+            }));
+        };
+        self.reader.next_raw();
+        self.facts.continues_last_match |= letter == 'G';
+        self.costly_escapes += usize::from(letter == 'X' || (matches!(letter, 'b' | 'B') && precision == Precision::Exact));
+        Ok(match letter {
+            // The engine ends a search at a `\G` that fails in a group, even in an optional one.
+            'G' if self.reader.is_nested() => Part::maybe_empty(r"(?!(?!\G))"),
+            'A' | 'G' | 'z' => Part::maybe_empty(format!(r"\{letter}")),
+            'Z' => Part::maybe_empty(self.facts.blind_spots.last_line_end(flags, precision)),
+            'b' if self.reader.eat("{g}") => return refuse(r"\b{g} is not supported"),
+            'b' | 'B' => Part::maybe_empty(self.facts.blind_spots.word_boundary(letter == 'B', flags, precision)),
+            'R' => Part::consuming(LINE_BREAK),
+            'X' => Part::consuming(GRAPHEME),
+            'k' if self.reader.eat("<") => self.named_reference('>')?,
+            'k' if self.reader.eat("'") => self.named_reference('\'')?,
+            'k' => return refuse(r"\k needs the name of a group, as in \k<name>"),
+            digit => self.numbered_reference(digit as usize - '0' as usize)?,
+        })
+    }
+
+    /// Takes more digits as long as they give the number of a group that has begun.
+    fn numbered_reference(&mut self, mut number: usize) -> Result<Part, InvalidRegex> {
+        let groups = self.facts.group_count;
+        while let Some(longer) = self.reader.attempt(|reader| Some(number * 10 + reader.digit(10)? as usize).filter(|it| *it <= groups)) {
+            number = longer;
+        }
+        self.reference(number)
+    }
+
+    fn named_reference(&mut self, end: char) -> Result<Part, InvalidRegex> {
+        let name = self.name(end)?;
+        match self.facts.group_names.get(&name).copied().or(name.parse().ok().filter(|number| *number > 0)) {
+            Some(number) => self.reference(number),
+            None => refuse(format!("there is no group {name} to refer to")),
+        }
+    }
+
+    fn reference(&mut self, number: usize) -> Result<Part, InvalidRegex> {
+        self.highest_reference = self.highest_reference.max(number);
+        let Some(case) = self.reader.flags.ignored_case() else { return Ok(Part::maybe_empty(format!(r"\k<{number}>"))) };
+        if *self.facts.reference_case.get_or_insert(case) != case {
+            return refuse("back-references under both (?i) and (?iu) are not supported");
+        }
+        Ok(Part::maybe_empty(format!(r"(?i:\k<{number}>)")))
+    }
+}
+
+fn quantifier(reader: &mut Reader) -> Option<Bounds> {
+    reader.attempt(counted).or_else(|| match reader.next()? {
+        '?' => Some((0, Some(1))),
+        '*' => Some((0, None)),
+        '+' => Some((1, None)),
+        _ => None,
+    })
+}
+
+/// Reads `{2}`, `{2,}` or `{2,5}`, or `{,5}`, which Java refuses.
+fn counted(reader: &mut Reader) -> Option<Bounds> {
+    reader.eat("{").then_some(())?;
+    let min = reader.number(10);
+    let max = if reader.eat(",") { reader.number(10) } else { Some(min?) };
+    reader.eat("}").then_some((min.unwrap_or(0), max))
+}
