@@ -77,6 +77,18 @@ fn records_with_one_schema_get_one_new_schema() {
 }
 
 #[test]
+fn regular_expressions_are_those_of_java() {
+    for line in include_str!("../../../tests/golden/regex/cases.jsonl").lines() {
+        let (regex, topic, matches, replacement, first, _): (String, String, bool, String, String, String) =
+            serde_json::from_str(line).unwrap();
+        let predicate = json!({"class": "predicates.TopicNameMatches", "config": {"pattern": regex}, "topic": topic});
+        assert_eq!(judge(&predicate).unwrap(), matches, "{line}");
+        let router = json!({"class": "RegexRouter", "config": {"regex": regex, "replacement": replacement}, "topic": topic});
+        assert_eq!(judge(&router).unwrap()[0], if matches { first } else { topic }, "{line}");
+    }
+}
+
+#[test]
 fn a_router_follows_a_change_of_topic() {
     let mut router = transform("RegexRouter", &json!({"regex": "a(.)", "replacement": "$1"})).unwrap();
     let route = |topic| router.apply(Record::new(topic, Data::default(), Data::default()), None).unwrap().unwrap().topic.to_string();

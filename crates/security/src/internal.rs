@@ -12,7 +12,6 @@ pub use crate::command::words::split_command;
 pub use crate::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, is_command, take_commands};
 pub use crate::http::proxy::is_no_proxy_host;
 use crate::jaas::LoginModule;
-pub use crate::java_regex::{Found, MissingGroup, Pattern, Replacement, TooSlow};
 pub use crate::oauth::assertion::sign_jwt;
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;

@@ -26,7 +26,6 @@ pub mod internal;
 pub mod jaas;
 mod java_class;
 mod java_properties;
-mod java_regex;
 pub mod oauth;
 mod os_random;
 mod percent;

@@ -2,11 +2,11 @@
 //! Source: `SslPrincipalMapper`.
 //!
 //! Differs: an empty name is refused, because all clients would share it. A malformed replacement
-//! is refused at the start, not when a client connects. `(?i)` also ignores the case of letters
-//! outside ASCII.
+//! is refused at the start, not when a client connects.
+
+use ottla_wire::internal::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
 
 use super::name::printable;
-use crate::java_regex::{self, MissingGroup, Pattern, Replacement, TooSlow};
 
 /// The rules in their order. The first one that matches a subject counts.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ enum Rule {
 
 #[derive(Debug)]
 struct Replace {
-    pattern: Pattern,
+    pattern: Regex,
     replacement: Replacement,
     change_case: fn(&str) -> String,
 }
@@ -66,10 +66,10 @@ impl MappingRules {
 
 impl Replace {
     fn new(pattern: &str, replacement: &str, case: &str) -> Result<Replace, String> {
-        let pattern = Pattern::new(pattern).map_err(|problem| printable(&problem))?;
+        let pattern = Regex::new(pattern).map_err(|problem| printable(&problem.to_string()))?;
         // Kafka takes the number of a missing group literally, unless the pattern has no groups.
         let replacement = pattern.replacement(replacement, MissingGroup::Literal)?;
-        Ok(Replace { pattern, replacement, change_case: java_regex::change_of_case(case) })
+        Ok(Replace { pattern, replacement, change_case: change_of_case(case) })
     }
 
     /// Replaces every match if the pattern matches the whole subject, so `RULE:.*/x/` gives `xx`.
@@ -78,6 +78,15 @@ impl Replace {
             return Ok(None);
         }
         Ok(Some((self.change_case)(&self.pattern.replace(subject, &self.replacement, true)?)))
+    }
+}
+
+/// Returns what the `L` or `U` at the end of a rule does. Kerberos's rules end in the same way.
+pub(crate) fn change_of_case(letter: &str) -> fn(&str) -> String {
+    match letter {
+        "L" => str::to_lowercase,
+        "U" => str::to_uppercase,
+        _ => str::to_owned,
     }
 }
 

@@ -18,6 +18,16 @@ fn subjects_and_users_are_those_of_java() {
 }
 
 #[test]
+fn expressions_are_those_of_java() {
+    for line in include_str!("../../../../tests/golden/regex/cases.jsonl").lines() {
+        let (regex, subject, matches, replacement, _, all): (String, String, bool, String, String, String) =
+            serde_json::from_str(line).unwrap();
+        let rules = MappingRules::parse(&format!("RULE:{regex}/{replacement}/")).unwrap();
+        assert_eq!(rules.apply(&subject).ok(), matches.then_some(all), "{line}");
+    }
+}
+
+#[test]
 fn rules_say_why_they_give_no_name() {
     for (rules, error) in [
         ("RULE:CN=(.*)//", "ssl.principal.mapping.rules gives an empty name to \"CN=a\""),

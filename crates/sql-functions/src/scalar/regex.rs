@@ -1,7 +1,7 @@
 //! The functions with regular expressions, which have Java's syntax.
 
-use ottla_security::internal::{Found, MissingGroup, Pattern};
 use ottla_sql_language::Value;
+use ottla_wire::internal::java::regex::{Found, MissingGroup, Regex};
 
 use crate::arguments::Arguments;
 use crate::cache::Cache;
@@ -20,28 +20,28 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "REGULAR EXPRESSION":
         Prepared(|_| with_pattern(1, split));
 };
 
-fn with_pattern(index: usize, body: fn(&Pattern, Arguments) -> Outcome) -> Prepared {
-    let compile = |text: &str| Pattern::new(text).map_err(|why| Failure::new(format!("Invalid regular expression pattern: {text}: {why}")));
+fn with_pattern(index: usize, body: fn(&Regex, Arguments) -> Outcome) -> Prepared {
+    let compile = |text: &str| Regex::new(text).map_err(|why| Failure::new(format!("Invalid regular expression pattern: {text}: {why}")));
     let patterns = Cache::new(compile);
     Box::new(move |arguments| patterns.with(arguments.text(index)?, |pattern| body(pattern, arguments)))
 }
 
-fn matches<'a>(pattern: &'a Pattern, text: &'a str) -> impl Iterator<Item = Outcome<Found<'a>>> {
+fn matches<'a>(pattern: &'a Regex, text: &'a str) -> impl Iterator<Item = Outcome<Found<'a>>> {
     pattern.find_all(text).map(|found| found.map_err(|_| Failure::new("The regular expression needs too much backtracking")))
 }
 
 /// Returns nothing for a group that the pattern does not have.
-fn group(pattern: &Pattern, arguments: Arguments) -> Outcome<Option<usize>> {
+fn group(pattern: &Regex, arguments: Arguments) -> Outcome<Option<usize>> {
     let Ok(group) = usize::try_from(arguments.integer_or(2, 0)) else { fail!("The number of a group must not be negative") };
     Ok(Some(group).filter(|group| *group <= pattern.group_count()))
 }
 
-fn extract(pattern: &Pattern, arguments: Arguments) -> Outcome {
+fn extract(pattern: &Regex, arguments: Arguments) -> Outcome {
     let found = matches(pattern, arguments.text(1)?).next().transpose()?;
     Ok(found.zip(group(pattern, arguments)?).and_then(|(found, group)| *found.groups.get(group)?).into())
 }
 
-fn extract_all(pattern: &Pattern, arguments: Arguments) -> Outcome {
+fn extract_all(pattern: &Regex, arguments: Arguments) -> Outcome {
     let Some(group) = group(pattern, arguments)? else { return Ok(Value::Null) };
     let (mut all, mut size) = (Vec::new(), 0);
     for found in matches(pattern, arguments.text(1)?) {
@@ -52,7 +52,7 @@ fn extract_all(pattern: &Pattern, arguments: Arguments) -> Outcome {
     Ok(Value::array(all))
 }
 
-fn replace(pattern: &Pattern, arguments: Arguments) -> Outcome {
+fn replace(pattern: &Regex, arguments: Arguments) -> Outcome {
     let (text, replacement) = (arguments.text(0)?, pattern.replacement(arguments.text(2)?, MissingGroup::Refused));
     let (mut out, mut copied) = (String::new(), 0);
     for found in matches(pattern, text) {
@@ -64,7 +64,7 @@ fn replace(pattern: &Pattern, arguments: Arguments) -> Outcome {
     Ok((out + &text[copied..]).into())
 }
 
-fn split(pattern: &Pattern, arguments: Arguments) -> Outcome {
+fn split(pattern: &Regex, arguments: Arguments) -> Outcome {
     let text = arguments.text(0)?;
     let (mut parts, mut start, mut size) = (Vec::new(), 0, 0);
     for found in matches(pattern, text) {

@@ -99,6 +99,10 @@ fn regular_expressions_are_javas() {
         REGEXP_SPLIT_TO_ARRAY('abc', '') ==> [a, b, c]
         REGEXP_EXTRACT('(', 'a') ==> null !Invalid regular expression",
     );
+    for line in include_str!("../../../../tests/golden/regex/cases.jsonl").lines() {
+        let (regex, input, _, replacement, _, all): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
+        assert_eq!(run(&format!("REGEXP_REPLACE('{input}', '{regex}', '{replacement}')")), all, "{line}");
+    }
 }
 
 #[test]

@@ -5,11 +5,11 @@
 //! is refused at the start, not when a client connects. A `/` inside one part of a principal is
 //! refused; Java takes it for the border between two parts.
 
-use fancy_regex::Regex;
 use ottla_kerberos::Principal;
+use ottla_wire::internal::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
 
-use crate::java_regex::{self, MissingGroup, Pattern, Replacement, TooSlow};
 use crate::quote::quote;
+use crate::x509::mapping_rules::change_of_case;
 
 pub(super) const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 
@@ -36,8 +36,8 @@ struct Translation {
     parts: usize,
     /// Texts, each with the number of the part that follows it. 0 is the realm.
     format: Vec<(String, Option<usize>)>,
-    filter: Option<Pattern>,
-    substitution: Option<(Pattern, Replacement)>,
+    filter: Option<Regex>,
+    substitution: Option<(Regex, Replacement)>,
     replaces_all: bool,
     change_case: fn(&str) -> String,
 }
@@ -88,10 +88,10 @@ fn is_simple(name: &str) -> bool {
 impl Translation {
     fn parse(rule: &str, grammar: &Regex) -> Result<Translation, String> {
         const EXPECTED: &str = "expected DEFAULT or RULE:[N:FORMAT](PATTERN)s/FROM/TO/[g][/L|/U], with commas between the rules";
-        let groups = grammar.captures(rule).ok().flatten().ok_or(EXPECTED)?;
-        let group = |number: usize| groups.get(number).map(|group| group.as_str());
+        let groups = grammar.find_all(rule).next().and_then(Result::ok).ok_or(EXPECTED)?.groups;
+        let group = |number: usize| groups[number];
         let parts = group(1).and_then(|digits| digits.parse().ok()).filter(|_| group(0) == Some(rule)).ok_or(EXPECTED)?;
-        let compile = |pattern: &str| Pattern::new(pattern).map_err(|problem| quote(&problem));
+        let compile = |pattern: &str| Regex::new(pattern).map_err(|problem| quote(&problem.to_string()));
         let substitution = match group(4).zip(group(5)) {
             Some((from, to)) => {
                 let from = compile(from)?;
@@ -107,7 +107,7 @@ impl Translation {
             filter: group(3).map(compile).transpose()?,
             substitution,
             replaces_all: group(6).is_some(),
-            change_case: java_regex::change_of_case(group(7).unwrap_or_default()),
+            change_case: change_of_case(group(7).unwrap_or_default()),
         })
     }
 
