@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use ottla_sql::{Engine, QueryTopic, Source};
 use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, SchemaType, subject};
 use ottla_sql_language::{NoTypes, parse_schema};
-use regex::Regex;
+use ottla_wire::internal::java::regex::Regex;
 
 use crate::case::CaseTopic;
 use crate::json::Json;
@@ -29,8 +29,10 @@ pub(crate) fn check(post: &Json, engine: &Engine, topics: &[KnownTopic<'_>], reg
     let Some(post) = post.object("topics")? else { return Ok(()) };
     if let Some(pattern) = post.text("blacklist")? {
         let pattern = Regex::new(pattern).map_err(|error| format!("the blacklist is not a regular expression: {error}"))?;
-        if let Some(topic) = topics.iter().find(|topic| pattern.is_match(&topic.layout.name)) {
-            return Err(format!("the topic {} is on the blacklist", topic.layout.name));
+        for name in topics.iter().map(|topic| &topic.layout.name) {
+            if pattern.is_found_in(name).map_err(|error| format!("the blacklist {error} the topic {name}"))? {
+                return Err(format!("the topic {name} is on the blacklist"));
+            }
         }
     }
     for expected in post.list("topics")? {

@@ -3,7 +3,7 @@
 
 use ottla_sql_language::ast::{Constraint, Expr, ExprKind, Query, SelectItem, Statement};
 use ottla_sql_language::{SqlError, SqlResult};
-use regex::Regex;
+use ottla_wire::internal::java::regex::Regex;
 
 use crate::catalog::Catalog;
 use crate::properties::{HEADERS, LAMBDAS, OR_REPLACE, QUERY_LIMIT, READ_ONLY_TOPICS, SOURCE_TABLES, Settings};
@@ -80,12 +80,32 @@ pub(crate) fn check_writable(topic: &str, attempt: &str, settings: &Settings) ->
         let matches = if stem.chars().all(|letter| letter.is_alphanumeric() || "_-".contains(letter)) {
             topic == stem || (is_open && topic.starts_with(stem))
         } else {
-            let invalid = |error| SqlError::new(format!("Invalid value {pattern} for configuration {}: {error}", READ_ONLY_TOPICS.name));
-            Regex::new(&format!("^(?:{pattern})$")).map_err(invalid)?.is_match(topic)
+            let invalid =
+                |why: String| SqlError::new(format!("Invalid value {pattern} for configuration {}: {why}", READ_ONLY_TOPICS.name));
+            let regex = Regex::new(pattern).map_err(|error| invalid(error.to_string()))?;
+            regex.matches(topic).map_err(|error| invalid(error.to_string()))?
         };
         if matches {
             return Err(SqlError::new(format!("{attempt} read-only topic: {topic}")));
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn read_only_topics_are_matched_as_in_java() {
+        for line in include_str!("../../../tests/golden/regex/cases.jsonl").lines() {
+            let (regex, topic, matches, ..): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
+            // A comma separates the items of the list.
+            if !regex.contains(',') {
+                let settings = Settings::of_server(&[(READ_ONLY_TOPICS.name.to_owned(), regex)].into()).unwrap();
+                let refusal = check_writable(&topic, "Cannot insert into", &settings).err();
+                assert_eq!(refusal.map(|error| error.to_string().contains("read-only topic")), matches.then_some(true), "{line}");
+            }
+        }
+    }
 }

@@ -42,6 +42,7 @@ mod perf;
 mod profile;
 mod queries;
 mod reassign_partitions;
+mod regular_expressions;
 mod replica_verification;
 mod run_class;
 #[cfg(target_os = "linux")]

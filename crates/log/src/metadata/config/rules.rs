@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::java::regex::Regex;
+
 use super::{ConfigError, ConfigValues, client_metrics, group, topic};
 
 /// Config texts by name.
@@ -169,7 +171,7 @@ pub fn validate_client_metrics(subscription: &str, configs: &Properties) -> Resu
             MATCH_PARAMETERS.contains(&parameter.trim())
                 && !expression.is_empty()
                 && !expression.contains('=')
-                && regex::Regex::new(expression.trim()).is_ok()
+                && Regex::new(expression.trim()).is_ok()
         });
         if !valid {
             return Err(ConfigError::InvalidConfiguration(format!("Illegal client matching pattern: {pattern}")));

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use regex::Regex;
+use ottla_wire::internal::java::regex::Regex;
 use tracing::{debug, warn};
 
 use crate::broker::request_context::RequestContext;
@@ -58,7 +58,7 @@ struct Subscription {
     metrics: BTreeSet<String>,
     interval_ms: i32,
     /// The property of the client that each pattern is for, and the pattern. A client must match
-    /// all of them. An invalid pattern matches no client.
+    /// all of them. A pattern that is invalid or takes too long does not match.
     patterns: Vec<(String, Option<Regex>)>,
 }
 
@@ -92,7 +92,7 @@ impl Subscription {
         };
         let patterns = list("match").into_iter().filter_map(|pair| {
             let (param, pattern) = pair.split_once('=')?;
-            let regex = Regex::new(&format!("^(?:{})$", pattern.trim()));
+            let regex = Regex::new(pattern.trim());
             if let Err(error) = &regex {
                 warn!("the client metrics subscription {name} matches no client: {error}");
             }
@@ -108,7 +108,7 @@ impl Subscription {
     fn matches(&self, client: &ClientFacts) -> bool {
         self.patterns.iter().all(|(param, pattern)| {
             let value = client.values.get(param.as_str());
-            value.is_some_and(|value| pattern.as_ref().is_some_and(|pattern| pattern.is_match(value)))
+            value.is_some_and(|value| pattern.as_ref().is_some_and(|pattern| pattern.matches(value) == Ok(true)))
         })
     }
 }
