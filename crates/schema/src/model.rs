@@ -163,6 +163,17 @@ pub trait Codec: Send + Sync {
     /// Appends the record that the JSON text describes to `out`.
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError>;
 
+    /// Checks that the bytes are a record of the schema. `scratch` is any room for that work.
+    fn validate(&self, message_path: &[i32], bytes: &[u8], scratch: &mut Vec<u8>) -> Result<(), CodecError> {
+        scratch.clear();
+        self.decode(message_path, bytes, scratch)
+    }
+
+    /// Returns the full name of the Protobuf message with these indexes.
+    fn message_name(&self, _message_path: &[i32]) -> Option<&str> {
+        None
+    }
+
     /// Returns the indexes of the Protobuf message that `encode` writes.
     fn message_path(&self) -> &[i32] {
         &[]

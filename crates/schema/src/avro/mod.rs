@@ -12,6 +12,7 @@
 //! | `printer`, `normalize` | the canonical, resolved and normalized texts |
 //! | `resolution`, `findings` | whether a reader reads a writer, and the words for why not |
 //! | `plan`, `decode`, `encode` | records, with `scalar`, `logical`, `union` and `map_order` |
+//! | `validate` | whether bytes are a record, without converting them |
 
 mod decode;
 mod defaults;
@@ -32,6 +33,7 @@ mod tests;
 mod text;
 mod types;
 mod union;
+mod validate;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -108,6 +110,10 @@ impl Schema for AvroSchema {
 impl Codec for Plan {
     fn decode(&self, _message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
         decode::decode(self, bytes, out).map_err(|fault| self.error(fault))
+    }
+
+    fn validate(&self, _message_path: &[i32], bytes: &[u8], _scratch: &mut Vec<u8>) -> Result<(), CodecError> {
+        validate::validate(&self.types, bytes).map_err(|fault| self.error(fault))
     }
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {

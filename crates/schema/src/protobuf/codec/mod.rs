@@ -7,6 +7,7 @@ mod from_json;
 mod misfit;
 mod to_json;
 mod types;
+mod validate;
 
 use prost::Message as _;
 use prost_reflect::MessageDescriptor;
@@ -71,6 +72,15 @@ impl Codec for ProtobufCodec {
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
         from_json::read(&self.types, &self.chosen, json).map_err(|misfit| misfit.into_error(&self.chosen))?.encode_raw(out);
         Ok(())
+    }
+
+    fn validate(&self, message_path: &[i32], bytes: &[u8], _scratch: &mut Vec<u8>) -> Result<(), CodecError> {
+        let message = self.message_at(message_path).ok_or_else(|| CodecError("the schema has no message at these indexes".to_owned()))?;
+        validate::validate(message, bytes).map_err(|misfit| misfit.into_error(message))
+    }
+
+    fn message_name(&self, message_path: &[i32]) -> Option<&str> {
+        self.message_at(message_path).map(MessageDescriptor::full_name)
     }
 
     fn message_path(&self) -> &[i32] {
