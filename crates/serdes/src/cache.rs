@@ -15,6 +15,7 @@ const MAX_WEIGHT: usize = 64 << 20;
 pub struct Cache<K, V> {
     entries: HashMap<K, Entry<V>>,
     weight: usize,
+    max_entries: usize,
 }
 
 #[derive(Debug)]
@@ -26,7 +27,13 @@ struct Entry<V> {
 
 impl<K, V> Default for Cache<K, V> {
     fn default() -> Self {
-        Cache { entries: HashMap::new(), weight: 0 }
+        Cache::with_max_entries(MAX_ENTRIES)
+    }
+}
+
+impl<K, V> Cache<K, V> {
+    pub(crate) fn with_max_entries(max_entries: usize) -> Self {
+        Cache { entries: HashMap::new(), weight: 0, max_entries }
     }
 }
 
@@ -43,7 +50,7 @@ impl<K: Clone + Eq + Hash, V> Cache<K, V> {
     /// records cycle through a few more schemas than fit.
     pub fn insert(&mut self, key: K, value: V, weight: usize, lifetime: Option<Duration>) {
         self.remove(&key);
-        while self.entries.len() >= MAX_ENTRIES || self.weight + weight > MAX_WEIGHT {
+        while self.entries.len() >= self.max_entries || self.weight + weight > MAX_WEIGHT {
             let Some(victim) = self.entries.keys().next().cloned() else { break };
             self.remove(&victim);
         }
@@ -51,7 +58,7 @@ impl<K: Clone + Eq + Hash, V> Cache<K, V> {
         self.entries.insert(key, Entry { value, weight, expires: lifetime.map(|lifetime| Instant::now() + lifetime) });
     }
 
-    fn remove(&mut self, key: &K) {
+    pub(crate) fn remove(&mut self, key: &K) {
         self.weight -= self.entries.remove(key).map_or(0, |entry| entry.weight);
     }
 }

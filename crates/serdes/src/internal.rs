@@ -15,3 +15,8 @@ pub use crate::subject::{strategy_of_class, subject_name};
 pub use crate::url::RegistryUrl;
 pub use crate::wire::{Frame, Framed, Part, SchemaId, read_long, write_long};
 pub use crate::writers::{Writers, fetch as fetch_writer};
+
+/// Checks a producer's records against their schemas.
+pub mod validation {
+    pub use crate::validation::{Attempt, Rule, TopicValidator, Validator, Verdict};
+}

@@ -20,7 +20,10 @@ mod encoder;
 #[doc(hidden)]
 pub mod internal;
 
-// What both share.
+// What a broker uses.
+mod validation;
+
+// What they share.
 mod avro;
 mod cache;
 mod config;

@@ -124,6 +124,12 @@ impl Registry {
         self.list(answer, |usage| Some((usage["subject"].as_str()?.to_owned(), int(&usage["version"])?)))
     }
 
+    /// Returns each context that has the schema with this GUID, and the schema's id there.
+    pub(crate) async fn ids_of_guid(&self, guid: ottla_schema::identity::Guid) -> Result<Vec<(String, i32)>> {
+        let answer = self.get(format!("/schemas/guids/{guid}/ids")).await?;
+        self.list(answer, |entry| Some((entry["context"].as_str()?.to_owned(), int(&entry["id"])?)))
+    }
+
     /// Returns the ids of the schemas that refer to this version.
     pub async fn referenced_by(&self, subject: &str, version: Version) -> Result<Vec<i32>> {
         let answer = self.get(format!("/subjects/{}/versions/{version}/referencedby", segment(subject)?)).await?;

@@ -72,6 +72,12 @@ impl<'a> Framed<'a> {
     /// Returns `None` if neither a header nor the bytes have the form of an id.
     pub fn read(part: Part, headers: &'a [RecordHeader], bytes: &'a [u8]) -> Option<Framed<'a>> {
         let header = headers.iter().rfind(|header| header.key == part.header().as_bytes()).and_then(|header| header.value.as_deref());
+        Framed::with_header(header, bytes)
+    }
+
+    /// As [`Framed::read`], with the value of the last header that has the name of [`Part::header`].
+    #[inline]
+    pub(crate) fn with_header(header: Option<&'a [u8]>, bytes: &'a [u8]) -> Option<Framed<'a>> {
         let (id, after_id) = match header.unwrap_or(bytes) {
             [0, rest @ ..] => rest.split_first_chunk().map(|(id, rest)| (SchemaId::Id(i32::from_be_bytes(*id)), rest))?,
             [1, rest @ ..] => rest.split_first_chunk().map(|(guid, rest)| (SchemaId::Guid(Guid(*guid)), rest))?,

@@ -1,0 +1,246 @@
+//! Remembers the registry's answers about ids, and asks for new ones in tasks of their own.
+//!
+//! Invariant: whatever producers send, at most [`SLOTS`] lookups begin in each [`PAUSE`]. A topic has
+//! one at a time, so a flood of ids in one topic does not delay the others.
+//! Invariant: refusals have their own cache, so they never displace a schema.
+
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::question::{Answer, Permit, Question};
+use super::rule::Rule;
+use super::settings::{Settings, with_broker_names};
+use crate::cache::{Cache, lock};
+use crate::error::Boxed;
+use crate::registry::Registry;
+use crate::wire::{Part, SchemaId};
+
+/// The lookups that run at once.
+const SLOTS: usize = 4;
+/// How long a lookup keeps its slot at least, and how long if it has failed.
+pub(super) const PAUSE: Duration = Duration::from_millis(20);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
+/// The batches of a topic that may queue for lookups, and how long each may.
+const QUEUE_PLACES: usize = 64;
+const QUEUE_PATIENCE: Duration = Duration::from_secs(10);
+/// One refused id decides about a batch. A few more are looked up to name their records too.
+pub(super) const MAX_REFUSED_IDS: usize = 4;
+/// A registry that has not answered after this time counts as away.
+const SLOW: Duration = Duration::from_secs(2);
+/// How long it counts as away after the last sign of that.
+const OUTAGE_MEMORY: Duration = Duration::from_secs(5);
+
+/// An id in the keys or the values of a topic.
+pub(super) type Wanted = (Part, SchemaId);
+/// The number of a [`Topic`], and an id in it.
+type Key = (u64, Wanted);
+
+/// An id that the registry has confirmed.
+pub(super) struct Accepted {
+    pub(super) asked: Instant,
+    pub(super) permit: Permit,
+}
+
+/// What is known about an id of a batch.
+pub(super) enum Standing {
+    Accepted(Arc<Accepted>),
+    Refused(Arc<str>),
+    Unknown,
+}
+
+struct Outage {
+    seen: Instant,
+    cause: String,
+}
+
+/// What all topics share.
+pub(super) struct Lookups {
+    registry: Registry,
+    cache_ttl: Duration,
+    accepted: Mutex<Cache<Key, Arc<Accepted>>>,
+    /// When the registry was asked, and the reason.
+    refused: Mutex<Cache<Key, (Instant, Arc<str>)>>,
+    slots: Semaphore,
+    outage: watch::Sender<Option<Outage>>,
+    topics: AtomicU64,
+    begun: AtomicU64,
+    failed: AtomicU64,
+    warn: fn(&str),
+}
+
+impl Lookups {
+    pub(super) fn new(settings: Settings, warn: fn(&str)) -> Lookups {
+        Lookups {
+            registry: Registry::new(settings.registry, None),
+            cache_ttl: settings.cache_ttl,
+            accepted: Mutex::new(Cache::with_max_entries(settings.max_cache_size)),
+            refused: Mutex::default(),
+            slots: Semaphore::new(SLOTS),
+            outage: watch::Sender::new(None),
+            topics: AtomicU64::new(0),
+            begun: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
+            warn,
+        }
+    }
+
+    /// Returns the number of lookups, and that of the failed ones.
+    pub(super) fn counts(&self) -> (u64, u64) {
+        (self.begun.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed))
+    }
+
+    /// Returns the registry's answer, or `None` if it gives none. Notes whether it is away.
+    async fn ask(&self, question: Question<'_>) -> Option<Answer> {
+        self.begun.fetch_add(1, Ordering::Relaxed);
+        let mut asking = pin!(question.ask());
+        let outcome = loop {
+            match timeout(SLOW, &mut asking).await {
+                Ok(outcome) => break outcome,
+                Err(_) => self.note_outage(format!("the schema registry at {} does not answer in time", self.registry.url())),
+            }
+        };
+        match &outcome {
+            Ok(_) if self.outage.send_if_modified(|outage| outage.take().is_some()) => (self.warn)("the schema registry answers again"),
+            Ok(_) => {}
+            Err(error) => {
+                self.failed.fetch_add(1, Ordering::Relaxed);
+                self.note_outage(with_broker_names(&error.to_string()));
+            }
+        }
+        outcome.ok()
+    }
+
+    fn note_outage(&self, cause: String) {
+        let line = format!("only records with known schema ids pass, and producers must retry the others: {cause}");
+        if self.outage.send_replace(Some(Outage { seen: Instant::now(), cause })).is_none() {
+            (self.warn)(&line);
+        }
+    }
+}
+
+/// The lookups for one topic with one set of rules.
+pub(super) struct Topic {
+    lookups: Arc<Lookups>,
+    number: u64,
+    pub(super) name: String,
+    /// For keys and for values.
+    pub(super) rules: [Option<Rule>; 2],
+    places: Arc<Semaphore>,
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl Topic {
+    pub(super) fn new(lookups: Arc<Lookups>, name: &str, rules: [Option<Rule>; 2]) -> Arc<Topic> {
+        Arc::new(Topic {
+            number: lookups.topics.fetch_add(1, Ordering::Relaxed),
+            lookups,
+            name: name.to_owned(),
+            rules,
+            places: Arc::new(Semaphore::new(QUEUE_PLACES)),
+            turn: tokio::sync::Mutex::new(()),
+        })
+    }
+
+    /// Returns why the registry counts as away, if it does.
+    pub(super) fn outage(&self) -> Option<String> {
+        self.lookups.outage.borrow().as_ref().filter(|outage| outage.seen.elapsed() < OUTAGE_MEMORY).map(|outage| outage.cause.clone())
+    }
+
+    /// Returns what is known about an id in a batch that has `arrived` then. An answer is renewed
+    /// after half of its life, so that a steady producer never waits.
+    pub(super) fn standing(self: &Arc<Self>, wanted: Wanted, arrived: Instant) -> Standing {
+        let Some(accepted) = self.accepted(wanted) else {
+            return self.refusal_since(wanted, arrived).map_or(Standing::Unknown, Standing::Refused);
+        };
+        let age = arrived.saturating_duration_since(accepted.asked);
+        if age > self.lookups.cache_ttl && self.outage().is_none() {
+            return Standing::Unknown;
+        }
+        if age > self.lookups.cache_ttl / 2 {
+            self.look_up_if_idle(&[wanted], arrived);
+        }
+        Standing::Accepted(accepted)
+    }
+
+    fn accepted(&self, wanted: Wanted) -> Option<Arc<Accepted>> {
+        lock(&self.lookups.accepted).get(&(self.number, wanted)).cloned()
+    }
+
+    fn refusal_since(&self, wanted: Wanted, arrived: Instant) -> Option<Arc<str>> {
+        let refused = lock(&self.lookups.refused);
+        refused.get(&(self.number, wanted)).filter(|(asked, _)| *asked >= arrived).map(|(_, reason)| Arc::clone(reason))
+    }
+
+    /// Starts lookups for which nobody waits.
+    pub(super) fn look_up_if_idle(self: &Arc<Self>, ids: &[Wanted], arrived: Instant) {
+        if self.places.available_permits() == QUEUE_PLACES {
+            drop(self.look_up(ids.to_vec(), arrived));
+        }
+    }
+
+    /// Starts lookups, unless the queue is full. The future ends when they have, or when there is news
+    /// of an outage. They go on if it is dropped.
+    pub(super) fn look_up(self: &Arc<Self>, ids: Vec<Wanted>, arrived: Instant) -> Option<Boxed<'static, ()>> {
+        let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
+        let (topic, mut outage, (done, ended)) = (Arc::clone(self), self.lookups.outage.subscribe(), oneshot::channel());
+        tokio::spawn(async move {
+            if let Ok(_turn) = timeout(QUEUE_PATIENCE, topic.turn.lock()).await {
+                topic.answer_in_turn(&ids, arrived, done).await;
+            }
+            drop(place);
+        });
+        Some(Box::pin(async move {
+            tokio::select! {
+                _ = ended => {}
+                _ = outage.changed() => {}
+            }
+        }))
+    }
+
+    /// Drops `done` before its last pause, which is only for the sake of the registry.
+    async fn answer_in_turn(&self, ids: &[Wanted], arrived: Instant, done: oneshot::Sender<()>) {
+        let (mut done, mut refusals) = (Some(done), 0);
+        for (position, &wanted) in ids.iter().enumerate() {
+            let is_refused = || self.refusal_since(wanted, arrived).is_some();
+            // The lookups for another batch may have answered it meanwhile.
+            if is_refused() || self.accepted(wanted).is_some_and(|accepted| accepted.asked >= arrived) {
+                continue;
+            }
+            let _slot = self.lookups.slots.acquire().await;
+            let asked = Instant::now();
+            let is_answered = self.answer(wanted, asked).await;
+            refusals += usize::from(is_refused());
+            if !is_answered || refusals == MAX_REFUSED_IDS || position + 1 == ids.len() {
+                done = None;
+            }
+            sleep_until(asked + if is_answered { PAUSE } else { PAUSE_AFTER_FAILURE }).await;
+            if done.is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Asks the registry and stores its answer. Returns whether it gave one.
+    async fn answer(&self, (part, id): Wanted, asked: Instant) -> bool {
+        let (lookups, key) = (&self.lookups, (self.number, (part, id)));
+        let Some(rule) = self.rules[part as usize] else { return true };
+        match lookups.ask(Question { registry: &lookups.registry, topic: &self.name, part, rule, id }).await {
+            Some(Answer::Yes(permit)) => {
+                let size = permit.size;
+                lock(&lookups.accepted).insert(key, Arc::new(Accepted { asked, permit }), size, None);
+            }
+            Some(Answer::No(reason)) => {
+                let size = reason.len();
+                lock(&lookups.refused).insert(key, (asked, reason.into()), size, None);
+                lock(&lookups.accepted).remove(&key);
+            }
+            None => return false,
+        }
+        true
+    }
+}

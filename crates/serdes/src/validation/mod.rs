@@ -1,0 +1,66 @@
+//! Checks a producer's records against the registry, for a broker. `docs/broker/schema-validation.md`
+//! states what users can rely on.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `settings` | the broker's properties |
+//! | `scan`, `common_ids` | one pass over a batch, and its shortcut |
+//! | `lookups` | what is known about ids, and when the registry is asked |
+//! | `question` | the requests that decide about one id |
+//!
+//! Invariant: a check never waits. It starts the lookups that it needs, and the broker waits.
+//! Invariant: an id is refused only by an answer that was asked for after its batch had arrived. So
+//! an id passes as soon as it is registered, and an outage never looks like an invalid record.
+
+mod common_ids;
+mod lookups;
+mod question;
+mod rule;
+mod scan;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_wire::protocol::batch::{BatchError, BatchView};
+
+use self::lookups::{Lookups, Topic};
+pub use self::rule::Rule;
+pub use self::scan::{Attempt, Verdict};
+use self::settings::Settings;
+
+/// A broker's client of its registry.
+pub struct Validator(Arc<Lookups>);
+
+impl Validator {
+    /// Takes the broker's properties for the registry, and connects when a record needs it. `warn`
+    /// gets the lines for the broker's log.
+    pub fn new(properties: &BTreeMap<String, String>, warn: fn(&str)) -> Result<Validator, String> {
+        let settings = Settings::read(properties)?;
+        settings.warnings.iter().for_each(|warning| warn(warning));
+        Ok(Validator(Arc::new(Lookups::new(settings, warn))))
+    }
+
+    /// A key or a value without a rule is not checked.
+    pub fn for_topic(&self, topic: &str, key: Option<Rule>, value: Option<Rule>) -> TopicValidator {
+        TopicValidator(Topic::new(Arc::clone(&self.0), topic, [key, value]))
+    }
+
+    /// Returns how many ids were looked up, and how many of those lookups have failed.
+    pub fn lookups(&self) -> (u64, u64) {
+        self.0.counts()
+    }
+}
+
+/// Checks the batches of one topic.
+pub struct TopicValidator(Arc<Topic>);
+
+impl TopicValidator {
+    /// Must be called on a Tokio runtime. It may call a malformed batch valid, so the caller must
+    /// check the structure too.
+    pub fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<Verdict, BatchError> {
+        scan::check(&self.0, batch, attempt)
+    }
+}

@@ -1,0 +1,136 @@
+//! Asks the registry whether a topic may have records with one schema.
+//!
+//! Only the context of the registry's URL counts, because each context has its own ids.
+
+use std::collections::HashSet;
+
+use ottla_schema::{Codec, CodecOptions, SchemaType, names};
+
+use super::rule::Rule;
+use crate::error::{Result, SerdesError, invalid_schema};
+use crate::registry::Registry;
+use crate::subject::{SubjectNameStrategy, subject_name};
+use crate::wire::{Part, SchemaId};
+
+pub(super) enum Answer {
+    Yes(Permit),
+    /// With the reason, for the producer.
+    No(String),
+}
+
+/// What is left to check of each record with a registered id.
+#[derive(Default)]
+pub(super) struct Permit {
+    /// `None` if the id alone decides.
+    pub(super) codec: Option<(SchemaType, Box<dyn Codec>)>,
+    /// The subjects that have the schema, if the subject depends on a record's Protobuf message.
+    pub(super) subjects: Option<HashSet<String>>,
+    /// The bytes of text that it stands for.
+    pub(super) size: usize,
+}
+
+pub(super) struct Question<'a> {
+    pub(super) registry: &'a Registry,
+    pub(super) topic: &'a str,
+    pub(super) part: Part,
+    pub(super) rule: Rule,
+    pub(super) id: SchemaId,
+}
+
+impl Question<'_> {
+    /// An error says nothing about the schema.
+    pub(super) async fn ask(&self) -> Result<Answer> {
+        let id = self.id;
+        match self.decide().await {
+            Err(error) if self.means_unknown(&error) => Ok(self.unknown()),
+            Err(SerdesError::Schema(cause)) => Ok(Answer::No(format!("schema {id} cannot be used: {cause}"))),
+            outcome => outcome,
+        }
+    }
+
+    /// A 404 without a code of the registry's own comes from a wrong URL, or from a registry that is
+    /// too old for GUIDs.
+    fn means_unknown(&self, error: &SerdesError) -> bool {
+        error.is_not_found() && (error.error_code() != Some(404) || matches!(self.id, SchemaId::Guid(_)))
+    }
+
+    fn unknown(&self) -> Answer {
+        Answer::No(format!("the registry has no schema {}", self.id))
+    }
+
+    async fn decide(&self) -> Result<Answer> {
+        let (context, Rule { strategy, is_full }) = (self.context(), self.rule);
+        let Some(number) = self.number_in(&context).await? else { return Ok(self.unknown()) };
+        let fixed_subject = subject_name(strategy, self.topic, self.part, None).ok();
+        let usages = self.registry.usages(number, fixed_subject.as_deref(), false).await?;
+        let subjects: HashSet<String> = usages.iter().filter_map(|(subject, _)| name_in(&context, subject)).map(str::to_owned).collect();
+
+        if let Some(subject) = &fixed_subject {
+            if !self.is_among(subject, &subjects, &context).await? {
+                return Ok(Answer::No(not_registered(self.id, subject)));
+            }
+            return Ok(Answer::Yes(if is_full { self.load(number, Some(subject)).await?.1 } else { Permit::default() }));
+        }
+        let (name, permit) = self.load(number, None).await?;
+        if matches!(permit.codec, Some((SchemaType::Protobuf, _))) {
+            let size = permit.size + subjects.iter().map(String::len).sum::<usize>();
+            return Ok(Answer::Yes(Permit { subjects: Some(subjects), size, ..permit }));
+        }
+        let subject = subject_name(strategy, self.topic, self.part, name.as_deref()).map_err(invalid_schema)?;
+        let is_registered = self.is_among(&subject, &subjects, &context).await?;
+        Ok(if is_registered { Answer::Yes(permit) } else { Answer::No(not_registered(self.id, &subject)) })
+    }
+
+    /// Returns the context that the registry's URL names, or else the default one.
+    fn context(&self) -> String {
+        let url = self.registry.url().to_string();
+        format!(".{}", url.rsplit_once("/contexts/").map_or("", |(_, name)| name.trim_matches(':').trim_start_matches('.')))
+    }
+
+    async fn number_in(&self, context: &str) -> Result<Option<i32>> {
+        match self.id {
+            SchemaId::Id(number) => Ok(Some(number)),
+            SchemaId::Guid(guid) => {
+                let ids = self.registry.ids_of_guid(guid).await?;
+                Ok(ids.into_iter().find(|(other, _)| other == context).map(|(_, number)| number))
+            }
+        }
+    }
+
+    /// Returns whether a subject is one of `subjects`, or an alias of one.
+    async fn is_among(&self, subject: &str, subjects: &HashSet<String>, context: &str) -> Result<bool> {
+        if subjects.contains(subject) {
+            return Ok(true);
+        }
+        let target = self.registry.alias(subject).await?;
+        Ok(target.is_some_and(|target| name_in(context, &target).is_some_and(|name| subjects.contains(name))))
+    }
+
+    /// Returns the name of the schema, and a permit with its codec if records need that.
+    async fn load(&self, number: i32, subject: Option<&str>) -> Result<(Option<String>, Permit)> {
+        let registered = self.registry.schema(SchemaId::Id(number), subject).await?;
+        let resolved = self.registry.resolve(registered).await;
+        let resolved = resolved.map_err(|error| if self.means_unknown(&error) { invalid_schema(error) } else { error })?;
+        let Rule { strategy, is_full } = self.rule;
+        let prepare = move || {
+            let schema = resolved.parse()?;
+            let names_message = schema.schema_type() == SchemaType::Protobuf && strategy != SubjectNameStrategy::TopicName;
+            if !(is_full || names_message) {
+                return Ok((schema.name(), Permit::default()));
+            }
+            let codec = schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() }).map_err(invalid_schema)?;
+            Ok((schema.name(), Permit { codec: Some((schema.schema_type(), codec)), subjects: None, size: resolved.size() }))
+        };
+        // A large schema takes long to parse.
+        tokio::task::spawn_blocking(prepare).await.map_err(|failure| SerdesError::Unavailable(failure.to_string()))?
+    }
+}
+
+/// Returns a subject without its context, unless it lies in another one.
+fn name_in<'a>(context: &str, subject: &'a str) -> Option<&'a str> {
+    (!names::has_context(subject) || names::context_of(subject) == context).then(|| names::without_context(subject))
+}
+
+pub(super) fn not_registered(id: SchemaId, subject: &str) -> String {
+    format!("schema {id} is not registered under the subject {subject}")
+}

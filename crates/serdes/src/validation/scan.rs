@@ -1,0 +1,286 @@
+//! Holds the records of one batch against what is known about their schemas.
+
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_schema::{SchemaType, limits};
+use ottla_wire::common::inert;
+use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits, RecordRef};
+use ottla_wire::protocol::compression::Compression;
+use tokio::time::Instant;
+
+use super::common_ids::common_ids;
+use super::lookups::{Accepted, MAX_REFUSED_IDS, Standing, Topic, Wanted};
+use super::question::not_registered;
+use super::rule::Rule;
+use crate::error::Boxed;
+use crate::subject::subject_name;
+use crate::wire::{Framed, Part, PathBuffer, SchemaId};
+
+/// How long a brief attempt may take, and how long any other.
+const BRIEF_TIME: Duration = Duration::from_millis(2);
+const LONGEST_TIME: Duration = Duration::from_secs(10);
+/// The most bytes that a brief attempt holds against schemas.
+const BRIEF_BYTES: usize = 256 << 10;
+/// The clock is read after this much work, of which an id is 1.
+const WORK_PER_READING: u32 = 512;
+const WORK_OF_AVRO: u32 = 16;
+/// The most ids that one pass has looked up.
+const MAX_UNKNOWN_IDS: usize = 100;
+/// A response may have thousands of reasons.
+const REASON_CHARACTERS: usize = 300;
+
+const NO_ID: &str = "no schema id is in front of the data or in a header; write it with a serializer of the Schema Registry";
+
+/// The circumstances of a check.
+pub struct Attempt {
+    /// When the batch came. It stays the same for all attempts.
+    pub arrived: Instant,
+    pub limits: DecompressionLimits,
+    /// The most records that a verdict names.
+    pub max_errors: usize,
+    /// Whether other requests wait for this thread.
+    pub is_brief: bool,
+    /// Whether the verdict may be [`Verdict::Pending`].
+    pub may_wait: bool,
+}
+
+pub enum Verdict {
+    Valid,
+    /// `errors` has the index and the reason of the first of `count` records.
+    Invalid {
+        count: usize,
+        errors: Vec<(i32, String)>,
+    },
+    /// The registry is being asked. Await this, and check again.
+    Pending(Boxed<'static, ()>),
+    /// Nobody can tell now, for this reason.
+    Unavailable(String),
+    /// The check needs more time than the attempt has.
+    TooLong,
+}
+
+pub(super) fn check(topic: &Arc<Topic>, batch: &BatchView<'_>, attempt: &Attempt) -> Result<Verdict, BatchError> {
+    if topic.rules.iter().flatten().any(|rule| rule.is_full) {
+        if attempt.is_brief && batch.payload().len() > BRIEF_BYTES {
+            return Ok(Verdict::TooLong);
+        }
+    } else if has_only_accepted_ids(topic, batch, attempt.arrived) {
+        return Ok(Verdict::Valid);
+    }
+    let mut scan = Scan::new(topic, attempt);
+    match batch.visit_records(attempt.limits, |record| scan.record(&record)) {
+        Ok(()) => Ok(scan.verdict()),
+        Err(Stop::TooLong) => Ok(Verdict::TooLong),
+        Err(Stop::Malformed(error)) => Err(error),
+    }
+}
+
+/// Returns false also if the shortcut cannot tell.
+fn has_only_accepted_ids(topic: &Arc<Topic>, batch: &BatchView<'_>, arrived: Instant) -> bool {
+    if batch.header().compression() != Ok(Compression::None) {
+        return false;
+    }
+    let Some([key, value]) = common_ids(batch.payload(), topic.rules[0].is_some(), topic.rules[1].is_some()) else { return false };
+    let passes = |part, id| matches!(topic.standing((part, id), arrived), Standing::Accepted(accepted) if accepted.permit.codec.is_none());
+    key.is_none_or(|id| passes(Part::Key, id)) && value.is_none_or(|id| passes(Part::Value, id))
+}
+
+enum Stop {
+    Malformed(BatchError),
+    TooLong,
+}
+
+impl From<BatchError> for Stop {
+    fn from(error: BatchError) -> Stop {
+        Stop::Malformed(error)
+    }
+}
+
+/// The ids of a batch. Each is asked for once, because the cache takes a lock.
+#[derive(Default)]
+struct Ids {
+    standings: Vec<Standing>,
+    positions: HashMap<Wanted, usize>,
+    /// The id of the last key and that of the last value, with their positions.
+    last: [Option<(SchemaId, usize)>; 2],
+    refused: usize,
+}
+
+impl Ids {
+    /// Returns `None` for a new id if the pass `has_enough` unknown ones.
+    fn standing(&mut self, topic: &Arc<Topic>, (part, id): Wanted, arrived: Instant, has_enough: bool) -> Option<&Standing> {
+        if let Some((_, position)) = self.last[part as usize].filter(|(last, _)| *last == id) {
+            return self.standings.get(position);
+        }
+        let position = match self.positions.get(&(part, id)) {
+            Some(position) => *position,
+            None if has_enough => return None,
+            None => {
+                let standing = topic.standing((part, id), arrived);
+                self.refused += usize::from(matches!(standing, Standing::Refused(_)));
+                self.positions.insert((part, id), self.standings.len());
+                self.standings.push(standing);
+                self.standings.len() - 1
+            }
+        };
+        self.last[part as usize] = Some((id, position));
+        self.standings.get(position)
+    }
+}
+
+/// What has come of the records so far.
+struct Findings<'a> {
+    topic: &'a Arc<Topic>,
+    attempt: &'a Attempt,
+    /// That of the current record.
+    index: i32,
+    count: usize,
+    last_invalid: Option<i32>,
+    errors: Vec<(i32, String)>,
+    unknown: Vec<Wanted>,
+    work: u32,
+    path: PathBuffer,
+    scratch: Vec<u8>,
+}
+
+impl Findings<'_> {
+    /// Notes the first fault of a record.
+    #[cold]
+    fn refuse(&mut self, part: Part, reason: &dyn Display) {
+        if self.last_invalid.replace(self.index) == Some(self.index) {
+            return;
+        }
+        self.count += 1;
+        if self.errors.len() < self.attempt.max_errors {
+            let message: String = format!("Invalid {}: {reason}", part.name()).chars().take(REASON_CHARACTERS).collect();
+            self.errors.push((self.index, inert::line(&message).into_owned()));
+        }
+    }
+
+    fn want(&mut self, wanted: Wanted) {
+        if self.unknown.len() < MAX_UNKNOWN_IDS && !self.unknown.contains(&wanted) {
+            self.unknown.push(wanted);
+        }
+    }
+
+    /// Checks what the id alone does not decide: the subject of a Protobuf message, and the data.
+    fn content(&mut self, part: Part, rule: Rule, framed: &Framed<'_>, accepted: &Accepted) -> Result<(), Stop> {
+        let Some((schema_type, codec)) = &accepted.permit.codec else { return Ok(()) };
+        let (id, mut path, mut data) = (framed.id, &[][..], framed.data());
+        if *schema_type == SchemaType::Protobuf {
+            match framed.message(&mut self.path) {
+                Ok(message) => (path, data) = message,
+                Err(error) => {
+                    self.refuse(part, &error);
+                    return Ok(());
+                }
+            }
+        }
+        if let Some(subjects) = &accepted.permit.subjects {
+            match subject_name(rule.strategy, &self.topic.name, part, codec.message_name(path)) {
+                Ok(subject) if subjects.contains(&subject) => {}
+                Ok(_) if accepted.asked < self.attempt.arrived => {
+                    self.want((part, id));
+                    return Ok(());
+                }
+                Ok(subject) => {
+                    self.refuse(part, &not_registered(id, &subject));
+                    return Ok(());
+                }
+                Err(_) => {
+                    self.refuse(part, &format_args!("schema {id} has no message at these indexes"));
+                    return Ok(());
+                }
+            }
+        }
+        if !rule.is_full {
+            return Ok(());
+        }
+        // Only with Avro does the size of a record tell how long its check takes at most.
+        self.work += match schema_type {
+            SchemaType::Avro => WORK_OF_AVRO,
+            _ if self.attempt.is_brief => return Err(Stop::TooLong),
+            _ => WORK_PER_READING,
+        };
+        if let Err(error) = codec.validate(path, data, &mut self.scratch) {
+            self.refuse(part, &format_args!("it does not fit schema {id}: {error}"));
+        }
+        Ok(())
+    }
+}
+
+struct Scan<'a> {
+    ids: Ids,
+    findings: Findings<'a>,
+    deadline: Instant,
+}
+
+impl<'a> Scan<'a> {
+    fn new(topic: &'a Arc<Topic>, attempt: &'a Attempt) -> Scan<'a> {
+        let findings = Findings {
+            topic,
+            attempt,
+            index: 0,
+            count: 0,
+            last_invalid: None,
+            errors: Vec::new(),
+            unknown: Vec::new(),
+            work: 0,
+            path: [0; limits::DEPTH],
+            scratch: Vec::new(),
+        };
+        Scan { ids: Ids::default(), findings, deadline: Instant::now() + if attempt.is_brief { BRIEF_TIME } else { LONGEST_TIME } }
+    }
+
+    fn record(&mut self, record: &RecordRef<'_>) -> Result<(), Stop> {
+        if self.findings.work >= WORK_PER_READING {
+            self.findings.work = 0;
+            if Instant::now() > self.deadline {
+                return Err(Stop::TooLong);
+            }
+        }
+        self.part(Part::Key, record.key, record)?;
+        self.part(Part::Value, record.value, record)?;
+        self.findings.work += 1;
+        self.findings.index += 1;
+        Ok(())
+    }
+
+    fn part(&mut self, part: Part, bytes: Option<&[u8]>, record: &RecordRef<'_>) -> Result<(), Stop> {
+        let findings = &mut self.findings;
+        let (Some(rule), Some(bytes)) = (findings.topic.rules[part as usize], bytes) else { return Ok(()) };
+        let header = record.headers().filter(|(name, _)| *name == part.header().as_bytes()).last().and_then(|(_, value)| value);
+        let Some(framed) = Framed::with_header(header, bytes) else {
+            findings.refuse(part, &NO_ID);
+            return Ok(());
+        };
+        let has_enough = findings.unknown.len() == MAX_UNKNOWN_IDS;
+        match self.ids.standing(findings.topic, (part, framed.id), findings.attempt.arrived, has_enough) {
+            Some(Standing::Accepted(accepted)) => findings.content(part, rule, &framed, accepted)?,
+            Some(Standing::Refused(reason)) => findings.refuse(part, reason),
+            Some(Standing::Unknown) | None => findings.want((part, framed.id)),
+        }
+        Ok(())
+    }
+
+    fn verdict(self) -> Verdict {
+        let Findings { topic, attempt, count, errors, unknown, .. } = self.findings;
+        let Some(&(_, first_unknown)) = unknown.first().filter(|_| self.ids.refused < MAX_REFUSED_IDS) else {
+            return if count == 0 { Verdict::Valid } else { Verdict::Invalid { count, errors } };
+        };
+        let outage = topic.outage();
+        if outage.is_some() || !attempt.may_wait {
+            topic.look_up_if_idle(&unknown, attempt.arrived);
+        } else if let Some(lookups) = topic.look_up(unknown, attempt.arrived) {
+            return Verdict::Pending(lookups);
+        }
+        if count > 0 {
+            return Verdict::Invalid { count, errors };
+        }
+        let cause = outage.unwrap_or_else(|| "too many ids wait for the schema registry".to_owned());
+        Verdict::Unavailable(format!("schema {first_unknown} cannot be looked up now: {cause}"))
+    }
+}

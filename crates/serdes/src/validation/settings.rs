@@ -1,0 +1,100 @@
+//! Reads a broker's properties for its registry. They are those of a client behind `confluent.`,
+//! except that `confluent.ssl.*` stands for `schema.registry.ssl.*`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::config::RegistryConfig;
+
+const MAX_CACHE_SIZE: &str = "confluent.schema.registry.max.cache.size";
+const CACHE_TTL: &str = "schema.validation.cache.ttl.ms";
+/// The beginning of the settings with which Confluent's broker remembers what a registry lacks.
+const MISSING: &str = "confluent.missing.";
+
+/// Producers wait, so an instance that hangs is given up sooner than by other clients.
+const DEFAULTS: [(&str, &str); 4] =
+    [("http.connect.timeout.ms", "2000"), ("http.read.timeout.ms", "5000"), ("max.retries", "1"), ("retries.wait.ms", "50")];
+const CALL_LIMIT: Duration = Duration::from_secs(60);
+
+pub(super) struct Settings {
+    pub(super) registry: RegistryConfig,
+    pub(super) max_cache_size: usize,
+    /// How long an id passes without the registry being asked again.
+    pub(super) cache_ttl: Duration,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Settings {
+    pub(super) fn read(properties: &BTreeMap<String, String>) -> Result<Settings, String> {
+        let mut client = BTreeMap::from(DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        client.extend(properties.iter().filter_map(|(name, value)| Some((name_for_client(name)?, value.clone()))));
+        let mut registry = RegistryConfig::new(&client).map_err(|error| with_broker_names(&error.to_string()))?;
+        registry.call_limit = Some(CALL_LIMIT);
+
+        let mut warnings: Vec<String> = registry.warnings.iter().map(|warning| with_broker_names(warning)).collect();
+        let idle = properties.keys().filter(|name| name.starts_with(MISSING));
+        warnings.extend(idle.map(|name| format!("{name} has no effect: the registry is asked before each refusal, at a limited rate")));
+
+        let positive = |name: &str, default: u32| {
+            let Some(text) = properties.get(name) else { return Ok(default) };
+            text.trim().parse().ok().filter(|&number| number > 0).ok_or_else(|| format!("{name}={text}: expected a whole number above 0"))
+        };
+        Ok(Settings {
+            registry,
+            max_cache_size: positive(MAX_CACHE_SIZE, 10_000)? as usize,
+            cache_ttl: Duration::from_millis(positive(CACHE_TTL, 60_000)?.into()),
+            warnings,
+        })
+    }
+}
+
+fn name_for_client(name: &str) -> Option<String> {
+    let bare = name.strip_prefix("confluent.").filter(|_| name != MAX_CACHE_SIZE && !name.starts_with(MISSING))?;
+    Some(if bare.starts_with("ssl.") { format!("schema.registry.{bare}") } else { bare.to_owned() })
+}
+
+/// Gives the properties in a client's message the names that they have for a broker.
+pub(super) fn with_broker_names(message: &str) -> String {
+    let renamed = |word: &str| {
+        let name = word.trim_start_matches('(');
+        let before = &word[..word.len() - name.len()];
+        if let Some(rest) = name.strip_prefix("schema.registry.ssl.") {
+            format!("{before}confluent.ssl.{rest}")
+        } else if ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|group| name.starts_with(group)) {
+            format!("{before}confluent.{name}")
+        } else {
+            word.to_owned()
+        }
+    };
+    message.split(' ').map(renamed).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(lines: &str) -> Result<Settings, String> {
+        Settings::read(&ottla_wire::common::properties::parse(&format!("confluent.schema.registry.url=http://a\n{lines}")).unwrap())
+    }
+
+    #[test]
+    fn confluents_names_reach_the_client() {
+        let lines = "confluent.basic.auth.user.info=a:b\nconfluent.schema.registry.max.retries=7\nconfluent.missing.id.query.range=1";
+        let settings = read(&format!("{lines}\n{MAX_CACHE_SIZE}=3")).unwrap();
+        assert_eq!((settings.registry.instances[0].1.len(), settings.registry.max_retries, settings.max_cache_size), (1, 7, 3));
+        assert!(matches!(&settings.warnings[..], [only] if only.starts_with("confluent.missing.id.query.range has no effect")));
+    }
+
+    #[test]
+    fn an_error_has_the_brokers_name_of_the_property() {
+        for (lines, name) in [
+            ("confluent.schema.registry.url=a", "confluent.schema.registry.url"),
+            ("confluent.basic.auth.user.info=a", "confluent.basic.auth.user.info"),
+            ("confluent.schema.registry.url=https://a\nconfluent.ssl.truststore.location=/none", "confluent.ssl.truststore.location"),
+            ("schema.validation.cache.ttl.ms=0", CACHE_TTL),
+        ] {
+            let message = read(lines).err().unwrap();
+            assert!(message.contains(name), "{message}");
+        }
+    }
+}
