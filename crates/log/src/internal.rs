@@ -19,6 +19,33 @@ pub mod damage {
     pub use crate::storage::damage::{Damage, Discoveries, age, announce, discoveries, distrust_fresh_bytes, report};
 }
 
+/// The parts of a leader's validation that a further check of a client's records shares.
+pub mod validation {
+    use crate::protocol::batch::{BatchView, DecompressionLimits};
+    use crate::storage::config::LogConfig;
+    use crate::storage::errors::{AppendError, RecordError};
+    use crate::storage::inflate::{Content, Inflaters};
+    use crate::storage::validator;
+
+    /// The most invalid records that a response names.
+    pub const MAX_RECORD_ERRORS: usize = validator::MAX_RECORD_ERRORS;
+
+    /// Returns how much a client's batch may decompress to.
+    pub fn decompression_limits(config: &LogConfig) -> DecompressionLimits {
+        validator::decompression_limits(config, None)
+    }
+
+    /// Returns Kafka's error for a batch with `count` invalid records, of which `errors` are the first.
+    pub fn invalid_records(count: usize, errors: Vec<RecordError>) -> AppendError {
+        validator::invalid_records(count, errors)
+    }
+
+    /// As [`Inflaters::inspect`], and shows `read` the batch without compression if it was inflated.
+    pub fn inspect_and_read(inflaters: &Inflaters, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> Content {
+        inflaters.inspect_and_read(batch, Some(read))
+    }
+}
+
 /// Returns whether a start would format the directories, or why it would refuse them.
 pub fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
     format::needs_formatting(options)

@@ -48,11 +48,23 @@ pub struct Inflaters {
 impl Inflaters {
     /// Inflates and surveys a compressed batch.
     pub fn inspect(&self, batch: &BatchView<'_>) -> Content {
+        self.inspect_and_read(batch, None)
+    }
+
+    /// As [`Inflaters::inspect`]. If the batch was inflated, `read` gets it without compression and
+    /// with a checksum that no longer fits.
+    pub(crate) fn inspect_and_read(&self, batch: &BatchView<'_>, read: Option<&mut dyn FnMut(&BatchView<'_>)>) -> Content {
         if batch.payload().len() > MAX_INFLATED_BYTES {
             return Content::Unknown;
         }
         let mut inflater = self.idle().pop().unwrap_or_default();
         let content = inflater.inspect(batch).unwrap_or(Content::Unknown);
+        if let Some(read) = read
+            && content != Content::Unknown
+            && let Ok(inflated) = BatchView::parse(&inflater.batch)
+        {
+            read(&inflated);
+        }
         // One block of lz4 or snappy can be several times as large as the limit.
         if inflater.batch.capacity() <= 4 * MAX_INFLATED_BYTES {
             self.idle().push(inflater);

@@ -45,5 +45,5 @@ mod time_index;
 mod txn_index;
 mod txn_index_list;
 mod unsynced_tail;
-mod validator;
+pub(crate) mod validator;
 mod verification;

@@ -36,7 +36,7 @@ use super::segment::StampedBatch;
 
 /// The most invalid records that a response names. A compressed batch can hold a thousand times
 /// more records than bytes.
-const MAX_RECORD_ERRORS: usize = 10_000;
+pub(crate) const MAX_RECORD_ERRORS: usize = 10_000;
 /// The limit in bytes to which any batch may decompress, which takes a few tenths of a second of
 /// CPU.
 const INFLATED_BATCH_BYTES: u64 = 256 << 20;
@@ -178,14 +178,7 @@ impl Validator<'_> {
     /// Returns how much a batch may decompress to. If it will be stored without compression,
     /// `max.message.bytes` limits its records too.
     fn limits(&self, target: Option<Compression>) -> DecompressionLimits {
-        let max_message_bytes = self.config.max_message_bytes.max(0) as u64;
-        let max_batch_bytes = match target {
-            Some(Compression::None) => max_message_bytes,
-            _ => INFLATED_BATCH_BYTES.max(max_message_bytes.saturating_mul(INFLATED_BATCH_RATIO)),
-        };
-        let default = DecompressionLimits::default();
-        let max_record_bytes = default.max_record_bytes.min(usize::try_from(max_batch_bytes).unwrap_or(usize::MAX));
-        DecompressionLimits { max_record_bytes, max_batch_bytes }
+        decompression_limits(self.config, target)
     }
 
     /// Checks the records' structure, keys and timestamps. `target` is the codec to recompress the
@@ -281,17 +274,7 @@ impl Validator<'_> {
             let message = "One or more records have been rejected due to invalid timestamp".to_owned();
             return Err(AppendError::InvalidTimestamp { message, record_errors: errors });
         }
-        let shown: Vec<String> = errors
-            .iter()
-            .take(3)
-            .map(|error| format!("RecordError(batchIndex={}, message='{}')", error.batch_index, error.message))
-            .collect();
-        let message = format!(
-            "One or more records have been rejected due to {} record errors in total, and only showing the first three errors at most: [{}]",
-            error_count,
-            shown.join(", ")
-        );
-        Err(AppendError::InvalidRecord { message, record_errors: errors })
+        Err(invalid_records(error_count, errors))
     }
 
     /// Rewrites the batch, with dense offsets from its base offset on.
@@ -355,6 +338,29 @@ fn with_timestamp_type(header: &BatchHeader, timestamp_type: TimestampType) -> i
         TimestampType::CreateTime => header.attributes & !TIMESTAMP_TYPE_BIT,
         TimestampType::LogAppendTime => header.attributes | TIMESTAMP_TYPE_BIT,
     }
+}
+
+/// As [`Validator::limits`], for a topic with this config.
+pub(crate) fn decompression_limits(config: &LogConfig, target: Option<Compression>) -> DecompressionLimits {
+    let max_message_bytes = config.max_message_bytes.max(0) as u64;
+    let max_batch_bytes = match target {
+        Some(Compression::None) => max_message_bytes,
+        _ => INFLATED_BATCH_BYTES.max(max_message_bytes.saturating_mul(INFLATED_BATCH_RATIO)),
+    };
+    let default = DecompressionLimits::default();
+    let max_record_bytes = default.max_record_bytes.min(usize::try_from(max_batch_bytes).unwrap_or(usize::MAX));
+    DecompressionLimits { max_record_bytes, max_batch_bytes }
+}
+
+/// Returns Kafka's error for a batch with `count` invalid records, of which `errors` are the first.
+pub(crate) fn invalid_records(count: usize, errors: Vec<RecordError>) -> AppendError {
+    let show = |error: &RecordError| format!("RecordError(batchIndex={}, message='{}')", error.batch_index, error.message);
+    let shown: Vec<String> = errors.iter().take(3).map(show).collect();
+    let message = format!(
+        "One or more records have been rejected due to {count} record errors in total, and only showing the first three errors at most: [{}]",
+        shown.join(", ")
+    );
+    AppendError::InvalidRecord { message, record_errors: errors }
 }
 
 fn invalid_record(message: String) -> AppendError {

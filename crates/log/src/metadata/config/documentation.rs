@@ -26,6 +26,10 @@ const DOCUMENTATION: &[(&str, &str)] = &[
     ("compression.lz4.level", "The lz4 level if the broker compresses."),
     ("compression.type", "The compression of stored records. `producer` keeps the producer's compression, `uncompressed` removes it."),
     ("compression.zstd.level", "The zstd level if the broker compresses."),
+    ("confluent.key.schema.validation", "Whether the broker refuses a record whose key does not name a schema of its subject in the Schema Registry."),
+    ("confluent.key.subject.name.strategy", "The subject under which the schema of a key must be registered: TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy."),
+    ("confluent.value.schema.validation", "Whether the broker refuses a record whose value does not name a schema of its subject in the Schema Registry."),
+    ("confluent.value.subject.name.strategy", "The subject under which the schema of a value must be registered: TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy."),
     ("connections.max.idle.ms", "The time after which an idle connection is closed, in milliseconds."),
     ("consumer.assignment.interval.ms", "The shortest time between two assignments of a consumer group, in milliseconds."),
     ("consumer.heartbeat.interval.ms", "The time between two heartbeats of a consumer group's member, in milliseconds."),
@@ -52,6 +56,7 @@ const DOCUMENTATION: &[(&str, &str)] = &[
     ("index.interval.bytes", "The bytes of records between two index entries. A smaller value makes the index larger and lookups more exact."),
     ("inter.broker.listener.name", "The listener on which brokers talk to each other."),
     ("interval.ms", "The time between two pushes of a client's metrics, in milliseconds."),
+    ("key.schema.validation.mode", "What schema validation checks of a key: `id` only the schema's id, `full` also that the bytes fit the schema."),
     ("leader.replication.throttled.replicas", "The replicas whose copying is throttled at the leader: `partition:broker`, separated by commas, or `*`."),
     ("listener.security.protocol.map", "The security protocol of each listener: `NAME:PROTOCOL`, separated by commas."),
     ("listeners", "The addresses on which this node listens: `NAME://host:port`, separated by commas. Without a host it listens on all addresses."),
@@ -125,6 +130,7 @@ const DOCUMENTATION: &[(&str, &str)] = &[
     ("transaction.state.log.replication.factor", "The replication factor of the topic for transactions."),
     ("transactional.id.expiration.ms", "The time after which an idle transactional id is forgotten, in milliseconds."),
     ("unclean.leader.election.enable", "Whether a replica that is not in sync may become leader if there is no other. Records may be lost."),
+    ("value.schema.validation.mode", "What schema validation checks of a value: `id` only the schema's id, `full` also that the bytes fit the schema."),
 ];
 
 #[cfg(test)]

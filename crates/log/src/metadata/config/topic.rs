@@ -1,12 +1,17 @@
 //! Defines every topic config of Kafka 4.3, with the broker config that supplies its default.
 //!
 //! Source: `LogConfig`, `ServerTopicConfigSynonyms`.
+//!
+//! Differs: Kafka does not have the configs of schema validation. They count as internal, so that
+//! only a topic that sets them is described with them.
 
 use super::ConfigType::{Boolean, Double, Int, List, Long, String};
 use super::Importance::Medium;
 use super::Validator::{Any, AtLeast, Between, BetweenDoubles, GzipLevel, OneOf, SubsetOf, ThrottledReplicas};
 use super::broker::{LZ4_LEVEL, PREALLOCATE, TIERED};
 use super::{Definition, define, no_default};
+
+const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 
 #[rustfmt::skip]
 pub(super) const TOPIC: &[Definition] = &[
@@ -44,4 +49,11 @@ pub(super) const TOPIC: &[Definition] = &[
     define("remote.log.copy.disable", Boolean, "false", Any, Medium).harmless(TIERED),
     define("remote.log.delete.on.disable", Boolean, "false", Any, Medium).harmless(TIERED),
     no_default("internal.segment.bytes", Int, Any, Medium).internal(),
+    define("confluent.key.schema.validation", Boolean, "false", Any, Medium).internal(),
+    define("confluent.value.schema.validation", Boolean, "false", Any, Medium).internal(),
+    // Confluent's brokers take any class, so the controller judges these, and not the tools.
+    define("confluent.key.subject.name.strategy", String, TOPIC_NAME_STRATEGY, Any, Medium).internal(),
+    define("confluent.value.subject.name.strategy", String, TOPIC_NAME_STRATEGY, Any, Medium).internal(),
+    define("key.schema.validation.mode", String, "id", OneOf(&["id", "full"]), Medium).internal(),
+    define("value.schema.validation.mode", String, "id", OneOf(&["id", "full"]), Medium).internal(),
 ];
