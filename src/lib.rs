@@ -60,6 +60,7 @@
 //! | who a client is, and what it may do | `broker/net/handshake.rs`, `broker/access/`, then `crates/security` |
 //! | how a client is held to its quota | `broker/quota/`, then `broker/dispatch.rs` |
 //! | how metrics and the log get out | `broker/metrics/`, then `crates/service` |
+//! | how a record is checked against its schema | `broker/schema_validation/`, then `crates/serdes/src/validation/` |
 //! | how a schema gets its id | `crates/registry/src/rest/`, `rules/register.rs`, `writer.rs` |
 //! | when a connector's offsets are stored | `crates/connect-api/src/lib.rs`, then `crates/connect/src/worker/` |
 //! | what Streams does with a record | `crates/streams/src/task.rs`, then `dsl/` |

@@ -1,6 +1,9 @@
 //! All programs in one: `ottla serve` is the broker, `ottla schema-registry`, `ottla connect` and
 //! `ottla ui` are services for it, and the other commands are tools.
 
+#[path = "../schema_validation.rs"]
+mod schema_validation;
+
 use ottla::broker::container;
 use ottla::connect::plugins;
 use ottla::tools::{self, OwnCommand};
@@ -25,7 +28,7 @@ const COMPANIONS: &[Companion] = &[
 ];
 
 const SERVERS: [OwnCommand; 8] = [
-    OwnCommand { command: || serve_command(COMPANIONS), run: |words| serve_main(words, COMPANIONS) },
+    OwnCommand { command: || serve_command(COMPANIONS), run: |words| serve_main(words, COMPANIONS, schema_validation::open) },
     OwnCommand { command: service_command, run: |words| child::main(&words, COMPANIONS) },
     OwnCommand { command: container::command, run: container::main },
     OwnCommand { command: ottla_registry::command, run: ottla_registry::main },
@@ -35,4 +38,9 @@ const SERVERS: [OwnCommand; 8] = [
     OwnCommand { command: ottla_sql_cli::command, run: ottla_sql_cli::main },
 ];
 
-ottla::executable!(tools::internal::ottla_with_node(std::env::args_os().collect(), &SERVERS, check_start, env!("OTTLA_COMMIT")));
+ottla::executable!(tools::internal::ottla_with_node(
+    std::env::args_os().collect(),
+    &SERVERS,
+    |file, overrides| check_start(file, overrides, schema_validation::open),
+    env!("OTTLA_COMMIT")
+));

@@ -21,6 +21,12 @@ pub mod internal {
     use crate::broker::serve;
     pub use crate::broker::serve::check::check_start;
 
+    /// What a node needs to check records against schemas, which this crate does not know.
+    pub mod schema_validation {
+        pub use crate::broker::schema_validation::validator::{Attempt, OpenValidator, TopicValidator, Validator, Verdict};
+        pub use crate::controller::schema_validation::{Rule, Rules, Strategy};
+    }
+
     /// Returns the command of a service's process. It is hidden, because only a node runs it.
     pub fn service_command() -> clap::Command {
         clap::Command::new(child::COMMAND).about("Run a service for the node that has started this process").hide(true)
@@ -31,9 +37,9 @@ pub mod internal {
         serve::command_with(companions)
     }
 
-    /// As [`serve::main`], with `--with` for these services.
-    pub fn serve_main(args: Vec<OsString>, companions: &[Companion]) -> ExitCode {
-        serve::main_with(args, companions)
+    /// As [`serve::main`], with `--with` for these services, and able to validate schemas.
+    pub fn serve_main(args: Vec<OsString>, companions: &[Companion], open_validator: schema_validation::OpenValidator) -> ExitCode {
+        serve::main_with(args, companions, open_validator)
     }
 }
 

@@ -36,7 +36,13 @@ fn create(connection: &mut Connection, topic: CreatableTopic, version: i16) -> (
 }
 
 /// Changes one config: 0 sets it, 1 unsets it, 2 appends, 3 subtracts.
-fn alter(connection: &mut Connection, resource: (i8, &str), name: &str, operation: i8, value: Option<&str>) -> (ErrorCode, String) {
+pub(super) fn alter(
+    connection: &mut Connection,
+    resource: (i8, &str),
+    name: &str,
+    operation: i8,
+    value: Option<&str>,
+) -> (ErrorCode, String) {
     let config =
         AlterableConfig { name: name.to_owned(), config_operation: operation, value: value.map(str::to_owned), ..Default::default() };
     let resource = AlterConfigsResource {
@@ -50,7 +56,7 @@ fn alter(connection: &mut Connection, resource: (i8, &str), name: &str, operatio
     (code(result.error_code), result.error_message.unwrap_or_default())
 }
 
-fn describe(connection: &mut Connection, resource: (i8, &str)) -> DescribeConfigsResult {
+pub(super) fn describe(connection: &mut Connection, resource: (i8, &str)) -> DescribeConfigsResult {
     let resource = DescribeConfigsResource {
         resource_type: resource.0,
         resource_name: resource.1.to_owned(),

@@ -18,6 +18,7 @@ mod missing_disk;
 mod quotas;
 mod refusals;
 mod restart;
+mod schema_validation;
 mod settings;
 mod sole_node;
 mod start;

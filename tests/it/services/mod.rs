@@ -4,6 +4,7 @@ mod guards;
 #[cfg(target_os = "linux")]
 mod processes;
 mod rights;
+mod schema_validation;
 mod settings;
 
 use std::collections::BTreeMap;

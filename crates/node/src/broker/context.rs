@@ -36,6 +36,7 @@ use super::net::request_memory::RequestMemory;
 use super::quorum::ControllerHandle;
 use super::quota::Quotas;
 use super::request_context::{ListenerKind, RequestContext};
+use super::schema_validation::SchemaValidation;
 use super::share::SharePartitions;
 use super::tasks::spawn_blocking;
 use crate::broker::net::follower_connections::FollowerConnections;
@@ -134,6 +135,7 @@ pub(crate) struct Broker {
     pub(crate) share_persister: Arc<SharePersister>,
     pub(crate) shares: Arc<SharePartitions>,
     pub(crate) append_queue: AppendQueue,
+    pub(crate) schema_validation: Arc<SchemaValidation>,
 }
 
 /// Lets the handlers of a broker use the fields of its node directly, such as `broker.clock`.

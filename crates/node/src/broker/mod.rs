@@ -12,6 +12,7 @@
 //! | `access` | what a client may do |
 //! | `coordinators` | groups, transactions and the state of share groups |
 //! | `share` | which member of a share group has which records |
+//! | `schema_validation` | which records a topic with schemas takes |
 //! | `inter_broker` | calls to the other brokers of the cluster |
 //! | [`quorum`] | the metadata log, Raft and the controller |
 //! | `controller_link` | what connects a broker with a controller in another process |
@@ -61,6 +62,7 @@ mod quorum_parts;
 mod quota;
 mod reply;
 pub mod request_context;
+pub(crate) mod schema_validation;
 mod service_states;
 mod share;
 mod side_by_side;

@@ -28,6 +28,11 @@ pub(crate) fn note(name: &str, state: State) {
     });
 }
 
+/// Wakes the subscribers, although no state has changed.
+pub(crate) fn repeat() {
+    SERVICES.send_modify(|_| {});
+}
+
 pub(crate) fn note_end(name: &str, now_ms: i64, cause: String) {
     SERVICES.send_modify(|services| {
         if let Some(service) = services.iter_mut().find(|service| service.name == name) {

@@ -245,6 +245,10 @@ impl Controller {
             };
         }
         self.schema.validate(resource, &configs, existing)?;
+        if resource.type_ == ConfigResourceType::Topic {
+            let set = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect_map();
+            self.check_schema_validation(&resource.name, &set, existing)?;
+        }
         if is_new { Ok(()) } else { self.validate_existence(resource) }
     }
 

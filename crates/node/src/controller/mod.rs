@@ -28,6 +28,7 @@ pub mod producer_ids;
 pub mod quotas;
 pub mod reassignments;
 pub mod refusal;
+pub(crate) mod schema_validation;
 pub mod scram;
 pub mod sessions;
 pub mod tokens;
@@ -120,6 +121,8 @@ pub struct Controller {
     kraft_version: i16,
     /// Whether the Raft layer can upgrade kraft.version now, or why not.
     kraft_upgrade: Result<(), String>,
+    /// As they were before the last change of configs.
+    other_voters: Vec<i32>,
     /// The topic and partition with which the next pass of each periodic election goes on. Without
     /// them every pass would read all partitions that the earlier ones have done.
     next_to_balance: (String, i32),
@@ -157,6 +160,7 @@ impl Controller {
             sessions: sessions::Sessions::new(options.node_id, options.session_timeout_ms),
             kraft_version: 0,
             kraft_upgrade: Err("This controller cannot upgrade the version of this feature.".to_owned()),
+            other_voters: Vec::new(),
             next_to_balance: Default::default(),
             next_to_elect_uncleanly: Default::default(),
             now_ms: 0,

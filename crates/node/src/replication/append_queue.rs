@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use ottla_log::internal::{is_any_stalled, unless_stalled};
+use ottla_log::internal::{is_any_stalled, unless_stalled, validation};
 use tokio::sync::Semaphore;
 
 use super::partition::Partition;
@@ -54,13 +54,25 @@ impl AppendQueue {
     /// Waits for the turn of `batch`, then runs `append`, which appends it to `partition`. Returns
     /// the result of `append`.
     pub async fn run<T>(&self, partition: &Partition, batch: &BatchView<'_>, append: impl FnOnce() -> T) -> T {
-        self.run_inspected(partition, batch, |_| append()).await
+        self.run_inspected(partition, batch, None, |_| append()).await
     }
 
-    /// As [`AppendQueue::run`], and tells `append` what is known about the batch's records.
-    pub(crate) async fn run_inspected<T>(&self, partition: &Partition, batch: &BatchView<'_>, append: impl FnOnce(Content) -> T) -> T {
+    /// Inflates a compressed batch with a limited effort, and shows it to `read` if that was enough.
+    pub(crate) fn inflate(&self, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> Content {
+        validation::inspect_and_read(&self.inflaters, batch, read)
+    }
+
+    /// As [`AppendQueue::run`], and tells `append` what is known about the batch's records. `known`
+    /// is the result of [`AppendQueue::inflate`], if that was called.
+    pub(crate) async fn run_inspected<T>(
+        &self,
+        partition: &Partition,
+        batch: &BatchView<'_>,
+        known: Option<&Content>,
+        append: impl FnOnce(Content) -> T,
+    ) -> T {
         let started_ms = self.clock.monotonic_ms();
-        let (content, is_heavy) = self.inspect(partition, batch);
+        let (content, is_heavy) = self.inspect(partition, batch, known);
         if is_heavy {
             return self.run_heavy(|| append(content)).await;
         }
@@ -76,14 +88,17 @@ impl AppendQueue {
 
     /// Returns what a limited effort shows of a batch's records, and whether its append may take
     /// long.
-    fn inspect(&self, partition: &Partition, batch: &BatchView<'_>) -> (Content, bool) {
+    fn inspect(&self, partition: &Partition, batch: &BatchView<'_>, known: Option<&Content>) -> (Content, bool) {
         let Some(codec) = batch.header().compression().ok().filter(|&codec| codec != Compression::None) else {
             return (Content::Unknown, false);
         };
-        if self.trusts_compressed_batches && partition.log().is_ok_and(|log| log.can_trust(batch.header())) {
-            return (Content::Trusted, false);
-        }
-        let content = self.inflaters.inspect(batch);
+        let content = match known {
+            Some(content) => *content,
+            None if self.trusts_compressed_batches && partition.log().is_ok_and(|log| log.can_trust(batch.header())) => {
+                return (Content::Trusted, false);
+            }
+            None => self.inflaters.inspect(batch),
+        };
         let is_recompressed = || partition.log().is_ok_and(|log| log.config().compression_type.recompress(codec).is_some());
         match content {
             Content::Inflated { size_bytes, .. } => (content, size_bytes > HEAVY_RECOMPRESSION_BYTES && is_recompressed()),
@@ -91,7 +106,8 @@ impl AppendQueue {
         }
     }
 
-    async fn run_heavy<T>(&self, append: impl FnOnce() -> T) -> T {
+    /// Runs work that may take long, when it has its turn.
+    pub(crate) async fn run_heavy<T>(&self, append: impl FnOnce() -> T) -> T {
         // Appends to a disk that hangs may keep all turns.
         let _turn = Box::pin(unless_stalled(is_any_stalled, self.heavy.acquire())).await;
         tokio::task::block_in_place(append)

@@ -296,6 +296,7 @@ impl Publisher for DynamicConfig {
 fn is_static(name: &str) -> bool {
     OF_AUTHORIZER.contains(&name)
         || super::metrics::is_known(name)
+        || super::schema_validation::is_known(name)
         || super::scrub::NAMES.contains(&name)
         || name == super::HANG_TIMEOUT
         || config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)

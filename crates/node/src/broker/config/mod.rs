@@ -16,6 +16,7 @@ mod metrics;
 mod prefixes;
 mod references;
 mod schema;
+pub(crate) mod schema_validation;
 mod scrub;
 mod structured;
 
@@ -601,6 +602,7 @@ fn definition(name: &str) -> Option<&'static Definition> {
 pub(crate) fn is_secret(name: &str) -> bool {
     let name = metrics::tls_setting(name).unwrap_or(name);
     name == metrics::PASSWORD
+        || schema_validation::is_secret(name)
         || definition(name).is_some_and(Definition::is_sensitive)
         || BEYOND_KAFKA.contains(&(variables::without_prefixes(name), true))
 }
@@ -611,6 +613,7 @@ fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
     [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, HANG_TIMEOUT, DEATH_WATCH_ENABLE].contains(&name)
         || metrics::is_known(name)
+        || schema_validation::is_known(name)
         || scrub::NAMES.contains(&name)
         || variables::is_known(name)
         || access_settings::OF_AUTHORIZER.contains(&name)

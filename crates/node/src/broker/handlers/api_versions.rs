@@ -9,6 +9,7 @@
 use crate::broker::context::Node;
 use crate::broker::controller_link::envelope::is_forwardable;
 use crate::broker::request_context::{ListenerKind, RequestContext};
+use crate::controller::schema_validation;
 use crate::metadata::features;
 use crate::metadata::image::MetadataImage;
 use crate::protocol::api_key::ApiKey;
@@ -77,7 +78,8 @@ fn as_forwarded(node: &Node, ctx: &RequestContext, api: ApiVersion) -> Option<Ap
 fn supported(image: &MetadataImage, node_id: i32, version: i16) -> Vec<SupportedFeatureKey> {
     let of_broker = image.cluster.broker(node_id).map(|broker| &broker.supported_features);
     let features = of_broker.or_else(|| image.cluster.controllers.get(&node_id).map(|controller| &controller.supported_features));
-    let shown = features.into_iter().flatten().filter(|&(_, &(min, _))| version >= 4 || min > 0);
+    // Tools would offer to upgrade a feature that only nodes read.
+    let shown = features.into_iter().flatten().filter(|&(name, &(min, _))| name != schema_validation::FEATURE && (version >= 4 || min > 0));
     shown
         .map(|(name, &(min_version, max_version))| SupportedFeatureKey {
             name: name.clone(),

@@ -13,6 +13,7 @@
 //! - Before the first batch of a transaction is appended to a partition, the transaction
 //!   coordinator verifies that the partition belongs to the transaction. From version 12 on it adds
 //!   the partition (KIP-890). Clients know TRANSACTION_ABORTABLE from version 11 on.
+//! - Differs: a topic can have its records checked against their schemas before the append.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use crate::broker::coordinators::transaction_verification::{self, TransactionSup
 use crate::broker::leader_endpoints;
 use crate::broker::reply::Answer;
 use crate::broker::request_context::RequestContext;
+use crate::broker::schema_validation::topic::{Produced, Rejection};
 use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
@@ -75,6 +77,20 @@ impl From<PartitionAppendError> for Refusal {
                 // Kafka sends the text only if it also names records at fault.
             ) => Refusal { message: (!record_errors.is_empty()).then_some(message), record_errors, ..code.into() },
             _ => code.into(),
+        }
+    }
+}
+
+impl Refusal {
+    fn of_append(partition: &Partition, error: PartitionAppendError) -> Refusal {
+        let log_start_offset = if tells_log_start(&error) { partition.log().map_or(-1, |log| log.log_start_offset()) } else { -1 };
+        Refusal { log_start_offset, ..error.into() }
+    }
+
+    fn of_schemas(partition: &Partition, rejection: Rejection) -> Refusal {
+        match rejection {
+            Rejection::Records(error) => Refusal::of_append(partition, PartitionAppendError::Log(error)),
+            Rejection::Batch(code, message) => Refusal { message, ..code.into() },
         }
     }
 }
@@ -333,20 +349,23 @@ async fn append_partition(
         Box::pin(partition.await_disk(acks != 0)).await?;
     }
     let transaction = shared.transaction.of_partition(topic, data.index)?;
+    let mut known = None;
+    if let Some(validated) = broker.schema_validation.of(topic) {
+        let checked = Box::pin(validated.check(Produced { ctx, queue: &broker.append_queue, partition: &partition, batch: &batch })).await;
+        known = Some(checked.map_err(|rejection| Refusal::of_schemas(&partition, rejection))?);
+    }
     let append = LeaderAppend { origin: AppendOrigin::Client, transaction };
     let append = |content| {
-        let info = partition.append_inspected(batch.bytes(), content, append, acks).map_err(|error| {
-            let log_start_offset = if tells_log_start(&error) { partition.log().map_or(-1, |log| log.log_start_offset()) } else { -1 };
-            Refusal { log_start_offset, ..error.into() }
-        })?;
+        let info =
+            partition.append_inspected(batch.bytes(), content, append, acks).map_err(|error| Refusal::of_append(&partition, error))?;
         let is_done = is_acknowledged(&partition, acks, info.last_offset, info.last_leader_epoch)?;
         Ok::<_, Refusal>((info, is_done))
     };
-    let mut appended = broker.append_queue.run_inspected(&partition, &batch, &append).await;
+    let mut appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
     if appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower)
         && partition.comes_to_lead(&ctx.connection.leader_patience).await
     {
-        appended = broker.append_queue.run_inspected(&partition, &batch, &append).await;
+        appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
     }
     let (info, is_done) = appended?;
     let response = PartitionProduceResponse {

@@ -99,6 +99,7 @@ fn of_broker(out: &mut Exposition, broker: &Broker, per_partition: bool, now: &R
     groups::share_coordinator(out, broker, per_partition);
     node::telemetry(out, broker);
     node::fetch_sessions(out, broker);
+    broker.schema_validation.metrics(out, &image);
 }
 
 /// Returns how long the runtime's threads, which serve all requests, have worked so far.

@@ -30,6 +30,7 @@ use crate::broker::net::endpoints::Bound;
 use crate::broker::net::listener::Admissions;
 use crate::broker::net::ports::Reserved;
 use crate::broker::quorum::{BrokerOptions, QuorumError};
+use crate::broker::schema_validation::SchemaValidation;
 use crate::broker::share::SharePartitions;
 use crate::broker::tasks::boxed;
 use crate::common::clock::Clock;
@@ -64,6 +65,7 @@ pub(super) struct BrokerParts {
     share_coordinator: Arc<ShareCoordinator>,
     share_persister: Arc<SharePersister>,
     shares: Arc<SharePartitions>,
+    schema_validation: Arc<SchemaValidation>,
 }
 
 impl BrokerParts {
@@ -112,6 +114,7 @@ impl BrokerParts {
             share_coordinator,
             share_persister,
             shares,
+            schema_validation: Arc::default(),
         }
     }
 
@@ -120,10 +123,11 @@ impl BrokerParts {
     }
 
     /// Returns the parts that follow the metadata. The partitions come before the coordinators that
-    /// read them.
+    /// read them, and after the rules for what they may take.
     pub(super) fn publishers(&self) -> Vec<Arc<dyn Publisher>> {
         vec![
             Arc::clone(&self.telemetry) as _,
+            Arc::clone(&self.schema_validation) as _,
             Arc::clone(&self.replicas) as _,
             Arc::clone(&self.groups) as _,
             Arc::clone(&self.transactions) as _,
@@ -170,6 +174,7 @@ impl BrokerParts {
             share_coordinator: self.share_coordinator,
             share_persister: self.share_persister,
             shares: self.shares,
+            schema_validation: self.schema_validation,
         });
         let accepting = tokio::spawn(boxed(acceptors::run(Role::Broker(Arc::clone(&broker)), Arc::clone(&config), bound, admissions)));
         let housekeeping = housekeeping::start(&config, &broker, &given_up);

@@ -11,6 +11,7 @@ mod command_line;
 mod companions;
 mod environment;
 mod nodes;
+mod own_registry;
 mod secure;
 mod stays_secure;
 
@@ -37,6 +38,8 @@ use super::load_bar::{LoadBar, LogLines};
 use super::missing_disk;
 use super::server::Server;
 use crate::broker::config::BrokerConfig;
+use crate::broker::schema_validation::registry;
+use crate::broker::schema_validation::validator::{OpenValidator, Validator};
 use crate::broker::service_states;
 use crate::common::clock::SystemClock;
 use crate::common::errors::one_line;
@@ -49,14 +52,18 @@ const LAST_WORK_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Runs a node with the arguments after `ottla serve`, until it ends.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    main_with(args.into_iter().collect(), &[])
+    main_with(args.into_iter().collect(), &[], no_validator)
+}
+
+fn no_validator(_: &BTreeMap<String, String>, _: fn(&str)) -> Result<Box<dyn Validator>, String> {
+    Err("this program embeds a broker without that ability".to_owned())
 }
 
 pub(crate) fn command_with(companions: &[Companion]) -> clap::Command {
     companions::add_option(command(), companions)
 }
 
-pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion]) -> ExitCode {
+pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion], open_validator: OpenValidator) -> ExitCode {
     let options = match Options::parse_with(args, companions) {
         Ok(options) => options,
         Err(Stop::Help(help)) => {
@@ -69,7 +76,7 @@ pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion]) -> ExitCo
         }
     };
     let logging = loggers::start(if options.json_log { LogFormat::Json } else { LogFormat::Text }, || LogLines);
-    match logging.map_err(anyhow::Error::msg).and_then(|()| run(options)) {
+    match logging.map_err(anyhow::Error::msg).and_then(|()| run(options, open_validator)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let _ = writeln!(std::io::stderr(), "ottla serve: {}", one_line(&error));
@@ -78,7 +85,7 @@ pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion]) -> ExitCo
     }
 }
 
-fn run(mut options: Options) -> anyhow::Result<()> {
+fn run(mut options: Options, open_validator: OpenValidator) -> anyhow::Result<()> {
     let temporary = options.temporary_dir()?;
     if let Some(count) = options.nodes {
         return nodes::run(&options, count, temporary.as_ref().map(tempfile::TempDir::path));
@@ -91,6 +98,8 @@ fn run(mut options: Options) -> anyhow::Result<()> {
     if !options.expects_no_data() {
         missing_disk::check_node(&config)?;
     }
+    let has_registry = companions::has_registry(&options.companions) || std::env::var_os(own_registry::ON_STDIN).is_some();
+    registry::prepare(open_validator, config.originals(), has_registry);
     open_files::raise_limit();
     let runtime = Workers::start().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, secured.as_ref(), &options));
@@ -119,12 +128,16 @@ fn check_properties(options: &Options, file: &PropertiesFile, config: &BrokerCon
     stays_secure::check_node(options, config)
 }
 
+fn take_line_of_parent(line: &[u8]) {
+    service_states::take_line(line);
+    own_registry::take_line(line);
+}
+
 /// Starts the node, with a progress bar on a terminal if it is wanted. Then prints that the node is
 /// ready, and waits for the signal to stop.
 async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Options) -> anyhow::Result<()> {
     let has_parent = options.until_stdin_ends && std::env::var_os(service_states::ON_STDIN).is_some();
-    let mut stop =
-        if has_parent { StopSignals::with_lines(service_states::take_line) } else { StopSignals::new(options.until_stdin_ends) }?;
+    let mut stop = if has_parent { StopSignals::with_lines(take_line_of_parent) } else { StopSignals::new(options.until_stdin_ends) }?;
     let config = Arc::new(config);
     let dirs = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
     let progress = Arc::new(LoadProgress::default());

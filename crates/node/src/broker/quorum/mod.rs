@@ -66,6 +66,7 @@ pub(crate) use self::stored::StoredMetadata;
 use self::stored::StoredQuorum;
 use self::thread::{OpenedQuorum, QuorumThread};
 use crate::broker::controller_link::link::ControllerLink;
+use crate::broker::schema_validation::registry;
 use crate::client::nodes::NodeConnections;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
@@ -77,7 +78,7 @@ use crate::metadata::publisher::Publisher;
 use crate::metadata::record::RecordError;
 use crate::metadata::replay::ReplayError;
 use crate::metadata::schema::ConfigSchema;
-use crate::protocol::codec::EncodeError;
+use crate::protocol::codec::{EncodeError, VersionRange};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{
     BrokerRegistrationRequest, ControllerRegistrationRequest, broker_registration_request, controller_registration_request,
@@ -181,7 +182,7 @@ impl BrokerOptions {
             security_protocol: endpoint.security_protocol,
             ..Default::default()
         });
-        let features = features::SUPPORTED.iter().map(|&(name, range)| broker_registration_request::Feature {
+        let features = supported_features().map(|(name, range)| broker_registration_request::Feature {
             name: name.to_owned(),
             min_supported_version: range.min,
             max_supported_version: range.max,
@@ -493,8 +494,13 @@ impl Quorum {
     }
 }
 
+/// Returns the features with which this node registers.
+fn supported_features() -> impl Iterator<Item = (&'static str, VersionRange)> {
+    features::SUPPORTED.into_iter().chain(registry::feature())
+}
+
 fn controller_registration(node_id: i32, endpoint: &VoterEndpoint, random: &mut Random) -> ControllerRegistrationRequest {
-    let features = features::SUPPORTED.iter().map(|&(name, range)| controller_registration_request::Feature {
+    let features = supported_features().map(|(name, range)| controller_registration_request::Feature {
         name: name.to_owned(),
         min_supported_version: range.min,
         max_supported_version: range.max,

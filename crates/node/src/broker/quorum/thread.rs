@@ -47,7 +47,7 @@ use super::{BrokerOptions, QuorumError};
 use crate::common::clock::Clock;
 use crate::common::histogram::Histogram;
 use crate::common::random::Random;
-use crate::controller::operation::OperationResponse;
+use crate::controller::operation::{Operation, OperationResponse};
 use crate::controller::unlimited;
 use crate::metadata::publisher::Publisher;
 use crate::protocol::error_code::ErrorCode;
@@ -377,9 +377,19 @@ impl QuorumThread {
         }
     }
 
+    /// Whether a topic may validate schemas depends on the voters, which only the Raft engine knows.
+    fn maybe_tell_of_voters(&mut self, operation: &Operation) {
+        let sets_configs =
+            matches!(operation, Operation::CreateTopics(_) | Operation::AlterConfigs(_) | Operation::IncrementalAlterConfigs(_));
+        if sets_configs && let Controlling::Active(active) = &mut self.controlling {
+            active.controller.set_other_voters(self.engine.other_voters().iter().map(|voter| voter.id).collect());
+        }
+    }
+
     fn receive(&mut self, message: Message) -> Result<(), QuorumError> {
         if let Message::Operation(submitted) = &message {
             self.maybe_upgrade_kraft_version(&submitted.operation)?;
+            self.maybe_tell_of_voters(&submitted.operation);
         }
         match message {
             Message::Operation(submitted) => match &mut self.controlling {

@@ -27,6 +27,8 @@ use crate::broker::node::server::{check_config, open_listeners};
 use crate::broker::node::start_error::StartError;
 use crate::broker::node::{founding, missing_disk};
 use crate::broker::quorum::{Quorum, StoredMetadata};
+use crate::broker::schema_validation::registry;
+use crate::broker::schema_validation::validator::OpenValidator;
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::errors::one_line;
 use crate::common::random::Random;
@@ -70,9 +72,9 @@ const LISTENERS: Area = Area {
 };
 
 /// Checks the start of `ottla serve --config FILE` with these values of `--override`.
-pub fn check_start(file: &str, overrides: &[&str]) -> StartCheck {
+pub fn check_start(file: &str, overrides: &[&str], open_validator: OpenValidator) -> StartCheck {
     let mut check = Check::default();
-    check.node(file, overrides);
+    check.node(file, overrides, open_validator);
     check.found
 }
 
@@ -82,9 +84,13 @@ struct Check {
 }
 
 impl Check {
-    fn node(&mut self, file: &str, overrides: &[&str]) {
+    fn node(&mut self, file: &str, overrides: &[&str], open_validator: OpenValidator) {
         let Some((options, config)) = self.settings(file, overrides) else { return };
         self.found.node_id = Some(config.node_id);
+        self.step(SETTINGS, || {
+            registry::check(open_validator, config.originals());
+            Ok(())
+        });
         let clock: Arc<dyn Clock> = SystemClock::shared();
         let is_valid = self.step(SETTINGS, || check_config(&config).map_err(advice::explained)).is_some();
         let is_running = config.log_dirs.iter().chain(metadata_only_dir(&config)).any(|dir| is_in_use(dir).unwrap_or(false));

@@ -23,9 +23,10 @@ use tokio::process::ChildStdin;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::{MAX_NODES, Options};
-use super::companions::{Companions, Host};
+use super::companions::{Companions, Host, has_registry};
 use super::secure::{Secured, node_security};
-use super::stays_secure;
+use super::{own_registry, stays_secure};
+use crate::broker::config::schema_validation::URL;
 use crate::broker::node::missing_disk;
 use crate::broker::service_states;
 use crate::common::inert::shell_word;
@@ -138,6 +139,9 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
                             started = starting => if started.is_err() { break started },
                             () = stop.received() => break Ok(()),
                         }
+                        if let Err(error) = share_registry(options, nodes) {
+                            break Err(error);
+                        }
                         let _ = writeln!(std::io::stdout(), "ottla ready on {all} ({} nodes, data in {})", nodes.len(), dir.display());
                         if let Some(secured) = secured {
                             secured.print_how_to_connect(&all);
@@ -163,6 +167,16 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
     companions.stop().await;
     stop_in_turn(running, &mut happened).await;
     result
+}
+
+/// Lets the nodes validate schemas against the cluster's own registry, unless the user names another.
+fn share_registry(options: &Options, nodes: &[PlannedNode]) -> anyhow::Result<()> {
+    if options.overrides(URL) {
+        return Ok(());
+    }
+    service_states::repeat();
+    let add = |file: PathBuf| own_registry::add_to_file(&file).with_context(|| format!("cannot write {}", file.display()));
+    nodes.iter().map(PlannedNode::properties_file).try_for_each(add)
 }
 
 /// Stops one node after the other, so that each can hand its partitions on.
@@ -192,6 +206,9 @@ fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>)
     let mut command = Command::new(program);
     command.arg("serve").arg("--config").arg(node.properties_file()).arg("--until-stdin-ends").args(options.words_for_nodes());
     command.env(service_states::ON_STDIN, "1");
+    if has_registry(&options.companions) {
+        command.env(own_registry::ON_STDIN, "1");
+    }
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
     let mut child = command.spawn().with_context(|| format!("cannot start node {}", node.id))?;
     let pid = Pid::from_child(&child);
@@ -210,12 +227,12 @@ fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>)
 }
 
 /// Keeps a node's standard input open for as long as this process lives, and writes the states of the
-/// services to it.
+/// services to it, and how to reach the registry.
 async fn tell_of_services(mut input: ChildStdin) {
     let mut states = service_states::subscribe();
     while states.changed().await.is_ok() {
-        let line = service_report::to_json(&states.borrow_and_update()) + "\n";
-        let _ = input.write_all(line.as_bytes()).await;
+        let lines = service_report::to_json(&states.borrow_and_update()) + "\n" + &own_registry::line().unwrap_or_default();
+        let _ = input.write_all(lines.as_bytes()).await;
     }
 }
 

@@ -8,6 +8,7 @@ use clap::{Arg, ArgAction, Command};
 use ottla_service::companion::Companion;
 use ottla_service::rest_config::securing;
 
+use crate::broker::node::serve::own_registry;
 use crate::common::properties::PropertiesFile;
 
 /// Returns `serve` with the option `--with`, if there is a service to choose.
@@ -79,6 +80,10 @@ pub(in super::super) fn choose(
         chosen.push(Chosen { companion: *companion, listen, is_named, properties });
     }
     Ok(chosen)
+}
+
+pub(in super::super) fn has_registry(chosen: &[Chosen]) -> bool {
+    chosen.iter().any(|service| service.companion.name == own_registry::SERVICE)
 }
 
 impl Chosen {

@@ -21,8 +21,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant};
 
-pub(super) use self::choice::{Chosen, add_option, choose, take_from_file};
+pub(super) use self::choice::{Chosen, add_option, choose, has_registry, take_from_file};
 use self::supervisor::Supervisor;
+use super::own_registry;
 use crate::common::properties;
 use crate::metadata::config::container::IN_CONTAINER;
 
@@ -74,12 +75,16 @@ impl Companions {
         for (service, begin, ready) in turns {
             let (name, (listen, taken)) = (service.companion.name, service.place(shared.in_container));
             let security = host.certificates.map(|directory| security(directory, host.properties)).transpose()?;
-            let _ = begin.send(Surroundings { listen, security, properties: service.properties.clone(), ..shared.clone() });
+            let _ =
+                begin.send(Surroundings { listen, security: security.clone(), properties: service.properties.clone(), ..shared.clone() });
             let ready = ready.await.context("the services' thread has ended")?.map_err(|problem| anyhow!("{name}: {problem}"))?;
             let note = taken.map(|port| format!(" (a free port, because {port} is taken)")).unwrap_or_default();
             self.ready_lines.push(ready.line + &note);
             shared.siblings.insert(name.to_owned(), ready.url);
             shared.sibling_topics.extend(ready.topics);
+            if let Some(url) = shared.sibling(name).filter(|_| name == own_registry::SERVICE) {
+                own_registry::announce(url, security.as_ref());
+            }
         }
         Ok(())
     }

@@ -1,0 +1,127 @@
+//! Lets topics refuse records that do not name, or do not fit, a schema in a Schema Registry. This
+//! file follows the metadata to know which topics do.
+//!
+//! - [`validator`] has the traits behind which schemas are. This crate knows none.
+//! - [`registry`] has the node's validator.
+//! - [`topic`] checks a batch, and [`deferred`] keeps a producer's order meanwhile.
+//!
+//! Invariant: only a client's produce request is checked, and no follower, marker or coordinator.
+//! Invariant: a broker that cannot check a topic's records appends none of them.
+
+mod deferred;
+pub(crate) mod registry;
+pub(crate) mod topic;
+pub(crate) mod validator;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+
+use ottla_service::exposition::{Exposition, Labels};
+use tracing::{error, info, warn};
+
+use self::topic::ValidatedTopic;
+use crate::controller::schema_validation::{ADVICE, FEATURE, Rules, is_exempt};
+use crate::metadata::delta::MetadataDelta;
+use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use crate::metadata::publisher::Publisher;
+
+type Topics = BTreeMap<String, Arc<ValidatedTopic>>;
+
+/// The topics that validate schemas.
+#[derive(Default)]
+pub(crate) struct SchemaValidation {
+    /// Spares the produce requests of other clusters the lock.
+    is_used: AtomicBool,
+    topics: RwLock<Topics>,
+}
+
+impl SchemaValidation {
+    #[inline]
+    pub(crate) fn of(&self, topic: &str) -> Option<Arc<ValidatedTopic>> {
+        if self.is_used.load(Ordering::Acquire) { self.topics().get(topic).cloned() } else { None }
+    }
+
+    fn topics(&self) -> RwLockReadGuard<'_, Topics> {
+        self.topics.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A topic whose rules stay the same keeps what it knows of ids, which the registry may be unable
+    /// to tell it again.
+    fn update(&self, image: &MetadataImage, topic: &str) {
+        let configs = image.configs.resource(&ConfigResource::topic(topic)).filter(|_| !is_exempt(topic));
+        let rules = configs.map_or(Ok(Rules::default()), |configs| Rules::of(configs));
+        let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+        if rules.as_ref().is_ok_and(Rules::is_empty) {
+            if topics.remove(topic).is_some() && image.topics.topic(topic).is_some() {
+                info!("the topic {topic} no longer validates schemas");
+            }
+        } else if topics.get(topic).is_none_or(|known| known.rules != rules) {
+            if let Err(problem) = &rules {
+                error!("the topic {topic} takes no records until its configs are corrected: {problem}");
+            }
+            topics.insert(topic.to_owned(), Arc::new(ValidatedTopic::new(rules)));
+        }
+        self.is_used.store(!topics.is_empty(), Ordering::Release);
+    }
+
+    /// Names the nodes among `is_news` that have registered without a registry.
+    fn warn_of_unable_nodes(&self, image: &MetadataImage, is_news: impl Fn(i32) -> bool) {
+        let Some(topic) = self.topics().keys().next().cloned() else { return };
+        for id in unable_brokers(image).filter(|&id| is_news(id)) {
+            error!(
+                "broker {id} cannot validate schemas for topics such as {topic}, so it refuses their records, or appends them unchecked \
+                 if it is Apache Kafka or an older ottla: {ADVICE}"
+            );
+        }
+        let controllers = image.cluster.controllers.values().filter(|it| is_news(it.id) && image.cluster.broker(it.id).is_none());
+        for id in controllers.filter(|it| !it.supported_features.contains_key(FEATURE)).map(|it| it.id) {
+            warn!("if controller {id} is Apache Kafka and still in the quorum, topics such as {topic} can lose their schema validation");
+        }
+    }
+
+    /// Adds nothing unless a topic validates schemas.
+    pub(crate) fn metrics(&self, out: &mut Exposition, image: &MetadataImage) {
+        let topics = self.topics().clone();
+        if topics.is_empty() {
+            return;
+        }
+        let each = |counter: fn(&ValidatedTopic) -> &AtomicU64| {
+            topics.iter().map(move |(name, topic)| (Labels::one("topic", name), counter(topic).load(Ordering::Relaxed) as f64))
+        };
+        let help = "Records that were refused because of their schema.";
+        out.counter("ottla_schema_validation_invalid_records", help, each(|topic| &topic.invalid_records));
+        let help = "Batches that could not be checked, and that their producers must retry.";
+        out.counter("ottla_schema_validation_deferred_batches", help, each(|topic| &topic.deferred_batches));
+        let help = "Registered brokers that cannot validate schemas.";
+        out.value("ottla_schema_validation_unable_brokers", help, unable_brokers(image).count() as f64);
+        if let Ok(validator) = registry::validator() {
+            let (lookups, failures) = validator.lookups();
+            out.count("ottla_schema_validation_lookups", "Ids about which the registry was asked.", lookups as f64);
+            out.count("ottla_schema_validation_failed_lookups", "Lookups that the registry did not answer.", failures as f64);
+        }
+    }
+}
+
+fn unable_brokers(image: &MetadataImage) -> impl Iterator<Item = i32> {
+    image.cluster.brokers.values().filter(|broker| !broker.supported_features.contains_key(FEATURE)).map(|broker| broker.id)
+}
+
+impl Publisher for SchemaValidation {
+    fn name(&self) -> &str {
+        "SchemaValidation"
+    }
+
+    fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        let was_used = self.is_used.load(Ordering::Acquire);
+        let configured = delta.changed_configs().iter().filter(|resource| resource.type_ == ConfigResourceType::Topic);
+        for topic in configured.map(|resource| &resource.name).chain(delta.deleted_topics().map(|topic| &topic.name)) {
+            self.update(image, topic);
+        }
+        if !was_used {
+            self.warn_of_unable_nodes(image, |_| true);
+        } else if !(delta.changed_brokers().is_empty() && delta.changed_controllers().is_empty()) {
+            self.warn_of_unable_nodes(image, |id| delta.changed_brokers().contains(&id) || delta.changed_controllers().contains(&id));
+        }
+    }
+}
