@@ -7,9 +7,18 @@ use prost_reflect::DescriptorPool;
 use super::tree::{Budget, File};
 use super::{descriptor, parser};
 
-/// The files in `google/protobuf`, which `prost-reflect` brings.
-const WELL_KNOWN: [&str; 11] =
-    ["any", "api", "descriptor", "duration", "empty", "field_mask", "source_context", "struct", "timestamp", "type", "wrappers"];
+/// The files in `google/protobuf` that `prost-reflect` brings as they are today.
+const WELL_KNOWN: [&str; 8] = ["any", "duration", "empty", "field_mask", "source_context", "struct", "timestamp", "wrappers"];
+
+/// Those of which it has old versions. Each text says where it comes from.
+const COPIED: [(&str, &str); 3] = [
+    ("api", include_str!("built_in/api.proto")),
+    ("descriptor", include_str!("built_in/descriptor.proto")),
+    ("type", include_str!("built_in/type.proto")),
+];
+
+/// Those that only declare features for generated code, so that nothing needs their content.
+const LANGUAGE_FEATURES: [&str; 3] = ["cpp_features", "go_features", "java_features"];
 
 /// The other files, without `.proto`, and their declarations. The folder is the package.
 const DECLARED: [(&str, &str); 19] = [
@@ -76,7 +85,7 @@ const DECLARED: [(&str, &str); 19] = [
 /// Returns whether a schema may import this path without a reference.
 pub fn is_built_in(import: &str) -> bool {
     import.strip_suffix(".proto").is_some_and(|stem| match stem.strip_prefix("google/protobuf/") {
-        Some(name) => WELL_KNOWN.contains(&name),
+        Some(name) => WELL_KNOWN.contains(&name) || LANGUAGE_FEATURES.contains(&name) || COPIED.iter().any(|copied| copied.0 == name),
         None => DECLARED.iter().any(|declared| declared.0 == stem),
     })
 }
@@ -90,12 +99,14 @@ pub(super) fn files() -> &'static [(String, File)] {
             let bytes = pool.get_file_by_name(&path).expect("the global pool has the well-known types").encode_to_vec();
             (path, descriptor::read(&bytes, &mut Budget::default()))
         });
+        let copied =
+            COPIED.iter().map(|(name, text)| (format!("google/protobuf/{name}.proto"), parser::parse(text, &mut Budget::default())));
         let declared = DECLARED.iter().map(|(stem, declarations)| {
             let package = stem.rsplit_once('/').map_or("", |parts| parts.0).replace('/', ".");
             let text = format!("syntax = \"proto3\"; package {package}; {declarations}");
             (format!("{stem}.proto"), parser::parse(&text, &mut Budget::default()))
         });
-        well_known.chain(declared).map(|(path, file)| (path, file.expect("a built-in file is valid"))).collect()
+        well_known.chain(copied).chain(declared).map(|(path, file)| (path, file.expect("a built-in file is valid"))).collect()
     });
     &FILES
 }
