@@ -11,7 +11,8 @@ fuzz_target!(|input: (&str, &[u8], &str)| {
     let Ok(schema) = parse(SchemaType::Protobuf, text, &[], Strictness::Stored) else { return };
     let _ = schema.formatted("serialized");
     let _ = schema.incompatibilities(&*schema, Policy::Strict);
-    if let Ok(codec) = schema.codec(&CodecOptions::default()) {
+    for plain_json in [false, true] {
+        let Ok(codec) = schema.codec(&CodecOptions { plain_json, ..CodecOptions::default() }) else { return };
         let _ = codec.decode(&[], record, &mut Vec::new());
         let _ = codec.encode(json, &mut Vec::new());
     }

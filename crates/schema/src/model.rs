@@ -130,6 +130,7 @@ pub(crate) fn marked(bytes: &[u8]) -> String {
 pub struct CodecOptions {
     /// Avro: unions are written without the name of their branch, and logical types as people read
     /// them. Without it the text is that of Apache Avro's JSON encoding. `encode` then takes both.
+    /// Protobuf: the JSON has just what the record has, unlike that of Confluent's tools.
     pub plain_json: bool,
     /// Decoding gives values that a condition can compare, although they may not read back: an Avro
     /// union never names its branch, and Protobuf's integers of 64 bits are numbers, not strings.
@@ -159,6 +160,12 @@ pub trait Codec: Send + Sync {
     /// Appends the record to `out` as JSON. `message_path` holds the indexes of a Protobuf message,
     /// and is empty if the record has none.
     fn decode(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError>;
+
+    /// Decodes a record, and returns how many of its fields the JSON lacks because the schema does
+    /// not have them. Only Protobuf passes over such fields, and only plain JSON counts them.
+    fn decode_counting(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<usize, CodecError> {
+        self.decode(message_path, bytes, out).map(|()| 0)
+    }
 
     /// Appends the record that the JSON text describes to `out`.
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError>;

@@ -283,6 +283,30 @@ fn a_message_without_a_required_field_is_not_written() {
 }
 
 #[test]
+fn groups_and_the_features_of_editions_are_obeyed() {
+    let proto2 = "message R { optional int32 a = 1; repeated group G = 2 { optional int32 x = 1; } }";
+    let edition = "edition = '2023'; option features.message_encoding = DELIMITED; message R {
+        int32 a = 1; R.N n = 2; int32 b = 3 [features.field_presence = IMPLICIT]; map<int32, N> m = 4; repeated int32 r = 5;
+        message N { int32 x = 1 [features.field_presence = LEGACY_REQUIRED]; } }";
+    for (text, bytes, expected) in [
+        (proto2, &[0x13, 8, 7, 0x14, 0x13, 0x14][..], "Struct{g=[Struct{x=7}, Struct{}]}"),
+        (
+            edition,
+            &[8, 0, 0x13, 8, 0, 0x14, 0x22, 6, 8, 1, 0x12, 2, 8, 7, 0x2a, 1, 5],
+            "Struct{a=0,n=Struct{x=0},b=0,m={1=Struct{x=7}},r=[5]}",
+        ),
+        (edition, &[], "Struct{b=0,m={},r=[]}"),
+    ] {
+        let (plan, mut again) = (plan(&protobuf::FORMAT, text, Options::default()).expect("a plan"), Vec::new());
+        let unknown_group = [0x7b, 8, 1, 0x7c];
+        let read = plan.read([bytes, &unknown_group].concat().into()).expect("read");
+        assert_eq!(read.value.to_string(), expected);
+        plan.write(&read.value, &mut again).expect("written");
+        assert_eq!(again, bytes);
+    }
+}
+
+#[test]
 fn milliseconds_are_not_written_as_microseconds() {
     let micros = plan(&avro::FORMAT, r#"{"type":"long","logicalType":"timestamp-micros"}"#, Options::default()).expect("a plan");
     assert!(micros.write(&Value::Timestamp(1), &mut Vec::new()).is_err());

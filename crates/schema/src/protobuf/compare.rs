@@ -1,13 +1,15 @@
 //! Finds what keeps a reader's schema from reading a writer's records.
 //!
 //! Messages are paired by name and fields by number. Enums, names of fields, options, services and
-//! the order of declarations never matter.
+//! the order of declarations never matter. Features matter only if a text names an edition. Confluent's
+//! registry refuses such texts, and its verdicts on all others must be kept.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use indexmap::IndexMap;
 use ottla_wire::internal::java::hash::sort_as_map;
 
+use super::features::{Features, Presence};
 use super::names::{Definition, Names, Scope};
 use super::tree::{Field, File, Label, Message, Oneof, Type, scalar_number};
 use crate::limits::DEPTH;
@@ -160,6 +162,10 @@ impl<'a> Side<'a> {
         }
     }
 
+    fn features(&self, scope: Scope, field: &Field) -> Features {
+        self.names.node(scope).features.of_field(field)
+    }
+
     /// Returns a message, its name within its package, and whether it comes from an import.
     fn definition(&self, scope: Option<Scope>) -> Option<(&'a Message, Vec<&'a str>, bool)> {
         let Some((Definition::Message(message), file)) = self.names.node(scope?).definition else { return None };
@@ -246,8 +252,22 @@ impl<'a> Comparison<'a> {
         self.open.pop();
     }
 
+    fn obeys_features(&self) -> bool {
+        self.reader.file.has_edition() || self.writer.file.has_edition()
+    }
+
+    fn is_required(&self, side: &Side<'a>, scope: Scope, field: &Field) -> bool {
+        field.label == Some(Label::Required) || self.obeys_features() && side.features(scope, field).presence == Presence::Required
+    }
+
+    /// Returns whether only one side encodes the message in a field as a group.
+    fn differ_in_encoding(&self, place: &Place<'a>, [new, old]: [&Field; 2]) -> bool {
+        self.obeys_features()
+            && self.reader.features(place.reader, new).is_delimited != self.writer.features(place.writer, old).is_delimited
+    }
+
     fn added(&mut self, place: &Place<'a>, member: Member<'a>) {
-        if member.0.label == Some(Label::Required) {
+        if self.is_required(&self.reader, place.reader, member.0) {
             let reason = "the reader requires this field, and the writer does not have it".to_owned();
             self.report(Change::RequiredAdded, &place.at_field(member), &member.0.name, reason);
         }
@@ -259,7 +279,7 @@ impl<'a> Comparison<'a> {
                 Change::OneofFieldRemoved,
                 format!("the writer can set this field of the oneof {}, and the reader does not have it", oneof.name),
             ),
-            (field, None) if field.label == Some(Label::Required) => {
+            (field, None) if self.is_required(&self.writer, place.writer, field) => {
                 (Change::RequiredRemoved, "the writer has this field as required, and the reader does not have it".to_owned())
             }
             _ => return,
@@ -303,6 +323,10 @@ impl<'a> Comparison<'a> {
             (Shape::Map(new_key, new_value), Shape::Map(old_key, old_value)) => {
                 self.types(place, fields, [new_key, old_key], true);
                 return self.types(place, fields, [new_value, old_value], true);
+            }
+            (Shape::Message(..), Shape::Message(..)) if !in_map && self.differ_in_encoding(place, fields) => {
+                let reason = "the message has a length on one side, and is DELIMITED on the other".to_owned();
+                return self.report(Change::Kind, place, &fields[0].name, reason);
             }
             (Shape::Message(new_name, reader), Shape::Message(old_name, writer)) => {
                 match (self.reader.definition(reader), self.writer.definition(writer), reader.zip(writer)) {

@@ -1,12 +1,14 @@
 //! Protobuf schemas, as `.proto` text or as a `FileDescriptorProto` in base64.
 //!
 //! Both become a `tree`, from which `printer` makes the canonical text. `normalize`, `compare` and
-//! `descriptor` work on the tree too, and `codec` hands it to `prost-reflect` for the records.
+//! `descriptor` work on the tree too, and `codec` converts records by it. `features` says what a
+//! syntax or an edition means for records, and `wire` reads and writes their fields.
 
 mod built_in;
 mod codec;
 mod compare;
 mod descriptor;
+mod features;
 mod names;
 mod normalize;
 mod number;
@@ -17,6 +19,7 @@ mod scanner;
 #[cfg(test)]
 mod tests;
 mod tree;
+pub mod wire;
 
 use std::any::Any;
 use std::collections::HashSet;
@@ -63,7 +66,8 @@ pub fn descriptor_text(file: &FileDescriptor) -> Result<String, SchemaError> {
 pub fn imports(text: &str) -> Result<Vec<String>, SchemaError> {
     let file = read(text, &mut Budget::default())?;
     let mut seen = HashSet::new();
-    Ok([file.imports, file.public_imports, file.weak_imports].into_iter().flatten().filter(|path| seen.insert(path.clone())).collect())
+    let all = [file.imports, file.public_imports, file.weak_imports, file.option_imports];
+    Ok(all.into_iter().flatten().filter(|path| seen.insert(path.clone())).collect())
 }
 
 fn read(text: &str, budget: &mut Budget) -> Result<File, SchemaError> {
@@ -72,6 +76,9 @@ fn read(text: &str, budget: &mut Budget) -> Result<File, SchemaError> {
         Ok(bytes) if !text.starts_with("//") => descriptor::read(&bytes, budget),
         _ => parser::parse(text, budget),
     }?;
+    if file.has_edition() {
+        features::check(&file)?;
+    }
     names::check(&file, budget).map(|()| file)
 }
 

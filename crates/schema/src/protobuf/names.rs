@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use super::features::Features;
 use super::tree::{Budget, Enum, Extend, Field, File, Message, Type};
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
@@ -57,14 +58,18 @@ pub(super) enum Definition<'a> {
     Enum(&'a Enum),
 }
 
+#[derive(Default)]
 pub(super) struct Node<'a> {
     pub(super) name: &'a str,
-    pub(super) children: Vec<Scope>,
     /// The type of this name, and the file that declares it.
     pub(super) definition: Option<(Definition<'a>, &'a File)>,
     /// The types of key and value if the type is the entry of a map.
     pub(super) map_entry: Option<(&'a Type, &'a Type)>,
     pub(super) extension: Option<&'a Field>,
+    /// The message that the extension extends, as it was written.
+    pub(super) extendee: &'a str,
+    /// The features of the type, or those around the extension.
+    pub(super) features: Features,
     parent: Option<Scope>,
 }
 
@@ -76,52 +81,57 @@ pub(super) struct Names<'a> {
 impl<'a> Names<'a> {
     /// Collects the names of the files. Of two definitions of one name the later one counts.
     pub(super) fn new(files: &[&'a File]) -> Names<'a> {
-        let root = Node { name: "", children: Vec::new(), definition: None, map_entry: None, extension: None, parent: None };
-        let mut names = Names { nodes: vec![root], children: HashMap::new() };
+        let mut names = Names { nodes: vec![Node::default()], children: HashMap::new() };
         for file in files {
             let package = file.package.as_ref().map_or(Scope::ROOT, |package| names.declare(Scope::ROOT, package));
-            names.collect(file, package, &file.messages, &file.enums, &file.extends);
+            names.collect(file, (package, Features::of_file(file)), &file.messages, &file.enums, &file.extends);
         }
         names
     }
 
-    fn collect(&mut self, file: &'a File, scope: Scope, messages: &'a [Message], enums: &'a [Enum], extends: &'a [Extend]) {
-        for field in extends.iter().flat_map(|extend| &extend.fields) {
-            let own = self.declare(scope, &field.name);
-            self.nodes[own.0].extension = Some(field);
+    fn collect(&mut self, file: &'a File, outer: (Scope, Features), messages: &'a [Message], enums: &'a [Enum], extends: &'a [Extend]) {
+        let (scope, features) = outer;
+        for extend in extends {
+            for field in &extend.fields {
+                let own = self.declare(scope, &field.name);
+                let node = &mut self.nodes[own.0];
+                (node.extension, node.extendee, node.features) = (Some(field), extend.name.as_str(), features);
+            }
         }
         for message in messages {
             let own = self.declare(scope, &message.name);
             self.nodes[own.0].definition = Some((Definition::Message(message), file));
             self.nodes[own.0].map_entry = message.map_entry();
-            self.collect(file, own, &message.messages, &message.enums, &message.extends);
+            self.nodes[own.0].features = features.with(&message.options);
+            self.collect(file, (own, self.nodes[own.0].features), &message.messages, &message.enums, &message.extends);
         }
         for enumeration in enums {
             let own = self.declare(scope, &enumeration.name);
             self.nodes[own.0].definition = Some((Definition::Enum(enumeration), file));
+            self.nodes[own.0].features = features.with(&enumeration.options);
         }
     }
 
     fn declare(&mut self, scope: Scope, path: &'a str) -> Scope {
         path.split('.').fold(scope, |parent, name| {
             *self.children.entry((parent, name)).or_insert_with(|| {
-                let child = Scope(self.nodes.len());
-                self.nodes[parent.0].children.push(child);
-                self.nodes.push(Node {
-                    name,
-                    children: Vec::new(),
-                    definition: None,
-                    map_entry: None,
-                    extension: None,
-                    parent: Some(parent),
-                });
-                child
+                self.nodes.push(Node { name, parent: Some(parent), ..Node::default() });
+                Scope(self.nodes.len() - 1)
             })
         })
     }
 
     pub(super) fn node(&self, scope: Scope) -> &Node<'a> {
         &self.nodes[scope.0]
+    }
+
+    pub(super) fn scopes(&self) -> impl Iterator<Item = Scope> + use<> {
+        (0..self.nodes.len()).map(Scope)
+    }
+
+    /// Returns the scope in which something is declared.
+    pub(super) fn outer(&self, scope: Scope) -> Scope {
+        self.node(scope).parent.unwrap_or(Scope::ROOT)
     }
 
     /// Returns what lies at this path below `scope`.

@@ -20,8 +20,8 @@ pub(super) fn normalize(file: &File, names: &Names<'_>) -> Outcome<File> {
     let mut normalizer = Normalizer { names, name_bytes: 0, fields_by_name: HashMap::new() };
     let scope = names.package(file);
     let mut file = file.clone();
-    file.syntax = file.syntax.filter(|&syntax| syntax == Syntax::Proto3);
-    for imports in [&mut file.imports, &mut file.public_imports] {
+    file.syntax = file.syntax.filter(|&syntax| syntax != Syntax::Proto2);
+    for imports in [&mut file.imports, &mut file.public_imports, &mut file.option_imports] {
         imports.sort();
         imports.dedup();
     }
@@ -39,6 +39,19 @@ pub(super) fn normalize(file: &File, names: &Names<'_>) -> Outcome<File> {
         }
     }
     Ok(file)
+}
+
+/// A field of an option, with the scope in which the name of its type has its meaning.
+#[derive(Clone, Copy)]
+struct Declared<'a> {
+    field: &'a Field,
+    scope: Scope,
+}
+
+impl Declared<'_> {
+    fn is_singular(&self) -> bool {
+        self.field.label != Some(Label::Repeated) && self.field.kind.name().is_some()
+    }
 }
 
 struct Normalizer<'a> {
@@ -167,8 +180,7 @@ impl<'a> Normalizer<'a> {
         }
         by_name.sort_keys();
         for (name, same) in by_name {
-            let extension = self.names.find_extension(Scope::ROOT, &name).and_then(|found| self.names.node(found).extension);
-            match extension.filter(|field| same.len() > 1 && field.label != Some(Label::Repeated)) {
+            match self.extension(Scope::ROOT, &name).filter(|declared| same.len() > 1 && declared.is_singular()) {
                 Some(field) => {
                     let values = same.into_iter().map(|option| option.value).collect();
                     options.push(Setting { name, custom: true, value: self.merge(scope, field, values) });
@@ -181,7 +193,7 @@ impl<'a> Normalizer<'a> {
 
     /// Returns the value of a singular field that is set several times. A later value replaces an
     /// earlier one, except that messages add up.
-    fn merge(&mut self, scope: Scope, field: &'a Field, mut values: Vec<Value>) -> Value {
+    fn merge(&mut self, scope: Scope, field: Declared<'a>, mut values: Vec<Value>) -> Value {
         let replaced = values.iter().rposition(|value| !matches!(value, Value::Map(_)));
         if let Some(last) = replaced.filter(|last| last + 1 == values.len()) {
             return values.swap_remove(last);
@@ -190,7 +202,7 @@ impl<'a> Normalizer<'a> {
         for (key, mut values) in by_key(values.split_off(replaced.map_or(0, |last| last + 1))) {
             let value = match self.field_of(scope, field, &key) {
                 _ if values.len() == 1 => values.remove(0),
-                Some(inner) if inner.label != Some(Label::Repeated) => self.merge(scope, inner, values),
+                Some(inner) if inner.is_singular() => self.merge(scope, inner, values),
                 _ => Value::List(distinct_items(values)),
             };
             merged.insert(key, value);
@@ -198,12 +210,22 @@ impl<'a> Normalizer<'a> {
         Value::Map(merged)
     }
 
-    /// Returns the field with this name in the message that is the type of `outer`.
-    fn field_of(&mut self, scope: Scope, outer: &Field, name: &str) -> Option<&'a Field> {
-        let found = self.names.find_type(scope, outer.kind.name()?)?;
+    fn extension(&self, scope: Scope, name: &str) -> Option<Declared<'a>> {
+        let found = self.names.find_extension(scope, name)?;
+        Some(Declared { field: self.names.node(found).extension?, scope: self.names.outer(found) })
+    }
+
+    /// Returns the field with this key in the message that is the type of `outer`. A key in brackets
+    /// names an extension, as seen from the `scope` of the option.
+    fn field_of(&mut self, scope: Scope, outer: Declared<'a>, key: &str) -> Option<Declared<'a>> {
+        if let Some(name) = key.strip_prefix('[').and_then(|key| key.strip_suffix(']')) {
+            return self.extension(scope, name);
+        }
+        let found = self.names.find_type(outer.scope, outer.field.kind.name()?)?;
         let message = self.names.message(found)?;
         let index = || message.all_fields().map(|(field, _)| (field.name.as_str(), field)).collect();
-        self.fields_by_name.entry(found).or_insert_with(index).get(name).copied()
+        let field = *self.fields_by_name.entry(found).or_insert_with(index).get(key)?;
+        Some(Declared { field, scope: found })
     }
 
     /// Normalizes what follows an option's `=`, where a list of one stays a list.

@@ -3,8 +3,10 @@
 use std::any::Any;
 
 use super::ProtobufSchema;
+use super::features::Features;
+pub use super::features::Presence;
 use super::names::{Definition, Names, Scope};
-use super::tree::{Budget, Field, Label, Message, SCALARS, Type, Value, flag};
+use super::tree::{Budget, Field, Group, Label, Message, SCALARS, Type, Value};
 use crate::limits::DEPTH;
 use crate::model::{Schema, SchemaError};
 
@@ -20,9 +22,9 @@ pub struct FieldOutline {
     pub kind: KindOutline,
     pub is_repeated: bool,
     pub is_packed: bool,
-    /// Whether it has the label `optional`.
-    pub is_optional: bool,
-    pub is_proto3: bool,
+    /// Whether a message is encoded as a group.
+    pub is_delimited: bool,
+    pub presence: Presence,
     pub oneof: Option<String>,
     /// The `params` of its option `confluent.field_meta`.
     pub params: Vec<(String, String)>,
@@ -96,9 +98,9 @@ impl Resolver<'_> {
             }
             Some(_) if self.open.contains(&scope) => Err(SchemaError::Invalid(format!("the message {full_name} contains itself"))),
             Some(_) if self.open.len() >= DEPTH / 2 => Err(SchemaError::TooLarge(format!("messages nest deeper than {}", DEPTH / 2))),
-            Some((Definition::Message(message), file)) => {
+            Some((Definition::Message(message), _)) => {
                 self.open.push(scope);
-                let fields = self.fields(scope, message, file.is_proto3());
+                let fields = self.fields(scope, message);
                 self.open.pop();
                 Ok(KindOutline::Message(MessageOutline { full_name, fields: fields? }))
             }
@@ -106,31 +108,58 @@ impl Resolver<'_> {
         }
     }
 
-    fn fields(&mut self, scope: Scope, message: &Message, is_proto3: bool) -> Result<Vec<FieldOutline>, SchemaError> {
-        if !message.groups.is_empty() || message.oneofs.iter().any(|oneof| !oneof.groups.is_empty()) {
-            return Err(SchemaError::Invalid(format!("the message {} has a group", message.name)));
-        }
-        let mut fields = Vec::new();
-        for (field, oneof) in message.all_fields() {
-            fields.push(FieldOutline { oneof: oneof.map(|oneof| oneof.name.clone()), ..self.field(scope, field, is_proto3)? });
+    fn fields(&mut self, scope: Scope, message: &Message) -> Result<Vec<FieldOutline>, SchemaError> {
+        let node = self.names.node(scope);
+        let features = Features { is_delimited: node.features.is_delimited && node.map_entry.is_none(), ..node.features };
+        let mut fields = self.members(scope, features, &message.fields, &message.groups)?;
+        for oneof in &message.oneofs {
+            let members = self.members(scope, features.of_oneof(oneof), &oneof.fields, &oneof.groups)?;
+            fields.extend(members.into_iter().map(|member| FieldOutline { oneof: Some(oneof.name.clone()), ..member }));
         }
         Ok(fields)
     }
 
-    fn field(&mut self, scope: Scope, field: &Field, is_proto3: bool) -> Result<FieldOutline, SchemaError> {
-        let kind = match &field.kind {
+    fn members(&mut self, scope: Scope, outer: Features, fields: &[Field], groups: &[Group]) -> Result<Vec<FieldOutline>, SchemaError> {
+        let mut members = Vec::new();
+        for field in fields {
+            let (kind, is_map) = self.kind(scope, outer, field)?;
+            let member = self.field(outer, field, kind)?;
+            members.push(FieldOutline { is_delimited: member.is_delimited && !is_map, ..member });
+        }
+        for group in groups {
+            let kind = self.inner_message(scope, outer, &group.name, &group.fields)?;
+            members.push(self.field(outer, &group.as_field(), kind)?);
+        }
+        Ok(members)
+    }
+
+    /// Returns the type of a field, and whether the field is a map.
+    fn kind(&mut self, scope: Scope, outer: Features, field: &Field) -> Result<(KindOutline, bool), SchemaError> {
+        let name = match &field.kind {
             Type::Map(key, value) => {
-                let mut fields = Vec::new();
-                for (number, name, kind) in [(1, "key", key), (2, "value", value)] {
-                    fields.push(self.field(scope, &Field::new(None, (**kind).clone(), name.to_owned(), number), is_proto3)?);
-                }
-                KindOutline::Message(MessageOutline { full_name: format!("{}.{}Entry", self.names.full_name(scope), field.name), fields })
+                // An entry that lacks its key or its value has the zero, which only proto3 leaves out.
+                let presence = if outer.is_proto3 { Presence::Implicit } else { Presence::Required };
+                let features = Features { presence, is_delimited: false, ..outer };
+                return Ok((self.inner_message(scope, features, &format!("{}Entry", field.name), &Field::of_entry(key, value))?, true));
             }
-            Type::Named(name) => match SCALARS.iter().find(|scalar| scalar.0 == name) {
-                Some(scalar) => KindOutline::Scalar(scalar.0),
-                None => self.named(self.names.find_type(scope, name).ok_or_else(|| invalid(&format!("the type {name:?} is unknown")))?)?,
-            },
+            Type::Named(name) => name,
         };
+        if let Some(scalar) = SCALARS.iter().find(|scalar| scalar.0 == name) {
+            return Ok((KindOutline::Scalar(scalar.0), false));
+        }
+        let found = self.names.find_type(scope, name).ok_or_else(|| invalid(&format!("the type {name:?} is unknown")))?;
+        Ok((self.named(found)?, self.names.node(found).map_entry.is_some()))
+    }
+
+    /// Returns the message of a group or of a map's entries.
+    fn inner_message(&mut self, scope: Scope, features: Features, name: &str, fields: &[Field]) -> Result<KindOutline, SchemaError> {
+        let full_name = format!("{}.{name}", self.names.full_name(scope));
+        self.budget.spend(full_name.len() / 64)?;
+        Ok(KindOutline::Message(MessageOutline { full_name, fields: self.members(scope, features, fields, &[])? }))
+    }
+
+    fn field(&mut self, outer: Features, field: &Field, kind: KindOutline) -> Result<FieldOutline, SchemaError> {
+        let features = outer.of_field(field);
         let mut params = Vec::new();
         for option in field.options.iter().filter(|option| option.name.contains("confluent.field_meta")) {
             collect_params(&option.value, &mut params);
@@ -140,11 +169,11 @@ impl Resolver<'_> {
         Ok(FieldOutline {
             name: field.name.clone(),
             number: field.number.unsigned_abs(),
+            is_delimited: features.is_delimited && matches!(kind, KindOutline::Message(_)),
             kind,
             is_repeated: field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..)),
-            is_packed: flag(&field.options, "packed").unwrap_or(is_proto3),
-            is_optional: field.label == Some(Label::Optional),
-            is_proto3,
+            is_packed: features.is_packed,
+            presence: features.presence,
             oneof: None,
             params,
         })

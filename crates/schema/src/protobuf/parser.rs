@@ -11,7 +11,7 @@ use indexmap::map::Entry;
 use super::scanner::Scanner;
 use super::tree::{
     Budget, Constant, Enum, Extend, Extensions, Field, File, Group, Label, MAX_NUMBER, Message, Method, Oneof, Payload, Service, Setting,
-    Span, Syntax, Type, Value,
+    Span, Syntax, Type, Value, Visibility,
 };
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
@@ -19,13 +19,13 @@ use crate::model::SchemaError;
 type Parsed<T> = Result<T, SchemaError>;
 
 pub(super) fn parse(text: &str, budget: &mut Budget) -> Parsed<File> {
-    Parser { input: Scanner::new(text), budget, proto3: false }.file()
+    Parser { input: Scanner::new(text), budget, syntax: Syntax::Proto2 }.file()
 }
 
 struct Parser<'a> {
     input: Scanner<'a>,
     budget: &'a mut Budget,
-    proto3: bool,
+    syntax: Syntax,
 }
 
 impl<'a> Parser<'a> {
@@ -40,16 +40,14 @@ impl<'a> Parser<'a> {
                 continue;
             }
             self.budget.spend(1)?;
-            match self.input.word()? {
-                "syntax" if is_first => {
-                    self.input.expect('=')?;
-                    let syntax = Syntax::from_name(&self.input.string()?);
-                    file.syntax = Some(syntax.ok_or_else(|| self.input.error("the syntax must be \"proto2\" or \"proto3\""))?);
-                    self.proto3 = file.is_proto3();
-                    self.input.expect(';')?;
+            let word = self.input.word()?;
+            let (visibility, word) = self.visibility(word)?;
+            match word {
+                "syntax" | "edition" if is_first => {
+                    self.syntax = self.syntax_statement(word)?;
+                    file.syntax = Some(self.syntax);
                 }
-                "syntax" => return Err(self.input.error("'syntax' must be the first declaration")),
-                "edition" => return Err(self.input.error("edition is not currently supported; use syntax = \"proto3\" or \"proto2\"")),
+                "syntax" | "edition" => return Err(self.input.error(&format!("'{word}' must be the first declaration"))),
                 "package" => {
                     file.package = Some(self.input.word()?.to_owned());
                     self.input.expect(';')?;
@@ -63,8 +61,8 @@ impl<'a> Parser<'a> {
                         return Err(self.input.error(&format!("{name} is already defined")));
                     }
                     match keyword {
-                        "message" => file.messages.push(self.message(name, 1)?),
-                        "enum" => file.enums.push(self.enumeration(name)?),
+                        "message" => file.messages.push(self.message(name, visibility, 1)?),
+                        "enum" => file.enums.push(self.enumeration(name, visibility)?),
                         _ => file.services.push(self.service(name)?),
                     }
                 }
@@ -74,12 +72,37 @@ impl<'a> Parser<'a> {
         Ok(file)
     }
 
+    fn syntax_statement(&mut self, keyword: &str) -> Parsed<Syntax> {
+        let known = if keyword == "edition" { Syntax::EDITIONS } else { [Syntax::Proto2, Syntax::Proto3] };
+        self.input.expect('=')?;
+        let name = self.input.string()?;
+        let Some(syntax) = known.into_iter().find(|syntax| syntax.name() == name) else {
+            return Err(self.input.error(&format!("the {keyword} must be {:?} or {:?}", known[0].name(), known[1].name())));
+        };
+        self.input.expect(';').map(|()| syntax)
+    }
+
+    fn has_edition(&self) -> bool {
+        Syntax::EDITIONS.contains(&self.syntax)
+    }
+
+    /// Returns the visibility of a declaration that starts with `word`, and the word after that.
+    fn visibility(&mut self, word: &'a str) -> Parsed<(Option<Visibility>, &'a str)> {
+        let visibility = Visibility::ALL.into_iter().find(|visibility| self.syntax == Syntax::Edition2024 && visibility.name() == word);
+        // Before anything else, the word is the type of a field.
+        if visibility.is_some() && matches!(self.input.clone().word(), Ok("message" | "enum")) {
+            return Ok((visibility, self.input.word()?));
+        }
+        Ok((None, word))
+    }
+
     fn import(&mut self, file: &mut File) -> Parsed<()> {
         let modifier = if self.input.at_string()? { "" } else { self.input.word()? };
         let imports = match modifier {
             "" => &mut file.imports,
             "public" => &mut file.public_imports,
             "weak" => &mut file.weak_imports,
+            "option" if self.syntax == Syntax::Edition2024 => &mut file.option_imports,
             other => return Err(self.input.error(&format!("expected a path in quotes but found {other}"))),
         };
         imports.push(clean_path(&self.input.string()?));
@@ -106,26 +129,27 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn message(&mut self, name: &str, depth: usize) -> Parsed<Message> {
+    fn message(&mut self, name: &str, visibility: Option<Visibility>, depth: usize) -> Parsed<Message> {
         self.check_depth(depth)?;
-        let mut message = Message { name: name.to_owned(), ..Message::default() };
+        let mut message = Message { name: name.to_owned(), visibility, ..Message::default() };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
+            let (visibility, word) = self.visibility(word)?;
             if word == "message" {
                 let name = self.input.word()?;
-                message.messages.push(self.message(name, depth + 1)?);
+                message.messages.push(self.message(name, visibility, depth + 1)?);
             } else {
-                self.member(word, &mut message)?;
+                self.member(word, visibility, &mut message)?;
             }
         }
         Ok(message)
     }
 
-    fn member(&mut self, word: &'a str, message: &mut Message) -> Parsed<()> {
+    fn member(&mut self, word: &'a str, visibility: Option<Visibility>, message: &mut Message) -> Parsed<()> {
         match word {
             "enum" => {
                 let name = self.input.word()?;
-                message.enums.push(self.enumeration(name)?);
+                message.enums.push(self.enumeration(name, visibility)?);
             }
             "option" => message.options.push(self.option_statement()?),
             "reserved" => message.reserved.push(self.reserved()?),
@@ -143,9 +167,12 @@ impl<'a> Parser<'a> {
     /// Returns the label of a field that starts with `word`, and the first word of its type.
     fn label(&mut self, word: &'a str) -> Parsed<(Option<Label>, &'a str)> {
         match Label::ALL.into_iter().find(|label| label.name() == word) {
-            Some(Label::Required) if self.proto3 => Err(self.input.error("proto3 has no required fields")),
+            Some(Label::Optional | Label::Required) if self.has_edition() => {
+                Err(self.input.error(&format!("editions have no label '{word}'; use features.field_presence")))
+            }
+            Some(Label::Required) if self.syntax == Syntax::Proto3 => Err(self.input.error("proto3 has no required fields")),
             Some(label) => Ok((Some(label), self.input.word()?)),
-            None if self.proto3 || word == "map" => Ok((None, word)),
+            None if self.syntax != Syntax::Proto2 || word == "map" => Ok((None, word)),
             None => Err(self.input.error(&format!(
                 "expected 'optional', 'required' or 'repeated' but found {word}; a proto3 file starts with syntax = \"proto3\";"
             ))),
@@ -202,6 +229,9 @@ impl<'a> Parser<'a> {
     }
 
     fn group(&mut self, label: Option<Label>) -> Parsed<Group> {
+        if self.has_edition() {
+            return Err(self.input.error("editions have no groups; use a message with features.message_encoding = DELIMITED"));
+        }
         let name = self.input.word()?;
         let mut group = Group { label, name: name.to_owned(), number: self.number_of(name)?, fields: Vec::new() };
         self.input.expect('{')?;
@@ -260,7 +290,12 @@ impl<'a> Parser<'a> {
         let mut spans = Vec::new();
         while spans.is_empty() || self.input.take(',')? {
             self.budget.spend(1)?;
-            spans.push(if takes_names && self.input.at_string()? { Span::Name(self.input.string()?) } else { self.range()? });
+            spans.push(match self.input.peek()? {
+                Some('"' | '\'') if takes_names && !self.has_edition() => Span::Name(self.input.string()?),
+                Some('"' | '\'') if takes_names => return Err(self.input.error("editions have reserved names without quotes")),
+                Some('a'..='z' | 'A'..='Z' | '_') if takes_names && self.has_edition() => Span::Name(self.input.word()?.to_owned()),
+                _ => self.range()?,
+            });
         }
         Ok(spans)
     }
@@ -279,8 +314,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn enumeration(&mut self, name: &str) -> Parsed<Enum> {
-        let mut enumeration = Enum { name: name.to_owned(), ..Enum::default() };
+    fn enumeration(&mut self, name: &str, visibility: Option<Visibility>) -> Parsed<Enum> {
+        let mut enumeration = Enum { name: name.to_owned(), visibility, ..Enum::default() };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
             match word {
@@ -386,7 +421,7 @@ impl<'a> Parser<'a> {
             let name = format!("[{}]", self.input.word()?);
             self.input.expect(']').map(|()| (name, false))
         } else {
-            Ok((self.input.word()?.to_owned(), false))
+            Ok((self.input.word_before_extension()?.to_owned(), false))
         }
     }
 

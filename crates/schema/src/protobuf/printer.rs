@@ -2,7 +2,9 @@
 //! blanks with which the empty lines of a nested message are indented.
 
 use super::scanner::ESCAPES;
-use super::tree::{Enum, Extend, Field, File, Group, Label, MAX_NUMBER, Message, Oneof, Payload, Service, Setting, Span, Value};
+use super::tree::{
+    Enum, Extend, Field, File, Group, Label, MAX_NUMBER, Message, Oneof, Payload, Service, Setting, Span, Value, Visibility,
+};
 use crate::limits::TEXT_BYTES;
 use crate::model::SchemaError;
 
@@ -15,7 +17,7 @@ pub(super) enum Show {
 }
 
 pub(super) fn print(file: &File, show: Show) -> Result<String, SchemaError> {
-    let mut printer = Printer { text: String::new(), indent: 0, show };
+    let mut printer = Printer { text: String::new(), indent: 0, show, has_edition: file.has_edition() };
     printer.file(file);
     if printer.is_full() {
         return Err(SchemaError::TooLarge(format!("the canonical text has more than {TEXT_BYTES} bytes")));
@@ -27,6 +29,7 @@ struct Printer {
     text: String,
     indent: usize,
     show: Show,
+    has_edition: bool,
 }
 
 impl Printer {
@@ -65,14 +68,15 @@ impl Printer {
 
     fn file(&mut self, file: &File) {
         if let Some(syntax) = file.syntax {
-            self.put(&["syntax = \"", syntax.name(), "\";\n"]);
+            self.put(&[if self.has_edition { "edition" } else { "syntax" }, " = \"", syntax.name(), "\";\n"]);
         }
         if let Some(package) = &file.package {
             self.put(&["package ", package, ";\n"]);
         }
-        self.section(!file.imports.is_empty() || !file.public_imports.is_empty());
+        self.section(!file.imports.is_empty() || !file.public_imports.is_empty() || !file.option_imports.is_empty());
         file.imports.iter().for_each(|path| self.put(&["import \"", path, "\";\n"]));
         file.public_imports.iter().for_each(|path| self.put(&["import public \"", path, "\";\n"]));
+        file.option_imports.iter().for_each(|path| self.put(&["import option \"", path, "\";\n"]));
         let options = self.shown(&file.options);
         self.section(!options.is_empty());
         options.iter().for_each(|option| self.option_statement(option));
@@ -91,7 +95,14 @@ impl Printer {
         enums.iter().for_each(|enumeration| self.enumeration(enumeration));
     }
 
+    fn visibility(&mut self, visibility: Option<Visibility>) {
+        if let Some(visibility) = visibility {
+            self.put(&[visibility.name(), " "]);
+        }
+    }
+
     fn message(&mut self, message: &Message) {
+        self.visibility(message.visibility);
         self.put(&["message ", &message.name, " {"]);
         self.indented(&message.reserved, |printer, spans| printer.reserved(spans));
         self.option_statements(&message.options);
@@ -159,6 +170,7 @@ impl Printer {
                 Span::Number(number) => number.to_string(),
                 Span::Range(first, MAX_NUMBER..) => format!("{first} to max"),
                 Span::Range(first, last) => format!("{first} to {last}"),
+                Span::Name(name) if self.has_edition => name.clone(),
                 Span::Name(name) => format!("\"{name}\""),
             };
             self.put(&[if index == 0 { keyword } else { ", " }, &text]);
@@ -167,6 +179,7 @@ impl Printer {
 
     /// Unlike a message, an enum has no empty lines between its parts.
     fn enumeration(&mut self, enumeration: &Enum) {
+        self.visibility(enumeration.visibility);
         self.put(&["enum ", &enumeration.name, " {"]);
         self.section(!enumeration.reserved.is_empty() || !enumeration.options.is_empty() || !enumeration.constants.is_empty());
         self.indent += 1;

@@ -7,6 +7,7 @@
 use super::tree::NAME_BYTES;
 use crate::model::SchemaError;
 
+#[derive(Clone)]
 pub(super) struct Scanner<'a> {
     text: &'a str,
     rest: &'a str,
@@ -79,6 +80,18 @@ impl<'a> Scanner<'a> {
         let (word, rest) = self.rest.split_at(len);
         self.rest = rest;
         Ok(word)
+    }
+
+    /// Reads a word, but leaves the dot of `a.(b)`, where an option's path goes on in an extension.
+    pub(super) fn word_before_extension(&mut self) -> Result<&'a str, SchemaError> {
+        let word = self.word()?;
+        match word.strip_suffix('.') {
+            Some(path) if !path.is_empty() && self.clone().peek()? == Some('(') => {
+                self.rest = &self.text[self.offset() - 1..];
+                Ok(path)
+            }
+            _ => Ok(word),
+        }
     }
 
     pub(super) fn integer(&mut self) -> Result<i32, SchemaError> {

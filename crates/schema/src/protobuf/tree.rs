@@ -36,6 +36,8 @@ pub(super) struct File {
     pub(super) public_imports: Vec<String>,
     /// The canonical text leaves these out.
     pub(super) weak_imports: Vec<String>,
+    /// The imports of edition 2024 that only options may use.
+    pub(super) option_imports: Vec<String>,
     pub(super) options: Vec<Setting>,
     pub(super) messages: Vec<Message>,
     pub(super) enums: Vec<Enum>,
@@ -48,6 +50,11 @@ impl File {
         self.syntax == Some(Syntax::Proto3)
     }
 
+    /// Returns whether the text names an edition instead of a syntax.
+    pub(super) fn has_edition(&self) -> bool {
+        self.syntax.is_some_and(|syntax| Syntax::EDITIONS.contains(&syntax))
+    }
+
     /// Returns the full name of a type of this file.
     pub(super) fn qualify(&self, name: &str) -> String {
         self.package.as_ref().map_or_else(|| name.to_owned(), |package| format!("{package}.{name}"))
@@ -58,24 +65,50 @@ impl File {
 pub(super) enum Syntax {
     Proto2,
     Proto3,
+    Edition2023,
+    Edition2024,
 }
 
 impl Syntax {
+    pub(super) const EDITIONS: [Syntax; 2] = [Syntax::Edition2023, Syntax::Edition2024];
+
     pub(super) fn name(self) -> &'static str {
         match self {
             Syntax::Proto2 => "proto2",
             Syntax::Proto3 => "proto3",
+            Syntax::Edition2023 => "2023",
+            Syntax::Edition2024 => "2024",
         }
     }
 
+    /// Returns the syntax of this name, which is never an edition.
     pub(super) fn from_name(name: &str) -> Option<Syntax> {
         [Syntax::Proto2, Syntax::Proto3].into_iter().find(|syntax| syntax.name() == name)
+    }
+}
+
+/// Whether other files may use a type of edition 2024. The discriminants are those of a descriptor.
+#[derive(Clone, Copy)]
+pub(super) enum Visibility {
+    Local = 1,
+    Export = 2,
+}
+
+impl Visibility {
+    pub(super) const ALL: [Visibility; 2] = [Visibility::Local, Visibility::Export];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Visibility::Local => "local",
+            Visibility::Export => "export",
+        }
     }
 }
 
 #[derive(Clone, Default)]
 pub(super) struct Message {
     pub(super) name: String,
+    pub(super) visibility: Option<Visibility>,
     pub(super) reserved: Vec<Vec<Span>>,
     pub(super) options: Vec<Setting>,
     /// The fields that are in no oneof.
@@ -114,11 +147,18 @@ pub(super) struct Field {
     pub(super) default: Option<String>,
     pub(super) json_name: Option<String>,
     pub(super) options: Vec<Setting>,
+    /// Whether it is the field of a group. A text has no way to say so but as a [`Group`].
+    pub(super) is_group: bool,
 }
 
 impl Field {
     pub(super) fn new(label: Option<Label>, kind: Type, name: String, number: i32) -> Field {
-        Field { label, kind, name, number, default: None, json_name: None, options: Vec::new() }
+        Field { label, kind, name, number, default: None, json_name: None, options: Vec::new(), is_group: false }
+    }
+
+    /// Returns the fields of the message that a compiler makes for a map.
+    pub(super) fn of_entry(key: &Type, value: &Type) -> [Field; 2] {
+        [Field::new(None, key.clone(), "key".to_owned(), 1), Field::new(None, value.clone(), "value".to_owned(), 2)]
     }
 
     /// Returns `default` and `json_name`, which a text writes as if they were options.
@@ -223,6 +263,13 @@ pub(super) struct Group {
     pub(super) fields: Vec<Field>,
 }
 
+impl Group {
+    /// Returns the field that holds the group. No scope has a type of the group's name.
+    pub(super) fn as_field(&self) -> Field {
+        Field { is_group: true, ..Field::new(self.label, Type::Named(self.name.clone()), self.name.to_ascii_lowercase(), self.number) }
+    }
+}
+
 /// One item of a `reserved` or an `extensions` statement.
 #[derive(Clone)]
 pub(super) enum Span {
@@ -262,6 +309,7 @@ pub(super) struct Extend {
 #[derive(Clone, Default)]
 pub(super) struct Enum {
     pub(super) name: String,
+    pub(super) visibility: Option<Visibility>,
     pub(super) reserved: Vec<Vec<Span>>,
     pub(super) options: Vec<Setting>,
     pub(super) constants: Vec<Constant>,
@@ -339,10 +387,13 @@ impl Value {
         self.literal().is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
-    /// Turns `(a).b = 1` into `(a) = { b: 1 }`.
+    /// Turns `(a).b = 1` into `(a) = { b: 1 }`, and `(a).(b) = 1` into `(a) = { [b]: 1 }`.
     pub(super) fn into_aggregate(self) -> Value {
         match self {
-            Value::Member(member) => Value::Map(IndexMap::from([(member.name, member.value.into_aggregate())])),
+            Value::Member(member) => {
+                let key = if member.custom { format!("[{}]", member.name.trim_start_matches('.')) } else { member.name };
+                Value::Map(IndexMap::from([(key, member.value.into_aggregate())]))
+            }
             other => other,
         }
     }

@@ -1,11 +1,11 @@
 //! Converts between Connect's values and Protobuf's binary encoding.
 
-use bytes::Buf;
 use jiff::ToSpan;
 use jiff::civil::{Date, date};
 use ottla_connect_api::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Value};
 use ottla_schema::protobuf::outline::outline;
-use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
+use ottla_schema::protobuf::wire;
+use prost::encoding::WireType;
 
 use super::types::{self, Count, Member, Message, Node, Shape, Slot};
 use crate::registry::model::{Budget, Plan, Registered, aligned, from_bytes, from_integer, map_of, misfit, to_bytes, to_integer, to_real};
@@ -41,57 +41,7 @@ impl Plan for ProtobufPlan {
     }
 }
 
-/// One value as it is on the wire.
-#[derive(Clone)]
-enum Raw {
-    Varint(u64),
-    Four(u32),
-    Eight(u64),
-    Sized(Bytes),
-}
-
-impl Raw {
-    fn read(wire: WireType, bytes: &mut Bytes) -> Result<Raw> {
-        let raw = match wire {
-            WireType::Varint => decode_varint(bytes).ok().map(Raw::Varint),
-            WireType::ThirtyTwoBit => bytes.try_get_u32_le().ok().map(Raw::Four),
-            WireType::SixtyFourBit => bytes.try_get_u64_le().ok().map(Raw::Eight),
-            WireType::LengthDelimited => {
-                let size = decode_varint(bytes).ok().and_then(|size| usize::try_from(size).ok());
-                size.filter(|size| *size <= bytes.len()).map(|size| Raw::Sized(bytes.split_to(size)))
-            }
-            WireType::StartGroup | WireType::EndGroup => None,
-        };
-        raw.ok_or_else(damaged)
-    }
-
-    fn write(&self, out: &mut Vec<u8>) {
-        match self {
-            Raw::Varint(number) => encode_varint(*number, out),
-            Raw::Four(number) => out.extend(number.to_le_bytes()),
-            Raw::Eight(number) => out.extend(number.to_le_bytes()),
-            Raw::Sized(bytes) => {
-                encode_varint(bytes.len() as u64, out);
-                out.extend_from_slice(bytes);
-            }
-        }
-    }
-
-    fn write_field(&self, number: u32, out: &mut Vec<u8>) {
-        let wire = match self {
-            Raw::Varint(_) => WireType::Varint,
-            Raw::Four(_) => WireType::ThirtyTwoBit,
-            Raw::Eight(_) => WireType::SixtyFourBit,
-            Raw::Sized(_) => WireType::LengthDelimited,
-        };
-        encode_key(number, wire, out);
-        self.write(out);
-    }
-
-    fn is_zero(&self) -> bool {
-        matches!(self, Raw::Varint(0) | Raw::Four(0) | Raw::Eight(0)) || matches!(self, Raw::Sized(bytes) if bytes.is_empty())
-    }
-}
+type Raw = wire::Raw<Bytes>;
 
 fn damaged() -> ConnectError {
     ConnectError::data("the bytes do not fit the schema")
@@ -100,10 +50,10 @@ fn damaged() -> ConnectError {
 /// Visits the fields of a message. One that occurs several times is the sum of its parts.
 fn each_field(parts: &[Raw], mut visit: impl FnMut(u32, Raw) -> Result<()>) -> Result<()> {
     for part in parts {
-        let Raw::Sized(mut bytes) = part.clone() else { return Err(damaged()) };
+        let mut bytes = part.message().ok_or_else(damaged)?.clone();
         while !bytes.is_empty() {
-            let (number, wire) = decode_key(&mut bytes).map_err(|_| damaged())?;
-            visit(number, Raw::read(wire, &mut bytes)?)?;
+            let (number, raw) = Raw::read_field(&mut bytes).map_err(|_| damaged())?;
+            visit(number, raw)?;
         }
     }
     Ok(())
@@ -229,9 +179,9 @@ fn read_member(member: &Member, raws: &[Raw], budget: &mut Budget) -> Result<Val
             let mut items = Vec::new();
             for raw in raws {
                 match (raw.clone(), packed_as) {
-                    (Raw::Sized(mut bytes), Some(wire)) => {
+                    (Raw::Sized(mut bytes), Some(wire_type)) => {
                         while !bytes.is_empty() {
-                            items.push(read(node, &[Raw::read(wire, &mut bytes)?], budget)?);
+                            items.push(read(node, &[Raw::read(wire_type, &mut bytes).map_err(|_| damaged())?], budget)?);
                         }
                     }
                     (raw, _) => items.push(read(node, &[raw], budget)?),
@@ -345,9 +295,13 @@ fn raw_message(mut set: Vec<(&String, &Member, &Value)>, options: Options) -> Re
 
 fn write_member(member: &Member, value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
     let node = &member.node;
+    let raw = |value: &Value| match raw(node, value, options) {
+        Ok(Raw::Sized(fields)) if member.is_delimited => Ok(Raw::Group(fields)),
+        other => other,
+    };
     match (&member.count, value) {
         (Count::One { writes_zero, .. }, _) => {
-            let raw = raw(node, value, options)?;
+            let raw = raw(value)?;
             if *writes_zero || !raw.is_zero() {
                 raw.write_field(member.number, out);
             }
@@ -355,19 +309,19 @@ fn write_member(member: &Member, value: &Value, options: Options, out: &mut Vec<
         (Count::Many { is_packed: true }, Value::Array(items)) if !items.is_empty() => {
             let mut packed = Vec::new();
             for item in items {
-                raw(node, item, options)?.write(&mut packed);
+                raw(item)?.write(&mut packed);
             }
             Raw::Sized(packed.into()).write_field(member.number, out);
         }
         (Count::Many { .. }, Value::Array(items)) => {
             for item in items {
-                raw(node, item, options)?.write_field(member.number, out);
+                raw(item)?.write_field(member.number, out);
             }
         }
         (Count::Map, Value::Map(entries)) => {
             for (key, value) in entries {
                 let entry = Struct::new(node.schema.clone(), vec![key.clone(), value.clone()]);
-                raw(node, &entry.into(), options)?.write_field(member.number, out);
+                raw(&entry.into())?.write_field(member.number, out);
             }
         }
         _ => return Err(ConnectError::data("the field is repeated, and the value is of another kind")),

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use indexmap::IndexMap;
 use ottla_connect_api::{Bytes, ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
-use ottla_schema::protobuf::outline::{FieldOutline, KindOutline, MessageOutline};
+use ottla_schema::protobuf::outline::{FieldOutline, KindOutline, MessageOutline, Presence};
 
 use super::{DATE, DECIMAL, ENUM, PRECISION, TAG, TIME, TIMESTAMP, TYPE, UNION, WRAPPERS};
 use crate::registry::model::from_integer;
@@ -43,8 +43,10 @@ pub(super) struct Member {
     pub(super) number: u32,
     pub(super) node: Node,
     pub(super) count: Count,
-    /// Readers refuse a message without it. Only proto2 has such fields.
+    /// Readers refuse a message without it.
     pub(super) is_required: bool,
+    /// Its message is encoded as a group.
+    pub(super) is_delimited: bool,
     /// The index of its slot.
     pub(super) slot: usize,
 }
@@ -160,9 +162,9 @@ fn member(field: FieldOutline, slot: usize, options: Options) -> Result<(SchemaR
             _ => structure(message, options)?,
         },
     };
-    let is_required = !(field.is_proto3 || field.is_optional || field.is_repeated || field.oneof.is_some());
+    let is_required = field.presence == Presence::Required;
     let is_scalar = matches!(shape, Shape::Scalar(_) | Shape::Enum(_));
-    let has_presence = !is_scalar || field.is_optional || field.oneof.is_some();
+    let has_presence = !is_scalar || field.presence == Presence::Explicit;
     let marks_nulls = options.optional_for_nullables || options.wrapper_for_nullables;
     let optional = has_presence || field.is_repeated || !marks_nulls || matches!(shape, Shape::Enum(_));
     let tagged = |schema: Schema| SchemaRef::new(schema.with_optional(optional).with_parameter(TAG, field.number.to_string()));
@@ -178,9 +180,19 @@ fn member(field: FieldOutline, slot: usize, options: Options) -> Result<(SchemaR
     } else {
         let absent = if has_presence { Value::Null } else { zero(&schema, &shape)? };
         let schema = tagged(schema);
-        (schema.clone(), schema, Count::One { absent, writes_zero: has_presence || !field.is_proto3 })
+        (schema.clone(), schema, Count::One { absent, writes_zero: has_presence || is_required })
     };
-    Ok((own, Member { number: field.number, node: Node { schema: node_schema, shape }, count, is_required, slot }))
+    Ok((
+        own,
+        Member {
+            number: field.number,
+            node: Node { schema: node_schema, shape },
+            count,
+            is_required,
+            is_delimited: field.is_delimited,
+            slot,
+        },
+    ))
 }
 
 fn snake_case(name: &str) -> String {

@@ -1,10 +1,9 @@
 //! Why a value does not fit its type. The place is put together while the error travels outwards,
 //! so that a record that fits pays nothing for it.
 
-use prost_reflect::MessageDescriptor;
-
 use crate::limits::DEPTH;
 use crate::model::CodecError;
+use crate::protobuf::wire::Malformed;
 
 pub(super) type Fit<T = ()> = Result<T, Misfit>;
 
@@ -33,9 +32,15 @@ impl Misfit {
         self
     }
 
-    pub(super) fn into_error(self, message: &MessageDescriptor) -> CodecError {
+    pub(super) fn into_error(self, message: &str) -> CodecError {
         let place: String = self.steps.into_iter().rev().collect();
-        CodecError(format!("{}{place}: {}", message.name(), self.reason).replace(char::is_control, "\u{fffd}"))
+        CodecError(format!("{message}{place}: {}", self.reason).replace(char::is_control, "\u{fffd}"))
+    }
+}
+
+impl From<Malformed> for Misfit {
+    fn from(reason: Malformed) -> Misfit {
+        Misfit::new(format!("the bytes are no Protobuf message: {reason}"))
     }
 }
 

@@ -1,18 +1,23 @@
 //! Converts records to and from the JSON of Protobuf, as Java's `JsonFormat` writes and reads it.
 //!
-//! `prost-reflect` decodes and encodes the bytes. Its own JSON is not used: that has maps in a
-//! random order, and other numbers, escapes and defaults than the console tools of Confluent.
+//! Confluent's tools print just that text. With [`CodecOptions::plain_json`] the text is true to the
+//! record instead: it has no value that the record lacks, it has the extensions, and strings have no
+//! escapes that a search would have to know of.
+//!
+//! `builder` resolves a schema into `types`, by which `to_json` and `from_json` convert between
+//! bytes and text. No tree of values stands between the two.
 
+mod builder;
 mod from_json;
+mod json;
 mod misfit;
+mod occurrences;
+mod scalar;
 mod to_json;
 mod types;
 mod validate;
 
-use prost::Message as _;
-use prost_reflect::MessageDescriptor;
-
-use self::types::Types;
+use self::types::{MessageType, Types};
 use super::names::Names;
 use super::tree::{File, Message};
 use crate::model::{Codec, CodecError, CodecOptions, SchemaError};
@@ -20,58 +25,75 @@ use crate::model::{Codec, CodecError, CodecOptions, SchemaError};
 pub(super) struct ProtobufCodec {
     types: Types,
     messages: Vec<Indexed>,
-    /// The message to encode, and to decode without a path.
-    chosen: MessageDescriptor,
+    /// The index of the message to encode, and to decode without a path.
+    chosen: usize,
     chosen_path: Vec<i32>,
     style: to_json::Style,
 }
 
 /// A message with those that it declares, in the order in which a record's path counts them.
 struct Indexed {
-    descriptor: MessageDescriptor,
+    /// Its index in [`Types`].
+    message: usize,
     nested: Vec<Indexed>,
 }
 
 impl ProtobufCodec {
     pub(super) fn new(file: &File, names: &Names<'_>, options: &CodecOptions) -> Result<ProtobufCodec, SchemaError> {
-        let types = Types::new(names)?;
-        let messages = index(&types, &file.qualify(""), &file.messages)?;
-        let first = messages.first().ok_or_else(|| SchemaError::Invalid("the schema has no message".to_owned()))?;
-        let wanted = options.message.as_deref().map_or(first.descriptor.full_name(), |name| name.trim_start_matches('.'));
-        let (chosen, chosen_path) = find(&messages, wanted).or_else(|| find(&messages, &file.qualify(wanted))).ok_or_else(|| {
-            let known: Vec<&str> = messages.iter().take(10).map(|message| message.descriptor.full_name()).collect();
-            let more = if messages.len() > known.len() { " and more" } else { "" };
-            SchemaError::Invalid(format!("the schema has no message {wanted:?}; it has {}{more}", known.join(", ")))
-        })?;
         let style = to_json::Style {
+            // JSON with both names is made for comparing records, which invented values would spoil.
+            as_java: !options.plain_json && !options.both_field_names,
             preserve_field_names: options.preserve_field_names,
             both_field_names: options.both_field_names,
             bare_longs: options.bare_values,
             marks_bytes: options.marks_bytes,
         };
+        let mut types = builder::build(names, style.as_java)?;
+        for member in types.messages.iter_mut().flat_map(|message| &mut message.members) {
+            member.key = to_json::key(member, style);
+        }
+        let messages = index(&types, &file.qualify(""), &file.messages)?;
+        let name_of = |indexed: &Indexed| types.messages[indexed.message].full_name.as_str();
+        let first = messages.first().ok_or_else(|| SchemaError::Invalid("the schema has no message".to_owned()))?;
+        let wanted = options.message.as_deref().map_or(name_of(first), |name| name.trim_start_matches('.'));
+        let with_path = |name: &str| types.by_name.get(name).and_then(|&message| Some((message, path_to(&messages, message)?)));
+        let (chosen, chosen_path) = with_path(wanted).or_else(|| with_path(&file.qualify(wanted))).ok_or_else(|| {
+            let known: Vec<&str> = messages.iter().take(10).map(name_of).collect();
+            let more = if messages.len() > known.len() { " and more" } else { "" };
+            SchemaError::Invalid(format!("the schema has no message {wanted:?}; it has {}{more}", known.join(", ")))
+        })?;
         Ok(ProtobufCodec { types, messages, chosen, chosen_path, style })
     }
 
-    fn message_at(&self, path: &[i32]) -> Option<&MessageDescriptor> {
-        let mut found = (&self.chosen, &self.messages);
+    fn message_at(&self, path: &[i32]) -> Option<&MessageType> {
+        let mut found = (self.chosen, &self.messages);
         for &index in path {
-            let message = found.1.get(usize::try_from(index).ok()?)?;
-            found = (&message.descriptor, &message.nested);
+            let indexed = found.1.get(usize::try_from(index).ok()?)?;
+            found = (indexed.message, &indexed.nested);
         }
-        Some(found.0)
+        Some(&self.types.messages[found.0])
     }
 }
 
 impl Codec for ProtobufCodec {
     fn decode(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
+        self.decode_counting(message_path, bytes, out).map(drop)
+    }
+
+    fn decode_counting(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<usize, CodecError> {
         let missing = || CodecError(format!("the schema has no message at the indexes {:?}", &message_path[..message_path.len().min(20)]));
         let message = self.message_at(message_path).ok_or_else(missing)?;
-        to_json::write(&self.types, message, bytes, self.style, out).map_err(|misfit| misfit.into_error(message))
+        let unknown_fields =
+            to_json::write(&self.types, message, bytes, self.style, out).map_err(|misfit| misfit.into_error(message.name()))?;
+        Ok(if self.style.as_java { 0 } else { unknown_fields })
     }
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
-        from_json::read(&self.types, &self.chosen, json).map_err(|misfit| misfit.into_error(&self.chosen))?.encode_raw(out);
-        Ok(())
+        let (message, start) = (&self.types.messages[self.chosen], out.len());
+        from_json::write(&self.types, message, json, out).map_err(|misfit| {
+            out.truncate(start);
+            misfit.into_error(message.name())
+        })
     }
 
     fn validate(&self, message_path: &[i32], bytes: &[u8], _scratch: &mut Vec<u8>) -> Result<(), CodecError> {
@@ -90,19 +112,19 @@ impl Codec for ProtobufCodec {
 
 fn index(types: &Types, prefix: &str, messages: &[Message]) -> Result<Vec<Indexed>, SchemaError> {
     let mut indexed = Vec::new();
-    for message in messages {
-        let name = format!("{prefix}{}", message.name);
-        let descriptor = types.message(&name).ok_or_else(|| SchemaError::Invalid(format!("{name:?} is not a valid name of a message")))?;
-        indexed.push(Indexed { descriptor, nested: index(types, &format!("{name}."), &message.messages)? });
+    for Message { name, messages: nested, .. } in messages {
+        let name = format!("{prefix}{name}");
+        let message =
+            *types.by_name.get(&name).ok_or_else(|| SchemaError::Invalid(format!("{name:?} is not a valid name of a message")))?;
+        indexed.push(Indexed { message, nested: index(types, &format!("{name}."), nested)? });
     }
     Ok(indexed)
 }
 
-fn find(messages: &[Indexed], name: &str) -> Option<(MessageDescriptor, Vec<i32>)> {
-    (0..).zip(messages).find_map(|(index, message)| {
-        let is_it = message.descriptor.full_name() == name;
-        let (found, mut path) = if is_it { (message.descriptor.clone(), Vec::new()) } else { find(&message.nested, name)? };
+fn path_to(messages: &[Indexed], message: usize) -> Option<Vec<i32>> {
+    (0..).zip(messages).find_map(|(index, indexed)| {
+        let mut path = if indexed.message == message { Vec::new() } else { path_to(&indexed.nested, message)? };
         path.insert(0, index);
-        Some((found, path))
+        Some(path)
     })
 }

@@ -1,25 +1,31 @@
-//! Prints a record as one line of JSON. Fields come in the order of their numbers. One that is not
-//! set shows its default, unless it is a message or belongs to a oneof.
+//! Prints a record as one line of JSON, straight from its bytes. Fields come in the order of their
+//! numbers.
 
-use std::fmt;
 use std::io::Write;
 
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use ottla_wire::internal::java::number;
 use prost_reflect::prost_types::{Duration, Timestamp};
-use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Value};
 
 use super::misfit::{Fit, Misfit, check_depth};
-use super::types::{Types, WellKnown, check_duration, check_timestamp, is_null, redefined, standard_field};
+use super::occurrences::{Occurrences, Run};
+use super::scalar::{Plain, Raw, Scalar, other_wire_type};
+use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
 use crate::model::NAMES_MARK;
+use crate::protobuf::features::Presence;
 use crate::protobuf::tree::camel_case;
 
 /// The bytes of one record's JSON. Two bytes of a record can stand for thousands of defaults.
 const JSON_BYTES: usize = 256 << 20;
+/// Longer JSON is measured before it is kept, so that a refusal costs no more memory than this.
+const UNMEASURED_BYTES: usize = 16 << 20;
 
 #[derive(Clone, Copy)]
 pub(super) struct Style {
+    /// Whether the text is that of Java's printer, which escapes what is special in HTML and
+    /// refuses an `Any` of an unknown type.
+    pub(super) as_java: bool,
     pub(super) preserve_field_names: bool,
     pub(super) both_field_names: bool,
     /// Whether integers of 64 bits are numbers instead of strings.
@@ -27,228 +33,315 @@ pub(super) struct Style {
     pub(super) marks_bytes: bool,
 }
 
-pub(super) fn write(types: &Types, message: &MessageDescriptor, bytes: &[u8], style: Style, out: &mut Vec<u8>) -> Fit {
-    let message = decode(message.clone(), bytes)?;
-    Printer { types, style, end: out.len() + JSON_BYTES, out }.message(message, 1)
+/// Returns how many fields of the record the JSON lacks, because the schema does not have them.
+pub(super) fn write(types: &Types, message: &MessageType, bytes: &[u8], style: Style, out: &mut Vec<u8>) -> Fit<usize> {
+    let start = out.len();
+    let print = |out: &mut Vec<u8>, kept_bytes: usize| {
+        let mut printer = Printer { types, style, found: Occurrences::new(), out, start, kept_bytes, discarded_bytes: 0 };
+        let record = printer.found.push(bytes);
+        printer.message(message, record, 1).map(|()| (printer.found.unknown, printer.discarded_bytes))
+    };
+    let (unknown_fields, discarded_bytes) = print(out, UNMEASURED_BYTES)?;
+    if discarded_bytes > 0 {
+        let len = discarded_bytes + out.len() - start;
+        check_length(len)?;
+        out.truncate(start);
+        out.reserve_exact(len);
+        print(out, usize::MAX)?;
+    }
+    Ok(unknown_fields)
 }
 
-fn decode(message: MessageDescriptor, bytes: &[u8]) -> Fit<DynamicMessage> {
-    DynamicMessage::decode(message, bytes).map_err(|error| Misfit::new(error.to_string()))
+/// Returns what stands before the value of a field. It is the same in every record.
+pub(super) fn key(member: &Member, style: Style) -> Vec<u8> {
+    let mut key = Vec::new();
+    if style.both_field_names {
+        string(&format!("{}{NAMES_MARK}{}", member.json_name, member.name), style, &mut key);
+    } else {
+        string(if style.preserve_field_names { &member.name } else { &member.json_name }, style, &mut key);
+    }
+    key.push(b':');
+    key
 }
 
-fn take(message: &mut DynamicMessage, field: &FieldDescriptor) -> Value {
-    message.take_field(field).unwrap_or_else(|| Value::default_value_for_field(field))
+fn string(text: &str, style: Style, out: &mut Vec<u8>) {
+    let is_escaped = |letter: char| {
+        matches!(letter, ..' ' | '"' | '\\') || style.as_java && matches!(letter, '<' | '>' | '&' | '=' | '\'' | '\u{2028}' | '\u{2029}')
+    };
+    out.push(b'"');
+    let mut done = 0;
+    for (at, found) in text.match_indices(is_escaped) {
+        out.extend_from_slice(&text.as_bytes()[done..at]);
+        done = at + found.len();
+        match found {
+            "\"" => out.extend(b"\\\""),
+            "\\" => out.extend(b"\\\\"),
+            "\n" => out.extend(b"\\n"),
+            "\r" => out.extend(b"\\r"),
+            "\t" => out.extend(b"\\t"),
+            "\x08" => out.extend(b"\\b"),
+            "\x0c" => out.extend(b"\\f"),
+            _ => found.encode_utf16().for_each(|unit| _ = write!(out, "\\u{unit:04x}")),
+        }
+    }
+    out.extend_from_slice(&text.as_bytes()[done..]);
+    out.push(b'"');
 }
 
-struct Printer<'a> {
+fn check_length(len: usize) -> Fit {
+    if len > JSON_BYTES { Err(Misfit::new(format!("the record's JSON has more than {JSON_BYTES} bytes"))) } else { Ok(()) }
+}
+
+struct Printer<'a, 'o> {
     types: &'a Types,
     style: Style,
-    end: usize,
-    out: &'a mut Vec<u8>,
+    found: Occurrences<'a>,
+    out: &'o mut Vec<u8>,
+    /// Where the record starts in `out`.
+    start: usize,
+    /// The length beyond which the JSON is only counted.
+    kept_bytes: usize,
+    discarded_bytes: usize,
 }
 
-impl Printer<'_> {
+impl<'a> Printer<'a, '_> {
     fn put(&mut self, text: &str) {
         self.out.extend_from_slice(text.as_bytes());
     }
 
-    fn format(&mut self, text: fmt::Arguments<'_>) {
-        // A vector takes everything.
-        let _ = self.out.write_fmt(text);
-    }
-
-    /// Prints the comma before each member of an object or an array but the first.
-    fn separate(&mut self) -> Fit {
-        if self.out.len() > self.end {
-            return Err(Misfit::new(format!("the record's JSON has more than {JSON_BYTES} bytes")));
-        }
-        if !matches!(self.out.last(), Some(b'{' | b'[')) {
-            self.out.push(b',');
-        }
-        Ok(())
-    }
-
-    fn message(&mut self, mut message: DynamicMessage, depth: usize) -> Fit {
-        check_depth(depth)?;
-        let descriptor = message.descriptor();
-        match WellKnown::of(&descriptor) {
-            Some(WellKnown::Transparent) => {
-                let field = standard_field(&descriptor, 1)?;
-                self.field(&field, take(&mut message, &field), depth)
-            }
-            Some(WellKnown::Value) => match message.take_fields().next() {
-                Some((_, Value::F64(number))) if !number.is_finite() => Err(Misfit::new(format!("a Value cannot be {number} in JSON"))),
-                Some((field, value)) => self.field(&field, value, depth),
-                None => self.text_as_is("null"),
-            },
-            Some(WellKnown::Any) => self.any(&message, depth),
-            Some(other) => self.text_of(&message, other),
-            None => {
-                self.put("{");
-                self.fields(message, depth)?;
-                self.text_as_is("}")
-            }
-        }
-    }
-
-    fn text_as_is(&mut self, text: &str) -> Fit {
+    fn end(&mut self, text: &str) -> Fit {
         self.put(text);
         Ok(())
     }
 
-    fn fields(&mut self, mut message: DynamicMessage, depth: usize) -> Fit {
-        let shown = &self.types.unset(&message.descriptor()).shown;
-        let mut set = message.take_fields().peekable();
-        for field in shown {
-            while let Some((earlier, value)) = set.next_if(|(other, _)| other.number() < field.number()) {
-                self.member(&earlier, value, depth)?;
-            }
-            let value = match set.next_if(|(other, _)| other.number() == field.number()) {
-                Some((_, value)) => value,
-                None if field.is_required() => return Err(Misfit::missing(field.name())),
-                None => Value::default_value_for_field(field),
-            };
-            self.member(field, value, depth)?;
+    /// Prints the comma before each member of an object or an array but the first.
+    fn separate(&mut self) -> Fit {
+        if !matches!(self.out.last(), Some(b'{' | b'[')) {
+            self.out.push(b',');
         }
-        set.try_for_each(|(field, value)| self.member(&field, value, depth))
-    }
-
-    fn member(&mut self, field: &FieldDescriptor, value: Value, depth: usize) -> Fit {
-        self.separate()?;
-        if self.style.both_field_names {
-            self.string(&format!("{}{NAMES_MARK}{}", field.json_name(), field.name()));
-        } else {
-            self.string(if self.style.preserve_field_names { field.name() } else { field.json_name() });
-        }
-        self.put(":");
-        self.field(field, value, depth).map_err(|misfit| misfit.in_field(field.name()))
-    }
-
-    fn field(&mut self, field: &FieldDescriptor, value: Value, depth: usize) -> Fit {
-        let kind = field.kind();
-        let Value::List(items) = value else { return self.value(&kind, value, depth) };
-        let entry = self.types.map_entry(field);
-        self.put(if entry.is_some() { "{" } else { "[" });
-        for (index, item) in items.into_iter().enumerate() {
-            self.separate()?;
-            let printed = match (&entry, item) {
-                (Some((key, value)), Value::Message(mut entry)) => {
-                    self.key(&entry.get_field(key)).and_then(|()| self.field(value, take(&mut entry, value), depth))
-                }
-                (_, item) => self.value(&kind, item, depth),
-            };
-            printed.map_err(|misfit| misfit.in_item(index))?;
-        }
-        self.text_as_is(if entry.is_some() { "}" } else { "]" })
-    }
-
-    fn key(&mut self, key: &Value) -> Fit {
-        match key {
-            Value::String(text) => self.string(text),
-            Value::Bool(key) => self.format(format_args!("\"{key}\"")),
-            Value::I32(key) => self.format(format_args!("\"{key}\"")),
-            Value::U32(key) => self.format(format_args!("\"{key}\"")),
-            Value::I64(key) => self.format(format_args!("\"{key}\"")),
-            Value::U64(key) => self.format(format_args!("\"{key}\"")),
-            _ => return Err(Misfit::new("the key of a map is an integer, a bool or a string")),
-        }
-        self.text_as_is(":")
-    }
-
-    fn value(&mut self, kind: &Kind, value: Value, depth: usize) -> Fit {
-        match value {
-            Value::Message(message) => return self.message(message, depth + 1),
-            scalar => self.scalar(kind, &scalar),
+        if self.out.len() - self.start > self.kept_bytes {
+            self.discarded_bytes += self.out.len() - self.start;
+            self.out.truncate(self.start);
+            return check_length(self.discarded_bytes);
         }
         Ok(())
     }
 
-    fn scalar(&mut self, kind: &Kind, value: &Value) {
-        match value {
-            Value::Bool(value) => self.put(if *value { "true" } else { "false" }),
-            Value::I32(value) => self.format(format_args!("{value}")),
-            Value::U32(value) => self.format(format_args!("{value}")),
-            Value::I64(value) if self.style.bare_longs => self.format(format_args!("{value}")),
-            Value::U64(value) if self.style.bare_longs => self.format(format_args!("{value}")),
-            Value::I64(value) => self.format(format_args!("\"{value}\"")),
-            Value::U64(value) => self.format(format_args!("\"{value}\"")),
-            Value::F32(value) => self.float(&number::float(*value), value.is_finite()),
-            Value::F64(value) => self.float(&number::double(*value), value.is_finite()),
-            Value::String(text) => self.string(text),
-            Value::Bytes(bytes) if self.style.marks_bytes => self.string(&crate::model::marked(bytes)),
-            Value::Bytes(bytes) => self.format(format_args!("\"{}\"", Base64Display::new(bytes, &STANDARD))),
-            Value::EnumNumber(_) if kind.as_enum().is_some_and(is_null) => self.put("null"),
-            Value::EnumNumber(number) => match kind.as_enum().and_then(|enumeration| enumeration.get_value(*number)) {
-                Some(constant) => self.string(constant.name()),
-                None => self.format(format_args!("{number}")),
+    fn message(&mut self, message: &'a MessageType, parts: Run, depth: usize) -> Fit {
+        check_depth(depth)?;
+        let fields = self.found.open(message, parts)?;
+        match message.well_known {
+            Some(WellKnown::Transparent) => self.standard_field(message, &fields, 1, depth)?,
+            Some(WellKnown::Value) => self.dynamic_value(message, fields.clone(), depth)?,
+            Some(WellKnown::Any) => self.any(message, &fields, depth)?,
+            Some(WellKnown::FieldMask) => self.field_mask(message, &fields)?,
+            Some(WellKnown::Timestamp | WellKnown::Duration) => self.time(message, &fields)?,
+            None => {
+                self.put("{");
+                self.fields(message, fields.clone(), depth)?;
+                self.put("}");
+            }
+        }
+        self.found.close(fields);
+        Ok(())
+    }
+
+    fn fields(&mut self, message: &'a MessageType, mut fields: Run, depth: usize) -> Fit {
+        let mut shown = message.shown.iter().copied().peekable();
+        while let Some((index, own)) = self.found.next_field(&mut fields) {
+            while let Some(earlier) = shown.next_if(|other| *other < index) {
+                self.member(&message.members[earlier], 0..0, depth)?;
+            }
+            shown.next_if_eq(&index);
+            self.member(&message.members[index], own, depth)?;
+        }
+        shown.try_for_each(|index| self.member(&message.members[index], 0..0, depth))
+    }
+
+    fn member(&mut self, member: &'a Member, own: Run, depth: usize) -> Fit {
+        if own.is_empty() && member.presence == Presence::Required {
+            return Err(Misfit::missing(&member.name));
+        }
+        self.separate()?;
+        self.out.extend_from_slice(&member.key);
+        self.field(member, own, depth).map_err(|misfit| misfit.in_field(&member.name))
+    }
+
+    fn standard_field(&mut self, message: &'a MessageType, fields: &Run, number: u32, depth: usize) -> Fit {
+        let member = message.standard(number)?;
+        self.field(member, self.found.of(message, fields, member), depth)
+    }
+
+    fn field(&mut self, member: &'a Member, own: Run, depth: usize) -> Fit {
+        let types = self.types;
+        match (member.kind, types.map_entry(member)) {
+            (_, Some(entry)) => self.map(entry, own, depth),
+            _ if member.is_list => self.list(member.kind, own, depth),
+            (Kind::Message(index), _) => self.message(&types.messages[index], own, depth + 1),
+            (kind, _) => self.scalar(kind, self.found.last(member, own)?),
+        }
+    }
+
+    fn list(&mut self, kind: Kind, own: Run, depth: usize) -> Fit {
+        let types = self.types;
+        self.put("[");
+        for (index, at) in own.enumerate() {
+            let printed = match (kind, self.found.raw(at)) {
+                (Kind::Message(message), _) => self.separate().and_then(|()| self.message(&types.messages[message], at..at + 1, depth + 1)),
+                (_, Raw::Sized(items)) if kind.is_packable() => self.packed(kind, items),
+                (_, raw) => self.separate().and_then(|()| self.scalar(kind, raw)),
+            };
+            printed.map_err(|misfit| misfit.in_item(index))?;
+        }
+        self.end("]")
+    }
+
+    fn packed(&mut self, kind: Kind, mut items: &[u8]) -> Fit {
+        while !items.is_empty() {
+            self.separate()?;
+            self.scalar(kind, Raw::read(kind.wire_type(), &mut items)?)?;
+        }
+        Ok(())
+    }
+
+    fn map(&mut self, entry: &'a MessageType, own: Run, depth: usize) -> Fit {
+        // A schema can declare an entry whose value is a list of entries again.
+        let depth = depth + usize::from(entry.standard(2)?.is_list);
+        check_depth(depth)?;
+        self.put("{");
+        for (index, at) in own.enumerate() {
+            self.separate()?;
+            self.entry(entry, at, depth).map_err(|misfit| misfit.in_item(index))?;
+        }
+        self.end("}")
+    }
+
+    fn entry(&mut self, entry: &'a MessageType, at: usize, depth: usize) -> Fit {
+        let (fields, key) = (self.found.open(entry, at..at + 1)?, entry.standard(1)?);
+        let key = match key.kind {
+            Kind::Scalar(scalar) if !key.is_list => Some(scalar.read(self.found.last(key, self.found.of(entry, &fields, key))?)?),
+            _ => None,
+        };
+        match key {
+            Some(Plain::Text(text)) => self.string(text),
+            Some(Plain::Bool(key)) => self.string(if key { "true" } else { "false" }),
+            Some(Plain::Int(key) | Plain::Long(key)) => self.integer(key, true),
+            Some(Plain::UnsignedLong(key)) => self.integer(key, true),
+            _ => return Err(Misfit::new("the key of a map is an integer, a bool or a string")),
+        }
+        self.put(":");
+        self.standard_field(entry, &fields, 2, depth)?;
+        self.found.close(fields);
+        Ok(())
+    }
+
+    fn scalar(&mut self, kind: Kind, raw: Raw<'_>) -> Fit {
+        let types = self.types;
+        match (kind, raw) {
+            (Kind::Scalar(scalar), _) => self.plain(scalar.read(raw)?),
+            (Kind::Enum(index), _) if types.enums[index].is_null => self.put("null"),
+            (Kind::Enum(index), Raw::Varint(bits)) => match types.enums[index].name_of(bits as i32) {
+                Some(name) => self.string(name),
+                None => self.integer(bits as i32, false),
             },
-            Value::Message(_) | Value::List(_) | Value::Map(_) => unreachable!("lists do not nest, and the pool has no maps"),
+            _ => return Err(other_wire_type(raw)),
+        }
+        Ok(())
+    }
+
+    fn plain(&mut self, value: Plain<'_>) {
+        match value {
+            Plain::Bool(value) => self.put(if value { "true" } else { "false" }),
+            Plain::Int(value) => self.integer(value, false),
+            Plain::Long(value) => self.integer(value, !self.style.bare_longs),
+            Plain::UnsignedLong(value) => self.integer(value, !self.style.bare_longs),
+            Plain::Float(value) => self.number(&number::float(value), !value.is_finite()),
+            Plain::Double(value) => self.number(&number::double(value), !value.is_finite()),
+            Plain::Text(text) => self.string(text),
+            Plain::Bytes(bytes) if self.style.marks_bytes => self.string(&crate::model::marked(bytes)),
+            // A vector takes everything.
+            Plain::Bytes(bytes) => _ = write!(self.out, "\"{}\"", Base64Display::new(bytes, &STANDARD)),
         }
     }
 
-    fn float(&mut self, text: &str, is_finite: bool) {
-        if is_finite { self.put(text) } else { self.string(text) }
+    fn integer(&mut self, value: impl itoa::Integer, is_quoted: bool) {
+        self.number(itoa::Buffer::new().format(value), is_quoted);
     }
 
-    /// Prints a string with Java's escapes, which include the characters that are special in HTML.
+    fn number(&mut self, text: &str, is_quoted: bool) {
+        let quote = if is_quoted { "\"" } else { "" };
+        [quote, text, quote].into_iter().for_each(|part| self.put(part));
+    }
+
     fn string(&mut self, text: &str) {
-        self.put("\"");
-        let mut done = 0;
-        for (at, found) in text.match_indices(|c| matches!(c, ..' ' | '"' | '\\' | '<' | '>' | '&' | '=' | '\'' | '\u{2028}' | '\u{2029}'))
-        {
-            self.put(&text[done..at]);
-            done = at + found.len();
-            match found {
-                "\"" => self.put("\\\""),
-                "\\" => self.put("\\\\"),
-                "\n" => self.put("\\n"),
-                "\r" => self.put("\\r"),
-                "\t" => self.put("\\t"),
-                "\x08" => self.put("\\b"),
-                "\x0c" => self.put("\\f"),
-                _ => found.encode_utf16().for_each(|unit| self.format(format_args!("\\u{unit:04x}"))),
-            }
-        }
-        self.put(&text[done..]);
-        self.put("\"");
+        string(text, self.style, self.out);
     }
 
-    /// Prints a `Timestamp`, a `Duration` or a `FieldMask`.
-    fn text_of(&mut self, message: &DynamicMessage, kind: WellKnown) -> Fit {
-        let (first, second) = (message.get_field_by_number(1), message.get_field_by_number(2));
-        let text = match (kind, first.as_deref(), second.as_deref()) {
-            (WellKnown::Timestamp, Some(&Value::I64(seconds)), Some(&Value::I32(nanos))) => {
-                check_timestamp(Timestamp { seconds, nanos })?.to_string()
-            }
-            (WellKnown::Duration, Some(&Value::I64(seconds)), Some(&Value::I32(nanos))) => {
-                check_duration(Duration { seconds, nanos })?.to_string()
-            }
-            (WellKnown::FieldMask, Some(Value::List(paths)), _) => {
-                paths.iter().filter_map(Value::as_str).filter(|path| !path.is_empty()).map(camel_case).collect::<Vec<_>>().join(",")
-            }
-            _ => return Err(redefined(&message.descriptor())),
+    /// Returns the value of a singular field of a well-known type.
+    fn part(&self, message: &'a MessageType, fields: &Run, number: u32, scalar: Scalar) -> Fit<Plain<'a>> {
+        let member = message.standard_scalar(number, scalar, false)?;
+        scalar.read(self.found.last(member, self.found.of(message, fields, member))?)
+    }
+
+    /// Prints a `google.protobuf.Value`.
+    fn dynamic_value(&mut self, message: &'a MessageType, mut fields: Run, depth: usize) -> Fit {
+        let Some((index, own)) = self.found.next_field(&mut fields) else { return self.end("null") };
+        let member = &message.members[index];
+        if let (Kind::Scalar(Scalar::Double), Raw::Eight(bits)) = (member.kind, self.found.raw(own.end - 1))
+            && !f64::from_bits(bits).is_finite()
+        {
+            return Err(Misfit::new(format!("a Value cannot be {} in JSON", f64::from_bits(bits))));
+        }
+        self.field(member, own, depth)
+    }
+
+    fn time(&mut self, message: &'a MessageType, fields: &Run) -> Fit {
+        let parts = (self.part(message, fields, 1, Scalar::Int64)?, self.part(message, fields, 2, Scalar::Int32)?);
+        let (Plain::Long(seconds), Plain::Int(nanos)) = parts else { return Err(message.redefined()) };
+        let text = match message.well_known {
+            Some(WellKnown::Timestamp) => check_timestamp(Timestamp { seconds, nanos: nanos as i32 })?.to_string(),
+            _ => check_duration(Duration { seconds, nanos: nanos as i32 })?.to_string(),
         };
         self.string(&text);
         Ok(())
     }
 
-    fn any(&mut self, any: &DynamicMessage, depth: usize) -> Fit {
-        let (url, bytes) = (any.get_field_by_number(1), any.get_field_by_number(2));
-        let (Some(Value::String(url)), Some(Value::Bytes(bytes))) = (url.as_deref(), bytes.as_deref()) else {
-            return Err(redefined(&any.descriptor()));
-        };
-        if url.is_empty() && bytes.is_empty() {
-            return self.text_as_is("{}");
+    fn field_mask(&mut self, message: &'a MessageType, fields: &Run) -> Fit {
+        let mut paths = Vec::new();
+        for at in self.found.of(message, fields, message.standard_scalar(1, Scalar::String, true)?) {
+            match Scalar::String.read(self.found.raw(at))? {
+                Plain::Text(path) if !path.is_empty() => paths.push(camel_case(path)),
+                _ => {}
+            }
         }
-        let content = decode(self.types.message_of_url(url)?, bytes)?;
+        self.string(&paths.join(","));
+        Ok(())
+    }
+
+    fn any(&mut self, any: &'a MessageType, fields: &Run, depth: usize) -> Fit {
+        let parts = (self.part(any, fields, 1, Scalar::String)?, self.part(any, fields, 2, Scalar::Bytes)?);
+        let (Plain::Text(url), Plain::Bytes(bytes)) = parts else { return Err(any.redefined()) };
+        if url.is_empty() && bytes.is_empty() {
+            return self.end("{}");
+        }
         self.put("{\"@type\":");
         self.string(url);
-        if WellKnown::of(&content.descriptor()).is_some() {
-            self.put(",\"value\":");
-            self.message(content, depth + 1)?;
-        } else {
-            self.fields(content, depth)?;
+        let (types, content) = (self.types, self.found.push(bytes));
+        match types.message_of_url(url) {
+            Ok(message) if message.well_known.is_some() => {
+                self.put(",\"value\":");
+                self.message(message, content, depth + 1)?;
+            }
+            Ok(message) => {
+                let fields = self.found.open(message, content)?;
+                self.fields(message, fields, depth)?;
+            }
+            Err(unknown) if self.style.as_java => return Err(unknown),
+            Err(_) => {
+                self.put(&format!(",\"{ANY_BYTES}\":"));
+                self.plain(Plain::Bytes(bytes));
+            }
         }
-        self.text_as_is("}")
+        self.end("}")
     }
 }

@@ -10,3 +10,7 @@ mod writer;
 
 pub(super) use self::reader::{drop_default_json_names, read};
 pub(super) use self::writer::write;
+
+const TYPE_GROUP: i32 = 10;
+const TYPE_MESSAGE: i32 = 11;
+const TYPE_ENUM: i32 = 14;

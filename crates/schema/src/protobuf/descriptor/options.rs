@@ -227,7 +227,12 @@ fn read_meta(meta: &Fields<'_>, budget: &mut Budget) -> Result<Option<Value>, Sc
 pub(super) fn write(options: &[Setting], table: &[Known]) -> Encoded {
     let mut by_name: IndexMap<String, Vec<Value>> = IndexMap::new();
     for option in options {
-        by_name.entry(option.name.trim_start_matches('.').to_owned()).or_default().push(option.value.clone().into_aggregate());
+        let value = option.value.clone().into_aggregate();
+        let (name, value) = match option.name.strip_prefix("features.").filter(|_| !option.custom) {
+            Some(feature) => ("features", Value::Map(IndexMap::from([(feature.to_owned(), value)]))),
+            None => (option.name.trim_start_matches('.'), value),
+        };
+        by_name.entry(name.to_owned()).or_default().push(value);
     }
     write_message(by_name, table)
 }

@@ -1,12 +1,13 @@
 //! Reads a descriptor into a tree. A file of an edition becomes one without a syntax, and a group
-//! becomes a field whose type is a message.
+//! becomes a field whose type is a message. That is what Confluent's registry and its clients for
+//! Java do, and the id of a schema depends on it.
 
 use std::collections::HashSet;
 
 use indexmap::IndexMap;
 
-use super::options;
 use super::wire::{Fields, malformed};
+use super::{TYPE_GROUP, options};
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
 use crate::protobuf::tree::{
@@ -120,6 +121,7 @@ impl Reader<'_> {
         Ok(Field {
             default: proto.text(7).filter(|_| !self.proto3),
             json_name: proto.text(10),
+            is_group: proto.integer(5) == Some(TYPE_GROUP),
             options: options::read(proto, 8, options::FIELD, self.budget)?,
             ..Field::new(label, Type::Named(kind), name, proto.integer(3).unwrap_or(0))
         })
@@ -143,6 +145,7 @@ impl Reader<'_> {
     fn enumeration(&mut self, proto: &Fields<'_>) -> Read<Enum> {
         Ok(Enum {
             name: proto.name(1)?,
+            visibility: None,
             reserved: self.reserved(proto, 4, 0)?,
             options: options::read(proto, 3, options::ENUM, self.budget)?,
             constants: self.each(proto, 2, |reader, constant| {

@@ -1,9 +1,8 @@
 //! The fields of an encoded message by their numbers, without a schema.
 
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field};
-
 use crate::model::SchemaError;
 use crate::protobuf::tree::{Budget, NAME_BYTES};
+use crate::protobuf::wire::Raw;
 
 pub(super) fn malformed(reason: &str) -> SchemaError {
     SchemaError::Invalid(format!("the base64 text is no FileDescriptorProto: {reason}"))
@@ -23,16 +22,14 @@ impl<'a> Fields<'a> {
     }
 
     fn merge(&mut self, mut bytes: &'a [u8], budget: &mut Budget) -> Result<(), SchemaError> {
-        let broken = |error: prost::DecodeError| malformed(&error.to_string());
         while !bytes.is_empty() {
-            match decode_key(&mut bytes).map_err(broken)? {
-                (number, WireType::Varint) => self.integers.push((number, decode_varint(&mut bytes).map_err(broken)?)),
-                (number, WireType::LengthDelimited) => {
+            match Raw::read_field(&mut bytes).map_err(|reason| malformed(&reason.to_string()))? {
+                (number, Raw::Varint(value)) => self.integers.push((number, value)),
+                (number, Raw::Sized(content)) => {
                     budget.spend(1)?;
-                    let len = usize::try_from(decode_varint(&mut bytes).map_err(broken)?).unwrap_or(usize::MAX);
-                    self.delimited.push((number, bytes.split_off(..len).ok_or_else(|| malformed("it ends within a field"))?));
+                    self.delimited.push((number, content));
                 }
-                (number, other) => skip_field(other, number, &mut bytes, DecodeContext::default()).map_err(broken)?,
+                _ => {}
             }
         }
         Ok(())
@@ -91,21 +88,14 @@ pub(super) struct Encoded(pub(super) Vec<u8>);
 
 impl Encoded {
     pub(super) fn integer(&mut self, number: u32, value: i32) {
-        encode_key(number, WireType::Varint, &mut self.0);
-        encode_varint(i64::from(value) as u64, &mut self.0);
+        Raw::<&[u8]>::Varint(i64::from(value) as u64).write_field(number, &mut self.0);
     }
 
     pub(super) fn text(&mut self, number: u32, text: &str) {
-        self.bytes(number, text.as_bytes());
+        Raw::Sized(text).write_field(number, &mut self.0);
     }
 
     pub(super) fn child(&mut self, number: u32, child: &Encoded) {
-        self.bytes(number, &child.0);
-    }
-
-    fn bytes(&mut self, number: u32, bytes: &[u8]) {
-        encode_key(number, WireType::LengthDelimited, &mut self.0);
-        encode_varint(bytes.len() as u64, &mut self.0);
-        self.0.extend_from_slice(bytes);
+        Raw::Sized(&child.0).write_field(number, &mut self.0);
     }
 }

@@ -7,11 +7,11 @@ use indexmap::IndexSet;
 
 use super::options::{self, Known};
 use super::wire::Encoded;
+use super::{TYPE_ENUM, TYPE_MESSAGE};
 use crate::protobuf::names::{Names, Scope};
-use crate::protobuf::tree::{Enum, Extend, Field, File, Label, Message, Service, Setting, Span, Type, Value, camel_case, scalar_number};
-
-const TYPE_MESSAGE: i32 = 11;
-const TYPE_ENUM: i32 = 14;
+use crate::protobuf::tree::{
+    Enum, Extend, Field, File, Label, Message, Service, Setting, Span, Syntax, Type, Value, camel_case, scalar_number,
+};
 
 /// Returns the descriptor. It lists only those imports that are among the `known` paths.
 pub(in crate::protobuf) fn write(file: &File, names: &Names<'_>, known: &HashSet<&str>) -> Vec<u8> {
@@ -27,7 +27,13 @@ pub(in crate::protobuf) fn write(file: &File, names: &Names<'_>, known: &HashSet
     writer.extends(&mut out, 7, scope, &file.extends);
     add_options(&mut out, 8, &file.options, options::FILE);
     file.public_imports.iter().filter_map(|path| imports.get_index_of(path)).for_each(|index| out.integer(10, index as i32));
-    file.syntax.iter().for_each(|syntax| out.text(12, syntax.name()));
+    match file.syntax {
+        Some(edition @ (Syntax::Edition2023 | Syntax::Edition2024)) => {
+            out.text(12, "editions");
+            out.integer(14, if edition == Syntax::Edition2023 { 1000 } else { 1001 });
+        }
+        syntax => syntax.iter().for_each(|syntax| out.text(12, syntax.name())),
+    }
     out.0
 }
 
@@ -89,6 +95,7 @@ impl Writer<'_> {
             out.child(8, &oneof);
         }
         add_reserved(&mut out, 9, &message.reserved, 1);
+        message.visibility.into_iter().for_each(|visibility| out.integer(11, visibility as i32));
         out
     }
 
@@ -136,7 +143,7 @@ fn map_entry(field: &str, key: &Type, value: &Type) -> Message {
     Message {
         name: format!("{stem}Entry"),
         options: vec![Setting::standard("map_entry", Value::Word("true".to_owned()))],
-        fields: vec![Field::new(None, key.clone(), "key".to_owned(), 1), Field::new(None, value.clone(), "value".to_owned(), 2)],
+        fields: Field::of_entry(key, value).into(),
         ..Message::default()
     }
 }
@@ -151,6 +158,7 @@ fn enumeration(enumeration: &Enum) -> Encoded {
     }
     add_options(&mut out, 3, &enumeration.options, options::ENUM);
     add_reserved(&mut out, 4, &enumeration.reserved, 0);
+    enumeration.visibility.into_iter().for_each(|visibility| out.integer(6, visibility as i32));
     out
 }
 

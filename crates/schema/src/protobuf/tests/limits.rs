@@ -1,6 +1,6 @@
 //! Input at the limits fits the stack of a test's thread, and input beyond them is refused.
 
-use super::{parse, proto3, round_trip, try_parse};
+use super::{decoded, encoded, parse, plain, proto3, round_trip, try_parse};
 use crate::compatibility::Policy;
 use crate::limits::DEPTH;
 use crate::{CodecOptions, SchemaError};
@@ -52,11 +52,11 @@ fn records_nest_up_to_the_limit() {
     assert_eq!(round_trip(&*schema, &deepest).unwrap(), deepest);
     assert!(round_trip(&*schema, &nested("{\"m\":", "{}", "}", DEPTH)).unwrap_err().contains("nests more than"));
 
-    // The content of an `Any` is decoded by itself, on top of the frames that lead to it.
+    // The content of an `Any` counts on top of the messages that lead to it.
     let chain = |core: Vec<u8>, depth| (0..depth).fold(core, |inner, _| wrapped(1, &inner));
     let any = [wrapped(1, b"x/M"), wrapped(2, &chain(Vec::new(), 10 * DEPTH))].concat();
     let codec = schema.codec(&CodecOptions::default()).unwrap();
-    assert!(codec.decode(&[], &chain(wrapped(2, &any), DEPTH - 2), &mut Vec::new()).unwrap_err().0.contains("recursion limit"));
+    assert!(codec.decode(&[], &chain(wrapped(2, &any), DEPTH - 2), &mut Vec::new()).unwrap_err().0.contains("nests more than"));
 }
 
 #[test]
@@ -82,6 +82,28 @@ fn fields_that_are_not_set_cost_nothing() {
     let schema = proto3(&format!("message L {{ repeated M m = 1; }} message M {{ {fields} }}"));
     let record = format!("{{\"m\":[{}{{\"f7\":{{}}}}]}}", "{},".repeat(20_000));
     assert!(round_trip(&*schema, &record).unwrap() == record);
+}
+
+#[test]
+fn long_json_is_measured_before_it_is_kept() {
+    let fields: String = (1..=50).map(|number| format!("int32 {}{number:02} = {number};", "f".repeat(1_000))).collect();
+    let codec = plain(&*proto3(&format!("message L {{ repeated M m = 1; }} message M {{ {fields} }}")));
+    let one = decoded(&*codec, &[0x0a, 0]).unwrap();
+    let item = &one[6..one.len() - 2];
+    assert!(decoded(&*codec, &[0x0a, 0].repeat(400)).unwrap() == format!("{{\"m\":[{}]}}", [item; 400].join(",")));
+
+    let mut json = Vec::new();
+    assert!(codec.decode(&[], &[0x0a, 0].repeat(400_000), &mut json).unwrap_err().0.contains("JSON has more than"));
+    assert!(json.capacity() <= 32 << 20, "{}", json.capacity());
+}
+
+#[test]
+fn entries_that_hold_entries_count_as_levels() {
+    let entry = "message E { option map_entry = true; string key = 1; repeated E value = 2; }";
+    let codec = plain(&*proto3(&format!("message M {{ repeated E e = 2; }} {entry}")));
+    let record = (0..10 * DEPTH).fold(Vec::new(), |inner, _| wrapped(2, &inner));
+    assert!(decoded(&*codec, &record).unwrap_err().contains("nests more than"));
+    assert!(encoded(&*codec, &nested("{\"e\":", "{}", "}", 10 * DEPTH)).unwrap_err().contains("nests more than"));
 }
 
 #[test]

@@ -1,14 +1,16 @@
 //! Tests through the traits of the crate, and what they share.
 
 mod compatibility;
+mod editions;
 mod limits;
+mod plain;
 mod properties;
 mod records;
 mod texts;
 
 use std::sync::Arc;
 
-use crate::{CodecOptions, Dependency, Schema, SchemaError, SchemaType, Strictness};
+use crate::{Codec, CodecOptions, Dependency, Schema, SchemaError, SchemaType, Strictness};
 
 fn try_parse(text: &str, dependencies: &[(&str, &str)]) -> Result<Arc<dyn Schema>, SchemaError> {
     let dependencies: Vec<_> = dependencies.iter().map(|&(name, text)| Dependency { name: name.to_owned(), text: text.into() }).collect();
@@ -23,10 +25,23 @@ fn proto3(declarations: &str) -> Arc<dyn Schema> {
     parse(&format!("syntax = \"proto3\"; {declarations}"))
 }
 
-/// Encodes JSON and decodes it again.
+/// Returns the codec of all tools but Confluent's.
+fn plain(schema: &dyn Schema) -> Box<dyn Codec> {
+    schema.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).unwrap()
+}
+
+fn encoded(codec: &dyn Codec, json: &str) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    codec.encode(json, &mut bytes).map(|()| bytes).map_err(|error| error.0)
+}
+
+fn decoded(codec: &dyn Codec, bytes: &[u8]) -> Result<String, String> {
+    let mut text = Vec::new();
+    codec.decode(&[], bytes, &mut text).map(|()| String::from_utf8(text).unwrap()).map_err(|error| error.0)
+}
+
+/// Encodes JSON and decodes it again, as Confluent's tools do.
 fn round_trip(schema: &dyn Schema, json: &str) -> Result<String, String> {
     let codec = schema.codec(&CodecOptions::default()).unwrap();
-    let (mut bytes, mut text) = (Vec::new(), Vec::new());
-    codec.encode(json, &mut bytes).and_then(|()| codec.decode(&[], &bytes, &mut text)).map_err(|error| error.0)?;
-    Ok(String::from_utf8(text).unwrap())
+    decoded(&*codec, &encoded(&*codec, json)?)
 }

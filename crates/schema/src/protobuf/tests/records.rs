@@ -1,7 +1,7 @@
-//! Records and their JSON.
+//! Records and their JSON, as Confluent's tools have it.
 
 use super::{parse, proto3, round_trip};
-use crate::CodecOptions;
+use crate::{CodecOptions, SchemaType, Strictness};
 
 fn with_field(declaration: &str, json: &str) -> Result<String, String> {
     let schema = proto3(&format!("message M {{ {declaration} v = 1; }} enum E {{ A = 0; B = 1; }} enum F {{ A = 0; }}"));
@@ -72,6 +72,34 @@ fn unset_fields_show_their_defaults_unless_they_have_presence() {
 fn fields_with_one_name_in_json_keep_their_own() {
     let schema = proto3("message A { int32 id_ = 1; int32 id = 2; int32 a_b = 3; }");
     assert_eq!(round_trip(&*schema, r#"{"id_":1,"id":2,"aB":3}"#).unwrap(), r#"{"id_":1,"id":2,"aB":3}"#);
+}
+
+#[test]
+fn defaults_are_read_as_a_compiler_writes_them() {
+    let fields =
+        r"optional bytes a = 1 [default = '\\001\\x41\\n']; optional float b = 2 [default = -inf]; optional E c = 3 [default = B];";
+    let text = format!("message M {{ {fields} optional E d = 4; }} enum E {{ A = 3; B = 0; }}");
+    let schema = crate::parse(SchemaType::Protobuf, &text, &[], Strictness::Stored).unwrap();
+    assert_eq!(round_trip(&*schema, "{}").unwrap(), r#"{"a":"AUEK","b":"-Infinity","c":"B","d":"A"}"#);
+}
+
+#[test]
+fn a_schema_whose_records_would_be_ambiguous_has_no_codec() {
+    for (members, expected) in [
+        ("optional int32 a = 1; oneof o { int32 b = 1; }", "M uses the field number 1 for both a and b"),
+        ("optional int32 a = 1; optional group G = 1 {}", "M uses the field number 1 for both a and g"),
+        ("optional int32 a = 19000;", "M.a has the invalid field number 19000"),
+        ("optional int32 a = 0;", "M.a has the invalid field number 0"),
+        ("optional int32 a = 1; optional bool a = 2;", "the name \"a\" is empty or defined twice"),
+        ("optional int32 a = 1; message a {}", "the name \"a\" is empty or defined twice"),
+        ("optional int32 a = 1 [json_name = 'x']; optional bool x = 2;", "have the JSON name \"x\""),
+        ("optional uint32 a = 1 [default = -1];", "the default of a is not a value of the type uint32"),
+        ("enum E {}", "the enum M.E has no constants"),
+        ("enum E { A = 0; A = 1; }", "the name \"A\" is empty or defined twice"),
+    ] {
+        let error = parse(&format!("message M {{ {members} }}")).codec(&CodecOptions::default()).err().unwrap().to_string();
+        assert!(error.contains(expected), "{members}: {error}");
+    }
 }
 
 #[test]

@@ -86,6 +86,31 @@ fn the_normal_form_merges_options_and_rounds_numbers() {
     assert!(normal.starts_with("package p;\n\noption (p.o) = {\n  all: [\n    1.235,\n    8\n  ],\n  n: 16\n};\n"), "{normal}");
 }
 
+/// Returns the normal form of a field with these options, which another package declares.
+fn with_rules(options: &str) -> String {
+    let rules = "package v; extend google.protobuf.FieldOptions { optional Rules rules = 50000; }
+        message Rules { optional Text text = 1; message Text { optional int32 min = 1; optional int32 max = 2; repeated int32 in = 3; } }
+        extend Rules.Text { optional bool iso = 100; optional Rules.Text more = 101; }";
+    let schema =
+        try_parse(&format!("syntax = 'proto3'; message M {{ string a = 1 [{options}]; }} message Rules {{}}"), &[("v.proto", rules)]);
+    let schema = schema.unwrap();
+    assert_eq!(try_parse(schema.canonical(), &[("v.proto", rules)]).unwrap().canonical(), schema.canonical());
+    let normal: String = schema.normalized().unwrap().split_whitespace().collect();
+    normal.split_once("a=1[").unwrap().1.split_once("];").unwrap().0.to_owned()
+}
+
+#[test]
+fn the_parts_of_an_imported_option_become_one_message() {
+    for (options, expected) in [
+        ("(v.rules).text.min = 1, (v.rules).text.max = 3", "(v.rules)={text:{max:3,min:1}}"),
+        ("(v.rules).text.in = 1, (v.rules).text.in = 3", "(v.rules)={text:{in:[1,3]}}"),
+        ("(v.rules).text.(v.iso) = true", "(v.rules)={text:{[v.iso]:true}}"),
+        ("(v.rules).text.(v.more).min = 1, (v.rules).text.(.v.more).max = 3", "(v.rules)={text:{[v.more]:{max:3,min:1}}}"),
+    ] {
+        assert_eq!(with_rules(options), expected);
+    }
+}
+
 #[test]
 fn a_refusal_names_the_place() {
     for (text, expected) in [
@@ -95,7 +120,6 @@ fn a_refusal_names_the_place() {
         ("message A { map<float, int32> a = 1; }", "and not float"),
         ("message A {} enum A {}", "A is already defined"),
         ("message A {", "expected '}' but the text ends"),
-        ("edition = '2023';", "edition is not currently supported"),
         ("Cv8B", "no FileDescriptorProto"),
     ] {
         let error = try_parse(text, &[]).unwrap_err().to_string();

@@ -1,0 +1,292 @@
+//! Makes the [`Types`] of a schema.
+//!
+//! A registry accepts more than a compiler. What would make a record ambiguous is refused here, such
+//! as a number that two fields have. Types without their import, and the same constant in two enums
+//! of one scope, do no harm and pass.
+
+use std::collections::{HashMap, HashSet};
+use std::mem::take;
+
+use indexmap::{IndexMap, IndexSet};
+
+use super::scalar::{Raw, Scalar};
+use super::types::{EnumType, Kind, Member, MessageType, Types, WellKnown};
+use crate::limits::TOTAL_BYTES;
+use crate::model::SchemaError;
+use crate::protobuf::features::{Features, Presence};
+use crate::protobuf::names::{Definition, Names, Scope};
+use crate::protobuf::tree::{Enum, Field, Group, Label, MAX_NUMBER, Message, Type, camel_case};
+
+/// The bytes of a default, which JSON can repeat for every two bytes of a record.
+const DEFAULT_BYTES: usize = 4_096;
+
+type Built<T = ()> = Result<T, SchemaError>;
+
+/// With `as_java`, JSON shows the fields and defaults that Confluent's tools show. Otherwise it shows
+/// all fields that are set, and the defaults of those without presence.
+pub(super) fn build(names: &Names<'_>, as_java: bool) -> Built<Types> {
+    let mut builder = Builder { names, as_java, types: Types::default(), kinds: HashMap::new(), name_bytes: 0 };
+    names.scopes().try_for_each(|scope| builder.declare(scope))?;
+    for scope in names.scopes() {
+        if let (Some(message), Some(&Kind::Message(index))) = (names.message(scope), builder.kinds.get(&scope)) {
+            builder.define(index, scope, message)?;
+        }
+    }
+    builder.add_extensions()?;
+    builder.types.messages.iter_mut().for_each(index_members);
+    Ok(builder.types)
+}
+
+fn invalid(reason: String) -> SchemaError {
+    SchemaError::Invalid(format!("the schema describes no valid messages: {reason}").replace(char::is_control, " "))
+}
+
+/// Where fields are declared.
+#[derive(Clone, Copy)]
+struct Place {
+    /// The index of their message.
+    owner: usize,
+    /// Where the search for their types starts.
+    scope: Scope,
+    features: Features,
+    oneof: Option<usize>,
+}
+
+struct Builder<'a> {
+    names: &'a Names<'a>,
+    as_java: bool,
+    types: Types,
+    kinds: HashMap<Scope, Kind>,
+    /// The bytes of all full names so far. A short name can stand for a very long one.
+    name_bytes: usize,
+}
+
+impl Builder<'_> {
+    fn count(&mut self, name_bytes: usize) -> Built {
+        self.name_bytes += name_bytes;
+        if self.name_bytes > TOTAL_BYTES {
+            return Err(SchemaError::TooLarge(format!("the full names of the types and fields have more than {TOTAL_BYTES} bytes")));
+        }
+        Ok(())
+    }
+
+    fn counted(&mut self, full_name: String) -> Built<String> {
+        self.count(full_name.len()).map(|()| full_name)
+    }
+
+    /// Gives a type its index, so that fields can name it before its own fields are known.
+    fn declare(&mut self, scope: Scope) -> Built {
+        let node = self.names.node(scope);
+        let Some((definition, _)) = node.definition else { return Ok(()) };
+        let full_name = self.counted(self.names.full_name(scope))?;
+        let kind = match definition {
+            _ if node.name.is_empty() => return Err(invalid(format!("the type {full_name:?} has no name"))),
+            Definition::Message(_) => {
+                self.types.by_name.insert(full_name.clone(), self.types.messages.len());
+                Kind::Message(self.add_message(full_name, node.map_entry.is_some()))
+            }
+            Definition::Enum(enumeration) => {
+                self.types.enums.push(enum_type(&full_name, enumeration, node.features)?);
+                Kind::Enum(self.types.enums.len() - 1)
+            }
+        };
+        self.kinds.insert(scope, kind);
+        Ok(())
+    }
+
+    fn add_message(&mut self, full_name: String, is_map_entry: bool) -> usize {
+        self.types.messages.push(MessageType { well_known: WellKnown::of(&full_name), full_name, is_map_entry, ..MessageType::default() });
+        self.types.messages.len() - 1
+    }
+
+    fn define(&mut self, owner: usize, scope: Scope, message: &Message) -> Built {
+        let place = Place { owner, scope, features: self.names.node(scope).features, oneof: None };
+        self.add_members(place, &message.fields, &message.groups)?;
+        let mut oneofs = IndexSet::new();
+        for oneof in message.oneofs.iter().filter(|oneof| !oneof.fields.is_empty() || !oneof.groups.is_empty()) {
+            let (index, _) = oneofs.insert_full(oneof.name.clone());
+            self.add_members(
+                Place { features: place.features.of_oneof(oneof), oneof: Some(index), ..place },
+                &oneof.fields,
+                &oneof.groups,
+            )?;
+        }
+        self.types.messages[owner].oneofs = oneofs.into_iter().collect();
+        let is_type = |name: &str| self.names.below(scope, name).is_some_and(|inner| self.kinds.contains_key(&inner));
+        check_members(&mut self.types.messages[owner], is_type)
+    }
+
+    fn add_members(&mut self, place: Place, fields: &[Field], groups: &[Group]) -> Built {
+        for field in fields {
+            let kind = self.kind(place, field)?;
+            let member = self.member(place, field, kind)?;
+            self.types.messages[place.owner].members.push(member);
+        }
+        for group in groups {
+            let kind = self.inner_message(place, &group.name, &group.fields, false)?;
+            let member = Member { is_hidden: self.as_java, ..self.member(place, &group.as_field(), kind)? };
+            self.types.messages[place.owner].members.push(member);
+        }
+        Ok(())
+    }
+
+    /// Adds the message of a group or of a map's entries.
+    fn inner_message(&mut self, outer: Place, name: &str, fields: &[Field], is_map_entry: bool) -> Built<Kind> {
+        let full_name = self.counted(format!("{}.{name}", self.types.messages[outer.owner].full_name))?;
+        let owner = self.add_message(full_name, is_map_entry);
+        self.add_members(Place { owner, oneof: None, ..outer }, fields, &[])?;
+        check_members(&mut self.types.messages[owner], |_| false)?;
+        Ok(Kind::Message(owner))
+    }
+
+    fn kind(&mut self, place: Place, field: &Field) -> Built<Kind> {
+        if let Type::Map(key, value) = &field.kind
+            && value.name().is_some()
+        {
+            return self.inner_message(place, &format!("{}Entry", field.name), &Field::of_entry(key, value), true);
+        }
+        let named = |name: &str| self.names.find_type(place.scope, name).map(|found| self.kinds[&found]);
+        field.kind.name().and_then(|name| Scalar::from_name(name).map(Kind::Scalar).or_else(|| named(name))).ok_or_else(|| {
+            let (kind, owner) = (field.kind.to_string(), &self.types.messages[place.owner].full_name);
+            SchemaError::Invalid(format!("Could not resolve type: {} (in {})", kind.escape_debug(), owner.escape_debug()))
+        })
+    }
+
+    fn member(&self, place: Place, field: &Field, kind: Kind) -> Built<Member> {
+        let (owner, features) = (&self.types.messages[place.owner], place.features.of_field(field));
+        if !(1..=MAX_NUMBER).contains(&field.number) || (19_000..20_000).contains(&field.number) {
+            return Err(invalid(format!("{}.{} has the invalid field number {}", owner.full_name, field.name, field.number)));
+        }
+        let is_list = field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..));
+        let is_map = matches!(kind, Kind::Message(index) if is_list && self.types.messages[index].is_map_entry);
+        let is_single_scalar = !is_list && !matches!(kind, Kind::Message(_));
+        let is_filled_by_java = self.as_java && place.oneof.is_none() && !features.is_proto3;
+        Ok(Member {
+            name: field.name.clone(),
+            json_name: field.json_name.clone().unwrap_or_else(|| camel_case(&field.name)),
+            has_own_json_name: field.json_name.is_some(),
+            key: Vec::new(),
+            number: field.number.unsigned_abs(),
+            kind,
+            // Other writers give an entry its key and its value even when they are zero.
+            presence: if owner.is_map_entry && features.presence == Presence::Implicit { Presence::Explicit } else { features.presence },
+            oneof: place.oneof,
+            is_list,
+            is_packed: is_list && features.is_packed && kind.is_packable(),
+            is_delimited: features.is_delimited && !is_map && !owner.is_map_entry,
+            is_hidden: false,
+            shows_default: is_list || is_single_scalar && (features.presence == Presence::Implicit || is_filled_by_java),
+            default: self.default(field, kind)?,
+        })
+    }
+
+    fn default(&self, field: &Field, kind: Kind) -> Built<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let written = match (kind, field.default.as_deref()) {
+            (_, Some(text)) if text.len() > DEFAULT_BYTES => {
+                return Err(SchemaError::TooLarge(format!("the default of {:?} has more than {DEFAULT_BYTES} bytes", field.name)));
+            }
+            (Kind::Scalar(scalar), Some(text)) => scalar.write_default(text, &mut bytes),
+            (Kind::Scalar(scalar), None) => {
+                scalar.zero().write(&mut bytes);
+                Some(())
+            }
+            (Kind::Enum(index), name) => {
+                let numbers = &self.types.enums[index].numbers;
+                let number = name.map_or(numbers.values().next(), |name| numbers.get(name));
+                number.map(|number| Raw::Varint(i64::from(*number) as u64).write(&mut bytes))
+            }
+            (Kind::Message(_), text) => text.is_none().then_some(()),
+        };
+        written.map(|()| bytes).ok_or_else(|| invalid(format!("the default of {} is not a value of the type {}", field.name, field.kind)))
+    }
+
+    /// Gives each message the extensions of all files. One that is invalid, or whose number is not
+    /// its own, is left out: most are options that no record has, and must not disable the schema.
+    fn add_extensions(&mut self) -> Built {
+        let mut by_number: HashMap<(usize, u32), Vec<Member>> = HashMap::new();
+        for scope in self.names.scopes() {
+            if let Some((owner, member)) = self.extension(scope)? {
+                let name = self.counted(format!("[{}]", self.names.full_name(scope)))?;
+                by_number.entry((owner, member.number)).or_default().push(Member { json_name: name.clone(), name, ..member });
+            }
+        }
+        by_number.retain(|&(owner, number), rivals| rivals.len() == 1 && self.types.messages[owner].index_of(number).is_none());
+        for ((owner, _), members) in by_number {
+            self.types.messages[owner].members.extend(members);
+        }
+        Ok(())
+    }
+
+    /// Returns the extension that a scope names, and the index of the message that it extends.
+    fn extension(&mut self, own: Scope) -> Built<Option<(usize, Member)>> {
+        let (node, scope) = (self.names.node(own), self.names.outer(own));
+        let Some(field) = node.extension else { return Ok(None) };
+        let Some(Kind::Message(owner)) = self.names.find_type(scope, node.extendee).map(|found| self.kinds[&found]) else {
+            return Ok(None);
+        };
+        self.count(self.types.messages[owner].full_name.len())?;
+        let place = Place { owner, scope, features: node.features, oneof: None };
+        let Ok(member) = self.kind(place, field).and_then(|kind| self.member(place, field, kind)) else { return Ok(None) };
+        Ok(Some((owner, Member { presence: Presence::Explicit, is_hidden: self.as_java, shows_default: false, ..member })))
+    }
+}
+
+/// Sorts the fields of a message, and refuses two that records or their JSON could not tell apart.
+fn check_members(message: &mut MessageType, is_type: impl Fn(&str) -> bool) -> Built {
+    let MessageType { full_name, members, oneofs, .. } = message;
+    members.sort_by_key(|member| member.number);
+    separate_json_names(members);
+    if let Some([first, second]) = members.windows(2).find(|pair| pair[0].number == pair[1].number) {
+        return Err(invalid(format!("{full_name} uses the field number {} for both {} and {}", first.number, first.name, second.name)));
+    }
+    let mut seen = HashSet::new();
+    let mut names = members.iter().map(|member| &member.name).chain(oneofs.iter());
+    if let Some(name) = names.find(|name| name.is_empty() || is_type(name) || !seen.insert(*name)) {
+        return Err(invalid(format!("in {full_name}, the name {name:?} is empty or defined twice")));
+    }
+    seen.clear();
+    match members.iter().find(|member| !seen.insert(&member.json_name)) {
+        Some(member) => Err(invalid(format!("two fields of {full_name} have the JSON name {:?}", member.json_name))),
+        None => Ok(()),
+    }
+}
+
+/// `id` and `id_` have the same name in JSON, which only a compiler refuses. Each keeps its own.
+fn separate_json_names(members: &mut [Member]) {
+    let mut counts = HashMap::<String, usize>::new();
+    for member in &*members {
+        *counts.entry(member.json_name.clone()).or_default() += 1;
+    }
+    for member in members.iter_mut().filter(|member| !member.has_own_json_name && counts[&member.json_name] > 1) {
+        member.json_name = member.name.clone();
+    }
+}
+
+fn index_members(message: &mut MessageType) {
+    let mut members = take(&mut message.members);
+    members.sort_by_key(|member| member.number);
+    // A name of JSON wins over another field's declared name.
+    message.by_key.extend(members.iter().map(|member| member.name.clone()).zip(0..));
+    message.by_key.extend(members.iter().map(|member| member.json_name.clone()).zip(0..));
+    for (index, member) in members.iter().enumerate() {
+        let is_required = member.presence == Presence::Required;
+        message.required.extend(is_required.then_some(index));
+        message.shown.extend(((is_required || member.shows_default) && !member.is_hidden).then_some(index));
+    }
+    message.members = members;
+}
+
+fn enum_type(full_name: &str, enumeration: &Enum, features: Features) -> Built<EnumType> {
+    let (mut numbers, mut first_names) = (IndexMap::new(), HashMap::new());
+    for (index, constant) in enumeration.constants.iter().enumerate() {
+        if constant.name.is_empty() || numbers.insert(constant.name.clone(), constant.number).is_some() {
+            return Err(invalid(format!("in {full_name}, the name {:?} is empty or defined twice", constant.name)));
+        }
+        first_names.entry(constant.number).or_insert(index);
+    }
+    if numbers.is_empty() {
+        return Err(invalid(format!("the enum {full_name} has no constants")));
+    }
+    Ok(EnumType { numbers, first_names, is_open: features.is_open, is_null: full_name == "google.protobuf.NullValue" })
+}

@@ -1,0 +1,108 @@
+//! Finds the fields of an encoded message. They may come in any order and several times, so a
+//! message is read to its end before it is printed.
+//!
+//! Invariant: only the messages that lead to the current one are held, and only as slices of the
+//! record. So the memory is a small multiple of the record's size, whatever the schema.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use super::misfit::Fit;
+use super::scalar::{Raw, other_wire_type};
+use super::types::{Member, MessageType};
+
+/// Neighbouring occurrences: those of one field, or of all fields of a message.
+pub(super) type Run = Range<usize>;
+
+/// A stack of values, each with the index of its field in its message.
+pub(super) struct Occurrences<'a> {
+    stack: Vec<(usize, Raw<'a>)>,
+    /// How many values belonged to no field.
+    pub(super) unknown: usize,
+}
+
+impl<'a> Occurrences<'a> {
+    pub(super) fn new() -> Occurrences<'a> {
+        Occurrences { stack: Vec::with_capacity(24), unknown: 0 }
+    }
+
+    /// Adds a message that is not a field of another one.
+    pub(super) fn push(&mut self, bytes: &'a [u8]) -> Run {
+        self.stack.push((0, Raw::Sized(bytes)));
+        self.stack.len() - 1..self.stack.len()
+    }
+
+    /// Adds the fields of a message in the order of their numbers. A message that occurs several
+    /// times is the sum of these `parts`.
+    pub(super) fn open(&mut self, message: &MessageType, parts: Run) -> Fit<Run> {
+        let (start, mut in_oneofs) = (self.stack.len(), 0_usize);
+        for part in parts {
+            let mut bytes = self.raw(part).message().copied().unwrap_or_default();
+            while !bytes.is_empty() {
+                let (number, raw) = Raw::read_field(&mut bytes)?;
+                let Some(index) = message.index_of(number).filter(|&index| !message.members[index].is_hidden) else {
+                    self.unknown += 1;
+                    continue;
+                };
+                let member = &message.members[index];
+                if !member.takes(raw) {
+                    return Err(other_wire_type(raw).in_field(&member.name));
+                }
+                in_oneofs += usize::from(member.oneof.is_some());
+                self.stack.push((index, raw));
+            }
+        }
+        if in_oneofs > 1 {
+            self.drop_replaced(message, start);
+        }
+        self.stack[start..].sort_by_key(|(index, _)| *index);
+        Ok(start..self.stack.len())
+    }
+
+    /// Removes the values that a later field of the same oneof has replaced.
+    fn drop_replaced(&mut self, message: &MessageType, start: usize) {
+        let mut winners = HashMap::new();
+        let mut fields = self.stack.split_off(start);
+        fields.reverse();
+        fields.retain(|&(index, _)| {
+            let Some(oneof) = message.members[index].oneof else { return true };
+            let winner = winners.entry(oneof).or_insert(Some(index));
+            // What the winner had before another field came between is lost too.
+            *winner = winner.filter(|winner| *winner == index);
+            winner.is_some()
+        });
+        self.stack.extend(fields.into_iter().rev());
+    }
+
+    /// Removes a message's fields, and all that was added after them.
+    pub(super) fn close(&mut self, fields: Run) {
+        self.stack.truncate(fields.start);
+    }
+
+    pub(super) fn raw(&self, at: usize) -> Raw<'a> {
+        self.stack[at].1
+    }
+
+    /// Takes the first field from those of a message, and returns its index and its occurrences.
+    pub(super) fn next_field(&self, fields: &mut Run) -> Option<(usize, Run)> {
+        let rest = &self.stack[fields.clone()];
+        let (index, start) = (rest.first()?.0, fields.start);
+        fields.start += rest.iter().take_while(|(other, _)| *other == index).count();
+        Some((index, start..fields.start))
+    }
+
+    /// Returns the occurrences of one field among those of its message.
+    pub(super) fn of(&self, message: &MessageType, fields: &Run, member: &Member) -> Run {
+        let all = &self.stack[fields.clone()];
+        let before = |number: u32| fields.start + all.partition_point(|(index, _)| message.members[*index].number < number);
+        before(member.number)..before(member.number + 1)
+    }
+
+    /// Returns the value of a singular scalar or enum: its last occurrence, or else its default.
+    pub(super) fn last(&self, member: &'a Member, mut own: Run) -> Fit<Raw<'a>> {
+        match own.next_back() {
+            Some(at) => Ok(self.raw(at)),
+            None => Ok(Raw::read(member.kind.wire_type(), &mut &member.default[..])?),
+        }
+    }
+}

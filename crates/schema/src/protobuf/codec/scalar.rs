@@ -1,0 +1,147 @@
+//! The scalar types, and their values on the wire.
+
+use prost::encoding::WireType;
+
+use super::misfit::{Fit, Misfit};
+use crate::protobuf::scanner::ESCAPES;
+use crate::protobuf::tree::SCALARS;
+use crate::protobuf::{number, wire};
+
+pub(super) type Raw<'a> = wire::Raw<&'a [u8]>;
+
+/// The variants are in the order of [`SCALARS`].
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Scalar {
+    Double,
+    Float,
+    Int64,
+    Uint64,
+    Int32,
+    Fixed64,
+    Fixed32,
+    Bool,
+    String,
+    Bytes,
+    Uint32,
+    Sfixed32,
+    Sfixed64,
+    Sint32,
+    Sint64,
+}
+
+/// The value of a scalar.
+pub(super) enum Plain<'a> {
+    Bool(bool),
+    /// An integer of 32 bits, with or without a sign.
+    Int(i64),
+    Long(i64),
+    UnsignedLong(u64),
+    Float(f32),
+    Double(f64),
+    Text(&'a str),
+    Bytes(&'a [u8]),
+}
+
+impl Scalar {
+    pub(super) fn from_name(name: &str) -> Option<Scalar> {
+        use Scalar::*;
+        let all = [Double, Float, Int64, Uint64, Int32, Fixed64, Fixed32, Bool, String, Bytes, Uint32, Sfixed32, Sfixed64, Sint32, Sint64];
+        all.into_iter().find(|scalar| scalar.name() == name)
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        SCALARS[self as usize].0
+    }
+
+    pub(super) fn zero(self) -> Raw<'static> {
+        match self {
+            Scalar::Double | Scalar::Fixed64 | Scalar::Sfixed64 => Raw::Eight(0),
+            Scalar::Float | Scalar::Fixed32 | Scalar::Sfixed32 => Raw::Four(0),
+            Scalar::String | Scalar::Bytes => Raw::Sized(&[]),
+            _ => Raw::Varint(0),
+        }
+    }
+
+    pub(super) fn read(self, raw: Raw<'_>) -> Fit<Plain<'_>> {
+        let unzigzag = |bits: u64| (bits >> 1) as i64 ^ -((bits & 1) as i64);
+        Ok(match (self, raw) {
+            (Scalar::Bool, Raw::Varint(bits)) => Plain::Bool(bits != 0),
+            (Scalar::Int32, Raw::Varint(bits)) => Plain::Int((bits as i32).into()),
+            (Scalar::Uint32, Raw::Varint(bits)) => Plain::Int((bits as u32).into()),
+            (Scalar::Sint32, Raw::Varint(bits)) => Plain::Int(unzigzag((bits as u32).into())),
+            (Scalar::Fixed32, Raw::Four(bits)) => Plain::Int(bits.into()),
+            (Scalar::Sfixed32, Raw::Four(bits)) => Plain::Int((bits as i32).into()),
+            (Scalar::Int64, Raw::Varint(bits)) | (Scalar::Sfixed64, Raw::Eight(bits)) => Plain::Long(bits as i64),
+            (Scalar::Sint64, Raw::Varint(bits)) => Plain::Long(unzigzag(bits)),
+            (Scalar::Uint64, Raw::Varint(bits)) | (Scalar::Fixed64, Raw::Eight(bits)) => Plain::UnsignedLong(bits),
+            (Scalar::Float, Raw::Four(bits)) => Plain::Float(f32::from_bits(bits)),
+            (Scalar::Double, Raw::Eight(bits)) => Plain::Double(f64::from_bits(bits)),
+            (Scalar::String, Raw::Sized(bytes)) => Plain::Text(str::from_utf8(bytes).map_err(|_| Misfit::new("the string is not UTF-8"))?),
+            (Scalar::Bytes, Raw::Sized(bytes)) => Plain::Bytes(bytes),
+            _ => return Err(other_wire_type(raw)),
+        })
+    }
+
+    /// Returns an integer as it is on the wire, if this is a type of integers that can hold it.
+    pub(super) fn integer(self, value: i128) -> Option<Raw<'static>> {
+        let zigzag = |value: i64| ((value << 1) ^ (value >> 63)) as u64;
+        Some(match self {
+            Scalar::Int32 => Raw::Varint(i64::from(i32::try_from(value).ok()?) as u64),
+            Scalar::Int64 => Raw::Varint(i64::try_from(value).ok()? as u64),
+            Scalar::Uint32 => Raw::Varint(u32::try_from(value).ok()?.into()),
+            Scalar::Uint64 => Raw::Varint(value.try_into().ok()?),
+            Scalar::Sint32 => Raw::Varint(zigzag(i32::try_from(value).ok()?.into())),
+            Scalar::Sint64 => Raw::Varint(zigzag(value.try_into().ok()?)),
+            Scalar::Fixed32 => Raw::Four(value.try_into().ok()?),
+            Scalar::Fixed64 => Raw::Eight(value.try_into().ok()?),
+            Scalar::Sfixed32 => Raw::Four(i32::try_from(value).ok()? as u32),
+            Scalar::Sfixed64 => Raw::Eight(i64::try_from(value).ok()? as u64),
+            Scalar::Double | Scalar::Float | Scalar::Bool | Scalar::String | Scalar::Bytes => return None,
+        })
+    }
+
+    /// Writes the value of a field's option `default`, if it is one of this type.
+    pub(super) fn write_default(self, text: &str, out: &mut Vec<u8>) -> Option<()> {
+        match self {
+            Scalar::Double => Raw::Eight(text.parse::<f64>().ok()?.to_bits()).write(out),
+            Scalar::Float => Raw::Four(text.parse::<f32>().ok()?.to_bits()).write(out),
+            Scalar::Bool => Raw::Varint(text.parse::<bool>().ok()?.into()).write(out),
+            Scalar::String => Raw::Sized(text.as_bytes()).write(out),
+            Scalar::Bytes => Raw::Sized(&unescaped(text)?).write(out),
+            _ => self.integer(number::integer(text).or_else(|| text.parse().ok())?)?.write(out),
+        }
+        Some(())
+    }
+}
+
+pub(super) fn other_wire_type(raw: Raw<'_>) -> Misfit {
+    let found = match raw.wire_type() {
+        WireType::Varint => "a varint",
+        WireType::ThirtyTwoBit => "a number of 4 bytes",
+        WireType::SixtyFourBit => "a number of 8 bytes",
+        WireType::LengthDelimited => "bytes with a length",
+        WireType::StartGroup | WireType::EndGroup => "a group",
+    };
+    Misfit::new(format!("the record has {found} here, which is not the wire type of the field"))
+}
+
+/// Returns the bytes of a default, which a descriptor writes with the escapes of C.
+fn unescaped(text: &str) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let mut rest = text;
+    while let Some((plain, escape)) = rest.split_once('\\') {
+        let (radix, most, code) = escape.strip_prefix(['x', 'X']).map_or((8, 3, escape), |digits| (16, 2, digits));
+        let (digits, after) = code.split_at(code.chars().take(most).take_while(|digit| digit.is_digit(radix)).count());
+        bytes.extend(plain.bytes());
+        if digits.is_empty() {
+            let named = ESCAPES.iter().chain(&[('?', '?')]).find(|named| escape.starts_with(named.0))?;
+            bytes.push(named.1 as u8);
+            rest = &escape[1..];
+        } else {
+            bytes.push(u8::from_str_radix(digits, radix).ok()?);
+            rest = after;
+        }
+    }
+    bytes.extend(rest.bytes());
+    Some(bytes)
+}

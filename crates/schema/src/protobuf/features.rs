@@ -1,0 +1,136 @@
+//! What a file's syntax or edition, its `features` and a field's label mean for records.
+//!
+//! The text that a registry makes of an edition's descriptor has no edition: it has no syntax, the
+//! label `optional` on every singular field, and the features. Only editions have features, so such
+//! a text gets the defaults of an edition. One without any cannot be told from proto2.
+
+use super::tree::{Enum, Extend, Field, File, Label, Message, Oneof, Setting, Syntax, Type, Value, flag};
+use crate::model::SchemaError;
+
+/// The features that decide how records are encoded, and their values.
+const OBEYED: [(&str, &[&str]); 4] = [
+    ("field_presence", &["EXPLICIT", "IMPLICIT", "LEGACY_REQUIRED"]),
+    ("enum_type", &["OPEN", "CLOSED"]),
+    ("repeated_field_encoding", &["PACKED", "EXPANDED"]),
+    ("message_encoding", &["LENGTH_PREFIXED", "DELIMITED"]),
+];
+/// The features that change no byte of a record. Neither do those of a language, such as `pb.cpp`.
+const IGNORED: [&str; 4] = ["utf8_validation", "json_format", "enforce_naming_style", "default_symbol_visibility"];
+
+/// Whether a record tells a field that is not set from one that is zero or empty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Presence {
+    #[default]
+    Explicit,
+    /// It does not, unless the field is a singular message.
+    Implicit,
+    /// Readers refuse a record without the field.
+    Required,
+}
+
+/// The features in force at a declaration. The default is that of proto2.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Features {
+    pub(super) presence: Presence,
+    /// Whether an enum takes numbers that it does not declare.
+    pub(super) is_open: bool,
+    /// Whether repeated numbers share one key.
+    pub(super) is_packed: bool,
+    /// Whether a message is encoded as a group. That never holds for a map or its values.
+    pub(super) is_delimited: bool,
+    pub(super) is_proto3: bool,
+}
+
+impl Features {
+    pub(super) fn of_file(file: &File) -> Features {
+        let edition = Features { is_open: true, is_packed: true, ..Features::default() };
+        let defaults = match file.syntax {
+            Some(Syntax::Proto3) => Features { presence: Presence::Implicit, is_proto3: true, ..edition },
+            Some(Syntax::Edition2023 | Syntax::Edition2024) => edition,
+            None if all_options(file).into_iter().any(|options| !settings(options).is_empty()) => edition,
+            None | Some(Syntax::Proto2) => Features::default(),
+        };
+        defaults.with(&file.options)
+    }
+
+    /// Returns the features of an inner declaration that has these options.
+    pub(super) fn with(mut self, options: &[Setting]) -> Features {
+        for (name, value) in settings(options) {
+            match (name, value) {
+                ("field_presence", "EXPLICIT") => self.presence = Presence::Explicit,
+                ("field_presence", "IMPLICIT") => self.presence = Presence::Implicit,
+                ("field_presence", "LEGACY_REQUIRED") => self.presence = Presence::Required,
+                ("enum_type", _) => self.is_open = value == "OPEN",
+                ("repeated_field_encoding", _) => self.is_packed = value == "PACKED",
+                ("message_encoding", _) => self.is_delimited = value == "DELIMITED",
+                _ => {}
+            }
+        }
+        self
+    }
+
+    /// Returns the features of a oneof's fields. Call it once for all of them.
+    pub(super) fn of_oneof(self, oneof: &Oneof) -> Features {
+        Features { presence: Presence::Explicit, ..self.with(&oneof.options) }
+    }
+
+    pub(super) fn of_field(self, field: &Field) -> Features {
+        let own = self.with(&field.options);
+        let presence = match field.label {
+            _ if matches!(field.kind, Type::Map(..)) => Presence::Implicit,
+            Some(Label::Repeated) => Presence::Implicit,
+            Some(Label::Required) => Presence::Required,
+            Some(Label::Optional) if own.is_proto3 => Presence::Explicit,
+            Some(Label::Optional) | None => own.presence,
+        };
+        let is_packed = flag(&field.options, "packed").unwrap_or(own.is_packed);
+        Features { presence, is_packed, is_delimited: own.is_delimited || field.is_group, ..own }
+    }
+}
+
+/// Refuses a feature whose effect on records is not known.
+pub(super) fn check(file: &File) -> Result<(), SchemaError> {
+    for (name, value) in all_options(file).into_iter().flat_map(settings) {
+        let problem = match OBEYED.iter().find(|feature| feature.0 == name) {
+            Some((_, values)) if !values.contains(&value) => format!("features.{name} is {value:?}; use one of {}", values.join(", ")),
+            None if !IGNORED.contains(&name) && !name.starts_with('[') => format!("editions 2023 and 2024 have no feature {name}"),
+            _ => continue,
+        };
+        return Err(SchemaError::Invalid(problem));
+    }
+    Ok(())
+}
+
+/// Returns the features among some options with their values, however they are written. The name of
+/// a language's feature starts with a bracket.
+fn settings(options: &[Setting]) -> Vec<(&str, &str)> {
+    fn text(value: &Value) -> &str {
+        value.literal().unwrap_or_default()
+    }
+    let mut settings = Vec::new();
+    for option in options.iter().filter(|option| !option.custom) {
+        match (option.name.as_str(), &option.value) {
+            ("features", Value::Map(map)) => settings.extend(map.iter().map(|(name, value)| (name.as_str(), text(value)))),
+            ("features", Value::Member(member)) => settings.push((if member.custom { "[]" } else { &member.name }, text(&member.value))),
+            (name, value) => settings.extend(name.strip_prefix("features.").map(|name| (name, text(value)))),
+        }
+    }
+    settings
+}
+
+/// Returns the options of the file and of each of its types and fields.
+fn all_options(file: &File) -> Vec<&[Setting]> {
+    fn collect<'a>(messages: &'a [Message], enums: &'a [Enum], extends: &'a [Extend], all: &mut Vec<&'a [Setting]>) {
+        all.extend(enums.iter().map(|enumeration| &enumeration.options[..]));
+        all.extend(extends.iter().flat_map(|extend| &extend.fields).map(|field| &field.options[..]));
+        for message in messages {
+            all.push(&message.options);
+            all.extend(message.oneofs.iter().map(|oneof| &oneof.options[..]));
+            all.extend(message.all_fields().map(|(field, _)| &field.options[..]));
+            collect(&message.messages, &message.enums, &message.extends, all);
+        }
+    }
+    let mut all = vec![&file.options[..]];
+    collect(&file.messages, &file.enums, &file.extends, &mut all);
+    all
+}
