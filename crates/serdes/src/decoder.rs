@@ -14,8 +14,9 @@ use crate::writers::{self, Writers};
 /// What [`Decoder::decode`] has done. Only `Json` has appended something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decoded {
-    /// The id is `None` for a bare record that a local schema has read.
-    Json { id: Option<SchemaId> },
+    /// The id is `None` for a bare record that a local schema has read. The JSON lacks the
+    /// `unknown_fields`, which the record has and the schema does not.
+    Json { id: Option<SchemaId>, unknown_fields: usize },
     /// The bytes do not name a schema.
     NoSchema,
     /// Await [`Decoder::fetch`] for the id that is [`Decoder::missing`], and decode again.
@@ -118,11 +119,8 @@ impl Reader {
 
     fn read(&self, id: Option<SchemaId>, path: &[i32], data: &[u8], out: &mut Vec<u8>) -> Result<Decoded> {
         let before = out.len();
-        if let Err(error) = self.codec.decode(path, data, out) {
-            out.truncate(before);
-            return Err(invalid_record(error));
-        }
-        Ok(Decoded::Json { id })
+        let unknown_fields = self.codec.decode_counting(path, data, out).inspect_err(|_| out.truncate(before)).map_err(invalid_record)?;
+        Ok(Decoded::Json { id, unknown_fields })
     }
 }
 

@@ -152,7 +152,7 @@ impl Side {
             decoder.fetch(&record.topic, id).await;
         }
         let mut json = Vec::new();
-        let Ok(Decoded::Json { id: Some(id) }) = decoder.decode(&record.topic, &record.headers, bytes, &mut json) else { return None };
+        let Ok(Decoded::Json { id: Some(id), .. }) = decoder.decode(&record.topic, &record.headers, bytes, &mut json) else { return None };
         if self.last_schema.is_none_or(|(last, _)| last != id) {
             let registry = Arc::clone(registry);
             let stored = blocking(move || Ok(registry.schema(id, None).ok().flatten())).await.ok().flatten();

@@ -155,6 +155,27 @@ async fn local_files_need_no_registry() {
 }
 
 #[tokio::test]
+async fn protobuf_is_found_by_its_text_and_unknown_fields_are_counted() {
+    let (broker, registry) = start();
+    broker.connect().create_topic("t", 1);
+    registry.register("t-value", "PROTOBUF", "edition = '2023'; message M { string name = 1; int32 age = 2; }");
+    let topic = format!("--topic t --schema-registry {}", registry.url);
+    done(tool(&broker, &format!("console-producer {topic}")).input(b"{\"name\":\"O'Brien\"}\n{\"age\":1}\n{\"age\":2}\n")).await;
+    let found = run(tool(&broker, &format!("console-consumer {ALL} {topic} --filter-value O'Brien"))).await;
+    assert_eq!(found, (Some(0), "{\"name\":\"O'Brien\"}\n".to_owned(), String::new()));
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("older.proto");
+    std::fs::write(&file, "edition = '2023'; message M { string name = 1; }").expect("written");
+    for (flags, effect) in [("", "the output leaves out"), (" --where .name", "the search has not seen")] {
+        let (code, _, err) =
+            run(tool(&broker, &format!("console-consumer {ALL} --topic t --value-schema {}{flags}", file.display()))).await;
+        let notice = format!("the schema lacks 2 fields of 2 records, first at offset 1 of t-0, which {effect}");
+        assert!(code == Some(0) && err.contains(&notice) && err.lines().count() == 1, "{err}");
+    }
+}
+
+#[tokio::test]
 async fn confluents_tools_take_its_properties_and_print_its_text() {
     let (broker, registry) = start();
     let url = format!("--property schema.registry.url={}", registry.url);

@@ -8,6 +8,7 @@ use ottla_serdes::internal::{Decoded, Decoder, SchemaId};
 
 use super::filter::Filter;
 use super::formatter::FormatError;
+use super::unknown_fields::UnknownFields;
 use crate::schema_options::PARTS;
 use crate::session::Session;
 use crate::to_print::{Shown, ToPrint};
@@ -35,11 +36,23 @@ pub struct Decoding {
     /// Why the current record is shown as bytes.
     problem: Option<String>,
     failures: u64,
+    /// The fields of the current record that its texts lack.
+    unknown_fields: usize,
+    unprinted: UnknownFields,
 }
 
 impl Decoding {
     pub(crate) fn new(decoders: [Option<Decoder>; 2], tolerance: Tolerance) -> Decoding {
-        Decoding { decoders, tolerance, texts: Default::default(), shown: [Shown::Bytes; 2], problem: None, failures: 0 }
+        Decoding {
+            decoders,
+            tolerance,
+            texts: Default::default(),
+            shown: [Shown::Bytes; 2],
+            problem: None,
+            failures: 0,
+            unknown_fields: 0,
+            unprinted: UnknownFields::default(),
+        }
     }
 
     /// Lets a tool that skips errors skip what Confluent's formatters cannot print.
@@ -52,13 +65,17 @@ impl Decoding {
     /// Makes this record the current one. Returns false if [`Decoding::fetch`] has to come first.
     pub fn decode(&mut self, record: &ToPrint<'_>) -> bool {
         self.problem = None;
+        self.unknown_fields = 0;
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             self.shown[at] = Shown::Bytes;
             let (Some(decoder), Some(bytes)) = (&self.decoders[at], bytes) else { continue };
             self.texts[at].clear();
             let part = PARTS[at].name();
             match decoder.decode(record.topic, record.headers, bytes, &mut self.texts[at]) {
-                Ok(Decoded::Json { id }) => self.shown[at] = Shown::Json(id),
+                Ok(Decoded::Json { id, unknown_fields }) => {
+                    self.shown[at] = Shown::Json(id);
+                    self.unknown_fields += unknown_fields;
+                }
                 Ok(Decoded::Miss) => return false,
                 Ok(Decoded::NoSchema) if self.tolerance == Tolerance::Mixed => {}
                 Ok(Decoded::NoSchema) => self.problem = Some(format!("its {part} has no schema id")),
@@ -118,7 +135,13 @@ impl Decoding {
                 session.warn("further records that cannot be decoded are only counted");
             }
         }
+        self.unprinted.add(record, self.unknown_fields);
         Ok(self.view(record))
+    }
+
+    /// Returns how many fields the current record has that its schemas lack.
+    pub(super) fn unknown_fields(&self) -> usize {
+        self.unknown_fields
     }
 
     /// Returns whether a value stays as it is, because it is as likely a plain long.
@@ -137,8 +160,10 @@ impl Decoding {
         ToPrint { key: text(0).or(record.key), value: text(1).or(record.value), shown: &self.shown, ..*record }
     }
 
-    /// Prints how many records could not be decoded, unless all of them were named.
+    /// Prints how many records could not be decoded, unless all of them were named, and how many
+    /// fields were left out.
     pub(crate) fn conclude(&self, session: &mut Session) {
+        self.unprinted.notice("the output leaves out").into_iter().for_each(|notice| session.warn(notice));
         if self.failures > NAMED {
             session.warn(format_args!("{} records could not be decoded", self.failures));
         }

@@ -27,6 +27,7 @@ pub(crate) mod schemas;
 pub(crate) mod search;
 pub(crate) mod stop;
 mod tail;
+mod unknown_fields;
 mod waiting;
 pub(crate) mod writer;
 

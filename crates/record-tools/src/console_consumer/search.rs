@@ -13,6 +13,7 @@ use super::deserializer::Deserializer;
 use super::formatter::FormatError;
 use super::key::{self, Key};
 use super::stop::Stop;
+use super::unknown_fields::UnknownFields;
 use crate::args::{Options, flag, value};
 use crate::client::consumer::RecordHeader;
 use crate::exit::Usage;
@@ -45,6 +46,8 @@ pub(crate) struct Search {
     pub(super) decoding: Option<Box<Decoding>>,
     /// What `--select` has given for the last record that passed.
     selected: Vec<Vec<u8>>,
+    /// Those of the records that did not pass. The others' are counted when they are printed.
+    unsearched: UnknownFields,
 }
 
 impl Search {
@@ -106,6 +109,7 @@ impl Search {
     /// Forgets what was counted, because it was told or the records will be read again.
     pub(super) fn restart(&mut self) {
         self.queries().for_each(Query::restart);
+        self.unsearched = UnknownFields::default();
     }
 
     /// Returns whether a record passes, or `None` if its schemas have to be fetched first.
@@ -114,7 +118,11 @@ impl Search {
         if self.key.is_none() && self.conditions.is_empty() && self.selection.is_none() {
             return Some(Ok(true));
         }
-        self.decoding.as_mut().is_none_or(|decoding| decoding.decode(record)).then(|| self.test(record))
+        let passes = self.decoding.as_mut().is_none_or(|decoding| decoding.decode(record)).then(|| self.test(record));
+        if let (Some(Ok(false)), Some(decoding)) = (&passes, &self.decoding) {
+            self.unsearched.add(record, decoding.unknown_fields());
+        }
+        passes
     }
 
     fn test(&mut self, record: &ToPrint<'_>) -> Result<bool, FormatError> {
@@ -156,6 +164,7 @@ impl Search {
     pub(super) fn conclude(&mut self, session: &mut Session) {
         let named = self.conditions.iter().map(|query| ("--where", query)).chain(self.selection.iter().map(|query| ("--select", query)));
         named.flat_map(|(flag, query)| query.notices(flag)).for_each(|notice| session.warn(notice));
+        self.unsearched.notice("the search has not seen").into_iter().for_each(|notice| session.warn(notice));
         self.restart();
     }
 }

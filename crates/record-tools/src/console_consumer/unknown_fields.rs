@@ -1,0 +1,35 @@
+//! Counts the fields that records have and their schema lacks. Protobuf passes over them, so with
+//! the wrong schema a record can decode to nothing but defaults.
+
+use crate::to_print::ToPrint;
+
+#[derive(Default)]
+pub(super) struct UnknownFields {
+    fields: u64,
+    records: u64,
+    /// Where the first of these records is.
+    first: String,
+}
+
+impl UnknownFields {
+    #[inline]
+    pub(super) fn add(&mut self, record: &ToPrint<'_>, fields: usize) {
+        if fields == 0 {
+            return;
+        }
+        if self.records == 0 {
+            self.first = format!("offset {} of {}-{}", record.offset, record.topic, record.partition);
+        }
+        self.fields += fields as u64;
+        self.records += 1;
+    }
+
+    /// Returns the line for the user, in which `effect` says what has become of the fields.
+    pub(super) fn notice(&self, effect: &str) -> Option<String> {
+        let counted = |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+        (self.records > 0).then(|| {
+            let (fields, records, first) = (counted(self.fields, "field"), counted(self.records, "record"), &self.first);
+            format!("the schema lacks {fields} of {records}, first at {first}, which {effect}; check that it is the writer's schema")
+        })
+    }
+}
