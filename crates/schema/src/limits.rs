@@ -33,6 +33,14 @@ pub const JSON_VALIDATION_DEPTH: usize = 600;
 /// chain, which here also leads through `contains`. Each validates those after it again to learn
 /// what they evaluated, which can double the time.
 pub const JSON_UNEVALUATED: usize = 12;
+/// JSON Schema: the subschemas and properties on which each of those keywords depends, summed up.
+pub(crate) const JSON_EVALUATED: usize = 2_000_000;
+
+/// JSON Schema: returns the steps that the validation of a record of `size` bytes may take. A step
+/// is about one look at a value.
+pub(crate) fn json_validation_steps(size: usize) -> usize {
+    size.saturating_mul(200).saturating_add(5_000_000).min(200_000_000)
+}
 
 /// JSON Schema: returns how many subschemas may apply to one value of a record. References can
 /// apply one many times, and each item of a record pays for that again.

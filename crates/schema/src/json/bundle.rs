@@ -3,7 +3,8 @@
 //! The validator so follows the same references as a comparison and has nothing to fetch. On the
 //! way this file measures the chains of subschemas, which the validator follows on its stack.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
+use std::sync::Arc;
 
 use fancy_regex::Expr;
 use jsonschema::PatternSyntax;
@@ -11,8 +12,10 @@ use serde_json::{Map, Value};
 
 use super::documents::{Documents, Draft, SCHEMA_MAPS, Target};
 use super::load::typed_keyword;
+use super::matching::Matching;
 use super::pattern::{calls_group, states, with_ascii_classes};
 use super::text::{Json, excerpt};
+use super::tolls::{ENUM_SET, EnumSet, Toll, is_only_reference};
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -21,6 +24,8 @@ const BASE_STATES: usize = 200;
 
 pub(super) struct Bundle {
     pub(super) schema: Value,
+    /// The tolls that the schema names by their index.
+    pub(super) tolls: Vec<Toll>,
     /// The longest chain of subschemas that apply to one value.
     pub(super) chain: usize,
     /// For each depth of a record, the most subschemas that apply to a value and to those around
@@ -36,22 +41,38 @@ pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result
         subschemas: Vec::new(),
         has_alternatives: false,
         syntax,
-        patterns: HashSet::new(),
+        patterns: HashMap::new(),
         states: 0,
+        tolls: Vec::new(),
     };
     let root = copier.target(documents.root, "#");
     let mut definitions = Map::new();
     while let Some((index, schema)) = copier.targets.pop() {
         definitions.insert(index.to_string(), copier.copy(schema, index)?);
     }
-    // Under a keyword of our own they escape the meta-schema, which refuses more than a registry.
-    let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
     let (chain, order) = measure(&copier.subschemas)?;
     // A cycle through `contains` can cut a chain on one value in two, so those are counted alone too.
     for follows_contains in [false, true] {
         check_unevaluated(&copier.subschemas, follows_contains)?;
     }
-    Ok(Bundle { schema, chain, visits: if copier.has_alternatives { visits(&copier.subschemas, &order, root) } else { Vec::new() } })
+    check_evaluated_names(&copier.subschemas, &order)?;
+    shorten_references(&mut definitions, &copier.subschemas, &order);
+    // Under a keyword of our own they escape the meta-schema, which refuses more than a registry.
+    let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
+    let visits = if copier.has_alternatives { visits(&copier.subschemas, &order, root) } else { Vec::new() };
+    Ok(Bundle { schema, tolls: copier.tolls, chain, visits })
+}
+
+/// Makes a `$ref` that leads to another `$ref` lead to its end, because following one has no toll.
+fn shorten_references(definitions: &mut Map<String, Value>, subschemas: &[Subschema<'_>], order: &[usize]) {
+    for index in order {
+        let reference = |index: &usize| definitions.get(&index.to_string()).filter(|it| it.as_object().is_some_and(is_only_reference));
+        if let [target] = &subschemas[*index].applies[..]
+            && let Some(further) = reference(index).and(reference(target)).cloned()
+        {
+            definitions.insert(index.to_string(), further);
+        }
+    }
 }
 
 #[derive(Default)]
@@ -79,8 +100,9 @@ struct Copier<'a> {
     has_alternatives: bool,
     syntax: PatternSyntax,
     /// The patterns so far, each of which the validator compiles once, and their estimated states.
-    patterns: HashSet<&'a str>,
+    patterns: HashMap<&'a str, Arc<Matching>>,
     states: usize,
+    tolls: Vec<Toll>,
 }
 
 impl<'a> Copier<'a> {
@@ -132,7 +154,12 @@ impl<'a> Copier<'a> {
                 "allOf" | "anyOf" | "oneOf" | "not" => self.child(value, index, name)?,
                 "if" | "then" | "else" if draft >= Draft::Seven && members.contains_key("if") => self.child(value, index, name)?,
                 "pattern" => self.pattern(value.as_str().unwrap_or_default())?.into(),
-                "type" | "enum" => value.to_value(),
+                "type" => value.to_value(),
+                "enum" => {
+                    let values = value.to_value();
+                    copy.insert(if EnumSet::suits(&values) { ENUM_SET } else { "enum" }.to_owned(), values);
+                    continue;
+                }
                 "const" if draft > Draft::Four => value.to_value(),
                 "minContains" | "maxContains" | "format" if is_modern => value.to_value(),
                 _ if typed_keyword(name, draft).is_none() => continue,
@@ -160,22 +187,38 @@ impl<'a> Copier<'a> {
             };
             copy.insert(name.clone(), copied);
         }
-        Ok(Value::Object(copy))
+        Ok(self.toll(schema, &copy, index).levy(copy, &mut self.tolls))
+    }
+
+    /// Returns the toll of a subschema that has been copied.
+    fn toll(&self, schema: &Json, copy: &Map<String, Value>, index: usize) -> Toll {
+        let copied = |keyword: &str| schema.get(keyword).filter(|_| copy.contains_key(keyword));
+        let matching = |pattern: &str| self.patterns.get(pattern).cloned();
+        let names = copied("patternProperties").and_then(Json::members).into_iter().flat_map(|patterns| patterns.keys());
+        Toll {
+            subschemas: self.subschemas[index].applies.len(),
+            pattern: copied("pattern").and_then(Json::as_str).and_then(matching),
+            names: names.filter_map(|pattern| matching(pattern)).collect(),
+            divisor: copy.get("multipleOf").filter(|divisor| divisor.is_f64()).and_then(Value::as_f64),
+            compiles: matches!(self.syntax, PatternSyntax::Engine) && copied("format").and_then(Json::as_str) == Some("regex"),
+        }
     }
 
     /// Returns a pattern as the validator must get it.
     fn pattern(&mut self, pattern: &'a str) -> Result<String, SchemaError> {
         let escaped = with_literal_hyphens(pattern);
-        if self.patterns.insert(pattern) {
-            self.spend(&escaped, pattern)?;
+        if !self.patterns.contains_key(pattern) {
+            let matching = self.spend(&escaped, pattern)?;
+            self.patterns.insert(pattern, Arc::new(matching));
         }
         Ok(if matches!(self.syntax, PatternSyntax::Engine) { with_ascii_classes(&escaped) } else { escaped })
     }
 
-    /// Counts the states of a pattern, which the schema has as `written`.
-    fn spend(&mut self, pattern: &str, written: &str) -> Result<(), SchemaError> {
+    /// Counts the states of a pattern, which the schema has as `written`. Returns what a match costs.
+    fn spend(&mut self, pattern: &str, written: &str) -> Result<Matching, SchemaError> {
         let refusal = |why: &str| format!("cannot validate records: the pattern '{}' {why}", excerpt(written));
-        let tree = Expr::parse_tree(&with_ascii_classes(pattern))
+        let pattern = with_ascii_classes(pattern);
+        let tree = Expr::parse_tree(&pattern)
             .map_err(|error| SchemaError::Invalid(refusal(&format!("is not supported: {}", excerpt(&error.to_string())))))?;
         if calls_group(&tree.expr) {
             return Err(SchemaError::Invalid(refusal("calls a group")));
@@ -187,7 +230,7 @@ impl<'a> Copier<'a> {
                 limits::JSON_PATTERN_STATES
             ))));
         }
-        Ok(())
+        Ok(Matching::new(&pattern, tree.expr))
     }
 
     fn reference(&mut self, schema: &'a Json, value: &'a Json, index: usize) -> Result<Value, SchemaError> {
@@ -265,6 +308,26 @@ fn check_unevaluated(subschemas: &[Subschema<'_>], follows_contains: bool) -> Re
         } else if !std::mem::replace(&mut is_entered[index], true) {
             stack.push((index, true));
             stack.extend(next.map(|other| (other, false)));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a schema that would fill the memory while it is compiled. For each `unevaluated` keyword
+/// the validator copies the names from all subschemas that apply to the same value.
+fn check_evaluated_names(subschemas: &[Subschema<'_>], order: &[usize]) -> Result<(), SchemaError> {
+    let (mut names, mut copied) = (vec![0; subschemas.len()], 0_usize);
+    for &index in order {
+        let Subschema { place, applies, properties, inner, has_unevaluated, .. } = &subschemas[index];
+        names[index] = applies.iter().map(|other| names[*other]).fold(1 + properties.len() + inner.len(), usize::saturating_add);
+        copied = copied.saturating_add(if *has_unevaluated { names[index] } else { 0 });
+        if copied > limits::JSON_EVALUATED {
+            return Err(SchemaError::TooLarge(format!(
+                "cannot validate records: with '{}', unevaluatedProperties and unevaluatedItems depend on more than {} subschemas; \
+                 use additionalProperties or items instead, or turn validation off",
+                excerpt(place),
+                limits::JSON_EVALUATED
+            )));
         }
     }
     Ok(())

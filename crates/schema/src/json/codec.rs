@@ -1,11 +1,14 @@
 //! Records of a JSON Schema. They are JSON already, so both directions only check and compact them.
 
-use jsonschema::{PatternOptions, PatternSyntax, Validator};
+use jsonschema::error::ValidationErrorKind;
+use jsonschema::{PatternOptions, PatternSyntax, ValidationError, Validator};
 use serde_json::Value;
 
-use super::bundle::bundle;
+use super::bundle::{Bundle, bundle};
 use super::documents::{Documents, Draft};
+use super::meter::{self, Counted, Metered};
 use super::text::{Layout, Reader, excerpt};
+use super::tolls::{ENUM_SET, EnumSet, TOLL, without_tolls};
 use crate::limits;
 use crate::model::{Codec, CodecError, SchemaError};
 
@@ -13,10 +16,10 @@ use crate::model::{Codec, CodecError, SchemaError};
 const ERROR_BYTES: usize = 16;
 
 pub(super) struct JsonCodec {
-    validator: Option<Validator>,
+    validator: Option<Validator<Metered>>,
     /// How deep a record may nest.
     max_depth: usize,
-    /// The [`visits`](super::bundle::Bundle::visits) of the schema. To find the place of an error,
+    /// The [`visits`](Bundle::visits) of the schema. To find the place of an error,
     /// the validator follows every alternative at every level, and copies the value for each.
     visits: Vec<usize>,
     /// The most bytes of the schema that one of those errors copies.
@@ -30,19 +33,11 @@ impl JsonCodec {
 
     pub(super) fn validating(documents: &Documents<'_>) -> Result<JsonCodec, SchemaError> {
         let is_modern = documents.draft(documents.root) == Draft::Modern;
-        let build = |schema: &Value, syntax| {
-            jsonschema::options()
-                .offline()
-                .with_draft(if is_modern { jsonschema::Draft::Draft202012 } else { jsonschema::Draft::Draft7 })
-                .with_pattern_options(PatternOptions::fancy_regex().syntax(syntax).backtrack_limit(limits::JSON_BACKTRACKS))
-                .build(schema)
-                .map_err(|error| excerpt(&error.to_string()))
-        };
         let copy = bundle(documents, PatternSyntax::Ecma262)?;
         // Schemas that were written for Java use what ECMA 262 lacks, such as `(?i)`.
-        let validator = match build(&copy.schema, PatternSyntax::Ecma262) {
+        let validator = match compile(&copy, is_modern, PatternSyntax::Ecma262) {
             Ok(validator) => validator,
-            Err(_) => build(&bundle(documents, PatternSyntax::Engine)?.schema, PatternSyntax::Engine)
+            Err(_) => compile(&bundle(documents, PatternSyntax::Engine)?, is_modern, PatternSyntax::Engine)
                 .map_err(|error| SchemaError::Invalid(format!("cannot validate records with this schema: {error}")))?,
         };
         let mut quoted_bytes = 0;
@@ -55,12 +50,54 @@ impl JsonCodec {
         })
     }
 
+    /// Returns why a record, which was read from `text`, is refused.
+    fn validate(&self, validator: &Validator<Metered>, record: &Value, text: &str) -> Result<(), String> {
+        let steps = limits::json_validation_steps(text.len());
+        let is_valid = meter::within(steps, || validator.is_valid(Counted(record))).ok_or_else(|| {
+            format!(
+                "validating the record takes more than the limit of {steps} steps; simplify the schema's alternatives, patterns \
+                 and unevaluated keywords, or turn validation off"
+            )
+        })?;
+        if is_valid {
+            return Ok(());
+        }
+        match self.can_explain(text).then(|| meter::within(steps, || validator.validate(Counted(record)))).flatten() {
+            Some(verdict) => verdict.map_err(|error| describe(&error)),
+            None => Err("the record does not fit the schema, and is too large or nests too deep to search for the place".to_owned()),
+        }
+    }
+
     /// Returns whether the search for the place of a record's error is cheap enough.
     fn can_explain(&self, text: &str) -> bool {
         let bytes = text.len() + self.quoted_bytes + ERROR_BYTES;
         let levels = self.visits.partition_point(|visits| visits.saturating_mul(bytes) <= limits::JSON_ERROR_BYTES);
         self.visits.is_empty() || levels.checked_sub(1).is_some_and(|depth| Reader::new(text, depth).only().is_ok())
     }
+}
+
+fn compile(bundle: &Bundle, is_modern: bool, syntax: PatternSyntax) -> Result<Validator<Metered>, String> {
+    let tolls = bundle.tolls.clone();
+    jsonschema::options_for::<Metered>()
+        .offline()
+        .with_draft(if is_modern { jsonschema::Draft::Draft202012 } else { jsonschema::Draft::Draft7 })
+        .with_pattern_options(PatternOptions::fancy_regex().syntax(syntax).backtrack_limit(limits::JSON_BACKTRACKS))
+        .with_keyword(TOLL, move |_, index, _| {
+            let toll = index.as_u64().and_then(|index| tolls.get(index as usize));
+            Ok(Box::new(toll.cloned().unwrap_or_default()))
+        })
+        .with_keyword(ENUM_SET, |_, values, _| Ok(Box::new(EnumSet::new(values))))
+        .build(&bundle.schema)
+        .map_err(|error| excerpt(&error.to_string()))
+}
+
+/// The value stays out of the message, because it can be long or secret.
+fn describe(error: &ValidationError<'_>) -> String {
+    let reason = match error.kind() {
+        ValidationErrorKind::Not { schema } => format!("{} is not allowed for the value", without_tolls(schema)),
+        _ => error.masked_with("the value").to_string(),
+    };
+    format!("#{}: {}", excerpt(&error.instance_path().to_string()), excerpt(&reason))
 }
 
 /// Returns roughly the bytes of a schema, and raises `quoted` to the most that an error copies.
@@ -91,23 +128,8 @@ impl Codec for JsonCodec {
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
         let text = json.strip_prefix('\u{feff}').unwrap_or(json);
         let record = Reader::new(text, self.max_depth).only().map_err(|error| CodecError(format!("invalid JSON: {}", error.message)))?;
-        if let Some(validator) = &self.validator
-            && let value = record.to_value()
-            && !validator.is_valid(&value)
-        {
-            if !self.can_explain(text) {
-                return Err(CodecError(
-                    "the record does not fit the schema, and is too large or nests too deep to search for the place".to_owned(),
-                ));
-            }
-            // The value stays out of the message, because it can be long or secret.
-            validator.validate(&value).map_err(|error| {
-                CodecError(format!(
-                    "#{}: {}",
-                    excerpt(&error.instance_path().to_string()),
-                    excerpt(&error.masked_with("the value").to_string())
-                ))
-            })?;
+        if let Some(validator) = &self.validator {
+            self.validate(validator, &record.to_value(), text).map_err(CodecError)?;
         }
         out.extend_from_slice(record.to_text(Layout::Compact).as_bytes());
         Ok(())

@@ -2,7 +2,8 @@
 //!
 //! `text` makes the canonical text, and `documents` resolves references. `load` checks a schema and
 //! turns it into a `graph`; `compare` holds two graphs against each other, and `report` words the
-//! result. `codec` validates records against the `bundle` of a schema and its dependencies.
+//! result. `codec` validates records against the `bundle` of a schema and its dependencies, within
+//! the steps that `meter`, `tolls` and `matching` count.
 
 mod assertions;
 mod bundle;
@@ -12,11 +13,14 @@ mod decimal;
 mod documents;
 mod graph;
 mod load;
+mod matching;
+mod meter;
 mod pattern;
 mod report;
 #[cfg(test)]
 mod tests;
 mod text;
+mod tolls;
 
 use std::any::Any;
 use std::sync::Arc;

@@ -274,6 +274,95 @@ fn a_chain_may_have_twelve_unevaluated_keywords() {
     assert!(nested("{}").is_ok() && nested(r#"{"a":1}"#).is_err());
 }
 
+fn modern_codec(mut value: Value) -> Result<Box<dyn Codec>, SchemaError> {
+    value["$schema"] = MODERN.into();
+    validating(&*schema(&value))
+}
+
+fn nest(depth: usize, innermost: Value, wrap: impl Fn(Value) -> Value) -> Value {
+    (0..depth).fold(innermost, |inner, _| wrap(inner))
+}
+
+fn assert_too_many_steps(value: Value, record: &Value) {
+    let name = text::excerpt(&value.to_string());
+    let refusal = encode(&*modern_codec(value).unwrap(), &record.to_string()).map(drop).expect_err(&name);
+    assert!(refusal.starts_with("validating the record takes more than the limit of"), "{name}: {refusal}");
+}
+
+#[test]
+fn work_that_doubles_with_each_level_of_a_record_ends() {
+    let objects = |inner| json!({"anyOf": [{"properties": {"a": inner}}], "unevaluatedProperties": false});
+    assert_too_many_steps(nest(36, json!({}), objects), &nest(36, json!({}), |a| json!({"a": a})));
+    let arrays = |inner| json!({"oneOf": [{"prefixItems": [inner]}], "unevaluatedItems": false});
+    let deep = encode(&*modern_codec(nest(36, json!({}), arrays)).unwrap(), &nest(36, json!({}), |a| json!([a])).to_string());
+    // The validator has short cuts for some such schemas, so the record may also pass.
+    assert!(deep.err().is_none_or(|refusal| refusal.contains("steps")));
+
+    let shallow = modern_codec(nest(8, json!({"type": "null"}), objects)).unwrap();
+    let fits = |innermost| encode(&*shallow, &nest(8, innermost, |a| json!({"a": a})).to_string()).is_ok();
+    assert!(fits(json!(null)) && !fits(json!(1)));
+}
+
+#[test]
+fn work_that_never_looks_at_the_record_counts() {
+    let blind = json!({"items": {"not": {"anyOf": vec![json!({"not": {}}); 3_000]}}});
+    assert_too_many_steps(blind, &json!(vec![0; 3_000]));
+    let names: Value = (0..3_000).map(|at| (format!("^p{at}$"), json!({"type": "null"}))).collect();
+    assert_too_many_steps(json!({"patternProperties": names}), &(0..3_000).map(|at| (format!("name{at}"), 0)).collect());
+}
+
+#[test]
+fn a_costly_pattern_counts_and_an_ordinary_one_passes() {
+    let long = json!("ab".repeat(20_000));
+    for pattern in ["a[ab]{9000}c", "^(?:(?=.*b).)*$"] {
+        assert_too_many_steps(json!({"pattern": pattern}), &long);
+    }
+    let backtracking = json!({"items": {"not": {"pattern": r"^(a|aa)+\1b"}}});
+    assert_too_many_steps(backtracking, &(0..80).map(|more| "a".repeat(40 + more % 20)).collect());
+    for pattern in ["^[a-z]{1,50000}$", "[a-z]{1,9000}", r"^(?!\s*$).+", "^(?=.*a)(?=.*b).{8,}$", "^(?:[a-z]{4})*(?:[a-z]{2}==)?$"] {
+        assert!(encode(&*modern_codec(json!({"pattern": pattern})).unwrap(), &long.to_string()).is_ok(), "{pattern}");
+    }
+}
+
+#[test]
+fn large_enums_and_unique_items_take_steps_in_proportion() {
+    let objects: Value = (0..20_000).map(|at| json!({"a": at, "b": [true]})).collect();
+    let codec = modern_codec(json!({"items": {"enum": objects}, "uniqueItems": true})).unwrap();
+    assert!(encode(&*codec, &objects.to_string()).is_ok() && encode(&*codec, r#"[{"b":[true],"a":7.0}]"#).is_ok());
+    assert_eq!(encode(&*codec, r#"[{"a":7}]"#).unwrap_err(), "#/0: the value is not one of the 20000 that the enum lists");
+    let mut repeated = objects.as_array().unwrap()[..20].to_vec();
+    repeated.push(json!({"b": [true], "a": 3.0}));
+    assert!(encode(&*codec, &json!(repeated).to_string()).unwrap_err().contains("non-unique"));
+
+    // These differ only in how empty arrays nest.
+    let hollow = |number: u32| (0..15).map(|bit| if number >> bit & 1 == 1 { json!([[]]) } else { json!([]) }).collect::<Value>();
+    let unique = modern_codec(json!({"uniqueItems": true})).unwrap();
+    assert!(encode(&*unique, &(0..20_000).map(hollow).collect::<Value>().to_string()).is_ok());
+    let (one, other) = (nest(60, json!(0), |a| json!({"a": a, "b": 0, "c": 0})), nest(60, json!(0), |a| json!({"a": a, "c": 0, "b": 0})));
+    assert!(encode(&*modern_codec(json!({"const": one})).unwrap(), &other.to_string()).is_ok());
+}
+
+#[test]
+fn unevaluated_keywords_may_not_copy_names_without_end() {
+    let wide = json!({"properties": (0..2_000).map(|at| (at.to_string(), json!({}))).collect::<Value>()});
+    let users = vec![json!({"$ref": "#/$defs/wide", "unevaluatedProperties": false}); 1_001];
+    let Err(SchemaError::TooLarge(message)) = modern_codec(json!({"prefixItems": users, "$defs": {"wide": wide}})) else { panic!() };
+    assert!(message.contains("depend on more than 2000000 subschemas"), "{message}");
+}
+
+#[test]
+fn tolls_show_in_no_message_and_fit_the_stack() {
+    let codec = modern_codec(json!({"not": {"anyOf": [{"type": "null"}]}})).unwrap();
+    assert_eq!(encode(&*codec, "null").unwrap_err(), r#"#: {"anyOf":[{"type":"null"}]} is not allowed for the value"#);
+    for links in [2, 45] {
+        let link = |next| json!({"anyOf": [next, {"type": "null"}], "multipleOf": 0.5});
+        let codec = validating(&*schema(&chain(links, link, json!({"type": "array", "items": {"$ref": "#"}})))).unwrap();
+        let depth = limits::JSON_VALIDATION_DEPTH / (2 * links + 3);
+        let nested = |inner: Value| encode(&*codec, &nest(depth, inner, |inner| json!([inner])).to_string());
+        assert!(nested(json!(null)).is_ok() && nested(json!(1)).is_err());
+    }
+}
+
 #[test]
 fn a_deep_record_that_fits_no_alternative_is_refused() {
     let list = |least: u32| json!({"type": "array", "minItems": least, "items": {"$ref": "#"}});

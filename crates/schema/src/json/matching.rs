@@ -1,0 +1,151 @@
+//! What it costs to hold a string against a pattern, in the steps of the `meter`.
+
+use std::sync::OnceLock;
+
+use fancy_regex::{Assertion, Expr, Regex, RegexBuilder};
+
+use super::meter::spend;
+use crate::limits;
+
+/// The places of a pattern that one step advances by a byte. It is seldom that the engine must
+/// follow each by itself.
+const STEP_PLACES: usize = 4;
+/// A pattern with fewer places at once costs about as much as reading the string.
+const FEW_PLACES: usize = 8;
+/// The bytes that one step searches without following places one by one.
+const STEP_SCAN_BYTES: usize = 64;
+/// The limits under which a pattern that backtracks is tried, before the validator's own.
+const TRIALS: [usize; 3] = [64, 1_024, 16_384];
+
+pub(super) struct Matching {
+    /// How many places of the pattern can be candidates for one byte.
+    places: usize,
+    /// Whether the pattern can read the rest of the string again for each byte.
+    rescans: bool,
+    /// The pattern, if the engine backtracks for it, and its compiled forms for the [`TRIALS`].
+    backtracking: Option<(String, [OnceLock<Option<Regex>>; 3])>,
+}
+
+impl Matching {
+    /// `tree` is the parsed `pattern`.
+    pub(super) fn new(pattern: &str, mut tree: Expr) -> Matching {
+        let backtracking = backtracks(&tree).then(|| (pattern.to_owned(), Default::default()));
+        drop_optional_end(&mut tree);
+        let extent = measure(&tree, if is_anchored(&tree) { 1 } else { usize::MAX });
+        Matching { places: extent.places, rescans: extent.rescans, backtracking }
+    }
+
+    /// Returns whether a match costs about as much as reading the string.
+    pub(super) fn is_cheap(&self) -> bool {
+        self.places < FEW_PLACES && self.backtracking.is_none()
+    }
+
+    /// Spends the steps of a match, and returns whether the validation may go on.
+    pub(super) fn pay(&self, text: &str) -> bool {
+        let scan = 1 + text.len() / STEP_SCAN_BYTES;
+        let rescans = if self.rescans { scan.saturating_mul(text.len()) } else { 0 };
+        if !spend(1 + self.places.saturating_mul(text.len()) / STEP_PLACES) || !spend(rescans) {
+            return false;
+        }
+        let Some((pattern, compiled)) = &self.backtracking else { return true };
+        // The engine does not say how often it has backtracked, only whether a limit was enough.
+        for (limit, regex) in TRIALS.into_iter().zip(compiled) {
+            if !spend(limit.saturating_mul(scan)) {
+                return false;
+            }
+            let regex = regex.get_or_init(|| RegexBuilder::new(pattern).backtrack_limit(limit).build().ok());
+            if regex.as_ref().is_some_and(|regex| regex.is_match(text).is_ok()) {
+                return true;
+            }
+        }
+        spend(limits::JSON_BACKTRACKS.saturating_mul(scan))
+    }
+}
+
+/// Returns whether the pattern has something that an automaton cannot match.
+fn backtracks(expr: &Expr) -> bool {
+    match expr {
+        Expr::Empty | Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => false,
+        Expr::Assertion(Assertion::StartText | Assertion::EndText | Assertion::StartLine { .. } | Assertion::EndLine { .. }) => false,
+        Expr::Concat(_) | Expr::Alt(_) | Expr::Group(_) | Expr::Repeat { .. } => expr.children_iter().any(backtracks),
+        _ => true,
+    }
+}
+
+fn is_anchored(expr: &Expr) -> bool {
+    match expr {
+        Expr::Assertion(Assertion::StartText) => true,
+        Expr::Concat(_) | Expr::Group(_) => expr.children_iter().next().is_some_and(is_anchored),
+        Expr::Alt(branches) => branches.iter().all(is_anchored),
+        _ => false,
+    }
+}
+
+/// A search for `.{1,5000}` ends with the first character, because nothing must follow.
+fn drop_optional_end(expr: &mut Expr) {
+    match expr {
+        Expr::Repeat { lo, hi, .. } => *hi = *lo,
+        Expr::Concat(parts) => parts.last_mut().into_iter().for_each(drop_optional_end),
+        _ => {}
+    }
+}
+
+/// The characters that a part of a pattern matches, and what it adds to a [`Matching`].
+#[derive(Clone, Copy, Default)]
+struct Extent {
+    shortest: usize,
+    longest: usize,
+    places: usize,
+    rescans: bool,
+}
+
+impl Extent {
+    /// Returns at how many offsets the part can end if it can start at `starts` of them.
+    fn ends(self, starts: usize) -> usize {
+        starts.saturating_add(self.longest.saturating_sub(self.shortest))
+    }
+}
+
+/// `starts` is the number of offsets in the string at which the part can begin. With one, only one
+/// of the 5,000 places of `.{5000}` is a candidate at a time.
+fn measure(expr: &Expr, starts: usize) -> Extent {
+    match expr {
+        Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => Extent { shortest: 1, longest: 1, places: 1, rescans: false },
+        Expr::Backref { .. } => Extent { shortest: 0, longest: usize::MAX, places: 1, rescans: starts > 1 },
+        Expr::LookAround(inner, _) => {
+            let inner = measure(inner, 1);
+            let rescans = inner.rescans || starts > 1 && inner.longest > STEP_SCAN_BYTES;
+            Extent { shortest: 0, longest: 0, places: inner.places.saturating_mul(starts.min(inner.longest).min(STEP_SCAN_BYTES)), rescans }
+        }
+        Expr::Alt(branches) => {
+            let either = |one: Extent, other: Extent| Extent {
+                shortest: one.shortest.min(other.shortest),
+                longest: one.longest.max(other.longest),
+                places: one.places.saturating_add(other.places),
+                rescans: one.rescans || other.rescans,
+            };
+            branches.iter().map(|branch| measure(branch, starts)).reduce(either).unwrap_or_default()
+        }
+        Expr::Repeat { child, lo, hi, .. } => {
+            let once = measure(child, if *hi > 1 { usize::MAX } else { starts });
+            let copies = if *hi == usize::MAX { *lo } else { *hi }.max(1);
+            let candidates = if once.shortest == once.longest { copies.min(starts) } else { copies };
+            let (shortest, longest) = (once.shortest.saturating_mul(*lo), once.longest.saturating_mul(*hi));
+            Extent { shortest, longest, places: once.places.saturating_mul(candidates), rescans: once.rescans }
+        }
+        _ => {
+            let (mut whole, mut widest) = (Extent::default(), 0);
+            for part in expr.children_iter() {
+                let part = measure(part, whole.ends(starts));
+                widest = part.places.max(widest);
+                whole = Extent {
+                    shortest: whole.shortest.saturating_add(part.shortest),
+                    longest: whole.longest.saturating_add(part.longest),
+                    places: whole.places.saturating_add(part.places),
+                    rescans: whole.rescans || part.rescans,
+                };
+            }
+            Extent { places: whole.places.min(widest.saturating_mul(whole.ends(starts))), ..whole }
+        }
+    }
+}

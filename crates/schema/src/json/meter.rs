@@ -1,0 +1,265 @@
+//! Counts the steps of a validation, and ends it when they are used up.
+//!
+//! The validator has no limit of its own, but it reads a record only through the traits that this
+//! file implements. So each look at a value costs steps here. Once none are left, every value seems
+//! to have no content, and the validator soon returns a verdict, which [`within`] discards.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::collections::HashSet;
+
+use jsonschema::JsonType;
+use jsonschema::json::{Array, Json, Node, NodeIdentity, Object, SerdeJson, cmp};
+use serde_json::{Map, Number, Value};
+
+/// The bytes of a string that one step reads.
+const STEP_BYTES: usize = 8;
+/// Up to this many items are compared in pairs, which is quicker than hashing them.
+const FEW_ITEMS: usize = 8;
+
+thread_local! {
+    /// The steps that remain. The validator makes values of its own, which could not carry them.
+    static LEFT: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Runs a validation, and returns its result unless it needs `steps` or more.
+pub(super) fn within<T>(steps: usize, validation: impl FnOnce() -> T) -> Option<T> {
+    LEFT.set(steps);
+    let result = validation();
+    (LEFT.get() > 0).then_some(result)
+}
+
+/// Returns whether the validation may go on after these steps.
+#[inline]
+pub(super) fn spend(steps: usize) -> bool {
+    let left = LEFT.get().saturating_sub(steps);
+    LEFT.set(left);
+    left > 0
+}
+
+#[inline]
+fn spend_on(text: &str) -> bool {
+    spend(1 + text.len() / STEP_BYTES)
+}
+
+/// The kind of record that a validator with a limit takes.
+pub(super) struct Metered;
+
+impl Json for Metered {
+    type Node<'a> = Counted<&'a Value>;
+    type PreparedKey = String;
+    type StringBuffer = ();
+
+    const KEYS_PER_LOOKUP: usize = SerdeJson::KEYS_PER_LOOKUP;
+    const ACYCLIC: bool = true;
+
+    fn prepare_key(key: &str) -> String {
+        key.to_owned()
+    }
+
+    fn with_string_node<T>(buffer: &mut (), string: &str, visit: impl FnOnce(Counted<&Value>) -> T) -> T {
+        SerdeJson::with_string_node(buffer, string, |value| visit(Counted(value)))
+    }
+}
+
+/// A part of a record, or an iterator over parts, whose every use costs steps.
+#[derive(Clone, Copy)]
+pub(super) struct Counted<T>(pub(super) T);
+
+impl<'a> Node<'a, Metered> for Counted<&'a Value> {
+    type Object = Counted<&'a Map<String, Value>>;
+    type Array = Counted<&'a [Value]>;
+    type Number = &'a Number;
+
+    fn as_object(&self) -> Option<Self::Object> {
+        spend(1).then_some(self.0).and_then(Value::as_object).map(Counted)
+    }
+
+    fn as_array(&self) -> Option<Self::Array> {
+        spend(1).then_some(self.0).and_then(Value::as_array).map(|items| Counted(items.as_slice()))
+    }
+
+    fn as_string(&self) -> Option<Cow<'a, str>> {
+        let text = self.0.as_str();
+        if spend_on(text.unwrap_or_default()) { text.map(Cow::Borrowed) } else { None }
+    }
+
+    fn as_number(&self) -> Option<&'a Number> {
+        spend(1).then_some(self.0).and_then(Value::as_number)
+    }
+
+    fn as_boolean(&self) -> Option<bool> {
+        self.0.as_bool()
+    }
+
+    fn is_null(&self) -> bool {
+        self.0.is_null()
+    }
+
+    fn json_type(&self) -> JsonType {
+        JsonType::from(self.0)
+    }
+
+    fn equals_value(&self, expected: &Value) -> bool {
+        are_equal(self.0, expected)
+    }
+
+    fn to_value(&self) -> Cow<'a, Value> {
+        Cow::Borrowed(self.0)
+    }
+
+    fn identity(&self) -> Option<NodeIdentity> {
+        Some(NodeIdentity::new(std::ptr::from_ref(self.0).addr()))
+    }
+}
+
+impl<'a> Object<'a, Metered> for Counted<&'a Map<String, Value>> {
+    type Node = Counted<&'a Value>;
+    type MemberName = &'a str;
+    type MembersIter = Counted<serde_json::map::Iter<'a>>;
+
+    fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    fn get(&self, key: &String) -> Option<Self::Node> {
+        if spend_on(key) { <&Map<String, Value> as Object<'a, SerdeJson>>::get(&self.0, key).map(Counted) } else { None }
+    }
+
+    fn members(&self) -> Self::MembersIter {
+        Counted(self.0.iter())
+    }
+}
+
+impl<'a> Iterator for Counted<serde_json::map::Iter<'a>> {
+    type Item = (&'a str, Counted<&'a Value>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next().filter(|(name, _)| spend_on(name)).map(|(name, value)| (name.as_str(), Counted(value)))
+    }
+}
+
+impl<'a> Array<'a, Metered> for Counted<&'a [Value]> {
+    type Node = Counted<&'a Value>;
+    type ElementsIter = Counted<std::slice::Iter<'a, Value>>;
+
+    fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    fn elements(&self) -> Self::ElementsIter {
+        Counted(self.0.iter())
+    }
+
+    /// The validator's own hash ignores how arrays nest, so a record could make all items collide.
+    fn is_unique(&self) -> bool {
+        let items = self.0;
+        if items.len() <= FEW_ITEMS {
+            return items.iter().enumerate().all(|(index, item)| !items[..index].iter().any(|earlier| are_equal(item, earlier)));
+        }
+        let mut seen = HashSet::new();
+        items.iter().all(|item| paid_key(item).is_some_and(|key| seen.insert(key)))
+    }
+}
+
+impl<'a> Iterator for Counted<std::slice::Iter<'a, Value>> {
+    type Item = Counted<&'a Value>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next().filter(|_| spend(1)).map(Counted)
+    }
+}
+
+/// The validator's own comparison starts again where two objects differ in their order, which
+/// doubles its time with each level.
+fn are_equal(one: &Value, other: &Value) -> bool {
+    match (one, other) {
+        _ if !spend(1) => false,
+        (Value::String(one), Value::String(other)) => one.len() == other.len() && spend(one.len() / STEP_BYTES) && one == other,
+        (Value::Array(one), Value::Array(other)) => one.len() == other.len() && one.iter().zip(other).all(|(a, b)| are_equal(a, b)),
+        (Value::Object(one), Value::Object(other)) => {
+            one.len() == other.len() && one.iter().all(|(name, a)| spend_on(name) && other.get(name).is_some_and(|b| are_equal(a, b)))
+        }
+        _ => cmp::equal(one, other),
+    }
+}
+
+/// Returns bytes that two values share exactly if JSON Schema calls them equal.
+pub(super) fn key(value: &Value) -> Vec<u8> {
+    let mut key = Vec::new();
+    write_key(value, &mut key);
+    key
+}
+
+/// Returns the [`key`] of a part of a record, unless that uses up the steps.
+pub(super) fn paid_key(value: &Value) -> Option<Vec<u8>> {
+    spend(4).then(|| key(value)).filter(|key| spend(key.len() / 4))
+}
+
+fn write_key(value: &Value, key: &mut Vec<u8>) {
+    let mut start = |kind: u8, content: u64| {
+        key.push(kind);
+        key.extend(content.to_le_bytes());
+    };
+    match value {
+        Value::Null => start(b'n', 0),
+        Value::Bool(value) => start(b'b', u64::from(*value)),
+        Value::Number(number) => {
+            let real = number.as_f64().unwrap_or_default();
+            let is_whole = real.fract() == 0.0 && real.abs() < 2f64.powi(64);
+            match number.as_i128().or(is_whole.then_some(real as i128)) {
+                Some(whole) => start(if whole < 0 { b'-' } else { b'+' }, whole.unsigned_abs() as u64),
+                None => start(b'.', real.to_bits()),
+            }
+        }
+        Value::String(text) => write_text(text, key),
+        Value::Array(items) => {
+            start(b'[', items.len() as u64);
+            items.iter().for_each(|item| write_key(item, key));
+        }
+        Value::Object(members) => {
+            start(b'{', members.len() as u64);
+            let mut members: Vec<_> = members.iter().collect();
+            members.sort_unstable_by_key(|(name, _)| *name);
+            for (name, member) in members {
+                write_text(name, key);
+                write_key(member, key);
+            }
+        }
+    }
+}
+
+fn write_text(text: &str, key: &mut Vec<u8>) {
+    key.push(b'"');
+    key.extend(text.as_bytes());
+    // UTF-8 never has this byte.
+    key.push(0xff);
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn values() -> impl Strategy<Value = Value> {
+        let leaves =
+            json!([null, false, 0, -0.0, 1, 1.0, -1, 1.5, u64::MAX, u64::MAX - 1, 2f64.powi(64), i64::MIN, i64::MIN as f64, "", "1"]);
+        prop::sample::select(leaves.as_array().unwrap().clone()).prop_recursive(2, 4, 2, |inner| {
+            let objects = prop::collection::vec(("[ab]", inner.clone()), 0..3).prop_map(Value::from_iter);
+            prop_oneof![prop::collection::vec(inner, 0..3).prop_map(Value::from), objects]
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn keys_and_comparisons_agree_with_the_validators(values in prop::collection::vec(values(), 30)) {
+            for (one, other) in values.iter().flat_map(|one| values.iter().map(move |other| (one, other))) {
+                let expected = cmp::equal(one, other);
+                prop_assert_eq!(key(one) == key(other), expected, "{} and {}", one, other);
+                prop_assert_eq!(within(1_000, || are_equal(one, other)), Some(expected));
+            }
+        }
+    }
+}
