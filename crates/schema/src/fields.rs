@@ -58,7 +58,11 @@ impl<'a> Fields<'a> {
         self.get(name).map_or(Ok(&[]), |value| value.as_array().map(Vec::as_slice).ok_or_else(|| format!("'{name}' must be a list")))
     }
 
-    pub(crate) fn text_set(self, name: &str) -> Result<BTreeSet<String>, String> {
+    pub(crate) fn text_list(self, name: &str) -> Result<Vec<String>, String> {
+        self.list(name)?.iter().map(|value| text(value, name)).collect()
+    }
+
+    pub fn text_set(self, name: &str) -> Result<BTreeSet<String>, String> {
         self.list(name)?.iter().map(|value| text(value, name)).collect()
     }
 

@@ -186,6 +186,11 @@ impl RuleSet {
         self
     }
 
+    /// Removes the rules with these names.
+    pub fn remove(&mut self, names: &BTreeSet<String>) {
+        self.phases.iter_mut().for_each(|rules| rules.retain(|rule| !names.contains(&rule.name)));
+    }
+
     pub fn has_rule_of_type(&self, rule_type: &str) -> bool {
         self.rules().any(|rule| rule.rule_type == rule_type)
     }

@@ -18,6 +18,7 @@ pub mod limits;
 mod model;
 pub mod names;
 pub mod protobuf;
+pub mod tags;
 
 use std::sync::Arc;
 
@@ -38,5 +39,26 @@ pub fn parse(
         SchemaType::Avro => avro::parse(text, dependencies, strictness),
         SchemaType::Json => json::parse(text, dependencies, strictness),
         SchemaType::Protobuf => protobuf::parse(text, dependencies, strictness),
+    }
+}
+
+/// Returns the records and fields that have tags in the schema's text.
+pub fn find_tags(schema: &dyn Schema) -> Result<Vec<tags::Tagged>, SchemaError> {
+    let mut found = tags::Found::default();
+    match schema.schema_type() {
+        SchemaType::Avro => avro::tags::find(schema, &mut found),
+        SchemaType::Json => json::tags::find(schema, &mut found),
+        SchemaType::Protobuf => protobuf::tags::find(schema, &mut found),
+    }?;
+    Ok(found.into_list())
+}
+
+/// Returns the schema's text after some tags are added, and then others removed.
+pub fn edit_tags(schema: &dyn Schema, added: &[tags::Tagged], removed: &[tags::Tagged]) -> Result<String, SchemaError> {
+    let edits = tags::edits(added, removed);
+    match schema.schema_type() {
+        SchemaType::Avro => avro::tags::edit(schema, &edits),
+        SchemaType::Json => json::tags::edit(schema, &edits),
+        SchemaType::Protobuf => protobuf::tags::edit(schema, &edits),
     }
 }

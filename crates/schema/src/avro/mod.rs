@@ -28,6 +28,7 @@ mod printer;
 mod resolution;
 mod scalar;
 mod syntax;
+pub(crate) mod tags;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -3,7 +3,7 @@
 //! `text` makes the canonical text, and `documents` resolves references. `load` checks a schema and
 //! turns it into a `graph`; `compare` holds two graphs against each other, and `report` words the
 //! result. `codec` validates records against the `bundle` of a schema and its dependencies, within
-//! the steps that `meter`, `tolls` and `matching` count.
+//! the steps that `meter`, `tolls` and `matching` count. `tags` finds and edits tags.
 
 mod assertions;
 mod bundle;
@@ -17,6 +17,7 @@ mod matching;
 mod meter;
 mod pattern;
 mod report;
+pub(crate) mod tags;
 #[cfg(test)]
 mod tests;
 mod text;

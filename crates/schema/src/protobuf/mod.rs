@@ -16,6 +16,7 @@ pub mod outline;
 mod parser;
 mod printer;
 mod scanner;
+pub(crate) mod tags;
 #[cfg(test)]
 mod tests;
 mod tree;

@@ -53,15 +53,7 @@ pub(super) fn typed_keyword(name: &str, draft: Draft) -> Option<(&'static str, T
 }
 
 pub(super) fn load(documents: &Documents<'_>) -> Result<Graph, SchemaError> {
-    let mut loader = Loader {
-        documents,
-        nodes: Vec::new(),
-        targets: HashMap::new(),
-        waiting: Vec::new(),
-        target_bytes: 0,
-        fingerprints: HashMap::new(),
-        place: vec!["#"],
-    };
+    let mut loader = Loader::new(documents);
     let root = loader.schema(documents.root)?;
     // References wait here, so that a long chain of them needs no stack.
     while let Some((id, schema, place)) = loader.waiting.pop() {
@@ -71,8 +63,14 @@ pub(super) fn load(documents: &Documents<'_>) -> Result<Graph, SchemaError> {
     Ok(Graph { nodes: loader.nodes, root })
 }
 
+/// Returns the things that a subschema says. Several of them make an implied `allOf`.
+pub(super) fn parts<'a>(documents: &'a Documents<'a>, schema: &'a Json) -> Result<Vec<Part<'a>>, SchemaError> {
+    schema.members().map_or(Ok(Vec::new()), |members| Loader::new(documents).parts(schema, members, documents.draft(schema)))
+}
+
 /// One of the things that a subschema says.
-enum Part<'a> {
+#[derive(Clone)]
+pub(super) enum Part<'a> {
     /// A type with the keywords that apply to it.
     Typed(Typed<'a>),
     /// A list of types.
@@ -80,10 +78,11 @@ enum Part<'a> {
     Keyword(&'a str, &'a Json),
 }
 
-struct Typed<'a> {
-    of: Type,
+#[derive(Clone)]
+pub(super) struct Typed<'a> {
+    pub(super) of: Type,
     is_integer: bool,
-    keywords: Vec<(&'static str, &'a Json)>,
+    pub(super) keywords: Vec<(&'static str, &'a Json)>,
 }
 
 struct Loader<'a> {
@@ -101,6 +100,18 @@ struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
+    fn new(documents: &'a Documents<'a>) -> Loader<'a> {
+        Loader {
+            documents,
+            nodes: Vec::new(),
+            targets: HashMap::new(),
+            waiting: Vec::new(),
+            target_bytes: 0,
+            fingerprints: HashMap::new(),
+            place: vec!["#"],
+        }
+    }
+
     fn invalid(&self, what: &str) -> SchemaError {
         let place: Vec<&str> = self.place.iter().map(|step| if step.is_empty() { "*" } else { step }).collect();
         SchemaError::Invalid(format!("{}: {what}", excerpt(&place.join("/"))))
@@ -183,7 +194,7 @@ impl<'a> Loader<'a> {
         };
         let draft = self.documents.draft(schema);
         let mut node = self.annotations(schema, members, draft)?;
-        let parts = if draft == Draft::Modern { self.modern_parts(schema, members)? } else { self.classic_parts(members, draft)? };
+        let parts = self.parts(schema, members, draft)?;
         let mut shapes = Vec::new();
         for part in parts {
             shapes.push(match part {
@@ -256,6 +267,10 @@ impl<'a> Loader<'a> {
         };
         self.place.pop();
         Ok(part)
+    }
+
+    fn parts(&mut self, schema: &Json, members: &'a Members, draft: Draft) -> Result<Vec<Part<'a>>, SchemaError> {
+        if draft == Draft::Modern { self.modern_parts(schema, members) } else { self.classic_parts(members, draft) }
     }
 
     /// Up to draft 7, a `$ref` hides its neighbours, and a keyword goes to every type it fits.

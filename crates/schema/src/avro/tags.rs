@@ -1,0 +1,151 @@
+//! Finds and edits the tags of an Avro schema. A path is a record's name, and then a field's.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+
+use indexmap::IndexSet;
+
+use super::syntax::{self, Dialect, Json, SyntaxError};
+use super::types::{Field, Id, Kind, Properties};
+use super::{AvroSchema, text};
+use crate::model::{Schema, SchemaError};
+use crate::tags::{Edit, Entity, Found, PROPERTY, concrete};
+
+/// What the search has yet to visit. References can nest types too deep for the stack.
+enum Next<'a> {
+    Type(Id),
+    Field { record: &'a str, name: &'a str, field: &'a Field },
+}
+
+/// The tags of the records that the schema refers to count too.
+pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaError> {
+    let types = &*concrete::<AvroSchema>(schema)?.types;
+    let tags = |properties: &Properties| listed(properties.iter().find(|(name, _)| name == PROPERTY).map(|(_, value)| value));
+    let (mut pending, mut visited) = (vec![Next::Type(types.root)], HashSet::new());
+    while let Some(next) = pending.pop() {
+        match next {
+            Next::Field { record, name, field } => {
+                found.add(Entity::Field, || format!("{record}.{name}"), tags(&field.properties).unwrap_or_default())?;
+                pending.push(Next::Type(field.id));
+            }
+            Next::Type(id) => match &types[id].kind {
+                Kind::Array(inner) | Kind::Map(inner) => pending.push(Next::Type(*inner)),
+                Kind::Union(branches) => pending.extend(branches.iter().rev().copied().map(Next::Type)),
+                Kind::Record(definition) if visited.insert(id) => {
+                    let record = types[id].full_name();
+                    found.add(Entity::Record, || record.to_owned(), tags(&types[id].properties).unwrap_or_default())?;
+                    pending.extend(definition.fields.iter().rev().map(|(name, field)| Next::Field { record, name, field }));
+                }
+                _ => {}
+            },
+        }
+    }
+    Ok(())
+}
+
+/// Returns the tags in the value of the property, or `None` if that is not a list.
+fn listed(property: Option<&Json<'_>>) -> Option<IndexSet<String>> {
+    match property {
+        None => Some(IndexSet::new()),
+        Some(Json::Array(tags)) => Some(tags.iter().map(|tag| tag.as_str().map_or_else(|| printed(tag), str::to_owned)).collect()),
+        Some(_) => None,
+    }
+}
+
+fn printed(json: &Json<'_>) -> String {
+    let mut out = Vec::new();
+    text::value(&mut out, json);
+    String::from_utf8_lossy(&out).into_owned()
+}
+
+pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, SchemaError> {
+    let mut root = syntax::read(schema.canonical(), Dialect::Schema).map_err(|error| match error {
+        SyntaxError::Malformed(reason) => SchemaError::Invalid(reason),
+        SyntaxError::TooDeep(reason) => SchemaError::TooLarge(reason),
+    })?;
+    let index = Index::of(&root);
+    let mut changed: HashMap<usize, IndexSet<String>> = HashMap::new();
+    for edit in edits {
+        let target = index.find(edit).ok_or_else(|| edit.unmatched("'com.example.Order.id', in a record that this text defines"))?;
+        let tags = changed.remove(&address(target)).or_else(|| listed(target.get(PROPERTY)));
+        let mut tags = tags.ok_or_else(|| edit.not_a_list())?;
+        edit.apply(&mut tags);
+        changed.insert(address(target), tags);
+    }
+    replace(&mut root, &mut changed);
+    Ok(printed(&root))
+}
+
+/// Returns what tells a value from an equal one elsewhere in the text.
+fn address(json: &Json<'_>) -> usize {
+    std::ptr::from_ref(json).addr()
+}
+
+/// Gives the objects at these addresses their tags. Members go first, because a change moves them.
+fn replace(json: &mut Json<'_>, changed: &mut HashMap<usize, IndexSet<String>>) {
+    let tags = changed.remove(&address(json));
+    match json {
+        Json::Array(items) => items.iter_mut().for_each(|item| replace(item, changed)),
+        Json::Object(members) => {
+            members.values_mut().for_each(|member| replace(member, changed));
+            match tags {
+                Some(tags) if tags.is_empty() => _ = members.shift_remove(PROPERTY),
+                Some(tags) => {
+                    _ = members.insert(PROPERTY.into(), Json::Array(tags.into_iter().map(|tag| Json::String(tag.into())).collect()))
+                }
+                None => {}
+            }
+        }
+        _ => {}
+    }
+}
+
+/// The records and fields that a canonical text defines.
+#[derive(Default)]
+struct Index<'a> {
+    /// The records by namespace and name.
+    records: HashMap<(&'a str, &'a str), &'a Json<'a>>,
+    /// The outermost record of each name, which a path without a namespace means.
+    outermost: HashMap<&'a str, &'a Json<'a>>,
+    /// The fields by their record's address and their name.
+    fields: HashMap<(usize, &'a str), &'a Json<'a>>,
+}
+
+impl<'a> Index<'a> {
+    fn of(root: &'a Json<'a>) -> Index<'a> {
+        let text = |json: &'a Json<'a>, key: &str| json.get(key).and_then(Json::as_str);
+        let (mut index, mut pending) = (Index::default(), VecDeque::from([(root, "")]));
+        while let Some((json, outer)) = pending.pop_front() {
+            match (json, text(json, "type")) {
+                (Json::Array(branches), _) => pending.extend(branches.iter().map(|branch| (branch, outer))),
+                (_, Some("array")) => pending.extend(json.get("items").map(|items| (items, outer))),
+                (_, Some("map")) => pending.extend(json.get("values").map(|values| (values, outer))),
+                (_, Some("record" | "error")) => {
+                    let (namespace, name) = (text(json, "namespace").unwrap_or(outer), text(json, "name").unwrap_or_default());
+                    index.records.insert((namespace, name), json);
+                    index.outermost.entry(name).or_insert(json);
+                    let Some(Json::Array(fields)) = json.get("fields") else { continue };
+                    for field in fields {
+                        index.fields.insert((address(json), text(field, "name").unwrap_or_default()), field);
+                        pending.extend(field.get("type").map(|inner| (inner, namespace)));
+                    }
+                }
+                _ => {}
+            }
+        }
+        index
+    }
+
+    fn find(&self, edit: &Edit<'a>) -> Option<&'a Json<'a>> {
+        match edit.entity {
+            Entity::Record => self.record(edit.path),
+            Entity::Field => {
+                let (record, name) = edit.path.rsplit_once('.')?;
+                self.fields.get(&(address(self.record(record)?), name)).copied()
+            }
+        }
+    }
+
+    fn record(&self, path: &'a str) -> Option<&'a Json<'a>> {
+        self.records.get(&path.rsplit_once('.').unwrap_or(("", path))).or_else(|| self.outermost.get(path)).copied()
+    }
+}

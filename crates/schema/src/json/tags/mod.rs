@@ -1,0 +1,238 @@
+//! Finds and edits the tags of a JSON Schema.
+//!
+//! A path names each step from the root, as in `object.lines.array.oneof.1.object.price`. Confluent's
+//! registry lists tags by the paths of its model, which `view` rebuilds, but edits by paths that
+//! follow the text. They differ where a subschema says several things, and an edit here takes both.
+
+mod view;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Bound;
+
+use indexmap::IndexSet;
+
+use self::view::{Shape, View, Viewer};
+use super::JsonSchema;
+use super::documents::{self, Documents};
+use super::text::{Json, Layout};
+use crate::model::{Schema, SchemaError};
+use crate::tags::{Edit, Entity, Found, PROPERTY, concrete};
+
+const DEFINITIONS: [&str; 2] = ["definitions", "$defs"];
+
+type Outcome<T = ()> = Result<T, SchemaError>;
+
+pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Outcome {
+    let root = documents::read(schema.canonical())?;
+    let dependencies = documents::read_all(&concrete::<JsonSchema>(schema)?.dependencies)?;
+    let documents = Documents::new(&root, &dependencies)?;
+    let mut holders = HashSet::new();
+    note_holders(&root, &mut holders);
+    Walk {
+        viewer: &Viewer::new(&documents),
+        path: String::new(),
+        enters: &|_, json| holders.contains(&json.address()),
+        meets: &mut |entity, path, json| found.add(entity, || path.to_owned(), listed(json).unwrap_or_default()),
+    }
+    .subschema(&root, false)
+}
+
+/// Notes the addresses of the values that have tags anywhere in them. Returns whether this one has.
+fn note_holders(json: &Json, holders: &mut HashSet<usize>) -> bool {
+    let holding = match json {
+        Json::Array(items) => items.iter().filter(|item| note_holders(item, holders)).count(),
+        Json::Object(members) => members.iter().filter(|(name, member)| note_holders(member, holders) || *name == PROPERTY).count(),
+        _ => 0,
+    };
+    holding > 0 && holders.insert(json.address())
+}
+
+/// Returns the tags of a subschema, or `None` if they are not a list.
+fn listed(json: &Json) -> Option<IndexSet<String>> {
+    let text = |tag: &Json| tag.as_str().map_or_else(|| tag.to_text(Layout::Compact), str::to_owned);
+    match json.get(PROPERTY) {
+        None => Some(IndexSet::new()),
+        Some(Json::Array(tags)) => Some(tags.iter().map(text).collect()),
+        Some(_) => None,
+    }
+}
+
+pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Outcome<String> {
+    let mut root = documents::read(schema.canonical())?;
+    let dependencies = documents::read_all(&concrete::<JsonSchema>(schema)?.dependencies)?;
+    let mut changed = new_tags(&Documents::new(&root, &dependencies)?, edits)?;
+    replace(&mut root, &mut changed);
+    Ok(root.to_text(Layout::Compact))
+}
+
+/// Returns the tags that the edited subschemas get, by their addresses.
+fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> Outcome<HashMap<usize, IndexSet<String>>> {
+    let viewer = Viewer::new(documents);
+    let mut wanted: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    edits.iter().enumerate().for_each(|(index, edit)| wanted.entry(edit.path).or_default().push(index));
+    let mut targets: Vec<Option<&Json>> = vec![None; edits.len()];
+    Walk {
+        viewer: &viewer,
+        path: String::new(),
+        enters: &|start, _| {
+            wanted.range::<str, _>((Bound::Included(start), Bound::Unbounded)).next().is_some_and(|(path, _)| path.starts_with(start))
+        },
+        meets: &mut |entity, path, json| {
+            for &index in wanted.get(path).into_iter().flatten().filter(|index| edits[**index].entity == entity) {
+                targets[index].get_or_insert(json);
+            }
+            Ok(())
+        },
+    }
+    .subschema(documents.root, false)?;
+
+    let mut changed = HashMap::new();
+    for (edit, target) in edits.iter().zip(targets) {
+        let target = if target.is_some() { target } else { follow_text(&viewer, documents.root, edit)? };
+        let target = target.filter(|json| json.members().is_some()).ok_or_else(|| edit.unmatched("'object.lines.array.object.id'"))?;
+        let mut tags = changed.remove(&target.address()).or_else(|| listed(target)).ok_or_else(|| edit.not_a_list())?;
+        edit.apply(&mut tags);
+        changed.insert(target.address(), tags);
+    }
+    Ok(changed)
+}
+
+/// Gives the objects at these addresses their tags. Members go first, because a change moves them.
+fn replace(json: &mut Json, changed: &mut HashMap<usize, IndexSet<String>>) {
+    let tags = changed.remove(&json.address());
+    match json {
+        Json::Array(items) => items.iter_mut().for_each(|item| replace(item, changed)),
+        Json::Object(members) => {
+            members.values_mut().for_each(|member| replace(member, changed));
+            match tags {
+                Some(tags) if tags.is_empty() => _ = members.shift_remove(PROPERTY),
+                Some(tags) => _ = members.insert(PROPERTY.to_owned(), Json::Array(tags.into_iter().map(Json::String).collect())),
+                None => {}
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Visits the records and fields of a schema by the paths of the model. It follows no `$ref`.
+struct Walk<'a, 'w> {
+    viewer: &'w Viewer<'a>,
+    /// The steps so far, each with a dot after it.
+    path: String,
+    /// Whether anything of interest lies in a subschema, whose paths start with the text.
+    enters: &'w dyn Fn(&str, &Json) -> bool,
+    meets: &'w mut dyn FnMut(Entity, &str, &'a Json) -> Outcome,
+}
+
+impl<'a> Walk<'a, '_> {
+    /// Does `work` with one more step in the path.
+    fn below(&mut self, step: &str, work: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+        let length = self.path.len();
+        self.path.extend([step, "."]);
+        self.viewer.spend_on(&self.path)?;
+        work(self)?;
+        self.path.truncate(length);
+        Ok(())
+    }
+
+    fn meet(&mut self, entity: Entity, json: &'a Json) -> Outcome {
+        (self.meets)(entity, &self.path[..self.path.len() - 1], json)
+    }
+
+    /// The tags of a property's own subschema are the field's, and so not also a record's.
+    fn subschema(&mut self, json: &'a Json, is_field: bool) -> Outcome {
+        if !(self.enters)(&self.path, json) {
+            return Ok(());
+        }
+        let mut has_definitions_left = true;
+        self.view(self.viewer.whole(json)?, is_field, &mut has_definitions_left)?;
+        if has_definitions_left { self.below("object", |walk| walk.definitions(json)) } else { Ok(()) }
+    }
+
+    fn view(&mut self, view: View<'a>, is_field: bool, has_definitions_left: &mut bool) -> Outcome {
+        let json = view.json;
+        match self.viewer.shape(view)? {
+            Shape::Combined(criterion, members) => self.below(criterion, |walk| {
+                for (index, member) in walk.viewer.sorted(members)?.into_iter().enumerate() {
+                    walk.below(&index.to_string(), |walk| match member.is_whole {
+                        true => walk.subschema(member.json, false),
+                        false => walk.view(member, is_field, has_definitions_left),
+                    })?;
+                }
+                Ok(())
+            }),
+            Shape::Object { properties, .. } => self.below("object", |walk| {
+                if !is_field {
+                    walk.meet(Entity::Record, json)?;
+                }
+                for (name, property) in properties.into_iter().flatten() {
+                    walk.below(name, |walk| walk.meet(Entity::Field, property).and_then(|()| walk.subschema(property, true)))?;
+                }
+                if std::mem::take(has_definitions_left) { walk.definitions(json) } else { Ok(()) }
+            }),
+            Shape::Array(Some(items)) => self.below("array", |walk| walk.subschema(items, false)),
+            Shape::Not(inner) => self.below("not", |walk| walk.subschema(inner, false)),
+            Shape::Conditional => self.below("conditional", |walk| {
+                let mut branches = view::BRANCHES.into_iter().filter_map(|keyword| Some((keyword, json.get(keyword)?)));
+                branches.try_for_each(|(keyword, branch)| walk.below(keyword, |walk| walk.subschema(branch, false)))
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    fn definitions(&mut self, json: &'a Json) -> Outcome {
+        for keyword in DEFINITIONS {
+            for (name, definition) in json.get(keyword).and_then(Json::members).into_iter().flatten() {
+                self.below(&format!("{keyword}.{name}"), |walk| walk.subschema(definition, false))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the subschema at a path that follows the text. Such a path may leave out the steps of an
+/// implied combination, or have any number in them.
+fn follow_text<'a>(viewer: &Viewer<'a>, mut json: &'a Json, edit: &Edit<'_>) -> Outcome<Option<&'a Json>> {
+    let mut words = edit.path.split('.').peekable();
+    while let Some(word) = words.next() {
+        let next = match word {
+            "object" if words.peek().is_none() => return Ok(Some(json).filter(|_| edit.entity == Entity::Record)),
+            "object" => {
+                let members = json.get(words.next_if(|word| DEFINITIONS.contains(word)).unwrap_or("properties"));
+                let member = named_member(viewer, members.unwrap_or(&Json::Null), &mut words)?;
+                if words.peek().is_none() {
+                    return Ok(member);
+                }
+                member
+            }
+            "array" => json.get("items"),
+            "not" => json.get("not"),
+            "conditional" => words.next_if(|word| view::BRANCHES.contains(word)).and_then(|branch| json.get(branch)),
+            "allof" | "anyof" | "oneof" => {
+                let Some(index) = words.next().and_then(|index| index.parse::<usize>().ok()) else { break };
+                match json.get(&word.replace("of", "Of")) {
+                    Some(Json::Array(members)) => viewer.sorted(viewer.wholes(members)?)?.get(index).map(|member| member.json),
+                    _ => Some(json).filter(|_| word != "oneof"),
+                }
+            }
+            _ => None,
+        };
+        let Some(next) = next else { break };
+        json = next;
+    }
+    Ok(None)
+}
+
+/// A name may have dots, so this takes the fewest words that name a member.
+fn named_member<'a, 'p>(viewer: &Viewer<'a>, members: &'a Json, words: impl Iterator<Item = &'p str>) -> Outcome<Option<&'a Json>> {
+    let mut name = String::new();
+    for word in words {
+        name.push_str(word);
+        viewer.spend_on(&name)?;
+        if let Some(member) = members.get(&name) {
+            return Ok(Some(member));
+        }
+        name.push('.');
+    }
+    Ok(None)
+}

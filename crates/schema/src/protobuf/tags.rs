@@ -1,0 +1,176 @@
+//! Finds and edits the tags of a Protobuf schema, which stand in Confluent's options. A path has the
+//! names of the messages, without the package, and then a field's, which may follow its oneof's.
+
+use std::collections::HashSet;
+use std::mem::take;
+
+use indexmap::{IndexMap, IndexSet};
+use ottla_wire::internal::java::hash::sort_as_map;
+
+use super::ProtobufSchema;
+use super::normalize::{by_key, distinct_items};
+use super::printer::{self, Show};
+use super::tree::{Field, Message, Setting, Value};
+use crate::model::{Schema, SchemaError};
+use crate::tags::{Edit, Entity, Found, concrete};
+
+/// The member of the option that lists the tags.
+const TAGS: &str = "tags";
+
+fn meta_option(entity: Entity) -> &'static str {
+    match entity {
+        Entity::Record => "confluent.message_meta",
+        Entity::Field => "confluent.field_meta",
+    }
+}
+
+fn plain_name(option: &Setting) -> &str {
+    option.name.strip_prefix('.').unwrap_or(&option.name)
+}
+
+pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaError> {
+    find_in(&concrete::<ProtobufSchema>(schema)?.file.messages, &mut Vec::new(), found)
+}
+
+/// `outer` has the names of the messages around these.
+fn find_in<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found: &mut Found) -> Result<(), SchemaError> {
+    for message in messages {
+        outer.push(&message.name);
+        found.add(Entity::Record, || outer.join("."), tags(&message.options, Entity::Record))?;
+        for field in message.oneofs.iter().flat_map(|oneof| &oneof.fields).chain(&message.fields) {
+            found.add(Entity::Field, || format!("{}.{}", outer.join("."), field.name), tags(&field.options, Entity::Field))?;
+        }
+        find_in(&message.messages, outer, found)?;
+        outer.pop();
+    }
+    Ok(())
+}
+
+fn tags(options: &[Setting], entity: Entity) -> IndexSet<String> {
+    let metas = options.iter().filter(|option| plain_name(option) == meta_option(entity));
+    let lists = by_key(metas.map(|option| option.value.clone().into_aggregate()).collect()).swap_remove(TAGS).unwrap_or_default();
+    lists.into_iter().flat_map(Value::into_items).filter_map(|tag| tag.literal().map(str::to_owned)).collect()
+}
+
+/// An edit, and what remains of its path.
+type Rest<'a> = (&'a Edit<'a>, &'a str);
+
+pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, SchemaError> {
+    let mut file = concrete::<ProtobufSchema>(schema)?.file.clone();
+    let mut pending = Pending::of(edits.iter().map(|edit| (edit, edit.path)));
+    pending.edit_messages(&mut file.messages)?;
+    pending.finish()?;
+    printer::print(&file, Show::Everything)
+}
+
+/// The edits below one message or file, by the next name of their paths.
+struct Pending<'a> {
+    /// Those whose path ends with the name of a message, and those that end with a field's.
+    records: IndexMap<&'a str, &'a Edit<'a>>,
+    fields: IndexMap<&'a str, &'a Edit<'a>>,
+    below: IndexMap<&'a str, Vec<Rest<'a>>>,
+}
+
+impl<'a> Pending<'a> {
+    fn of(edits: impl IntoIterator<Item = Rest<'a>>) -> Pending<'a> {
+        let mut pending = Pending { records: IndexMap::new(), fields: IndexMap::new(), below: IndexMap::new() };
+        for (edit, path) in edits {
+            match path.split_once('.') {
+                Some((name, rest)) => pending.below.entry(name).or_default().push((edit, rest)),
+                None if edit.entity == Entity::Record => _ = pending.records.insert(path, edit),
+                None => _ = pending.fields.insert(path, edit),
+            }
+        }
+        pending
+    }
+
+    fn enter(&mut self, name: &str) -> Pending<'a> {
+        Pending::of(self.below.swap_remove(name).unwrap_or_default())
+    }
+
+    fn edit_messages(&mut self, messages: &mut [Message]) -> Result<(), SchemaError> {
+        for message in messages {
+            if let Some(edit) = self.records.swap_remove(message.name.as_str()) {
+                edit_options(&mut message.options, edit);
+            }
+            let mut inner = self.enter(&message.name);
+            inner.edit_messages(&mut message.messages)?;
+            for field in &mut message.fields {
+                edit_field(field, [&mut inner]);
+            }
+            for oneof in &mut message.oneofs {
+                let mut members = inner.enter(&oneof.name);
+                for field in &mut oneof.fields {
+                    edit_field(field, [&mut inner, &mut members]);
+                }
+                members.finish()?;
+            }
+            inner.finish()?;
+        }
+        Ok(())
+    }
+
+    /// Refuses an edit that nothing has taken.
+    fn finish(self) -> Result<(), SchemaError> {
+        let below = self.below.into_values().flatten().map(|(edit, _)| edit);
+        let left = self.records.into_values().chain(self.fields.into_values()).chain(below).next();
+        left.map_or(Ok(()), |edit| Err(edit.unmatched("'Order.Item.id', without the package")))
+    }
+}
+
+/// A member of a oneof has two paths. Their edits keep the order that they have in their list.
+fn edit_field<const N: usize>(field: &mut Field, scopes: [&mut Pending<'_>; N]) {
+    let mut edits = scopes.map(|scope| scope.fields.swap_remove(field.name.as_str()));
+    edits.sort_by_key(|edit| edit.map(std::ptr::from_ref));
+    edits.into_iter().flatten().for_each(|edit| edit_options(&mut field.options, edit));
+}
+
+/// Confluent's registry rewrites all options of the entity, and the text decides the schema's GUID.
+/// So here too they become aggregates, those of one name are joined, and a Java map orders them.
+fn edit_options(options: &mut Vec<Setting>, edit: &Edit<'_>) {
+    let meta = meta_option(edit.entity);
+    if !edit.added.is_empty() {
+        let tags = Value::List(edit.added.iter().map(|tag| Value::Text((*tag).to_owned())).collect());
+        options.push(Setting { name: meta.to_owned(), custom: true, value: Value::Map(IndexMap::from([(TAGS.to_owned(), tags)])) });
+    }
+    let mut by_name: IndexMap<String, Vec<Setting>> = IndexMap::new();
+    for option in take(options) {
+        by_name.entry(plain_name(&option).to_owned()).or_default().push(option);
+    }
+    // `HashMap.merge` puts a new key before the others in its bucket.
+    let mut groups: Vec<_> = by_name.into_iter().rev().collect();
+    sort_as_map(&mut groups, |(name, _)| name.as_str());
+    for (name, same) in groups {
+        let mut joined = join(same, name == meta);
+        if name == meta && !edit.removed.is_empty() {
+            joined.retain_mut(|option| remove_tags(&mut option.value, edit));
+        }
+        options.extend(joined);
+    }
+}
+
+/// Makes one aggregate of the options of one name. Where a member repeats, only its type would tell
+/// how, so the options then stay as they are, unless `repeats_are_lists`.
+fn join(mut same: Vec<Setting>, repeats_are_lists: bool) -> Vec<Setting> {
+    let values: Vec<Value> = same.iter().map(|option| option.value.clone().into_aggregate()).collect();
+    let mut seen = HashSet::new();
+    let can_join =
+        values.iter().all(|value| matches!(value, Value::Map(map) if repeats_are_lists || map.keys().all(|key| seen.insert(key))));
+    let Some(last) = same.pop_if(|last| last.custom && can_join) else { return same };
+    let member = |mut values: Vec<Value>| if values.len() == 1 { values.remove(0) } else { Value::List(distinct_items(values)) };
+    vec![Setting { value: Value::Map(by_key(values).into_iter().map(|(key, values)| (key, member(values))).collect()), ..last }]
+}
+
+/// Returns whether anything remains of the option.
+fn remove_tags(meta: &mut Value, edit: &Edit<'_>) -> bool {
+    let Value::Map(members) = meta else { return true };
+    let Some(tags) = members.get_mut(TAGS) else { return true };
+    let mut kept = tags.clone().into_items();
+    kept.retain(|tag| !tag.literal().is_some_and(|tag| edit.removed.contains(tag)));
+    if kept.is_empty() {
+        members.shift_remove(TAGS);
+    } else {
+        *tags = Value::List(kept);
+    }
+    !members.is_empty()
+}

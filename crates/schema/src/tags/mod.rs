@@ -1,0 +1,140 @@
+//! Tags such as `PII`, which a schema's text gives to records and fields, and by which rules select
+//! them. This is what the formats share; each has a file `tags` that knows its paths and its text.
+
+#[cfg(test)]
+mod tests;
+
+use std::any::Any;
+
+use indexmap::{IndexMap, IndexSet};
+use serde_json::{Value, json};
+
+use crate::fields::{Fields, object};
+use crate::limits::TEXT_BYTES;
+use crate::model::{Schema, SchemaError};
+
+/// The property that holds the tags in Avro and in JSON Schema.
+pub(crate) const PROPERTY: &str = "confluent:tags";
+
+/// The characters of a path that an error repeats.
+const QUOTED_CHARS: usize = 300;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Entity {
+    Record,
+    Field,
+}
+
+impl Entity {
+    fn name(self) -> &'static str {
+        match self {
+            Entity::Record => "sr_record",
+            Entity::Field => "sr_field",
+        }
+    }
+}
+
+/// The tags of one record or field.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Tagged {
+    entity: Entity,
+    path: String,
+    pub tags: Vec<String>,
+}
+
+impl Tagged {
+    pub fn from_json(value: &Value) -> Result<Tagged, String> {
+        let fields = Fields::of(value, "an entry of a list of tags")?;
+        let place = Fields::of(fields.get("schemaEntity").unwrap_or(&Value::Null), "'schemaEntity'")?;
+        let name = place.choice("entityType", &[Entity::Record.name(), Entity::Field.name()])?.ok_or("'entityType' is missing")?;
+        Ok(Tagged {
+            entity: if name == Entity::Record.name() { Entity::Record } else { Entity::Field },
+            path: place.text("entityPath")?.ok_or("'entityPath' is missing")?,
+            tags: fields.text_list("tags")?,
+        })
+    }
+
+    pub fn to_json(&self) -> Value {
+        object(vec![("schemaEntity", json!({"entityPath": self.path, "entityType": self.entity.name()})), ("tags", json!(self.tags))])
+    }
+}
+
+/// The result of a search. Paths repeat the names above them, so it could outgrow the schema.
+#[derive(Default)]
+pub(crate) struct Found {
+    list: Vec<Tagged>,
+    path_bytes: usize,
+}
+
+impl Found {
+    /// Notes an entity if it has tags.
+    pub(crate) fn add(&mut self, entity: Entity, path: impl FnOnce() -> String, tags: IndexSet<String>) -> Result<(), SchemaError> {
+        if tags.is_empty() {
+            return Ok(());
+        }
+        let path = path();
+        self.path_bytes += path.len();
+        if self.path_bytes > TEXT_BYTES {
+            return Err(SchemaError::TooLarge(format!("the paths of the schema's tags have more than the limit of {TEXT_BYTES} bytes")));
+        }
+        self.list.push(Tagged { entity, path, tags: tags.into_iter().collect() });
+        Ok(())
+    }
+
+    pub(crate) fn into_list(self) -> Vec<Tagged> {
+        self.list
+    }
+}
+
+/// All that a request changes at one path.
+pub(crate) struct Edit<'a> {
+    pub(crate) entity: Entity,
+    /// The path without the dot with which it may start.
+    pub(crate) path: &'a str,
+    pub(crate) added: IndexSet<&'a str>,
+    pub(crate) removed: IndexSet<&'a str>,
+}
+
+impl Edit<'_> {
+    pub(crate) fn apply(&self, tags: &mut IndexSet<String>) {
+        tags.extend(self.added.iter().map(|tag| (*tag).to_owned()));
+        tags.retain(|tag| !self.removed.contains(tag.as_str()));
+    }
+
+    /// Returns the error for a path that leads nowhere. `example` is a path of the format.
+    pub(crate) fn unmatched(&self, example: &str) -> SchemaError {
+        let (path, entity) = (self.quoted_path(), self.entity.name());
+        SchemaError::Invalid(format!(
+            "No matching path '{path}' found in the schema for an {entity}; the path of a field is like {example}"
+        ))
+    }
+
+    /// Returns the error for an entity whose [`PROPERTY`] an edit would destroy.
+    pub(crate) fn not_a_list(&self) -> SchemaError {
+        SchemaError::Invalid(format!("'{}' has a {PROPERTY} that is not a list; register the schema with a list there", self.quoted_path()))
+    }
+
+    fn quoted_path(&self) -> String {
+        self.path.chars().take(QUOTED_CHARS).flat_map(char::escape_debug).collect()
+    }
+}
+
+/// Joins the entries that have the same path.
+pub(crate) fn edits<'a>(added: &'a [Tagged], removed: &'a [Tagged]) -> Vec<Edit<'a>> {
+    let mut edits = IndexMap::new();
+    for (entries, adds) in [(added, true), (removed, false)] {
+        for Tagged { entity, path, tags } in entries {
+            let (entity, path) = (*entity, path.strip_prefix('.').unwrap_or(path));
+            let edit =
+                edits.entry((entity, path)).or_insert_with(|| Edit { entity, path, added: IndexSet::new(), removed: IndexSet::new() });
+            let changed = if adds { &mut edit.added } else { &mut edit.removed };
+            changed.extend(tags.iter().map(String::as_str));
+        }
+    }
+    edits.into_values().collect()
+}
+
+/// Returns a schema as the type of its format.
+pub(crate) fn concrete<T: Schema>(schema: &dyn Schema) -> Result<&T, SchemaError> {
+    (schema as &dyn Any).downcast_ref().ok_or_else(|| SchemaError::Invalid(format!("this {} schema has no tags", schema.schema_type())))
+}
