@@ -1,20 +1,21 @@
 //! Versions as responses show them. Each kind of response has its own order of fields.
 
+use std::collections::BTreeSet;
+
 use ottla_schema::fields::object;
 use ottla_schema::names;
+use ottla_schema::tags::Tagged;
 use serde_json::{Value, json};
 
 use super::call::Call;
-use crate::rules::error::{ApiError, Result};
+use crate::rules::error::Result;
 use crate::rules::parser::{self, Schemas};
+use crate::rules::tags;
 use crate::store::version::{Content, Version};
 
 /// Returns the content as `format` and `referenceFormat` ask for it. Only a `format` parses.
 pub(super) fn shown(schemas: Schemas<'_>, call: &Call, version: &Version) -> Result<Content> {
     let mut content = Content::clone(&version.content);
-    if call.text("findTags").is_some() && may_have_tags(&content) {
-        return Err(ApiError::unsupported("findTags; read the tags from the schema's text"));
-    }
     if let Some(format) = call.format() {
         let formatted = schemas.parse_stored(version)?.formatted(format);
         content.text = formatted.map_err(|error| parser::invalid(&content, &error.to_string()))?.into();
@@ -27,9 +28,19 @@ pub(super) fn shown(schemas: Schemas<'_>, call: &Call, version: &Version) -> Res
     Ok(content)
 }
 
-/// Returns false if the schema's text certainly has no tags.
-pub(super) fn may_have_tags(content: &Content) -> bool {
-    content.text.contains("confluent:tags") || content.text.contains("_meta") && content.text.contains("tags")
+/// Adds to a body the records and fields that have one of the tags in `findTags`, or any for `*`.
+pub(super) fn with_tags(schemas: Schemas<'_>, call: &Call, version: &Version, mut body: Value) -> Result<Value> {
+    let wanted: BTreeSet<&str> = call.texts("findTags").collect();
+    if wanted.is_empty() {
+        return Ok(body);
+    }
+    let mut found = tags::of_version(schemas, version)?;
+    found.retain(|tagged| wanted.contains("*") || tagged.tags.iter().any(|tag| wanted.contains(tag.as_str())));
+    if let Some(fields) = body.as_object_mut().filter(|_| !found.is_empty()) {
+        let place = fields.keys().position(|name| ["maxId", "ts"].contains(&name.as_str())).unwrap_or(fields.len());
+        fields.shift_insert(place, "schemaTags".to_owned(), found.iter().map(Tagged::to_json).collect());
+    }
+    Ok(body)
 }
 
 /// Returns a body as text. `to_string` would pass each piece between two escapes through a formatter.

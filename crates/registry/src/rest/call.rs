@@ -116,6 +116,11 @@ impl Call {
         self.text("format").filter(|format| !format.trim().is_empty())
     }
 
+    /// Returns whether the parameters ask for something that only a parser can tell.
+    pub(super) fn needs_parser(&self) -> bool {
+        self.format().is_some() || self.text("findTags").is_some()
+    }
+
     /// Returns the entries that `offset` and `limit` select.
     pub(super) fn page<T>(&self, entries: impl IntoIterator<Item = T>, limits: SearchLimits) -> Result<impl Iterator<Item = T>> {
         let (offset, limit) = self.offset_and_limit(limits)?;

@@ -2,6 +2,8 @@
 //! with which the request is answered once they are written.
 
 use ottla_schema::fields::{Fields, object};
+use ottla_schema::identity::{Metadata, RuleSet};
+use ottla_schema::tags::Tagged;
 use serde_json::{Value, json};
 
 use super::call::Call;
@@ -10,6 +12,7 @@ use crate::rules::error::{ApiError, Result};
 use crate::rules::parser::Schemas;
 use crate::rules::plan::Plan;
 use crate::rules::register::Registration;
+use crate::rules::tags::Tagging;
 use crate::rules::{delete, scopes};
 use crate::store::Store;
 use crate::store::config::{Mode, REQUESTED_LEVEL, STORED_LEVEL};
@@ -19,35 +22,40 @@ fn fields(body: &Value) -> Result<Fields<'_>> {
     Fields::of(body, "the body").map_err(ApiError::bad_request)
 }
 
-fn registration(store: &Store, call: &Call, body: &Value) -> Result<Registration> {
-    let (fields, subject) = (fields(body)?, call.subject(store));
-    let names_tags = |name| fields.list(name).is_ok_and(|tags| !tags.is_empty());
-    let has_tags_to_propagate = fields.flag("propagateSchemaTags") == Ok(Some(true))
-        && store.version(&subject, -1, false).is_some_and(|latest| bodies::may_have_tags(&latest.content));
-    if names_tags("schemaTagsToAdd") || names_tags("schemaTagsToRemove") || has_tags_to_propagate {
-        return Err(tags_unsupported());
-    }
+/// Reads a registration, and what it wants done to the tags of its schema.
+fn registration(store: &Store, call: &Call, body: &Value) -> Result<(Registration, Tagging)> {
+    let fields = fields(body)?;
+    let tagging = Tagging {
+        added: tag_list(fields, "schemaTagsToAdd")?,
+        removed: tag_list(fields, "schemaTagsToRemove")?,
+        propagates: fields.flag("propagateSchemaTags") == Ok(Some(true)),
+    };
+    let version = fields.int("version").map_err(ApiError::bad_request)?;
     let registration = Registration {
-        subject,
+        subject: call.subject(store),
         content: Content::from_json(fields).map_err(ApiError::bad_request)?,
         id: fields.int("id").map_err(ApiError::bad_request)?.filter(|id| *id >= 0),
-        version: fields.int("version").map_err(ApiError::bad_request)?.filter(|number| *number != 0),
+        // An edit asks for the next version, whose number then stands in its metadata.
+        version: version.or(tagging.edits().then_some(-1)).filter(|number| *number != 0),
         normalize: call.flag("normalize"),
         force: call.flag("force"),
     };
     registration.validate(store)?;
-    Ok(registration)
+    Ok((registration, tagging))
 }
 
-pub(super) fn tags_unsupported() -> ApiError {
-    ApiError::unsupported("editing tags; register a schema that has the tags in its text or its metadata")
+fn tag_list(fields: Fields<'_>, name: &str) -> Result<Vec<Tagged>> {
+    let entries = fields.list(name).map_err(ApiError::bad_request)?;
+    entries.iter().map(|entry| Tagged::from_json(entry).map_err(|cause| ApiError::bad_request(format!("In '{name}': {cause}")))).collect()
 }
 
 /// Answers a registration that needs neither a parser nor a write.
 pub(super) fn register_quickly(store: &Store, call: &Call) -> Option<String> {
-    let Registration { subject, content, id: None, version: None, .. } = registration(store, call, &call.json().ok()?).ok()? else {
+    let (registration, tagging) = registration(store, call, &call.json().ok()?).ok()?;
+    let Registration { subject, content, id: None, version: None, .. } = registration else { return None };
+    if tagging.edits() || tagging.source(store, &subject).is_some() {
         return None;
-    };
+    }
     let version = reads::repeated(store, call, &subject, &content).filter(|_| !store.config(&subject).adds_to_schemas())?;
     Some(bodies::text(&bodies::registered(&version, &version.content)))
 }
@@ -55,19 +63,63 @@ pub(super) fn register_quickly(store: &Store, call: &Call) -> Option<String> {
 /// Answers a registration that needs no write.
 pub(super) fn register_again(schemas: Schemas<'_>, call: &Call) -> Result<Option<String>> {
     let body = call.json()?;
-    let registration = registration(&schemas.read(), call, &body)?;
+    let (mut registration, tagging) = registration(&schemas.read(), call, &body)?;
+    if tagging.edits() {
+        return Ok(None);
+    }
+    tagging.apply(schemas, &registration.subject, &mut registration.content)?;
     registration.existing(schemas)?.map(|version| registered(schemas, call, &version)).transpose()
 }
 
 pub(super) fn register(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
     let body = call.json()?;
-    let registration = registration(&schemas.read(), call, &body)?;
+    let (mut registration, tagging) = registration(&schemas.read(), call, &body)?;
+    tagging.apply(schemas, &registration.subject, &mut registration.content)?;
     // The same request may have had its turn while this one waited.
-    let version = match registration.existing(schemas)? {
-        Some(version) => version,
-        None => registration.plan(schemas, plan)?,
-    };
+    let existing = if tagging.edits() { None } else { registration.existing(schemas)? };
+    let version = existing.map_or_else(|| registration.plan(schemas, plan), Ok)?;
     registered(schemas, call, &version)
+}
+
+/// Registers a copy of a version with other tags, metadata or rules.
+pub(super) fn edit_tags(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
+    let body = call.json()?;
+    let fields = fields(&body)?;
+    let tagging = Tagging { added: tag_list(fields, "tagsToAdd")?, removed: tag_list(fields, "tagsToRemove")?, propagates: false };
+    let metadata = fields.get("metadata").map(Metadata::from_json).transpose().map_err(ApiError::bad_request)?;
+    let version = fields.int("newVersion").map_err(ApiError::bad_request)?.filter(|number| *number != 0);
+
+    let store = schemas.read();
+    let (subject, original) = (call.subject(&store), reads::requested_version(&store, call, false)?);
+    let content = Content {
+        // Without any, the copy would get the metadata of the latest version.
+        metadata: Some(metadata.map(Box::new).or_else(|| original.content.metadata.clone()).unwrap_or_default()),
+        rule_set: edited_rules(fields, store.version(&subject, -1, false).map(|latest| &*latest.content))?.map(Box::new),
+        ..Content::clone(&original.content)
+    };
+    let mut registration = Registration { subject, content, id: None, version: version.or(Some(-1)), normalize: false, force: false };
+    registration.validate(&store)?;
+    drop(store);
+    tagging.apply(schemas, &registration.subject, &mut registration.content)?;
+    registered(schemas, call, &registration.plan(schemas, plan)?)
+}
+
+/// Returns the rules that an edit names in full, or as changes to those of the latest version.
+fn edited_rules(fields: Fields<'_>, latest: Option<&Content>) -> Result<Option<RuleSet>> {
+    let rule_set = |name| fields.get(name).map(RuleSet::from_json).transpose().map_err(ApiError::bad_request);
+    let (whole, merged) = (rule_set("ruleSet")?, rule_set("rulesToMerge")?);
+    if merged.is_none() && fields.get("rulesToRemove").is_none() {
+        return Ok(whole);
+    } else if whole.is_some() {
+        return Err(ApiError::invalid_rule_set("ruleSet should be omitted if specifying rulesToMerge or rulesToRemove".to_owned()));
+    }
+    let removed = fields.text_set("rulesToRemove").map_err(ApiError::bad_request)?;
+    let earlier = latest.and_then(|latest| latest.rule_set.as_deref().cloned());
+    let mut rules = earlier.into_iter().chain(merged).reduce(RuleSet::merge);
+    if let Some(rules) = &mut rules {
+        rules.remove(&removed);
+    }
+    Ok(rules)
 }
 
 fn registered(schemas: Schemas<'_>, call: &Call, version: &Version) -> Result<String> {

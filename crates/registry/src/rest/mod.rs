@@ -123,7 +123,7 @@ impl Api {
         Ok(success(match route {
             Handler::Constant(body) => body.to_owned(),
             Handler::ClusterId => self.cluster_id(),
-            Handler::ById(read) | Handler::Read(read) if call.format().is_none() => read(self.schemas(), &call)?,
+            Handler::ById(read) | Handler::Read(read) if !call.needs_parser() => read(self.schemas(), &call)?,
             Handler::ById(read) | Handler::Read(read) | Handler::SlowRead(read) => self.in_worker(&call, read).await?,
             Handler::LookUp => match quickly(reads::look_up_quickly) {
                 Some(body) => body,

@@ -55,14 +55,15 @@ pub(super) fn versions(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     list(call.page(numbers, store.settings().subject_version_search)?)
 }
 
-fn requested_version(store: &Store, call: &Call, with_deleted: bool) -> Result<Arc<Version>> {
+pub(super) fn requested_version(store: &Store, call: &Call, with_deleted: bool) -> Result<Arc<Version>> {
     let version = lookup::by_number(store, &call.subject(store), call.version()?, with_deleted)?;
     rights::require_version(store, call, &version).map(|()| version)
 }
 
 pub(super) fn version(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let version = requested_version(&schemas.read(), call, call.flag("deleted"))?;
-    show(schemas, call, &version)
+    let body = bodies::version(&version, &bodies::shown(schemas, call, &version)?, &[]);
+    Ok(bodies::text(&bodies::with_tags(schemas, call, &version, body)?))
 }
 
 pub(super) fn version_text(schemas: Schemas<'_>, call: &Call) -> Result<String> {
@@ -154,7 +155,8 @@ pub(super) fn schema(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let version = requested_id(&store, call)?;
     let max_id = store.context_of(&version.subject).filter(|_| call.flag("fetchMaxId")).map(|context| context.highest_id);
     drop(store);
-    Ok(bodies::text(&bodies::schema(&version, &bodies::shown(schemas, call, &version)?, true, max_id)))
+    let body = bodies::schema(&version, &bodies::shown(schemas, call, &version)?, true, max_id);
+    Ok(bodies::text(&bodies::with_tags(schemas, call, &version, body)?))
 }
 
 pub(super) fn schema_text(schemas: Schemas<'_>, call: &Call) -> Result<String> {

@@ -21,7 +21,7 @@ pub(super) enum Handler {
     ClusterId,
     /// Reads what never changes, so a hit needs no catching up.
     ById(Read),
-    /// Reads little, and parses only for a `format`.
+    /// Reads little, and parses only for a `format` or `findTags`.
     Read(Read),
     /// Parses, or reads much.
     SlowRead(Read),
@@ -53,6 +53,7 @@ const ROUTES: &[Route<(Handler, Need)>] = &[
     route("DELETE", "subjects/*/versions/*", CHANGES, (Handler::Change(changes::delete_version), Subject(Delete))),
     route("GET", "subjects/*/versions/*/schema", READS, (Handler::Read(reads::version_text), Subject(Describe))),
     route("GET", "subjects/*/versions/*/referencedby", READS, (Handler::Read(reads::referenced_by), Subject(Describe))),
+    route("POST", "subjects/*/versions/*/tags", CHANGES, (Handler::Change(changes::edit_tags), Subject(Write))),
     route("POST", "compatibility/subjects/*/versions", READS, (SlowRead(reads::compatibility), Need::AllVersions)),
     route("POST", "compatibility/subjects/*/versions/*", READS, (SlowRead(reads::compatibility), Need::AllVersions)),
     route("GET", "config", READS, (Handler::Read(reads::config), Scope(Describe))),
@@ -100,7 +101,6 @@ pub(super) fn find(method: &Method, call: &Call) -> Result<Found> {
         Ok(route) => Ok(Found::Route(route.handler)),
         Err(Miss::Method(methods)) => Ok(Found::Methods(methods)),
         Err(Miss::Path) => Err(match call.path.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["subjects", _, "versions", _, "tags"] => changes::tags_unsupported(),
             [first, ..] if first.starts_with("associations") => ApiError::unsupported("associations"),
             ["dek-registry", ..] => ApiError::unsupported("keys for the encryption of fields"),
             ["exporters", ..] => ApiError::unsupported("exporters"),

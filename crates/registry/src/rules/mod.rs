@@ -13,3 +13,4 @@ pub(crate) mod plan;
 pub(crate) mod register;
 pub(crate) mod scopes;
 mod strict;
+pub(crate) mod tags;

@@ -45,6 +45,11 @@ impl<'a> Schemas<'a> {
         self.parse(&version.subject, &version.content, Strictness::Stored, true)
     }
 
+    /// Parses a schema from a request as it is, with the checks of a stored one.
+    pub(crate) fn parse_leniently(self, subject: &str, content: &Content) -> Result<Arc<dyn Schema>> {
+        self.parse(subject, content, Strictness::Stored, true)
+    }
+
     /// Gives a schema its canonical or normalized text, and its references their versions.
     pub(crate) fn canonicalize(self, subject: &str, content: &Content, purpose: Purpose, normalize: bool) -> Result<Parsed> {
         if content.is_blank() {

@@ -2,6 +2,7 @@
 
 mod memory;
 mod model;
+mod tags;
 mod topic;
 
 use std::collections::BTreeSet;
@@ -207,8 +208,6 @@ async fn what_is_not_built_is_refused_by_name() {
         ("POST /associations {}", "associations"),
         ("GET /dek-registry/v1/keks", "encryption"),
         ("GET /exporters", "exporters"),
-        ("POST /subjects/s/versions/1/tags {}", "tags"),
-        (r#"POST /subjects/s/versions {"schema":"\"int\"","schemaTagsToAdd":[{}]}"#, "tags"),
         (r#"PUT /config {"compatibilityPolicy":"logical"}"#, "LOGICAL"),
     ] {
         let text = registry.text(request).await;

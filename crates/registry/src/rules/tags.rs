@@ -1,0 +1,79 @@
+//! Reads the tags in the text of a version, and changes those of a schema before it is registered.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use ottla_schema::tags::Tagged;
+use ottla_schema::{Schema, SchemaType};
+
+use super::error::{ApiError, Result};
+use super::parser::{self, Schemas};
+use crate::store::Store;
+use crate::store::version::{Content, Version};
+
+/// What a request wants done to the tags of its schema.
+pub(crate) struct Tagging {
+    pub(crate) added: Vec<Tagged>,
+    pub(crate) removed: Vec<Tagged>,
+    /// Whether the schema also gets the tags of the subject's latest version.
+    pub(crate) propagates: bool,
+}
+
+impl Tagging {
+    /// Returns whether the request names any tags.
+    pub(crate) fn edits(&self) -> bool {
+        !self.added.is_empty() || !self.removed.is_empty()
+    }
+
+    /// Returns the version whose tags the schema gets, unless it certainly has none.
+    pub(crate) fn source(&self, store: &Store, subject: &str) -> Option<Arc<Version>> {
+        let propagates = self.propagates && !store.mode(subject).imports();
+        propagates.then(|| store.version(subject, -1, false)).flatten().filter(|latest| may_have_tags(&latest.content)).cloned()
+    }
+
+    /// Edits the text. As in Confluent's registry, a propagated tag comes back if it was removed.
+    pub(crate) fn apply(&self, schemas: Schemas<'_>, subject: &str, content: &mut Content) -> Result<()> {
+        if self.edits() {
+            edit(schemas, subject, content, &self.added, &self.removed)?;
+        }
+        // A registration without a text gets the latest one, and so its tags.
+        let source = self.source(&schemas.read(), subject).filter(|_| !content.is_blank());
+        let Some(source) = source else { return Ok(()) };
+        let mut propagated = of_version(schemas, &source)?;
+        if content.schema_type == SchemaType::Avro.name() && !content.references.is_empty() {
+            // The tags of a record that the schema refers to come with it, and are not in its text.
+            let own: HashSet<Tagged> = find(&*schemas.parse_leniently(subject, content)?, content)?.into_iter().collect();
+            propagated.retain(|tagged| !own.contains(tagged));
+        }
+        if propagated.is_empty() {
+            return Ok(());
+        }
+        edit(schemas, subject, content, &propagated, &[]).map_err(|error| {
+            let advice = format!("if the tags of version {} no longer apply, register without propagateSchemaTags", source.number);
+            ApiError::new(error.code, format!("{}; {advice}", error.message))
+        })
+    }
+}
+
+fn edit(schemas: Schemas<'_>, subject: &str, content: &mut Content, added: &[Tagged], removed: &[Tagged]) -> Result<()> {
+    if content.is_blank() {
+        return Err(ApiError::invalid_schema("Empty schema"));
+    }
+    let edited = ottla_schema::edit_tags(&*schemas.parse_leniently(subject, content)?, added, removed);
+    content.text = edited.map_err(|error| parser::invalid(content, &error.to_string()))?.into();
+    Ok(())
+}
+
+pub(crate) fn of_version(schemas: Schemas<'_>, version: &Version) -> Result<Vec<Tagged>> {
+    if may_have_tags(&version.content) { find(&*schemas.parse_stored(version)?, &version.content) } else { Ok(Vec::new()) }
+}
+
+fn find(schema: &dyn Schema, content: &Content) -> Result<Vec<Tagged>> {
+    ottla_schema::find_tags(schema).map_err(|error| parser::invalid(content, &error.to_string()))
+}
+
+/// Returns false if a stored schema certainly has no tags, which needs no parser.
+fn may_have_tags(content: &Content) -> bool {
+    let has_referred_records = content.schema_type == SchemaType::Avro.name() && !content.references.is_empty();
+    has_referred_records || content.text.contains("confluent:tags") || content.text.contains("_meta") && content.text.contains("tags")
+}
