@@ -117,6 +117,7 @@ fn a_subject_has_the_rights_of_its_topic() {
         (&register("own-key", &json!("int"), &[]), "Write on the topic Salary"),
         (&register("own-value", &record("Own", "Salary"), &["Salary"]), "Describe on the topic Salary"),
         (&register("orders-value", &json!("int"), &[]), "Write on the topic orders"),
+        ("POST /subjects/orders-value/versions/1/tags {}", "Write on the topic orders"),
         ("DELETE /subjects/own-value", "Delete on the topic own"),
         (r#"PUT /config/orders-value {"compatibility": "NONE"}"#, "AlterConfigs on the topic orders"),
         (r#"PUT /config {"compatibility": "NONE"}"#, "AlterConfigs on the cluster"),
