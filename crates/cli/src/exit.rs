@@ -1,8 +1,10 @@
 //! The end of a tool: its exit code, and the two kinds of failure that have their own message.
 //!
-//! Invariant: only `src/bin` turns an [`Exit`] into the end of the process; nothing here or in a
-//! tool calls `process::exit`. Invariant: if the reader of a pipe closes it
-//! (`kafka-topics --list | head -1`), the tool ends with success and prints no message.
+//! Invariant: only `src/bin` turns an [`Exit`] into the end of the process; no tool calls
+//! `process::exit`, and only `signals` does so for one that is stuck.
+//!
+//! Invariant: if the reader of a pipe closes it (`kafka-topics --list | head -1`), the tool ends
+//! with success and prints no message.
 
 use std::fmt;
 use std::io;

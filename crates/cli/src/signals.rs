@@ -1,7 +1,12 @@
 //! The signals that end a tool which runs until it is stopped.
 
-use std::io;
+use std::io::{self, Write};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
+use anyhow::Context;
 use ottla_wire::internal::process::may_listen_for_hang_up;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -9,6 +14,11 @@ use super::exit::Exit;
 
 /// The exit code after SIGHUP, which a tool gets when its terminal is closed.
 pub const HUNG_UP: Exit = Exit(129);
+
+/// How long a tool may go on computing after a signal, without getting to notice it.
+const GRACE: Duration = Duration::from_secs(5);
+/// How often it is looked at in that time. A suspended process so loses only one look.
+const LOOKS: u32 = 50;
 
 /// Listens for Ctrl-C and similar signals. Before it is created, they end the process as usual.
 pub struct Signals {
@@ -34,6 +44,93 @@ impl Signals {
             _ = self.interrupt.recv() => Exit::INTERRUPTED,
             _ = self.terminate.recv() => Exit(143),
             Some(()) = hangup => HUNG_UP,
+        }
+    }
+}
+
+/// Runs the work of a tool that decodes or encodes records. Work that listens for signals notices
+/// one only while it waits. If it computes through all of the [`GRACE`] instead, this ends the
+/// process. An orderly close waits for brokers, so it may take longer.
+///
+/// The runtime must have a thread of its own, and the work must listen for signals from its start.
+pub async fn end_if_stuck<T>(program: String, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let turns = Arc::new(Turns::default());
+    let watching = async {
+        let signals = Signals::listen().context("cannot listen for signals")?;
+        tokio::spawn(watch(program, signals, Arc::clone(&turns)));
+        std::future::pending().await
+    };
+    // The work listens first, because it would miss a signal that only the watcher got.
+    tokio::select! {
+        biased;
+        result = turns.count(work) => result,
+        failure = watching => failure,
+    }
+}
+
+async fn watch(program: String, mut signals: Signals, turns: Arc<Turns>) {
+    let exit = signals.next().await;
+    turns.until_stuck(GRACE / LOOKS).await;
+    let notice = format!("{program}: still computing {} s after the signal, so it ends without committing or flushing", GRACE.as_secs());
+    // Standard error may be what the work is stuck on.
+    let printing = tokio::task::spawn_blocking(move || writeln!(io::stderr(), "{notice}"));
+    let _ = tokio::time::timeout(Duration::from_secs(1), printing).await;
+    std::process::exit(exit.0.into());
+}
+
+/// Counts how often some work has begun and ceased to compute. The count is odd while it computes.
+#[derive(Default)]
+struct Turns(AtomicUsize);
+
+impl Turns {
+    async fn count<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        std::future::poll_fn(|context| {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            let progress = work.as_mut().poll(context);
+            self.0.fetch_add(1, Ordering::Relaxed);
+            progress
+        })
+        .await
+    }
+
+    /// Waits until one turn has lasted for all [`LOOKS`].
+    async fn until_stuck(&self, interval: Duration) {
+        let (mut turn, mut looks) = (0, 0);
+        while looks < LOOKS {
+            tokio::time::sleep(interval).await;
+            let now = self.0.load(Ordering::Relaxed);
+            looks = if now == turn && now % 2 == 1 { looks + 1 } else { 0 };
+            turn = now;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_millis(1);
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn work_that_never_waits_is_stuck() {
+        let turns = Arc::new(Turns::default());
+        let (watched, (sender, stuck)) = (Arc::clone(&turns), std::sync::mpsc::channel());
+        tokio::spawn(async move {
+            watched.until_stuck(INTERVAL).await;
+            sender.send(())
+        });
+        turns.count(async { stuck.recv_timeout(Duration::from_secs(600)) }).await.unwrap();
+    }
+
+    /// Both run on one thread, so each look falls between two turns, however slow the machine is.
+    #[tokio::test]
+    async fn work_that_waits_is_not_stuck() {
+        let turns = Turns::default();
+        tokio::select! {
+            biased;
+            () = turns.until_stuck(INTERVAL) => panic!("the work was only waiting"),
+            () = turns.count(tokio::time::sleep(INTERVAL * LOOKS * 10)) => {}
         }
     }
 }

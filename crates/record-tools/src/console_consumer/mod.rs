@@ -49,6 +49,7 @@ use super::args::Options;
 use super::connect::{self, ConnectError};
 use super::exit::Exit;
 use super::session::Session;
+use super::signals::end_if_stuck;
 use super::{Parser, Tool};
 use crate::client::ClientConfig;
 use crate::client::consumer::Consumer;
@@ -74,7 +75,7 @@ pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<S
     };
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(consume(session, &request, decoding, search));
+    let result = runtime.block_on(end_if_stuck(session.program().to_owned(), consume(session, &request, decoding, search)));
     // This does not wait for names that are still being resolved.
     runtime.shutdown_background();
     result

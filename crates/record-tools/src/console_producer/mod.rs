@@ -53,7 +53,7 @@ use super::lost_brokers::Notices;
 use super::output::{Format, print_json};
 use super::record_json::{self, RecordRead};
 use super::session::Session;
-use super::signals::Signals;
+use super::signals::{Signals, end_if_stuck};
 use super::{Parser, Tool, connect};
 use crate::client::producer::{Producer, ProducerRecord};
 use crate::client::{ApiError, ClientConfig, ClientError, TransactionError};
@@ -89,7 +89,7 @@ pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<S
     let config = options::producer_config(session, options)?;
     // The main thread reads the records; the runtime's thread compresses and sends the batches.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(produce(session, &request, &config));
+    let result = runtime.block_on(end_if_stuck(session.program().to_owned(), produce(session, &request, &config)));
     // This does not wait for names that are still being resolved.
     runtime.shutdown_background();
     result

@@ -29,6 +29,7 @@ use super::console_consumer::writer::Writer;
 use super::console_consumer::{CLOSING, CLOSING_SOON, conclude};
 use super::exit::{Exit, Failure, one_line};
 use super::session::Session;
+use super::signals::end_if_stuck;
 use super::{Parser, Tool};
 use crate::client::admin::Admin;
 use crate::client::cluster::{AutoCreate, Topics};
@@ -55,7 +56,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
     let decoding = request.decoding.take();
-    let result = runtime.block_on(consume(session, &request, decoding));
+    let result = runtime.block_on(end_if_stuck(session.program().to_owned(), consume(session, &request, decoding)));
     // This does not wait for names that are still being resolved.
     runtime.shutdown_background();
     result
