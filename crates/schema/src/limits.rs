@@ -57,7 +57,7 @@ pub const AVRO_STEPS: usize = 2_000_000;
 pub const AVRO_INCOMPATIBILITIES: usize = 1_000;
 /// Avro: the bytes of a full name, of a field's name and of a symbol.
 pub const AVRO_NAME_BYTES: usize = 4_096;
-/// Avro: the characters of a number in JSON. A decimal of a higher precision counts as bytes.
+/// Avro: the characters of a number in JSON. A decimal of a higher scale counts as bytes.
 pub const AVRO_DIGITS: usize = 1_000;
 
 /// Avro: returns the bytes to which a record of `size` bytes may grow when it is converted. Nulls and

@@ -129,7 +129,8 @@ pub(crate) fn marked(bytes: &[u8]) -> String {
 #[derive(Clone, Debug, Default)]
 pub struct CodecOptions {
     /// Avro: unions are written without the name of their branch, and logical types as people read
-    /// them. Without it the text is that of Apache Avro's JSON encoding. `encode` then takes both.
+    /// them. Without it the text is that of Apache Avro's JSON encoding. With it `encode` also
+    /// takes a union with its name and a time as a number, but no decimal or UUID as bytes.
     /// Protobuf: the JSON has just what the record has, unlike that of Confluent's tools.
     pub plain_json: bool,
     /// Decoding gives values that a condition can compare, although they may not read back: an Avro

@@ -143,7 +143,7 @@ impl Logical {
     /// Writes a decimal or a UUID, and returns whether `bytes` are one.
     pub(super) fn write_bytes(self, bytes: &[u8], out: &mut Vec<u8>) -> bool {
         match (self, bytes.len()) {
-            (Logical::Decimal { precision, .. }, _) if precision > AVRO_DIGITS => return false,
+            (Logical::Decimal { scale, .. }, _) if scale > AVRO_DIGITS => return false,
             (Logical::Decimal { scale, .. }, 1..=16) => {
                 let mut wide = [if bytes[0] < 0x80 { 0 } else { 0xff }; 16];
                 wide[16 - bytes.len()..].copy_from_slice(bytes);
@@ -167,8 +167,8 @@ impl Logical {
     pub(super) fn expectation(self) -> Option<String> {
         let fraction = |digits: u32| "0".repeat(digits as usize);
         Some(match self {
-            Logical::Decimal { precision, scale } if precision <= AVRO_DIGITS => {
-                format!("a number without quotes, with at most {} digits before the point and {scale} after it", precision - scale)
+            Logical::Decimal { precision, scale } if scale <= AVRO_DIGITS => {
+                format!("a number such as 12 or 0.5, with at most {} digits before the point and {scale} after it", precision - scale)
             }
             Logical::Date => "a date such as \"2024-05-17\"".to_owned(),
             Logical::Time { digits } => format!("a time such as \"14:30:00.{}\"", fraction(digits)),

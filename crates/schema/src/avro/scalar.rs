@@ -1,5 +1,7 @@
 //! Reads a JSON value as a type that contains no others, and writes it in Avro's binary encoding.
 
+use std::borrow::Cow;
+
 use num_bigint::{BigInt, Sign};
 
 use super::logical::{self, Logical};
@@ -13,7 +15,7 @@ use crate::limits::AVRO_DIGITS;
 pub(super) enum Notation {
     /// Avro's JSON encoding: a union names its branch.
     Avro,
-    /// The same, or with bare unions and readable logical types.
+    /// Unions may be bare, and logical types are readable. A decimal or a UUID is never its bytes.
     Plain,
     /// The default of a field: unions are bare.
     Default,
@@ -59,8 +61,10 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
         (Kind::String, Json::String(text)) => Some(Scalar::String(text)),
         (Kind::Enum(enumeration), Json::String(text)) => enumeration.symbols.get_index_of(&**text).map(|index| Scalar::Long(index as i64)),
         (Kind::Bytes | Kind::Fixed(_), _) => match logical {
-            Some(Logical::Decimal { precision, scale }) if precision <= AVRO_DIGITS => decimal(node, json, precision, scale),
-            Some(Logical::Uuid) => logical::read_uuid(json.as_str()?).map(Scalar::Uuid).or_else(|| latin1(node, json).map(Scalar::Latin1)),
+            Some(Logical::Decimal { precision, scale }) if scale <= AVRO_DIGITS => decimal(json, precision, scale).map(Scalar::Decimal),
+            Some(Logical::Uuid) => logical::read_uuid(json.as_str()?).map(Scalar::Uuid),
+            // These decimals are shown as bytes, so an amount in quotes would become another one.
+            Some(Logical::Decimal { .. } | Logical::Other) if matches!(node.kind, Kind::Bytes) && number(json).is_some() => None,
             _ => latin1(node, json).map(Scalar::Latin1),
         },
         _ => None,
@@ -72,21 +76,21 @@ fn latin1<'a>(node: &Node, json: &'a Json<'_>) -> Option<&'a str> {
     (!matches!(node.kind, Kind::Fixed(size) if size != text.chars().count())).then_some(text)
 }
 
-/// A string is a number in quotes, or the bytes of Avro's JSON encoding. One that can be both is
-/// refused, because a guess would store another amount.
-fn decimal<'a>(node: &Node, json: &'a Json<'_>, precision: usize, scale: usize) -> Option<Scalar<'a>> {
-    if let Json::Number(text) = json {
-        return logical::unscaled(text, precision, scale).map(Scalar::Decimal);
+/// Returns the text of a number, which may stand in quotes.
+fn number<'a>(json: &'a Json<'_>) -> Option<Cow<'a, str>> {
+    match json {
+        Json::Number(text) => Some(Cow::Borrowed(text)),
+        Json::String(text) => match syntax::read(text, Dialect::Record) {
+            Ok(Json::Number(text)) => Some(text),
+            _ => None,
+        },
+        _ => None,
     }
-    let as_bytes = latin1(node, json).filter(|text| {
-        let bytes: Vec<u8> = text.chars().map(|c| c as u8).collect();
-        (1..=AVRO_DIGITS).contains(&bytes.len()) && BigInt::from_signed_bytes_be(&bytes).magnitude().to_string().len() <= precision
-    });
-    match (syntax::read(json.as_str()?, Dialect::Record), as_bytes) {
-        (Ok(Json::Number(_)), Some(_)) => None,
-        (Ok(Json::Number(text)), None) => logical::unscaled(&text, precision, scale).map(Scalar::Decimal),
-        _ => as_bytes.map(Scalar::Latin1),
-    }
+}
+
+fn decimal(json: &Json<'_>, precision: usize, scale: usize) -> Option<BigInt> {
+    // With an exponent, a short text could claim any number of digits.
+    logical::unscaled(&number(json)?, precision.min(2 * AVRO_DIGITS), scale)
 }
 
 /// Returns what to write for a value of the type, for a message.

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | an integer | the first int or long that holds it; or else as for any number |
 //! | a number | the first double or decimal that holds it; or else the first type that does |
+//! | a string | the first that takes it, but a decimal only if no other does |
 //! | an object | the first record that has all its keys and needs no others; or else the map |
 //! | any other | the first that takes it |
 //!
 //! Plain JSON names the branch of a value for which these rules would choose another. So every value
 //! is read back into its own branch.
 
+use super::logical::Logical;
 use super::scalar::{self, Notation};
 use super::syntax::Json;
 use super::types::{Id, Kind, Record, Types};
@@ -28,6 +30,10 @@ pub(super) fn choose(types: &Types, branches: &[Id], json: &Json<'_>, notation: 
             };
             let suited = nodes.enumerate().filter(|(_, node)| scalar::read(node, json, notation).is_some());
             suited.min_by_key(|(_, node)| rank(&node.kind)).map(|(position, _)| position)
+        }
+        Json::String(_) if notation == Notation::Plain => {
+            let suited = nodes.enumerate().filter(|(_, node)| scalar::read(node, json, notation).is_some());
+            suited.min_by_key(|(_, node)| matches!(node.logical, Some(Logical::Decimal { .. }))).map(|(position, _)| position)
         }
         _ => nodes.position(|node| scalar::read(node, json, notation).is_some()),
     }

@@ -60,9 +60,11 @@ fn a_value_has_one_binary_form_and_two_in_json() {
         let (avro, plain) = (codec(&one_field(field_type), false), codec(&one_field(field_type), true));
         let [avro_text, plain_text] = [avro_text, plain_text].map(|text| json(&format!("{{'v':{text}}}")));
         assert_eq!((decode(&*avro, bytes).unwrap(), decode(&*plain, bytes).unwrap()), (avro_text.clone(), plain_text.clone()));
-        for (codec, text) in [(&avro, &avro_text), (&plain, &avro_text), (&plain, &plain_text)] {
+        for (codec, text) in [(&avro, &avro_text), (&plain, &plain_text)] {
             assert_eq!(encode(&**codec, text).unwrap(), bytes, "{text}");
         }
+        let is_only_avros = field_type == DECIMAL || field_type.contains("uuid");
+        assert_eq!(encode(&*plain, &avro_text).ok().as_deref(), Some(bytes).filter(|_| !is_only_avros), "{avro_text}");
     }
 }
 
@@ -97,7 +99,18 @@ fn a_value_that_would_change_is_refused() {
         ("'bytes'", "'€'"),
         (DECIMAL, "0.001"),
         (DECIMAL, "1e999999999"),
-        (DECIMAL, "'12'"),
+        (DECIMAL, "'12,50'"),
+        (DECIMAL, "'+12.5'"),
+        (DECIMAL, "'.5'"),
+        (DECIMAL, "'N/A'"),
+        (DECIMAL, "'BNI='"),
+        (&format!("['null',{DECIMAL}]"), "'$12.50'"),
+        (&format!("['null',{DECIMAL}]"), "{'bytes':'$12.50'}"),
+        ("{'type':'bytes','logicalType':'decimal','precision':2000000000}", "'12,50'"),
+        ("{'type':'bytes','logicalType':'decimal','precision':2000000000}", "1e999999999"),
+        ("{'type':'bytes','logicalType':'decimal','precision':147455,'scale':16383}", "'12.5'"),
+        (&logical("bytes", "big-decimal"), "'12.5'"),
+        ("{'type':'fixed','name':'U','size':16,'logicalType':'uuid'}", "'not-a-valid-uuid'"),
         (&logical("long", "timestamp-millis"), "'2024-05-17T14:30:00'"),
         (&logical("long", "timestamp-millis"), "'2024-05-17T14:30:00.0001Z'"),
         (&logical("long", "local-timestamp-millis"), "'2024-05-17T14:30:00+02:00'"),
@@ -105,6 +118,18 @@ fn a_value_that_would_change_is_refused() {
         let error = encode(&*codec(&one_field(field_type), true), &format!("{{'v':{value}}}")).unwrap_err();
         assert!(error.starts_with("R.v: expected "), "{error}");
     }
+}
+
+#[test]
+fn a_number_in_quotes_is_that_decimal_unless_a_branch_takes_the_string() {
+    let again = |field_type: &str, value: &str| {
+        let codec = codec(field_type, true);
+        decode(&*codec, &encode(&*codec, value).unwrap()).unwrap()
+    };
+    assert_eq!(["'12'", "'5.0000'", "'-1e-2'"].map(|value| again(DECIMAL, value)), ["12.00", "5.00", "-0.01"]);
+    assert_eq!(again("{'type':'bytes','logicalType':'decimal','precision':5000,'scale':1}", "'12.5'"), "12.5");
+    assert_eq!(again(&format!("['null',{DECIMAL}]"), "'12'"), "12.00");
+    assert_eq!(again(&format!("[{DECIMAL},'string']"), "'12'"), json("'12'"));
 }
 
 #[test]
