@@ -47,6 +47,21 @@ pub fn in_context_of(referrer: &str, subject: &str) -> String {
     if has_context(referrer) && !has_context(subject) { format!(":{}:{subject}", context_of(referrer)) } else { subject.to_owned() }
 }
 
+/// Returns the context for which the segment after `/contexts/` in a URL stands. Its colons and its
+/// dot may be left out. Returns the name without those colons if it has another one.
+pub fn context_in_path(segment: &str) -> Result<String, &str> {
+    let name = segment.strip_prefix(':').unwrap_or(segment);
+    let name = name.strip_suffix(':').unwrap_or(name);
+    if name.contains(':') { Err(name) } else { Ok(format!(".{}", name.strip_prefix('.').unwrap_or(name))) }
+}
+
+/// Returns the `subjectPrefix` for exactly the subjects of a context. The global context has none of
+/// its own, and stands for the whole registry.
+pub fn prefix_of_context(context: &str) -> String {
+    // Without the last colon, `:.a` would also match the context `:.ab:`.
+    format!(":{}:", if context == GLOBAL_CONTEXT { ANY_CONTEXT } else { context })
+}
+
 pub fn context_of(subject: &str) -> &str {
     split(subject).0
 }

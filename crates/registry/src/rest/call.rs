@@ -37,12 +37,8 @@ impl Call {
         if let [first, name, rest @ ..] = call.path.as_slice()
             && first == "contexts"
         {
-            let name = name.strip_prefix(':').unwrap_or(name);
-            let name = name.strip_suffix(':').unwrap_or(name);
-            if name.contains(':') {
-                return Err(ApiError::bad_request(format!("Context name '{name}' cannot contain a colon")));
-            }
-            let context = format!(".{}", name.strip_prefix('.').unwrap_or(name));
+            let has_colon = |name| ApiError::bad_request(format!("Context name '{name}' cannot contain a colon"));
+            let context = names::context_in_path(name).map_err(has_colon)?;
             // Without a rest, the path names the context itself.
             if !rest.is_empty() || context == names::DEFAULT_CONTEXT {
                 call.path.drain(..2);

@@ -5,7 +5,7 @@
 
 use std::io::Write;
 
-use ottla_schema::names::{is_context, without_context};
+use ottla_schema::names::{GLOBAL_CONTEXT, context_in_path, context_of, is_context, normalize, prefix_of_context, without_context};
 use ottla_serdes::internal::Registry;
 use serde_json::{Value, json};
 
@@ -71,7 +71,7 @@ fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result
     options.conflict(setter, &["reset"])?;
     match subject {
         Some(_) if options.has("global") => Err(Usage::new("give a subject or --global, not both")),
-        Some(name) if matches!(name.trim_start_matches(":.:"), "" | ":.") => {
+        Some(name) if normalize(name).is_empty() => {
             Err(Usage(format!("'{name}' names no subject and no context; --global stands for the whole registry")))
         }
         // A registry drops the first context when it changes a setting, but not when it lists.
@@ -102,13 +102,11 @@ async fn check_subject(options: &Options, registry: &Registry, subject: Option<&
 
 /// Refuses an import among other schemas, whose ids and numbers the imported ones may need.
 async fn check_empty(registry: &Registry, scope: Option<&str>) -> anyhow::Result<()> {
-    // The global context has no subjects of its own, and stands for the whole registry.
-    let is_global = |name: &str| name.trim_end_matches(':').ends_with(".__GLOBAL");
+    let url = registry.url().to_string();
+    let of_url = url.rsplit_once("/contexts/").and_then(|(_, segment)| context_in_path(segment).ok());
     let prefix = match scope {
-        None => is_global(&registry.url().to_string()).then(|| ":*:".to_owned()),
-        Some(context) if is_context(context) && is_global(context) => Some(":*:".to_owned()),
-        // As a prefix, `:.a` would also match the context `:.ab:`.
-        Some(context) if is_context(context) => Some(format!("{}:", context.trim_end_matches(':'))),
+        None => of_url.filter(|context| context == GLOBAL_CONTEXT).map(|context| prefix_of_context(&context)),
+        Some(context) if is_context(context) => Some(prefix_of_context(context_of(context))),
         Some(subject) => Some(subject.to_owned()),
     };
     // The answer is from the right context, which the user may have named in the URL.
