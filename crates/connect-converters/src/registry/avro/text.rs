@@ -16,7 +16,7 @@ use crate::registry::options::Options;
 
 pub(super) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
     let Some(schema) = schema else { return Ok(anything().to_string()) };
-    Ok(Writer { options, defined: HashMap::new(), nameless: Vec::new() }.nullable(schema, 0)?.to_string())
+    Ok(Writer { options, defined: HashMap::new(), nameless: Vec::new(), namespace: String::new() }.nullable(schema, 0)?.to_string())
 }
 
 fn anything() -> Json {
@@ -38,6 +38,8 @@ struct Writer {
     defined: HashMap<String, Type>,
     /// The structs without a name, which are numbered.
     nameless: Vec<Type>,
+    /// The namespace of the type that is being defined.
+    namespace: String,
 }
 
 impl Writer {
@@ -119,13 +121,21 @@ impl Writer {
     fn named(&mut self, name: &str, kind: &str, schema: &Schema, fill: impl FnOnce(&mut Writer, &mut Json) -> Result<()>) -> Result<Json> {
         let name = name.split('.').map(|part| identifier(part, self.options)).collect::<Result<Vec<_>>>()?.join(".");
         let (namespace, simple) = name.rsplit_once('.').unwrap_or(("", &name));
+        let rival = format!("{}.{name}", self.namespace);
         match self.defined.get(&name) {
+            // A name without a dot means the type in the namespace around it, if there is one.
+            Some(_) if namespace.is_empty() && self.defined.contains_key(&rival) => {
+                return Err(ConnectError::failed(format!("Avro cannot refer to the schema {name} beside {rival}; give it a namespace")));
+            }
             Some(known) if *known == schema.ty => return Ok(name.into()),
             Some(_) => return Err(ConnectError::failed(format!("two different schemas have the name {name}, which Avro forbids"))),
             None => self.defined.insert(name.clone(), schema.ty.clone()),
         };
         let mut ty = json!({"type": kind, "name": simple, "namespace": namespace});
-        fill(self, &mut ty).map(|()| ty)
+        let around = std::mem::replace(&mut self.namespace, namespace.to_owned());
+        fill(self, &mut ty)?;
+        self.namespace = around;
+        Ok(ty)
     }
 
     fn record(&mut self, schema: &Schema, depth: usize) -> Result<Json> {

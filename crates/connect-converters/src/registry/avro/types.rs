@@ -1,6 +1,6 @@
 //! Reads an Avro schema into types that each know their schema in Connect.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use indexmap::IndexMap;
 use ottla_connect_api::{Bytes, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value};
@@ -172,10 +172,11 @@ impl<'a> Reader<'a> {
                 continue;
             }
             let node = self.node(json, namespace, depth)?;
-            let full = name.as_deref().unwrap_or(word);
-            let simple = full.rsplit('.').next().filter(|simple| !self.options.is_enhanced && fields.iter().all(|it| it.name != *simple));
-            fields.push(Field::new(simple.unwrap_or(full), node.schema.clone()));
+            fields.push(Field::new(name.as_deref().unwrap_or(word), node.schema.clone()));
             branches.push(Some(node));
+        }
+        if !self.options.is_enhanced {
+            drop_namespaces(&mut fields);
         }
         let optional = branches.iter().any(Option::is_none);
         let is_single = fields.len() == 1;
@@ -209,6 +210,18 @@ impl<'a> Reader<'a> {
         }
         if schema.name.is_none() {
             schema.name = json["connect.name"].as_str().map(str::to_owned).or(name).filter(|name| !name.starts_with(DEFAULT_NAME));
+        }
+    }
+}
+
+/// Gives each member of a union its simple name, unless another member has that name.
+fn drop_namespaces(members: &mut [Field]) {
+    let mut taken: HashSet<String> = members.iter().map(|member| member.name.clone()).collect();
+    for member in members {
+        if let Some((_, simple)) = member.name.rsplit_once('.')
+            && taken.insert(simple.to_owned())
+        {
+            member.name = simple.to_owned();
         }
     }
 }
