@@ -36,8 +36,8 @@ fn a_script_deletes_no_topic_that_its_preview_cannot_name() {
 fn what_a_schema_wants_encrypted_is_not_written_in_the_clear() {
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
-    for (topic, is_disabled, problem) in [("on", false, "unsupported"), ("off", true, "")] {
-        let rule = json!({"name": "r", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT", "disabled": is_disabled});
+    for (topic, is_disabled, problem) in [("ENCRYPT", false, "unsupported"), ("CEL", false, "unsupported"), ("ENCRYPT_PAYLOAD", true, "")] {
+        let rule = json!({"name": "r", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": topic, "disabled": is_disabled});
         let schema = json!({"schema": r#""string""#, "ruleSet": {"domainRules": [rule]}});
         tell_registry(&serve, &format!("POST /subjects/{topic}-value/versions"), schema);
         browser.change("topic/create", json!({"topic": topic}));

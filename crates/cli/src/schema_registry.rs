@@ -81,7 +81,8 @@ pub fn require(session: &mut Session, options: &Options, own: &Properties) -> an
 
 /// Returns whether a call goes to the broker on this machine, and has no setting for a registry.
 pub(crate) fn names_nothing(session: &Session, options: &Options) -> bool {
-    let is_naming = |key: &String| BOOTSTRAP_PROPERTIES.contains(&key.as_str()) || is_registry_property(key);
+    let is_naming =
+        |key: &String| BOOTSTRAP_PROPERTIES.contains(&key.as_str()) || (is_registry_property(key) && key != serdes::RULES_DISABLED);
     session.local_broker().is_some_and(|local| !local.is_ruled_out())
         && session.asked_profile().is_none()
         && session.variable("KAFKA_BOOTSTRAP_SERVERS").is_none()

@@ -2,6 +2,7 @@
 
 use anyhow::bail;
 use ottla_cli::exit::one_line;
+use ottla_serdes::internal::RULES_DISABLED;
 use ottla_service::companion::{Companion, Running, Surroundings};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::BindError;
@@ -53,6 +54,8 @@ async fn start(surroundings: Surroundings) -> anyhow::Result<Running> {
         Some(Service::new(&url, settings::trust_in(&client, ""), None))
     };
     let registry = sibling("schema-registry").transpose()?;
+    let ignores_rules = keys.boolean(RULES_DISABLED)?.unwrap_or(false);
+    let own_registry = registry.as_ref().map(|service| registry_at(service, None)).transpose()?;
     let settings = Settings {
         endpoint: settings::endpoint(&listen, tls)?,
         login,
@@ -64,7 +67,7 @@ async fn start(surroundings: Surroundings) -> anyhow::Result<Running> {
         asks_first: false,
         is_read_only: keys.boolean("read.only")?.unwrap_or(false),
         allows_connectors: keys.boolean("allow.connectors")?.unwrap_or(false),
-        registry: registry.as_ref().map(|service| registry_at(service, None)).transpose()?.zip(registry),
+        registry: own_registry.map(|own| own.ignoring_rules(ignores_rules)).zip(registry),
         connect: sibling("connect").transpose()?,
         sql: sibling("sql").transpose()?,
         client,

@@ -57,7 +57,9 @@ impl Clients {
 
     /// Returns a user's clients, before anybody has checked the password.
     pub(crate) fn of_user(settings: &Arc<Settings>, login: &Credentials, mechanism: &str) -> Result<Clients> {
-        let registry = settings.registry.as_ref().map(|(_, service)| registry_at(service, Some(login))).transpose()?;
+        let of_user =
+            |(own, service): &(Registry, Service)| registry_at(service, Some(login)).map(|it| it.ignoring_rules(own.ignores_rules()));
+        let registry = settings.registry.as_ref().map(of_user).transpose()?;
         Ok(Clients::new(settings, Some(login.clone()), with_login(&settings.client, &login.user, &login.password, mechanism), registry))
     }
 

@@ -184,6 +184,11 @@ impl Lens {
         self.outage.as_ref().map(|(_, why)| why.as_str())
     }
 
+    /// Takes what is new to say about records that were decoded, such as a rule that was not run.
+    pub fn notices(&self) -> Vec<String> {
+        self.parts.decoding.iter().flat_map(Decoding::notices).map(|notice| notice.text).collect()
+    }
+
     /// Returns whether the search finds the current record. It finds none after a [`Lens::failure`].
     pub fn finds(&mut self, record: &ConsumerRecord) -> bool {
         let (stored, record) = (record, self.parts.view(record));

@@ -21,6 +21,8 @@ use crate::url::RegistryUrl;
 
 pub const URL: &str = "schema.registry.url";
 pub const USER_INFO: &str = "basic.auth.user.info";
+/// Confluent's property that turns all rules of data contracts off.
+pub const RULES_DISABLED: &str = "rule.executors._default_.disabled";
 
 const PREFIX: &str = "schema.registry.";
 const BASIC_SOURCE: &str = "basic.auth.credentials.source";
@@ -31,7 +33,7 @@ const TOKEN_HEADERS: [(&str, &str); 2] =
     [("bearer.auth.logical.cluster", "target-sr-cluster"), ("bearer.auth.identity.pool.id", "confluent-identity-pool-id")];
 
 /// The properties that count with and without [`PREFIX`].
-const KNOWN: [&str; 13] = [
+const KNOWN: [&str; 14] = [
     BASIC_SOURCE,
     USER_INFO,
     BEARER_SOURCE,
@@ -45,6 +47,7 @@ const KNOWN: [&str; 13] = [
     "retries.max.wait.ms",
     "proxy.host",
     "proxy.port",
+    RULES_DISABLED,
 ];
 
 /// Returns whether a property is meant for the client of a registry.
@@ -87,6 +90,7 @@ pub struct RegistryConfig {
     pub(crate) max_retries: u32,
     pub(crate) first_wait: Duration,
     pub(crate) longest_wait: Duration,
+    pub(crate) ignores_rules: bool,
     /// The most time for one call with all its retries.
     pub call_limit: Option<Duration>,
     /// What the user should know about properties that were accepted, one line each.
@@ -125,6 +129,7 @@ impl RegistryConfig {
             max_retries: properties.number("max.retries", 3)?,
             first_wait: millis("retries.wait.ms", 250)?,
             longest_wait: millis("retries.max.wait.ms", 20_000)?,
+            ignores_rules: properties.flag(RULES_DISABLED)?,
             call_limit: None,
             warnings,
         })
@@ -150,6 +155,11 @@ impl Properties<'_> {
 
     fn number(&self, key: &str, default: u32) -> Result<u32, SettingError> {
         self.text(key).map_or(Ok(default), |text| text.parse().map_err(|_| self.error(key, &format!("{text} is not a valid number"))))
+    }
+
+    fn flag(&self, key: &str) -> Result<bool, SettingError> {
+        let invalid = |text| self.error(key, &format!("{text} is neither true nor false"));
+        self.text(key).map_or(Ok(false), |text| text.to_ascii_lowercase().parse().map_err(|_| invalid(text)))
     }
 
     fn unknown(&self) -> Option<String> {

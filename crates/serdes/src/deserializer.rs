@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
+use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{Codec, CodecOptions, SchemaType, limits};
 use ottla_wire::protocol::batch::RecordHeader;
 use serde::de::DeserializeOwned;
@@ -49,7 +50,7 @@ enum Format {
 enum Writer {
     Avro(Types, Arc<OwnSchema>),
     /// The place of the program's message in that schema.
-    Protobuf(Vec<i32>),
+    Protobuf(Vec<i32>, Arc<dyn ottla_schema::Schema>),
     Json(Option<Box<dyn Codec>>),
 }
 
@@ -142,7 +143,10 @@ impl Core {
         let parse = |expected| expect_type(schema.registered.schema.schema_type, expected).and_then(|()| schema.parse());
         Ok(match &self.format {
             Format::Avro(own) => Writer::Avro(avro::types(&*parse(SchemaType::Avro)?)?, Arc::clone(own)),
-            Format::Protobuf(name) => Writer::Protobuf(message_path(&*parse(SchemaType::Protobuf)?, name.as_deref())?),
+            Format::Protobuf(name) => {
+                let schema = parse(SchemaType::Protobuf)?;
+                Writer::Protobuf(message_path(&*schema, name.as_deref())?, schema)
+            }
             Format::Json { validates } => {
                 let (schema, options) = (parse(SchemaType::Json)?, CodecOptions { validate: true, ..CodecOptions::default() });
                 Writer::Json(validates.then(|| schema.codec(&options)).transpose().map_err(invalid_schema)?)
@@ -156,20 +160,15 @@ impl Writer {
     fn own_bytes<'a>(&self, framed: &Framed<'a>, buffer: &'a mut Vec<u8>) -> Result<&'a [u8]> {
         match self {
             Writer::Avro(types, own) => {
-                let mut sized = Vec::new();
-                let data = if types.is_only_bytes() {
-                    resolution::write_sized(framed.data(), &mut sized);
-                    &sized
-                } else {
-                    framed.data()
-                };
-                resolution::resolve(types, &own.types, Surplus::Drop, data, buffer)?;
+                resolution::resolve_record(types, &own.types, Surplus::Drop, framed.data(), buffer)?;
                 Ok(buffer)
             }
-            Writer::Protobuf(expected) => match framed.message(&mut [0; limits::DEPTH])? {
-                (path, data) if path == expected => Ok(data),
-                _ => Err(invalid_record("the record is another message of that schema")),
-            },
+            Writer::Protobuf(expected, schema) => {
+                match framed.certain_message(&mut [0; limits::DEPTH], |path| has_message(&**schema, path))? {
+                    (path, data) if path == expected => Ok(data),
+                    _ => Err(invalid_record("the record is another message of that schema")),
+                }
+            }
             Writer::Json(validator) => {
                 validator.as_ref().map_or(Ok(()), |codec| codec.decode(&[], framed.data(), buffer)).map_err(invalid_record)?;
                 Ok(framed.data())

@@ -2,19 +2,12 @@
 
 use ottla_schema::{Codec, CodecOptions, Schema};
 use ottla_wire::protocol::batch::RecordHeader;
+use serde_json::Value;
 
 use crate::entities::RegisteredSchema;
-use crate::error::{Result, SerdesError, invalid_record, invalid_schema};
-use crate::wire::{Frame, Part};
-
-/// Where a record names its schema.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum IdPlace {
-    #[default]
-    Prefix,
-    /// The GUID is in the header for this part.
-    Header(Part),
-}
+use crate::error::{Result, invalid_record, invalid_schema};
+use crate::rules::Permit;
+use crate::wire::{Frame, IdPlace};
 
 /// Encodes records of one schema.
 pub struct Encoder {
@@ -29,8 +22,8 @@ impl Encoder {
     }
 
     /// Lets each record name `registered`, which must be the encoder's schema.
-    pub fn naming(self, registered: &RegisteredSchema, place: IdPlace) -> Result<Encoder> {
-        Ok(Encoder { frame: frame(registered, place, self.codec.message_path())?, ..self })
+    pub fn naming(self, permit: Permit, registered: &RegisteredSchema, place: IdPlace) -> Result<Encoder> {
+        Ok(Encoder { frame: permit.frame(registered, place, self.codec.message_path())?, ..self })
     }
 
     /// Appends the record to `out`. After an error `out` is as it was before.
@@ -43,16 +36,21 @@ impl Encoder {
         })
     }
 
+    /// As [`Encoder::encode`], for a key as people type it. A text that does not fit as JSON stands
+    /// for a string, so `u1` and `"u1"` are one key.
+    pub fn encode_key(&self, text: &str, out: &mut Vec<u8>) -> Result<()> {
+        self.encode(text, out).or_else(|as_json| {
+            let looks_like_json = text.trim_start().starts_with(['{', '[', '"']) || serde_json::from_str::<Value>(text).is_ok();
+            // A string in quotes that does not fit must not be stored with its quotes.
+            if serde_json::from_str::<String>(text).is_ok() {
+                return Err(as_json);
+            }
+            self.encode(&Value::from(text).to_string(), out).map_err(|as_string| if looks_like_json { as_json } else { as_string })
+        })
+    }
+
     /// Returns the header that each record needs, except one whose part is null.
     pub fn header(&self) -> Option<&RecordHeader> {
         self.frame.header.as_ref()
-    }
-}
-
-pub fn frame(registered: &RegisteredSchema, place: IdPlace, path: &[i32]) -> Result<Frame> {
-    match (place, registered.id) {
-        (IdPlace::Header(part), _) => Frame::in_header(part, registered.guid, path),
-        (IdPlace::Prefix, Some(id)) => Ok(Frame::in_front(id, path)),
-        (IdPlace::Prefix, None) => Err(SerdesError::Protocol("the registry has not named the schema's id".to_owned())),
     }
 }

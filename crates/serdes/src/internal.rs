@@ -3,17 +3,21 @@
 
 pub use crate::avro::resolve_avro;
 pub use crate::cache::Cache;
-pub use crate::config::{RegistryConfig, URL, USER_INFO, is_credential, is_login_property, is_registry_property, registry_properties};
+pub use crate::config::{
+    RULES_DISABLED, RegistryConfig, URL, USER_INFO, is_credential, is_login_property, is_registry_property, registry_properties,
+};
 pub use crate::decoder::{Decoded, Decoder};
-pub use crate::encoder::{Encoder, IdPlace, frame};
+pub use crate::encoder::Encoder;
 pub use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version};
 pub use crate::error::Boxed;
 pub use crate::files::load_schema;
 pub use crate::local::{LocalSchema, Publication};
+pub use crate::notices::{Notice, Notices};
 pub use crate::registry::{ChangeGuard, Registry};
+pub use crate::rules::{DISABLE_RULES, Permit, tell_of_read_rules};
 pub use crate::subject::{strategy_of_class, subject_name};
 pub use crate::url::RegistryUrl;
-pub use crate::wire::{Frame, Framed, Part, SchemaId, read_long, write_long};
+pub use crate::wire::{Frame, Framed, IdPlace, Part, SchemaId, read_long, write_long};
 pub use crate::writers::{Writers, fetch as fetch_writer};
 
 /// Checks a producer's records against their schemas.

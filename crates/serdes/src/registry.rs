@@ -28,12 +28,13 @@ pub type ChangeGuard = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// The client of one registry. Clones share their connections.
 #[derive(Clone)]
-pub struct Registry(Arc<Shared>, Origin);
+pub struct Registry(Arc<Shared>, Marks);
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
-    Named,
-    Discovered,
+/// What may differ between the clones of a client.
+#[derive(Clone, Copy)]
+struct Marks {
+    is_discovered: bool,
+    ignores_rules: bool,
 }
 
 struct Shared {
@@ -51,17 +52,28 @@ impl fmt::Debug for Registry {
 impl Registry {
     /// Connects only when the first request is sent.
     pub fn new(config: RegistryConfig, guard: Option<ChangeGuard>) -> Registry {
-        Registry(Arc::new(Shared { transport: Transport::new(config), guard, referenced: Mutex::default() }), Origin::Named)
+        let marks = Marks { is_discovered: false, ignores_rules: config.ignores_rules };
+        Registry(Arc::new(Shared { transport: Transport::new(config), guard, referenced: Mutex::default() }), marks)
     }
 
     /// Marks a registry that the user has not named, and that may have nothing to do with a topic.
     pub fn discovered(self) -> Registry {
-        Registry(self.0, Origin::Discovered)
+        Registry(self.0, Marks { is_discovered: true, ..self.1 })
     }
 
     /// Returns whether it was marked as [`Registry::discovered`].
     pub fn is_discovered(&self) -> bool {
-        self.1 == Origin::Discovered
+        self.1.is_discovered
+    }
+
+    /// Does what [`RULES_DISABLED`](crate::config::RULES_DISABLED) does, if `ignores` is true.
+    pub fn ignoring_rules(self, ignores: bool) -> Registry {
+        Registry(self.0, Marks { ignores_rules: ignores || self.1.ignores_rules, ..self.1 })
+    }
+
+    /// Returns whether writers may leave out the rules of schemas.
+    pub fn ignores_rules(&self) -> bool {
+        self.1.ignores_rules
     }
 
     /// Returns the instance that has answered last, or the first one.
@@ -101,6 +113,14 @@ impl Registry {
             let found = self.version(subject, version, deleted).await?;
             Ok(with_default_context(Some(subject), self.confine(subject, found).await?))
         })
+    }
+
+    /// Returns the version by which a subject's new records are written, if the subject exists.
+    pub async fn latest(&self, subject: &str) -> Result<Option<RegisteredSchema>> {
+        match self.own_version(subject, Version::Latest, false).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            found => found.map(Some),
+        }
     }
 
     /// Returns the schema with this id. Each context has its own ids; `subject` lets the registry
@@ -331,8 +351,8 @@ impl Registry {
 /// Puts back the `:.:` that a registry drops from the name that was asked for. Without it, the
 /// references would be looked up in the context of the URL.
 fn with_default_context(asked: Option<&str>, mut found: RegisteredSchema) -> RegisteredSchema {
-    if asked.is_some_and(|asked| asked.starts_with(":.:")) {
-        found.subject = found.subject.map(|subject| in_context_of(":.:", &subject));
+    if let Some(asked) = asked.filter(|asked| has_context(asked) && !is_in_other_context(asked)) {
+        found.subject = found.subject.map(|subject| in_context_of(asked, &subject));
     }
     found
 }

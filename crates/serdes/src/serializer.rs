@@ -13,14 +13,14 @@ use crate::avro::resolution::{self, Surplus};
 use crate::avro::{self, OwnSchema, Types};
 use crate::cache::{Cache, lock};
 use crate::client::RegistryClient;
-use crate::encoder::{self, IdPlace};
 use crate::entities::Version;
 use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_record, invalid_schema};
 use crate::local::Publication;
 use crate::registry::Registry;
+use crate::rules::{DISABLE_RULES, Permit};
 use crate::schema::{Schema, expect_type, message_path};
 use crate::subject::{SubjectNameStrategy, subject_name};
-use crate::wire::{Frame, Part, read_long};
+use crate::wire::{Frame, IdPlace, Part};
 
 const KEEP_LATEST_FOR: Duration = Duration::from_secs(60);
 const KEEP_FAILURES_FOR: Duration = Duration::from_secs(5);
@@ -198,6 +198,7 @@ impl Core {
     async fn target(&self, topic: &str) -> Result<Target> {
         let (own, name) = (&self.schema.local, self.schema.name());
         let subject = subject_name(self.strategy, topic, self.part, name.as_deref())?;
+        let permit = Permit::ask(&self.registry, Some(&subject), DISABLE_RULES).await?;
         let (registered, schema) = match self.choice {
             SchemaChoice::Latest => {
                 let latest = self.registry.resolve(self.registry.own_version(&subject, Version::Latest, false).await?).await?;
@@ -226,7 +227,7 @@ impl Core {
             (SchemaType::Avro, _) => (Vec::new(), Finish::Keep),
         };
         let place = if self.is_id_in_header { IdPlace::Header(self.part) } else { IdPlace::Prefix };
-        Ok(Target { frame: encoder::frame(&registered, place, &path)?, finish })
+        Ok(Target { frame: permit.frame(&registered, place, &path)?, finish })
     }
 
     /// Avro and JSON records are held against the latest version one by one. Protobuf's bytes are
@@ -251,26 +252,18 @@ impl Target {
         let data = &bytes[self.frame.prefix.len()..];
         match &self.finish {
             Finish::Keep => {}
-            Finish::DropLength => self.drop_length(&mut bytes),
+            Finish::DropLength => resolution::drop_length(&mut bytes, self.frame.prefix.len()),
             Finish::Resolve(own, latest) => {
                 let mut resolved = self.frame.prefix.clone();
                 resolution::resolve(&own.types, latest, Surplus::Refuse, data, &mut resolved)
                     .map_err(|it| it.about("the latest version"))?;
                 bytes = resolved;
                 if latest.is_only_bytes() {
-                    self.drop_length(&mut bytes);
+                    resolution::drop_length(&mut bytes, self.frame.prefix.len());
                 }
             }
             Finish::Validate(codec) => codec.decode(&[], data, &mut Vec::new()).map_err(invalid_record)?,
         }
         Ok(Serialized { bytes, headers: self.frame.header.iter().cloned().collect() })
-    }
-
-    fn drop_length(&self, bytes: &mut Vec<u8>) {
-        let start = self.frame.prefix.len();
-        let mut content = &bytes[start..];
-        read_long(&mut content);
-        let end = bytes.len() - content.len();
-        bytes.drain(start..end);
     }
 }

@@ -7,6 +7,7 @@
 //!
 //! A reader takes both forms in both places. For Protobuf the path of the message in its file
 //! follows: a count and that many indexes as zigzag varints, or one zero for the first message.
+//! Some clients, such as that of KafkaJS, write no path.
 
 use std::fmt;
 
@@ -56,6 +57,15 @@ impl fmt::Display for SchemaId {
     }
 }
 
+/// Where a record names its schema.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum IdPlace {
+    #[default]
+    Prefix,
+    /// The GUID is in the header for this part.
+    Header(Part),
+}
+
 /// A key or a value that names its schema.
 #[derive(Clone, Copy, Debug)]
 pub struct Framed<'a> {
@@ -67,6 +77,11 @@ pub struct Framed<'a> {
 
 /// Room for the path of a message.
 pub(crate) type PathBuffer = [i32; limits::DEPTH];
+
+pub(crate) const FIRST_MESSAGE: &[i32] = &[0];
+
+/// The lowest byte with which a Protobuf message can begin, because fields count from 1.
+const LOWEST_TAG: u8 = 1 << 3;
 
 impl<'a> Framed<'a> {
     /// Returns `None` if neither a header nor the bytes have the form of an id.
@@ -109,6 +124,24 @@ impl<'a> Framed<'a> {
             *index = next().ok_or_else(invalid)?;
         }
         Ok((path, self.apart.unwrap_or(rest)))
+    }
+
+    /// Returns the data of a Protobuf message if it may have been written without its path. A path of
+    /// up to three indexes begins as no message does, so only deeper ones leave a doubt.
+    pub(crate) fn without_path(&self) -> Option<&'a [u8]> {
+        self.after_id.first().is_none_or(|first| self.apart.is_none() && *first >= LOWEST_TAG).then(|| self.data())
+    }
+
+    /// As [`Framed::message`], for a reader that cannot tell its user of an assumption. It takes a
+    /// record without a path only if the schema has one message at its top. `has_message` says
+    /// whether the schema has a path, and is not called for an ordinary record.
+    pub fn certain_message<'b>(&self, buffer: &'b mut PathBuffer, has_message: impl Fn(&[i32]) -> bool) -> Result<(&'b [i32], &'a [u8])> {
+        match (self.message(buffer), self.without_path()) {
+            (stated, None) => stated,
+            (Ok((path, data)), _) if has_message(path) => Ok((path, data)),
+            _ if has_message(&[1]) => Err(invalid_record("the record does not say which of the schema's Protobuf messages it is")),
+            (_, Some(whole)) => Ok((FIRST_MESSAGE, whole)),
+        }
     }
 }
 
@@ -183,6 +216,18 @@ mod tests {
         for bytes in [&b""[..], b"{\"a\": 1}", &[0, 0, 0, 7], &[0, 0xff, 0, 0, 0, 0], &[1; 16]] {
             assert!(Framed::read(Part::Value, &[], bytes).is_none(), "{bytes:?}");
         }
+    }
+
+    #[test]
+    fn a_missing_path_is_certain_only_with_one_message() {
+        let read = |after_id: &[u8], paths: &[&[i32]]| {
+            let (bytes, mut buffer) = ([&[0, 0, 0, 0, 1], after_id].concat(), [0; limits::DEPTH]);
+            let message = Framed::read(Part::Value, &[], &bytes).unwrap().certain_message(&mut buffer, |path| paths.contains(&path));
+            message.ok().map(|(path, data)| (path.to_vec(), data.len()))
+        };
+        assert_eq!(read(b"\x0a\x02hi", &[&[0]]), Some((vec![0], 4)));
+        assert_eq!(read(b"\x0a\x02hi", &[&[0], &[1]]), None);
+        assert_eq!(read(&[8, 2, 0, 0, 0, 8, 1], &[&[0], &[1], &[1, 0, 0, 0]]), Some((vec![1, 0, 0, 0], 2)));
     }
 
     proptest! {

@@ -177,7 +177,7 @@ pub struct FormatSpec {
     /// `None` leaves it to the format, which wraps if it can.
     pub wrapping: Option<Wrapping>,
     /// For columns that were guessed: a value that does not fit its type exactly makes its record
-    /// unreadable, where ksqlDB would cut or wrap it.
+    /// unreadable, where ksqlDB would cut or wrap it. So do bytes after the value.
     pub is_strict: bool,
     /// For a store or an internal topic, which must give back what it got: DELIMITED then tells an
     /// empty text from NULL.

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use indexmap::IndexMap;
+use ottla_connect_converters::direct::Options;
 use ottla_connect_converters::json::syntax::{Node, Parser};
 use ottla_schema::{SchemaType, limits};
 use ottla_serdes::internal::{Framed, Part, SchemaId};
@@ -25,7 +26,7 @@ const MAX_OMISSIONS: usize = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Guess {
-    /// It is strict unless the columns come from a schema.
+    /// It is strict unless the columns come from a JSON or Protobuf schema.
     pub spec: FormatSpec,
     /// A key is one column, ROWKEY, or none if no record has a key. A bare value is ROWVAL. Other
     /// names are in upper case, unless two would then be the same.
@@ -49,6 +50,10 @@ pub fn guess(topic: &str, part: Part, sample: &[&[u8]], registry: Option<&dyn Sc
             return guess(topic, part, sample, None);
         }
         let written = frames.last().map(|frame| registry.schema(frame.id, Some(&subject))).transpose().map_err(failed)?.flatten();
+        // Such keys have a window after them, or only look as if they had a schema.
+        if part == Part::Key && written.as_ref().zip(frames.last()).is_some_and(|(stored, last)| reads_none(stored, last.id, &frames)) {
+            return Ok(from_sample(sample, part));
+        }
         // The latest schema has the columns that newer records will have. Only the record itself
         // tells which message of a Protobuf file it is.
         let message = written.as_ref().zip(frames.last()).and_then(|(stored, frame)| Physical::message_of(stored, frame));
@@ -69,6 +74,13 @@ pub fn guess(topic: &str, part: Part, sample: &[&[u8]], registry: Option<&dyn Sc
         return Err(SqlError::new(format!("The {}s of the topic {topic} name schemas of a Schema Registry: {next}", part.name())));
     }
     Ok(from_sample(sample, part))
+}
+
+/// Returns whether the schema with this id is Avro's, and reads none of its records to the end.
+fn reads_none(stored: &StoredSchema, id: SchemaId, frames: &[Framed<'_>]) -> bool {
+    let options = Options { refuses_leftovers: true, ..Options::default() };
+    let fails = |physical: Physical| frames.iter().filter(|frame| frame.id == id).all(|frame| physical.read(frame.data()).is_err());
+    stored.schema.schema_type == SchemaType::Avro && Physical::at(stored, &[], options).is_ok_and(fails)
 }
 
 /// Finds the fields that the records of a topic have by their own schemas, and its columns lack.
@@ -125,7 +137,7 @@ fn omitted(own: &SqlType, shown: &SqlType) -> Option<String> {
 
 fn from_schema(stored: &StoredSchema, message: Option<String>, part: Part) -> SqlResult<Guess> {
     let mut spec = match stored.schema.schema_type {
-        SchemaType::Avro => FormatSpec::new(Format::Avro),
+        SchemaType::Avro => FormatSpec { is_strict: true, ..FormatSpec::new(Format::Avro) },
         SchemaType::Json => FormatSpec::new(Format::JsonSr),
         SchemaType::Protobuf => FormatSpec::new(Format::Protobuf).with(property::UNWRAP_PRIMITIVES, "true"),
     };

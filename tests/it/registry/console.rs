@@ -10,26 +10,26 @@ use crate::tools::{Call, call};
 const ORDER: &str =
     r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"},{"name":"note","type":["null","string"],"default":null}]}"#;
 const PROTO: &str = "syntax = \"proto3\";\nmessage First { bool on = 1; }\nmessage Item { string item_name = 1; }\n";
-const ALL: &str = "--from-beginning --exit-at-end --quiet";
+pub(super) const ALL: &str = "--from-beginning --exit-at-end --quiet";
 
 /// Returns a call of `kafka-LINE` with the broker's address.
-fn tool(broker: &Broker, line: &str) -> Call {
+pub(super) fn tool(broker: &Broker, line: &str) -> Call {
     call(&format!("kafka-{line} --bootstrap-server {}", broker.address))
 }
 
 /// Returns the exit code, standard output and standard error.
-async fn run(mut call: Call) -> (Option<i32>, String, String) {
+pub(super) async fn run(mut call: Call) -> (Option<i32>, String, String) {
     let output = call.output().await;
     (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-async fn done(call: Call) -> String {
+pub(super) async fn done(call: Call) -> String {
     let (code, out, err) = run(call).await;
     assert_eq!(code, Some(0), "{err}");
     out
 }
 
-async fn refused(call: Call, words: &[&str]) {
+pub(super) async fn refused(call: Call, words: &[&str]) {
     let (code, _, err) = run(call).await;
     assert!(code == Some(1) && words.iter().all(|word| err.contains(word)), "{code:?}: {err}");
 }
@@ -101,9 +101,15 @@ async fn no_group_loses_records_to_a_registry_that_is_down() {
     orders(&broker, &registry).await;
     begin_at_the_start(&broker, "workers").await;
     let down = format!("http://{} --formatter-property max.retries=0", free_address());
-    for reader in ["console-consumer --group g --from-beginning", "console-share-consumer --group workers"] {
+    // A share group gives a record up after five deliveries.
+    for (reader, runs, stop) in [
+        ("console-consumer --group g --from-beginning", 1, "stopped before offset 0 of t-0"),
+        ("console-share-consumer --group workers", 6, "stopped before the first record"),
+    ] {
         let read = |url: &str| tool(&broker, &format!("{reader} --topic t --max-messages 1 --schema-registry {url}"));
-        refused(read(&down), &["stopped before offset 0 of t-0", "cannot reach the schema registry"]).await;
+        for _ in 0..runs {
+            refused(read(&down), &[stop, "cannot reach the schema registry"]).await;
+        }
         assert!(done(read(&registry.url)).await.contains("9007199254740993"), "{reader}");
     }
 }
@@ -212,4 +218,51 @@ async fn an_id_of_another_context_is_not_written() {
     let id = registry.register(":.staging:t-value", "AVRO", ORDER);
     let producer = tool(&broker, &format!("console-producer --topic t --schema-registry {} --value-schema-id {id}", registry.url));
     refused(producer.input(b"{\"id\":1}"), &["':.staging:t-value' in another context"]).await;
+}
+
+#[tokio::test]
+async fn every_way_to_give_a_key_finds_the_topics_key_schema() {
+    let (broker, registry) = start();
+    broker.connect().create_topic("t", 1);
+    registry.register("t-key", "AVRO", "\"string\"");
+    registry.register("t-value", "AVRO", "\"int\"");
+    let write = |rest: &str, input: &str| {
+        tool(&broker, &format!("console-producer --topic t --schema-registry {} {rest}", registry.url)).input(input.as_bytes())
+    };
+    let ways = [
+        ("--key 17", "1"),
+        ("--key \"17\"", "1"),
+        ("--key 17 --value-subject t-value", "1"),
+        ("--key 17 --tombstone", ""),
+        ("--tombstone", "17"),
+        ("--format %k:%s", "17:1"),
+        ("--reader-property parse.key=true", "17\t1"),
+        ("--input json", r#"{"key": "17", "value": 1}"#),
+        ("--input json", r#"{"offset": 0, "key": "17", "value": 1, "valueSchemaId": 2}"#),
+        ("--input json", r#"{"offset": 0, "key": "17", "keySchemaId": 1, "value": 1, "valueSchemaId": 2}"#),
+        ("--input json", r#"{"key": {"base64": "AAAAAAEEMTc="}, "value": 1}"#),
+    ];
+    for (flags, input) in ways {
+        done(write(flags, input)).await;
+    }
+    done(write("--key 17 --plain-keys", "1")).await;
+    let keys = done(tool(&broker, &format!("console-consumer --topic t {ALL} --format %k;"))).await;
+    assert_eq!(keys, "\0\0\0\0\x01\x0417;".repeat(ways.len()) + "17;");
+
+    registry.register("u-key", "AVRO", ORDER);
+    let misfit = tool(&broker, &format!("console-producer --topic u --schema-registry {} --key u1 --tombstone", registry.url));
+    refused(misfit, &["the key does not fit its schema", "--plain-keys"]).await;
+}
+
+#[tokio::test]
+async fn a_file_is_resolved_against_the_schema_that_wrote_each_record() {
+    let (broker, registry) = start();
+    orders(&broker, &registry).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("newer.avsc");
+    let fields = json!([{"name": "paid", "type": "boolean", "default": false}, {"name": "id", "type": "long"}]);
+    std::fs::write(&file, json!({"type": "record", "name": "Order", "fields": fields}).to_string()).expect("written");
+    let flags = format!("--topic t {ALL} --schema-registry {} --value-schema {} --where .id==2", registry.url, file.display());
+    let (code, out, err) = run(tool(&broker, &format!("console-consumer {flags}"))).await;
+    assert_eq!((code, &*out, &*err), (Some(0), "{\"paid\":false,\"id\":2}\n", ""));
 }

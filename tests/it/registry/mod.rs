@@ -3,6 +3,7 @@
 mod client;
 mod console;
 mod leaders;
+mod rules;
 mod running;
 mod schemas;
 mod serializers;

@@ -247,6 +247,13 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
         assert_eq!(user.types(&format!("ottla consume users {naming}")).await, "0x000000000106416461\n", "{naming}");
     }
     super::screen::Screen::start(call("ottla browse users")).shows(&[r#"{"name":"Ada"}"#]).await;
+    let script = r#"echo '{"name": "Bo"}' | ottla produce local --create --value-schema user.avsc
+        echo '{"name": "Cy"}' | ottla produce local --value-subject local-value | cat
+        echo '{"name": "Di"}' | ottla produce local --value-schema user.avsc | cat
+        echo Ed | ottla produce local
+        ottla consume local | cat -v"#;
+    assert_eq!(user.types(script).await, "^@^@^@^@^A^DBo\n^@^@^@^@^A^DCy\n^DDi\nEd\n");
+    assert!(user.read("errors").contains("encodes them by subject local-value"));
     // This long is also the name "Ad" in the schema with the id 1.
     let long = r#"echo '{"key": {"base64": "AAAAAAEEQWQ="}, "value": "{\"a\": 1}"}' | ottla produce longs --create --input json"#;
     user.types(long).await;

@@ -18,6 +18,7 @@ const ADDITIONS: &[(&str, &[&str])] = &[
     ("console-consumer", &["key", "all-partitions", "where", "select", "raw-output", "headers-deserializer"]),
     ("share-consumer", &["where", "select", "raw-output", "headers-deserializer"]),
     ("profile", &["password-command", "token-command"]),
+    ("console-producer", &["ignore-rules", "plain-keys"]),
 ];
 
 /// Keeps the oldest of these flags.

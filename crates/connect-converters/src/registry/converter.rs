@@ -3,7 +3,7 @@
 //! Only what is wrong with a record itself is an error of the kind `Data`. A registry that is down,
 //! or that refuses the login or a new version, must not make a worker skip records.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,8 +11,8 @@ use ottla_connect_api::{Bytes, Config, ConnectError, Converter, Data, RecordHead
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{CodecOptions, SchemaType, Strictness, limits};
 use ottla_serdes::internal::{
-    Cache, Frame, Framed, IdPlace, Part, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText, Version, Writers, fetch_writer,
-    frame, is_registry_property, strategy_of_class, subject_name,
+    Cache, DISABLE_RULES, Frame, Framed, IdPlace, Part, Permit, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText, Version,
+    Writers, fetch_writer, is_registry_property, strategy_of_class, subject_name,
 };
 use ottla_serdes::{SchemaChoice, SerdesError, SubjectNameStrategy};
 
@@ -74,6 +74,14 @@ struct Writer {
     schema: ResolvedSchema,
     /// One for each Protobuf message that records have had, and one in all for the other formats.
     plans: std::sync::Mutex<Plans>,
+    /// Only a record that may lack the path of its message needs it.
+    parsed: OnceLock<Option<Arc<dyn ottla_schema::Schema>>>,
+}
+
+impl Writer {
+    fn has_message(&self, path: &[i32]) -> bool {
+        self.parsed.get_or_init(|| self.schema.parse().ok()).as_deref().is_some_and(|parsed| has_message(parsed, path))
+    }
 }
 
 /// The plans of one schema, by the indexes of their messages.
@@ -117,6 +125,7 @@ impl RegistryConverter {
         let name = own.as_ref().and_then(|own| own.name());
         let subject = subject_name(self.strategy, topic, self.part, name.as_deref().or(own_name)).map_err(ConnectError::config)?;
         let about = |error: SerdesError| of_registry(&error).context(format_args!("the subject {subject}"));
+        let permit = Permit::ask(&self.registry, Some(&subject), DISABLE_RULES).await.map_err(|error| of_registry(&error))?;
         let (registered, parsed, dependencies) = match own.filter(|_| self.choice != SchemaChoice::Latest) {
             Some(own) => {
                 let text = SchemaText { schema_type, text: own.canonical().into(), references: Vec::new() };
@@ -142,7 +151,7 @@ impl RegistryConverter {
         };
         let plan = self.plan(&Registered { parsed: &*parsed, dependencies: &dependencies, path: &path });
         let plan = plan.map_err(|error| ConnectError::failed(format!("the subject {subject}: {error}")))?;
-        Ok(Target { frame: frame(&registered, self.place, &path).map_err(about)?, plan })
+        Ok(Target { frame: permit.frame(&registered, self.place, &path).map_err(about)?, plan })
     }
 
     fn plan(&self, schema: &Registered<'_>) -> Result<Box<dyn Plan>> {
@@ -158,7 +167,7 @@ impl RegistryConverter {
             Some(found) => found.cloned(),
             None => {
                 let fetched = fetch_writer(&self.registry, topic, self.part, id).await;
-                let found = fetched.map(|schema| Arc::new(Writer { schema, plans: Default::default() }));
+                let found = fetched.map(|schema| Arc::new(Writer { schema, plans: Default::default(), parsed: OnceLock::new() }));
                 self.writers.put(topic, id, found.clone().map(|writer| (writer.clone(), writer.schema.size())));
                 found
             }
@@ -210,7 +219,7 @@ impl Converter for RegistryConverter {
         let writer = self.writer(topic, framed.id).await?;
         let mut buffer = [0; limits::DEPTH];
         let (path, data) = match writer.schema.registered.schema.schema_type {
-            SchemaType::Protobuf => framed.message(&mut buffer).map_err(ConnectError::data)?,
+            SchemaType::Protobuf => framed.certain_message(&mut buffer, |path| writer.has_message(path)).map_err(ConnectError::data)?,
             _ => (&[][..], framed.data()),
         };
         let read = self.reader(&writer, path).and_then(|plan| plan.read(bytes.slice_ref(data)));

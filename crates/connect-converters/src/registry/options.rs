@@ -1,7 +1,7 @@
 //! The keys of the three converters.
 
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigType};
-use ottla_serdes::internal::{URL, USER_INFO, strategy_of_class};
+use ottla_serdes::internal::{RULES_DISABLED, URL, USER_INFO, strategy_of_class};
 
 const fn text(name: &'static str, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, ConfigType::String, doc)
@@ -55,6 +55,7 @@ fn common() -> ConfigDef {
         flag("use.latest.version", "false", "Whether records are written with the latest version. It needs auto.register.schemas=false."),
         flag("latest.compatibility.strict", "true", "Either way, each record must fit the latest version."),
         flag("normalize.schemas", "false", "Whether the registry normalizes a schema."),
+        flag(RULES_DISABLED, "false", "Whether records are written although their schema has rules, which are never run."),
         flag("ignore.default.for.nullables", "false", "Whether a null stays null although its field has a default."),
         strategy("key.subject.name.strategy"),
         strategy("value.subject.name.strategy"),
@@ -117,6 +118,8 @@ pub struct Options {
     pub optional_for_nonrequired: bool,
     pub validates: bool,
     pub numeric_decimals: bool,
+    /// Bytes after an Avro value make its record bad. Java's readers pass over them.
+    pub refuses_leftovers: bool,
 }
 
 impl Options {
@@ -135,6 +138,7 @@ impl Options {
             optional_for_nonrequired: is("use.optional.for.nonrequired", "true"),
             validates: is("json.fail.invalid.schema", "true"),
             numeric_decimals: is("decimal.format", "NUMERIC"),
+            refuses_leftovers: false,
         }
     }
 }

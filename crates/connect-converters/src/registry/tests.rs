@@ -150,6 +150,33 @@ fn unions_and_enums_of_other_writers_are_read_and_written_again() {
 }
 
 #[test]
+fn the_members_of_a_union_are_told_apart_by_their_namespaces() {
+    let union = |names: [&str; 2]| {
+        let [first, second] = names.map(|name| format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"n","type":"int"}}]}}"#));
+        plan(&avro::FORMAT, &format!("[{first},{second}]"), Options::default()).expect("a plan")
+    };
+    for [first, second] in [["a.U", "U"], ["U", "a.U"], ["a.U", "b.U"]] {
+        for branch in [0, 2] {
+            let data = union([first, second]).read(vec![branch, 8].into()).expect("read");
+            for (target, expected) in [([first, second], branch), ([second, first], 2 - branch)] {
+                let mut out = Vec::new();
+                union(target).write(&data.value, &mut out).expect("written");
+                assert_eq!(out, [expected, 8], "{first} and {second} as {target:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_name_that_avro_would_take_for_another_is_refused() {
+    let named = |name: &str| Schema::structure(vec![Field::new("n", Schema::new(Type::Int32))]).with_name(name);
+    let fields = [("x", "U"), ("y", "a.U"), ("z", "U")].map(|(field, name)| Field::new(field, named(name)));
+    let text = |name: &str| (avro::FORMAT.text)(Some(&Schema::structure(fields.to_vec()).with_name(name)), Options::default());
+    assert!(text("b.R").is_ok());
+    assert!(text("a.R").expect_err("refused").to_string().contains("the schema U beside a.U"));
+}
+
+#[test]
 fn an_avro_file_keeps_the_member_of_any_union() {
     let cases: [(&Format, &str, &[u8], &str); 5] = [
         (&protobuf::FORMAT, r#"syntax = "proto3"; message R { oneof u { int32 a = 1; int64 b = 2; } }"#, &[16, 5], "{b=5}"),
@@ -271,6 +298,24 @@ async fn each_record_gets_the_latest_versions_message_of_its_own_name() {
         let data = structure(name, vec![("id", Schema::new(Type::Int64), Value::Int64(7))]);
         let bytes = converter.encode("t", &data, &mut Vec::new()).await.expect("written").expect("bytes");
         assert_eq!(bytes[5..].to_vec(), expected, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_rule_of_writers_fails_the_task_unless_rules_are_disabled() {
+    let rules = serde_json::json!({"domainRules": [{"name": "hide", "type": "ENCRYPT"}]});
+    let url = registry_of(serde_json::json!({"id": 1, "version": 1, "schema": "\"string\"", "ruleSet": rules}).to_string());
+    for (disabled, expected) in [("false", Err(ErrorKind::Failed)), ("true", Ok(()))] {
+        let settings = [
+            ("schema.registry.url", url.as_str()),
+            ("auto.register.schemas", "false"),
+            ("use.latest.version", "true"),
+            ("rule.executors._default_.disabled", disabled),
+        ];
+        let config = super::options::avro().parse(&settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect());
+        let mut converter = super::converter::new(&avro::FORMAT, &config.expect("a config"), false).expect("a converter");
+        let written = converter.encode("t", &Data::new(Schema::new(Type::String), "secret"), &mut Vec::new()).await;
+        assert_eq!(written.map(drop).map_err(|error| error.kind()), expected);
     }
 }
 

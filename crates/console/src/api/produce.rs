@@ -53,13 +53,13 @@ async fn part(call: &Call, typed: &Typed<'_>, original: Option<&RecordRead>) -> 
     if let Some((original, bytes)) = original.and_then(|it| Some((it, part_of(it, typed.part)?)))
         && let Some(writer) = typed.writer_like(&original.headers, bytes).await?
     {
-        let encoded = writer.encode(text.as_bytes()).map(Some);
+        let encoded = writer.encode_typed(typed.part, text).map(Some);
         let is_foreign = typed.misfits(std::slice::from_ref(original)).await? > 0;
         if !typed.has_schema() || (encoded.is_ok() && !is_foreign) {
             return encoded;
         }
     }
-    typed.writer().await?.encode(text.as_bytes()).map(Some)
+    typed.writer().await?.encode_typed(typed.part, text).map(Some)
 }
 
 /// Reads the field `headers`, in which a number stands for that header of the original.

@@ -148,12 +148,14 @@ impl Judge {
         self.lenses.iter().find_map(Lens::outage).map(|why| sentence(&format!("the filter has seen records without their schemas: {why}")))
     }
 
-    /// Returns what may explain why a comparison finds nothing, such as a misspelt field.
+    /// Returns what may explain why a comparison finds nothing, such as a misspelt field, and what the
+    /// user should know about the decoded records.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let reworded = |remark: String| {
             let remark = remark.replacen("where", "the filter", 1);
             sentence(&remark.replace("which needs --schema-registry or --value-schema", "which needs a registry, or be a number"))
         };
-        self.lenses.iter().flat_map(Lens::remarks).map(reworded).collect()
+        let notices = self.viewer.notices().into_iter().map(|notice| sentence(&notice));
+        self.lenses.iter().flat_map(Lens::remarks).map(reworded).chain(notices).collect()
     }
 }

@@ -8,13 +8,14 @@ use ottla_client::RecordHeader;
 use ottla_client::metadata::TopicMetadata;
 use ottla_record_tools::record_json::RecordRead;
 use ottla_schema::{CodecOptions, SchemaType, limits};
-use ottla_serdes::internal::{Decoded, Decoder, Encoder, Framed, IdPlace, Part, RegisteredSchema, Registry, SchemaId, Version};
-use serde_json::Value;
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{
+    DISABLE_RULES, Decoded, Decoder, Encoder, Framed, IdPlace, Part, Permit, RegisteredSchema, Registry, SchemaId,
+};
 use tokio::time::timeout;
 
 use super::fetch::{self, Wanted};
 use crate::call::Call;
-use crate::fields::{items_in, text_in};
 use crate::plan::counted;
 use crate::problem::{Cause, Problem, Result};
 
@@ -32,12 +33,6 @@ pub(crate) fn replace(record: &mut RecordRead, part: Part, bytes: Option<Bytes>)
     record.headers.retain(|header| header.key != part.header().as_bytes());
 }
 
-/// Returns whether Confluent's serializers would encrypt fields or the whole record.
-fn encrypts(rule_set: &Value) -> bool {
-    let mut rules = items_in(&rule_set["domainRules"]).iter().chain(items_in(&rule_set["encodingRules"]));
-    rules.any(|rule| text_in(&rule["type"]).starts_with("ENCRYPT") && rule["disabled"] != true)
-}
-
 /// Turns JSON into the bytes of one schema.
 pub(crate) struct Writer {
     encoder: Encoder,
@@ -45,15 +40,13 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    async fn of(registry: &Registry, schema: RegisteredSchema) -> Result<Writer> {
-        if schema.others.get("ruleSet").is_some_and(encrypts) {
-            let problem = Cause::Unsupported.because("the schema has a rule for encryption, which the console cannot run");
-            return Err(problem.advise("produce with a client that has the keys"));
-        }
+    async fn of(registry: &Registry, subject: &str, schema: RegisteredSchema) -> Result<Writer> {
+        let permit = Permit::ask(registry, Some(subject), DISABLE_RULES).await.map_err(refusal)?;
         let is_protobuf = schema.schema.schema_type == SchemaType::Protobuf;
         let (schema, options) =
             (registry.resolve(schema).await?, CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() });
-        Ok(Writer { encoder: Encoder::new(&*schema.parse()?, &options)?.naming(&schema.registered, IdPlace::Prefix)?, is_protobuf })
+        let encoder = Encoder::new(&*schema.parse()?, &options)?.naming(permit, &schema.registered, IdPlace::Prefix);
+        Ok(Writer { encoder: encoder.map_err(refusal)?, is_protobuf })
     }
 
     pub(crate) fn encode(&self, json: &[u8]) -> Result<Bytes> {
@@ -61,6 +54,21 @@ impl Writer {
         self.encoder.encode(str::from_utf8(json).map_err(|_| Cause::Invalid.because("it is not JSON"))?, &mut bytes)?;
         Ok(bytes.into())
     }
+
+    /// Encodes what a user has typed. A key that is a string needs no quotes.
+    pub(crate) fn encode_typed(&self, part: Part, text: &str) -> Result<Bytes> {
+        let mut bytes = Vec::new();
+        match part {
+            Part::Key => self.encoder.encode_key(text, &mut bytes)?,
+            Part::Value => self.encoder.encode(text, &mut bytes)?,
+        }
+        Ok(bytes.into())
+    }
+}
+
+/// A rule that stands against writing is not a mistake of the request.
+fn refusal(error: SerdesError) -> Problem {
+    if matches!(error, SerdesError::Config(_)) { Cause::Unsupported.because(error.to_string()) } else { error.into() }
 }
 
 /// The keys or the values of a topic, and their subject.
@@ -79,10 +87,9 @@ impl<'a> Typed<'a> {
             let (subject, registry) = (format!("{topic}-{}", part.name()), call.clients().registry());
             let latest = match &registry {
                 Err(_) => Ok(None),
-                Ok(registry) => match timeout(PATIENCE, registry.version(&subject, Version::Latest, false)).await {
+                Ok(registry) => match timeout(PATIENCE, registry.latest(&subject)).await {
                     Err(_) => Err(Cause::Unreachable.because("the schema registry has not answered in time").advise("check that it runs")),
-                    Ok(Err(error)) if error.is_not_found() => Ok(None),
-                    Ok(found) => found.map(Some).map_err(Problem::from),
+                    Ok(found) => found.map_err(Problem::from),
                 },
             };
             Typed { topic, part, subject, registry, latest }
@@ -98,7 +105,7 @@ impl<'a> Typed<'a> {
     pub(crate) async fn writer(&self) -> Result<Writer> {
         let missing =
             || Cause::NotFound.because(format!("there is no subject '{}'", self.subject)).advise("register it, or choose a format");
-        Writer::of(self.registry.clone()?, self.latest.clone()?.ok_or_else(missing)?).await
+        Writer::of(self.registry.clone()?, &self.subject, self.latest.clone()?.ok_or_else(missing)?).await
     }
 
     /// Returns the writer of the schema that a stored key or value names, if it names one.
@@ -114,7 +121,7 @@ impl<'a> Typed<'a> {
                 Cause::Unsupported.because("the record is not of the first message of its schema, and the console writes no other");
             return Err(problem.advise("use 'ottla produce' with --value-message"));
         }
-        Writer::of(registry, schema).await.map(Some)
+        Writer::of(registry, &self.subject, schema).await.map(Some)
     }
 
     /// Returns a key or value as JSON, if it names a schema that decodes it.

@@ -4,7 +4,7 @@
 //! If the registry cannot be asked, reading ends before the record, so a group does not lose it.
 
 use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Decoded, Decoder, SchemaId};
+use ottla_serdes::internal::{Decoded, Decoder, Notice, SchemaId};
 
 use super::filter::Filter;
 use super::formatter::FormatError;
@@ -39,6 +39,8 @@ pub struct Decoding {
     /// The fields of the current record that its texts lack.
     unknown_fields: usize,
     unprinted: UnknownFields,
+    /// Whether the command line asks for decoding by the registry.
+    pub(super) is_asked_for: bool,
 }
 
 impl Decoding {
@@ -52,6 +54,7 @@ impl Decoding {
             failures: 0,
             unknown_fields: 0,
             unprinted: UnknownFields::default(),
+            is_asked_for: false,
         }
     }
 
@@ -103,6 +106,36 @@ impl Decoding {
             }
         }
         Ok(())
+    }
+
+    /// Returns an error if the user has asked for a registry that cannot be used. A share consumer
+    /// calls it before it takes a record, because each record that it gives back loses a delivery.
+    pub(crate) async fn check_registry(&self, topic: &str) -> anyhow::Result<()> {
+        let registry = self.decoders.iter().flatten().find_map(Decoder::needed_registry).filter(|_| self.is_asked_for);
+        let Some(registry) = registry else { return Ok(()) };
+        // No registry hands out this id, so one that works says that it lacks it.
+        let id = SchemaId::Id(0);
+        match registry.schema(id, Some(&format!("{topic}-value"))).await {
+            Err(error) if is_about_the_registry(&error, id) && !matches!(error, SerdesError::Registry { status: 403, .. }) => {
+                Err(FormatError::new(format!("stopped before the first record: {error}; --decode never prints the bytes")).into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Prints what is new to say about records that were decoded, after `make_room`.
+    pub(crate) fn tell(&self, session: &mut Session, mut make_room: impl FnMut()) {
+        for Notice { text, is_hint } in self.notices() {
+            if !(is_hint && (session.quiet() || session.compat())) {
+                make_room();
+                session.warn(text);
+            }
+        }
+    }
+
+    /// Takes what is new to say about records that were decoded.
+    pub(crate) fn notices(&self) -> impl Iterator<Item = Notice> {
+        self.decoders.iter().flatten().flat_map(|decoder| decoder.notices().take())
     }
 
     /// Makes this record the current one, and waits for its schemas if necessary.

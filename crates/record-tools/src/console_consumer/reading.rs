@@ -372,6 +372,9 @@ impl<'a> Reading<'a> {
             }
         };
         self.progress.scan();
+        for decoding in [&self.search.decoding, &self.decoding].into_iter().flatten() {
+            decoding.tell(session, || self.progress.hide());
+        }
         if matches!(written, Ok(false)) {
             return Ok(true);
         }

@@ -5,7 +5,7 @@
 
 use ottla_cli::{local_registry, schema_registry};
 use ottla_schema::{CodecOptions, SchemaType};
-use ottla_serdes::internal::{Decoder, References, Registry, URL};
+use ottla_serdes::internal::{Decoder, Notices, References, Registry, URL};
 
 use super::decoding::{Decoding, Tolerance};
 use super::formatter::Formatter;
@@ -97,7 +97,7 @@ impl Settings {
         let deserializers = formatter.deserializers();
         let codecs = [self.codec.clone(), CodecOptions { bare_values: true, ..self.codec.clone() }];
         // For printing and for searching, those of the key and of the value.
-        let mut decoders = [[None, None], [None, None]];
+        let mut decoders: [[Option<Decoder>; 2]; 2] = Default::default();
         let mut wants_registry = [[false; 2]; 2];
         for (at, part) in PARTS.into_iter().enumerate() {
             let (file_flag, message_flag) = (flag_of(part, "schema"), flag_of(part, "message"));
@@ -125,9 +125,15 @@ impl Settings {
                 None => [wants_registry[0][at], wants_registry[1][at]] = is_used,
             }
         }
-        if wants_registry.as_flattened().contains(&true)
-            && let Some((registry, is_asked_for)) = self.find_registry(session, options)?
-        {
+        let found = match (wants_registry.as_flattened().contains(&true), decoders.as_flattened().iter().any(Option::is_some)) {
+            (true, _) => self.find_registry(session, options)?,
+            // A file needs no registry, and its decoder says that it has none.
+            (false, true) => self.find_registry(session, options).unwrap_or(None),
+            (false, false) => None,
+        };
+        let is_asked_for = matches!(found, Some((_, true)));
+        if let Some((registry, _)) = found {
+            decoders.as_flattened_mut().iter_mut().flatten().for_each(|of_file| of_file.check_ids(&registry));
             if !is_asked_for && formatter.keeps_bytes() && !session.terminals.stdout {
                 if wants_registry[0].contains(&true) && !session.quiet() {
                     session.warn("this output keeps the bytes of records with a schema; --decode always prints them as JSON");
@@ -138,12 +144,15 @@ impl Settings {
                 decoders[purpose][at] = Some(Decoder::new(registry.clone(), PARTS[at], codecs[purpose].clone()));
             }
         }
+        let notices = Notices::default();
+        decoders.as_flattened_mut().iter_mut().flatten().for_each(|decoder| decoder.share_notices(&notices));
         let decoding = |decoders: [Option<Decoder>; 2], tolerance| {
             decoders.iter().any(Option::is_some).then(|| Box::new(Decoding::new(decoders, tolerance)))
         };
         let [printed, searched] = decoders;
-        let printed = decoding(printed, if self.is_confluents { Tolerance::Named } else { Tolerance::Mixed });
-        if printed.is_some() {
+        let mut printed = decoding(printed, if self.is_confluents { Tolerance::Named } else { Tolerance::Mixed });
+        if let Some(printed) = &mut printed {
+            printed.is_asked_for = is_asked_for;
             let hides_header_values = self.is_confluents && (session.compat() || !session.terminals.stdout);
             formatter.show_schemas(self.id_separator.as_deref(), hides_header_values);
         }
@@ -172,7 +181,7 @@ impl Settings {
             Ok(found) => Ok(found.map(|registry| (registry, false))),
             // Topics without schemas must stay readable with these properties.
             Err(error) => {
-                session.warn(format_args!("records are not decoded, because the schema registry cannot be used: {}", one_line(&error)));
+                session.warn(format_args!("the schema registry cannot be used, so it decodes no records: {}", one_line(&error)));
                 Ok(None)
             }
         }

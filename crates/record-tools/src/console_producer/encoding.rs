@@ -8,7 +8,8 @@ use std::sync::Arc;
 use anyhow::Context;
 use ottla_schema::{Schema, SchemaType};
 use ottla_serdes::internal::{
-    Encoder, LocalSchema, Part, Publication, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version, subject_name,
+    Encoder, Framed, LocalSchema, Part, Permit, Publication, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version,
+    subject_name,
 };
 use ottla_serdes::{SerdesError, SubjectNameStrategy};
 
@@ -19,18 +20,23 @@ use crate::protocol::batch::RecordHeader;
 use crate::schema_options::{self, PARTS};
 use crate::session::Session;
 
+const IGNORE_RULES: &str = "add --ignore-rules";
+
 /// The encoders of keys and values.
 pub(super) struct Encoding<'a> {
     schemas: &'a Schemas,
     encoders: [Option<Encoder>; 2],
     /// The schemas that do not have their id yet.
     unpublished: [Option<Unpublished>; 2],
+    /// Whether the current record's key was exported as bytes, which may name a schema already.
+    pub(super) has_stored_key: bool,
 }
 
 struct Unpublished {
     schema: LocalSchema,
     subject: String,
     publication: Publication,
+    permit: Permit,
 }
 
 /// The parts of a record that encoding replaces.
@@ -48,18 +54,33 @@ impl Encoded {
 }
 
 impl<'a> Encoding<'a> {
-    /// Loads the schemas. This changes nothing in the registry.
-    pub(super) async fn prepare(session: &mut Session, schemas: &'a Schemas, topic: Option<&str>) -> anyhow::Result<Encoding<'a>> {
-        let mut encoding = Encoding { schemas, encoders: [None, None], unpublished: [None, None] };
+    /// Loads the schemas. This changes nothing in the registry. Returns `None` if there is nothing to
+    /// encode.
+    pub(super) async fn prepare(session: &mut Session, schemas: &'a Schemas, topic: Option<&str>) -> anyhow::Result<Option<Encoding<'a>>> {
+        let mut encoding = Encoding { schemas, encoders: [None, None], unpublished: [None, None], has_stored_key: false };
         for (at, part) in PARTS.into_iter().enumerate() {
             let Some(choice) = &schemas.choices[at] else { continue };
-            let (encoder, unpublished) = Finder { schemas, choice, part, topic }.encoder().await?;
+            let finder = Finder { schemas, choice, part, topic };
+            if choice.is_optional && !finder.applies(session).await? {
+                continue;
+            }
+            let (encoder, unpublished) = finder.encoder().await?;
             (encoding.encoders[at], encoding.unpublished[at]) = (Some(encoder), unpublished);
             if matches!(choice.naming, Naming::Bare) && schemas.registry.is_none() && !session.quiet() {
                 session.warn(format_args!("the {}s are written without a schema id, so their readers need the same file", part.name()));
             }
         }
-        Ok(encoding)
+        Ok(Some(encoding).filter(|encoding| encoding.parts() != [false; 2] || schemas.key_size.is_some()))
+    }
+
+    /// Returns whether keys and values are JSON.
+    pub(super) fn parts(&self) -> [bool; 2] {
+        self.encoders.each_ref().map(Option::is_some)
+    }
+
+    /// Returns whether the keys have a schema that the user has not named.
+    pub(super) fn has_found_key_schema(&self) -> bool {
+        self.encoders[0].is_some() && self.schemas.choices[0].as_ref().is_some_and(|choice| choice.is_optional)
     }
 
     /// Encodes the record of a line. The inner error is about the line.
@@ -70,9 +91,9 @@ impl<'a> Encoding<'a> {
                 && bytes.is_some()
                 && let (Some(unpublished), Some(choice)) = (self.unpublished[at].take(), &self.schemas.choices[at])
             {
-                let Unpublished { schema, subject, publication } = unpublished;
+                let Unpublished { schema, subject, publication, permit } = unpublished;
                 let registered = schema.publish(registry(self.schemas)?, &subject, publication, self.schemas.normalize).await?;
-                self.encoders[at] = Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(&registered, choice.place)?);
+                self.encoders[at] = Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(permit, &registered, choice.place)?);
                 encoded = self.convert(record, line);
             }
         }
@@ -84,10 +105,22 @@ impl<'a> Encoding<'a> {
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             let (Some(encoder), Some(bytes)) = (&self.encoders[at], bytes) else { continue };
             let part = PARTS[at];
-            let mistake = |reason: String| Failure::new(format!("line {line}: the {} {reason}", part.name()));
-            let text = std::str::from_utf8(bytes).map_err(|_| mistake("is not UTF-8".to_owned()).advise("save the input as UTF-8"))?;
+            let is_found_key = part == Part::Key && self.has_found_key_schema();
+            if is_found_key && self.has_stored_key && Framed::read(part, record.headers, bytes).is_some() {
+                continue;
+            }
+            let mistake = |reason: String| {
+                let failure = Failure::new(format!("line {line}: the {} {reason}", part.name()));
+                if is_found_key { failure.advise("the topic's keys have a subject; --plain-keys sends them as they are") } else { failure }
+            };
+            let text = std::str::from_utf8(bytes).map_err(|_| match mistake("is not UTF-8".to_owned()) {
+                failure if is_found_key => failure,
+                failure => failure.advise("save the input as UTF-8"),
+            })?;
             let mut out = Vec::with_capacity(bytes.len());
-            encoder.encode(text, &mut out).map_err(|error| mistake(format!("does not fit its schema: {error}")))?;
+            let is_typed_key = part == Part::Key && self.schemas.has_typed_keys;
+            let written = if is_typed_key { encoder.encode_key(text, &mut out) } else { encoder.encode(text, &mut out) };
+            written.map_err(|error| mistake(format!("does not fit its schema: {error}")))?;
             encoded.parts[at] = Some(out);
             // Readers prefer this header, so one from an exported record would mislead them.
             encoded.headers.retain(|header| header.key != part.header().as_bytes());
@@ -119,10 +152,38 @@ struct Finder<'a> {
 }
 
 impl Finder<'_> {
+    /// Returns whether a subject that the user has not named exists, and is to be used.
+    async fn applies(&self, session: &mut Session) -> anyhow::Result<bool> {
+        let (registry, subject, part) = (registry(self.schemas)?, self.subject(None)?, self.part.name());
+        match registry.latest(&subject).await {
+            Ok(None) => return Ok(false),
+            Ok(Some(_)) => {}
+            Err(error) if self.schemas.only_warns || matches!(error, SerdesError::Registry { status: 403, .. }) => {
+                session.warn(format_args!("the {part}s are sent as they are, because subject {subject} cannot be read: {error}"));
+                return Ok(false);
+            }
+            Err(error) => return Err(explained(&error, &format!("subject {subject}")).into()),
+        }
+        let url = registry.url();
+        if self.schemas.only_warns {
+            session.warn(format_args!("the {part}s are sent as they are; --schema-registry {url} encodes them by subject {subject}"));
+        } else if registry.is_discovered() && !session.quiet() {
+            session.warn(format_args!("the {part}s are encoded by subject {subject} of the schema registry at {url}"));
+        }
+        Ok(!self.schemas.only_warns)
+    }
+
+    /// Refuses a subject with rules before anything is registered or sent.
+    async fn permit(&self, name: Option<&str>, found: Option<&RegisteredSchema>) -> anyhow::Result<Permit> {
+        let Some(registry) = &self.schemas.registry else { return Ok(Permit::without_registry()) };
+        let subject = self.subject(name).ok().or_else(|| found?.subject.clone());
+        Ok(Permit::ask(registry, subject.as_deref(), IGNORE_RULES).await?)
+    }
+
     async fn encoder(&self) -> anyhow::Result<(Encoder, Option<Unpublished>)> {
         let (mut schema, mut found) = self.load(&self.choice.source, None).await?;
         let name = self.choice.codec.message.clone().or_else(|| schema.parsed.name());
-        let mut unpublished = None;
+        let (permit, mut unpublished) = (self.permit(name.as_deref(), found.as_ref()).await?, None);
         match self.choice.naming {
             Naming::Bare | Naming::AsFound => {}
             Naming::Latest => (schema, found) = self.load(&Source::Version(Version::Latest), name.as_deref()).await?,
@@ -134,7 +195,7 @@ impl Finder<'_> {
                     None => Vec::new(),
                 };
                 if usages.iter().all(|(known, _)| *known != subject) {
-                    (found, unpublished) = (None, Some(Unpublished { schema: schema.clone(), subject, publication }));
+                    (found, unpublished) = (None, Some(Unpublished { schema: schema.clone(), subject, publication, permit }));
                 }
             }
         }
@@ -148,7 +209,7 @@ impl Finder<'_> {
         }
         let encoder = Encoder::new(&*schema.parsed, &self.choice.codec)?;
         match found {
-            Some(found) => Ok((encoder.naming(&found, self.choice.place)?, None)),
+            Some(found) => Ok((encoder.naming(permit, &found, self.choice.place)?, None)),
             None => Ok((encoder, unpublished)),
         }
     }

@@ -45,13 +45,12 @@ use input::{Blocks, Lines};
 use json_input::Records;
 use options::{Input, Request};
 use prompt::{Prompt, Typed};
-use schemas::Schemas;
 
 use super::args::Options;
 use super::exit::{Exit, Failure};
 use super::lost_brokers::Notices;
 use super::output::{Format, print_json};
-use super::record_json::{self, RecordRead};
+use super::record_json::{self, RecordJsonError, RecordRead};
 use super::session::Session;
 use super::signals::{Signals, end_if_stuck};
 use super::{Parser, Tool, connect};
@@ -99,7 +98,7 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let encoding = match &request.schemas {
         Some(schemas) => tokio::select! {
-            encoding = Box::pin(Encoding::prepare(session, schemas, request.topic.as_deref())) => Some(encoding?),
+            encoding = Box::pin(Encoding::prepare(session, schemas, request.topic.as_deref())) => encoding?,
             exit = signals.next() => return Ok(exit),
         },
         None => None,
@@ -242,8 +241,8 @@ impl<'a> Sending<'a> {
             takes_turns: is_typed && !config.is_set("partitioner.class"),
             outcomes,
             destination: Destination::new(producer, config.millis("max.block.ms"), request.needs_topic),
+            by_schema: encoding.as_ref().map_or([false; 2], Encoding::parts),
             encoding,
-            by_schema: request.schemas.as_ref().map_or([false; 2], Schemas::parts),
             accepted: 0,
             line: 0,
             max_size: config.size("max.request.size"),
@@ -487,12 +486,12 @@ impl<'a> Sending<'a> {
             if line.iter().all(u8::is_ascii_whitespace) {
                 return Ok(Ok(()));
             }
-            match record_json::read(line, self.line, self.by_schema) {
+            match self.read_json(line, self.line) {
                 Ok(record) => return self.json_record(session, record).await,
                 Err(error) if !error.may_go_on() => return Ok(Err(error.into())),
                 Err(_) => {}
             }
-        } else if self.records.has_begun() && line.starts_with(b"{") && record_json::read(line, self.line, self.by_schema).is_ok() {
+        } else if self.records.has_begun() && line.starts_with(b"{") && self.read_json(line, self.line).is_ok() {
             // Programs indent the lines of a record that they spread over several lines. This line
             // is a whole record, so the record before it is incomplete.
             let error = self.records.unfinished();
@@ -501,11 +500,19 @@ impl<'a> Sending<'a> {
         }
         let Some(ended) = self.records.take(line, self.line) else {
             self.records = Records::default();
-            let error =
-                record_json::read(line, self.line, self.by_schema).err().map_or_else(|| Failure::new("not a record").into(), Into::into);
+            let error = self.read_json(line, self.line).err().map_or_else(|| Failure::new("not a record").into(), Into::into);
             return Ok(Err(error));
         };
         self.json_records(session, ended).await
+    }
+
+    /// Parses a JSON record. A key that was exported without a schema is a mistake only if the user
+    /// has named one.
+    fn read_json(&mut self, text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError> {
+        let read = record_json::read(text, line, self.by_schema);
+        let Some(encoding) = self.encoding.as_mut().filter(|encoding| encoding.has_found_key_schema()) else { return read };
+        encoding.has_stored_key = read.is_err() && self.request.key.is_none();
+        read.or_else(|error| record_json::read(text, line, [false, self.by_schema[1]]).map_err(|_| error))
     }
 
     /// Sends the records that [`Records`] has collected.
@@ -517,7 +524,7 @@ impl<'a> Sending<'a> {
                 self.too_long(line)?;
                 continue;
             }
-            let record = match record_json::read(&text, line, self.by_schema) {
+            let record = match self.read_json(&text, line) {
                 Ok(record) => record,
                 Err(error) => return Ok(Err(error.into())),
             };

@@ -1,19 +1,23 @@
 //! Reads from flags and properties by which schemas the console producer encodes keys and values.
 //!
-//! Invariant: a registry that only a file or a profile names changes nothing by itself.
+//! Invariant: a registry that only a file or a profile names changes nothing by itself. Nor does the
+//! local one, unless a user types the records.
 
 use std::path::PathBuf;
 
 use clap::Arg;
-use ottla_cli::schema_registry;
+use ottla_cli::{local_registry, schema_registry};
+use ottla_schema::names::in_context_of;
 use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes::SubjectNameStrategy;
-use ottla_serdes::internal::{IdPlace, Part, Publication, Reference, Registry, Version, strategy_of_class};
+use ottla_serdes::internal::{
+    IdPlace, Part, Publication, RULES_DISABLED, Reference, Registry, Version, is_registry_property, strategy_of_class,
+};
 
 use crate::args::{Options, flag, value};
 use crate::exit::Usage;
 use crate::schema_options::{self, PARTS, Properties, flag_of, take_boolean};
-use crate::session::Session;
+use crate::session::{Session, runtime};
 
 /// The flags that exist for keys and for values, without `key-` or `value-`.
 const OF_PART: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", "message"];
@@ -22,7 +26,7 @@ const OF_PART: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", 
 pub(super) fn args() -> Vec<Arg> {
     let registered = [
         value("value-subject", "SUBJECT", "The subject of the values' schema [default: TOPIC-value]"),
-        value("key-subject", "SUBJECT", "The subject of the keys' schema"),
+        value("key-subject", "SUBJECT", "The subject of the keys' schema [default: TOPIC-key, if it exists]"),
         value("value-schema-version", "N", "The version of that subject [default: latest]"),
         value("key-schema-version", "N", "The version of the keys' subject"),
         value("value-schema-id", "ID", "The id of the values' schema; with --value-schema it needs no registry"),
@@ -32,7 +36,11 @@ pub(super) fn args() -> Vec<Arg> {
         flag("no-register", "Fail if the registry does not have the schema file yet [default: register it]"),
         flag("bare", "Write no schema id, even if a registry is known"),
     ];
-    schema_registry::args().into_iter().chain(registered).chain(schema_options::file_args()).chain(of_files).collect()
+    let overrides = [
+        flag("plain-keys", "Send keys as they are, even if the subject TOPIC-key exists"),
+        flag("ignore-rules", "Write although the schema has rules, such as for encryption, which are never run"),
+    ];
+    schema_registry::args().into_iter().chain(registered).chain(schema_options::file_args()).chain(of_files).chain(overrides).collect()
 }
 
 /// Where a schema comes from.
@@ -69,6 +77,8 @@ pub(super) struct Choice {
     pub(super) references: Vec<Reference>,
     pub(super) place: IdPlace,
     pub(super) codec: CodecOptions,
+    /// Whether nothing names this schema, so that the part is sent as it is if its subject is missing.
+    pub(super) is_optional: bool,
 }
 
 /// All that the user has said about schemas.
@@ -82,6 +92,10 @@ pub(super) struct Schemas {
     pub(super) registry: Option<Registry>,
     pub(super) folders: Vec<PathBuf>,
     pub(super) normalize: bool,
+    /// Whether a key may be a string without its quotes.
+    pub(super) has_typed_keys: bool,
+    /// Whether lines are sent as they are, and the user is only told that the topic has a schema.
+    pub(super) only_warns: bool,
 }
 
 /// The properties of Confluent's line readers that count for both keys and values.
@@ -110,11 +124,23 @@ impl Schemas {
         if let Some(flag) = ["bare", "no-register"].into_iter().find(|flag| options.has(flag) && !has_file && format.is_none()) {
             return Err(Usage(format!("--{flag} needs --value-schema FILE or --key-schema FILE")).into());
         }
-        if format.is_none() && has_flags == [false; 2] && !schema_options::has_registry_flag(options) {
-            return Ok(None);
-        }
-        let own = schema_options::take_registry_properties(properties);
-        let registry = if options.has("bare") { None } else { schema_options::registry(session, options, &own, format.is_some())? };
+        options.conflict("plain-keys", &OF_PART.map(|name| flag_of(Part::Key, name)).each_ref().map(String::as_str))?;
+        let is_json = options.last("input") == Some("json");
+        let is_unasked = format.is_none() && has_flags == [false; 2] && !schema_options::has_registry_flag(options);
+        let registry = if is_unasked {
+            // An export has the bytes that it should have.
+            let may_look =
+                session.terminals.stdout && !is_json && options.has("topic") && !properties.keys().any(|key| is_registry_property(key));
+            let Some(local) = may_look.then(|| find_local(session, options)).transpose()?.flatten() else { return Ok(None) };
+            Some(local)
+        } else {
+            find_registry(session, options, &schema_options::take_registry_properties(properties), format)?
+        };
+        let registry = registry.map(|registry| registry.ignoring_rules(options.has("ignore-rules")));
+        // Nothing has asked for a schema, so the properties about schemas stay unknown ones.
+        let mut of_lines = properties.clone();
+        of_lines.retain(|key, _| key == "topic" || key == "parse.key");
+        let properties = if is_unasked { &mut of_lines } else { properties };
         let registers = take_boolean(properties, "auto.register")?.or(take_boolean(properties, "auto.register.schemas")?);
         let shared = Shared {
             format,
@@ -139,23 +165,77 @@ impl Schemas {
         let parses_keys = properties.get("parse.key").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
         let deletes = options.has("tombstone");
         let is_needed = [format.is_some() && parses_keys, !deletes && (format.is_some() || !has_flags[0])];
+        let has_keys =
+            parses_keys || deletes || is_json || options.has("key") || options.values("format").iter().any(|it| it.contains("%k"));
+        let seeks_key_schema = has_keys && registry.is_some() && serializer.is_none() && !options.has("plain-keys");
         let mut choices = [None, None];
         for (at, part) in PARTS.into_iter().enumerate() {
             let is_serialized = part == Part::Key && serializer.is_some();
             let choice = choose(options, properties, part, shared, registry.is_some(), has_flags[at] || (is_needed[at] && !is_serialized))?;
-            choices[at] = choice.filter(|_| !is_serialized);
+            choices[at] = choice.filter(|_| !is_serialized).map(|choice| Choice { is_optional: is_unasked, ..choice });
+        }
+        if choices[0].is_none() && seeks_key_schema {
+            match properties.get("topic") {
+                Some(topic) => choices[0] = Some(Choice::of_topics_keys(topic, choices[1].as_ref(), shared)),
+                None if session.quiet() => {}
+                None => session.warn("without --topic, keys are sent as they are; --key-subject names their schema"),
+            }
         }
         schema_options::refuse_unsupported(properties)?;
         if choices[1].is_none() && !deletes && schema_options::has_registry_flag(options) && !session.quiet() {
             session.warn("only the keys have a schema, so the values are sent as they are; --value-subject names theirs");
         }
-        Ok(Some(Schemas { choices, key_size, format, registry, folders, normalize }))
+        let is_text = format.is_none() && (!is_json || options.has("key"));
+        let has_typed_keys = is_text || choices[0].as_ref().is_some_and(|choice| choice.is_optional);
+        let only_warns = is_unasked && !session.terminals.stdin;
+        Ok(Some(Schemas { choices, key_size, format, registry, folders, normalize, has_typed_keys, only_warns }))
     }
+}
 
-    /// Returns whether keys and values are JSON.
-    pub(super) fn parts(&self) -> [bool; 2] {
-        self.choices.each_ref().map(Option::is_some)
+impl Choice {
+    /// Returns the choice of `TOPIC-key`, in the context of the values' subject.
+    fn of_topics_keys(topic: &str, values: Option<&Choice>, shared: Shared) -> Choice {
+        let of_values = values.and_then(|values| values.subject.as_deref()).unwrap_or_default();
+        Choice {
+            source: Source::Version(Version::Latest),
+            naming: Naming::AsFound,
+            subject: Some(in_context_of(of_values, &format!("{topic}-key"))),
+            strategy: SubjectNameStrategy::TopicName,
+            references: Vec::new(),
+            place: IdPlace::Prefix,
+            codec: CodecOptions { plain_json: shared.format.is_none(), validate: shared.validates, ..CodecOptions::default() },
+            is_optional: true,
+        }
     }
+}
+
+/// Returns the registry for a call that asks for a schema.
+fn find_registry(
+    session: &mut Session,
+    options: &Options,
+    own: &Properties,
+    format: Option<SchemaType>,
+) -> anyhow::Result<Option<Registry>> {
+    if options.has("bare") {
+        return Ok(None);
+    }
+    let named = schema_options::registry(session, options, own, format.is_some())?;
+    // A file also works without a registry, and what a script writes must not depend on whether one
+    // happens to run. The other flags fail without one.
+    let needs_registry = |part: Part| {
+        let has = |name: &str| options.has(&flag_of(part, name));
+        has("subject") || (!has("schema") && OF_PART.into_iter().any(has))
+    };
+    let may_look = session.terminals.stdout || options.has("no-register") || PARTS.into_iter().any(needs_registry);
+    if named.is_some() || !may_look || own.keys().any(|key| key != RULES_DISABLED) {
+        return Ok(named);
+    }
+    let ignores_rules = take_boolean(&mut own.clone(), RULES_DISABLED)?.unwrap_or(false);
+    Ok(find_local(session, options)?.map(|local| local.ignoring_rules(ignores_rules)))
+}
+
+fn find_local(session: &mut Session, options: &Options) -> anyhow::Result<Option<Registry>> {
+    Ok(runtime()?.block_on(local_registry::find(session, options)))
 }
 
 /// Returns the schema of one part. Flags take precedence over properties.
@@ -223,7 +303,7 @@ fn choose(
         _ => (source, naming),
     };
     let codec = CodecOptions { plain_json: shared.format.is_none(), message, validate: shared.validates, ..CodecOptions::default() };
-    Ok(Some(Choice { source, naming, subject, strategy, references, place, codec }))
+    Ok(Some(Choice { source, naming, subject, strategy, references, place, codec, is_optional: false }))
 }
 
 fn number(name: &str, text: &str) -> Result<i32, Usage> {

@@ -140,6 +140,12 @@ impl Reading<'_> {
             missing = self.topic_is_missing(session) => missing?,
             ending = stop.wait() => return Err(End::Stopped(ending)),
         };
+        if let Some(decoding) = &self.decoding {
+            tokio::select! {
+                checked = decoding.check_registry(&self.request.topic) => checked.map_err(End::Failed)?,
+                ending = stop.wait() => return Err(End::Stopped(ending)),
+            }
+        }
         self.consumer.subscribe([self.request.topic.as_str()]);
         let mut idle_since = Instant::now();
         let mut is_told = session.compat() || session.quiet() || !session.terminals.stderr || is_missing;
@@ -239,6 +245,7 @@ impl Reading<'_> {
                     if failed.is_some() {
                         break;
                     }
+                    decoding.tell(session, || progress.hide());
                     decoding.current(session, &to_print)
                 }
             };

@@ -8,10 +8,12 @@ pub(crate) mod names;
 pub(crate) mod resolution;
 mod types;
 
+use std::sync::Once;
+
 use apache_avro::error::Details;
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::writer::datum::GenericDatumWriter;
-use ottla_schema::Schema;
+use ottla_schema::{Schema, limits};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -36,6 +38,10 @@ impl OwnSchema {
 
     /// Reads a record that [`resolution`] has written for this schema.
     pub(crate) fn read<T: DeserializeOwned>(&self, mut resolved: &[u8]) -> Result<T> {
+        // The library has one limit for the process, which stays as it is if the program has set it.
+        // It counts the value at the top, which the resolution does not.
+        static RAISE_LIMIT: Once = Once::new();
+        RAISE_LIMIT.call_once(|| _ = apache_avro::util::max_decode_recursion_depth(limits::DEPTH + 1));
         let reader = GenericDatumReader::builder(&self.schema).build().map_err(invalid_schema)?;
         reader.read_deser(&mut resolved).map_err(mismatch)
     }
@@ -67,4 +73,24 @@ fn mismatch(error: apache_avro::Error) -> SerdesError {
         }
         _ => error.to_string(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(serde::Deserialize)]
+    struct Node {
+        next: Option<Box<Node>>,
+    }
+
+    #[test]
+    fn a_value_may_nest_as_deep_as_the_resolution_allows() {
+        let text = r#"{"type": "record", "name": "Node", "fields": [{"name": "next", "type": ["null", "Node"]}]}"#;
+        let own = OwnSchema::new(&*crate::Schema::avro(text).unwrap().local.parsed).unwrap();
+        let list = |nodes: usize| resolve_avro(text, text, &[vec![2; nodes - 1], vec![0]].concat());
+        let first: Node = own.read(&list(50).unwrap()).unwrap();
+        assert_eq!(std::iter::successors(Some(&first), |node| node.next.as_deref()).count(), 50);
+        assert!(list(51).is_err());
+    }
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use ottla_schema::limits;
 use serde_json::Value;
 
-use super::types::{Fields, Name, Type, TypeId, Types};
+use super::types::{Fields, Name, Type, TypeId, Types, Unit};
 use crate::error::{Result, invalid_record};
 use crate::wire::{read_long, write_long};
 
@@ -33,6 +33,24 @@ pub(crate) fn resolve(writer: &Types, reader: &Types, surplus: Surplus, data: &[
         0 => Ok(()),
         left => Err(invalid_record(format_args!("{left} bytes follow the value; another schema may have written it"))),
     }
+}
+
+/// As [`resolve`], for the data of a whole record, which has no length if its schema is `bytes`.
+pub(crate) fn resolve_record(writer: &Types, reader: &Types, surplus: Surplus, data: &[u8], out: &mut Vec<u8>) -> Result<()> {
+    if !writer.is_only_bytes() {
+        return resolve(writer, reader, surplus, data, out);
+    }
+    let mut sized = Vec::new();
+    write_sized(data, &mut sized);
+    resolve(writer, reader, surplus, &sized, out)
+}
+
+/// Removes the length of the `bytes` that begin at `start`.
+pub(crate) fn drop_length(bytes: &mut Vec<u8>, start: usize) {
+    let mut content = &bytes[start..];
+    read_long(&mut content);
+    let end = bytes.len() - content.len();
+    bytes.drain(start..end);
 }
 
 type Step<T = ()> = Result<T, String>;
@@ -65,10 +83,11 @@ impl<'a> Resolution<'a> {
             }
             _ => wants,
         };
-        if let Some(scale) = writer.scales.get(&id)
-            && let Some(other) = wants.and_then(|id| reader.scales.get(&id)).filter(|other| *other != scale)
+        if let Some(unit) = writer.units.get(&id)
+            && let Some(other) = wants.and_then(|id| reader.units.get(&id)).filter(|other| *other != unit)
         {
-            return Err(format!("a decimal with the scale {scale} cannot be read with the scale {other}"));
+            let kind = if matches!(unit, Unit::Scale(_)) { "decimal" } else { "time" };
+            return Err(format!("a {kind} {unit} cannot be read {other}"));
         }
         let wanted = wants.map(|id| &reader.all[id]);
         match (written, wanted) {
@@ -302,7 +321,7 @@ fn closeness(written: &Type, wanted: &Type) -> Option<u8> {
     }
 }
 
-pub(crate) fn write_sized(bytes: &[u8], out: &mut Vec<u8>) {
+fn write_sized(bytes: &[u8], out: &mut Vec<u8>) {
     write_long(bytes.len() as i64, out);
     out.extend_from_slice(bytes);
 }
@@ -347,6 +366,14 @@ mod tests {
             [2, 3].map(|scale| format!(r#"{{"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": {scale}}}"#));
         assert_eq!(resolved(&cents, &format!(r#"["null", {cents}]"#), &[2, 7]).unwrap(), [2, 2, 7]);
         assert_eq!(resolved(&cents, &mills, &[2, 7]).unwrap_err(), "a decimal with the scale 2 cannot be read with the scale 3");
+    }
+
+    #[test]
+    fn a_time_is_not_read_in_another_unit() {
+        let [millis, local, micros] = ["timestamp-millis", "local-timestamp-millis", "timestamp-micros"]
+            .map(|name| format!(r#"{{"type": "long", "logicalType": "{name}"}}"#));
+        assert_eq!([&local[..], r#""long""#].map(|reader| resolved(&millis, reader, &[2]).unwrap()), [[2], [2]]);
+        assert_eq!(resolved(&millis, &micros, &[2]).unwrap_err(), "a time in milliseconds cannot be read in microseconds");
     }
 
     #[test]

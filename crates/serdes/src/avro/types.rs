@@ -1,6 +1,7 @@
 //! The types of an Avro schema, as far as they decide the bytes of a record.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 
 use serde_json::Value;
 
@@ -10,7 +11,7 @@ use crate::error::{Result, invalid_schema};
 /// The place of a type in [`Types`].
 pub(super) type TypeId = usize;
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) enum Type {
     Null,
     Boolean,
@@ -47,7 +48,7 @@ impl Type {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) struct Name {
     pub(super) full: String,
     /// The name without its namespace.
@@ -56,33 +57,62 @@ pub(super) struct Name {
 }
 
 // The maps below are trees, because hashing a stranger's long name for each value would be slow.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) struct Symbols {
     pub(super) all: Vec<String>,
     pub(super) places: BTreeMap<String, usize>,
     pub(super) default: Option<usize>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) struct Fields {
     pub(super) all: Vec<Field>,
     /// The place of the field with each name or alias.
     pub(super) places: BTreeMap<String, usize>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) struct Field {
     pub(super) name: String,
     pub(super) type_id: TypeId,
     pub(super) default: Option<Value>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct Types {
     pub(super) all: Vec<Type>,
     pub(super) root: TypeId,
-    /// The scale of each type that is a decimal.
-    pub(super) scales: BTreeMap<TypeId, u64>,
+    /// The unit of each type that is a decimal or a time.
+    pub(super) units: BTreeMap<TypeId, Unit>,
+}
+
+/// What the number of a logical type counts. Read in another unit, it would be another value.
+#[derive(Debug, PartialEq)]
+pub(super) enum Unit {
+    Scale(u64),
+    Time(&'static str),
+}
+
+impl Unit {
+    fn of(json: &Value) -> Option<Unit> {
+        Some(match json["logicalType"].as_str()?.trim_start_matches("local-") {
+            "decimal" if json["type"] == "bytes" || json["type"] == "fixed" => Unit::Scale(json["scale"].as_u64().unwrap_or(0)),
+            "date" => Unit::Time("days"),
+            "time-millis" | "timestamp-millis" => Unit::Time("milliseconds"),
+            "time-micros" | "timestamp-micros" => Unit::Time("microseconds"),
+            "timestamp-nanos" => Unit::Time("nanoseconds"),
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Unit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Unit::Scale(scale) => write!(f, "with the scale {scale}"),
+            Unit::Time(unit) => write!(f, "in {unit}"),
+        }
+    }
 }
 
 impl Types {
@@ -91,9 +121,9 @@ impl Types {
         let json: Value = serde_json::from_str(text).map_err(invalid_schema)?;
         // They stand in the order of `PRIMITIVES`.
         let all = vec![Type::Null, Type::Boolean, Type::Int, Type::Long, Type::Float, Type::Double, Type::Bytes, Type::String];
-        let mut parser = Parser { all, named: HashMap::new(), scales: BTreeMap::new() };
+        let mut parser = Parser { all, named: HashMap::new(), units: BTreeMap::new() };
         let root = parser.parse(&json, "").ok_or_else(|| invalid_schema("the Avro schema uses a type before it defines it"))?;
-        Ok(Types { all: parser.all, root, scales: parser.scales })
+        Ok(Types { all: parser.all, root, units: parser.units })
     }
 
     /// Returns whether the schema is `bytes`. Other clients write such a record without its length.
@@ -105,7 +135,7 @@ impl Types {
 struct Parser {
     all: Vec<Type>,
     named: HashMap<String, TypeId>,
-    scales: BTreeMap<TypeId, u64>,
+    units: BTreeMap<TypeId, Unit>,
 }
 
 impl Parser {
@@ -122,6 +152,8 @@ impl Parser {
                 Some("map") => Type::Map(self.parse(&json["values"], namespace)?),
                 Some(kind @ ("record" | "error" | "enum" | "fixed")) => return self.parse_named(kind, json, namespace),
                 Some("bytes") => Type::Bytes,
+                Some("int") => Type::Int,
+                Some("long") => Type::Long,
                 _ => return self.parse(&json["type"], namespace),
             },
         };
@@ -131,9 +163,7 @@ impl Parser {
     fn add(&mut self, parsed: Type, json: &Value) -> TypeId {
         let id = self.all.len();
         self.all.push(parsed);
-        if json["logicalType"] == "decimal" {
-            self.scales.insert(id, json["scale"].as_u64().unwrap_or(0));
-        }
+        self.units.extend(Unit::of(json).map(|unit| (id, unit)));
         id
     }
 

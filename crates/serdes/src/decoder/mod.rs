@@ -1,13 +1,22 @@
 //! Turns keys or values into JSON text, for the tools.
 //!
-//! Invariant: [`Decoder::decode`] never waits, and for a record that it can decode it takes no lock
-//! and allocates nothing itself.
+//! Invariant: [`Decoder::decode`] never waits. For a record that it decodes by the schema that wrote
+//! it, it takes no lock and allocates nothing itself.
 
-use ottla_schema::{Codec, CodecOptions, Schema, SchemaType, limits};
+mod file;
+mod reader;
+#[cfg(test)]
+mod tests;
+
+use ottla_schema::{CodecOptions, Schema};
 use ottla_wire::protocol::batch::RecordHeader;
 
-use crate::error::{Boxed, Result, invalid_record, invalid_schema};
+use self::file::FileReader;
+use self::reader::Reader;
+use crate::error::{Boxed, Result, SerdesError};
+use crate::notices::Notices;
 use crate::registry::Registry;
+use crate::rules::tell_of_read_rules;
 use crate::wire::{Framed, Part, SchemaId};
 use crate::writers::{self, Writers};
 
@@ -28,27 +37,40 @@ pub struct Decoder {
     part: Part,
     options: CodecOptions,
     source: Source,
+    notices: Notices,
 }
 
 enum Source {
     Registry(Registry, Box<Writers<Reader>>),
-    Local(Reader),
-}
-
-struct Reader {
-    schema_type: SchemaType,
-    codec: Box<dyn Codec>,
+    Local(Box<FileReader>),
 }
 
 impl Decoder {
     /// Reads each record with the schema that it names.
     pub fn new(registry: Registry, part: Part, options: CodecOptions) -> Decoder {
-        Decoder { part, options, source: Source::Registry(registry, Box::default()) }
+        Decoder { part, options, notices: Notices::default(), source: Source::Registry(registry, Box::default()) }
     }
 
-    /// Reads all records with one schema, whether they have an id or not.
+    /// Shows all records as those of one schema, whether they have an id or not.
     pub fn local(schema: &dyn Schema, part: Part, options: CodecOptions) -> Result<Decoder> {
-        Ok(Decoder { part, source: Source::Local(Reader::new(schema, &options)?), options })
+        Ok(Decoder { part, source: Source::Local(Box::new(FileReader::new(schema, &options)?)), options, notices: Notices::default() })
+    }
+
+    /// Lets a [local](Decoder::local) decoder read each record with the schema that wrote it.
+    pub fn check_ids(&mut self, registry: &Registry) {
+        if let Source::Local(file) = &mut self.source {
+            file.registry = Some(registry.clone());
+        }
+    }
+
+    /// Lets several decoders of the same records say each thing only once.
+    pub fn share_notices(&mut self, notices: &Notices) {
+        self.notices = notices.clone();
+    }
+
+    /// Returns what the user should know about the records that were decoded.
+    pub fn notices(&self) -> &Notices {
+        &self.notices
     }
 
     /// Appends the JSON of a key or value to `out`. After an error `out` is as it was before.
@@ -56,19 +78,10 @@ impl Decoder {
         match (&self.source, self.framed(headers, bytes)) {
             (Source::Registry(..), None) => Ok(Decoded::NoSchema),
             (Source::Registry(_, writers), Some(framed)) => match writers.get(topic, framed.id) {
-                Some(reader) => reader?.framed(&framed, true, out).map_err(|error| error.about(format_args!("schema {}", framed.id))),
+                Some(reader) => reader?.framed(&framed, &self.notices, out).map_err(|it| it.about(format_args!("schema {}", framed.id))),
                 None => Ok(Decoded::Miss),
             },
-            (Source::Local(reader), None) => reader.read(None, &[], bytes, out),
-            // A bare Avro record can begin with a zero or a one too, and may fit in both ways.
-            (Source::Local(reader), Some(framed)) => {
-                let follows_path = self.options.message.is_none();
-                if framed.is_likely() {
-                    reader.framed(&framed, follows_path, out).or_else(|error| reader.read(None, &[], bytes, out).map_err(|_| error))
-                } else {
-                    reader.read(None, &[], bytes, out).or_else(|error| reader.framed(&framed, follows_path, out).map_err(|_| error))
-                }
-            }
+            (Source::Local(file), framed) => file.decode(topic, framed, bytes, &self.notices, out),
         }
     }
 
@@ -80,67 +93,43 @@ impl Decoder {
     /// Returns whether it leaves bytes alone that seem to name a schema. Each long from 2^24 to
     /// 2^56 begins like a record with a schema, so only a registry that the user has named decides.
     pub fn takes_for_long(&self, bytes: &[u8]) -> bool {
-        bytes.len() == size_of::<i64>() && matches!(&self.source, Source::Registry(registry, _) if registry.is_discovered())
+        bytes.len() == size_of::<i64>() && self.needed_registry().is_some_and(Registry::is_discovered)
     }
 
-    /// Returns the id for which [`Decoder::decode`] would return a miss.
+    /// Returns the registry without which it can decode nothing.
+    pub fn needed_registry(&self) -> Option<&Registry> {
+        if let Source::Registry(registry, _) = &self.source { Some(registry) } else { None }
+    }
+
+    /// Returns the id to fetch if [`Decoder::decode`] returns a miss.
     pub fn missing(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8]) -> Option<SchemaId> {
-        let Source::Registry(_, writers) = &self.source else { return None };
-        self.framed(headers, bytes).map(|framed| framed.id).filter(|id| writers.get(topic, *id).is_none())
-    }
-
-    /// Asks the registry for a schema. If that fails, [`Decoder::decode`] returns the error. The
-    /// future may be dropped.
-    pub fn fetch<'a>(&'a mut self, topic: &'a str, id: SchemaId) -> Boxed<'a, ()> {
-        Box::pin(async move {
-            let Source::Registry(registry, writers) = &mut self.source else { return };
-            let reader = writers::fetch(registry, topic, self.part, id).await.and_then(|schema| {
-                let reader = schema.parse().and_then(|parsed| Reader::new(&*parsed, &self.options));
-                Ok((reader.map_err(|error| error.about(format_args!("schema {id}")))?, schema.size()))
-            });
-            writers.put(topic, id, reader);
+        self.framed(headers, bytes).map(|framed| framed.id).filter(|id| match &self.source {
+            Source::Registry(_, writers) => writers.get(topic, *id).is_none(),
+            Source::Local(file) => file.misses(topic, *id),
         })
     }
-}
 
-impl Reader {
-    fn new(schema: &dyn Schema, options: &CodecOptions) -> Result<Reader> {
-        Ok(Reader { schema_type: schema.schema_type(), codec: schema.codec(options).map_err(invalid_schema)? })
-    }
-
-    fn framed(&self, framed: &Framed<'_>, follows_path: bool, out: &mut Vec<u8>) -> Result<Decoded> {
-        if self.schema_type != SchemaType::Protobuf {
-            return self.read(Some(framed.id), &[], framed.data(), out);
-        }
-        let mut buffer = [0; limits::DEPTH];
-        let (path, data) = framed.message(&mut buffer)?;
-        self.read(Some(framed.id), if follows_path { path } else { &[] }, data, out)
-    }
-
-    fn read(&self, id: Option<SchemaId>, path: &[i32], data: &[u8], out: &mut Vec<u8>) -> Result<Decoded> {
-        let before = out.len();
-        let unknown_fields = self.codec.decode_counting(path, data, out).inspect_err(|_| out.truncate(before)).map_err(invalid_record)?;
-        Ok(Decoded::Json { id, unknown_fields })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_schema::Strictness;
-
-    use super::*;
-
-    #[test]
-    fn a_bare_record_that_also_fits_after_five_bytes_is_read_whole() {
-        let text = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"long"},{"name":"s","type":"string"}]}"#;
-        let schema = ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::Stored).unwrap();
-        let decoder = Decoder::local(&*schema, Part::Value, CodecOptions::default()).unwrap();
-        // The letter d is also the length 50, and so many letters follow it.
-        let note = format!("the d{}", "x".repeat(50));
-        for prefix in [&b""[..], &b"\0\0\0\0\x07"[..]] {
-            let mut out = Vec::new();
-            decoder.decode("t", &[], &[prefix, &[0, 110][..], note.as_bytes()].concat(), &mut out).unwrap();
-            assert_eq!(String::from_utf8(out).unwrap(), format!(r#"{{"a":0,"s":"{note}"}}"#));
-        }
+    /// Asks the registry for a schema. If that fails, [`Decoder::decode`] returns the error, or does
+    /// without the answer if it has a local schema. The future may be dropped.
+    pub fn fetch<'a>(&'a mut self, topic: &'a str, id: SchemaId) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            let registry = match &self.source {
+                Source::Registry(registry, _) => Some(registry),
+                Source::Local(file) => file.registry.as_ref(),
+            };
+            let Some(registry) = registry else { return };
+            let about = |error: SerdesError| error.about(format_args!("schema {id}"));
+            let fetched = writers::fetch(registry, topic, self.part, id).await.and_then(|schema| {
+                tell_of_read_rules(registry, id, &schema.registered, &self.notices);
+                Ok((schema.parse().map_err(about)?, schema.size()))
+            });
+            match &mut self.source {
+                Source::Registry(_, writers) => {
+                    let reader = fetched.and_then(|(schema, size)| Ok((Reader::new(&*schema, &self.options).map_err(about)?, size)));
+                    writers.put(topic, id, reader);
+                }
+                Source::Local(file) => file.learn(topic, id, fetched, &self.notices),
+            }
+        })
     }
 }

@@ -270,6 +270,9 @@ impl Attempt<'_, '_> {
                 self.warn(format!("skipped {}: {}{advice}", place(), incident.message))?;
             }
         }
+        for notice in self.question.registry.map(|registry| registry.notices()).unwrap_or_default() {
+            self.warn(notice)?;
+        }
         let Some(index) = self.guessed.iter().position(|each| each.source.topic == *record.topic) else { return Ok(Next::GoOn) };
         for (part, bytes) in [(Part::Key, &record.key), (Part::Value, &record.value)] {
             let Guessed { source, omissions, .. } = &mut self.guessed[index];

@@ -1,8 +1,9 @@
 //! Finds the schema for each record that is read or written, and remembers it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
+use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{SchemaType, limits};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Cache, Framed, Part, SchemaId, SchemaText, Writers};
@@ -61,6 +62,14 @@ struct Written {
     stored: StoredSchema,
     /// One for each Protobuf message that records have had, and one in all for the other formats.
     sources: RwLock<Sources>,
+    /// Only a record that may lack the path of its message needs it.
+    parsed: OnceLock<Option<Arc<dyn ottla_schema::Schema>>>,
+}
+
+impl Written {
+    fn has_message(&self, path: &[i32]) -> bool {
+        self.parsed.get_or_init(|| self.stored.parse().ok()).as_deref().is_some_and(|parsed| has_message(parsed, path))
+    }
 }
 
 type Sources = Cache<Vec<i32>, Result<Arc<Source>, RecordError>>;
@@ -108,7 +117,7 @@ impl Registered {
         let known = self.written.read().unwrap_or_else(PoisonError::into_inner).get(topic, id).map(|found| found.cloned());
         let found = known.unwrap_or_else(|| {
             let found = match self.registry().and_then(|registry| registry.schema(id, Some(&subject(topic, self.part)))) {
-                Ok(Some(stored)) => Ok(Arc::new(Written { stored, sources: RwLock::default() })),
+                Ok(Some(stored)) => Ok(Arc::new(Written { stored, sources: RwLock::default(), parsed: OnceLock::new() })),
                 Ok(None) => Err(SerdesError::Record(format!("The Schema Registry has no schema {id}"))),
                 Err(RegistryError::Unavailable(reason)) => Err(SerdesError::Unavailable(reason)),
                 Err(RegistryError::Refused(reason)) => Err(SerdesError::Config(reason)),
@@ -149,6 +158,7 @@ impl Registered {
         if stored.schema.schema_type != self.own.schema_type {
             return Err(RecordError::setup(self.other_type(&stored)));
         }
+        registry.check_rules(&subject, stored.id)?;
         let physical = Physical::named(&stored, message_name(&self.spec), options_of(&self.spec))?;
         let target = Arc::new(Target::new(physical, &self.root, self.spec.is_unwrapped(), self.spec.format)?);
         self.targets.write().unwrap_or_else(PoisonError::into_inner).insert(topic.to_owned(), target.clone());
@@ -167,7 +177,7 @@ impl Layout for Registered {
         let mut buffer = [0; limits::DEPTH];
         let (path, data) = match written.stored.schema.schema_type {
             other if other != self.own.schema_type => return Err(RecordError::record(self.other_type(&written.stored))),
-            SchemaType::Protobuf => frame.message(&mut buffer).map_err(RecordError::record)?,
+            SchemaType::Protobuf => frame.certain_message(&mut buffer, |path| written.has_message(path)).map_err(RecordError::record)?,
             _ => (&[][..], frame.data()),
         };
         match (self.source(&written, path), &self.plain) {

@@ -19,6 +19,7 @@ pub fn options_of(spec: &FormatSpec) -> Options {
         wrapper_for_nullables: nulls == Some("wrapper"),
         unwraps_primitives: spec.property(property::UNWRAP_PRIMITIVES).is_some_and(|word| word.eq_ignore_ascii_case("true")),
         numeric_decimals: true,
+        refuses_leftovers: spec.is_strict,
         ..Options::default()
     }
 }

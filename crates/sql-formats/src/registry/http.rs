@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::{OnceLock, mpsc};
 
 use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Boxed, RegisteredSchema, Registry, RegistryConfig, SchemaId, SchemaText, URL, Version, registry_properties};
+use ottla_serdes::internal::{
+    Boxed, IdPlace, Notices, Permit, RegisteredSchema, Registry, RegistryConfig, SchemaId, SchemaText, URL, Version, registry_properties,
+    tell_of_read_rules,
+};
 use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 
@@ -16,8 +19,11 @@ use crate::error::RegistryError;
 /// soft deleted. A wrong path or a proxy also answers with 404, but with none of these.
 const ABSENT: [i32; 4] = [40401, 40402, 40403, 40404];
 
+const DISABLE_RULES: &str = "set ksql.schema.registry.rule.executors._default_.disabled=true";
+
 pub struct HttpRegistry {
     registry: Registry,
+    notices: Notices,
     /// The thread starts with the first request, and ends when the sender is dropped.
     thread: OnceLock<Result<(Handle, oneshot::Sender<()>), String>>,
 }
@@ -26,7 +32,7 @@ impl HttpRegistry {
     /// Takes `schema.registry.url` and the other properties of Confluent's clients. It does not connect.
     pub fn new(properties: BTreeMap<String, String>) -> Result<HttpRegistry, RegistryError> {
         let config = registry_properties(properties).and_then(|properties| RegistryConfig::new(&properties)).map_err(refusal)?;
-        Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new() })
+        Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new(), notices: Notices::default() })
     }
 
     /// Returns the asynchronous client that this registry calls.
@@ -100,14 +106,19 @@ async fn resolved(registry: &Registry, found: Result<RegisteredSchema, SerdesErr
 
 impl From<Registry> for HttpRegistry {
     fn from(registry: Registry) -> HttpRegistry {
-        HttpRegistry { registry, thread: OnceLock::new() }
+        HttpRegistry { registry, thread: OnceLock::new(), notices: Notices::default() }
     }
 }
 
 impl SchemaRegistry for HttpRegistry {
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
         let (registry, subject) = (self.registry.clone(), subject.map(str::to_owned));
-        self.call(Box::pin(async move { resolved(&registry, registry.schema(id, subject.as_deref()).await).await })).map_err(refusal)
+        let notices = self.notices.clone();
+        let request = async move {
+            let found = registry.schema(id, subject.as_deref()).await;
+            resolved(&registry, found.inspect(|found| tell_of_read_rules(&registry, id, found, &notices))).await
+        };
+        self.call(Box::pin(request)).map_err(refusal)
     }
 
     fn is_discovered(&self) -> bool {
@@ -123,6 +134,19 @@ impl SchemaRegistry for HttpRegistry {
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
         let (registry, subject, schema) = (self.registry.clone(), subject.to_owned(), schema.clone());
         self.call(Box::pin(async move { Ok(registry.register(&subject, &schema, false).await?.id.unwrap_or_default()) })).map_err(refusal)
+    }
+
+    fn check_rules(&self, subject: &str, id: i32) -> Result<(), RegistryError> {
+        let (registry, subject) = (self.registry.clone(), subject.to_owned());
+        let request = async move {
+            let permit = Permit::ask(&registry, Some(&subject), DISABLE_RULES).await?;
+            permit.frame(&registry.schema(SchemaId::Id(id), Some(&subject)).await?, IdPlace::Prefix, &[]).map(drop)
+        };
+        self.call(Box::pin(request)).map_err(refusal)
+    }
+
+    fn notices(&self) -> Vec<String> {
+        self.notices.take().into_iter().map(|notice| notice.text).collect()
     }
 
     fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError> {

@@ -47,6 +47,17 @@ pub trait SchemaRegistry: Send + Sync {
     /// Adds the schema to the subject unless it is there, and returns its id.
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError>;
 
+    /// Refuses to write with a schema if it, or the subject, has a rule that runs on a write. A
+    /// registry that keeps no rules refuses nothing.
+    fn check_rules(&self, _subject: &str, _id: i32) -> Result<(), RegistryError> {
+        Ok(())
+    }
+
+    /// Returns what is new to tell about the schemas with which records were read.
+    fn notices(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Refuses a schema that [`register`](Self::register) would find incompatible, and changes nothing.
     fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError>;
 

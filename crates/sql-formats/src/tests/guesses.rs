@@ -51,3 +51,16 @@ fn a_record_that_names_a_schema_gives_its_message() {
     assert_eq!((found.spec.format, found.columns, found.is_registered), (Format::Protobuf, columns("B STRING"), true));
     assert_refused(guess("t", Part::Value, &sample, None), "give the URL of the registry");
 }
+
+#[test]
+fn bytes_after_an_avro_value_are_not_passed_over() {
+    let registry = Arc::new(MemoryRegistry::default());
+    registry.import("t-key", &registered::text(SchemaType::Avro, r#""string""#), 1).unwrap();
+    let (whole, longer) = (&b"\0\0\0\0\x01\x06Ada"[..], &b"\0\0\0\0\x01\x06Ada\0\0\x01\x99\0\0\0\0"[..]);
+    let guessed = |part, bytes| guess("t", part, &[bytes], Some(&*registry)).unwrap();
+    assert_eq!([whole, longer].map(|bytes| guessed(Part::Key, bytes).spec.format), [Format::Avro, Format::Kafka]);
+    let found = guessed(Part::Value, whole);
+    let serde = Serde::new(&found.spec, Part::Value, &found.columns, Some(registry.clone())).unwrap();
+    assert_eq!(read(&serde, whole), Ok(vec!["Ada".into()]));
+    assert_refused(read(&serde, longer), "8 bytes follow the value");
+}

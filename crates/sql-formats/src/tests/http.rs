@@ -5,10 +5,10 @@ use std::net::TcpListener;
 
 use ottla_schema::SchemaType;
 
-use crate::{HttpRegistry, RegistryError, SchemaRegistry, SchemaText};
+use crate::{Fault, Format, FormatSpec, HttpRegistry, Part, RegistryError, SchemaRegistry, SchemaText, Serde};
 
-/// Checks a schema with a registry that gives each request the next of `answers`.
-fn check(answers: &[(u16, &'static str)]) -> Result<(), RegistryError> {
+/// Returns a registry that gives each request the next of `answers`.
+fn answering(answers: &[(u16, &'static str)]) -> HttpRegistry {
     let (listener, answers) = (TcpListener::bind("127.0.0.1:0").unwrap(), answers.to_vec());
     let registry = HttpRegistry::from_url(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
     std::thread::spawn(move || {
@@ -21,7 +21,11 @@ fn check(answers: &[(u16, &'static str)]) -> Result<(), RegistryError> {
             write!(stream.get_mut(), "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
         }
     });
-    registry.check("t-value", &SchemaText { schema_type: SchemaType::Avro, text: r#""int""#.into(), references: Vec::new() })
+    registry
+}
+
+fn check(answers: &[(u16, &'static str)]) -> Result<(), RegistryError> {
+    answering(answers).check("t-value", &SchemaText { schema_type: SchemaType::Avro, text: r#""int""#.into(), references: Vec::new() })
 }
 
 #[test]
@@ -31,4 +35,18 @@ fn a_check_refuses_an_incompatible_schema_unless_the_subject_has_it() {
     assert_eq!(check(&[incompatible, (200, r#"{"subject": "t-value", "id": 1, "version": 1, "schema": "\"int\""}"#)]), Ok(()));
     let refusal = check(&[incompatible, (404, r#"{"error_code": 40403, "message": "Schema not found"}"#)]);
     assert!(matches!(&refusal, Err(RegistryError::Refused(reason)) if reason.contains("TYPE_MISMATCH")), "{refusal:?}");
+}
+
+#[test]
+fn a_rule_of_writers_stops_a_query_and_skips_no_row() {
+    let plain = (200, r#"{"id": 1, "version": 1, "schema": "\"int\""}"#);
+    let ruled = (200, r#"{"id": 1, "version": 1, "schema": "\"int\"", "ruleSet": {"domainRules": [{"name": "hide"}]}}"#);
+    let (config, overriding) = ((200, "{}"), (200, r#"{"overrideRuleSet": {"domainRules": [{"name": "hide"}]}}"#));
+    // The requests are for the registration, the config, the latest version and the id.
+    for answers in [&[plain, overriding, plain][..], &[plain, config, ruled], &[plain, config, plain, ruled]] {
+        let registry = std::sync::Arc::new(answering(answers));
+        let serde = Serde::new(&FormatSpec::new(Format::Avro), Part::Value, &super::columns("A INT"), Some(registry)).unwrap();
+        let refusal = serde.to_bytes("t", &[1.into()]).unwrap_err();
+        assert!(refusal.fault == Fault::Setup && refusal.message.contains("the rule 'hide'"), "{refusal:?}");
+    }
 }

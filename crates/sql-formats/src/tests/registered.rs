@@ -102,6 +102,16 @@ fn a_message_is_chosen_by_its_name() {
 }
 
 #[test]
+fn a_record_without_a_path_is_read_if_its_schema_has_one_message() {
+    let read_by = |messages: &str| {
+        let registry = registry_with(SchemaType::Protobuf, &format!("syntax = \"proto3\"; message A {{ string a = 1; }} {messages}"));
+        read(&serde_with(&FormatSpec::new(Format::Protobuf), "A STRING", &registry), b"\0\0\0\0\x07\x0a\x02hi")
+    };
+    assert_eq!(read_by(""), Ok(vec!["hi".into()]));
+    assert_refused(read_by("message B {}"), "does not say which");
+}
+
+#[test]
 fn an_inserted_key_has_the_bytes_of_the_topics_keys() {
     let registry = Arc::new(MemoryRegistry::default());
     registry.import("t-key", &text(SchemaType::Avro, r#"["null", "int"]"#), 3).unwrap();

@@ -34,10 +34,16 @@ impl Plan for AvroPlan {
 
     fn read(&self, bytes: Bytes) -> Result<Data> {
         let mut input = Input { budget: Budget::of_record(bytes.len()), bytes };
-        match &self.root {
-            Some(root) if is_bare(root) => Ok(Data::new(root.schema.clone(), from_bytes(input.bytes, &root.schema)?)),
-            Some(root) => Ok(Data::new(root.schema.clone(), input.value(root)?)),
-            None => input.anything(0).map(Data::schemaless),
+        let data = match &self.root {
+            Some(root) if is_bare(root) => return Ok(Data::new(root.schema.clone(), from_bytes(input.bytes, &root.schema)?)),
+            Some(root) => Data::new(root.schema.clone(), input.value(root)?),
+            None => Data::schemaless(input.anything(0)?),
+        };
+        match input.bytes.len() {
+            left @ 1.. if self.options.refuses_leftovers => {
+                Err(ConnectError::data(format!("{left} bytes follow the value; another schema may have written it")))
+            }
+            _ => Ok(data),
         }
     }
 
@@ -237,6 +243,10 @@ fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: 
         }
         _ => node.schema.index_of(name),
     });
+    let type_name = match (member, value) {
+        (Some((name, _)), Value::Struct(own)) => own.schema().index_of(name).and_then(|at| own.schema().fields()[at].schema.name.as_ref()),
+        _ => None,
+    };
     let value = member.map_or(value, |(_, value)| value);
     let mut typed = branches.iter().enumerate().filter_map(|(index, branch)| Some((index, branch.as_ref()?)));
     if value.is_null() {
@@ -244,7 +254,10 @@ fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: 
         write_long(index as i64, out);
         return Ok(());
     }
-    let named = field.and_then(|field| typed.clone().nth(field));
+    // A member's name may lack its namespace, so `U` can be `a.U` in one union and `b.U` in another.
+    let has_type_name = |(_, branch): &(usize, &Node)| type_name.is_some() && branch.schema.name.as_ref() == type_name;
+    let by_field = field.and_then(|field| typed.clone().nth(field));
+    let named = by_field.filter(has_type_name).or_else(|| typed.clone().find(has_type_name)).or(by_field);
     let same_name = |(_, branch): &(usize, &Node)| matches!(value, Value::Struct(own) if own.schema().name == branch.schema.name);
     let (start, mut failure) = (out.len(), None);
     let chosen = named.or_else(|| typed.clone().find(same_name));

@@ -1,0 +1,176 @@
+//! Shows records as those of a schema file.
+//!
+//! Invariant: a position in a record gets its meaning from the schema that wrote the record. If that
+//! schema cannot be had, the file takes its place, and the user is told.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Once};
+
+use ottla_schema::{CodecOptions, Schema, SchemaType};
+
+use super::Decoded;
+use super::reader::{Messages, Reader};
+use crate::avro::resolution::{self, Surplus};
+use crate::avro::{self, Types};
+use crate::error::{Result, SerdesError, invalid_record};
+use crate::notices::Notices;
+use crate::registry::Registry;
+use crate::schema::expect_type;
+use crate::wire::{Framed, SchemaId};
+use crate::writers::Writers;
+
+pub(super) struct FileReader {
+    reader: Reader,
+    /// Whether the user has chosen the Protobuf message, so that the records' paths do not count.
+    has_chosen_message: bool,
+    normalized: Option<String>,
+    avro: Option<Result<Types>>,
+    pub(super) registry: Option<Registry>,
+    writers: Writers<Writer>,
+    unchecked_notice: Once,
+}
+
+/// How the records of one id become those of the file.
+enum Writer {
+    /// The schema is the file's, or its records name their fields themselves.
+    Alike,
+    Avro(Types),
+    /// Its messages, and for their paths those of the same messages in the file.
+    Protobuf(Messages, HashMap<Vec<i32>, Vec<i32>>),
+    Unusable(SerdesError),
+}
+
+impl FileReader {
+    pub(super) fn new(schema: &dyn Schema, options: &CodecOptions) -> Result<FileReader> {
+        Ok(FileReader {
+            reader: Reader::new(schema, options)?,
+            has_chosen_message: options.message.is_some(),
+            normalized: schema.normalized().ok(),
+            avro: (schema.schema_type() == SchemaType::Avro).then(|| avro::types(schema)),
+            registry: None,
+            writers: Writers::default(),
+            unchecked_notice: Once::new(),
+        })
+    }
+
+    pub(super) fn decode(
+        &self,
+        topic: &str,
+        framed: Option<Framed<'_>>,
+        bytes: &[u8],
+        notices: &Notices,
+        out: &mut Vec<u8>,
+    ) -> Result<Decoded> {
+        let bare = |out: &mut Vec<u8>| self.reader.read(None, &[], bytes, out);
+        let Some(framed) = framed else { return bare(out) };
+        // A bare Avro record can begin with a zero or a one too, and may fit in both ways.
+        if !framed.is_likely() {
+            return bare(out).or_else(|error| self.framed(topic, &framed, notices, out).map_err(|_| error));
+        }
+        self.framed(topic, &framed, notices, out).or_else(|error| match self.writers.get(topic, framed.id) {
+            Some(Ok(Writer::Avro(types))) if resolved(types, types, framed.data()).is_ok() => Err(error),
+            _ => bare(out).map_err(|_| error),
+        })
+    }
+
+    pub(super) fn misses(&self, topic: &str, id: SchemaId) -> bool {
+        self.registry.is_some() && self.writers.get(topic, id).is_none()
+    }
+
+    /// Takes the registry's schema for an id, and its size.
+    pub(super) fn learn(&mut self, topic: &str, id: SchemaId, fetched: Result<(Arc<dyn Schema>, usize)>, notices: &Notices) {
+        match fetched {
+            // Asking again would hold up a reader that can do without the registry.
+            Err(error) if !error.is_not_found() && !matches!(error, SerdesError::Schema(_)) => {
+                notices.warn(&format!("records are read as if the schema file had written them: {error}"));
+                self.registry = None;
+                self.unchecked_notice.call_once(|| {});
+            }
+            fetched => {
+                let writer = fetched.map(|(schema, size)| (self.writer(id, &*schema, notices).unwrap_or_else(Writer::Unusable), size));
+                self.writers.put(topic, id, writer);
+            }
+        }
+    }
+
+    fn writer(&self, id: SchemaId, schema: &dyn Schema, notices: &Notices) -> Result<Writer> {
+        expect_type(schema.schema_type(), self.reader.schema_type)?;
+        Ok(match schema.schema_type() {
+            SchemaType::Json => Writer::Alike,
+            SchemaType::Avro => match (avro::types(schema)?, &self.avro) {
+                (types, Some(Ok(own))) if types == *own => Writer::Alike,
+                (types, _) => Writer::Avro(types),
+            },
+            SchemaType::Protobuf => {
+                if schema.normalized().ok() != self.normalized {
+                    notices.warn(&format!("schema {id} differs from the schema file, whose fields are matched with it by their numbers"));
+                }
+                let written = Messages::of(schema);
+                let places = places(&written, &self.reader.messages);
+                Writer::Protobuf(written, places)
+            }
+        })
+    }
+
+    fn framed(&self, topic: &str, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+        let id = framed.id;
+        match self.writers.get(topic, id) {
+            Some(Ok(writer)) => self.written_by(writer, framed, notices, out).map_err(|error| error.about(format_args!("schema {id}"))),
+            None if self.registry.is_some() => Ok(Decoded::Miss),
+            unknown => {
+                let decoded = self.as_own(framed, notices, out)?;
+                if self.reader.schema_type != SchemaType::Json {
+                    self.unchecked_notice.call_once(|| match unknown {
+                        Some(Err(error)) => notices.warn(&format!("records are read as if the schema file had written them: {error}")),
+                        _ => notices.hint(&format!("records name schema {id}, which only a registry could compare with the schema file")),
+                    });
+                }
+                Ok(decoded)
+            }
+        }
+    }
+
+    /// Reads a record as if the file had written it.
+    fn as_own(&self, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+        if self.has_chosen_message {
+            return self.reader.messages.read(framed, notices, |_, data| self.reader.read(Some(framed.id), &[], data, out));
+        }
+        self.reader.framed(framed, notices, out)
+    }
+
+    fn written_by(&self, writer: &Writer, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+        let id = Some(framed.id);
+        match (writer, &self.avro) {
+            (Writer::Unusable(error), _) | (Writer::Avro(_), Some(Err(error))) => Err(error.clone()),
+            (Writer::Avro(types), Some(Ok(own))) => self.reader.read(id, &[], &resolved(types, own, framed.data())?, out),
+            (Writer::Protobuf(written, places), _) => written.read(framed, notices, |path, data| {
+                let name = written.names.get(path).ok_or_else(|| invalid_record("it has no message at the record's indexes"))?;
+                let lacking = || invalid_record(format_args!("the schema file has no message {name}; name the one to read it as"));
+                let place: &[i32] = if self.has_chosen_message { &[] } else { places.get(path).ok_or_else(lacking)? };
+                self.reader.read(id, place, data, out)
+            }),
+            _ => self.as_own(framed, notices, out),
+        }
+    }
+}
+
+fn resolved(writer: &Types, reader: &Types, data: &[u8]) -> Result<Vec<u8>> {
+    let mut out = Vec::with_capacity(data.len());
+    resolution::resolve_record(writer, reader, Surplus::Drop, data, &mut out)?;
+    if reader.is_only_bytes() {
+        resolution::drop_length(&mut out, 0);
+    }
+    Ok(out)
+}
+
+/// Finds each written message in the file by its full name, or else by a simple name that only one
+/// message there has.
+fn places(written: &Messages, own: &Messages) -> HashMap<Vec<i32>, Vec<i32>> {
+    let (mut by_full_name, mut by_simple_name) = (HashMap::new(), HashMap::new());
+    for (path, name) in &own.names {
+        by_full_name.insert(name.as_str(), path);
+        by_simple_name.entry(avro::names::simple(name)).and_modify(|only| *only = None).or_insert(Some(path));
+    }
+    let place = |name: &str| by_full_name.get(name).copied().or_else(|| *by_simple_name.get(avro::names::simple(name))?);
+    written.names.iter().filter_map(|(path, name)| Some((path.clone(), place(name)?.clone()))).collect()
+}

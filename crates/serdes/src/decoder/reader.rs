@@ -1,0 +1,85 @@
+//! Reads records with one schema, and finds the Protobuf message of each.
+
+use std::collections::HashMap;
+use std::sync::Once;
+
+use ottla_schema::protobuf::outline::message_name;
+use ottla_schema::{Codec, CodecOptions, Schema, SchemaType, limits};
+
+use super::Decoded;
+use crate::error::{Result, invalid_record, invalid_schema};
+use crate::notices::Notices;
+use crate::wire::{FIRST_MESSAGE, Framed, SchemaId};
+
+pub(super) struct Reader {
+    pub(super) schema_type: SchemaType,
+    codec: Box<dyn Codec>,
+    pub(super) messages: Messages,
+}
+
+impl Reader {
+    pub(super) fn new(schema: &dyn Schema, options: &CodecOptions) -> Result<Reader> {
+        let codec = schema.codec(options).map_err(invalid_schema)?;
+        Ok(Reader { schema_type: schema.schema_type(), codec, messages: Messages::of(schema) })
+    }
+
+    /// Reads a record that this schema has written.
+    pub(super) fn framed(&self, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+        match self.schema_type {
+            SchemaType::Protobuf => self.messages.read(framed, notices, |path, data| self.read(Some(framed.id), path, data, out)),
+            _ => self.read(Some(framed.id), &[], framed.data(), out),
+        }
+    }
+
+    pub(super) fn read(&self, id: Option<SchemaId>, path: &[i32], data: &[u8], out: &mut Vec<u8>) -> Result<Decoded> {
+        let before = out.len();
+        let decoded = self.codec.decode_counting(path, data, out).inspect_err(|_| out.truncate(before));
+        Ok(Decoded::Json { id, unknown_fields: decoded.map_err(invalid_record)? })
+    }
+}
+
+/// The messages of a Protobuf schema. A schema of another format has none.
+pub(super) struct Messages {
+    /// The full name at each path.
+    pub(super) names: HashMap<Vec<i32>, String>,
+    pathless_notice: Once,
+}
+
+impl Messages {
+    pub(super) fn of(schema: &dyn Schema) -> Messages {
+        let (mut names, mut parents) = (HashMap::new(), vec![Vec::new()]);
+        while let Some(parent) = parents.pop() {
+            for path in (0..).map(|index| [&parent[..], &[index]].concat()) {
+                let Some(name) = message_name(schema, &path) else { break };
+                names.insert(path.clone(), name);
+                parents.push(path);
+            }
+        }
+        Messages { names, pathless_notice: Once::new() }
+    }
+
+    /// Calls `read` with the path and the data of a record. If the record may lack its path, and the
+    /// likelier reading fails, it tries the other one.
+    pub(super) fn read(
+        &self,
+        framed: &Framed<'_>,
+        notices: &Notices,
+        mut read: impl FnMut(&[i32], &[u8]) -> Result<Decoded>,
+    ) -> Result<Decoded> {
+        let mut buffer = [0; limits::DEPTH];
+        let stated = framed.message(&mut buffer);
+        let Some(whole) = framed.without_path() else { return stated.and_then(|(path, data)| read(path, data)) };
+        let has_known_path = stated.as_ref().is_ok_and(|(path, _)| self.names.contains_key(*path));
+        let mut attempt = |follows_path: bool| {
+            if follows_path {
+                return stated.clone().and_then(|(path, data)| read(path, data));
+            }
+            read(FIRST_MESSAGE, whole).inspect(|_| self.pathless_notice.call_once(|| notices.warn(&pathless(framed.id))))
+        };
+        attempt(has_known_path).or_else(|error| attempt(!has_known_path).map_err(|_| error))
+    }
+}
+
+fn pathless(id: SchemaId) -> String {
+    format!("records of schema {id} do not say which Protobuf message they are, so they are read as the first, unless a flag names another")
+}

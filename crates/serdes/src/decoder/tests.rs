@@ -1,0 +1,123 @@
+//! Decoders with a schema file, whose registry's answers the tests give themselves.
+
+use std::sync::Arc;
+
+use ottla_schema::{SchemaType, Strictness};
+use proptest::prelude::*;
+
+use super::*;
+use crate::client::RegistryClient;
+
+const ID: &[u8] = b"\0\0\0\0\x07";
+
+fn schema(text: &str) -> Arc<dyn Schema> {
+    match text.strip_prefix("proto ") {
+        Some(text) => ottla_schema::parse(SchemaType::Protobuf, &format!("syntax = \"proto3\"; {text}"), &[], Strictness::Stored),
+        None => ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::Stored),
+    }
+    .unwrap()
+}
+
+fn record(fields: &[&str]) -> String {
+    let fields: Vec<String> = fields.iter().map(|name| format!(r#"{{"name": "{name}", "type": "int", "default": 9}}"#)).collect();
+    format!(r#"{{"type": "record", "name": "R", "fields": [{}]}}"#, fields.join(","))
+}
+
+fn local(file: &str) -> Decoder {
+    Decoder::local(&*schema(file), Part::Value, CodecOptions { plain_json: true, ..CodecOptions::default() }).unwrap()
+}
+
+/// Returns a decoder that has got this answer for the id 7. It sends no request.
+fn checked(file: &str, answer: Result<&str>) -> Decoder {
+    let mut decoder = local(file);
+    decoder.check_ids(&RegistryClient::new("http://registry.invalid").unwrap().0);
+    assert_eq!(decoder.missing("t", &[], ID), Some(SchemaId::Id(7)));
+    let Source::Local(reader) = &mut decoder.source else { unreachable!() };
+    reader.learn("t", SchemaId::Id(7), answer.map(|text| (schema(text), 1)), &decoder.notices);
+    decoder
+}
+
+fn shown(decoder: &Decoder, after_id: &[u8]) -> String {
+    let mut out = Vec::new();
+    let decoded = decoder.decode("t", &[], &[ID, after_id].concat(), &mut out);
+    decoded.map_or_else(|error| error.to_string(), |_| String::from_utf8(out).unwrap())
+}
+
+fn told(decoder: &Decoder) -> Vec<String> {
+    decoder.notices().take().into_iter().map(|notice| notice.text).collect()
+}
+
+#[test]
+fn a_bare_record_that_also_fits_after_five_bytes_is_read_whole() {
+    let decoder = local(r#"{"type":"record","name":"R","fields":[{"name":"a","type":"long"},{"name":"s","type":"string"}]}"#);
+    // The letter d is also the length 50, and so many letters follow it.
+    let note = format!("the d{}", "x".repeat(50));
+    for prefix in [&b""[..], ID] {
+        let mut out = Vec::new();
+        decoder.decode("t", &[], &[prefix, &[0, 110][..], note.as_bytes()].concat(), &mut out).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), format!(r#"{{"a":0,"s":"{note}"}}"#));
+    }
+}
+
+#[test]
+fn avro_fields_are_matched_with_the_writers_by_name() {
+    let decoder = checked(&record(&["credit", "new", "debit"]), Ok(&record(&["debit", "gone", "credit"])));
+    assert_eq!(shown(&decoder, &[2, 10, 4]), r#"{"credit":2,"new":9,"debit":1}"#);
+    assert_eq!(told(&decoder), [""; 0]);
+    assert_eq!(shown(&checked(r#""bytes""#, Ok(r#""string""#)), b"\x04hi"), r#""hi""#);
+    assert_eq!(shown(&checked(r#""string""#, Ok(r#""bytes""#)), b"hi"), r#""hi""#);
+}
+
+#[test]
+fn a_record_that_the_file_cannot_hold_is_not_read_in_another_way() {
+    // The id and the value would also fit the file as a bare record.
+    let six = record(&["a", "b", "c", "d", "e", "f"]);
+    assert_eq!(shown(&checked(&six, Ok(r#""int""#)), &[2]), "schema 7: int cannot be read as R");
+    assert_eq!(shown(&checked(r#""int""#, Ok("proto message M {}")), &[0]), "schema 7: the schema is of type PROTOBUF, and not AVRO");
+}
+
+#[test]
+fn an_id_that_cannot_be_checked_is_mentioned_once() {
+    let unknown = SerdesError::Registry { status: 404, error_code: 40403, message: "no schema 7".to_owned() };
+    for (decoder, expected) in [
+        (local(r#""int""#), "only a registry could compare"),
+        (checked(r#""int""#, Err(unknown)), "had written them: no schema 7"),
+        (checked(r#""int""#, Err(SerdesError::Unavailable("down".to_owned()))), "had written them: down"),
+    ] {
+        assert_eq!([shown(&decoder, &[2]), shown(&decoder, &[4])], ["1", "2"]);
+        assert!(matches!(&told(&decoder)[..], [notice] if notice.contains(expected)), "{expected}");
+    }
+}
+
+#[test]
+fn a_protobuf_message_is_found_in_the_file_by_its_name() {
+    let [paid, refunded] = ["message Paid { int32 paid = 1; }", "message Refunded { int32 refunded = 1; }"];
+    let decoder = checked(&format!("proto {refunded} {paid}"), Ok(&format!("proto package p; {paid} {refunded} message Lost {{}}")));
+    assert_eq!([shown(&decoder, &[0, 8, 1]), shown(&decoder, &[2, 2, 8, 1])], [r#"{"paid":1}"#, r#"{"refunded":1}"#]);
+    assert!(shown(&decoder, &[2, 4]).contains("the schema file has no message p.Lost"));
+    assert!(matches!(&told(&decoder)[..], [notice] if notice.starts_with("schema 7 differs from the schema file")));
+}
+
+const NESTED: &str = "proto message A { int32 a = 1; string s = 2; message B { message C { message D { int32 d = 1; } } } }";
+
+#[test]
+fn a_record_without_a_path_is_the_first_message_and_a_possible_path_comes_first() {
+    let decoder = checked(NESTED, Ok(NESTED));
+    assert_eq!(shown(&decoder, &[8, 0, 0, 0, 0, 8, 5]), r#"{"d":5}"#);
+    assert_eq!(told(&decoder), [""; 0]);
+    // These bytes are also the path of four indexes, at which the schema has no message.
+    assert_eq!(shown(&decoder, b"\x08\x02\x12\x02hj"), r#"{"a":2,"s":"hj"}"#);
+    assert_eq!(shown(&decoder, b""), r#"{"a":0,"s":""}"#);
+    assert!(matches!(&told(&decoder)[..], [notice] if notice.contains("read as the first")));
+    assert!(shown(&decoder, &[2, 2, 8, 5]).contains("no message at"));
+}
+
+#[test]
+fn a_first_message_reads_the_same_with_and_without_its_path() {
+    let (decoder, codec) = (local(NESTED), schema(NESTED).codec(&CodecOptions::default()).unwrap());
+    proptest!(|(a in any::<i32>(), s in "[a-z\0\u{2}]{0,12}")| {
+        let mut data = Vec::new();
+        codec.encode(&serde_json::json!({"a": a, "s": s}).to_string(), &mut data).unwrap();
+        prop_assert_eq!(shown(&decoder, &data), shown(&decoder, &[&[0], &data[..]].concat()));
+    });
+}

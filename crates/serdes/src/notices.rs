@@ -1,0 +1,58 @@
+//! What readers have to tell the user about records that they could read. Each text is told once.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use crate::cache::lock;
+use crate::error::excerpt;
+
+/// Further notices are dropped, because a topic may have any number of schemas.
+const MOST: usize = 20;
+
+/// One line for the user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    pub text: String,
+    /// Whether nothing is known to be amiss, so that a quiet tool leaves it out.
+    pub is_hint: bool,
+}
+
+/// The notices of some readers. Clones share them.
+#[derive(Clone, Default)]
+pub struct Notices(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    has_new: AtomicBool,
+    /// All texts so far, and the notices that nobody has taken.
+    lists: Mutex<(HashSet<String>, Vec<Notice>)>,
+}
+
+impl Notices {
+    /// Returns the new notices. Without any it takes no lock, so it may follow each record.
+    pub fn take(&self) -> Vec<Notice> {
+        if !self.0.has_new.load(Ordering::Relaxed) {
+            return Vec::new();
+        }
+        let mut lists = lock(&self.0.lists);
+        self.0.has_new.store(false, Ordering::Relaxed);
+        std::mem::take(&mut lists.1)
+    }
+
+    pub(crate) fn warn(&self, text: &str) {
+        self.add(Notice { text: excerpt(text), is_hint: false });
+    }
+
+    pub(crate) fn hint(&self, text: &str) {
+        self.add(Notice { text: excerpt(text), is_hint: true });
+    }
+
+    fn add(&self, notice: Notice) {
+        let (told, new) = &mut *lock(&self.0.lists);
+        if told.len() < MOST && told.insert(notice.text.clone()) {
+            new.push(notice);
+            self.0.has_new.store(true, Ordering::Relaxed);
+        }
+    }
+}

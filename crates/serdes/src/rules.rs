@@ -1,0 +1,156 @@
+//! The rules of data contracts, such as the encryption of fields. Confluent's clients run them, and
+//! ottla runs none.
+//!
+//! Invariant: the [`Frame`] of a registered schema comes only from a [`Permit`], so no writer leaves
+//! out a rule unless the user has set [`RULES_DISABLED`](crate::config::RULES_DISABLED).
+
+use std::collections::HashSet;
+
+use serde_json::Value;
+
+use crate::entities::{RegisteredSchema, Version};
+use crate::error::{Boxed, Result, SerdesError, excerpt};
+use crate::notices::Notices;
+use crate::registry::Registry;
+use crate::wire::{Frame, IdPlace, SchemaId};
+
+/// The advice for a writer that takes the properties of the registry's client as they are.
+pub const DISABLE_RULES: &str = "set rule.executors._default_.disabled=true";
+
+/// The lists of a rule set.
+const PHASES: [&str; 3] = ["domainRules", "encodingRules", "migrationRules"];
+
+/// Shows that a subject asks for no rule on a write, and gives the frames of its schemas.
+#[derive(Clone, Copy, Debug)]
+pub struct Permit {
+    /// How the user turns rules off, or `None` if they are off.
+    advice: Option<&'static str>,
+}
+
+impl Permit {
+    /// Refuses a subject whose next version would get a rule that runs on a write: from its latest
+    /// version, or from the default and override of its config. An older version without that rule
+    /// would put the same secrets into the same topic.
+    ///
+    /// `advice` tells the user how to turn rules off. A refusal is a [`SerdesError::Config`].
+    pub fn ask<'a>(registry: &'a Registry, subject: Option<&'a str>, advice: &'static str) -> Boxed<'a, Result<Permit>> {
+        Box::pin(async move {
+            if registry.ignores_rules() {
+                return Ok(Permit::without_registry());
+            }
+            let config = if_readable(registry.config(subject, true).await)?.flatten().unwrap_or_default();
+            let latest = match subject {
+                Some(subject) => if_readable(registry.own_version(subject, Version::Latest, false).await)?,
+                None => None,
+            };
+            let layers = [&config["defaultRuleSet"], latest.as_ref().map_or(&Value::Null, rule_set), &config["overrideRuleSet"]];
+            let permit = Permit { advice: Some(advice) };
+            permit.check(&subject.map_or("the registry's config".to_owned(), |subject| format!("subject {subject}")), &layers)?;
+            Ok(permit)
+        })
+    }
+
+    /// For an id that the user has given without a registry, of whose rules nothing can be known.
+    pub fn without_registry() -> Permit {
+        Permit { advice: None }
+    }
+
+    /// Returns what each record of a schema gets, unless the schema has a rule that runs on a
+    /// write. `path` is empty unless the record is a Protobuf message.
+    pub fn frame(self, registered: &RegisteredSchema, place: IdPlace, path: &[i32]) -> Result<Frame> {
+        self.check(&registered.id.map_or("the schema".to_owned(), |id| format!("schema {id}")), &[rule_set(registered)])?;
+        match (place, registered.id) {
+            (IdPlace::Header(part), _) => Frame::in_header(part, registered.guid, path),
+            (IdPlace::Prefix, Some(id)) => Ok(Frame::in_front(id, path)),
+            (IdPlace::Prefix, None) => Err(SerdesError::Protocol("the registry has not named the schema's id".to_owned())),
+        }
+    }
+
+    fn check(self, owner: &str, layers: &[&Value]) -> Result<()> {
+        let Some((advice, rule)) = self.advice.zip(first_rule(layers, runs_on_write)) else { return Ok(()) };
+        Err(SerdesError::Config(excerpt(&format!(
+            "{owner} has the rule {rule} for every write, and ottla runs no rules; use a client that does, or {advice} to write without it"
+        ))))
+    }
+}
+
+/// Adds a notice if the schema that wrote a record has a rule for readers, unless rules are off.
+pub fn tell_of_read_rules(registry: &Registry, id: SchemaId, registered: &RegisteredSchema, notices: &Notices) {
+    if let Some(rule) = first_rule(&[rule_set(registered)], |mode| mode != "WRITE").filter(|_| !registry.ignores_rules()) {
+        notices.warn(&format!(
+            "schema {id} has the rule {rule} for readers, and ottla runs no rules; its records are shown as they are stored"
+        ));
+    }
+}
+
+fn rule_set(registered: &RegisteredSchema) -> &Value {
+    registered.others.get("ruleSet").unwrap_or(&Value::Null)
+}
+
+/// A mode that a later registry adds counts too.
+fn runs_on_write(mode: &str) -> bool {
+    !matches!(mode, "READ" | "UPGRADE" | "DOWNGRADE" | "UPDOWN")
+}
+
+/// Names an enabled rule whose mode is `wanted`. A rule replaces the one of its name in an earlier
+/// layer. The JSON is not parsed as a whole, because a word that is new here must hide no rule.
+fn first_rule(layers: &[&Value], wanted: fn(&str) -> bool) -> Option<String> {
+    // Clients skip these rules too, because another party runs them, or none.
+    if matches!(layers.iter().rev().find_map(|layer| layer["enableAt"].as_str()), Some("GATEWAY" | "SERVER" | "NONE")) {
+        return None;
+    }
+    let mut seen = HashSet::new();
+    for (layer, phase) in layers.iter().rev().flat_map(|layer| PHASES.map(|phase| (layer, phase))) {
+        for rule in layer[phase].as_array().into_iter().flatten() {
+            let name = rule["name"].as_str().unwrap_or_default();
+            if seen.insert((phase, name)) && rule["disabled"] != true && wanted(rule["mode"].as_str().unwrap_or("WRITEREAD")) {
+                return Some(format!("'{name}' ({})", rule["type"].as_str().unwrap_or_default()));
+            }
+        }
+    }
+    None
+}
+
+/// Returns `None` for what a registry lacks, or does not show to a user who may only write.
+fn if_readable<T>(answer: Result<T>) -> Result<Option<T>> {
+    match answer {
+        Err(SerdesError::Registry { status: 401 | 403..=405 | 501, .. }) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn refuses(layers: &[Value]) -> bool {
+        first_rule(&layers.iter().collect::<Vec<_>>(), runs_on_write).is_some()
+    }
+
+    #[test]
+    fn only_an_enabled_rule_of_writers_counts() {
+        for (rule_set, expected) in [
+            (json!({"domainRules": [{"name": "r", "type": "CEL"}]}), true),
+            (json!({"domainRules": [{"name": "r", "mode": "WRITE"}], "enableAt": "CLIENT"}), true),
+            (json!({"encodingRules": [{"name": "r", "mode": "WRITEREAD", "disabled": false}]}), true),
+            (json!({"domainRules": [{"name": "q", "mode": "READ"}, {"name": "r", "mode": "NEW", "kind": "NEW"}]}), true),
+            (json!({"domainRules": [{"name": "r", "mode": "READ"}]}), false),
+            (json!({"domainRules": [{"name": "r", "disabled": true}]}), false),
+            (json!({"domainRules": [{"name": "r"}], "enableAt": "GATEWAY"}), false),
+            (json!({"migrationRules": [{"name": "r", "mode": "UPDOWN"}]}), false),
+            (Value::Null, false),
+        ] {
+            assert_eq!(refuses(std::slice::from_ref(&rule_set)), expected, "{rule_set}");
+        }
+    }
+
+    #[test]
+    fn a_later_layer_replaces_only_the_rule_of_its_name() {
+        let layer = |name: &str, disabled: bool| json!({"domainRules": [{"name": name, "disabled": disabled}]});
+        assert!(!refuses(&[layer("a", false), Value::Null, layer("a", true)]));
+        assert!(refuses(&[layer("a", true), layer("a", false)]));
+        assert!(refuses(&[layer("a", false), layer("b", true)]));
+    }
+}

@@ -1,0 +1,84 @@
+//! Writers refuse the rules of data contracts, which ottla does not run, and readers name them.
+//! Connect's converters, SQL and the web console have such tests of their own.
+
+use ottla::serdes::{RegistryClient, Schema, SchemaChoice, Serializer};
+use serde_json::{Value, json};
+
+use super::console::{ALL, done, refused, run, tool};
+use super::{Registry, start};
+
+const TEXT: &str = "\"string\"";
+const DISABLED: &str = "rule.executors._default_.disabled";
+
+fn encryption() -> Value {
+    json!({"domainRules": [{"name": "hide", "kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD"}]})
+}
+
+fn tell(registry: &Registry, method: &str, path: &str, body: Value) -> Value {
+    let (status, answer) = registry.call(method, path, Some(&body));
+    assert_eq!(status, 200, "{path}: {answer}");
+    answer
+}
+
+#[tokio::test]
+async fn no_writer_leaves_out_a_rule_wherever_it_comes_from() -> anyhow::Result<()> {
+    let (broker, registry) = start();
+    let dir = tempfile::tempdir()?;
+    let file = dir.path().join("text.avsc");
+    std::fs::write(&file, TEXT)?;
+    let (file, url) = (file.display(), &registry.url);
+    // The global config comes last, because it holds for the other topics too.
+    for (topic, method, path, body) in [
+        ("own", "POST", "/subjects/own-value/versions", json!({"schema": TEXT, "ruleSet": encryption()})),
+        ("default", "PUT", "/config/default-value", json!({"defaultRuleSet": encryption()})),
+        ("global", "PUT", "/config", json!({"overrideRuleSet": encryption()})),
+    ] {
+        broker.connect().create_topic(topic, 1);
+        // This version has no rule, and a look-up of the text finds it.
+        let id = registry.register(&format!("{topic}-value"), "AVRO", TEXT);
+        tell(&registry, method, path, body);
+        let write = |line: &str| tool(&broker, &format!("{line} --topic {topic} --schema-registry {url}")).input(b"\"SECRET\"\n");
+        for line in [
+            "console-producer".to_owned(),
+            "console-producer --value-schema-version 1".to_owned(),
+            format!("console-producer --value-schema-id {id}"),
+            format!("console-producer --value-schema {file}"),
+            format!("console-producer --value-schema {file} --no-register"),
+            format!("console-producer --value-schema {file} --value-schema-id {id}"),
+            format!("console-producer --tombstone --key-subject {topic}-value"),
+            format!("avro-console-producer --reader-property value.schema={TEXT}"),
+        ] {
+            refused(write(&line), &["the rule 'hide' (ENCRYPT)", "--ignore-rules"]).await;
+        }
+        for choice in [SchemaChoice::Register, SchemaChoice::LookUp, SchemaChoice::Latest] {
+            for disabled in ["false", "true"] {
+                let client = RegistryClient::from_properties([("schema.registry.url", url.as_str()), (DISABLED, disabled)])?;
+                let serializer = Serializer::avro(&client, &Schema::avro(TEXT)?)?.schema_choice(choice);
+                let written = serializer.serialize(topic, &"SECRET".to_owned()).await;
+                assert_eq!(written.is_err_and(|error| error.to_string().contains(DISABLED)), disabled == "false", "{topic}, {choice:?}");
+            }
+        }
+        let stored = || done(tool(&broker, &format!("console-consumer --topic {topic} {ALL}")));
+        assert_eq!(stored().await, "");
+        done(write("console-producer --ignore-rules")).await;
+        done(write(&format!("avro-console-producer --reader-property value.schema={TEXT} --reader-property {DISABLED}=true"))).await;
+        assert_eq!(stored().await.matches("SECRET").count(), 2);
+    }
+    let unregistered = tool(&broker, &format!("console-producer --topic new --schema-registry {url} --value-schema {file}"));
+    refused(unregistered.input(b"\"SECRET\"\n"), &["the rule 'hide'"]).await;
+    assert_eq!(registry.call("GET", "/subjects/new-value/versions", None).0, 404);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_rules_of_a_schema_count_under_any_subject_and_a_reader_names_them_once() {
+    let (broker, registry) = start();
+    broker.connect().create_topic("t", 1);
+    let id = tell(&registry, "POST", "/subjects/other/versions", json!({"schema": TEXT, "ruleSet": encryption()}))["id"].clone();
+    let flags = format!("--topic t --schema-registry {}", registry.url);
+    let write = |rest: &str| tool(&broker, &format!("console-producer {flags} --value-schema-id {id}{rest}")).input(b"\"a\"\n\"b\"\n");
+    refused(write(""), &[&format!("schema {id} has the rule 'hide'")]).await;
+    done(write(" --ignore-rules")).await;
+    let (code, out, err) = run(tool(&broker, &format!("console-consumer {flags} {ALL} --where true"))).await;
+    assert_eq!((code, &*out, err.matches("'hide' (ENCRYPT) for readers").count()), (Some(0), "\"a\"\n\"b\"\n", 1), "{err}");
+}
