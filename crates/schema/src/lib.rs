@@ -12,6 +12,7 @@
 pub mod avro;
 pub mod compatibility;
 pub mod fields;
+pub mod hazards;
 pub mod identity;
 pub mod json;
 pub mod limits;

@@ -11,6 +11,7 @@
 //! | `types`, `parser`, `names`, `defaults` | the model of a schema, and which texts are valid |
 //! | `printer`, `normalize` | the canonical, resolved and normalized texts |
 //! | `resolution`, `findings` | whether a reader reads a writer, and the words for why not |
+//! | `hazards` | what a reader reads, but as another value |
 //! | `plan`, `decode`, `encode` | records, with `scalar`, `logical`, `union` and `map_order` |
 //! | `validate` | whether bytes are a record, without converting them |
 
@@ -18,6 +19,7 @@ mod decode;
 mod defaults;
 mod encode;
 mod findings;
+pub(crate) mod hazards;
 mod logical;
 mod map_order;
 mod names;
@@ -49,6 +51,13 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
     let types = parser::parse(text, dependencies, strictness)?;
     let canonical = printer::print(&types, types.root, Style::Canonical)?;
     Ok(Arc::new(AvroSchema { types: Arc::new(types), canonical, dependencies: dependencies.to_vec(), strictness }))
+}
+
+/// Returns a schema's text as standard JSON, or `None` if it is not JSON even with comments allowed.
+pub fn without_comments(schema: &str) -> Option<String> {
+    let mut out = Vec::new();
+    text::value(&mut out, &syntax::read(schema, syntax::Dialect::Schema).ok()?.kept(2 * crate::limits::DEPTH)?);
+    String::from_utf8(out).ok()
 }
 
 #[derive(Debug)]

@@ -3,8 +3,6 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use indexmap::IndexSet;
-
 use super::text::{Json, Reader, excerpt};
 use crate::limits;
 use crate::model::{Dependency, SchemaError};
@@ -206,17 +204,24 @@ impl<'a> Documents<'a> {
         found.map(Target::Schema).ok_or_else(|| format!("'{}' points to nothing", excerpt(reference)))
     }
 
-    /// Returns the documents that are referred to and missing, each once and as it is written.
-    pub(super) fn missing(&self) -> Result<Vec<String>, SchemaError> {
-        let mut names = IndexSet::new();
-        for (schema, reference) in &self.references {
+    /// Returns the URI against which the `$ref` of a subschema is resolved.
+    pub(super) fn base(&self, schema: &Json) -> &str {
+        &self.scope(schema).base
+    }
+
+    /// Returns the URIs of the documents and of the subschemas with an `$id`.
+    pub(super) fn ids(&self) -> impl Iterator<Item = &str> {
+        self.resources.keys().map(String::as_str).filter(|uri| !uri.is_empty() && !uri.contains('#'))
+    }
+
+    /// Returns the subschemas that refer to a missing document, each with the address as it is
+    /// written and as it is resolved.
+    pub(super) fn missing(&self) -> impl Iterator<Item = Result<(&'a Json, &'a str, String), SchemaError>> {
+        let resolved = self.references.iter().map(|&(schema, reference)| {
             let address = without_fragment(reference);
-            let uri = join(&self.scope(schema).base, address)?;
-            if !self.resources.contains_key(&uri) && meta_schema(&uri).is_none() {
-                names.insert(address);
-            }
-        }
-        Ok(names.into_iter().map(str::to_owned).collect())
+            join(self.base(schema), address).map(|uri| (schema, address, uri))
+        });
+        resolved.filter(|found| !matches!(found, Ok((_, _, uri)) if self.resources.contains_key(uri) || meta_schema(uri).is_some()))
     }
 }
 
@@ -247,7 +252,7 @@ fn percent_decoded(text: &str) -> String {
 }
 
 /// Splits a URI into its scheme with the authority, and its path.
-fn split_origin(uri: &str) -> (&str, &str) {
+pub(super) fn split_origin(uri: &str) -> (&str, &str) {
     let scheme = uri.find([':', '/']).filter(|at| uri[*at..].starts_with(':')).map_or(0, |at| at + 1);
     let authority = uri[scheme..].strip_prefix("//").map_or(0, |rest| 2 + rest.find('/').unwrap_or(rest.len()));
     uri.split_at(scheme + authority)
@@ -255,7 +260,7 @@ fn split_origin(uri: &str) -> (&str, &str) {
 
 /// Resolves `address` against `base`. Unlike in RFC 3986 the base may be relative, because the name
 /// of a reference can be any text.
-fn join(base: &str, address: &str) -> Result<String, SchemaError> {
+pub(super) fn join(base: &str, address: &str) -> Result<String, SchemaError> {
     if base.len() + address.len() > limits::JSON_URI_BYTES {
         return Err(SchemaError::TooLarge(format!("the URI '{}' exceeds {} bytes", excerpt(address), limits::JSON_URI_BYTES)));
     }

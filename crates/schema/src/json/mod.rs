@@ -4,6 +4,7 @@
 //! turns it into a `graph`; `compare` holds two graphs against each other, and `report` words the
 //! result. `codec` validates records against the `bundle` of a schema and its dependencies, within
 //! the steps that `meter`, `tolls` and `matching` count. `tags` finds and edits tags.
+//! `hazards` looks where the registry's comparison does not, and `links` serves the loading of files.
 
 mod assertions;
 mod bundle;
@@ -12,6 +13,8 @@ mod compare;
 mod decimal;
 mod documents;
 mod graph;
+pub(crate) mod hazards;
+pub mod links;
 mod load;
 mod matching;
 mod meter;
@@ -25,6 +28,8 @@ mod tolls;
 
 use std::any::Any;
 use std::sync::Arc;
+
+use indexmap::IndexSet;
 
 use self::codec::JsonCodec;
 use self::documents::Documents;
@@ -57,8 +62,8 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
 /// Returns the other documents that a schema refers to: each once, as its `$ref` spells it, and
 /// without the fragment. A [`Dependency`] of that name satisfies the `$ref`.
 pub fn external_references(text: &str) -> Result<Vec<String>, SchemaError> {
-    crate::limits::check_size(text, &[])?;
-    Documents::new(&documents::read(text)?, &[])?.missing()
+    let written: IndexSet<String> = links::Links::of(text)?.references.into_iter().map(|link| link.written).collect();
+    Ok(written.into_iter().collect())
 }
 
 impl JsonSchema {

@@ -9,6 +9,7 @@ mod codec;
 mod compare;
 mod descriptor;
 mod features;
+pub(crate) mod hazards;
 mod names;
 mod normalize;
 mod number;

@@ -1,0 +1,223 @@
+//! Each change here is one that the registry calls compatible.
+
+use std::sync::Arc;
+
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::{Direction, between, tags, within};
+use crate::compatibility::Policy;
+use crate::{Dependency, Schema, SchemaType, Strictness};
+
+fn parse(schema_type: SchemaType, text: &str) -> Arc<dyn Schema> {
+    crate::parse(schema_type, text, &[], Strictness::New).unwrap_or_else(|error| panic!("{error}: {text}"))
+}
+
+fn record(fields: Value) -> Arc<dyn Schema> {
+    parse(SchemaType::Avro, &json!({"type": "record", "name": "R", "fields": fields}).to_string())
+}
+
+fn proto(declarations: &str) -> Arc<dyn Schema> {
+    parse(SchemaType::Protobuf, &format!("syntax = \"proto3\"; {declarations}"))
+}
+
+fn json_schema(schema: &Value) -> Arc<dyn Schema> {
+    parse(SchemaType::Json, &schema.to_string())
+}
+
+/// Returns the kind and the field of each hazard for the new schema as the reader.
+#[track_caller]
+fn found(old: &dyn Schema, new: &dyn Schema) -> String {
+    assert_eq!(new.incompatibilities(old, Policy::Strict).unwrap(), []);
+    assert_eq!(between(new, new, Direction::Backward, Policy::Strict).unwrap(), []);
+    let hazards = between(new, old, Direction::Backward, Policy::Strict).unwrap();
+    hazards.iter().map(|hazard| format!("{} {}", hazard.kind, hazard.field)).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn an_avro_value_that_changes_its_meaning_is_found_wherever_it_stands() {
+    let decimal = |precision: u8, scale: u8| json!({"type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale});
+    let logical = |of: &str, name: &str| json!({"type": of, "logicalType": name});
+    let debezium = |name: &str| json!({"type": "long", "connect.name": format!("io.debezium.time.{name}")});
+    let suits = |symbols: &[&str]| json!({"type": "enum", "name": "E", "symbols": symbols, "default": "A"});
+    let millis = logical("long", "timestamp-millis");
+    let changes = [
+        (decimal(9, 4), decimal(9, 2), "DECIMAL_SCALE_CHANGED"),
+        (decimal(9, 2), decimal(5, 2), "DECIMAL_PRECISION_NARROWED"),
+        (decimal(5, 2), decimal(9, 2), ""),
+        (decimal(9, 2), json!("string"), "LOGICAL_TYPE_CHANGED"),
+        (millis.clone(), logical("long", "timestamp-micros"), "LOGICAL_TYPE_CHANGED"),
+        (millis.clone(), logical("long", "local-timestamp-millis"), "LOGICAL_TYPE_CHANGED"),
+        (logical("int", "date"), millis.clone(), "LOGICAL_TYPE_CHANGED"),
+        (json!("long"), millis, "LOGICAL_TYPE_CHANGED"),
+        (debezium("Timestamp"), debezium("MicroTimestamp"), "LOGICAL_TYPE_CHANGED"),
+        (logical("string", "uuid"), json!("string"), ""),
+        (json!("long"), json!("double"), "LOSSY_PROMOTION"),
+        (json!("bytes"), json!("string"), "LOSSY_PROMOTION"),
+        (json!("int"), json!("long"), ""),
+        (suits(&["A", "B"]), suits(&["A"]), "ENUM_SYMBOL_REMOVED"),
+        (suits(&["A"]), suits(&["B", "A"]), ""),
+    ];
+    type Wrap = fn(&Value) -> Value;
+    let places: [(Wrap, &str); 4] = [
+        (Value::clone, "R.a"),
+        (|of| json!(["null", of]), "R.a"),
+        (|of| json!({"type": "map", "values": {"type": "array", "items": of}}), "R.a[][]"),
+        (|of| json!(["null", {"type": "record", "name": "In", "fields": [{"name": "b", "type": of}, {"name": "r", "type": "R"}]}]), "In.b"),
+    ];
+    for (old, new, kind) in &changes {
+        for (wrap, field) in places {
+            let [old, new] = [old, new].map(|of| record(json!([{"name": "a", "type": wrap(of)}])));
+            assert_eq!(found(&*old, &*new), if kind.is_empty() { String::new() } else { format!("{kind} {field}") }, "{}", new.canonical());
+        }
+    }
+}
+
+#[test]
+fn an_avro_field_keeps_its_values_under_a_new_name_only_with_an_alias() {
+    let old = record(json!([{"name": "mail", "type": "string"}]));
+    assert_eq!(found(&*old, &*record(json!([{"name": "email", "type": ["null", "string"], "default": null}]))), "FIELD_RENAMED R.email");
+    assert_eq!(found(&*old, &*record(json!([{"name": "email", "type": "string", "aliases": ["mail"]}]))), "");
+    assert_eq!(found(&*old, &*record(json!([{"name": "note", "type": "string", "default": ""}, {"name": "mail", "type": "string"}]))), "");
+}
+
+#[test]
+fn an_older_reader_may_meet_newer_symbols() {
+    let suits =
+        |symbols: &[&str]| record(json!([{"name": "a", "type": {"type": "enum", "name": "E", "symbols": symbols, "default": "A"}}]));
+    assert_eq!(between(&*suits(&["A"]), &*suits(&["A", "B"]), Direction::Forward, Policy::Strict).unwrap(), []);
+}
+
+#[test]
+fn a_protobuf_number_that_changes_its_meaning_is_found() {
+    for (old, new, expected) in [
+        ("string a = 1; string b = 2;", "string a = 2; string b = 1;", "FIELD_NUMBER_CHANGED M.a, FIELD_NUMBER_CHANGED M.b"),
+        ("string a = 1;", "string a = 3;", "FIELD_NUMBER_CHANGED M.a"),
+        ("string a = 1;", "string renamed = 1; int32 added = 2;", ""),
+        ("int64 cents = 1;", "bool is_paid = 1;", "FIELD_NUMBER_REUSED M.is_paid"),
+        ("reserved 2 to 4;", "string a = 3;", "RESERVED_NUMBER_USED M.a"),
+        ("int64 a = 1;", "int32 a = 1;", "TYPE_NARROWED M.a"),
+        ("map<string, int32> a = 1;", "map<string, uint64> a = 1;", "TYPE_NARROWED M.a"),
+        ("bytes a = 1;", "string a = 1;", "TYPE_NARROWED M.a"),
+        ("uint32 a = 1; string b = 2;", "int64 a = 1; bytes b = 2;", ""),
+        ("repeated string a = 1;", "string a = 1;", "REPEATED_TO_SINGLE M.a"),
+        ("enum E { A = 0; B = 1; C = 2; }", "enum E { A = 0; B = 2; }", "ENUM_NUMBER_CHANGED E.B"),
+        ("enum E { A = 0; B = 1; }", "enum E { A = 0; }", "ENUM_SYMBOL_REMOVED E.B"),
+        ("message N { M m = 1; sint64 a = 2; }", "message N { M m = 1; sint32 a = 2; }", "TYPE_NARROWED N.a"),
+    ] {
+        let [old, new] = [old, new].map(|fields| proto(&format!("message M {{ {fields} }}")));
+        assert_eq!(found(&*old, &*new), expected, "{}", new.canonical());
+    }
+    let [old, new] = [1, 2].map(|n| parse(SchemaType::Protobuf, &format!("message M {{ optional int32 a = 1 [default = {n}]; }}")));
+    assert_eq!(found(&*old, &*new), "DEFAULT_CHANGED M.a");
+}
+
+#[test]
+fn a_protobuf_import_is_searched_too() {
+    let [old, new] = ["int64 units = 1; int64 nanos = 2;", "int64 units = 2; int64 nanos = 1;"].map(|fields| {
+        let money = Dependency { name: "m.proto".to_owned(), text: format!("syntax = \"proto3\"; message Money {{ {fields} }}").into() };
+        let text = "syntax = \"proto3\"; import \"m.proto\"; message M { Money total = 1; }";
+        crate::parse(SchemaType::Protobuf, text, &[money], Strictness::New).unwrap()
+    });
+    assert_eq!(found(&*old, &*new), "FIELD_NUMBER_CHANGED Money.units, FIELD_NUMBER_CHANGED Money.nanos");
+}
+
+#[test]
+fn a_number_that_a_compiler_would_refuse_is_found_without_an_earlier_version() {
+    for (declarations, expected) in [
+        ("message M { message N { string a = 1; oneof o { string b = 1; } } }", &["NUMBER_USED_TWICE"][..]),
+        ("message M { reserved 1; string a = 1; }", &["RESERVED_NUMBER_USED"]),
+        ("enum E { A = 0; B = 0; }", &["NUMBER_USED_TWICE"]),
+        ("enum E { option allow_alias = true; A = 0; B = 0; }", &[]),
+    ] {
+        assert_eq!(within(&*proto(declarations)).unwrap().iter().map(|hazard| hazard.kind).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
+fn a_stricter_json_schema_is_found_where_the_registry_does_not_look() {
+    let closed = |names: Value| json!({"properties": names, "additionalProperties": false});
+    let changes = [
+        (json!({"type": "string"}), json!({"type": "integer"}), "TYPE_CHANGED a"),
+        (json!({"type": "integer"}), json!({"type": ["number", "null"]}), ""),
+        (json!({"required": ["x"]}), json!({"required": ["x", "y"]}), "REQUIRED_ADDED a.y"),
+        (json!({"enum": [1, 2]}), json!({"const": 1}), "ENUM_NARROWED a"),
+        (json!({"maxLength": 5}), json!({"maxLength": 3}), "CONSTRAINT_CHANGED a"),
+        (json!({"maxLength": 3, "minLength": 2}), json!({"maxLength": 5}), ""),
+        (json!({"type": "string"}), json!({"type": "string", "pattern": "^a"}), "CONSTRAINT_ADDED a"),
+        (json!({"type": "string"}), json!({"type": ["string", "integer"], "minimum": 1}), ""),
+        (json!({"format": "date"}), json!({"format": "date-time"}), "CONSTRAINT_CHANGED a"),
+        (json!({"items": {"type": "number"}}), json!({"items": {"type": "integer"}}), "TYPE_CHANGED a[]"),
+        (closed(json!({"x": {}, "y": {}})), closed(json!({"x": {}})), "PROPERTY_FORBIDDEN a.y"),
+        (
+            json!({"oneOf": [{"type": "null"}, {"maximum": 2}]}),
+            json!({"oneOf": [{"maximum": 1}, {"type": "null"}]}),
+            "CONSTRAINT_CHANGED a",
+        ),
+    ];
+    let places: [fn(&Value) -> Value; 3] = [
+        |of| json!({"properties": {"a": {"$ref": "#/definitions/b"}}, "definitions": {"b": {"$ref": "#/definitions/c"}, "c": of}}),
+        |of| json!({"if": {"required": ["k"]}, "then": {"properties": {"a": of}}}),
+        |of| json!({"type": "object", "if": {"required": ["k"]}, "else": {"allOf": [{"properties": {"a": of}}]}}),
+    ];
+    for (old, new, expected) in &changes {
+        for wrap in places {
+            assert_eq!(found(&*json_schema(&wrap(old)), &*json_schema(&wrap(new))), *expected, "{}", wrap(new));
+        }
+    }
+}
+
+#[test]
+fn a_branch_may_demand_what_the_whole_schema_has_demanded() {
+    let schema = |kind: &str, always: &[&str], then: &[&str]| {
+        json_schema(&json!({"required": always, "if": {"properties": {"kind": {"const": kind}}}, "then": {"required": then}}))
+    };
+    assert_eq!(found(&*schema("a", &[], &["x"]), &*schema("a", &[], &["x", "y"])), "REQUIRED_ADDED y");
+    assert_eq!(found(&*schema("a", &["y"], &["x"]), &*schema("a", &[], &["x", "y"])), "");
+    assert_eq!(found(&*schema("a", &[], &["x"]), &*schema("b", &[], &["x"])), "CONDITION_CHANGED ");
+}
+
+#[test]
+fn tags_are_read_in_every_format() {
+    let schemas = [
+        record(json!([{"name": "card", "type": "string", "confluent:tags": ["PII"]}, {"name": "n", "type": "int"}])),
+        proto("message R { string card = 1 [(confluent.field_meta).tags = 'PII']; int32 n = 2; }"),
+        proto("message R { string card = 1 [(confluent.field_meta) = { tags: ['PII'] }]; int32 n = 2; }"),
+        json_schema(&json!({"properties": {"R": {"properties": {"card": {"oneOf": [{"confluent:tags": ["PII"]}]}, "n": {}}}}})),
+    ];
+    for schema in schemas {
+        let tags = tags(&*schema).unwrap();
+        assert!(tags["R.card"].iter().eq(["PII"]) && tags["R.n"].is_empty(), "{tags:?}");
+    }
+}
+
+fn any_json_schema() -> impl Strategy<Value = Value> {
+    let leaves = vec![
+        json!(true),
+        json!(false),
+        json!({"$ref": "#"}),
+        json!({"type": ["string", "null"], "maxLength": 3, "format": "date"}),
+        json!({"type": "integer", "multipleOf": 2}),
+        json!({"enum": [1, "a"]}),
+        json!({"required": ["a"], "additionalProperties": false}),
+    ];
+    prop::sample::select(leaves).prop_recursive(4, 24, 2, |inner| {
+        (inner.clone(), inner, 0..6).prop_map(|(a, b, shape)| match shape {
+            0 => json!({"properties": {"a": a, "b": b}, "additionalProperties": false}),
+            1 => json!({"allOf": [a, b]}),
+            2 => json!({"oneOf": [a, b]}),
+            3 => json!({"if": a, "then": b, "else": a}),
+            4 => json!({"items": [a], "contains": b}),
+            _ => json!({"items": a, "dependencies": {"a": b}}),
+        })
+    })
+}
+
+proptest! {
+    #[test]
+    fn a_json_schema_is_no_hazard_to_itself_and_any_search_ends(one in any_json_schema(), other in any_json_schema()) {
+        let (schema, other) = (json_schema(&one), json_schema(&other));
+        prop_assert_eq!(between(&*schema, &*schema, Direction::Backward, Policy::Strict), Ok(Vec::new()), "{}", one);
+        prop_assert!(between(&*schema, &*other, Direction::Backward, Policy::Strict).is_ok());
+    }
+}

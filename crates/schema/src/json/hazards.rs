@@ -1,0 +1,354 @@
+//! Finds what a JSON Schema demands of records and an earlier one did not, where a registry does not
+//! look: behind a chain of `$ref`s, under `then` and `else`, and in keywords that it ignores.
+//!
+//! Each subschema of the reader is held against all those of the writer that apply to the same
+//! value. One of them must be at least as strict.
+
+use std::any::Any;
+use std::collections::{HashMap, HashSet, VecDeque};
+
+use super::JsonSchema;
+use super::decimal::Decimal;
+use super::documents::{self, Documents, Draft, SCHEMA_MAPS, Target};
+use super::graph::Type;
+use super::load::typed_keyword;
+use super::text::{Json, Layout, excerpt};
+use crate::compatibility::Policy;
+use crate::hazards::Report;
+use crate::model::{Schema, SchemaError};
+
+fn json(schema: &dyn Schema) -> Option<&JsonSchema> {
+    (schema as &dyn Any).downcast_ref()
+}
+
+pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, policy: Policy, report: &mut Report) -> Result<(), SchemaError> {
+    let (Some(reader), Some(writer)) = (json(reader), json(writer)) else { return Ok(()) };
+    let (our_root, our_dependencies) = (documents::read(&reader.canonical)?, documents::read_all(&reader.dependencies)?);
+    let (their_root, their_dependencies) = (documents::read(&writer.canonical)?, documents::read_all(&writer.dependencies)?);
+    let (ours, theirs) = (Documents::new(&our_root, &our_dependencies)?, Documents::new(&their_root, &their_dependencies)?);
+    let (seen, waiting, fingerprints) = Default::default();
+    let mut search = Search { reader: &ours, writer: &theirs, policy, report, seen, waiting, fingerprints };
+    let place = Place { field: excerpt(reader.title.as_deref().unwrap_or_default()), branch: None };
+    search.visit(&our_root, vec![&their_root], &place)?;
+    while let Some((schema, written, place)) = search.waiting.pop_front() {
+        search.pair(schema, &written, &place)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn tags(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
+    let Some(schema) = json(schema) else { return Ok(()) };
+    collect_tags(&documents::read(&schema.canonical)?, "", report)?;
+    documents::read_all(&schema.dependencies)?.iter().try_for_each(|(name, document)| collect_tags(document, name, report))
+}
+
+fn collect_tags(schema: &Json, field: &str, report: &mut Report) -> Result<(), SchemaError> {
+    if let Json::Array(items) = schema {
+        return items.iter().try_for_each(|item| collect_tags(item, field, report));
+    }
+    let Some(members) = schema.members() else { return Ok(()) };
+    report.spend(1 + field.len() / 32)?;
+    report.tag(field, texts(schema.get("confluent:tags")).map(str::to_owned));
+    for (keyword, value) in members {
+        match value.members().filter(|_| SCHEMA_MAPS.contains(&keyword.as_str())) {
+            Some(named) => {
+                for (name, member) in named {
+                    let field = report.name(field, name)?;
+                    collect_tags(member, &field, report)?;
+                }
+            }
+            None => collect_tags(value, field, report)?,
+        }
+    }
+    Ok(())
+}
+
+#[derive(Clone)]
+struct Place {
+    field: String,
+    /// `then` or `else`, if the subschema applies only there.
+    branch: Option<&'static str>,
+}
+
+struct Search<'a, 'r> {
+    reader: &'a Documents<'a>,
+    writer: &'a Documents<'a>,
+    policy: Policy,
+    report: &'r mut Report,
+    /// The addresses of what has been waiting.
+    seen: HashSet<(usize, Vec<usize>)>,
+    waiting: VecDeque<(&'a Json, Vec<&'a Json>, Place)>,
+    fingerprints: HashMap<usize, u64>,
+}
+
+impl<'a> Search<'a, '_> {
+    fn visit(&mut self, schema: &'a Json, written: Vec<&'a Json>, place: &Place) -> Result<(), SchemaError> {
+        self.report.spend(4 + written.len() + place.field.len() / 32)?;
+        let mut addresses: Vec<usize> = written.iter().map(|schema| schema.address()).collect();
+        addresses.sort_unstable();
+        addresses.dedup();
+        if !written.is_empty() && self.seen.insert((schema.address(), addresses)) {
+            self.waiting.push_back((schema, written, place.clone()));
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, kind: &'static str, place: &Place, reason: String) {
+        let branch = place.branch.map(|branch| format!("under \"{branch}\", ")).unwrap_or_default();
+        self.report.add(kind, &place.field, format!("{branch}{reason}"));
+    }
+
+    fn inside(&mut self, place: &Place, name: &str) -> Result<Place, SchemaError> {
+        Ok(Place { field: excerpt(&self.report.name(&place.field, name)?), branch: place.branch })
+    }
+
+    /// Returns the subschemas together with all that they apply through `$ref` and `allOf`.
+    fn applied(&mut self, documents: &Documents<'a>, schemas: &[&'a Json]) -> Result<Vec<&'a Json>, SchemaError> {
+        let (mut all, mut seen, mut left) = (Vec::new(), HashSet::new(), schemas.to_vec());
+        while let Some(schema) = left.pop() {
+            self.report.spend(1)?;
+            if !seen.insert(schema.address()) {
+                continue;
+            }
+            let reference = schema.get("$ref").and_then(Json::as_str);
+            if let Some(Ok(Target::Schema(target))) = reference.map(|reference| documents.resolve(schema, reference)) {
+                left.push(target);
+            }
+            // Up to draft 7, a `$ref` hides its neighbours.
+            if reference.is_none() || documents.draft(schema) == Draft::Modern {
+                left.extend(items(schema.get("allOf")));
+                all.push(schema);
+            }
+        }
+        Ok(all)
+    }
+
+    fn pair(&mut self, schema: &'a Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+        let (read, written) = (self.applied(self.reader, &[schema])?, self.applied(self.writer, written)?);
+        if written.iter().any(|schema| matches!(schema, Json::Bool(false))) {
+            return Ok(());
+        }
+        let has = |keywords: [&str; 2]| keywords.iter().any(|keyword| values(&written, keyword).next().is_some());
+        let (has_alternatives, has_constants) = (has(["anyOf", "oneOf"]), has(["enum", "const"]));
+        for schema in read {
+            if matches!(schema, Json::Bool(false)) {
+                self.add("CONSTRAINT_ADDED", place, "the reader allows no value here, and the writer does".to_owned());
+            }
+            for (keyword, value) in schema.members().into_iter().flatten() {
+                self.report.spend(1 + written.len() / 8)?;
+                let constrained = typed_keyword(keyword, self.reader.draft(schema)).map(|(_, of)| of);
+                if constrained.is_some_and(|of| !can_be(&written, of)) {
+                    continue;
+                }
+                self.descend(schema, keyword, value, &written, place)?;
+                // What the writer does not say here may follow from its alternatives or its constants.
+                let is_stated = values(&written, keyword).next().is_some();
+                match keyword.as_str() {
+                    "enum" | "const" if has_constants || !has_alternatives => self.constants(keyword, value, &written, place)?,
+                    "type" if is_stated || !(has_constants || has_alternatives) => self.types(value, &written, place),
+                    _ if has_constants || (has_alternatives && !is_stated) => {}
+                    "required" => self.required(schema, &written, place)?,
+                    "additionalProperties" if matches!(value, Json::Bool(false)) => self.closed(schema, &written, place)?,
+                    _ if constrained.is_some() || (keyword == "format" && is_stated) => self.assertion(keyword, value, &written, place),
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Pairs the subschemas under one keyword of the reader with the writer's.
+    fn descend(
+        &mut self,
+        schema: &'a Json,
+        keyword: &str,
+        value: &'a Json,
+        written: &[&'a Json],
+        place: &Place,
+    ) -> Result<(), SchemaError> {
+        match (keyword, value) {
+            ("properties" | "patternProperties", Json::Object(members)) => {
+                for (name, member) in members.iter() {
+                    self.report.spend(written.len() / 8)?;
+                    let place = self.inside(place, name)?;
+                    self.visit(member, values(written, keyword).filter_map(|map| map.get(name)).collect(), &place)?;
+                }
+                Ok(())
+            }
+            ("dependencies" | "dependentSchemas", Json::Object(members)) => members.iter().try_for_each(|(name, member)| {
+                let same = values(written, keyword).filter_map(|map| map.get(name));
+                self.visit(member, same.chain(written.iter().copied()).collect(), place)
+            }),
+            ("items" | "prefixItems", Json::Array(tuple)) => tuple.iter().enumerate().try_for_each(|(index, item)| {
+                let place = Place { field: format!("{}[{index}]", place.field), branch: place.branch };
+                self.visit(item, values(written, keyword).filter_map(|tuple| items(Some(tuple)).get(index)).collect(), &place)
+            }),
+            ("items" | "contains" | "additionalProperties" | "propertyNames", Json::Object(_)) => {
+                let place = Place { field: excerpt(&format!("{}[]", place.field)), branch: place.branch };
+                self.visit(value, values(written, keyword).filter(|other| !matches!(other, Json::Array(_))).collect(), &place)
+            }
+            ("anyOf" | "oneOf", Json::Array(alternatives)) => self.alternatives(alternatives, written, place),
+            ("if", _) if self.reader.draft(schema) >= Draft::Seven => self.conditional(schema, value, written, place),
+            _ => Ok(()),
+        }
+    }
+
+    /// Pairs each alternative of the writer with the reader's of the same text, or else with the only
+    /// one of its type. Any other pairing would be a guess.
+    fn alternatives(&mut self, ours: &'a [Json], written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+        let lists: Vec<&Json> = values(written, "anyOf").chain(values(written, "oneOf")).collect();
+        let [theirs] = lists[..] else { return Ok(()) };
+        let (mut by_text, mut by_type) = (HashMap::new(), HashMap::<_, Vec<&Json>>::new());
+        for alternative in ours {
+            by_text.insert(alternative.fingerprint(&mut self.fingerprints), alternative);
+            by_type.entry(self.type_of(self.reader, alternative)?).or_default().push(alternative);
+        }
+        for alternative in items(Some(theirs)) {
+            let alike = by_type.get(&self.type_of(self.writer, alternative)?).filter(|alike| alike.len() == 1).map(|alike| alike[0]);
+            if let Some(partner) = by_text.get(&alternative.fingerprint(&mut self.fingerprints)).copied().or(alike) {
+                self.visit(partner, vec![alternative], place)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn type_of(&mut self, documents: &Documents<'a>, schema: &'a Json) -> Result<Option<u64>, SchemaError> {
+        let applied = self.applied(documents, &[schema])?;
+        let first = values(&applied, "type").next();
+        Ok(first.map(|names| names.fingerprint(&mut self.fingerprints)))
+    }
+
+    fn conditional(&mut self, schema: &'a Json, condition: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+        self.report.spend(written.len())?;
+        let text = condition.fingerprint(&mut self.fingerprints);
+        let is_alike = |other: &&Json| other.get("if").is_some_and(|other| other.fingerprint(&mut self.fingerprints) == text);
+        let alike: Vec<&Json> = written.iter().copied().filter(is_alike).collect();
+        if alike.is_empty() {
+            let reason = "the reader has an \"if\" that the writer lacks, so its \"then\" or \"else\" may refuse records";
+            self.add("CONDITION_CHANGED", place, reason.to_owned());
+            return Ok(());
+        }
+        for branch in ["then", "else"] {
+            let Some(ours) = schema.get(branch) else { continue };
+            let theirs = values(&alike, branch).chain(written.iter().copied()).collect();
+            self.visit(ours, theirs, &Place { field: place.field.clone(), branch: Some(branch) })?;
+        }
+        Ok(())
+    }
+
+    fn types(&mut self, ours: &Json, written: &[&'a Json], place: &Place) {
+        let allowed: HashSet<&str> = texts(Some(ours)).collect();
+        let is_allowed = |name: &str| allowed.contains(name) || (name == "integer" && allowed.contains("number"));
+        if !values(written, "type").any(|theirs| texts(Some(theirs)).all(is_allowed)) {
+            let theirs = values(written, "type").next().map_or_else(|| "any type".to_owned(), shown);
+            self.add("TYPE_CHANGED", place, format!("the writer can write {theirs}, and the reader takes only {}", shown(ours)));
+        }
+    }
+
+    fn constants(&mut self, keyword: &str, ours: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+        let ours = if keyword == "enum" { items(Some(ours)) } else { std::slice::from_ref(ours) };
+        let allowed: HashSet<u64> = ours.iter().map(|value| value.fingerprint(&mut self.fingerprints)).collect();
+        for theirs in values(written, "enum").map(|list| items(Some(list))).chain(values(written, "const").map(std::slice::from_ref)) {
+            self.report.spend((ours.len() + theirs.len()) / 4)?;
+            if theirs.iter().all(|value| allowed.contains(&value.fingerprint(&mut self.fingerprints))) {
+                return Ok(());
+            }
+        }
+        self.add("ENUM_NARROWED", place, "the writer allows values that the reader does not".to_owned());
+        Ok(())
+    }
+
+    fn required(&mut self, schema: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+        let present: HashSet<&str> = values(written, "required").flat_map(|names| texts(Some(names))).collect();
+        self.report.spend(present.len() / 4)?;
+        // A registry allows this on purpose, because Confluent's deserializer fills in the default.
+        let has_default = |name: &str| schema.get("properties").and_then(|properties| properties.get(name)?.get("default")).is_some();
+        for name in texts(schema.get("required")).filter(|name| !present.contains(name) && !has_default(name)) {
+            let place = self.inside(place, name)?;
+            self.add("REQUIRED_ADDED", &place, "the reader requires it, and the writer may leave it out".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Reports the properties that the writer lists and a closed reader does not.
+    fn closed(&mut self, schema: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+        if self.policy == Policy::Lenient || schema.get("patternProperties").is_some() {
+            return Ok(());
+        }
+        let is_listed = |name: &str| schema.get("properties").is_some_and(|properties| properties.get(name).is_some());
+        let mut lost = None;
+        for other in written.iter().filter(|other| matches!(other.get("additionalProperties"), Some(Json::Bool(false)))) {
+            let properties = other.get("properties").and_then(Json::members);
+            self.report.spend(properties.map_or(0, |properties| properties.len() / 4))?;
+            lost = properties.into_iter().flatten().find(|(name, property)| !is_listed(name) && !matches!(property, Json::Bool(false)));
+            if lost.is_none() {
+                return Ok(());
+            }
+        }
+        let place = lost.map_or_else(|| Ok(place.clone()), |(name, _)| self.inside(place, name))?;
+        self.add(
+            "PROPERTY_FORBIDDEN",
+            &place,
+            "the reader allows only the properties that it lists, and the writer allows more".to_owned(),
+        );
+        Ok(())
+    }
+
+    fn assertion(&mut self, keyword: &str, ours: &Json, written: &[&'a Json], place: &Place) {
+        let is_subschema = matches!(keyword, "contains" | "propertyNames");
+        let is_assertion =
+            matches!(ours, Json::Number(_) | Json::String(_)) || matches!((keyword, ours), ("uniqueItems", Json::Bool(true)));
+        if !(is_subschema || is_assertion) || values(written, keyword).any(|theirs| is_subschema || implies(keyword, theirs, ours)) {
+            return;
+        }
+        let (kind, theirs) = match values(written, keyword).next() {
+            Some(theirs) => ("CONSTRAINT_CHANGED", shown(theirs)),
+            None => ("CONSTRAINT_ADDED", "not set".to_owned()),
+        };
+        self.add(kind, place, format!("{keyword} is {} for the reader and {theirs} for the writer", shown(ours)));
+    }
+}
+
+/// Returns whether every value that meets the writer's value of a keyword meets the reader's.
+fn implies(keyword: &str, theirs: &Json, ours: &Json) -> bool {
+    match (theirs, ours) {
+        (Json::Number(theirs), Json::Number(ours)) if keyword == "multipleOf" => {
+            theirs == ours || Decimal::parse(theirs).zip(Decimal::parse(ours)).is_some_and(|(theirs, ours)| theirs.is_multiple_of(&ours))
+        }
+        (Json::Number(theirs), Json::Number(ours)) => {
+            let [theirs, ours] = [theirs, ours].map(|number| number.parse::<f64>().unwrap_or_default());
+            if keyword.starts_with("min") || keyword == "exclusiveMinimum" { theirs >= ours } else { theirs <= ours }
+        }
+        (Json::String(theirs), Json::String(ours)) => theirs == ours,
+        (theirs, _) => matches!(theirs, Json::Bool(true)),
+    }
+}
+
+/// Returns whether the writer's `type`s allow a value of this type.
+fn can_be(written: &[&Json], of: Type) -> bool {
+    let fits = |name: &str| {
+        matches!(
+            (of, name),
+            (Type::Number, "number" | "integer") | (Type::String, "string") | (Type::Array, "array") | (Type::Object, "object")
+        )
+    };
+    values(written, "type").all(|names| texts(Some(names)).any(fits))
+}
+
+/// Returns the value of a keyword in each subschema that has it.
+fn values<'a>(schemas: &[&'a Json], keyword: &str) -> impl Iterator<Item = &'a Json> {
+    schemas.iter().filter_map(move |&schema| schema.get(keyword))
+}
+
+fn items(list: Option<&Json>) -> &[Json] {
+    if let Some(Json::Array(items)) = list { items } else { &[] }
+}
+
+/// Returns a string, or those in a list.
+fn texts(value: Option<&Json>) -> impl Iterator<Item = &str> {
+    value.into_iter().chain(items(value)).filter_map(Json::as_str)
+}
+
+fn shown(value: &Json) -> String {
+    excerpt(&value.to_text(Layout::Compact))
+}

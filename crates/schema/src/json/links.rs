@@ -1,0 +1,102 @@
+//! The names that a JSON Schema has and those that it refers to, for code that looks for its files.
+//!
+//! A URI here is relative to the place of the document, unless an `$id` makes it absolute.
+
+use std::collections::HashSet;
+
+use indexmap::IndexSet;
+
+use super::documents::{self, Documents};
+use super::text::{Json, Layout};
+use crate::limits;
+use crate::model::SchemaError;
+
+/// The document to which a `$ref` leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Link {
+    /// The `$ref` without its fragment.
+    pub written: String,
+    /// The same, resolved against the `$id`s around it.
+    pub uri: String,
+}
+
+#[derive(Debug, Default)]
+pub struct Links {
+    /// The `$id` of the document, or an empty text.
+    pub id: String,
+    /// The ids of the document and of its subschemas.
+    pub ids: Vec<String>,
+    /// The other documents, each once and in the order of the text.
+    pub references: Vec<Link>,
+}
+
+impl Links {
+    pub fn of(text: &str) -> Result<Links, SchemaError> {
+        limits::check_size(text, &[])?;
+        let root = documents::read(text)?;
+        let documents = Documents::new(&root, &[])?;
+        let mut references = IndexSet::new();
+        for missing in documents.missing() {
+            let (_, written, uri) = missing?;
+            references.insert(Link { written: written.to_owned(), uri });
+            if references.len() > limits::DEPENDENCIES {
+                return Err(SchemaError::TooLarge(format!("the schema refers to more than {} others", limits::DEPENDENCIES)));
+            }
+        }
+        let (id, ids) = (documents.base(&root).to_owned(), documents.ids().map(str::to_owned).collect());
+        Ok(Links { id, ids, references: references.into_iter().collect() })
+    }
+}
+
+/// Resolves an address against a base, as a registry does for a `$ref` and for a reference's name.
+pub fn resolve(base: &str, address: &str) -> Result<String, SchemaError> {
+    documents::join(base, address)
+}
+
+/// Returns what follows the scheme and the host, or `None` for a relative URI.
+pub fn absolute_path(uri: &str) -> Option<&str> {
+    let (origin, path) = documents::split_origin(uri);
+    (!origin.is_empty()).then_some(path)
+}
+
+/// Returns the schema with only the fragment of each `$ref` that is among `own`. Those name the
+/// schema's own file, and a registry does not know what that is called.
+pub fn without_own_name(text: &str, own: &[Link]) -> Result<String, SchemaError> {
+    let mut root = documents::read(text)?;
+    let referrers = own_referrers(&root, own)?;
+    keep_fragments(&mut root, &referrers);
+    Ok(root.to_text(Layout::Compact))
+}
+
+/// Returns the addresses of the subschemas whose `$ref` is among `own`.
+fn own_referrers(root: &Json, own: &[Link]) -> Result<HashSet<usize>, SchemaError> {
+    let documents = Documents::new(root, &[])?;
+    let own: HashSet<&str> = own.iter().map(|link| link.uri.as_str()).collect();
+    let mut referrers = HashSet::new();
+    for missing in documents.missing() {
+        let (schema, _, uri) = missing?;
+        if !own.contains(uri.as_str()) {
+            continue;
+        }
+        // Below another `$id`, a bare fragment would lead into that subschema.
+        if documents.base(schema) != documents.base(root) {
+            return Err(SchemaError::Invalid("a subschema with an $id refers to the file by its name; use the file's $id".to_owned()));
+        }
+        referrers.insert(schema.address());
+    }
+    Ok(referrers)
+}
+
+fn keep_fragments(value: &mut Json, referrers: &HashSet<usize>) {
+    let is_referrer = referrers.contains(&value.address());
+    match value {
+        Json::Array(items) => items.iter_mut().for_each(|item| keep_fragments(item, referrers)),
+        Json::Object(members) => {
+            if is_referrer && let Some(Json::String(reference)) = members.get_mut("$ref") {
+                *reference = format!("#{}", reference.split_once('#').map_or("", |(_, fragment)| fragment));
+            }
+            members.values_mut().for_each(|member| keep_fragments(member, referrers));
+        }
+        _ => {}
+    }
+}

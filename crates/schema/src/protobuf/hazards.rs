@@ -1,0 +1,249 @@
+//! Finds what a Protobuf reader reads as another value than was written. A record has only numbers,
+//! so a registry checks neither which name a number has nor whether a value fits its new type.
+
+use std::any::Any;
+use std::collections::{HashMap, HashSet, VecDeque};
+
+use super::ProtobufSchema;
+use super::names::{Definition, Names, Scope};
+use super::tree::{Enum, Field, File, Label, Message, Span, Type, Value, flag};
+use crate::hazards::{Direction, Report};
+use crate::model::{Schema, SchemaError};
+
+fn protobuf(schema: &dyn Schema) -> Option<&ProtobufSchema> {
+    (schema as &dyn Any).downcast_ref()
+}
+
+pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, report: &mut Report) -> Result<(), SchemaError> {
+    let (Some(reader), Some(writer)) = (protobuf(reader), protobuf(writer)) else { return Ok(()) };
+    let (ours, theirs) = (reader.names(), writer.names());
+    let mut search = Search { reader: &ours, writer: &theirs, direction, report, seen: HashSet::new(), waiting: VecDeque::new() };
+    let file = reader.record_file();
+    search.declared([ours.package(file), theirs.package(writer.record_file())], &file.messages, &file.enums)?;
+    while let Some(scopes) = search.waiting.pop_front() {
+        match (ours.node(scopes[0]).definition, theirs.node(scopes[1]).definition) {
+            (Some((Definition::Message(read), _)), Some((Definition::Message(written), _))) => search.messages(scopes, read, written)?,
+            (Some((Definition::Enum(read), _)), Some((Definition::Enum(written), _))) => search.enums(read, written)?,
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Reports the numbers that a compiler would refuse.
+pub(crate) fn within(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
+    for file in files(schema) {
+        file.enums.iter().try_for_each(|enumeration| doubled_constants(enumeration, report))?;
+        for message in all_messages(file) {
+            message.enums.iter().try_for_each(|enumeration| doubled_constants(enumeration, report))?;
+            let mut names = HashMap::new();
+            for (Field { name, number, .. }, _) in message.all_fields() {
+                let place = report.name(&message.name, name)?;
+                if let Some(other) = names.insert(number, name) {
+                    report.add(
+                        "NUMBER_USED_TWICE",
+                        &place,
+                        format!("{other} has the number {number} too, so no record can tell them apart"),
+                    );
+                } else if is_reserved(message, *number, report)? {
+                    report.add("RESERVED_NUMBER_USED", &place, format!("its message reserves the number {number}"));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn tags(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
+    for message in files(schema).flat_map(all_messages) {
+        for (field, _) in message.all_fields() {
+            let name = report.name(&message.name, &field.name)?;
+            let options = field.options.iter().filter(|option| option.name.contains("confluent.field_meta"));
+            let lists = options.filter_map(|option| match option.value.clone().into_aggregate() {
+                Value::Map(mut members) => members.swap_remove("tags"),
+                _ => None,
+            });
+            report.tag(&name, lists.flat_map(Value::into_items).filter_map(|tag| tag.literal().map(str::to_owned)));
+        }
+    }
+    Ok(())
+}
+
+fn files(schema: &dyn Schema) -> impl Iterator<Item = &File> {
+    protobuf(schema).into_iter().flat_map(|schema| [&schema.file].into_iter().chain(schema.dependencies.iter().map(|(_, file)| file)))
+}
+
+fn all_messages(file: &File) -> impl Iterator<Item = &Message> {
+    let mut waiting: VecDeque<&Message> = file.messages.iter().collect();
+    std::iter::from_fn(move || waiting.pop_front().inspect(|&message| waiting.extend(&message.messages)))
+}
+
+fn doubled_constants(enumeration: &Enum, report: &mut Report) -> Result<(), SchemaError> {
+    if flag(&enumeration.options, "allow_alias") == Some(true) {
+        return Ok(());
+    }
+    let mut names = HashMap::new();
+    for constant in &enumeration.constants {
+        if let Some(other) = names.insert(constant.number, &constant.name) {
+            let place = report.name(&enumeration.name, &constant.name)?;
+            report.add(
+                "NUMBER_USED_TWICE",
+                &place,
+                format!("{other} has the number {} too, so no record can tell them apart", constant.number),
+            );
+        }
+    }
+    Ok(())
+}
+
+fn is_reserved(message: &Message, number: i32, report: &mut Report) -> Result<bool, SchemaError> {
+    report.spend(message.reserved.len() + message.reserved.iter().map(Vec::len).sum::<usize>() / 16)?;
+    Ok(message.reserved.iter().flatten().filter_map(Span::bounds).any(|(first, last)| (first..=last).contains(&number)))
+}
+
+/// A scope of the reader and one of the writer.
+type Scopes = [Scope; 2];
+
+struct Search<'a> {
+    reader: &'a Names<'a>,
+    writer: &'a Names<'a>,
+    direction: Direction,
+    report: &'a mut Report,
+    seen: HashSet<Scopes>,
+    waiting: VecDeque<Scopes>,
+}
+
+impl Search<'_> {
+    fn visit(&mut self, ours: Option<Scope>, theirs: Option<Scope>) -> Result<(), SchemaError> {
+        if let (Some(ours), Some(theirs)) = (ours, theirs)
+            && self.seen.insert([ours, theirs])
+        {
+            self.waiting.push_back([ours, theirs]);
+        }
+        self.report.spend(1)
+    }
+
+    /// Pairs the types that the reader declares in a scope with the writer's of the same names.
+    fn declared(&mut self, [ours, theirs]: Scopes, messages: &[Message], enums: &[Enum]) -> Result<(), SchemaError> {
+        let mut names = messages.iter().map(|message| &message.name).chain(enums.iter().map(|enumeration| &enumeration.name));
+        names.try_for_each(|name| self.visit(self.reader.below(ours, name), self.writer.below(theirs, name)))
+    }
+
+    fn messages(&mut self, scopes: Scopes, ours: &Message, theirs: &Message) -> Result<(), SchemaError> {
+        let by_name: HashMap<&str, &Field> = theirs.all_fields().map(|(field, _)| (field.name.as_str(), field)).collect();
+        let by_number: HashMap<i32, &Field> = theirs.all_fields().map(|(field, _)| (field.number, field)).collect();
+        let own_names: HashSet<&str> = ours.all_fields().map(|(field, _)| field.name.as_str()).collect();
+        self.report.spend(by_name.len())?;
+        for (field, _) in ours.all_fields() {
+            let (place, number) = (self.report.name(&ours.name, &field.name)?, field.number);
+            match (by_name.get(field.name.as_str()), by_number.get(&number)) {
+                (Some(namesake), _) if namesake.number == number => self.fields(scopes, &place, field, namesake)?,
+                (Some(namesake), source) => {
+                    let gets = source.map_or_else(|| "no value".to_owned(), |source| format!("the value of {}", source.name));
+                    let reason = format!("its number is {} for the writer and {number} for the reader, which gets {gets}", namesake.number);
+                    self.report.add("FIELD_NUMBER_CHANGED", &place, reason);
+                }
+                // Under a new name alone, a field keeps its values.
+                (None, Some(source)) if !own_names.contains(source.name.as_str()) && is_renamed(field, source) => {
+                    self.fields(scopes, &place, field, source)?;
+                }
+                (None, Some(source)) => {
+                    let reason = format!("the writer uses the number {number} for {}, whose values the reader gets here", source.name);
+                    self.report.add("FIELD_NUMBER_REUSED", &place, reason);
+                }
+                (None, None) if self.direction == Direction::Backward && is_reserved(theirs, number, self.report)? => {
+                    let reason = format!("the writer reserves the number {number}, so older records may have another field under it");
+                    self.report.add("RESERVED_NUMBER_USED", &place, reason);
+                }
+                (None, None) => {}
+            }
+        }
+        self.declared(scopes, &ours.messages, &ours.enums)
+    }
+
+    fn fields(&mut self, scopes: Scopes, place: &str, ours: &Field, theirs: &Field) -> Result<(), SchemaError> {
+        let is_repeated = |field: &Field| field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..));
+        if is_repeated(theirs) && !is_repeated(ours) {
+            self.report.add(
+                "REPEATED_TO_SINGLE",
+                place,
+                "the writer can write several values, and the reader keeps at most one".to_owned(),
+            );
+        }
+        if ours.default != theirs.default {
+            let [read, written] = [ours, theirs].map(|field| field.default.as_deref().unwrap_or("that of its type"));
+            let reason = format!("the default is {written:.100} for the writer and {read:.100} for the reader, and records do not hold it");
+            self.report.add("DEFAULT_CHANGED", place, reason);
+        }
+        self.types(scopes, place, &ours.kind, &theirs.kind)
+    }
+
+    fn types(&mut self, scopes: Scopes, place: &str, ours: &Type, theirs: &Type) -> Result<(), SchemaError> {
+        match (ours, theirs) {
+            (Type::Map(our_key, our_value), Type::Map(their_key, their_value)) => {
+                self.types(scopes, place, our_key, their_key)?;
+                self.types(scopes, place, our_value, their_value)
+            }
+            (Type::Named(read), Type::Named(written)) => {
+                let (ours, theirs) = (self.reader.find_type(scopes[0], read), self.writer.find_type(scopes[1], written));
+                let is_narrower = match (range(self.reader, ours, read), range(self.writer, theirs, written)) {
+                    (Some(read), Some(written)) => written.0 < read.0 || written.1 > read.1,
+                    _ => read == "string" && written == "bytes",
+                };
+                if is_narrower {
+                    let reason = format!("the writer writes {written}, and the reader takes {read}, which cannot hold all its values");
+                    self.report.add("TYPE_NARROWED", place, reason);
+                }
+                self.visit(ours, theirs)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn enums(&mut self, ours: &Enum, theirs: &Enum) -> Result<(), SchemaError> {
+        let numbers: HashMap<&str, i32> = ours.constants.iter().map(|constant| (constant.name.as_str(), constant.number)).collect();
+        let used: HashSet<i32> = numbers.values().copied().collect();
+        self.report.spend(numbers.len())?;
+        for constant in &theirs.constants {
+            let (place, written) = (self.report.name(&ours.name, &constant.name)?, constant.number);
+            match numbers.get(constant.name.as_str()) {
+                Some(&read) if read != written => {
+                    self.report.add(
+                        "ENUM_NUMBER_CHANGED",
+                        &place,
+                        format!("its number is {written} for the writer and {read} for the reader"),
+                    );
+                }
+                // Older readers are expected to meet newer constants.
+                None if self.direction == Direction::Backward && !used.contains(&written) => {
+                    self.report.add(
+                        "ENUM_SYMBOL_REMOVED",
+                        &place,
+                        format!("the writer can write it, and the reader has no name for {written}"),
+                    );
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether two fields of one number have the same type, however its name is qualified.
+fn is_renamed(ours: &Field, theirs: &Field) -> bool {
+    let [ours, theirs] = [ours, theirs].map(|field| field.kind.to_string());
+    ours.rsplit('.').next() == theirs.rsplit('.').next()
+}
+
+/// Returns the least and the greatest value of an integer, a boolean or an enum.
+fn range(names: &Names<'_>, definition: Option<Scope>, name: &str) -> Option<(i128, i128)> {
+    let is_enum = definition.is_some_and(|scope| names.message(scope).is_none());
+    Some(match if is_enum { "int32" } else { name } {
+        "bool" => (0, 1),
+        "int32" | "sint32" | "sfixed32" => (i32::MIN.into(), i32::MAX.into()),
+        "int64" | "sint64" | "sfixed64" => (i64::MIN.into(), i64::MAX.into()),
+        "uint32" | "fixed32" => (0, u32::MAX.into()),
+        "uint64" | "fixed64" => (0, u64::MAX.into()),
+        _ => return None,
+    })
+}
