@@ -10,7 +10,7 @@ pub use crate::decoder::{Decoded, Decoder};
 pub use crate::encoder::Encoder;
 pub use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version};
 pub use crate::error::Boxed;
-pub use crate::files::load_schema;
+pub use crate::files::{SchemaFile, SharedFile, Side, load_schema};
 pub use crate::local::{LocalSchema, Publication};
 pub use crate::notices::{Notice, Notices};
 pub use crate::registry::{ChangeGuard, Registry};

@@ -1,12 +1,12 @@
 //! A schema that a program or a file has, and how it gets into a registry with its imports.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use ottla_schema::names::in_context_of;
-use ottla_schema::{Dependency, Schema, SchemaType, Strictness};
+use ottla_schema::{Dependency, Schema, SchemaType, Strictness, limits};
 
-use crate::entities::{Reference, References, RegisteredSchema, SchemaText};
+use crate::entities::{Reference, References, RegisteredSchema, SchemaText, Version};
 use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_schema};
 use crate::registry::Registry;
 
@@ -24,19 +24,36 @@ pub enum Publication {
 pub struct LocalSchema {
     pub parsed: Arc<dyn Schema>,
     pub text: Arc<str>,
-    /// The names of the imports that the schema itself has.
-    needs: Vec<String>,
+    /// The references that the schema itself has.
+    needs: Vec<Need>,
     /// Each comes after those that it needs.
     imports: Vec<Import>,
     registered: References,
 }
 
-/// A local schema that another one needs. Its name is also its subject, as with other clients.
+/// A local schema that another one needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Import {
+    /// What the schemas that need it call it.
     pub(crate) name: String,
+    /// As with other clients it is the name, unless that is a relative `$ref`.
+    pub(crate) subject: String,
     pub(crate) text: Arc<str>,
-    pub(crate) needs: Vec<String>,
+    pub(crate) needs: Vec<Need>,
+}
+
+impl Import {
+    pub(crate) fn named(name: &str, text: Arc<str>, needs: Vec<Need>) -> Import {
+        Import { name: name.to_owned(), subject: name.to_owned(), text, needs }
+    }
+}
+
+/// A reference before it has a version.
+#[derive(Clone, Debug)]
+pub(crate) struct Need {
+    pub(crate) name: String,
+    /// The position of the import, or `None` if the registry provides the name.
+    pub(crate) import: Option<usize>,
 }
 
 impl LocalSchema {
@@ -48,18 +65,18 @@ impl LocalSchema {
     pub(crate) fn with_imports(
         schema_type: SchemaType,
         text: Arc<str>,
-        needs: Vec<String>,
+        needs: Vec<Need>,
         imports: Vec<Import>,
         registered: References,
     ) -> Result<LocalSchema> {
         // The registry decides how strict it is with a new schema.
-        let parsed = ottla_schema::parse(schema_type, &text, &dependencies(&registered, &imports), Strictness::Stored);
+        let parsed = ottla_schema::parse(schema_type, &text, &dependencies(&registered, &needs, &imports), Strictness::Stored);
         Ok(LocalSchema { parsed: parsed.map_err(invalid_schema)?, text, needs, imports, registered })
     }
 
     /// Returns all schemas that this one needs, from the registry and from files.
     pub fn dependencies(&self) -> Vec<Dependency> {
-        dependencies(&self.registered, &self.imports)
+        dependencies(&self.registered, &self.needs, &self.imports)
     }
 
     /// Returns the version of `subject` that has this schema.
@@ -78,27 +95,25 @@ impl LocalSchema {
 
     /// Returns the subject and the schema of each import that publishing would register.
     pub async fn missing_imports(&self, registry: &Registry, subject: &str, normalize: bool) -> Result<Vec<(String, Arc<dyn Schema>)>> {
-        let schema_type = self.parsed.schema_type();
-        let mut known: HashMap<&str, Reference> = self.registered.direct.iter().map(|it| (it.name.as_str(), it.clone())).collect();
-        let (mut missing, mut missing_names) = (Vec::new(), HashSet::new());
-        let home = self.home(registry, subject).await?;
-        for (index, Import { name, text, needs }) in self.imports.iter().enumerate() {
-            let subject = in_context_of(&home, name);
-            if !needs.iter().any(|need| missing_names.contains(need)) {
-                let references = needs.iter().filter_map(|need| known.get(need.as_str()).cloned()).collect();
-                match registry.look_up(&subject, &SchemaText { schema_type, text: Arc::clone(text), references }, normalize).await {
-                    Ok(RegisteredSchema { version: Some(version), .. }) => {
-                        known.insert(name, Reference { name: name.clone(), subject: name.clone(), version });
-                        continue;
-                    }
-                    Err(error) if !error.is_not_found() => return Err(error),
-                    _ => {}
-                }
+        let mut placement = Placement::new(self, registry, subject, normalize).await?;
+        let mut missing: Vec<(String, Arc<dyn Schema>)> = Vec::new();
+        for import in &self.imports {
+            let schema = placement.text(&import.text, &import.needs);
+            let own_subject = placement.subject(import, schema.as_ref()).await?;
+            let subject = in_context_of(&placement.home, own_subject);
+            let version = match &schema {
+                Some(schema) => match registry.look_up(&subject, schema, normalize).await {
+                    Err(error) if error.is_not_found() => None,
+                    found => found?.version,
+                },
+                None => None,
+            };
+            placement.versions.push(version.map(|version| (own_subject, version)));
+            if version.is_none() && missing.iter().all(|(other, _)| *other != subject) {
+                let dependencies = dependencies(&self.registered, &import.needs, &self.imports);
+                let parsed = ottla_schema::parse(self.parsed.schema_type(), &import.text, &dependencies, Strictness::Stored);
+                missing.push((subject, parsed.map_err(invalid_schema)?));
             }
-            let parsed =
-                ottla_schema::parse(schema_type, text, &dependencies(&self.registered, &self.imports[..index]), Strictness::Stored);
-            missing.push((subject, parsed.map_err(invalid_schema)?));
-            missing_names.insert(name);
         }
         Ok(missing)
     }
@@ -112,31 +127,124 @@ impl LocalSchema {
         normalize: bool,
     ) -> Boxed<'a, Result<SchemaText>> {
         Box::pin(async move {
-            let schema_type = self.parsed.schema_type();
-            let mut known: HashMap<&str, Reference> = self.registered.direct.iter().map(|it| (it.name.as_str(), it.clone())).collect();
-            let home = self.home(registry, subject).await?;
-            for Import { name, text, needs } in &self.imports {
-                let references = needs.iter().filter_map(|need| known.get(need.as_str()).cloned()).collect();
-                let schema = SchemaText { schema_type, text: Arc::clone(text), references };
-                let published = publish(registry, &in_context_of(&home, name), &schema, publication, normalize).await?;
-                let version = published.version.ok_or_else(|| SerdesError::Protocol(format!("the registry names no version of {name}")))?;
-                known.insert(name, Reference { name: name.clone(), subject: name.clone(), version });
+            const IN_ORDER: &str = "each import is published before the schemas that need it";
+            let mut placement = Placement::new(self, registry, subject, normalize).await?;
+            for import in &self.imports {
+                let schema = placement.text(&import.text, &import.needs).expect(IN_ORDER);
+                let subject = placement.subject(import, Some(&schema)).await?;
+                let published = publish(registry, &in_context_of(&placement.home, subject), &schema, publication, normalize).await?;
+                let unnumbered = || SerdesError::Protocol(excerpt(&format!("the registry names no version of {subject}")));
+                placement.versions.push(Some((subject, published.version.ok_or_else(unnumbered)?)));
             }
-            let mut references = self.registered.direct.clone();
-            let own = self.needs.iter().filter_map(|need| known.get(need.as_str()));
-            references.extend(own.filter(|reference| !self.registered.direct.contains(reference)).cloned());
-            Ok(SchemaText { schema_type, text: Arc::clone(&self.text), references })
+            let mut schema = placement.text(&self.text, &self.needs).expect(IN_ORDER);
+            let own = std::mem::replace(&mut schema.references, self.registered.direct.clone());
+            schema.references.extend(own.into_iter().filter(|reference| !self.registered.direct.contains(reference)));
+            Ok(schema)
         })
-    }
-
-    /// Asks the registry only if there are imports to place.
-    async fn home(&self, registry: &Registry, subject: &str) -> Result<String> {
-        if self.imports.is_empty() { Ok(subject.to_owned()) } else { registry.home(subject).await }
     }
 }
 
-fn dependencies(registered: &References, imports: &[Import]) -> Vec<Dependency> {
-    let local = imports.iter().map(|import| Dependency { name: import.name.clone(), text: Arc::clone(&import.text) });
+/// Where the imports of a schema lie in a registry, as far as that is known yet.
+struct Placement<'a> {
+    schema: &'a LocalSchema,
+    registry: &'a Registry,
+    subject: &'a str,
+    normalize: bool,
+    /// A name in the context of the imports.
+    home: String,
+    /// The subject and the version of each import so far, unless the registry lacks it.
+    versions: Vec<Option<(&'a str, i32)>>,
+    /// The subjects to which the latest version leads. They are fetched when they are first needed.
+    in_use: Option<HashSet<String>>,
+}
+
+impl<'a> Placement<'a> {
+    async fn new(schema: &'a LocalSchema, registry: &'a Registry, subject: &'a str, normalize: bool) -> Result<Placement<'a>> {
+        let home = if schema.imports.is_empty() { subject.to_owned() } else { registry.home(subject).await? };
+        Ok(Placement { schema, registry, subject, normalize, home, versions: Vec::new(), in_use: None })
+    }
+
+    /// Returns a text with its references, unless the registry lacks one of them.
+    fn text(&self, text: &Arc<str>, needs: &[Need]) -> Option<SchemaText> {
+        let mut references = Vec::new();
+        for Need { name, import } in needs {
+            references.extend(match import {
+                Some(import) => {
+                    let (subject, version) = self.versions[*import]?;
+                    Some(Reference { name: name.clone(), subject: subject.to_owned(), version })
+                }
+                None => self.schema.registered.direct.iter().find(|reference| reference.name == *name).cloned(),
+            });
+        }
+        Some(SchemaText { schema_type: self.schema.parsed.schema_type(), text: Arc::clone(text), references })
+    }
+
+    /// Returns the subject of an import. Earlier releases and other clients use its name as the
+    /// subject, so it stays there if it is there already, or if the latest version takes it from there.
+    async fn subject(&mut self, import: &'a Import, schema: Option<&SchemaText>) -> Result<&'a str> {
+        let Import { name, subject, .. } = import;
+        if name == subject {
+            return Ok(subject);
+        }
+        if let Some(schema) = schema {
+            for choice in [subject, name] {
+                if answered(self.registry.look_up(&in_context_of(&self.home, choice), schema, self.normalize).await)?.is_some() {
+                    return Ok(choice);
+                }
+            }
+        }
+        if self.schema.imports.iter().any(|other| other.subject != *subject && (other.name == *name || other.subject == *name)) {
+            return Ok(subject);
+        }
+        if self.in_use.is_none() {
+            self.in_use = Some(self.subjects_in_use().await?);
+        }
+        let stays = self.in_use.as_ref().is_some_and(|in_use| in_use.contains(name) && !in_use.contains(subject));
+        Ok(if stays { name } else { subject })
+    }
+
+    async fn subjects_in_use(&self) -> Result<HashSet<String>> {
+        let latest = answered(self.registry.own_version(self.subject, Version::Latest, false).await)?;
+        let mut waiting = latest.map(|latest| latest.schema.references).unwrap_or_default();
+        let mut in_use = HashSet::new();
+        while let Some(Reference { subject, version, .. }) = waiting.pop() {
+            if in_use.len() < limits::DEPENDENCIES && in_use.insert(subject.clone()) {
+                let found = answered(self.registry.version(&in_context_of(&self.home, &subject), Version::Number(version), true).await)?;
+                waiting.extend(found.map(|found| found.schema.references).unwrap_or_default());
+            }
+        }
+        Ok(in_use)
+    }
+}
+
+/// Returns `None` if the registry lacks something, or does not show it to this user.
+fn answered<T>(answer: Result<T>) -> Result<Option<T>> {
+    match answer {
+        Err(SerdesError::Registry { status: 403..=500, .. }) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// Returns the name and the position of each import to which `needs` lead, as a registry lists them:
+/// each comes after those that it needs, and of two with one name the first counts.
+pub(crate) fn reached<'a>(needs: &'a [Need], imports: &'a [Import]) -> Vec<(&'a str, usize)> {
+    let (mut order, mut names) = (Vec::new(), HashSet::new());
+    let mut path = vec![(None, needs.iter())];
+    while let Some((_, left)) = path.last_mut() {
+        match left.next() {
+            Some(Need { name, import: Some(import) }) if names.insert(name) => {
+                path.push((Some((name.as_str(), *import)), imports[*import].needs.iter()));
+            }
+            Some(_) => {}
+            None => order.extend(path.pop().and_then(|(finished, _)| finished)),
+        }
+    }
+    order
+}
+
+fn dependencies(registered: &References, needs: &[Need], imports: &[Import]) -> Vec<Dependency> {
+    let local = reached(needs, imports).into_iter();
+    let local = local.map(|(name, import)| Dependency { name: name.to_owned(), text: Arc::clone(&imports[import].text) });
     registered.dependencies.iter().cloned().chain(local).collect()
 }
 

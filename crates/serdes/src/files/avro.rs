@@ -1,0 +1,78 @@
+//! Finds the `.avsc` file that defines an Avro type. A schema names only the type, never a file.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+
+use super::folders::{Folders, Reach};
+use super::format::uncommented;
+use crate::avro::names::{self, Names};
+
+/// The files of the folders, which are read when a name is first missing.
+#[derive(Default)]
+pub(super) struct AvroFiles {
+    files: Vec<AvroFile>,
+    /// The files that define each name.
+    definers: HashMap<String, Vec<usize>>,
+    searched: Option<Reach>,
+}
+
+struct AvroFile {
+    path: PathBuf,
+    /// The first name that it defines.
+    name: String,
+    is_in_subfolder: bool,
+}
+
+impl AvroFiles {
+    /// Returns the name of the import that provides `wanted`, and its file. `opened` has the file of
+    /// each import so far.
+    pub(super) fn find(
+        &mut self,
+        folders: &Folders,
+        wanted: &str,
+        opened: &HashMap<String, PathBuf>,
+    ) -> Result<Option<(String, PathBuf)>, String> {
+        if self.searched.is_none() {
+            self.search(folders, Reach::Folders)?;
+        }
+        if self.searched == Some(Reach::Folders) && !self.definers.contains_key(wanted) {
+            self.search(folders, Reach::Subfolders)?;
+        }
+        let mut files: Vec<&AvroFile> = self.definers.get(wanted).into_iter().flatten().map(|index| &self.files[*index]).collect();
+        let rank = |file: &AvroFile| {
+            let stem = file.path.file_stem().unwrap_or_default();
+            let is_named_so = stem.eq_ignore_ascii_case(wanted) || stem.eq_ignore_ascii_case(names::simple(wanted));
+            (opened.get(&file.name) == Some(&file.path), !file.is_in_subfolder, file.name == wanted, is_named_so)
+        };
+        let best = files.iter().map(|file| rank(file)).max();
+        files.retain(|file| Some(rank(file)) == best);
+        match files[..] {
+            [] => Ok(None),
+            [file] => Ok(Some((file.name.clone(), file.path.clone()))),
+            [first, second, ..] => {
+                let advice = if first.is_in_subfolder {
+                    "name the folder of the right one as an include folder".to_owned()
+                } else {
+                    format!("call only the right file {}.avsc", names::simple(wanted))
+                };
+                Err(format!("which both {} and {} define; {advice}", first.path.display(), second.path.display()))
+            }
+        }
+    }
+
+    fn search(&mut self, folders: &Folders, reach: Reach) -> Result<(), String> {
+        *self = AvroFiles { searched: Some(reach), ..AvroFiles::default() };
+        folders.search("avsc", reach, |path, text, found_in| {
+            let defined = Names::of(&uncommented(text)).defined;
+            let Some(name) = defined.first().cloned() else { return };
+            let index = self.files.len();
+            self.files.push(AvroFile { path, name, is_in_subfolder: found_in == Reach::Subfolders });
+            for name in defined {
+                let definers = self.definers.entry(name).or_default();
+                if definers.last() != Some(&index) {
+                    definers.push(index);
+                }
+            }
+        })
+    }
+}

@@ -1,0 +1,117 @@
+//! The folders from which a schema may import, and the reading and searching of their files.
+
+use std::collections::{HashSet, VecDeque};
+use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use ottla_schema::limits;
+use ottla_wire::common::text;
+
+use crate::error::{Result, SerdesError};
+
+/// The files and folders that one search of subfolders lists.
+const SEARCHED_ENTRIES: usize = 100_000;
+/// The bytes that one search reads.
+const SEARCHED_BYTES: u64 = 256 << 20;
+
+/// Returns the text of a file, in whatever encoding it was saved.
+pub(super) fn read_text(path: &Path) -> Result<String> {
+    let mut bytes = Vec::new();
+    match File::open(path).and_then(|file| file.take(limits::TEXT_BYTES as u64 + 1).read_to_end(&mut bytes)) {
+        Ok(length) if length > limits::TEXT_BYTES => {
+            Err(SerdesError::Schema(format!("{} is larger than {} bytes", path.display(), limits::TEXT_BYTES)))
+        }
+        // With other line ends, a comment would give the same schema another id.
+        Ok(_) => Ok(text::lines(&text::decode(&bytes)).collect::<Vec<_>>().join("\n")),
+        Err(error) => Err(SerdesError::Config(format!("cannot read {}: {error}", path.display()))),
+    }
+}
+
+pub(super) fn extension(path: &Path) -> String {
+    path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase()
+}
+
+/// Returns the real path of a folder that a user has named.
+pub(super) fn real_folder(folder: &Path) -> Result<PathBuf> {
+    fs::canonicalize(folder).map_err(|error| SerdesError::Config(format!("cannot read {}: {error}", folder.display())))
+}
+
+/// Returns the real path of the folder in which a file is named.
+pub(super) fn folder_of(path: &Path) -> Result<PathBuf> {
+    real_folder(path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    Folders,
+    Subfolders,
+}
+
+/// All paths here are real ones.
+pub(super) struct Folders {
+    /// As with protoc, the include folders come first, and then the file's own.
+    pub(super) roots: Vec<PathBuf>,
+    /// The subfolders that a search does not enter.
+    pub(super) skipped: Vec<PathBuf>,
+    /// One of the roots whose subfolders are not searched.
+    pub(super) flat: Option<PathBuf>,
+}
+
+impl Folders {
+    /// Returns the real path of a regular file that lies in one of the folders.
+    pub(super) fn confined(&self, path: &Path) -> Option<PathBuf> {
+        fs::canonicalize(path).ok().filter(|path| self.roots.iter().any(|folder| path.starts_with(folder)) && path.is_file())
+    }
+
+    /// Calls `visit` with each file that has this extension, its text, and where it was found. Of
+    /// files with one text it gets only the first, because builds leave copies around.
+    pub(super) fn search(&self, wanted: &str, reach: Reach, mut visit: impl FnMut(PathBuf, &str, Reach)) -> Result<(), String> {
+        let (hasher, mut texts, mut bytes) = (RandomState::new(), HashSet::new(), 0);
+        for (path, found_in) in self.list(wanted, reach)? {
+            // A broken file that nobody needs is not an error.
+            let Some(size) = fs::metadata(&path).ok().map(|file| file.len()).filter(|size| *size <= limits::TEXT_BYTES as u64) else {
+                continue;
+            };
+            bytes += size;
+            if bytes > SEARCHED_BYTES {
+                return Err(format!("but the .{wanted} files to search have more than {SEARCHED_BYTES} bytes; move the schemas apart"));
+            }
+            if let Some(text) = read_text(&path).ok().filter(|text| texts.insert(hasher.hash_one(text))) {
+                visit(path, &text, found_in);
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the nearest files first. It enters no link, no hidden folder and no `node_modules`.
+    fn list(&self, wanted: &str, reach: Reach) -> Result<Vec<(PathBuf, Reach)>, String> {
+        let mut waiting: VecDeque<(PathBuf, Reach)> = self.roots.iter().map(|root| (root.clone(), Reach::Folders)).collect();
+        let (mut files, mut entered, mut listed) = (Vec::new(), HashSet::new(), 0);
+        while let Some((folder, found_in)) = waiting.pop_front() {
+            if !entered.insert(folder.clone()) {
+                continue;
+            }
+            let descends = reach == Reach::Subfolders && self.flat.as_ref() != Some(&folder);
+            let (mut here, mut below) = (Vec::new(), Vec::new());
+            for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+                listed += 1;
+                if reach == Reach::Subfolders && listed > SEARCHED_ENTRIES {
+                    return Err(format!("but the folders to search have more than {SEARCHED_ENTRIES} entries; move the schemas apart"));
+                }
+                let (path, name) = (entry.path(), entry.file_name());
+                if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                    here.extend(Some(path).filter(|path| extension(path) == wanted).and_then(|path| self.confined(&path)));
+                } else if descends && !name.as_encoded_bytes().starts_with(b".") && name != "node_modules" {
+                    below.extend(Some(path).filter(|path| !self.skipped.contains(path)));
+                }
+            }
+            here.sort();
+            below.sort();
+            files.extend(here.into_iter().map(|path| (path, found_in)));
+            waiting.extend(below.into_iter().map(|path| (path, Reach::Subfolders)));
+        }
+        Ok(files)
+    }
+}

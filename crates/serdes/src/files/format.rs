@@ -1,0 +1,124 @@
+//! Tells from a file's name and text which format its schema has, or that it holds none.
+
+use std::borrow::Cow;
+use std::path::Path;
+
+use ottla_schema::{SchemaType, avro};
+use serde_json::Value;
+
+use super::folders::extension;
+
+const JSON_TYPES: [&str; 7] = ["null", "boolean", "integer", "number", "string", "array", "object"];
+/// The types that Avro has and JSON Schema lacks.
+const AVRO_TYPES: [&str; 10] = ["record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
+/// The keywords of JSON Schema that a record may well have as fields.
+const COMMON_WORDS: [&str; 8] = ["const", "contains", "enum", "format", "items", "not", "pattern", "required"];
+const ANNOTATIONS: [&str; 6] = ["$comment", "$schema", "default", "description", "examples", "title"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    /// The extension says so, and the text does not disagree.
+    Evident(SchemaType),
+    Guessed(SchemaType),
+    /// The text is JSON, but nothing in it is a schema's.
+    Unknown,
+}
+
+/// Returns the first JSON value of a text, which may have Avro's comments.
+pub(super) fn first_value(text: &str) -> Option<Value> {
+    let read = |text: &str| serde_json::Deserializer::from_str(text).into_iter::<Value>().next()?.ok();
+    read(text).or_else(|| read(&avro::without_comments(text)?))
+}
+
+/// Returns the text of an Avro schema as standard JSON.
+pub(super) fn uncommented(text: &str) -> Cow<'_, str> {
+    let may_have_comments = text.contains("//") || text.contains("/*");
+    may_have_comments.then(|| avro::without_comments(text)).flatten().map_or(Cow::Borrowed(text), Cow::Owned)
+}
+
+/// Returns whether the value is a request or an answer of the REST API, which has a schema as text.
+pub(super) fn is_wrapper(json: &Value) -> bool {
+    json["schema"].is_string() && !is_avro(json) && !is_json_schema(json)
+}
+
+pub(super) fn of_extension(path: &Path) -> Option<SchemaType> {
+    match extension(path).as_str() {
+        "avsc" | "avro" => Some(SchemaType::Avro),
+        "proto" => Some(SchemaType::Protobuf),
+        _ => None,
+    }
+}
+
+/// `json` is the [`first_value`] of the text.
+pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
+    if let Some(schema_type) = of_extension(path) {
+        return Format::Evident(schema_type);
+    }
+    let is_named_json = extension(path) == "json";
+    let as_json = if is_named_json { Format::Evident(SchemaType::Json) } else { Format::Guessed(SchemaType::Json) };
+    let Some(json) = json else {
+        // The parser says what is wrong with the text.
+        return if is_named_json || text.trim_start().starts_with(['{', '[', '"']) {
+            as_json
+        } else {
+            Format::Guessed(SchemaType::Protobuf)
+        };
+    };
+    if names_a_draft(json) {
+        Format::Evident(SchemaType::Json)
+    } else if is_avro(json) || json.is_array() || json.is_string() {
+        Format::Guessed(SchemaType::Avro)
+    } else if json.is_boolean() || matches!(json["type"].as_str(), Some("null" | "boolean" | "string")) {
+        // Both formats have these types, and their records differ.
+        Format::Guessed(SchemaType::Json)
+    } else if is_json_schema(json) {
+        as_json
+    } else {
+        Format::Unknown
+    }
+}
+
+/// A record can have `$schema` too, to name its own schema for an editor.
+fn names_a_draft(json: &Value) -> bool {
+    json["$schema"].as_str().is_some_and(|url| url.contains("json-schema.org/"))
+}
+
+/// Returns whether the value has something that only an Avro type has.
+fn is_avro(json: &Value) -> bool {
+    fn is_avro_item(item: &Value) -> bool {
+        item.is_string() || is_avro(item) || item.as_array().is_some_and(|branches| branches.iter().any(is_avro_item))
+    }
+    match json["type"].as_str() {
+        Some("array") => is_avro_item(&json["items"]),
+        Some("string") => json["logicalType"].is_string() || json["avro.java.string"].is_string(),
+        name => name.is_some_and(|name| AVRO_TYPES.contains(&name)),
+    }
+}
+
+/// Returns whether an object has a keyword of JSON Schema, with a value of the right shape.
+fn is_json_schema(json: &Value) -> bool {
+    let Some(members) = json.as_object() else { return false };
+    let is_type = |name: &Value| name.as_str().is_some_and(|name| JSON_TYPES.contains(&name));
+    let is_subschema = |value: &Value| value.is_object() || value.is_boolean();
+    let is_keyword = |(name, value): (&String, &Value)| match (name.as_str(), value) {
+        ("$schema", _) => names_a_draft(json),
+        ("$id" | "$ref" | "$dynamicRef", _) => value.is_string(),
+        ("type", Value::Array(names)) => !names.is_empty() && names.iter().all(is_type),
+        ("type", _) => is_type(value),
+        ("properties" | "patternProperties" | "definitions" | "$defs" | "dependentSchemas", Value::Object(named)) => {
+            named.values().all(is_subschema)
+        }
+        ("allOf" | "anyOf" | "oneOf" | "prefixItems", Value::Array(list)) => list.iter().all(is_subschema),
+        ("additionalProperties" | "unevaluatedProperties" | "propertyNames" | "dependentRequired" | "if", _) => is_subschema(value),
+        _ => false,
+    };
+    let is_common = |name: &String| COMMON_WORDS.contains(&name.as_str()) || is_bound(name);
+    let has_only_keywords = members.keys().all(|name| is_common(name) || ANNOTATIONS.contains(&name.as_str()));
+    members.iter().any(is_keyword) || (has_only_keywords && members.keys().any(is_common))
+}
+
+fn is_bound(name: &str) -> bool {
+    let measure = name.strip_prefix("min").or_else(|| name.strip_prefix("max"));
+    matches!(measure, Some("imum" | "Length" | "Items" | "Properties"))
+        || matches!(name, "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" | "uniqueItems")
+}

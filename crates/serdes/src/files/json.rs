@@ -1,0 +1,128 @@
+//! Finds the file to which a `$ref` leads, and gives it a name that is the same wherever it is used.
+//!
+//! As JSON Schema says, a `$ref` is resolved against the `$id`s around it, and leads to the document
+//! with that `$id`. Many files have none, or a careless one, so a path finds a file too.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use ottla_schema::json::links::{Link, Links, absolute_path};
+use percent_encoding::percent_decode_str;
+
+use super::folders::{Folders, Reach, read_text};
+
+/// How many of the last segments of a URL are tried as the path of a file.
+const URL_SEGMENTS: usize = 8;
+
+#[derive(Default)]
+pub(super) struct JsonFiles {
+    /// The `$id` of each file that was looked at. It is empty if the file has none.
+    ids: HashMap<PathBuf, String>,
+    /// The files with each `$id`, or why they cannot be searched. It is made when it is first needed.
+    by_id: Option<Result<HashMap<String, Vec<PathBuf>>, String>>,
+    /// The URL for which each file without an `$id` was taken.
+    taken_for: HashMap<PathBuf, String>,
+}
+
+impl JsonFiles {
+    /// `uri` is that of the link after resolving it against the URI of the referrer.
+    pub(super) fn find(&mut self, folders: &Folders, link: &Link, uri: &str, referrer: &Path) -> Result<Option<PathBuf>, String> {
+        let spelled = if is_absolute(&link.written) { None } else { at_path(folders, referrer, &link.written).into_iter().next() };
+        if let Some(path) = &spelled
+            && (!is_absolute(uri) || !is_absolute(self.id(path)) || is_named(self.id(path), uri))
+        {
+            return Ok(spelled);
+        }
+        let similar = at_end_of_url(folders, referrer, uri);
+        if let Some(path) = similar.iter().find(|path| is_named(self.id(path), uri)) {
+            return Ok(Some(path.clone()));
+        }
+        // A file does not mean itself by a URL just because that ends in its name.
+        let unnamed = similar.iter().find(|path| path.as_path() != referrer && !is_absolute(self.id(path))).cloned();
+        match self.by_id.get_or_insert_with(|| index(folders)) {
+            Ok(by_id) => match by_id.get(uri).or_else(|| by_id.get(&format!("{uri}.json"))).map_or(&[][..], Vec::as_slice) {
+                [] => {}
+                [path] => return Ok(Some(path.clone())),
+                [first, second, ..] => {
+                    return Err(format!("but both {} and {} have that $id; change one", first.display(), second.display()));
+                }
+            },
+            Err(problem) if spelled.is_none() && unnamed.is_none() => return Err(problem.clone()),
+            Err(_) => {}
+        }
+        match (spelled, unnamed) {
+            (Some(path), _) => Ok(Some(path)),
+            (None, Some(path)) => self.take_for(path, uri).map(Some),
+            (None, None) => match similar.iter().find(|path| is_absolute(self.id(path))) {
+                Some(path) => Err(format!("but {} has the $id {}; correct the $id or the $ref", path.display(), self.id(path))),
+                None => Ok(None),
+            },
+        }
+    }
+
+    /// Returns the subjects that suit a file, the best one first.
+    pub(super) fn subjects(&mut self, folders: &Folders, path: &Path, uri: &str) -> Vec<String> {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        let id = self.id(path);
+        // Generators give all their files one `$id`, which then does not mention the file's name.
+        let is_own_id = is_absolute(id) && !is_absolute(uri) && id.to_lowercase().contains(name.split('.').next().unwrap_or_default());
+        let absolute = Some(if is_own_id || is_named(id, uri) { id } else { uri }).filter(|name| is_absolute(name)).map(str::to_owned);
+        let root = folders.roots.iter().find(|root| path.starts_with(root));
+        let relative = root.into_iter().flat_map(|root| root.ancestors()).filter_map(|folder| path.strip_prefix(folder).ok());
+        let with_slashes = |path: &Path| path.iter().map(|part| part.to_string_lossy()).collect::<Vec<_>>().join("/");
+        absolute.into_iter().chain(relative.map(with_slashes)).collect()
+    }
+
+    fn id(&mut self, path: &Path) -> &str {
+        self.ids.entry(path.to_owned()).or_insert_with(|| read_text(path).map(|text| id_of(&text)).unwrap_or_default())
+    }
+
+    fn take_for(&mut self, path: PathBuf, uri: &str) -> Result<PathBuf, String> {
+        let earlier = self.taken_for.entry(path.clone()).or_insert_with(|| uri.to_owned());
+        if is_named(earlier, uri) || is_named(uri, earlier) {
+            return Ok(path);
+        }
+        Err(format!("but {} stands for {earlier} already; give each file its URL as $id", path.display()))
+    }
+}
+
+pub(super) fn is_absolute(uri: &str) -> bool {
+    absolute_path(uri).is_some()
+}
+
+/// Web servers commonly serve `feed.json` as `feed` too.
+fn is_named(id: &str, uri: &str) -> bool {
+    matches!(id.strip_prefix(uri), Some("" | ".json"))
+}
+
+fn id_of(text: &str) -> String {
+    // Draft 4 calls it `id`, as many records call a field.
+    let may_have_id = text.contains("\"$id\"") || (text.contains("\"id\"") && text.contains("json-schema.org/"));
+    may_have_id.then(|| Links::of(text).ok()).flatten().map(|links| links.id).unwrap_or_default()
+}
+
+fn index(folders: &Folders) -> Result<HashMap<String, Vec<PathBuf>>, String> {
+    let mut by_id: HashMap<String, Vec<PathBuf>> = HashMap::new();
+    folders.search("json", Reach::Subfolders, |path, text, _| {
+        if let Some(id) = Some(id_of(text)).filter(|id| !id.is_empty()) {
+            by_id.entry(id).or_default().push(path);
+        }
+    })?;
+    Ok(by_id)
+}
+
+/// Returns the files that a relative path can mean, with the one beside the referrer first.
+fn at_path(folders: &Folders, referrer: &Path, relative: &str) -> Vec<PathBuf> {
+    let decoded = percent_decode_str(relative).decode_utf8_lossy();
+    let mut spellings = vec![relative.to_owned(), decoded.to_string(), format!("{decoded}.json")];
+    spellings.dedup();
+    let places = || referrer.parent().into_iter().chain(folders.roots.iter().map(PathBuf::as_path));
+    spellings.iter().flat_map(|spelling| places().filter_map(move |folder| folders.confined(&folder.join(spelling)))).collect()
+}
+
+/// Returns the files whose paths end as an absolute URI does, with the longest match first.
+fn at_end_of_url(folders: &Folders, referrer: &Path, uri: &str) -> Vec<PathBuf> {
+    let segments: Vec<&str> = absolute_path(uri).unwrap_or_default().split('/').filter(|segment| !segment.is_empty()).collect();
+    let starts = segments.len().saturating_sub(URL_SEGMENTS)..segments.len();
+    starts.flat_map(|start| at_path(folders, referrer, &segments[start..].join("/"))).collect()
+}

@@ -1,0 +1,205 @@
+//! Follows the imports of a schema from file to file, and gives each its name and its subject.
+
+use std::collections::{HashMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ottla_schema::json::links::{self, Link, Links};
+use ottla_schema::{SchemaType, limits, protobuf};
+
+use super::SchemaFile;
+use super::avro::AvroFiles;
+use super::folders::Folders;
+use super::format::uncommented;
+use super::json::{JsonFiles, is_absolute};
+use super::shadowing::{Check, Document};
+use crate::avro::names::Names;
+use crate::entities::References;
+use crate::error::{Result, SerdesError, excerpt, invalid_schema};
+use crate::local::{Import, Need};
+
+pub(super) struct Loader {
+    schema_type: SchemaType,
+    folders: Folders,
+    /// The names that the registry provides.
+    provided: HashSet<String>,
+    /// Each comes after those that it needs.
+    pub(super) imports: Vec<Import>,
+    /// One for each import.
+    pub(super) documents: Vec<Document>,
+    /// The position of each import, by its name and its file.
+    positions: HashMap<(String, PathBuf), usize>,
+    /// The file of each subject.
+    files: HashMap<String, PathBuf>,
+    subjects: HashMap<PathBuf, String>,
+    avro_files: AvroFiles,
+    json_files: JsonFiles,
+    bytes: usize,
+    steps: usize,
+}
+
+/// A file whose imports are being loaded.
+struct Open {
+    import: Import,
+    document: Document,
+    /// The link that has led here.
+    reached_by: Link,
+    /// The absolute URI under which it was found, or an empty text.
+    uri: String,
+    left: std::vec::IntoIter<Link>,
+    /// The links that lead back to the file itself.
+    own: Vec<Link>,
+}
+
+impl Open {
+    fn add(&mut self, name: String, import: Option<usize>) {
+        if self.import.needs.iter().all(|need| need.name != name) {
+            self.import.needs.push(Need { name, import });
+        }
+    }
+
+    fn link(&mut self, link: Link, name: String, import: usize) {
+        self.add(name, Some(import));
+        self.document.targets.push((link, import));
+    }
+}
+
+impl Loader {
+    pub(super) fn new(schema_type: SchemaType, folders: Folders, registered: &References) -> Loader {
+        let mut provided: HashSet<String> = registered.dependencies.iter().map(|dependency| dependency.name.clone()).collect();
+        if schema_type == SchemaType::Avro {
+            provided.extend(registered.dependencies.iter().flat_map(|dependency| Names::of(&dependency.text).defined));
+        }
+        let (imports, documents, positions, files, subjects, avro_files, json_files) = Default::default();
+        Loader {
+            schema_type,
+            folders,
+            provided,
+            imports,
+            documents,
+            positions,
+            files,
+            subjects,
+            avro_files,
+            json_files,
+            bytes: 0,
+            steps: 0,
+        }
+    }
+
+    /// Loads all imports of a file, and returns the file itself in the form of one.
+    pub(super) fn load(&mut self, path: PathBuf, text: Arc<str>) -> Result<Import> {
+        let mut current = self.open(path, Import::named("", text, Vec::new()))?;
+        let mut above: Vec<Open> = Vec::new();
+        loop {
+            if let Some(link) = current.left.next() {
+                if let Some(next) = self.follow(link, &mut current, &above)? {
+                    above.push(std::mem::replace(&mut current, next));
+                }
+                continue;
+            }
+            self.close(&mut current)?;
+            let Some(parent) = above.pop() else { return Ok(current.import) };
+            let Open { import, document, reached_by, .. } = std::mem::replace(&mut current, parent);
+            current.link(reached_by, import.name.clone(), self.imports.len());
+            self.positions.insert((import.name.clone(), document.path.clone()), self.imports.len());
+            self.imports.push(import);
+            self.documents.push(document);
+        }
+    }
+
+    fn open(&mut self, path: PathBuf, import: Import) -> Result<Open> {
+        self.bytes += import.text.len();
+        let of_names = |names: Vec<String>| Links {
+            references: names.into_iter().map(|written| Link { written, uri: String::new() }).collect(),
+            ..Links::default()
+        };
+        let links = match self.schema_type {
+            SchemaType::Avro => Ok(of_names(Names::of(&uncommented(&import.text)).foreign)),
+            SchemaType::Json => Links::of(&import.text),
+            SchemaType::Protobuf => protobuf::imports(&import.text).map(of_names),
+        };
+        let Links { id, ids, references } = links.map_err(|error| invalid_schema(error).about(path.display()))?;
+        let document = Document { path, id, ids, targets: Vec::new() };
+        Ok(Open { import, document, reached_by: Link::default(), uri: String::new(), left: references.into_iter(), own: Vec::new() })
+    }
+
+    /// Returns the file to which a link leads, unless that needs no loading.
+    fn follow(&mut self, link: Link, current: &mut Open, above: &[Open]) -> Result<Option<Open>> {
+        let referrer = current.document.path.clone();
+        let refusal = |problem: String| SerdesError::Schema(excerpt(&format!("{} needs {}, {problem}", referrer.display(), link.written)));
+        let uri = links::resolve(&current.uri, &link.uri).map_err(|error| refusal(format!("but {error}")))?;
+        if let Some(name) = [&link.written, &uri].into_iter().find(|name| self.provided.contains(*name)) {
+            current.add(name.clone(), None);
+            return Ok(None);
+        }
+        if self.schema_type == SchemaType::Protobuf && protobuf::is_built_in(&link.written) {
+            return Ok(None);
+        }
+        let (name, path) = self.find(&link, &uri, &referrer).map_err(refusal)?;
+        if path == referrer && self.schema_type == SchemaType::Json {
+            current.own.push(link);
+            return Ok(None);
+        }
+        if path == referrer || above.iter().any(|open| open.document.path == path) {
+            return Err(refusal("which needs it in turn; a registry cannot hold schemas that refer to each other".to_owned()));
+        }
+        if let Some(&position) = self.positions.get(&(name.clone(), path.clone())) {
+            current.link(link, name, position);
+            return Ok(None);
+        }
+        let subject = self.subject(&name, &path, &uri).map_err(refusal)?;
+        let file = SchemaFile::read(&path, Some(self.schema_type))?;
+        file.check_complete(&References::default())?;
+        if self.imports.len() + above.len() >= limits::DEPENDENCIES || self.bytes + file.text.len() > limits::TOTAL_BYTES {
+            return Err(refusal(format!("which exceeds {} files or {} bytes", limits::DEPENDENCIES, limits::TOTAL_BYTES)));
+        }
+        let open = self.open(path, Import { name, subject, text: file.text, needs: Vec::new() })?;
+        Ok(Some(Open { reached_by: link, uri: if is_absolute(&uri) { uri } else { String::new() }, ..open }))
+    }
+
+    /// Returns the name of the import that a link wants, and its file.
+    fn find(&mut self, link: &Link, uri: &str, referrer: &Path) -> Result<(String, PathBuf), String> {
+        let (folders, as_written) = (&self.folders, |path: PathBuf| (link.written.clone(), path));
+        let found = match self.schema_type {
+            SchemaType::Avro => self.avro_files.find(folders, &link.written, &self.files)?,
+            SchemaType::Json => self.json_files.find(folders, link, uri, referrer)?.map(as_written),
+            SchemaType::Protobuf => folders.roots.iter().find_map(|root| folders.confined(&root.join(&link.written))).map(as_written),
+        };
+        found.ok_or_else(|| {
+            let roots: Vec<String> = folders.roots.iter().map(|root| root.display().to_string()).collect();
+            format!("which is not in {}; name its folder as an include folder", roots.join(" or "))
+        })
+    }
+
+    /// Returns the subject of an import, which no other file has.
+    fn subject(&mut self, name: &str, path: &Path, uri: &str) -> Result<String, String> {
+        let choices = match (self.schema_type, self.subjects.get(path)) {
+            (SchemaType::Json, Some(subject)) => return Ok(subject.clone()),
+            (SchemaType::Json, None) => self.json_files.subjects(&self.folders, path, uri),
+            _ => vec![name.to_owned()],
+        };
+        let Some(subject) = choices.into_iter().find(|subject| self.files.get(subject).is_none_or(|other| other == path)) else {
+            let other = self.files.get(name).map_or(Path::new("another file"), PathBuf::as_path);
+            return Err(format!("but that name stands for both {} and {}", other.display(), path.display()));
+        };
+        self.files.insert(subject.clone(), path.to_owned());
+        self.subjects.insert(path.to_owned(), subject.clone());
+        Ok(subject)
+    }
+
+    /// Gives a JSON Schema the text and the references with which a registry reads it as it is meant.
+    fn close(&mut self, open: &mut Open) -> Result<()> {
+        if self.schema_type != SchemaType::Json {
+            return Ok(());
+        }
+        let Open { import, document, own, .. } = open;
+        let refusal = |problem: String| invalid_schema(problem).about(document.path.display());
+        if !own.is_empty() {
+            import.text = links::without_own_name(&import.text, own).map_err(|error| refusal(error.to_string()))?.into();
+        }
+        let mut check = Check { top: document, imports: &self.imports, documents: &self.documents, steps: &mut self.steps };
+        import.needs = check.references(std::mem::take(&mut import.needs)).map_err(refusal)?;
+        Ok(())
+    }
+}

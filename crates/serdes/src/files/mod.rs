@@ -1,0 +1,138 @@
+//! Loads a schema from a file, with the files that it imports or refers to.
+//!
+//! `format` tells what a file holds. `loader` follows its imports, which `avro` and `json` find in
+//! the `folders`, and `shadowing` keeps two files of one name apart. `sides` loads two versions.
+//!
+//! Invariant: a schema can make this module open only regular files below its own folder and the
+//! include folders. A URL is never fetched.
+
+mod avro;
+mod folders;
+mod format;
+mod json;
+mod loader;
+mod shadowing;
+mod sides;
+#[cfg(test)]
+mod tests;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ottla_schema::SchemaType;
+use serde_json::Value;
+
+use self::folders::{Folders, folder_of, read_text, real_folder};
+use self::format::Format;
+use self::loader::Loader;
+pub use self::sides::{SharedFile, Side};
+use crate::entities::{Reference, References, RegisteredSchema};
+use crate::error::{Result, SerdesError, excerpt};
+use crate::local::{Import, LocalSchema};
+
+/// Loads a schema by which records are written or read. Without `schema_type`, the file's extension
+/// or its text decides. Names that are among `registered` are not looked for in files.
+pub fn load_schema(path: &Path, schema_type: Option<SchemaType>, includes: &[PathBuf], registered: References) -> Result<LocalSchema> {
+    let file = SchemaFile::read(path, schema_type)?;
+    file.check_without_rules()?;
+    file.load(includes, registered)
+}
+
+/// What a file holds: a schema, or a request or an answer of the REST API with a schema in it.
+#[derive(Debug)]
+pub struct SchemaFile {
+    path: PathBuf,
+    schema_type: SchemaType,
+    text: Arc<str>,
+    /// Whether nothing but the look of the text has decided its format.
+    pub is_guessed: bool,
+    /// The references, `metadata` and `ruleSet` of a request or an answer.
+    pub references: Vec<Reference>,
+    pub others: serde_json::Map<String, Value>,
+}
+
+impl SchemaFile {
+    /// Reads the file once, so it may be a pipe. `stated` is the format that the user has named.
+    pub fn read(path: &Path, stated: Option<SchemaType>) -> Result<SchemaFile> {
+        let text = read_text(path)?;
+        let json = format::first_value(&text);
+        if let Some(json) = json.as_ref().filter(|json| format::is_wrapper(json)) {
+            return SchemaFile::unwrap(path, stated, json.clone());
+        }
+        let (schema_type, is_guessed) = match stated.map_or_else(|| format::guess(path, &text, json.as_ref()), Format::Evident) {
+            Format::Evident(schema_type) => (schema_type, false),
+            Format::Guessed(schema_type) => (schema_type, true),
+            Format::Unknown => {
+                let advice = r#"if it is meant as one, add "$schema": "http://json-schema.org/draft-07/schema#""#;
+                return Err(refusal(path, &format!("has no keyword of Avro or JSON Schema, so it is not a schema; {advice}")));
+            }
+        };
+        let (references, others) = Default::default();
+        Ok(SchemaFile { path: path.to_owned(), schema_type, text: text.into(), is_guessed, references, others })
+    }
+
+    fn unwrap(path: &Path, stated: Option<SchemaType>, json: Value) -> Result<SchemaFile> {
+        let has_type = json["schemaType"].is_string();
+        let Some(RegisteredSchema { schema, others, .. }) = RegisteredSchema::from_json(json) else {
+            return Err(refusal(path, "needs AVRO, PROTOBUF or JSON as schemaType, and a name, a subject and a version in each reference"));
+        };
+        if let Some(stated) = stated.filter(|stated| has_type && *stated != schema.schema_type) {
+            return Err(refusal(path, &format!("has the schemaType {}, and not {stated}", schema.schema_type)));
+        }
+        let named = if has_type { Some(schema.schema_type) } else { stated.or_else(|| format::of_extension(path)) };
+        Ok(SchemaFile {
+            path: path.to_owned(),
+            // A registry takes a request without `schemaType` for Avro.
+            schema_type: named.unwrap_or(SchemaType::Avro),
+            text: schema.text,
+            is_guessed: named.is_none(),
+            references: schema.references,
+            others,
+        })
+    }
+
+    pub fn schema_type(&self) -> SchemaType {
+        self.schema_type
+    }
+
+    /// Refuses a file with rules. They are no part of a [`LocalSchema`], so nothing would obey them.
+    pub fn check_without_rules(&self) -> Result<()> {
+        let lists = self.others.get("ruleSet").and_then(Value::as_object).into_iter().flat_map(|rule_set| rule_set.values());
+        if lists.filter_map(Value::as_array).all(Vec::is_empty) {
+            return Ok(());
+        }
+        Err(refusal(&self.path, "has a ruleSet, which would be left out; send the file to the REST API, or remove its ruleSet"))
+    }
+
+    /// Refuses references that `registered` lacks, because a file of that name may be another version.
+    fn check_complete(&self, registered: &References) -> Result<()> {
+        let is_missing = |reference: &&Reference| registered.direct.iter().all(|known| known.name != reference.name);
+        let Some(Reference { subject, version, .. }) = self.references.iter().find(is_missing) else { return Ok(()) };
+        let advice = "save the texts of the schema and of its imports as files";
+        Err(refusal(&self.path, &format!("refers to version {version} of '{subject}' in a registry; {advice}")))
+    }
+
+    /// Loads the imports. Names that are among `registered` are not looked for in files.
+    pub fn load(&self, includes: &[PathBuf], registered: References) -> Result<LocalSchema> {
+        let roots = includes.iter().map(|folder| real_folder(folder)).chain([folder_of(&self.path)]).collect::<Result<_>>()?;
+        Ok(self.load_from(Folders { roots, skipped: Vec::new(), flat: None }, registered)?.0)
+    }
+
+    /// Returns the schema, and the real paths of its imports.
+    fn load_from(&self, folders: Folders, registered: References) -> Result<(LocalSchema, Vec<PathBuf>)> {
+        self.check_complete(&registered)?;
+        let mut loader = Loader::new(self.schema_type, folders, &registered);
+        let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
+        let Import { text, needs, .. } = loader.load(path, Arc::clone(&self.text))?;
+        let mut files: Vec<PathBuf> = loader.documents.into_iter().map(|document| document.path).collect();
+        files.sort();
+        files.dedup();
+        let schema = LocalSchema::with_imports(self.schema_type, text, needs, loader.imports, registered);
+        Ok((schema.map_err(|error| error.about(self.path.display()))?, files))
+    }
+}
+
+fn refusal(path: &Path, problem: &str) -> SerdesError {
+    SerdesError::Schema(excerpt(&format!("{} {problem}", path.display())))
+}

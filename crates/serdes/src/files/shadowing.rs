@@ -1,0 +1,139 @@
+//! Makes sure that a registry leads each `$ref` of a JSON Schema to the file that was found for it.
+//!
+//! A registry keeps the references of a schema and of all its imports in one list, where the first
+//! of a name hides the others, and it resolves each name against the top schema. So the `id.json` of
+//! one folder can take the place of another's. The top schema then gets a reference for every file,
+//! under the name that the file has from there.
+
+use std::collections::{HashMap, HashSet};
+use std::path::{Path, PathBuf};
+
+use ottla_schema::json::links::{self, Link};
+use ottla_schema::limits;
+
+use crate::local::{Import, Need, reached};
+
+/// The links that the checks of one schema and its imports may follow.
+const STEPS: usize = 5_000_000;
+
+/// What a file is called, and where its links lead.
+#[derive(Default)]
+pub(super) struct Document {
+    pub(super) path: PathBuf,
+    /// Its `$id`, or an empty text.
+    pub(super) id: String,
+    /// The ids of the file and of its subschemas.
+    pub(super) ids: Vec<String>,
+    /// Each link with the position of its import.
+    pub(super) targets: Vec<(Link, usize)>,
+}
+
+pub(super) struct Check<'a> {
+    pub(super) top: &'a Document,
+    pub(super) imports: &'a [Import],
+    /// One for each import.
+    pub(super) documents: &'a [Document],
+    pub(super) steps: &'a mut usize,
+}
+
+impl<'a> Check<'a> {
+    /// Returns the references with which every link leads to its file. They are `needs` if possible.
+    pub(super) fn references(&mut self, needs: Vec<Need>) -> Result<Vec<Need>, String> {
+        if self.misled(&needs)?.is_none() {
+            return Ok(needs);
+        }
+        let mut all = self.names_from_top()?;
+        let hidden = self.hidden_names(&all)?;
+        // An import has a lower position than those that need it, so it comes before their names.
+        all.sort_by_key(|need| (!hidden.contains(&need.name), need.import));
+        all.extend(needs.into_iter().filter(|need| need.import.is_none()));
+        match self.misled(&all)? {
+            None => Ok(all),
+            Some(path) => Err(format!("a registry would take another file for {}; give that file a name of its own", path.display())),
+        }
+    }
+
+    fn resolve(&mut self, base: &str, address: &str) -> Result<String, String> {
+        *self.steps += 1;
+        if *self.steps > STEPS {
+            return Err(format!("its files have more than {STEPS} links to follow"));
+        }
+        links::resolve(base, address).map_err(|error| error.to_string())
+    }
+
+    /// Returns a file that a link does not reach with these references.
+    fn misled(&mut self, needs: &[Need]) -> Result<Option<&'a Path>, String> {
+        let (top, documents) = (self.top, self.documents);
+        // The top schema is the first entry. As in a registry, names come before the imports' ids.
+        let mut entries = vec![(String::new(), top)];
+        let mut by_uri: HashMap<String, usize> = top.ids.iter().map(|id| (id.clone(), 0)).collect();
+        let mut by_name = HashMap::new();
+        for (name, import) in reached(needs, self.imports) {
+            let base = self.resolve(&top.id, name)?;
+            by_name.insert(name, entries.len());
+            by_uri.entry(base.clone()).or_insert(entries.len());
+            entries.push((base, &documents[import]));
+        }
+        for (entry, (base, document)) in entries.iter().enumerate().skip(1) {
+            for id in &document.ids {
+                by_uri.entry(self.resolve(base, id)?).or_insert(entry);
+            }
+        }
+        let (mut waiting, mut seen) = (vec![0], HashSet::from([0]));
+        while let Some(entry) = waiting.pop() {
+            let (base, document) = &entries[entry];
+            for (link, import) in &document.targets {
+                let named = || by_name.get(link.written.as_str()).or_else(|| by_name.get(link.written.strip_prefix("./")?));
+                match by_uri.get(&self.resolve(base, &link.uri)?).or_else(named) {
+                    Some(&found) if entries[found].1.path == documents[*import].path => waiting.extend(seen.insert(found).then_some(found)),
+                    _ => return Ok(Some(&documents[*import].path)),
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns a reference for each name under which the top schema reaches a file.
+    fn names_from_top(&mut self) -> Result<Vec<Need>, String> {
+        let (top, documents) = (self.top, self.documents);
+        let mut waiting = Vec::new();
+        for (link, import) in &top.targets {
+            let name = if self.resolve(&top.id, &link.written)? == link.uri { &link.written } else { &link.uri };
+            waiting.push((name.clone(), *import));
+        }
+        let (mut all, mut seen) = (Vec::new(), HashSet::new());
+        while let Some((name, import)) = waiting.pop() {
+            if !seen.insert(name.clone()) {
+                continue;
+            }
+            if seen.len() > limits::DEPENDENCIES {
+                return Err(format!("its files have more than {} names", limits::DEPENDENCIES));
+            }
+            for (link, target) in &documents[import].targets {
+                waiting.push((self.resolve(&name, &link.uri)?, *target));
+            }
+            all.push(Need { name, import: Some(import) });
+        }
+        Ok(all)
+    }
+
+    /// Returns those names of `needs` that an import uses for another file.
+    fn hidden_names(&mut self, needs: &[Need]) -> Result<HashSet<String>, String> {
+        let (top, imports, documents) = (self.top, self.imports, self.documents);
+        let mut meanings: HashMap<String, HashSet<&Path>> = HashMap::new();
+        for inner in needs.iter().filter_map(|need| need.import).flat_map(|import| &imports[import].needs) {
+            meanings
+                .entry(self.resolve(&top.id, &inner.name)?)
+                .or_default()
+                .extend(inner.import.map(|import| documents[import].path.as_path()));
+        }
+        let mut hidden = HashSet::new();
+        for Need { name, import } in needs {
+            let own = import.map(|import| documents[import].path.as_path());
+            if meanings.get(&self.resolve(&top.id, name)?).is_some_and(|paths| paths.iter().any(|path| Some(*path) != own)) {
+                hidden.insert(name.clone());
+            }
+        }
+        Ok(hidden)
+    }
+}

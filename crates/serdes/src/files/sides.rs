@@ -1,0 +1,115 @@
+//! Loads two versions of a schema from two trees of files, each with its own imports.
+//!
+//! Invariant: if both versions read one file although it has a twin in the other's tree, that is an
+//! error. The comparison would otherwise miss every change in that file.
+
+use std::path::{Component, Path, PathBuf};
+
+use super::SchemaFile;
+use super::folders::{Folders, folder_of, read_text, real_folder};
+use crate::entities::References;
+use crate::error::Result;
+use crate::local::LocalSchema;
+
+/// One version of a schema, with its imports.
+pub struct Side {
+    pub schema: LocalSchema,
+    folder: PathBuf,
+    files: Vec<PathBuf>,
+}
+
+/// A file that two versions both import.
+#[derive(Debug, PartialEq, Eq)]
+pub struct SharedFile {
+    pub path: PathBuf,
+    /// Another text at the same place in the other version's tree.
+    pub twin: Option<PathBuf>,
+}
+
+impl Side {
+    /// Loads a file. An include folder in the tree of one of the `others` stands for the same place
+    /// in the file's own tree.
+    pub fn load(file: &SchemaFile, includes: &[PathBuf], others: &[&SchemaFile]) -> Result<Side> {
+        let folder = folder_of(&file.path)?;
+        let mut all_trees = Vec::new();
+        for other in others {
+            all_trees.extend(Trees::of(&folder, &folder_of(&other.path)?));
+        }
+        let (mut roots, mut foreign) = (Vec::new(), Vec::new());
+        for include in includes {
+            let include = real_folder(include)?;
+            let counterparts: Vec<PathBuf> = all_trees.iter().filter_map(|trees| trees.counterpart(&include)).collect();
+            if counterparts.is_empty() {
+                roots.push(include);
+            } else {
+                roots.extend(counterparts.iter().find_map(|counterpart| real_folder(counterpart).ok()));
+                foreign.push(include);
+            }
+        }
+        // A single file in a folder such as /tmp has nothing to do with what lies below that.
+        let flat = (!foreign.is_empty() && !roots.contains(&folder)).then(|| folder.clone());
+        roots.push(folder.clone());
+        let skipped: Vec<PathBuf> = all_trees.into_iter().map(|trees| trees.other).collect();
+        let load =
+            |roots: Vec<PathBuf>| file.load_from(Folders { roots, skipped: skipped.clone(), flat: flat.clone() }, References::default());
+        let (schema, files) = match load(roots.clone()) {
+            // The earlier version may be a single file that was saved without its imports.
+            Err(error) if !foreign.is_empty() => load([roots, foreign].concat()).map_err(|_| error),
+            loaded => loaded,
+        }?;
+        Ok(Side { schema, folder, files })
+    }
+
+    /// Returns the files that both sides import, as far as they belong to one of them. Versions in
+    /// one folder share all their imports on purpose.
+    pub fn shared_with(&self, other: &Side) -> Vec<SharedFile> {
+        let Some(trees) = Trees::of(&self.folder, &other.folder) else { return Vec::new() };
+        let mut shared = Vec::new();
+        for path in self.files.iter().filter(|path| other.files.contains(path)) {
+            let is_mine = trees.is_own(path);
+            let is_owned = is_mine || path.starts_with(&trees.other);
+            let (home, away) = if is_mine || !is_owned { (self, other) } else { (other, self) };
+            let twin = moved(path, &home.folder, &away.folder).filter(|twin| twin != path && twin.is_file());
+            match twin {
+                Some(twin) if read_text(&twin) == read_text(path) => {}
+                None if !is_owned => {}
+                twin => shared.push(SharedFile { path: path.clone(), twin }),
+            }
+        }
+        shared
+    }
+}
+
+/// The folders at which the paths of two files part, such as `new` and `old` for `new/shop/a.proto`
+/// and `old/shop/a.proto`. One may lie in the other.
+struct Trees {
+    own: PathBuf,
+    other: PathBuf,
+}
+
+impl Trees {
+    fn of(own: &Path, other: &Path) -> Option<Trees> {
+        let mut trees = Trees { own: own.to_owned(), other: other.to_owned() };
+        while trees.own.file_name().is_some() && trees.own.file_name() == trees.other.file_name() {
+            trees.own.pop();
+            trees.other.pop();
+        }
+        (own != other).then_some(trees)
+    }
+
+    fn is_own(&self, path: &Path) -> bool {
+        path.starts_with(&self.own) && !(path.starts_with(&self.other) && self.other.starts_with(&self.own))
+    }
+
+    /// Returns the place in the own tree for a path of the other one.
+    fn counterpart(&self, path: &Path) -> Option<PathBuf> {
+        Some(self.own.join(path.strip_prefix(&self.other).ok().filter(|_| !self.is_own(path))?))
+    }
+}
+
+/// Returns the real path that lies from `to` as `path` lies from `from`.
+fn moved(path: &Path, from: &Path, to: &Path) -> Option<PathBuf> {
+    let (up, below) = from.ancestors().enumerate().find_map(|(up, common)| Some((up, path.strip_prefix(common).ok()?)))?;
+    let way: PathBuf = std::iter::repeat_n(Component::ParentDir, up).collect();
+    std::fs::canonicalize(to.join(way).join(below)).ok()
+}
