@@ -19,7 +19,9 @@ impl User {
     }
 
     fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.folder.path().join(name), text).unwrap();
+        let path = self.folder.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
     }
 
     fn ottla(&self) -> Command {
@@ -159,6 +161,135 @@ fn imports_become_references_unless_the_file_breaks_consumers() {
     order("int32 total = 1; Money tax = 2;");
     user.says("register order.proto --subject orders-value", 1, "Order.total");
     assert_eq!(registry.get("/subjects/money.proto/versions"), json!([1]));
+}
+
+#[test]
+fn each_side_of_against_has_its_own_imports() {
+    let user = User { folder: tempfile::tempdir().unwrap(), url: "not a URL".to_owned() };
+    let order = r#"syntax = "proto3"; import "common/money.proto"; message Order { Money total = 1; }"#;
+    for (tree, kind) in [("v1", "int64"), ("v2", "string"), ("new", "string")] {
+        user.write(&format!("{tree}/shop/order.proto"), order);
+        user.write(&format!("{tree}/common/money.proto"), &format!("syntax = \"proto3\"; message Money {{ {kind} cents = 1; }}"));
+    }
+    let check = "check new/shop/order.proto --include new";
+    user.says(&format!("{check} --against v1/shop/order.proto"), 1, "Money.cents");
+    user.run(&format!("{check} --ag v2/shop/order.proto"), 0);
+    let both = format!("{check} --against v1/shop/order.proto --against v2/shop/order.proto --level BACKWARD_TRANSITIVE");
+    for flags in ["", "--against-include v2 --against-include v1"] {
+        let said = user.run(&format!("{both} {flags}"), 1);
+        assert!(said.contains("written with v1/") && !said.contains("written with v2/"), "{said}");
+    }
+
+    user.write("v1/store/order.proto", order);
+    user.says(&format!("{check} --against v1/store/order.proto"), 2, "--against-include");
+    user.says(&format!("{check} --against v1/store/order.proto --against-include v1"), 1, "Money.cents");
+    user.write("single/shop/order.proto", order);
+    user.says(&format!("{check} --against single/shop/order.proto"), 0, "so a change there is not checked");
+    user.says(&format!("{check} --subject a --against-include v1"), 2, "works only with --against");
+}
+
+#[test]
+fn a_saved_answer_is_registered_as_the_schema_in_it() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    user.write("money.proto", r#"syntax = "proto3"; message Money { int64 cents = 1; }"#);
+    user.write("order.proto", r#"syntax = "proto3"; import "money.proto"; message Order { Money total = 1; }"#);
+    let id = user.json("register order.proto --subject a", 0)["id"].clone();
+    user.write("saved/a.json", &user.json("show a", 0).to_string());
+    assert_eq!(user.json("register saved/a.json --subject b --quiet", 0)["id"], id);
+    user.says("register saved/a.json --subject b --format avro", 1, "has the schemaType PROTOBUF");
+
+    user.write("request.json", &json!({"schema": order(&["id"])}).to_string());
+    user.says("register request.json --subject c", 0, "request.json is taken for AVRO");
+    user.write("sample.json", r#"{"id": "a"}"#);
+    user.says("check sample.json --subject c", 4, "is not a schema");
+}
+
+#[test]
+fn a_json_import_gets_one_subject_and_keeps_the_one_that_it_has() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    let properties = |a: &str, b: &str| json!({"properties": {"a": {"$ref": a}, "b": {"$ref": b}}}).to_string();
+    user.write("top.json", &properties("a/x.json", "b/x.json"));
+    for (folder, kind) in [("a", "string"), ("b", "integer")] {
+        user.write(&format!("{folder}/x.json"), &properties("id.json", "id.json"));
+        user.write(&format!("{folder}/id.json"), &json!({"type": kind}).to_string());
+    }
+    user.run("register top.json --subject top", 0);
+    user.says("register top.json --subject top", 0, "already");
+    assert_eq!(registry.get("/subjects"), json!(["a/id.json", "a/x.json", "b/id.json", "b/x.json", "top"]));
+    // The registry must read the references as the tool does.
+    user.write("b/id.json", r#"{"type": "string"}"#);
+    let found = user.json("diff top top.json", 0)["incompatibilities"].clone();
+    assert!(found[0]["field"].as_str().unwrap().starts_with("b."), "{found}");
+
+    // An earlier release, or another client, has used the `$ref` as the subject.
+    let common = |length: u8| json!({"$id": "https://shop.example/common.json", "type": "string", "maxLength": length}).to_string();
+    registry.register("common.json", "JSON", &common(1));
+    let schema = properties("common.json", "common.json");
+    let references = json!([{"name": "common.json", "subject": "common.json", "version": 1}]);
+    let request = json!({"schemaType": "JSON", "schema": schema, "references": references});
+    assert_eq!(registry.call("POST", "/subjects/shop/versions", Some(&request)).0, 200);
+    user.write("shop/order.json", &schema);
+    user.write("shop/common.json", &common(1));
+    user.says("register shop/order.json --subject shop", 0, "is version 1 of 'shop' already");
+    user.write("shop/common.json", &common(2));
+    user.says("register shop/order.json --subject shop", 0, "Registered the import common.json.");
+    user.write("bank/order.json", &schema);
+    user.write("bank/common.json", r#"{"$id": "https://bank.example/common.json", "type": "integer"}"#);
+    user.says("register bank/order.json --subject bank", 0, "Registered the import https://bank.example/common.json.");
+}
+
+#[test]
+fn a_compatible_change_that_harms_records_is_a_warning_and_fails_with_strict() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    for (name, unit) in [("old.avsc", "timestamp-millis"), ("new.avsc", "timestamp-micros")] {
+        let fields = json!([{"name": "at", "type": {"type": "long", "logicalType": unit}}]);
+        user.write(name, &json!({"type": "record", "name": "Order", "fields": fields}).to_string());
+    }
+    user.run("register old.avsc --subject a --strict", 0);
+    for check in ["check new.avsc --subject a", "check new.avsc --against old.avsc --level FULL", "register new.avsc --subject a --dry-run"]
+    {
+        user.says(check, 0, "warning: Order.at: ");
+        user.says(&format!("{check} --strict"), 1, "which --strict refuses");
+        let warnings = user.json(check, 0)["warnings"].clone();
+        assert_eq!((&warnings[0]["kind"], &warnings[1]), (&json!("LOGICAL_TYPE_CHANGED"), &Value::Null));
+    }
+    assert_eq!(user.json("register new.avsc --subject a --strict", 1)["verdict"], "harmful");
+    user.says("register new.avsc --subject a", 0, "version 1 writes timestamp-millis, which new.avsc takes for timestamp-micros");
+    user.says("check new.avsc --subject a --strict", 0, "is version 2 of 'a' already");
+    user.write("twice.proto", r#"syntax = "proto3"; message M { string a = 1; string b = 1; }"#);
+    user.says("check twice.proto --subject b --allow-new --strict", 1, "a has the number 1 too");
+}
+
+#[test]
+fn the_rules_of_a_version_do_not_go_unnoticed() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    let tagged = order(&["card"]).replace(r#""string""#, r#""string","confluent:tags":["PII"]"#);
+    let rule = json!({"name": "hide", "kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD", "tags": ["PII"]});
+    let request = json!({"schema": tagged, "ruleSet": {"domainRules": [rule]}, "metadata": {"properties": {"owner": "ada"}}});
+    assert_eq!(registry.call("POST", "/subjects/a/versions", Some(&request)).0, 200);
+    let shown = user.ottla().args(["schemas", "show", "a"]).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&shown.stdout), tagged + "\n");
+    assert!(String::from_utf8_lossy(&shown.stderr).contains("has the rule hide (ENCRYPT) and metadata"));
+
+    user.write("new.avsc", &order(&["card"]));
+    user.says("check new.avsc --subject a --strict", 1, "Order.card: the rule hide (ENCRYPT) finds it by the tag PII");
+    user.write("saved.json", &user.json("show a", 0).to_string());
+    user.says("check new.avsc --against saved.json --strict", 1, "the tag PII");
+    user.says("register saved.json --subject b", 1, "has a ruleSet");
+}
+
+#[test]
+fn a_level_or_a_mode_in_the_wrong_place_gets_the_right_command() {
+    let user = User { folder: tempfile::tempdir().unwrap(), url: "not a URL".to_owned() };
+    for line in ["config --set FULL", "config a --set=full", "config a FULL", "mode a --level FULL", "config a --compatibility FULL"] {
+        user.says(line, 2, "'ottla schemas config SUBJECT --level FULL'");
+    }
+    user.says("config --global --set READONLY", 2, "'ottla schemas mode --global --set READONLY'");
+    user.says("config a --level FULL --force", 2, "does not take --force");
 }
 
 #[test]

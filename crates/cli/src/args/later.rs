@@ -19,6 +19,7 @@ const ADDITIONS: &[(&str, &[&str])] = &[
     ("share-consumer", &["where", "select", "raw-output", "headers-deserializer"]),
     ("profile", &["password-command", "token-command"]),
     ("console-producer", &["ignore-rules", "plain-keys"]),
+    ("schemas", &["against-include", "strict"]),
 ];
 
 /// Keeps the oldest of these flags.

@@ -121,7 +121,7 @@ function Check({ subject, schema }) {
     </form>
     ${failure(work.problem)}
     <div role="status">
-      ${verdict?.text === text && (verdict.isCompatible ? note('ok', 'This schema is compatible.') : note('problem', 'This schema is not compatible.', verdict.reasons.join(' ')))}
+      ${verdict?.text === text && (verdict.isCompatible ? note('ok', 'This schema is compatible.', verdict.reasons.join(' ')) : note('problem', 'This schema is not compatible.', verdict.reasons.join(' ')))}
     </div>`;
 }
 

@@ -84,7 +84,7 @@ async fn assess(call: &Call) -> Result<(LocalSchema, SchemaVerdict)> {
 
 pub(crate) async fn check(call: &Call) -> Result<Value> {
     let (is_compatible, reasons) = match assess(call).await?.1 {
-        SchemaVerdict::Accepted => (true, Vec::new()),
+        SchemaVerdict::Accepted(warnings) => (true, warnings.into_iter().map(|warning| warning + ".").collect()),
         SchemaVerdict::Registered(version) => (true, vec![format!("It is version {version} already.")]),
         SchemaVerdict::Refused(reasons) => (false, reasons),
     };
@@ -94,9 +94,9 @@ pub(crate) async fn check(call: &Call) -> Result<Value> {
 pub(crate) async fn register(call: &Call) -> Result<Plan<'_>> {
     let (registry, subject) = (call.clients().registry_to_change().await?, call.name("subject")?);
     let (schema, verdict) = assess(call).await?;
-    let effect = match verdict {
-        SchemaVerdict::Accepted => format!("The schema will become the latest version of '{subject}'."),
-        SchemaVerdict::Registered(version) => format!("The schema is version {version} of '{subject}' already."),
+    let (effect, warnings) = match verdict {
+        SchemaVerdict::Accepted(warnings) => (format!("The schema will become the latest version of '{subject}'."), warnings),
+        SchemaVerdict::Registered(version) => (format!("The schema is version {version} of '{subject}' already."), Vec::new()),
         SchemaVerdict::Refused(reasons) => {
             return Err(Cause::Failed
                 .because(reasons.join(" "))
@@ -110,7 +110,7 @@ pub(crate) async fn register(call: &Call) -> Result<Plan<'_>> {
         let registered = schema.publish(registry, subject, Publication::Register, false).await?;
         Ok(format!("'{subject}' has the schema{}.", registered.id.map(|id| format!(", with the id {id}")).unwrap_or_default()))
     };
-    Ok(Plan::new(effect, command(call, &words)?, Box::pin(apply)))
+    Ok(Plan::new(effect, command(call, &words)?, Box::pin(apply)).warn(warnings))
 }
 
 /// A registry deletes the subject for which an alias stands, and ignores the level of an alias.

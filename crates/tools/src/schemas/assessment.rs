@@ -8,6 +8,7 @@ use ottla_serdes::internal::{self as serdes, LocalSchema, Publication, Registry,
 use super::breaks::{self, Break, Named};
 use super::file::{self, InvalidFile};
 use super::registry::{found, numbers, offered};
+use super::warnings::Warnings;
 use crate::exit::Failure;
 
 const INVALID_SCHEMA: i32 = 42201;
@@ -32,6 +33,16 @@ pub(super) struct Assessment {
     pub(super) messages: Vec<String>,
     /// The subjects that would get a version for an import.
     pub(super) new_imports: Vec<String>,
+    /// Only a new version that breaks nothing has any.
+    pub(super) warnings: Warnings,
+}
+
+impl Assessment {
+    /// Returns the assessment of a file with which nothing is wrong.
+    pub(super) fn new(level: Level) -> Assessment {
+        let (breaks, messages, new_imports, warnings) = Default::default();
+        Assessment { verdict: Verdict::Compatible, level, breaks, messages, new_imports, warnings }
+    }
 }
 
 /// A file that is meant for a subject.
@@ -49,13 +60,7 @@ impl Candidate<'_> {
         let Candidate { registry, subject, path, schema, normalize } = *self;
         let (own_level, policy) = rules(registry, subject).await?;
         let new = Named { name: path, schema: &*schema.parsed };
-        let mut result = Assessment {
-            verdict: Verdict::Compatible,
-            level: own_level,
-            breaks: Vec::new(),
-            messages: Vec::new(),
-            new_imports: Vec::new(),
-        };
+        let mut result = Assessment::new(own_level);
         let missing = schema.missing_imports(registry, subject, normalize).await.map_err(|error| self.explained(error))?;
         let mut earlier = versions;
         if missing.is_empty() {
@@ -90,12 +95,35 @@ impl Candidate<'_> {
         }
         if !result.breaks.is_empty() {
             result.verdict = Verdict::Incompatible;
-        } else if !matches!(result.verdict, Verdict::Registered(_))
-            && let Some(mode) = offered(registry.mode(Some(subject), true).await)?.flatten().filter(|mode| mode != "READWRITE")
-        {
-            result.verdict = Verdict::Closed(mode);
+        } else if !matches!(result.verdict, Verdict::Registered(_)) {
+            if let Some(mode) = offered(registry.mode(Some(subject), true).await)?.flatten().filter(|mode| mode != "READWRITE") {
+                result.verdict = Verdict::Closed(mode);
+            }
+            result.warnings = Warnings::of(new);
+            if let Err(error) = self.warn(&mut result.warnings, versions, [Some(own_level), demanded], policy).await {
+                result.warnings.not_checked(error);
+            }
         }
         Ok(result)
+    }
+
+    /// Searches the versions that the levels name, and the latest one for its rules.
+    async fn warn(&self, warnings: &mut Warnings, versions: &[i32], levels: [Option<Level>; 2], policy: Policy) -> Result<(), SerdesError> {
+        let new = Named { name: self.path, schema: &*self.schema.parsed };
+        for (age, &number) in versions.iter().rev().enumerate() {
+            let levels: Vec<Level> = levels.iter().copied().flatten().filter(|level| age == 0 || level.is_transitive()).collect();
+            if levels.is_empty() {
+                break;
+            }
+            let stored = self.registry.resolve(self.registry.own_version(self.subject, Version::Number(number), false).await?).await?;
+            let (name, schema) = (format!("version {number}"), stored.parse()?);
+            let old = Named { name: &name, schema: &*schema };
+            levels.into_iter().for_each(|level| warnings.compare(old, new, level, policy));
+            if age == 0 {
+                warnings.compare_tags(old, &stored.registered.others, new);
+            }
+        }
+        Ok(())
     }
 
     async fn ask(&self, text: &SchemaText, compared: &[i32]) -> Result<serdes::Verdict, SerdesError> {

@@ -53,11 +53,14 @@ pub(super) fn between(old: Named<'_>, new: Named<'_>, level: Level, policy: Poli
 }
 
 impl Break {
-    /// Returns a reason with the names of the two schemas in it.
     fn reason(&self, cause: &Incompatibility) -> String {
-        let parts: Vec<String> = cause.reason.split("the reader").map(|part| part.replace("the writer", &self.writer)).collect();
-        parts.join(&self.reader)
+        with_names(&cause.reason, &self.reader, &self.writer)
     }
+}
+
+/// Puts the names of two schemas in the place of "the reader" and "the writer".
+pub(super) fn with_names(reason: &str, reader: &str, writer: &str) -> String {
+    reason.split("the reader").map(|part| part.replace("the writer", writer)).collect::<Vec<_>>().join(reader)
 }
 
 /// Returns a sentence for each cause.

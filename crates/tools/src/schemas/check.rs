@@ -3,14 +3,13 @@
 
 use std::io::{self, Write};
 
-use ottla_cli::schema_registry;
-use ottla_schema::compatibility::Policy;
 use ottla_serdes::internal::Registry;
 use serde_json::json;
 
 use super::assessment::{Assessment, Candidate, Verdict};
 use super::breaks::{self, Named};
 use super::file::{self, InvalidFile};
+use super::warnings::Warnings;
 use super::{options, registry};
 use crate::args::{Options, listed};
 use crate::exit::{Exit, Usage, is_broken_pipe};
@@ -24,7 +23,7 @@ const UNKNOWN_SUBJECT: Exit = Exit(5);
 pub(super) async fn run(session: &mut Session, options: &Options, registry: &Registry, path: &str) -> anyhow::Result<Exit> {
     let subject = options.value("subject")?.filter(|subject| !subject.trim().is_empty());
     let subject = subject.ok_or_else(|| Usage::new("check needs --subject SUBJECT, or --against FILE"))?;
-    let schema = file::load(options, registry, subject, path).await?;
+    let (schema, _) = file::load(session, options, registry, subject, path).await?;
     let versions = registry::numbers(registry, subject, false).await?;
     // A registry calls every schema compatible with a subject that it does not have.
     if versions.is_empty() && !options.has("allow-new") {
@@ -35,34 +34,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     }
     let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
     let assessment = candidate.assess(&versions, options::level(options)?).await?;
-    conclude(
-        session,
-        path,
-        Some(subject),
-        &format!("{}'{subject}'", if versions.is_empty() { "the new subject " } else { "" }),
-        &assessment,
-    )
-}
-
-/// Checks against the files of `--against`.
-pub(super) fn offline(session: &mut Session, options: &Options, path: &str) -> anyhow::Result<Exit> {
-    options.conflict("against", &["subject", "reference", "normalize", "allow-new", "profile", "command-config"])?;
-    options.conflict("against", &schema_registry::FLAGS)?;
-    let (level, earlier) = (options::level(options)?.unwrap_or_default(), options.values("against"));
-    if earlier.len() > 1 && !level.is_transitive() {
-        return Err(Usage(format!("{} compares with one file; give one --against, or a transitive --level", level.name())).into());
-    }
-    let schema = file::load_local(options, path)?;
-    file::check_as_new(&schema, path)?;
-    let mut found = Vec::new();
-    for &name in earlier.iter().rev() {
-        let old = file::load_local(options, name)?;
-        let (old, new) = (Named { name, schema: &*old.parsed }, Named { name: path, schema: &*schema.parsed });
-        found.extend(breaks::between(old, new, level, Policy::Strict)?);
-    }
-    let verdict = if found.is_empty() { Verdict::Compatible } else { Verdict::Incompatible };
-    let assessment = Assessment { verdict, level, breaks: found, messages: Vec::new(), new_imports: Vec::new() };
-    conclude(session, path, None, &listed(earlier, "and"), &assessment)
+    let target = format!("{}'{subject}'", if versions.is_empty() { "the new subject " } else { "" });
+    conclude(session, options, Named { name: path, schema: &*schema.parsed }, Some(subject), &target, &assessment)
 }
 
 /// Prints an error, and returns an exit code that cannot be taken for a verdict.
@@ -74,16 +47,30 @@ pub(super) fn failed(session: &mut Session, error: &anyhow::Error) -> Exit {
     }
 }
 
+/// Returns whether `--strict` refuses a file.
+pub(super) fn is_harmful(options: &Options, assessment: &Assessment) -> bool {
+    options.has("strict") && !assessment.warnings.is_empty()
+}
+
+/// Prints warnings on standard error, so that a pipe gets only the result.
+pub(super) fn print_warnings(session: &mut Session, warnings: &Warnings) {
+    warnings.lines().for_each(|line| session.warn(format_args!("warning: {line}")));
+}
+
 /// Prints an assessment and returns its exit code. `target` names what the file was held against.
 pub(super) fn conclude(
     session: &mut Session,
-    path: &str,
+    options: &Options,
+    Named { name: path, schema }: Named<'_>,
     subject: Option<&str>,
     target: &str,
     assessment: &Assessment,
 ) -> anyhow::Result<Exit> {
     let level = assessment.level.name();
     let (word, exit, sentence) = match &assessment.verdict {
+        _ if is_harmful(options, assessment) => {
+            ("harmful", Exit::FAILURE, format!("{path} is compatible with {target} ({level}), but has warnings, which --strict refuses."))
+        }
         Verdict::Compatible => ("compatible", Exit::SUCCESS, format!("{path} is compatible with {target} ({level}).")),
         Verdict::Registered(number) => ("registered", Exit::SUCCESS, format!("{path} is version {number} of {target} already.")),
         Verdict::Incompatible => ("incompatible", Exit::FAILURE, format!("{path} is incompatible with {target} ({level}).")),
@@ -98,15 +85,18 @@ pub(super) fn conclude(
     let printed = if session.format() == Format::Json {
         let result = json!({
             "file": path,
+            "schemaType": schema.schema_type().name(),
             "subject": subject,
             "level": level,
             "verdict": word,
             "incompatibilities": breaks::to_json(&assessment.breaks),
+            "warnings": assessment.warnings.to_json(),
             "registryMessages": assessment.messages,
             "newImports": assessment.new_imports,
         });
         print_json(session, &result)
     } else {
+        print_warnings(session, &assessment.warnings);
         print(session, &sentence, exit, assessment).map_err(anyhow::Error::from)
     };
     match printed.and_then(|()| Ok(session.out.flush()?)) {

@@ -7,7 +7,8 @@ use super::{breaks, delete, diff, registry};
 
 /// What a registry would do with a new schema.
 pub enum SchemaVerdict {
-    Accepted,
+    /// It holds the warnings.
+    Accepted(Vec<String>),
     /// The subject has the schema as this version.
     Registered(i32),
     Refused(Vec<String>),
@@ -18,7 +19,9 @@ pub async fn assess_schema(registry: &Registry, subject: &str, schema: &LocalSch
     let versions = registry::numbers(registry, subject, false).await?;
     let assessment = Candidate { registry, subject, path: "the new schema", schema, normalize: false }.assess(&versions, None).await?;
     Ok(match assessment.verdict {
-        Verdict::Compatible | Verdict::Unconfirmed => SchemaVerdict::Accepted,
+        Verdict::Compatible | Verdict::Unconfirmed => {
+            SchemaVerdict::Accepted(assessment.warnings.lines().map(|line| format!("Warning for {line}")).collect())
+        }
         Verdict::Registered(version) => SchemaVerdict::Registered(version),
         Verdict::Closed(mode) => SchemaVerdict::Refused(vec![format!("The subject is in the mode {mode}, and takes no new version.")]),
         Verdict::Incompatible if assessment.breaks.is_empty() => SchemaVerdict::Refused(assessment.messages),

@@ -50,7 +50,7 @@ pub(super) async fn run(
             _ => return Err(Failure::new(format!("'{subject}' has only one version")).advise("name a file to compare it with").into()),
         },
     };
-    let (old, new) = (side(options, registry, subject, &old).await?, side(options, registry, subject, &new).await?);
+    let (old, new) = (side(session, options, registry, subject, &old).await?, side(session, options, registry, subject, &new).await?);
     let diff = unified(&old, &new);
     let mut found = Vec::new();
     if session.format() != Format::Plain {
@@ -87,9 +87,10 @@ fn is_version(word: &str) -> bool {
     word == "latest" || word.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-async fn side(options: &Options, registry: &Registry, subject: &str, word: &str) -> anyhow::Result<Side> {
+async fn side(session: &mut Session, options: &Options, registry: &Registry, subject: &str, word: &str) -> anyhow::Result<Side> {
     if !is_version(word) {
-        return Ok(Side { name: word.to_owned(), schema: file::load(options, registry, subject, word).await?.parsed, extras: None });
+        let (schema, _) = file::load(session, options, registry, subject, word).await?;
+        return Ok(Side { name: word.to_owned(), schema: schema.parsed, extras: None });
     }
     stored(registry, subject, word, options.has("deleted")).await
 }

@@ -4,23 +4,40 @@ use std::path::{Path, PathBuf};
 
 use ottla_schema::names::{in_context_of, is_context, is_reserved};
 use ottla_schema::{SchemaType, Strictness};
-use ottla_serdes::internal::{LocalSchema, Reference, References, Registry, Version, load_schema};
+use ottla_serdes::internal::{LocalSchema, Reference, Registry, SchemaFile, Version};
 
 use super::{options, registry};
 use crate::args::Options;
 use crate::exit::Usage;
+use crate::session::Session;
 
 /// The error for a file that cannot be read, or is not a schema.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct InvalidFile(pub(super) String);
 
-/// Loads a file whose imports are all files.
-pub(super) fn load_local(options: &Options, path: &str) -> anyhow::Result<LocalSchema> {
-    read(options, path, References::default())
+/// Reads a file, and says which format it has if that is a guess.
+pub(super) fn read(session: &mut Session, options: &Options, path: &str) -> anyhow::Result<SchemaFile> {
+    let stated = options.value("format")?.and_then(|name| SchemaType::from_name(&name.to_ascii_uppercase()));
+    let file = SchemaFile::read(Path::new(path), stated).map_err(|error| InvalidFile(error.to_string()))?;
+    if file.is_guessed && !session.quiet() {
+        session.warn(format_args!("{path} is taken for {}; --format names the format", file.schema_type()));
+    }
+    Ok(file)
 }
 
-pub(super) async fn load(options: &Options, registry: &Registry, subject: &str, path: &str) -> anyhow::Result<LocalSchema> {
+pub(super) fn folders(options: &Options, flag: &str) -> Vec<PathBuf> {
+    options.values(flag).into_iter().map(PathBuf::from).collect()
+}
+
+/// Loads a file that is meant for a subject.
+pub(super) async fn load(
+    session: &mut Session,
+    options: &Options,
+    registry: &Registry,
+    subject: &str,
+    path: &str,
+) -> anyhow::Result<(LocalSchema, SchemaFile)> {
     if is_context(subject) {
         return Err(Usage(format!("'{subject}' is a context; add the name of the subject, as in :.staging:orders-value")).into());
     }
@@ -28,28 +45,36 @@ pub(super) async fn load(options: &Options, registry: &Registry, subject: &str, 
     if is_reserved(subject) {
         return Err(Usage(format!("'{}' cannot be the name of a subject", subject.escape_debug())).into());
     }
-    let home = if options.has("reference") { registry.home(subject).await? } else { subject.to_owned() };
-    let mut direct = Vec::new();
-    for text in options.values("reference") {
-        let (name, target) =
-            text.split_once('=').ok_or_else(|| Usage(format!("--reference takes NAME=SUBJECT[@VERSION], not '{text}'")))?;
-        let versioned = target.rsplit_once('@').and_then(|(target, version)| Some((target, options::version(version).ok()?)));
-        let (target, version) = versioned.unwrap_or((target, Version::Latest));
-        let found = registry::fetch(registry, &in_context_of(&home, target), version, false).await?;
-        direct.push(Reference { name: name.to_owned(), subject: target.to_owned(), version: found.version.unwrap_or(-1) });
+    let mut wanted = options.values("reference").into_iter().map(reference).collect::<Result<Vec<_>, Usage>>()?;
+    let file = read(session, options, path)?;
+    for Reference { name, subject: target, version } in &file.references {
+        if wanted.iter().all(|(given, ..)| given != name) {
+            wanted.push((name.clone(), target.clone(), if *version > 0 { Version::Number(*version) } else { Version::Latest }));
+        }
     }
-    read(options, path, registry.references(&home, direct).await?)
+    let home = if wanted.is_empty() { subject.to_owned() } else { registry.home(subject).await? };
+    let mut direct = Vec::new();
+    for (name, target, version) in wanted {
+        let found = registry::fetch(registry, &in_context_of(&home, &target), version, false).await?;
+        direct.push(Reference { name, subject: target, version: found.version.unwrap_or(-1) });
+    }
+    let registered = registry.references(&home, direct).await?;
+    let schema = file.load(&folders(options, "include"), registered).map_err(|error| InvalidFile(error.to_string()))?;
+    check_not_empty(&schema, path)?;
+    Ok((schema, file))
 }
 
-fn read(options: &Options, path: &str, registered: References) -> anyhow::Result<LocalSchema> {
-    let schema_type = options.value("format")?.and_then(|name| SchemaType::from_name(&name.to_ascii_uppercase()));
-    let includes: Vec<PathBuf> = options.values("include").into_iter().map(PathBuf::from).collect();
-    let schema = load_schema(Path::new(path), schema_type, &includes, registered).map_err(|error| InvalidFile(error.to_string()))?;
-    // Protobuf allows a file with nothing but comments, which no registry can store.
-    if schema.parsed.canonical().trim().is_empty() {
-        return Err(InvalidFile(format!("{path} has no schema in it")).into());
-    }
-    Ok(schema)
+/// Returns the name, the subject and the version of a `--reference`.
+fn reference(text: &str) -> Result<(String, String, Version), Usage> {
+    let (name, target) = text.split_once('=').ok_or_else(|| Usage(format!("--reference takes NAME=SUBJECT[@VERSION], not '{text}'")))?;
+    let versioned = target.rsplit_once('@').and_then(|(target, version)| Some((target, options::version(version).ok()?)));
+    let (target, version) = versioned.unwrap_or((target, Version::Latest));
+    Ok((name.to_owned(), target.to_owned(), version))
+}
+
+/// Protobuf allows a file with nothing but comments, which no registry can store.
+pub(super) fn check_not_empty(schema: &LocalSchema, path: &str) -> Result<(), InvalidFile> {
+    if schema.parsed.canonical().trim().is_empty() { Err(InvalidFile(format!("{path} has no schema in it"))) } else { Ok(()) }
 }
 
 /// Applies the rules for a new schema, which are stricter than those for a stored one.

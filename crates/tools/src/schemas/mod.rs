@@ -1,10 +1,12 @@
 //! `ottla schemas` reads and changes any Schema Registry, and checks a file against it.
 //!
 //! `options` defines the actions, and `registry` finds the registry and its subjects. `check` and
-//! `register` get a verdict from `assessment`, which `breaks` explains field by field.
+//! `register` get a verdict from `assessment`, which `breaks` explains field by field, and
+//! `against` gets one from files. `warnings` has what is wrong although the verdict is good.
 //!
 //! Invariant: a file is called compatible with a subject only if the registry has said so.
 
+mod against;
 mod assessment;
 mod breaks;
 mod check;
@@ -16,8 +18,10 @@ mod list;
 mod options;
 mod register;
 mod registry;
+mod rules;
 mod settings;
 mod show;
+mod warnings;
 
 use std::ffi::OsString;
 
@@ -34,7 +38,8 @@ pub(super) use registry::find as find_registry;
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     let words = args::utf8(words.iter().cloned())?;
     session.hide_secrets_of(&words);
-    let options = Options::parse_among(crate::other_tools, command(), &words, false)?;
+    let advised = |mistake: Usage| options::misplaced_setting(&words).unwrap_or(mistake);
+    let options = Options::parse_among(crate::other_tools, command(), &words, false).map_err(advised)?;
     session.choose(&options);
     if options.has("help") {
         return crate::help(session, command(), true, true);
@@ -52,9 +57,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     session.warn_of_secrets(&options);
     session.limit_waits(options.wait_limit()?);
     session.log_to_stderr();
-    let (action, operands) = options::action(&options)?;
+    let (action, operands) = options::action(&options).map_err(advised)?;
+    options.only_with("against-include", &["against"])?;
     let result =
-        if options.has("against") { check::offline(session, &options, operands[0]) } else { online(session, &options, action, &operands) };
+        if options.has("against") { against::run(session, &options, operands[0]) } else { online(session, &options, action, &operands) };
     match result {
         Err(error) if action == "check" => Ok(check::failed(session, &error)),
         result => result,

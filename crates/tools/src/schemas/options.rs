@@ -19,11 +19,15 @@ pub(crate) struct Action {
 pub(crate) const ACTIONS: &[Action] = &[
     Action { name: "list", operands: &["[SUBJECT]"], flags: &["prefix", "deleted"] },
     Action { name: "show", operands: &["[SUBJECT]", "[VERSION]"], flags: &["id", "deleted"] },
-    Action { name: "register", operands: &["FILE"], flags: &["subject", "format", "include", "reference", "normalize", "dry-run"] },
+    Action {
+        name: "register",
+        operands: &["FILE"],
+        flags: &["subject", "format", "include", "reference", "normalize", "strict", "dry-run"],
+    },
     Action {
         name: "check",
         operands: &["FILE"],
-        flags: &["subject", "format", "include", "reference", "normalize", "against", "level", "allow-new"],
+        flags: &["subject", "format", "include", "reference", "normalize", "against", "against-include", "level", "strict", "allow-new"],
     },
     Action {
         name: "diff",
@@ -34,6 +38,8 @@ pub(crate) const ACTIONS: &[Action] = &[
     Action { name: "config", operands: &["[SUBJECT]"], flags: &["level", "reset", "global", "allow-new"] },
     Action { name: "mode", operands: &["[SUBJECT]"], flags: &["set", "reset", "global", "allow-new", "force"] },
 ];
+
+const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 
 pub(crate) fn command() -> Command {
     let usages: Vec<String> = ACTIONS.iter().map(|action| format!("ottla schemas {} {}", action.name, action.operands.join(" "))).collect();
@@ -49,23 +55,26 @@ pub(crate) fn command() -> Command {
         .next_help_heading("For a file")
         .args([
             value("subject", "SUBJECT", "The subject of the file, such as orders-value for the values of the topic orders"),
-            value("format", "FORMAT", "The format of the file [default: by its extension]")
+            value("format", "FORMAT", "The format of the file [default: by its extension or its text]")
                 .value_parser(["avro", "protobuf", "json"])
                 .ignore_case(true),
             value("include", "DIR", "A folder with files that it imports, besides its own; may be repeated").value_hint(ValueHint::DirPath),
             value("reference", "NAME=SUBJECT[@VERSION]", "Take this import from the registry, and not from a file; may be repeated"),
             flag("normalize", "Let the registry normalize the schema"),
             file("against", "Check against this earlier file, without a registry; may be repeated, the oldest first"),
+            value("against-include", "DIR", "A folder with the imports of the earlier file [default: as --include, in its own tree]")
+                .value_hint(ValueHint::DirPath),
             value("level", "LEVEL", "The level of compatibility that check demands, or that config sets")
                 .value_parser(Level::ALL.map(Level::name))
                 .ignore_case(true),
+            flag("strict", "Fail on warnings of changes that are compatible but harm records"),
             flag("allow-new", "Accept a subject that does not exist yet"),
         ])
         .next_help_heading("To change")
         .args([
             flag("dry-run", "Only say what register or delete would do"),
             flag("permanent", "Destroy what was soft deleted; records with its ids become unreadable"),
-            value("set", "MODE", "Set the mode").value_parser(["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"]).ignore_case(true),
+            value("set", "MODE", "Set the mode").value_parser(MODES).ignore_case(true),
             flag("force", "Set the mode IMPORT although there are schemas"),
             flag("reset", "Remove the subject's own config or mode, so that it inherits again"),
             flag("global", "Change the config or mode of the whole registry"),
@@ -80,7 +89,7 @@ pub(crate) fn command() -> Command {
             "Where nothing names a registry, the tool asks http://localhost:8081.\n\n\
              Exit codes of check:\n  \
              0  Compatible\n  \
-             1  Incompatible\n  \
+             1  Incompatible, or warnings with --strict\n  \
              2  A mistake in the arguments\n  \
              3  The registry has not confirmed it, or takes no schemas now\n  \
              4  The file is not a valid schema\n  \
@@ -126,6 +135,21 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
         return Err(Usage(format!("{} does not take --{flag}: {usage}", action.name)));
     }
     Ok((action.name, operands))
+}
+
+/// Says what to type if `config` or `mode` has got a level or a mode in the wrong way.
+pub(super) fn misplaced_setting(words: &[String]) -> Option<Usage> {
+    let words: Vec<&str> = words.iter().flat_map(|word| word.splitn(2, '=')).collect();
+    let typed = words.iter().copied().find(|word| ACTIONS.iter().any(|action| action.name == *word));
+    let typed = typed.filter(|action| matches!(*action, "config" | "mode"))?;
+    let (before, (what, action, flag, setting)) = words.windows(2).rev().find_map(|pair| {
+        let level = Level::from_name(pair[1]).map(|level| ("level", "config", "--level", level.name()));
+        let mode = MODES.into_iter().find(|mode| mode.eq_ignore_ascii_case(pair[1])).map(|mode| ("mode", "mode", "--set", mode));
+        Some((pair[0], level.or(mode)?))
+    })?;
+    let is_right = typed == action && before.len() > 2 && flag.starts_with(before);
+    let target = if words.contains(&"--global") { "--global" } else { "SUBJECT" };
+    (!is_right).then(|| Usage(format!("{setting} is a {what}; set it with 'ottla schemas {action} {target} {flag} {setting}'")))
 }
 
 pub(super) fn level(options: &Options) -> Result<Option<Level>, Usage> {

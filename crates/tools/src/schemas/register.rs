@@ -7,7 +7,10 @@ use ottla_serdes::internal::{Publication, Registry};
 use serde_json::json;
 
 use super::assessment::{Candidate, Verdict};
-use super::{check, file, registry};
+use super::breaks::Named;
+use super::file::{self, InvalidFile};
+use super::warnings::Warnings;
+use super::{check, registry, rules};
 use crate::args::Options;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, or_missing, print_json, printable};
@@ -16,7 +19,12 @@ use crate::session::Session;
 pub(super) async fn run(session: &mut Session, options: &Options, registry: &Registry, path: &str) -> anyhow::Result<Exit> {
     options.require("subject")?;
     let (subject, is_dry) = (options.value("subject")?.unwrap_or_default(), options.has("dry-run"));
-    let schema = file::load(options, registry, subject, path).await?;
+    let (schema, saved) = file::load(session, options, registry, subject, path).await?;
+    saved.check_without_rules().map_err(|error| InvalidFile(error.to_string()))?;
+    if rules::has_metadata(&saved.others) {
+        session.warn(format_args!("the metadata in {path} is not registered; the REST API takes it"));
+    }
+    let new = Named { name: path, schema: &*schema.parsed };
     let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
     // The assessment comes first, so that a file that breaks consumers leaves no imports behind.
     let assessed = match registry::numbers(registry, subject, false).await {
@@ -24,23 +32,29 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
         Err(error) => Err(error.into()),
     };
     let (mut is_new_subject, mut exists, mut imports) = (false, false, Vec::new());
+    let (mut warnings, may_go_unchecked) = (Warnings::of(new), !is_dry && !options.has("strict"));
     match assessed {
         // Some users may register but not read.
-        Err(error) if !is_dry && matches!(error.downcast_ref(), Some(SerdesError::Registry { status: 403, .. })) => {}
+        Err(error) if may_go_unchecked && matches!(error.downcast_ref(), Some(SerdesError::Registry { status: 403, .. })) => {}
         Err(error) => return Err(error),
         Ok((is_new, assessment)) => {
+            if matches!(assessment.verdict, Verdict::Incompatible) || check::is_harmful(options, &assessment) {
+                return check::conclude(session, options, new, Some(subject), &format!("'{subject}'"), &assessment);
+            }
             match &assessment.verdict {
-                Verdict::Incompatible => return check::conclude(session, path, Some(subject), &format!("'{subject}'"), &assessment),
                 Verdict::Closed(mode) => {
                     let failure = Failure::new(format!("'{subject}' is in the mode {mode}, and takes no new version"));
                     return Err(failure.advise("'ottla schemas mode' changes that").into());
                 }
                 Verdict::Registered(_) => exists = true,
                 Verdict::Unconfirmed if is_dry => session.warn("the registry lacks imports, so only the local rules were applied"),
-                Verdict::Compatible | Verdict::Unconfirmed => {}
+                Verdict::Compatible | Verdict::Unconfirmed | Verdict::Incompatible => {}
             }
-            (is_new_subject, imports) = (is_new, assessment.new_imports);
+            (is_new_subject, imports, warnings) = (is_new, assessment.new_imports, assessment.warnings);
         }
+    }
+    if session.format() != Format::Json {
+        check::print_warnings(session, &warnings);
     }
     if is_new_subject
         && !session.quiet()
@@ -54,7 +68,17 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     let (version, id) = registered.as_ref().map_or((None, None), |registered| (registered.version, registered.id));
     if session.format() == Format::Json {
         let guid = registered.and_then(|registered| registered.guid).map(|guid| guid.to_string());
-        let result = json!({"subject": subject, "version": version, "id": id, "guid": guid, "existed": exists, "newImports": imports, "dryRun": is_dry});
+        let result = json!({
+            "subject": subject,
+            "version": version,
+            "id": id,
+            "guid": guid,
+            "schemaType": saved.schema_type().name(),
+            "existed": exists,
+            "newImports": imports,
+            "warnings": warnings.to_json(),
+            "dryRun": is_dry,
+        });
         print_json(session, &result)?;
         return Ok(Exit::SUCCESS);
     }

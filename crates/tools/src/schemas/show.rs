@@ -1,4 +1,5 @@
 //! `ottla schemas show` prints one schema. A pipe gets only the stored text, which is a valid file.
+//! Rules and metadata are no part of that text, so a notice names them.
 
 use std::io::Write;
 
@@ -6,9 +7,9 @@ use ottla_schema::identity::Guid;
 use ottla_serdes::internal::{Reference, RegisteredSchema, Registry, SchemaId};
 use serde_json::{Value, json};
 
-use super::options;
 use super::registry::{fetch, found, offered, summary};
-use crate::args::Options;
+use super::{options, rules};
+use crate::args::{Options, listed};
 use crate::exit::{Exit, Failure, Usage};
 use crate::output::{Format, Tone, paint, print_json, printable};
 use crate::session::Session;
@@ -33,6 +34,12 @@ pub(super) async fn run(
         (None, None) => return Err(Usage::new("show needs a SUBJECT or --id").into()),
     };
     if session.format() == Format::Plain {
+        // The values stay out of the notice, because metadata can be secret.
+        let mut more: Vec<String> = rules::of(&schema.others).map(|rule| format!("the rule {rule}")).collect();
+        more.extend(rules::has_metadata(&schema.others).then(|| "metadata".to_owned()));
+        if !more.is_empty() && !session.quiet() {
+            session.warn(format_args!("besides its text, this schema has {}; --output json shows all of it", listed(more, "and")));
+        }
         writeln!(session.out, "{}", schema.schema.text.trim_end_matches('\n'))?;
         return Ok(Exit::SUCCESS);
     }

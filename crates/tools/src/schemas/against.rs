@@ -1,0 +1,72 @@
+//! `ottla schemas check FILE --against EARLIER` compares files without a registry.
+
+use ottla_cli::schema_registry;
+use ottla_schema::compatibility::Policy;
+use ottla_serdes::internal::{SchemaFile, SharedFile, Side};
+
+use super::assessment::{Assessment, Verdict};
+use super::breaks::{self, Named};
+use super::file::{self, InvalidFile};
+use super::warnings::Warnings;
+use super::{check, options};
+use crate::args::{Options, listed};
+use crate::exit::{Exit, Usage};
+use crate::session::Session;
+
+pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyhow::Result<Exit> {
+    options.conflict("against", &["subject", "reference", "normalize", "allow-new", "profile", "command-config"])?;
+    options.conflict("against", &schema_registry::FLAGS)?;
+    let (level, names) = (options::level(options)?.unwrap_or_default(), options.values("against"));
+    if names.len() > 1 && !level.is_transitive() {
+        return Err(Usage(format!("{} compares with one file; give one --against, or a transitive --level", level.name())).into());
+    }
+    let new_file = file::read(session, options, path)?;
+    let old_files = names.iter().map(|name| file::read(session, options, name)).collect::<anyhow::Result<Vec<_>>>()?;
+    let all: Vec<&SchemaFile> = old_files.iter().chain([&new_file]).collect();
+    // With folders of their own for the earlier files, `--include` means just what it says.
+    let (old_flag, others) = if options.has("against-include") { ("against-include", &[][..]) } else { ("include", &all[..]) };
+    let new_side = load(options, "include", path, &new_file, others)?;
+    file::check_as_new(&new_side.schema, path)?;
+
+    let new = Named { name: path, schema: &*new_side.schema.parsed };
+    let (mut found, mut warnings) = (Vec::new(), Warnings::of(new));
+    for (age, (&name, old_file)) in names.iter().zip(&old_files).rev().enumerate() {
+        let old_side = load(options, old_flag, name, old_file, if others.is_empty() { &all[..names.len()] } else { others })?;
+        check_apart(session, new_side.shared_with(&old_side), path, name)?;
+        let old = Named { name, schema: &*old_side.schema.parsed };
+        found.extend(breaks::between(old, new, level, Policy::Strict)?);
+        warnings.compare(old, new, level, Policy::Strict);
+        if age == 0 {
+            warnings.compare_tags(old, &old_file.others, new);
+        }
+    }
+    let assessment = if found.is_empty() {
+        Assessment { warnings, ..Assessment::new(level) }
+    } else {
+        Assessment { verdict: Verdict::Incompatible, breaks: found, ..Assessment::new(level) }
+    };
+    check::conclude(session, options, new, None, &listed(names, "and"), &assessment)
+}
+
+fn load(options: &Options, flag: &str, path: &str, file: &SchemaFile, others: &[&SchemaFile]) -> Result<Side, InvalidFile> {
+    let side = Side::load(file, &file::folders(options, flag), others).map_err(|error| InvalidFile(error.to_string()))?;
+    file::check_not_empty(&side.schema, path).map(|()| side)
+}
+
+/// A change in a file that both versions import cannot be seen.
+fn check_apart(session: &mut Session, shared: Vec<SharedFile>, new: &str, old: &str) -> Result<(), Usage> {
+    for SharedFile { path, twin } in &shared {
+        if let Some(twin) = twin {
+            return Err(Usage(format!(
+                "{new} and {old} both import {}, although {} differs; name the folders of {old} with --against-include",
+                path.display(),
+                twin.display()
+            )));
+        }
+    }
+    if let Some(first) = shared.first().filter(|_| !session.quiet()) {
+        let more = if shared.len() > 1 { format!(" and {} more", shared.len() - 1) } else { String::new() };
+        session.warn(format_args!("{new} and {old} both import {}{more}, so a change there is not checked", first.path.display()));
+    }
+    Ok(())
+}

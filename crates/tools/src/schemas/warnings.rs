@@ -1,0 +1,164 @@
+//! Collects what is wrong with a new version although it is compatible: values that change their
+//! meaning, and fields that lose the tag by which a rule finds them.
+
+use std::collections::{BTreeSet, HashSet};
+use std::fmt::Display;
+
+use ottla_schema::SchemaError;
+use ottla_schema::compatibility::{Level, Policy};
+use ottla_schema::hazards::{self, Direction, Hazard, Tags};
+use serde_json::{Map, Value, json};
+
+use super::breaks::{Named, with_names};
+use super::rules::{self, Rule};
+
+struct Warning {
+    hazard: Hazard,
+    /// The direction, the reader and the writer, if it comes from comparing records.
+    comparison: Option<(Direction, String, String)>,
+}
+
+#[derive(Default)]
+pub(super) struct Warnings(Vec<Warning>);
+
+impl Warnings {
+    /// Starts with what is wrong with the new version on its own.
+    pub(super) fn of(new: Named<'_>) -> Warnings {
+        let mut warnings = Warnings::default();
+        warnings.add(hazards::within(new.schema), None);
+        warnings
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds the hazards in the directions that the level protects.
+    pub(super) fn compare(&mut self, old: Named<'_>, new: Named<'_>, level: Level, policy: Policy) {
+        let directions = [(level.is_backward(), Direction::Backward, new, old), (level.is_forward(), Direction::Forward, old, new)];
+        for (_, direction, reader, writer) in directions.into_iter().filter(|(is_protected, ..)| *is_protected) {
+            let found = hazards::between(reader.schema, writer.schema, direction, policy);
+            self.add(found, Some((direction, reader.name.to_owned(), writer.name.to_owned())));
+        }
+    }
+
+    /// Adds the fields that escape a rule of the latest version, which the new one inherits. `others`
+    /// has its `ruleSet` and its `metadata`.
+    pub(super) fn compare_tags(&mut self, old: Named<'_>, others: &Map<String, Value>, new: Named<'_>) {
+        let rules: Vec<Rule<'_>> = rules::of(others).filter(|rule| rule.is_enabled && !rule.tags.is_empty()).collect();
+        if !rules.is_empty() {
+            let tags = |schema: Named<'_>| hazards::tags(schema.schema).map(|tags| with_metadata(tags, others));
+            self.add(tags(old).and_then(|before| Ok(dropped_tags(&before, &tags(new)?, &rules, old.name))), None);
+        }
+    }
+
+    /// A search that fails must neither pass for a clean result nor change the registry's verdict.
+    pub(super) fn not_checked(&mut self, cause: impl Display) {
+        let hazard =
+            Hazard { kind: "NOT_CHECKED", field: String::new(), reason: format!("it was not searched for harmful changes: {cause}") };
+        self.0.push(Warning { hazard, comparison: None });
+    }
+
+    /// A change that harms in both directions, or against several versions, is named once.
+    fn add(&mut self, found: Result<Vec<Hazard>, SchemaError>, comparison: Option<(Direction, String, String)>) {
+        let mut found = match found {
+            Ok(found) => found,
+            Err(error) => return self.not_checked(error),
+        };
+        let known: HashSet<(&str, &str)> = self.0.iter().map(|known| (known.hazard.kind, known.hazard.field.as_str())).collect();
+        found.retain(|hazard| !known.contains(&(hazard.kind, hazard.field.as_str())));
+        for mut hazard in found {
+            if let Some((_, reader, writer)) = &comparison {
+                hazard.reason = with_names(&hazard.reason, reader, writer);
+            }
+            self.0.push(Warning { hazard, comparison: comparison.clone() });
+        }
+    }
+
+    /// Returns a line for each warning.
+    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|Warning { hazard, .. }| {
+            format!("{}: {}", if hazard.field.is_empty() { "the schema" } else { &hazard.field }, hazard.reason)
+        })
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let entry = |Warning { hazard, comparison }: &Warning| {
+            let comparison = comparison.as_ref();
+            json!({
+                "field": hazard.field,
+                "kind": hazard.kind,
+                "direction": comparison.map(|(direction, ..)| if *direction == Direction::Backward { "BACKWARD" } else { "FORWARD" }),
+                "reader": comparison.map(|(_, reader, _)| reader),
+                "writer": comparison.map(|(.., writer)| writer),
+                "reason": hazard.reason,
+            })
+        };
+        self.0.iter().map(entry).collect()
+    }
+}
+
+/// Adds the tags that the metadata gives to paths such as `**.card`. A path's last name decides.
+fn with_metadata(mut tags: Tags, others: &Map<String, Value>) -> Tags {
+    let paths = others.get("metadata").and_then(|metadata| metadata["tags"].as_object());
+    for (path, given) in paths.into_iter().flatten() {
+        let given: Vec<String> = given.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
+        for (_, own) in tags.iter_mut().filter(|(field, _)| field.rsplit('.').next() == path.rsplit('.').next()) {
+            own.extend(given.iter().cloned());
+        }
+    }
+    tags
+}
+
+fn dropped_tags(before: &Tags, after: &Tags, rules: &[Rule<'_>], old: &str) -> Vec<Hazard> {
+    let added: Vec<&BTreeSet<String>> = after.iter().filter(|(field, _)| !before.contains_key(*field)).map(|(_, tags)| tags).collect();
+    let added_tags: HashSet<&String> = added.iter().copied().flatten().collect();
+    let mut found = Vec::new();
+    for (field, tag) in before.iter().flat_map(|(field, tags)| tags.iter().map(move |tag| (field, tag))) {
+        let Some(rule) = rules.iter().find(|rule| rule.tags.contains(&tag.as_str())) else { continue };
+        let loss = match after.get(field) {
+            Some(tags) if !tags.contains(tag) => "has lost it",
+            // The field may live on under another name.
+            None if !added.is_empty() && !added_tags.contains(tag) => "is gone, and no new field has it",
+            _ => continue,
+        };
+        let reason = format!("the rule {rule} finds it by the tag {tag} in {old}, but the field {loss}");
+        found.push(Hazard { kind: "RULE_TAG_DROPPED", field: field.clone(), reason });
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_schema::{SchemaType, Strictness};
+
+    use super::*;
+
+    /// Returns the fields that escape the rule. A name that ends in `!` has the tag.
+    fn escaped(old: &[&str], new: &[&str], others: &Value) -> Vec<String> {
+        let [old, new] = [old, new].map(|names| {
+            let field = |name: &&str| {
+                json!({"name": name.trim_end_matches('!'), "type": "string", "confluent:tags": name.ends_with('!').then_some(["PII"])})
+            };
+            let text = json!({"type": "record", "name": "R", "fields": names.iter().map(field).collect::<Vec<_>>()}).to_string();
+            ottla_schema::parse(SchemaType::Avro, &text, &[], Strictness::Stored).unwrap()
+        });
+        let mut warnings = Warnings::default();
+        warnings.compare_tags(Named { name: "old", schema: &*old }, others.as_object().unwrap(), Named { name: "new", schema: &*new });
+        warnings.0.into_iter().map(|warning| warning.hazard.field).collect()
+    }
+
+    #[test]
+    fn a_field_that_escapes_a_rule_is_named() {
+        let mut others = json!({"ruleSet": {"domainRules": [{"name": "hide", "type": "ENCRYPT", "tags": ["PII"]}]}});
+        assert_eq!(escaped(&["card!", "iban!"], &["card", "iban!"], &others), ["R.card"]);
+        assert_eq!(escaped(&["card!"], &["pan"], &others), ["R.card"]);
+        for harmless in [&["card!", "note"][..], &["pan!"], &[]] {
+            assert!(escaped(&["card!"], harmless, &others).is_empty(), "{harmless:?}");
+        }
+        others["metadata"] = json!({"tags": {"**.iban": ["PII"]}});
+        assert_eq!(escaped(&["iban"], &["account"], &others), ["R.iban"]);
+        others["ruleSet"]["domainRules"][0]["disabled"] = true.into();
+        assert!(escaped(&["card!"], &["card"], &others).is_empty());
+    }
+}
