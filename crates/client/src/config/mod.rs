@@ -519,7 +519,8 @@ fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
         None => key.to_owned(),
     };
     // One file usually serves both a client and its serializers.
-    let is_of_registry = |key: &str| ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|prefix| key.starts_with(prefix));
+    let is_of_registry =
+        |key: &str| ["schema.registry.", "basic.auth.", "bearer.auth.", "rule.executors."].iter().any(|prefix| key.starts_with(prefix));
     let unknown: Vec<String> = keys.filter(|key| !is_known(key) && !is_of_registry(key)).map(with_hint).collect();
     (!unknown.is_empty()).then(|| format!("These configurations are not known and have no effect: {}", unknown.join(", ")))
 }
