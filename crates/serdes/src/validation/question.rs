@@ -118,7 +118,9 @@ impl Question<'_> {
             if !(is_full || names_message) {
                 return Ok((schema.name(), Permit::default()));
             }
-            let codec = schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() }).map_err(invalid_schema)?;
+            // Confluent's view of a Protobuf record leaves out its groups and extensions.
+            let plain_json = schema.schema_type() == SchemaType::Protobuf;
+            let codec = schema.codec(&CodecOptions { validate: true, plain_json, ..CodecOptions::default() }).map_err(invalid_schema)?;
             Ok((schema.name(), Permit { codec: Some((schema.schema_type(), codec)), subjects: None, size: resolved.size() }))
         };
         // A large schema takes long to parse.

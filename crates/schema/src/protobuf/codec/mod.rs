@@ -98,11 +98,11 @@ impl Codec for ProtobufCodec {
 
     fn validate(&self, message_path: &[i32], bytes: &[u8], _scratch: &mut Vec<u8>) -> Result<(), CodecError> {
         let message = self.message_at(message_path).ok_or_else(|| CodecError("the schema has no message at these indexes".to_owned()))?;
-        validate::validate(message, bytes).map_err(|misfit| misfit.into_error(message))
+        validate::validate(&self.types, message, bytes).map_err(|misfit| misfit.into_error(message.name()))
     }
 
     fn message_name(&self, message_path: &[i32]) -> Option<&str> {
-        self.message_at(message_path).map(MessageDescriptor::full_name)
+        self.message_at(message_path).map(|message| message.full_name.as_str())
     }
 
     fn message_path(&self) -> &[i32] {

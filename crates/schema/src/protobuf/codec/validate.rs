@@ -1,28 +1,59 @@
-//! Checks that bytes are a message, as a generated parser does. So it accepts unknown fields, and
+//! Checks that bytes are a message. It accepts unknown fields, as a generated parser does, and
 //! values that have no JSON, such as an `Any` of a foreign type.
 
-use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, Value};
+use super::misfit::{Fit, Misfit, check_depth};
+use super::occurrences::{Occurrences, Run};
+use super::scalar::Raw;
+use super::types::{Kind, Member, MessageType, Types};
 
-use super::misfit::{Fit, Misfit};
-
-pub(super) fn validate(message: &MessageDescriptor, bytes: &[u8]) -> Fit {
-    let decoded = DynamicMessage::decode(message.clone(), bytes).map_err(|error| Misfit::new(error.to_string()))?;
-    check_required(&decoded)
+pub(super) fn validate(types: &Types, message: &MessageType, bytes: &[u8]) -> Fit {
+    let mut walk = Walk { types, found: Occurrences::new() };
+    let record = walk.found.push(bytes);
+    walk.message(message, record, 1)
 }
 
-/// The decoder has limited the depth.
-fn check_required(message: &DynamicMessage) -> Fit {
-    if let Some(missing) = message.descriptor().fields().find(|field| field.is_required() && !message.has_field(field)) {
-        return Err(Misfit::missing(missing.name()));
+struct Walk<'a> {
+    types: &'a Types,
+    found: Occurrences<'a>,
+}
+
+impl Walk<'_> {
+    fn message(&mut self, message: &MessageType, parts: Run, depth: usize) -> Fit {
+        check_depth(depth)?;
+        let fields = self.found.open(message, parts)?;
+        let mut required = message.required.iter().map(|index| &message.members[*index]);
+        if let Some(missing) = required.find(|member| !member.is_hidden && self.found.of(message, &fields, member).is_empty()) {
+            return Err(Misfit::missing(&missing.name));
+        }
+        let mut rest = fields.clone();
+        while let Some((index, own)) = self.found.next_field(&mut rest) {
+            let member = &message.members[index];
+            self.field(member, own, depth).map_err(|misfit| misfit.in_field(&member.name))?;
+        }
+        self.found.close(fields);
+        Ok(())
     }
-    message.fields().try_for_each(|(field, value)| check_inside(value).map_err(|misfit| misfit.in_field(field.name())))
+
+    fn field(&mut self, member: &Member, mut own: Run, depth: usize) -> Fit {
+        let types = self.types;
+        match member.kind {
+            Kind::Message(index) if member.is_list => own.try_for_each(|at| self.message(&types.messages[index], at..at + 1, depth + 1)),
+            Kind::Message(index) => self.message(&types.messages[index], own, depth + 1),
+            kind => own.try_for_each(|at| check_scalars(kind, self.found.raw(at))),
+        }
+    }
 }
 
-fn check_inside(value: &Value) -> Fit {
-    match value {
-        Value::Message(message) => check_required(message),
-        Value::List(items) => items.iter().try_for_each(check_inside),
-        Value::Map(entries) => entries.values().try_for_each(check_inside),
+/// Checks one scalar or enum, or the items of a packed field.
+fn check_scalars(kind: Kind, raw: Raw<'_>) -> Fit {
+    match (kind, raw) {
+        (_, Raw::Sized(mut items)) if kind.is_packable() => {
+            while !items.is_empty() {
+                Raw::read(kind.wire_type(), &mut items)?;
+            }
+            Ok(())
+        }
+        (Kind::Scalar(scalar), _) => scalar.read(raw).map(drop),
         _ => Ok(()),
     }
 }
