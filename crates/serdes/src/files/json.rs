@@ -27,7 +27,9 @@ pub(super) struct JsonFiles {
 impl JsonFiles {
     /// `uri` is that of the link after resolving it against the URI of the referrer.
     pub(super) fn find(&mut self, folders: &Folders, link: &Link, uri: &str, referrer: &Path) -> Result<Option<PathBuf>, String> {
-        let spelled = if is_absolute(&link.written) { None } else { at_path(folders, referrer, &link.written).into_iter().next() };
+        // People write `file://a.json` for the file beside the referrer.
+        let relative = link.written.strip_prefix("file://").or(Some(link.written.as_str()).filter(|written| !is_absolute(written)));
+        let spelled = relative.and_then(|relative| at_path(folders, referrer, relative).into_iter().next());
         if let Some(path) = &spelled
             && (!is_absolute(uri) || !is_absolute(self.id(path)) || is_named(self.id(path), uri))
         {

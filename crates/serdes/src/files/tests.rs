@@ -204,6 +204,8 @@ fn a_ref_leads_to_the_file_with_its_id() {
         ("", "urn:shop:money", "money"),
         ("", "https://example.com/v3/plain.json", "third"),
         ("", "my%20file.json", "mine"),
+        ("", "file://user.json", "first"),
+        ("", "file:plain.json", "plain"),
     ] {
         let schema = refer(id, reference).unwrap();
         assert!(takes(&schema, &json!(value)) && !takes(&schema, &json!("other")), "{reference} in {id}");
