@@ -24,7 +24,7 @@ public class Cases {
         {"\\p{IsGreek}+", "\u1f00\u03e2"}, {"\\p{InGreek}+", "\u1f00\u03e2"}, {"\\p{block=Basic Latin}", "a\u00e9"},
         {"\\p{javaLowerCase}+", "a\u00e9A"}, {"\\p{javaWhitespace}", "a\u001c\u00a0"},
         // Classes.
-        {"[\\w-.]+", "a-b.c"}, {"[]a]+", "a]"}, {"[^]a]", "b]"}, {"[[:digit:]]+", "1", "dig"}, {"[a-c--e]+", "a.e"}, {"[a~~b]+", "a~b"},
+        {"[\\w-.]+", "a-b.c"}, {"[]a]+", "a]"}, {"[^]a]", "b]"}, {"[a-c--e]+", "a.e"}, {"[a~~b]+", "a~b"},
         {"[a-z&&[^b]]+", "abc"}, {"[^a-z&&b-y]+", "a1b"}, {"[^a[b]]", "abc"}, {"[a&b]+", "a&b"}, {"[a-[b]]+", "a-b"}, {"[\\v-\\r]", "\n\f"},
         {"[\\Q]-\\E]+", "]-"},
         // Anchors and lines.

@@ -6,6 +6,7 @@ use super::literal::{literal, range};
 use super::reader::{Reader, append};
 
 const UNCLOSED: &str = "unclosed character class";
+const POSIX_NAMES: &str = "ASCII Alnum Alpha Blank Cntrl Digit Graph Lower Print Punct Space Upper XDigit";
 
 /// Reads what follows a `[`.
 pub(super) fn class(reader: &mut Reader) -> Result<String, InvalidRegex> {
@@ -32,11 +33,30 @@ pub(super) fn class(reader: &mut Reader) -> Result<String, InvalidRegex> {
             reader.ascend();
             return Ok(translation + "]");
         }
+        refuse_posix_name(reader)?;
         let members = if reader.eat("[") { class(reader)? } else { member(reader)? };
         append(&mut translation, &members)?;
         is_empty = false;
         has_plain_member |= next != '[';
     }
+}
+
+/// Java takes the `[:digit:]` of `[[:digit:]]` for its letters, and grep for the digits. Either
+/// reading would select topics or users that somebody did not mean.
+fn refuse_posix_name(reader: &Reader) -> Result<(), InvalidRegex> {
+    if (reader.peek_raw(0), reader.peek_raw(1)) != (Some('['), Some(':')) {
+        return Ok(());
+    }
+    let is_negated = reader.peek_raw(2) == Some('^');
+    let ahead = (2 + usize::from(is_negated)..).map_while(|ahead| reader.peek_raw(ahead));
+    let text: String = ahead.take("xdigit:]".len()).collect();
+    let Some((name, _)) = text.split_once(":]") else { return Ok(()) };
+    let escape = match POSIX_NAMES.split(' ').find(|known| known.to_ascii_lowercase() == name) {
+        Some(known) => format!(r"\{}{{{known}}}", if is_negated { 'P' } else { 'p' }),
+        None if name == "word" => (if is_negated { r"\W" } else { r"\w" }).to_owned(),
+        None => return Ok(()),
+    };
+    refuse(format!("Java has no class [:{name}:]; write {escape}"))
 }
 
 /// Reads a character, a range, or an escape for a set.
@@ -47,7 +67,7 @@ fn member(reader: &mut Reader) -> Result<String, InvalidRegex> {
         Escaped::CodePoint(first) => first,
     };
     if reader.peek() != Some('-') || matches!(reader.peek_raw(1), Some('[' | ']')) {
-        // The engine would find the names of POSIX in `[[:digit:]]` even with escaped colons.
+        // The engine would find the names of POSIX in `[[\:digit\:]]` too.
         return Ok(if first == u32::from(':') { range(first, first, reader.flags) } else { literal(first, reader.flags) });
     }
     reader.next();
