@@ -234,7 +234,7 @@ fn while_the_registry_is_away_known_ids_pass_and_the_others_keep_their_order() {
     let response = waiting.receive::<ProduceRequest>(9).expect("a response").responses.remove(0).partition_responses.remove(0);
     assert_eq!(code(&response), ErrorCode::NotEnoughReplicas);
     assert!(response.error_message.is_some_and(|message| message.contains("schema registry")));
-    assert_eq!(code(&waiting.produce("t", 0, second.clone(), -1)), ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(code(&waiting.produce("t", 0, second.clone(), -1)), ErrorCode::NotEnoughReplicas);
     assert_eq!(cluster.refused("t", &known), NONE);
     assert!(cluster.metric("deferred_batches_total{topic=\"t\"}") >= 1.0);
     eventually("a lookup has failed", || (cluster.metric("failed_lookups_total") > 0.0).then_some(()));

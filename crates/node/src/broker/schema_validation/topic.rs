@@ -97,7 +97,8 @@ impl ValidatedTopic {
             base_sequence: header.base_sequence,
         });
         if place.is_some_and(|place| self.deferred.is_early(&place)) {
-            return Err(ErrorCode::OutOfOrderSequenceNumber.into());
+            // After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would give up its transaction.
+            return Err(self.defer(&produced, "an earlier batch of this producer waits for the schema registry"));
         }
         let limits = decompression_limits(&config);
         let attempt = Attempt { arrived: Instant::now(), limits, max_errors: MAX_RECORD_ERRORS, is_brief: true, may_wait: true };
