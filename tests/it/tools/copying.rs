@@ -8,7 +8,7 @@ const READ: &str = "kafka-console-consumer --from-beginning --exit-at-end --quie
 #[tokio::test]
 async fn a_copy_keeps_its_records_as_long_as_the_original() {
     let broker = Broker::start();
-    broker.connect().create_topic_with("customers", 1, &[("cleanup.policy", "compact")]);
+    broker.connect().create_topic_with("customers", 1, &[("cleanup.policy", "compact"), ("confluent.value.schema.validation", "false")]);
     broker.connect().create_topic("week", 1);
     done(at(&broker, "kafka-console-producer --topic customers --format %k:%s --timestamp -30d").input(b"a:1\nb:2\n")).await;
     let records = done(at(&broker, &format!("{READ} --topic customers --output json"))).await;

@@ -24,9 +24,12 @@ pub(crate) const CLIENT_PREFIXES: [&str; 11] = [
 
 const NO_JAVA: &str = "Java classes do not run in ottla";
 const NO_JMX: &str = "ottla has no JMX, and its worker has /metrics";
+/// Differs: Java's list lacks the configs of schema validation, with which a copy would refuse the
+/// records that its own subjects do not have.
 const OWN_CONFIGS: &str = "follower.replication.throttled.replicas,leader.replication.throttled.replicas,\
                            message.timestamp.difference.max.ms,log.message.timestamp.before.max.ms,log.message.timestamp.after.max.ms,\
-                           message.timestamp.type,unclean.leader.election.enable,min.insync.replicas";
+                           message.timestamp.type,unclean.leader.election.enable,min.insync.replicas,\
+                           .*schema.validation.*,.*subject.name.strategy";
 
 const fn key(name: &'static str, ty: ConfigType, default: &'static str, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, ty, doc).default(default)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::client::ClientError;
 use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource};
+use crate::relay::is_of_schema_validation;
 
 /// Returns a topic's configs, or `None` if it does not exist or the user may not see them.
 async fn of(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {
@@ -16,6 +17,7 @@ fn is_copied(entry: &ConfigEntry) -> bool {
     entry.source == ConfigSource::DynamicTopicConfig
         && !entry.name.ends_with(".throttled.replicas")
         && !entry.name.starts_with("message.timestamp.")
+        && !is_of_schema_validation(&entry.name)
 }
 
 /// Gives a new topic the configs that are set for the original. Returns their names.

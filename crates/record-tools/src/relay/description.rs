@@ -49,6 +49,12 @@ pub struct Description {
     pub newest_ms: Option<i64>,
 }
 
+/// Returns whether a topic config is one of schema validation. Another topic has other subjects, and
+/// with these configs it would refuse the copied records.
+pub fn is_of_schema_validation(config: &str) -> bool {
+    config.contains(".schema.validation") || config.ends_with(".subject.name.strategy")
+}
+
 impl Description {
     /// Returns a word that only this topic has, and that a file's name may contain. A topic that is
     /// deleted and created again gets another one, unless the brokers are older than topic ids.

@@ -333,6 +333,7 @@ impl TopicSink {
         let lane = self.journal.lane(partition);
         if code != ErrorCode::None {
             let reason = answer.record_errors.into_iter().find_map(|it| it.batch_index_error_message).or(answer.error_message);
+            let is_of_schema = reason.as_deref().is_some_and(|text| text.starts_with("Invalid key:") || text.starts_with("Invalid value:"));
             let (error, place) = (ApiError::new(code, reason), format!("cannot write to {}", self.topic.partition(partition)));
             let advised = |advice: &str| Failure::new(format!("{place}: {error}")).advise(format!("{advice}, and run this again")).into();
             return Err(match code {
@@ -345,6 +346,7 @@ impl TopicSink {
                 }
                 ErrorCode::InvalidTimestamp => advised("raise its message.timestamp.before.max.ms or message.timestamp.after.max.ms"),
                 ErrorCode::MessageTooLarge => advised("raise its max.message.bytes"),
+                ErrorCode::InvalidRecord if is_of_schema => advised("turn its schema validation off for the copy"),
                 ErrorCode::InvalidRecord => advised("if these records have no key, set its cleanup.policy to delete"),
                 _ => anyhow::Error::new(ClientError::from(error)).context(place),
             });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_record_tools::relay::Description;
+use ottla_record_tools::relay::{Description, is_of_schema_validation};
 use ottla_wire::internal::Collect;
 
 use crate::client::admin::{ConfigEntry, ConfigSource};
@@ -56,6 +56,8 @@ pub(super) fn of_new_topic(source: &Description, given: &Configs, defaults: &Con
         let reason = match name.as_str() {
             _ if name.ends_with(".throttled.replicas") => "it names the source's brokers",
             _ if name.starts_with("remote.") || name.starts_with("local.retention.") => "it is about tiered storage",
+            // ottla's brokers know these configs, but list them only for a topic that sets them.
+            _ if is_of_schema_validation(name) && !defaults.contains_key(name) => "set it once the target's subjects have the schemas",
             _ if !defaults.contains_key(name) => "the target does not know it",
             "min.insync.replicas" if number(Some(value)) > Some(replicas.into()) => "the target has fewer replicas",
             _ => {
@@ -127,4 +129,18 @@ pub(super) fn cleanups(target: &Configs, source: &Description, is_live: bool, no
         found.push(Cleanup { what, remedy: "cleanup.policy=delete", is_as_source: false });
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_configs_of_schema_validation_are_not_called_unknown() {
+        for name in ["confluent.value.schema.validation", "confluent.key.subject.name.strategy", "value.schema.validation.mode"] {
+            let source = Description { configs: Configs::from([(name.to_owned(), "x".to_owned())]), ..Description::default() };
+            let (set, left_out) = of_new_topic(&source, &Configs::new(), &Configs::new(), 1);
+            assert!(set.is_empty() && left_out[name].contains("subjects"), "{left_out:?}");
+        }
+    }
 }

@@ -253,6 +253,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_copy_does_not_validate_schemas() {
+        let properties = [("source.cluster.alias".to_owned(), "A".to_owned())];
+        let flow = Flow::new(&crate::keys::definition().parse(&properties.into()).unwrap(), &Properties::new()).unwrap();
+        for name in ["confluent.value.schema.validation", "confluent.key.subject.name.strategy", "value.schema.validation.mode"] {
+            assert!(flow.excluded_configs.has(name), "{name}");
+        }
+        assert!(!flow.excluded_configs.has("retention.ms"));
+    }
+
+    #[test]
     fn a_copied_acl_never_allows_writing() {
         use AclOperation::{All, Describe, Read, Write};
         use AclPermissionType::{Allow, Deny};
