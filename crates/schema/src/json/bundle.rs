@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use super::documents::{Documents, Draft, SCHEMA_MAPS, Target};
 use super::load::typed_keyword;
 use super::matching::Matching;
-use super::pattern::{calls_group, states, with_ascii_classes};
+use super::pattern::{calls_group, has_horizontal_space, states, with_ascii_classes};
 use super::text::{Json, excerpt};
 use super::tolls::{ENUM_SET, EnumSet, Toll, is_only_reference};
 use crate::limits;
@@ -31,6 +31,8 @@ pub(super) struct Bundle {
     /// For each depth of a record, the most subschemas that apply to a value and to those around
     /// it. It is empty if none is an `anyOf` or a `oneOf`.
     pub(super) visits: Vec<usize>,
+    /// Whether a pattern is known to be written for Java.
+    pub(super) is_for_java: bool,
 }
 
 pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result<Bundle, SchemaError> {
@@ -60,7 +62,8 @@ pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result
     // Under a keyword of our own they escape the meta-schema, which refuses more than a registry.
     let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
     let visits = if copier.has_alternatives { visits(&copier.subschemas, &order, root) } else { Vec::new() };
-    Ok(Bundle { schema, tolls: copier.tolls, chain, visits })
+    let is_for_java = copier.patterns.keys().any(|pattern| has_horizontal_space(pattern));
+    Ok(Bundle { schema, tolls: copier.tolls, chain, visits, is_for_java })
 }
 
 /// Makes a `$ref` that leads to another `$ref` lead to its end, because following one has no toll.

@@ -35,9 +35,9 @@ impl JsonCodec {
         let is_modern = documents.draft(documents.root) == Draft::Modern;
         let copy = bundle(documents, PatternSyntax::Ecma262)?;
         // Schemas that were written for Java use what ECMA 262 lacks, such as `(?i)`.
-        let validator = match compile(&copy, is_modern, PatternSyntax::Ecma262) {
-            Ok(validator) => validator,
-            Err(_) => compile(&bundle(documents, PatternSyntax::Engine)?, is_modern, PatternSyntax::Engine)
+        let validator = match (!copy.is_for_java).then(|| compile(&copy, is_modern, PatternSyntax::Ecma262)) {
+            Some(Ok(validator)) => validator,
+            _ => compile(&bundle(documents, PatternSyntax::Engine)?, is_modern, PatternSyntax::Engine)
                 .map_err(|error| SchemaError::Invalid(format!("cannot validate records with this schema: {error}")))?,
         };
         let mut quoted_bytes = 0;

@@ -6,9 +6,13 @@ use fancy_regex::Expr;
 /// only counts the characters for `^.{1,100000}$`.
 const CLASS_STATES: usize = 200_000;
 
+/// The members of Java's `\h`.
+const HORIZONTAL_SPACE: &str = r"\t\x20\xA0\x{1680}\x{180E}\x{2000}-\x{200A}\x{202F}\x{205F}\x{3000}";
+
 /// Spells out `\w`, `\d` and `\s`. They hold only ASCII in Java, and all of Unicode in our engine,
 /// which cannot even compile `\w{1,255}` for its size. It also spells out `\cA`,
-/// which our engine lacks.
+/// which our engine lacks, and `\h`, which is a hex digit there. ECMA 262 has no `\h`, so Java's
+/// meaning holds.
 pub(super) fn with_ascii_classes(pattern: &str) -> String {
     let mut out = String::new();
     let mut chars = pattern.chars();
@@ -21,6 +25,8 @@ pub(super) fn with_ascii_classes(pattern: &str) -> String {
             Some('D') => out.push_str("[^0-9]"),
             Some('s') => out.push_str(r"[\t-\r ]"),
             Some('S') => out.push_str(r"[^\t-\r ]"),
+            Some('h') => out.extend(["[", HORIZONTAL_SPACE, "]"]),
+            Some('H') => out.extend(["[^", HORIZONTAL_SPACE, "]"]),
             Some('c') if chars.as_str().starts_with(|letter: char| letter.is_ascii_alphabetic()) => {
                 out.extend(chars.next().map(|letter| format!(r"\x{:02x}", letter as u8 % 32)));
             }
@@ -30,6 +36,12 @@ pub(super) fn with_ascii_classes(pattern: &str) -> String {
         }
     }
     out
+}
+
+/// Returns whether a pattern has `\h` or `\H`. Beside a look-around, the validator's translation from
+/// ECMA 262 would pass them on to our engine instead of refusing them.
+pub(super) fn has_horizontal_space(pattern: &str) -> bool {
+    pattern.split(r"\\").any(|piece| piece.contains(r"\h") || piece.contains(r"\H"))
 }
 
 /// Returns whether a pattern calls a group, as `\g<1>` does. Java has no such calls, and our engine

@@ -219,6 +219,23 @@ fn a_pattern_for_java_leaves_the_classes_ascii() {
 }
 
 #[test]
+fn a_horizontal_space_is_no_hex_digit() {
+    for (pattern, matched, other) in [
+        (r"^a\hb$", "a b", "a1b"),
+        (r"^\H$", "1", "\u{a0}"),
+        (r"^[x\h]$", "\t", "f"),
+        (r"^(?!x)\h$", "\u{2003}", "0"),
+        (r"^\\h$", r"\h", " "),
+    ] {
+        let codec = validating(&*schema(&json!({"pattern": pattern}))).unwrap();
+        assert_eq!([matched, other].map(|text| encode(&*codec, &json!(text).to_string()).is_ok()), [true, false], "{pattern}");
+        let old = json!({"patternProperties": {pattern: {"type": "null"}}});
+        let new = |name: &str| json!({"patternProperties": old["patternProperties"], "properties": {name: {"type": "string"}}});
+        assert_eq!([matched, other].map(|name| breaks(&old, &new(name)).is_empty()), [false, true], "{pattern}");
+    }
+}
+
+#[test]
 fn the_deepest_schema_fits_the_stack() {
     let nested = |depth: usize| format!("{}{{}}{}", r#"{"items":"#.repeat(depth), "}".repeat(depth));
     let deepest = parse(&nested(2 * limits::DEPTH + 1), &[], Strictness::New).unwrap();
