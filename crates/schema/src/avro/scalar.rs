@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use num_bigint::{BigInt, Sign};
+use prost::encoding::decode_varint;
 
 use super::logical::{self, Logical};
 use super::syntax::{self, Dialect, Json};
@@ -65,6 +66,9 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
             Some(Logical::Uuid) => logical::read_uuid(json.as_str()?).map(Scalar::Uuid),
             // These decimals are shown as bytes, so an amount in quotes would become another one.
             Some(Logical::Decimal { .. } | Logical::Other) if matches!(node.kind, Kind::Bytes) && number(json).is_some() => None,
+            Some(Logical::Other) if matches!(node.kind, Kind::Bytes) => {
+                latin1(node, json).filter(|text| is_big_decimal(text)).map(Scalar::Latin1)
+            }
             _ => latin1(node, json).map(Scalar::Latin1),
         },
         _ => None,
@@ -74,6 +78,16 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
 fn latin1<'a>(node: &Node, json: &'a Json<'_>) -> Option<&'a str> {
     let text = json.as_str().filter(|text| text.chars().all(|c| c <= '\u{ff}'))?;
     (!matches!(node.kind, Kind::Fixed(size) if size != text.chars().count())).then_some(text)
+}
+
+/// Returns whether the characters are the bytes of a `big-decimal`: its digits with their length, and
+/// then its scale.
+fn is_big_decimal(text: &str) -> bool {
+    let bytes: Vec<u8> = text.chars().map(|c| c as u8).collect();
+    let mut rest = &bytes[..];
+    let length = decode_varint(&mut rest).ok().filter(|zigzag| *zigzag > 0 && zigzag % 2 == 0).map(|zigzag| zigzag / 2);
+    let scale = length.and_then(|length| rest.get(usize::try_from(length).ok()?..));
+    scale.is_some_and(|mut scale| decode_varint(&mut scale).is_ok() && scale.is_empty())
 }
 
 /// Returns the text of a number, which may stand in quotes.
@@ -103,6 +117,9 @@ pub(super) fn expectation(node: &Node, notation: Notation) -> String {
         Kind::Boolean => "true or false".to_owned(),
         Kind::Int => "an int (a whole number of 32 bits)".to_owned(),
         Kind::Long => "a long (a whole number of 64 bits)".to_owned(),
+        Kind::Bytes if notation == Notation::Plain && matches!(node.logical, Some(Logical::Other)) => {
+            r#"the encoded bytes of a big-decimal, such as "\u0002\u007d\u0002" for 12.5"#.to_owned()
+        }
         Kind::Bytes => "bytes (a string of characters up to \\u00FF)".to_owned(),
         Kind::Fixed(size) => format!("{size} bytes (a string of characters up to \\u00FF)"),
         Kind::Enum(enumeration) => format!("one of the symbols {}", listed(enumeration.symbols.iter().map(String::as_str))),

@@ -110,6 +110,8 @@ fn a_value_that_would_change_is_refused() {
         ("{'type':'bytes','logicalType':'decimal','precision':2000000000}", "1e999999999"),
         ("{'type':'bytes','logicalType':'decimal','precision':147455,'scale':16383}", "'12.5'"),
         (&logical("bytes", "big-decimal"), "'12.5'"),
+        (&logical("bytes", "big-decimal"), "'12,50'"),
+        (&logical("bytes", "big-decimal"), "'N/A'"),
         ("{'type':'fixed','name':'U','size':16,'logicalType':'uuid'}", "'not-a-valid-uuid'"),
         (&logical("long", "timestamp-millis"), "'2024-05-17T14:30:00'"),
         (&logical("long", "timestamp-millis"), "'2024-05-17T14:30:00.0001Z'"),
@@ -118,6 +120,14 @@ fn a_value_that_would_change_is_refused() {
         let error = encode(&*codec(&one_field(field_type), true), &format!("{{'v':{value}}}")).unwrap_err();
         assert!(error.starts_with("R.v: expected "), "{error}");
     }
+}
+
+#[test]
+fn a_big_decimal_takes_its_encoded_bytes() {
+    let codec = codec(&one_field("{'type':'bytes','logicalType':'big-decimal'}"), true);
+    let mut bytes = Vec::new();
+    codec.encode(r#"{"v":"\u0002\u007d\u0002"}"#, &mut bytes).unwrap();
+    assert_eq!(bytes, [6, 2, 125, 2]);
 }
 
 #[test]
