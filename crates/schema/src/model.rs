@@ -182,6 +182,11 @@ pub trait Codec: Send + Sync {
         None
     }
 
+    /// Returns what `encode` has to assume because the schema does not say it, as a line for users.
+    fn write_warning(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the indexes of the Protobuf message that `encode` writes.
     fn message_path(&self) -> &[i32] {
         &[]

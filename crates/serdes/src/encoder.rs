@@ -49,6 +49,11 @@ impl Encoder {
         })
     }
 
+    /// Returns what the user must know before records are written, if the schema leaves a doubt.
+    pub fn warning(&self) -> Option<String> {
+        self.codec.write_warning()
+    }
+
     /// Returns the header that each record needs, except one whose part is null.
     pub fn header(&self) -> Option<&RecordHeader> {
         self.frame.header.as_ref()

@@ -39,11 +39,13 @@ pub(super) struct Features {
     /// Whether a message is encoded as a group. That never holds for a map or its values.
     pub(super) is_delimited: bool,
     pub(super) is_proto3: bool,
+    /// Whether the file cannot have had the keyword `group`, which only proto2 has.
+    pub(super) lacks_groups: bool,
 }
 
 impl Features {
     pub(super) fn of_file(file: &File) -> Features {
-        let edition = Features { is_open: true, is_packed: true, ..Features::default() };
+        let edition = Features { is_open: true, is_packed: true, lacks_groups: true, ..Features::default() };
         let defaults = match file.syntax {
             Some(Syntax::Proto3) => Features { presence: Presence::Implicit, is_proto3: true, ..edition },
             Some(Syntax::Edition2023 | Syntax::Edition2024) => edition,

@@ -9,6 +9,7 @@ use std::mem::take;
 
 use indexmap::{IndexMap, IndexSet};
 
+use super::groups::WasGroup;
 use super::scalar::{Raw, Scalar};
 use super::types::{EnumType, Kind, Member, MessageType, Types, WellKnown};
 use crate::limits::TOTAL_BYTES;
@@ -161,6 +162,7 @@ impl Builder<'_> {
         let is_map = matches!(kind, Kind::Message(index) if is_list && self.types.messages[index].is_map_entry);
         let is_single_scalar = !is_list && !matches!(kind, Kind::Message(_));
         let is_filled_by_java = self.as_java && place.oneof.is_none() && !features.is_proto3;
+        let may_hide_group = matches!(kind, Kind::Message(_)) && !features.lacks_groups && !features.is_delimited && !is_map;
         Ok(Member {
             name: field.name.clone(),
             json_name: field.json_name.clone().unwrap_or_else(|| camel_case(&field.name)),
@@ -174,6 +176,7 @@ impl Builder<'_> {
             is_list,
             is_packed: is_list && features.is_packed && kind.is_packable(),
             is_delimited: features.is_delimited && !is_map && !owner.is_map_entry,
+            was_group: if may_hide_group { WasGroup::of(field, place.scope, self.names) } else { WasGroup::No },
             is_hidden: false,
             shows_default: is_list || is_single_scalar && (features.presence == Presence::Implicit || is_filled_by_java),
             default: self.default(field, kind)?,

@@ -9,6 +9,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::prost_types::{Duration, Timestamp};
 use serde_json::value::RawValue;
 
+use super::groups::{self, WasGroup};
 use super::json::{Json, Members, integer, with_double_quotes};
 use super::misfit::{Fit, Misfit, check_depth, excerpt};
 use super::scalar::{Raw, Scalar};
@@ -136,6 +137,7 @@ impl Writer<'_> {
     fn value(&mut self, member: &Member, json: Json<'_>, depth: usize) -> Fit {
         let (types, start) = (self.types, self.out.len());
         match member.kind {
+            Kind::Message(_) if member.was_group == WasGroup::Probably => return Err(groups::refusal()),
             Kind::Message(index) if member.is_delimited => {
                 encode_key(member.number, WireType::StartGroup, self.out);
                 self.message(&types.messages[index], json, depth + 1)?;

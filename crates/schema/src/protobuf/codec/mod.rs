@@ -9,6 +9,7 @@
 
 mod builder;
 mod from_json;
+mod groups;
 mod json;
 mod misfit;
 mod occurrences;
@@ -103,6 +104,10 @@ impl Codec for ProtobufCodec {
 
     fn message_name(&self, message_path: &[i32]) -> Option<&str> {
         self.message_at(message_path).map(|message| message.full_name.as_str())
+    }
+
+    fn write_warning(&self) -> Option<String> {
+        groups::warning(&self.types, self.chosen)
     }
 
     fn message_path(&self) -> &[i32] {

@@ -7,6 +7,7 @@ use indexmap::IndexMap;
 use prost::encoding::WireType;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
+use super::groups::WasGroup;
 use super::misfit::{Fit, Misfit, excerpt};
 use super::scalar::{Raw, Scalar};
 use crate::protobuf::features::Presence;
@@ -94,6 +95,7 @@ pub(super) struct Member {
     pub(super) is_list: bool,
     pub(super) is_packed: bool,
     pub(super) is_delimited: bool,
+    pub(super) was_group: WasGroup,
     /// Whether Confluent's tools leave it out, as they do with extensions and with `group`.
     pub(super) is_hidden: bool,
     /// Whether JSON shows its default when it is not set.

@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod editions;
+mod groups;
 mod limits;
 mod plain;
 mod properties;

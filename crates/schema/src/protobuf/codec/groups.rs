@@ -1,0 +1,66 @@
+//! Finds the fields that may have been groups before their file was compiled.
+//!
+//! A registry's text for a descriptor shows `optional group LineItem = 1 {…}` as the field
+//! `optional .M.LineItem lineitem = 1` beside its message, and the schema's id depends on that text.
+//! A group has other bytes than a message, and generated classes pass over the wrong ones. The text
+//! cannot prove which of the two a field is, so a writer refuses or warns by the odds.
+
+use std::collections::HashSet;
+
+use super::misfit::{Misfit, excerpt};
+use super::types::{Kind, Types};
+use crate::protobuf::names::{Names, Scope};
+use crate::protobuf::tree::Field;
+
+const ADVICE: &str = "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";
+
+/// Whether a message field was a group.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum WasGroup {
+    No,
+    /// People name fields so too, as in `Address address`.
+    Possibly,
+    /// The words of the type are run together, where people would write `line_item`.
+    Probably,
+}
+
+impl WasGroup {
+    /// Judges a message field of proto2 that is declared in `scope`.
+    pub(super) fn of(field: &Field, scope: Scope, names: &Names<'_>) -> WasGroup {
+        // A compiler writes every type with its full name.
+        let Some(full_name) = field.kind.name().filter(|name| name.starts_with('.')) else { return WasGroup::No };
+        let name = full_name.rsplit('.').next().unwrap_or_default();
+        let has_name_of_group = name.starts_with(|first: char| first.is_ascii_uppercase()) && field.name == name.to_ascii_lowercase();
+        if !has_name_of_group || names.below(scope, name) != names.find_type(scope, full_name) {
+            return WasGroup::No;
+        }
+        let has_several_words = name.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
+        if has_several_words { WasGroup::Probably } else { WasGroup::Possibly }
+    }
+}
+
+pub(super) fn refusal() -> Misfit {
+    Misfit::new(format!("the field looks like a group, which a registry's text does not mark, so readers would lose it; {ADVICE}"))
+}
+
+/// Returns a warning if records of a message can have a field that was possibly a group.
+pub(super) fn warning(types: &Types, message: usize) -> Option<String> {
+    let (mut seen, mut open, mut fields) = (HashSet::from([message]), vec![message], Vec::new());
+    while let Some(message) = open.pop().map(|index| &types.messages[index]) {
+        for member in &message.members {
+            if member.was_group == WasGroup::Possibly {
+                fields.push(excerpt(&format!("{:.80}.{}", message.name(), member.name)));
+            }
+            if let Kind::Message(inner) = member.kind
+                && seen.insert(inner)
+            {
+                open.push(inner);
+            }
+        }
+    }
+    let more = if fields.len() > 5 { " and more" } else { "" };
+    let named = fields.chunks(5).next()?.join(", ").replace(char::is_control, "\u{fffd}");
+    Some(format!(
+        "a registry's text does not mark groups; if the source declares {named}{more} with 'group', readers lose that, so {ADVICE}"
+    ))
+}
