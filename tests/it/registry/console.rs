@@ -238,7 +238,6 @@ async fn every_way_to_give_a_key_finds_the_topics_key_schema() {
         ("--format %k:%s", "17:1"),
         ("--reader-property parse.key=true", "17\t1"),
         ("--input json", r#"{"key": "17", "value": 1}"#),
-        ("--input json", r#"{"offset": 0, "key": "17", "value": 1, "valueSchemaId": 2}"#),
         ("--input json", r#"{"offset": 0, "key": "17", "keySchemaId": 1, "value": 1, "valueSchemaId": 2}"#),
         ("--input json", r#"{"key": {"base64": "AAAAAAEEMTc="}, "value": 1}"#),
     ];
@@ -246,8 +245,10 @@ async fn every_way_to_give_a_key_finds_the_topics_key_schema() {
         done(write(flags, input)).await;
     }
     done(write("--key 17 --plain-keys", "1")).await;
+    let (code, _, err) = run(write("--input json", r#"{"offset": 0, "key": "17", "value": 1, "valueSchemaId": 2}"#)).await;
+    assert!(code == Some(0) && err.contains("exported without a schema are sent as they are"), "{err}");
     let keys = done(tool(&broker, &format!("console-consumer --topic t {ALL} --format %k;"))).await;
-    assert_eq!(keys, "\0\0\0\0\x01\x0417;".repeat(ways.len()) + "17;");
+    assert_eq!(keys, "\0\0\0\0\x01\x0417;".repeat(ways.len()) + "17;17;");
 
     registry.register("u-key", "AVRO", ORDER);
     let misfit = tool(&broker, &format!("console-producer --topic u --schema-registry {} --key u1 --tombstone", registry.url));

@@ -28,8 +28,9 @@ pub(super) struct Encoding<'a> {
     encoders: [Option<Encoder>; 2],
     /// The schemas that do not have their id yet.
     unpublished: [Option<Unpublished>; 2],
-    /// Whether the current record's key was exported as bytes, which may name a schema already.
+    /// Whether the current record's key was exported as bytes, which a restore must not change.
     pub(super) has_stored_key: bool,
+    has_warned_of_stored_key: bool,
 }
 
 struct Unpublished {
@@ -57,7 +58,8 @@ impl<'a> Encoding<'a> {
     /// Loads the schemas. This changes nothing in the registry. Returns `None` if there is nothing to
     /// encode.
     pub(super) async fn prepare(session: &mut Session, schemas: &'a Schemas, topic: Option<&str>) -> anyhow::Result<Option<Encoding<'a>>> {
-        let mut encoding = Encoding { schemas, encoders: [None, None], unpublished: [None, None], has_stored_key: false };
+        let mut encoding =
+            Encoding { schemas, encoders: [None, None], unpublished: [None, None], has_stored_key: false, has_warned_of_stored_key: false };
         for (at, part) in PARTS.into_iter().enumerate() {
             let Some(choice) = &schemas.choices[at] else { continue };
             let finder = Finder { schemas, choice, part, topic };
@@ -65,6 +67,9 @@ impl<'a> Encoding<'a> {
                 continue;
             }
             let (encoder, unpublished) = finder.encoder().await?;
+            if let Some(warning) = encoder.warning().filter(|_| !session.quiet()) {
+                session.warn(warning);
+            }
             (encoding.encoders[at], encoding.unpublished[at]) = (Some(encoder), unpublished);
             if matches!(choice.naming, Naming::Bare) && schemas.registry.is_none() && !session.quiet() {
                 session.warn(format_args!("the {}s are written without a schema id, so their readers need the same file", part.name()));
@@ -81,6 +86,17 @@ impl<'a> Encoding<'a> {
     /// Returns whether the keys have a schema that the user has not named.
     pub(super) fn has_found_key_schema(&self) -> bool {
         self.encoders[0].is_some() && self.schemas.choices[0].as_ref().is_some_and(|choice| choice.is_optional)
+    }
+
+    /// Warns once of a key that stays without a schema id although the topic's keys have a subject.
+    pub(super) fn warn_of_stored_key(&mut self, session: &mut Session, record: &ProducerRecord<'_>, line: u64) {
+        let lacks_id = |key: &[u8]| Framed::read(Part::Key, record.headers, key).is_none();
+        if self.has_stored_key && !self.has_warned_of_stored_key && record.key.is_some_and(lacks_id) {
+            self.has_warned_of_stored_key = true;
+            session.warn(format_args!(
+                "line {line}: keys that were exported without a schema are sent as they are, although the topic's keys have a subject"
+            ));
+        }
     }
 
     /// Encodes the record of a line. The inner error is about the line.
@@ -106,7 +122,7 @@ impl<'a> Encoding<'a> {
             let (Some(encoder), Some(bytes)) = (&self.encoders[at], bytes) else { continue };
             let part = PARTS[at];
             let is_found_key = part == Part::Key && self.has_found_key_schema();
-            if is_found_key && self.has_stored_key && Framed::read(part, record.headers, bytes).is_some() {
+            if is_found_key && self.has_stored_key {
                 continue;
             }
             let mistake = |reason: String| {

@@ -551,6 +551,9 @@ impl<'a> Sending<'a> {
             value: read.value.as_deref(),
             headers: &read.headers,
         };
+        if let Some(encoding) = &mut self.encoding {
+            encoding.warn_of_stored_key(session, &record, self.line);
+        }
         self.offer(session, record, Some(read.topic.as_deref().unwrap_or(topic))).await?;
         Ok(Ok(()))
     }
