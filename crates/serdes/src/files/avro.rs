@@ -21,6 +21,7 @@ struct AvroFile {
     /// The first name that it defines.
     name: String,
     is_in_subfolder: bool,
+    text_hash: u64,
 }
 
 impl AvroFiles {
@@ -46,6 +47,7 @@ impl AvroFiles {
         };
         let best = files.iter().map(|file| rank(file)).max();
         files.retain(|file| Some(rank(file)) == best);
+        files.dedup_by_key(|file| file.text_hash);
         match files[..] {
             [] => Ok(None),
             [file] => Ok(Some((file.name.clone(), file.path.clone()))),
@@ -62,11 +64,11 @@ impl AvroFiles {
 
     fn search(&mut self, folders: &Folders, reach: Reach) -> Result<(), String> {
         *self = AvroFiles { searched: Some(reach), ..AvroFiles::default() };
-        folders.search("avsc", reach, |path, text, found_in| {
+        folders.search("avsc", reach, |path, text, found_in, text_hash| {
             let defined = Names::of(&uncommented(text)).defined;
             let Some(name) = defined.first().cloned() else { return };
             let index = self.files.len();
-            self.files.push(AvroFile { path, name, is_in_subfolder: found_in == Reach::Subfolders });
+            self.files.push(AvroFile { path, name, is_in_subfolder: found_in == Reach::Subfolders, text_hash });
             for name in defined {
                 let definers = self.definers.entry(name).or_default();
                 if definers.last() != Some(&index) {

@@ -65,10 +65,10 @@ impl Folders {
         fs::canonicalize(path).ok().filter(|path| self.roots.iter().any(|folder| path.starts_with(folder)) && path.is_file())
     }
 
-    /// Calls `visit` with each file that has this extension, its text, and where it was found. Of
-    /// files with one text it gets only the first, because builds leave copies around.
-    pub(super) fn search(&self, wanted: &str, reach: Reach, mut visit: impl FnMut(PathBuf, &str, Reach)) -> Result<(), String> {
-        let (hasher, mut texts, mut bytes) = (RandomState::new(), HashSet::new(), 0);
+    /// Calls `visit` with each file that has this extension, its text, and where it was found.
+    /// Builds leave copies around, so `visit` also gets a hash that all files of one text share.
+    pub(super) fn search(&self, wanted: &str, reach: Reach, mut visit: impl FnMut(PathBuf, &str, Reach, u64)) -> Result<(), String> {
+        let (hasher, mut bytes) = (RandomState::new(), 0);
         for (path, found_in) in self.list(wanted, reach)? {
             // A broken file that nobody needs is not an error.
             let Some(size) = fs::metadata(&path).ok().map(|file| file.len()).filter(|size| *size <= limits::TEXT_BYTES as u64) else {
@@ -78,8 +78,8 @@ impl Folders {
             if bytes > SEARCHED_BYTES {
                 return Err(format!("but the .{wanted} files to search have more than {SEARCHED_BYTES} bytes; move the schemas apart"));
             }
-            if let Some(text) = read_text(&path).ok().filter(|text| texts.insert(hasher.hash_one(text))) {
-                visit(path, &text, found_in);
+            if let Ok(text) = read_text(&path) {
+                visit(path, &text, found_in, hasher.hash_one(&text));
             }
         }
         Ok(())

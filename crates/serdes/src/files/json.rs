@@ -3,7 +3,7 @@
 //! As JSON Schema says, a `$ref` is resolved against the `$id`s around it, and leads to the document
 //! with that `$id`. Many files have none, or a careless one, so a path finds a file too.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use ottla_schema::json::links::{Link, Links, absolute_path};
@@ -52,9 +52,11 @@ impl JsonFiles {
             Err(problem) if spelled.is_none() && unnamed.is_none() => return Err(problem.clone()),
             Err(_) => {}
         }
+        let alike = similar.iter().find(|path| path.as_path() != referrer && is_same_page(self.id(path), uri)).cloned();
         match (spelled, unnamed) {
             (Some(path), _) => Ok(Some(path)),
             (None, Some(path)) => self.take_for(path, uri).map(Some),
+            (None, None) if alike.is_some() => Ok(alike),
             (None, None) => match similar.iter().find(|path| is_absolute(self.id(path))) {
                 Some(path) => Err(format!("but {} has the $id {}; correct the $id or the $ref", path.display(), self.id(path))),
                 None => Ok(None),
@@ -81,7 +83,7 @@ impl JsonFiles {
 
     fn take_for(&mut self, path: PathBuf, uri: &str) -> Result<PathBuf, String> {
         let earlier = self.taken_for.entry(path.clone()).or_insert_with(|| uri.to_owned());
-        if is_named(earlier, uri) || is_named(uri, earlier) {
+        if is_same_page(earlier, uri) {
             return Ok(path);
         }
         Err(format!("but {} stands for {earlier} already; give each file its URL as $id", path.display()))
@@ -97,6 +99,12 @@ fn is_named(id: &str, uri: &str) -> bool {
     matches!(id.strip_prefix(uri), Some("" | ".json"))
 }
 
+/// Returns whether two URLs differ at most in `http` for `https`, and in a final `.json`.
+fn is_same_page(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|url| url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or(url));
+    is_named(one, other) || is_named(other, one)
+}
+
 fn id_of(text: &str) -> String {
     // Draft 4 calls it `id`, as many records call a field.
     let may_have_id = text.contains("\"$id\"") || (text.contains("\"id\"") && text.contains("json-schema.org/"));
@@ -105,8 +113,9 @@ fn id_of(text: &str) -> String {
 
 fn index(folders: &Folders) -> Result<HashMap<String, Vec<PathBuf>>, String> {
     let mut by_id: HashMap<String, Vec<PathBuf>> = HashMap::new();
-    folders.search("json", Reach::Subfolders, |path, text, _| {
-        if let Some(id) = Some(id_of(text)).filter(|id| !id.is_empty()) {
+    let mut texts = HashSet::new();
+    folders.search("json", Reach::Subfolders, |path, text, _, text_hash| {
+        if let Some(id) = texts.insert(text_hash).then(|| id_of(text)).filter(|id| !id.is_empty()) {
             by_id.entry(id).or_default().push(path);
         }
     })?;

@@ -137,6 +137,9 @@ fn an_avro_type_is_found_in_the_file_that_defines_it() {
     assert_eq!(tree.imports("order.json", &[]).unwrap(), ["shop.Address", "shop.Customer"]);
     tree.write("a2.avsc", &record("Address", r#""int""#));
     assert!(tree.imports("order.json", &[]).unwrap_err().ends_with("a2.avsc define; call only the right file Address.avsc"));
+    // The advice must work although an earlier file has the same text.
+    tree.write("address.avsc", &record("Address", r#""int""#));
+    assert!(tree.load("order.json", &[]).unwrap().dependencies()[0].text.contains(r#""int""#));
 }
 
 #[test]
@@ -184,6 +187,7 @@ fn a_ref_leads_to_the_file_with_its_id() {
         ("user.json", json!({"$id": "https://example.com/user.json", "const": "first"})),
         ("deep/down/any.json", json!({"$id": "https://example.com/v2/user.json", "const": "second"})),
         ("feed-1.json", json!({"$id": "https://example.com/feed-1.json", "const": "feed"})),
+        ("bare.json", json!({"$id": "https://example.com/bare", "const": "bare"})),
         ("urn.json", json!({"$id": "urn:shop:money", "const": "money"})),
         ("v3/plain.json", json!({"const": "third"})),
         ("plain.json", json!({"const": "plain"})),
@@ -201,6 +205,8 @@ fn a_ref_leads_to_the_file_with_its_id() {
         ("https://example.com/v2/event.json", "/user.json", "first"),
         ("https://example.com/event.json", "feed-1", "feed"),
         ("", "https://example.com/feed-1", "feed"),
+        ("", "http://example.com/user.json", "first"),
+        ("", "https://example.com/bare.json", "bare"),
         ("", "urn:shop:money", "money"),
         ("", "https://example.com/v3/plain.json", "third"),
         ("", "my%20file.json", "mine"),
