@@ -6,7 +6,6 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::AvroSchema;
 use super::logical::Logical;
-use super::syntax::Json;
 use super::text::listed;
 use super::types::{Enum, Id, Kind, Node, Record, Types};
 use crate::hazards::{Direction, Report};
@@ -31,11 +30,7 @@ pub(crate) fn tags(schema: &dyn Schema, report: &mut Report) -> Result<(), Schem
         let Kind::Record(record) = &node.kind else { continue };
         for (name, field) in &record.fields {
             let name = report.name(node.full_name(), name)?;
-            let tags = match field.properties.iter().find(|(key, _)| key == "confluent:tags") {
-                Some((_, Json::Array(tags))) => tags.as_slice(),
-                _ => &[],
-            };
-            report.tag(&name, tags.iter().filter_map(Json::as_str).map(str::to_owned));
+            report.tag(&name, super::tags::among(&field.properties));
         }
     }
     Ok(())

@@ -19,12 +19,11 @@ enum Next<'a> {
 /// The tags of the records that the schema refers to count too.
 pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaError> {
     let types = &*concrete::<AvroSchema>(schema)?.types;
-    let tags = |properties: &Properties| listed(properties.iter().find(|(name, _)| name == PROPERTY).map(|(_, value)| value));
     let (mut pending, mut visited) = (vec![Next::Type(types.root)], HashSet::new());
     while let Some(next) = pending.pop() {
         match next {
             Next::Field { record, name, field } => {
-                found.add(Entity::Field, || format!("{record}.{name}"), tags(&field.properties).unwrap_or_default())?;
+                found.add(Entity::Field, || format!("{record}.{name}"), among(&field.properties))?;
                 pending.push(Next::Type(field.id));
             }
             Next::Type(id) => match &types[id].kind {
@@ -32,7 +31,7 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaE
                 Kind::Union(branches) => pending.extend(branches.iter().rev().copied().map(Next::Type)),
                 Kind::Record(definition) if visited.insert(id) => {
                     let record = types[id].full_name();
-                    found.add(Entity::Record, || record.to_owned(), tags(&types[id].properties).unwrap_or_default())?;
+                    found.add(Entity::Record, || record.to_owned(), among(&types[id].properties))?;
                     pending.extend(definition.fields.iter().rev().map(|(name, field)| Next::Field { record, name, field }));
                 }
                 _ => {}
@@ -40,6 +39,11 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaE
         }
     }
     Ok(())
+}
+
+/// Returns the tags that the properties of a record or a field have.
+pub(super) fn among(properties: &Properties) -> IndexSet<String> {
+    listed(properties.iter().find(|(name, _)| name == PROPERTY).map(|(_, value)| value)).unwrap_or_default()
 }
 
 /// Returns the tags in the value of the property, or `None` if that is not a list.

@@ -108,8 +108,25 @@ fn a_protobuf_number_that_changes_its_meaning_is_found() {
         let [old, new] = [old, new].map(|fields| proto(&format!("message M {{ {fields} }}")));
         assert_eq!(found(&*old, &*new), expected, "{}", new.canonical());
     }
-    let [old, new] = [1, 2].map(|n| parse(SchemaType::Protobuf, &format!("message M {{ optional int32 a = 1 [default = {n}]; }}")));
-    assert_eq!(found(&*old, &*new), "DEFAULT_CHANGED M.a");
+}
+
+#[test]
+fn a_protobuf_field_that_is_not_set_must_mean_the_same() {
+    let (proto2, edition) = ("syntax = 'proto2';", "edition = '2023';");
+    for (head, old, new, expected) in [
+        (proto2, "optional int32 a = 1 [default = 1];", "optional int32 a = 1 [default = 2];", "DEFAULT_CHANGED M.a"),
+        (proto2, "optional string a = 1 [default = '1'];", "optional string a = 1 [default = '1.0'];", "DEFAULT_CHANGED M.a"),
+        (proto2, "optional double a = 1 [default = 1];", "optional double a = 1 [default = 1.0];", ""),
+        (proto2, "optional bool a = 1 [default = false];", "optional int32 a = 1;", ""),
+        (proto2, "optional string a = 1 [default = ''];", "optional string a = 1;", ""),
+        (proto2, "enum E { A = 1; B = 2; } optional E a = 1;", "enum E { B = 2; A = 1; } optional E a = 1;", "DEFAULT_CHANGED M.a"),
+        (proto2, "enum E { A = 1; B = 2; } optional E a = 1;", "enum E { B = 2; A = 1; } optional E a = 1 [default = A];", ""),
+        (proto2, "optional string a = 1;", "required string a = 1;", "REQUIRED_ADDED M.a"),
+        (edition, "int32 a = 1;", "int32 a = 1 [features.field_presence = LEGACY_REQUIRED];", "REQUIRED_ADDED M.a"),
+    ] {
+        let [old, new] = [old, new].map(|fields| parse(SchemaType::Protobuf, &format!("{head} message M {{ {fields} }}")));
+        assert_eq!(found(&*old, &*new), expected, "{}", new.canonical());
+    }
 }
 
 #[test]
@@ -136,10 +153,18 @@ fn a_number_that_a_compiler_would_refuse_is_found_without_an_earlier_version() {
 
 #[test]
 fn a_stricter_json_schema_is_found_where_the_registry_does_not_look() {
+    let nullable = |of: &str| json!({"oneOf": [{"type": "null"}, {"type": of}]});
     let closed = |names: Value| json!({"properties": names, "additionalProperties": false});
     let changes = [
         (json!({"type": "string"}), json!({"type": "integer"}), "TYPE_CHANGED a"),
         (json!({"type": "integer"}), json!({"type": ["number", "null"]}), ""),
+        (nullable("string"), nullable("integer"), "TYPE_CHANGED a"),
+        (nullable("string"), json!({"type": "string"}), "TYPE_CHANGED a"),
+        (nullable("string"), json!({"oneOf": [{"type": "string"}]}), "TYPE_CHANGED a"),
+        (json!({"type": "string"}), nullable("integer"), "TYPE_CHANGED a"),
+        (json!({"enum": ["x"]}), json!({"type": "integer"}), "TYPE_CHANGED a"),
+        (json!({"enum": [1, null]}), nullable("integer"), ""),
+        (nullable("integer"), json!({"type": ["number", "null"]}), ""),
         (json!({"required": ["x"]}), json!({"required": ["x", "y"]}), "REQUIRED_ADDED a.y"),
         (json!({"enum": [1, 2]}), json!({"const": 1}), "ENUM_NARROWED a"),
         (json!({"maxLength": 5}), json!({"maxLength": 3}), "CONSTRAINT_CHANGED a"),
@@ -189,6 +214,14 @@ fn tags_are_read_in_every_format() {
         let tags = tags(&*schema).unwrap();
         assert!(tags["R.card"].iter().eq(["PII"]) && tags["R.n"].is_empty(), "{tags:?}");
     }
+}
+
+#[test]
+fn a_protobuf_tag_belongs_to_one_field_and_to_confluents_option() {
+    let item = |option: &str| format!("message Item {{ string card = 1 [({option}).tags = 'PII']; }}");
+    let text = format!("package p; message A {{ {} }} message B {{ {} }}", item("confluent.field_meta"), item("my.confluent.field_meta"));
+    let tags = tags(&*proto(&text)).unwrap();
+    assert!(tags["p.A.Item.card"].iter().eq(["PII"]) && tags["p.B.Item.card"].is_empty(), "{tags:?}");
 }
 
 fn any_json_schema() -> impl Strategy<Value = Value> {

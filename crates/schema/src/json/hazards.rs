@@ -9,10 +9,11 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::JsonSchema;
 use super::decimal::Decimal;
-use super::documents::{self, Documents, Draft, SCHEMA_MAPS, Target};
+use super::documents::{self, Documents, Draft, SCHEMA_MAPS};
 use super::graph::Type;
 use super::load::typed_keyword;
 use super::text::{Json, Layout, excerpt};
+use super::value_types::{Party, TypeSet, applied, items, texts};
 use crate::compatibility::Policy;
 use crate::hazards::Report;
 use crate::model::{Schema, SchemaError};
@@ -26,8 +27,9 @@ pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, policy: Policy, 
     let (our_root, our_dependencies) = (documents::read(&reader.canonical)?, documents::read_all(&reader.dependencies)?);
     let (their_root, their_dependencies) = (documents::read(&writer.canonical)?, documents::read_all(&writer.dependencies)?);
     let (ours, theirs) = (Documents::new(&our_root, &our_dependencies)?, Documents::new(&their_root, &their_dependencies)?);
-    let (seen, waiting, fingerprints) = Default::default();
-    let mut search = Search { reader: &ours, writer: &theirs, policy, report, seen, waiting, fingerprints };
+    let (seen, waiting, fingerprints, retyped) = Default::default();
+    let parties = [Party::reader(&ours), Party::writer(&theirs)];
+    let mut search = Search { reader: &ours, writer: &theirs, parties, policy, report, seen, waiting, fingerprints, retyped };
     let place = Place { field: excerpt(reader.title.as_deref().unwrap_or_default()), branch: None };
     search.visit(&our_root, vec![&their_root], &place)?;
     while let Some((schema, written, place)) = search.waiting.pop_front() {
@@ -48,7 +50,7 @@ fn collect_tags(schema: &Json, field: &str, report: &mut Report) -> Result<(), S
     }
     let Some(members) = schema.members() else { return Ok(()) };
     report.spend(1 + field.len() / 32)?;
-    report.tag(field, texts(schema.get("confluent:tags")).map(str::to_owned));
+    report.tag(field, super::tags::listed(schema).unwrap_or_default());
     for (keyword, value) in members {
         match value.members().filter(|_| SCHEMA_MAPS.contains(&keyword.as_str())) {
             Some(named) => {
@@ -73,12 +75,16 @@ struct Place {
 struct Search<'a, 'r> {
     reader: &'a Documents<'a>,
     writer: &'a Documents<'a>,
+    /// The reader and the writer.
+    parties: [Party<'a>; 2],
     policy: Policy,
     report: &'r mut Report,
     /// The addresses of what has been waiting.
     seen: HashSet<(usize, Vec<usize>)>,
     waiting: VecDeque<(&'a Json, Vec<&'a Json>, Place)>,
     fingerprints: HashMap<usize, u64>,
+    /// The fields with another type, which their alternatives would report once more.
+    retyped: HashSet<String>,
 }
 
 impl<'a> Search<'a, '_> {
@@ -102,34 +108,14 @@ impl<'a> Search<'a, '_> {
         Ok(Place { field: excerpt(&self.report.name(&place.field, name)?), branch: place.branch })
     }
 
-    /// Returns the subschemas together with all that they apply through `$ref` and `allOf`.
-    fn applied(&mut self, documents: &Documents<'a>, schemas: &[&'a Json]) -> Result<Vec<&'a Json>, SchemaError> {
-        let (mut all, mut seen, mut left) = (Vec::new(), HashSet::new(), schemas.to_vec());
-        while let Some(schema) = left.pop() {
-            self.report.spend(1)?;
-            if !seen.insert(schema.address()) {
-                continue;
-            }
-            let reference = schema.get("$ref").and_then(Json::as_str);
-            if let Some(Ok(Target::Schema(target))) = reference.map(|reference| documents.resolve(schema, reference)) {
-                left.push(target);
-            }
-            // Up to draft 7, a `$ref` hides its neighbours.
-            if reference.is_none() || documents.draft(schema) == Draft::Modern {
-                left.extend(items(schema.get("allOf")));
-                all.push(schema);
-            }
-        }
-        Ok(all)
-    }
-
     fn pair(&mut self, schema: &'a Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
-        let (read, written) = (self.applied(self.reader, &[schema])?, self.applied(self.writer, written)?);
+        let (read, written) = (applied(self.reader, &[schema], self.report)?, applied(self.writer, written, self.report)?);
         if written.iter().any(|schema| matches!(schema, Json::Bool(false))) {
             return Ok(());
         }
         let has = |keywords: [&str; 2]| keywords.iter().any(|keyword| values(&written, keyword).next().is_some());
         let (has_alternatives, has_constants) = (has(["anyOf", "oneOf"]), has(["enum", "const"]));
+        self.types(&read, &written, place)?;
         for schema in read {
             if matches!(schema, Json::Bool(false)) {
                 self.add("CONSTRAINT_ADDED", place, "the reader allows no value here, and the writer does".to_owned());
@@ -145,7 +131,6 @@ impl<'a> Search<'a, '_> {
                 let is_stated = values(&written, keyword).next().is_some();
                 match keyword.as_str() {
                     "enum" | "const" if has_constants || !has_alternatives => self.constants(keyword, value, &written, place)?,
-                    "type" if is_stated || !(has_constants || has_alternatives) => self.types(value, &written, place),
                     _ if has_constants || (has_alternatives && !is_stated) => {}
                     "required" => self.required(schema, &written, place)?,
                     "additionalProperties" if matches!(value, Json::Bool(false)) => self.closed(schema, &written, place)?,
@@ -213,7 +198,7 @@ impl<'a> Search<'a, '_> {
     }
 
     fn type_of(&mut self, documents: &Documents<'a>, schema: &'a Json) -> Result<Option<u64>, SchemaError> {
-        let applied = self.applied(documents, &[schema])?;
+        let applied = applied(documents, &[schema], self.report)?;
         let first = values(&applied, "type").next();
         Ok(first.map(|names| names.fingerprint(&mut self.fingerprints)))
     }
@@ -236,13 +221,13 @@ impl<'a> Search<'a, '_> {
         Ok(())
     }
 
-    fn types(&mut self, ours: &Json, written: &[&'a Json], place: &Place) {
-        let allowed: HashSet<&str> = texts(Some(ours)).collect();
-        let is_allowed = |name: &str| allowed.contains(name) || (name == "integer" && allowed.contains("number"));
-        if !values(written, "type").any(|theirs| texts(Some(theirs)).all(is_allowed)) {
-            let theirs = values(written, "type").next().map_or_else(|| "any type".to_owned(), shown);
-            self.add("TYPE_CHANGED", place, format!("the writer can write {theirs}, and the reader takes only {}", shown(ours)));
+    fn types(&mut self, read: &[&'a Json], written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+        let [reader, writer] = &mut self.parties;
+        let (ours, theirs) = (reader.types(read, self.report)?, writer.types(written, self.report)?);
+        if ours != TypeSet::NONE && !theirs.is_within(ours) && self.retyped.insert(place.field.clone()) {
+            self.add("TYPE_CHANGED", place, format!("the writer can write {theirs}, and the reader takes only {ours}"));
         }
+        Ok(())
     }
 
     fn constants(&mut self, keyword: &str, ours: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
@@ -338,15 +323,6 @@ fn can_be(written: &[&Json], of: Type) -> bool {
 /// Returns the value of a keyword in each subschema that has it.
 fn values<'a>(schemas: &[&'a Json], keyword: &str) -> impl Iterator<Item = &'a Json> {
     schemas.iter().filter_map(move |&schema| schema.get(keyword))
-}
-
-fn items(list: Option<&Json>) -> &[Json] {
-    if let Some(Json::Array(items)) = list { items } else { &[] }
-}
-
-/// Returns a string, or those in a list.
-fn texts(value: Option<&Json>) -> impl Iterator<Item = &str> {
-    value.into_iter().chain(items(value)).filter_map(Json::as_str)
 }
 
 fn shown(value: &Json) -> String {

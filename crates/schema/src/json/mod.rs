@@ -25,6 +25,7 @@ pub(crate) mod tags;
 mod tests;
 mod text;
 mod tolls;
+mod value_types;
 
 use std::any::Any;
 use std::sync::Arc;

@@ -5,10 +5,12 @@ use std::any::Any;
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::ProtobufSchema;
+use super::features::Presence;
 use super::names::{Definition, Names, Scope};
-use super::tree::{Enum, Field, File, Label, Message, Span, Type, Value, flag};
+use super::tree::{Enum, Field, File, Label, Message, Span, Type, flag};
 use crate::hazards::{Direction, Report};
 use crate::model::{Schema, SchemaError};
+use crate::tags::Entity;
 
 fn protobuf(schema: &dyn Schema) -> Option<&ProtobufSchema> {
     (schema as &dyn Any).downcast_ref()
@@ -55,16 +57,18 @@ pub(crate) fn within(schema: &dyn Schema, report: &mut Report) -> Result<(), Sch
 }
 
 pub(crate) fn tags(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
-    for message in files(schema).flat_map(all_messages) {
+    files(schema).try_for_each(|file| collect_tags(&file.messages, file.package.as_deref().unwrap_or_default(), report))
+}
+
+/// Fields go by their full names, or the tag of one `Item.card` would hide that another has lost it.
+fn collect_tags(messages: &[Message], outer: &str, report: &mut Report) -> Result<(), SchemaError> {
+    for message in messages {
+        let owner = report.name(outer, &message.name)?;
         for (field, _) in message.all_fields() {
-            let name = report.name(&message.name, &field.name)?;
-            let options = field.options.iter().filter(|option| option.name.contains("confluent.field_meta"));
-            let lists = options.filter_map(|option| match option.value.clone().into_aggregate() {
-                Value::Map(mut members) => members.swap_remove("tags"),
-                _ => None,
-            });
-            report.tag(&name, lists.flat_map(Value::into_items).filter_map(|tag| tag.literal().map(str::to_owned)));
+            let name = report.name(&owner, &field.name)?;
+            report.tag(&name, super::tags::among(&field.options, Entity::Field));
         }
+        collect_tags(&message.messages, &owner, report)?;
     }
     Ok(())
 }
@@ -170,10 +174,19 @@ impl Search<'_> {
                 "the writer can write several values, and the reader keeps at most one".to_owned(),
             );
         }
-        if ours.default != theirs.default {
-            let [read, written] = [ours, theirs].map(|field| field.default.as_deref().unwrap_or("that of its type"));
-            let reason = format!("the default is {written:.100} for the writer and {read:.100} for the reader, and records do not hold it");
-            self.report.add("DEFAULT_CHANGED", place, reason);
+        let is_required = |names: &Names<'_>, scope, field| names.node(scope).features.of_field(field).presence == Presence::Required;
+        let is_always_written = is_required(self.writer, scopes[1], theirs);
+        if is_required(self.reader, scopes[0], ours) && !is_always_written {
+            self.report.add("REQUIRED_ADDED", place, "the reader requires it, and the writer may leave it out".to_owned());
+        }
+        if !(is_always_written || is_repeated(ours) || is_repeated(theirs)) {
+            let (read, read_number) = default_of(self.reader, scopes[0], ours, self.report)?;
+            let (written, written_number) = default_of(self.writer, scopes[1], theirs, self.report)?;
+            if read != written && (read_number.is_none() || read_number != written_number) {
+                let reason =
+                    format!("the default is {written:.100} for the writer and {read:.100} for the reader, and records do not hold it");
+                self.report.add("DEFAULT_CHANGED", place, reason);
+            }
         }
         self.types(scopes, place, &ours.kind, &theirs.kind)
     }
@@ -227,6 +240,25 @@ impl Search<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the value of a field that is not set, as a text and, if it is one, as a number. For an
+/// enum it is the first constant, unless the field names another.
+fn default_of<'a>(names: &Names<'a>, scope: Scope, field: &'a Field, report: &mut Report) -> Result<(&'a str, Option<f64>), SchemaError> {
+    let (type_name, stated) = (field.kind.name().unwrap_or_default(), field.default.as_deref());
+    if let Some((Definition::Enum(enumeration), _)) = names.find_type(scope, type_name).and_then(|found| names.node(found).definition) {
+        report.spend(stated.map_or(0, |_| enumeration.constants.len() / 16))?;
+        if let Some(constant) = enumeration.constants.iter().find(|constant| stated.is_none_or(|name| name == constant.name)) {
+            return Ok((&constant.name, Some(constant.number.into())));
+        }
+    }
+    Ok(match (type_name, stated) {
+        ("string" | "bytes", None | Some("")) => ("\"\"", None),
+        ("string" | "bytes", Some(text)) => (text, None),
+        ("bool", None | Some("false")) => ("false", Some(0.0)),
+        (_, None) => ("0", Some(0.0)),
+        (_, Some(text)) => (text, text.parse().ok()),
+    })
 }
 
 /// Returns whether two fields of one number have the same type, however its name is qualified.

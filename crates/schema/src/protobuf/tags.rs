@@ -36,9 +36,9 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaE
 fn find_in<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found: &mut Found) -> Result<(), SchemaError> {
     for message in messages {
         outer.push(&message.name);
-        found.add(Entity::Record, || outer.join("."), tags(&message.options, Entity::Record))?;
+        found.add(Entity::Record, || outer.join("."), among(&message.options, Entity::Record))?;
         for field in message.oneofs.iter().flat_map(|oneof| &oneof.fields).chain(&message.fields) {
-            found.add(Entity::Field, || format!("{}.{}", outer.join("."), field.name), tags(&field.options, Entity::Field))?;
+            found.add(Entity::Field, || format!("{}.{}", outer.join("."), field.name), among(&field.options, Entity::Field))?;
         }
         find_in(&message.messages, outer, found)?;
         outer.pop();
@@ -46,7 +46,7 @@ fn find_in<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found: &mut Fo
     Ok(())
 }
 
-fn tags(options: &[Setting], entity: Entity) -> IndexSet<String> {
+pub(super) fn among(options: &[Setting], entity: Entity) -> IndexSet<String> {
     let metas = options.iter().filter(|option| plain_name(option) == meta_option(entity));
     let lists = by_key(metas.map(|option| option.value.clone().into_aggregate()).collect()).swap_remove(TAGS).unwrap_or_default();
     lists.into_iter().flat_map(Value::into_items).filter_map(|tag| tag.literal().map(str::to_owned)).collect()

@@ -48,7 +48,7 @@ fn note_holders(json: &Json, holders: &mut HashSet<usize>) -> bool {
 }
 
 /// Returns the tags of a subschema, or `None` if they are not a list.
-fn listed(json: &Json) -> Option<IndexSet<String>> {
+pub(super) fn listed(json: &Json) -> Option<IndexSet<String>> {
     let text = |tag: &Json| tag.as_str().map_or_else(|| tag.to_text(Layout::Compact), str::to_owned);
     match json.get(PROPERTY) {
         None => Some(IndexSet::new()),

@@ -1,0 +1,152 @@
+//! Finds the types of the values that subschemas allow, also through `$ref`s and alternatives.
+
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+
+use super::documents::{Documents, Draft, Target};
+use super::text::Json;
+use crate::hazards::Report;
+use crate::model::SchemaError;
+
+/// The alternatives within alternatives that are followed.
+const DEPTH: usize = 32;
+
+/// A set of types. The numbers with a fraction have a bit of their own.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct TypeSet(u8);
+
+const NAMES: [(&str, u8); 7] = [("null", 1), ("boolean", 2), ("number", 12), ("integer", 4), ("string", 16), ("array", 32), ("object", 64)];
+
+impl TypeSet {
+    pub(super) const NONE: TypeSet = TypeSet(0);
+    const ALL: TypeSet = TypeSet(127);
+
+    pub(super) fn is_within(self, other: TypeSet) -> bool {
+        self.0 & !other.0 == 0
+    }
+
+    fn named<'a>(names: impl Iterator<Item = &'a str>) -> TypeSet {
+        TypeSet(names.filter_map(|name| NAMES.iter().find(|known| known.0 == name)).fold(0, |all, (_, bits)| all | bits))
+    }
+}
+
+impl fmt::Display for TypeSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if *self == TypeSet::ALL {
+            return f.write_str("any type");
+        }
+        let (mut left, mut names) = (self.0, Vec::new());
+        for (name, bits) in NAMES {
+            if left & bits == bits {
+                left &= !bits;
+                names.push(name);
+            }
+        }
+        f.write_str(&names.join(" or "))
+    }
+}
+
+/// The schema of a reader or a writer. In doubt a reader takes all and a writer writes nothing, so
+/// that doubt causes no warning.
+pub(super) struct Party<'a> {
+    documents: &'a Documents<'a>,
+    is_writer: bool,
+    /// The types of each alternative, by its address.
+    known: HashMap<usize, TypeSet>,
+}
+
+impl<'a> Party<'a> {
+    pub(super) fn reader(documents: &'a Documents<'a>) -> Party<'a> {
+        Party { documents, is_writer: false, known: HashMap::new() }
+    }
+
+    pub(super) fn writer(documents: &'a Documents<'a>) -> Party<'a> {
+        Party { is_writer: true, ..Party::reader(documents) }
+    }
+
+    /// Returns the types that all of these subschemas allow. They come from [`applied`].
+    pub(super) fn types(&mut self, schemas: &[&'a Json], report: &mut Report) -> Result<TypeSet, SchemaError> {
+        self.common(schemas, 0, report)
+    }
+
+    fn common(&mut self, schemas: &[&'a Json], depth: usize, report: &mut Report) -> Result<TypeSet, SchemaError> {
+        let mut common = TypeSet::ALL;
+        for &schema in schemas {
+            if matches!(schema, Json::Bool(false)) {
+                return Ok(TypeSet::NONE);
+            }
+            if let Some(names) = schema.get("type") {
+                common.0 &= TypeSet::named(texts(Some(names))).0;
+            }
+            // A reader's constants get a warning of their own.
+            let constants = schema.get("const").map_or_else(|| items(schema.get("enum")), std::slice::from_ref);
+            if self.is_writer && !constants.is_empty() {
+                report.spend(constants.len() / 16)?;
+                common.0 &= TypeSet::named(constants.iter().map(type_name)).0;
+            }
+            for list in ["anyOf", "oneOf"].into_iter().filter_map(|keyword| schema.get(keyword)) {
+                let mut any = TypeSet::NONE;
+                for alternative in items(Some(list)) {
+                    any.0 |= self.alternative(alternative, depth + 1, report)?.0;
+                }
+                common.0 &= any.0;
+            }
+        }
+        Ok(common)
+    }
+
+    fn alternative(&mut self, schema: &'a Json, depth: usize, report: &mut Report) -> Result<TypeSet, SchemaError> {
+        report.spend(1)?;
+        let in_doubt = if self.is_writer { TypeSet::NONE } else { TypeSet::ALL };
+        if let Some(types) = self.known.get(&schema.address()).copied().or((depth > DEPTH).then_some(in_doubt)) {
+            return Ok(types);
+        }
+        // An alternative may lead back to itself.
+        self.known.insert(schema.address(), in_doubt);
+        let types = self.common(&applied(self.documents, &[schema], report)?, depth, report)?;
+        self.known.insert(schema.address(), types);
+        Ok(types)
+    }
+}
+
+fn type_name(value: &Json) -> &'static str {
+    match value {
+        Json::Null => "null",
+        Json::Bool(_) => "boolean",
+        Json::Number(number) if number.parse().is_ok_and(|number: f64| number.fract() == 0.0) => "integer",
+        Json::Number(_) => "number",
+        Json::String(_) => "string",
+        Json::Array(_) => "array",
+        Json::Object(_) => "object",
+    }
+}
+
+/// Returns the subschemas together with all that they apply through `$ref` and `allOf`.
+pub(super) fn applied<'a>(documents: &Documents<'a>, schemas: &[&'a Json], report: &mut Report) -> Result<Vec<&'a Json>, SchemaError> {
+    let (mut all, mut seen, mut left) = (Vec::new(), HashSet::new(), schemas.to_vec());
+    while let Some(schema) = left.pop() {
+        report.spend(1)?;
+        if !seen.insert(schema.address()) {
+            continue;
+        }
+        let reference = schema.get("$ref").and_then(Json::as_str);
+        if let Some(Ok(Target::Schema(target))) = reference.map(|reference| documents.resolve(schema, reference)) {
+            left.push(target);
+        }
+        // Up to draft 7, a `$ref` hides its neighbours.
+        if reference.is_none() || documents.draft(schema) == Draft::Modern {
+            left.extend(items(schema.get("allOf")));
+            all.push(schema);
+        }
+    }
+    Ok(all)
+}
+
+pub(super) fn items(list: Option<&Json>) -> &[Json] {
+    if let Some(Json::Array(items)) = list { items } else { &[] }
+}
+
+/// Returns a string, or those in a list.
+pub(super) fn texts(value: Option<&Json>) -> impl Iterator<Item = &str> {
+    value.into_iter().chain(items(value)).filter_map(Json::as_str)
+}
