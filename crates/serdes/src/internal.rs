@@ -14,7 +14,7 @@ pub use crate::files::{SchemaFile, SharedFile, Side, load_schema};
 pub use crate::local::{LocalSchema, Publication};
 pub use crate::notices::{Notice, Notices};
 pub use crate::registry::{ChangeGuard, Registry};
-pub use crate::rules::{DISABLE_RULES, Permit, tell_of_read_rules};
+pub use crate::rules::{DISABLE_RULES, Permit, Rule, has_metadata, tell_of_read_rules};
 pub use crate::subject::{strategy_of_class, subject_name};
 pub use crate::url::RegistryUrl;
 pub use crate::wire::{Frame, Framed, IdPlace, Part, SchemaId, read_long, write_long};

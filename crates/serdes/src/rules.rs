@@ -5,8 +5,9 @@
 //! out a rule unless the user has set [`RULES_DISABLED`](crate::config::RULES_DISABLED).
 
 use std::collections::HashSet;
+use std::fmt;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::entities::{RegisteredSchema, Version};
 use crate::error::{Boxed, Result, SerdesError, excerpt};
@@ -17,8 +18,50 @@ use crate::wire::{Frame, IdPlace, SchemaId};
 /// The advice for a writer that takes the properties of the registry's client as they are.
 pub const DISABLE_RULES: &str = "set rule.executors._default_.disabled=true";
 
-/// The lists of a rule set.
-const PHASES: [&str; 3] = ["domainRules", "encodingRules", "migrationRules"];
+/// One rule. Its JSON is not parsed as a whole, because a word that is new here must hide no rule.
+pub struct Rule<'a> {
+    /// The list that has it, such as `domainRules`.
+    phase: &'a str,
+    json: &'a Value,
+}
+
+impl<'a> Rule<'a> {
+    /// Returns the rules of a version. `others` are its fields besides the schema.
+    pub fn all(others: &'a Map<String, Value>) -> impl Iterator<Item = Rule<'a>> {
+        others.get("ruleSet").into_iter().flat_map(Rule::of_set)
+    }
+
+    fn of_set(rule_set: &'a Value) -> impl Iterator<Item = Rule<'a>> {
+        rule_set.as_object().into_iter().flatten().flat_map(|(phase, list)| {
+            list.as_array().into_iter().flatten().filter(|json| json.is_object()).map(move |json| Rule { phase, json })
+        })
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.json["disabled"] != true
+    }
+
+    /// Returns the tags by which it selects fields.
+    pub fn tags(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.json["tags"].as_array().into_iter().flatten().filter_map(Value::as_str)
+    }
+
+    fn text(&self, field: &str) -> &'a str {
+        self.json[field].as_str().unwrap_or_default()
+    }
+}
+
+/// Shows the name and the type, as in `hide (ENCRYPT)`.
+impl fmt::Display for Rule<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({}{})", self.text("name"), self.text("type"), if self.is_enabled() { "" } else { ", disabled" })
+    }
+}
+
+/// Returns whether a version has the other part of a data contract.
+pub fn has_metadata(others: &Map<String, Value>) -> bool {
+    others.get("metadata").and_then(Value::as_object).is_some_and(|metadata| !metadata.is_empty())
+}
 
 /// Shows that a subject asks for no rule on a write, and gives the frames of its schemas.
 #[derive(Clone, Copy, Debug)]
@@ -93,22 +136,17 @@ fn runs_on_write(mode: &str) -> bool {
 }
 
 /// Names an enabled rule whose mode is `wanted`. A rule replaces the one of its name in an earlier
-/// layer. The JSON is not parsed as a whole, because a word that is new here must hide no rule.
+/// layer.
 fn first_rule(layers: &[&Value], wanted: fn(&str) -> bool) -> Option<String> {
     // Clients skip these rules too, because another party runs them, or none.
     if matches!(layers.iter().rev().find_map(|layer| layer["enableAt"].as_str()), Some("GATEWAY" | "SERVER" | "NONE")) {
         return None;
     }
     let mut seen = HashSet::new();
-    for (layer, phase) in layers.iter().rev().flat_map(|layer| PHASES.map(|phase| (layer, phase))) {
-        for rule in layer[phase].as_array().into_iter().flatten() {
-            let name = rule["name"].as_str().unwrap_or_default();
-            if seen.insert((phase, name)) && rule["disabled"] != true && wanted(rule["mode"].as_str().unwrap_or("WRITEREAD")) {
-                return Some(format!("'{name}' ({})", rule["type"].as_str().unwrap_or_default()));
-            }
-        }
-    }
-    None
+    let mut in_force =
+        layers.iter().rev().flat_map(|layer| Rule::of_set(layer)).filter(|rule| seen.insert((rule.phase, rule.text("name"))));
+    let rule = in_force.find(|rule| rule.is_enabled() && wanted(rule.json["mode"].as_str().unwrap_or("WRITEREAD")))?;
+    Some(format!("'{}' ({})", rule.text("name"), rule.text("type")))
 }
 
 /// Returns `None` for what a registry lacks, or does not show to a user who may only write.
@@ -136,6 +174,7 @@ mod tests {
             (json!({"domainRules": [{"name": "r", "mode": "WRITE"}], "enableAt": "CLIENT"}), true),
             (json!({"encodingRules": [{"name": "r", "mode": "WRITEREAD", "disabled": false}]}), true),
             (json!({"domainRules": [{"name": "q", "mode": "READ"}, {"name": "r", "mode": "NEW", "kind": "NEW"}]}), true),
+            (json!({"newRules": [{"name": "r"}]}), true),
             (json!({"domainRules": [{"name": "r", "mode": "READ"}]}), false),
             (json!({"domainRules": [{"name": "r", "disabled": true}]}), false),
             (json!({"domainRules": [{"name": "r"}], "enableAt": "GATEWAY"}), false),

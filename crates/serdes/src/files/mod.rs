@@ -30,6 +30,7 @@ pub use self::sides::{SharedFile, Side};
 use crate::entities::{Reference, References, RegisteredSchema};
 use crate::error::{Result, SerdesError, excerpt};
 use crate::local::{Import, LocalSchema};
+use crate::rules::Rule;
 
 /// Loads a schema by which records are written or read. Without `schema_type`, the file's extension
 /// or its text decides. Names that are among `registered` are not looked for in files.
@@ -98,8 +99,7 @@ impl SchemaFile {
 
     /// Refuses a file with rules. They are no part of a [`LocalSchema`], so nothing would obey them.
     pub fn check_without_rules(&self) -> Result<()> {
-        let lists = self.others.get("ruleSet").and_then(Value::as_object).into_iter().flat_map(|rule_set| rule_set.values());
-        if lists.filter_map(Value::as_array).all(Vec::is_empty) {
+        if Rule::all(&self.others).next().is_none() {
             return Ok(());
         }
         Err(refusal(&self.path, "has a ruleSet, which would be left out; send the file to the REST API, or remove its ruleSet"))

@@ -18,7 +18,6 @@ mod list;
 mod options;
 mod register;
 mod registry;
-mod rules;
 mod settings;
 mod show;
 mod warnings;

@@ -3,14 +3,14 @@
 use std::io::Write;
 
 use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Publication, Registry};
+use ottla_serdes::internal::{Publication, Registry, has_metadata};
 use serde_json::json;
 
 use super::assessment::{Candidate, Verdict};
 use super::breaks::Named;
 use super::file::{self, InvalidFile};
 use super::warnings::Warnings;
-use super::{check, registry, rules};
+use super::{check, registry};
 use crate::args::Options;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, or_missing, print_json, printable};
@@ -21,7 +21,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     let (subject, is_dry) = (options.value("subject")?.unwrap_or_default(), options.has("dry-run"));
     let (schema, saved) = file::load(session, options, registry, subject, path).await?;
     saved.check_without_rules().map_err(|error| InvalidFile(error.to_string()))?;
-    if rules::has_metadata(&saved.others) {
+    if has_metadata(&saved.others) {
         session.warn(format_args!("the metadata in {path} is not registered; the REST API takes it"));
     }
     let new = Named { name: path, schema: &*schema.parsed };

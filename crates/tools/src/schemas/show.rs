@@ -4,11 +4,11 @@
 use std::io::Write;
 
 use ottla_schema::identity::Guid;
-use ottla_serdes::internal::{Reference, RegisteredSchema, Registry, SchemaId};
+use ottla_serdes::internal::{Reference, RegisteredSchema, Registry, Rule, SchemaId, has_metadata};
 use serde_json::{Value, json};
 
+use super::options;
 use super::registry::{fetch, found, offered, summary};
-use super::{options, rules};
 use crate::args::{Options, listed};
 use crate::exit::{Exit, Failure, Usage};
 use crate::output::{Format, Tone, paint, print_json, printable};
@@ -35,8 +35,8 @@ pub(super) async fn run(
     };
     if session.format() == Format::Plain {
         // The values stay out of the notice, because metadata can be secret.
-        let mut more: Vec<String> = rules::of(&schema.others).map(|rule| format!("the rule {rule}")).collect();
-        more.extend(rules::has_metadata(&schema.others).then(|| "metadata".to_owned()));
+        let mut more: Vec<String> = Rule::all(&schema.others).map(|rule| format!("the rule {rule}")).collect();
+        more.extend(has_metadata(&schema.others).then(|| "metadata".to_owned()));
         if !more.is_empty() && !session.quiet() {
             session.warn(format_args!("besides its text, this schema has {}; --output json shows all of it", listed(more, "and")));
         }

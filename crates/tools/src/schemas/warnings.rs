@@ -7,10 +7,10 @@ use std::fmt::Display;
 use ottla_schema::SchemaError;
 use ottla_schema::compatibility::{Level, Policy};
 use ottla_schema::hazards::{self, Direction, Hazard, Tags};
+use ottla_serdes::internal::Rule;
 use serde_json::{Map, Value, json};
 
 use super::breaks::{Named, with_names};
-use super::rules::{self, Rule};
 
 struct Warning {
     hazard: Hazard,
@@ -45,7 +45,7 @@ impl Warnings {
     /// Adds the fields that escape a rule of the latest version, which the new one inherits. `others`
     /// has its `ruleSet` and its `metadata`.
     pub(super) fn compare_tags(&mut self, old: Named<'_>, others: &Map<String, Value>, new: Named<'_>) {
-        let rules: Vec<Rule<'_>> = rules::of(others).filter(|rule| rule.is_enabled && !rule.tags.is_empty()).collect();
+        let rules: Vec<Rule<'_>> = Rule::all(others).filter(|rule| rule.is_enabled() && rule.tags().next().is_some()).collect();
         if !rules.is_empty() {
             let tags = |schema: Named<'_>| hazards::tags(schema.schema).map(|tags| with_metadata(tags, others));
             self.add(tags(old).and_then(|before| Ok(dropped_tags(&before, &tags(new)?, &rules, old.name))), None);
@@ -115,7 +115,7 @@ fn dropped_tags(before: &Tags, after: &Tags, rules: &[Rule<'_>], old: &str) -> V
     let added_tags: HashSet<&String> = added.iter().copied().flatten().collect();
     let mut found = Vec::new();
     for (field, tag) in before.iter().flat_map(|(field, tags)| tags.iter().map(move |tag| (field, tag))) {
-        let Some(rule) = rules.iter().find(|rule| rule.tags.contains(&tag.as_str())) else { continue };
+        let Some(rule) = rules.iter().find(|rule| rule.tags().any(|own| own == tag.as_str())) else { continue };
         let loss = match after.get(field) {
             Some(tags) if !tags.contains(tag) => "has lost it",
             // The field may live on under another name.
