@@ -22,7 +22,7 @@ async fn topics_and_records_are_chosen_as_in_java() {
 #[tokio::test]
 async fn clients_are_matched_to_metrics_as_in_java() {
     let broker = Broker::start();
-    for (name, regex) in [("posix", r"[[:alpha:]]+"), ("java", r"(?!x)\p{javaLowerCase}+")] {
+    for (name, regex) in [("spaces", r"\h+"), ("java", r"(?!x)\p{javaLowerCase}+")] {
         done(at(&broker, &format!("kafka-client-metrics|--alter|--name|{name}|--metrics|{name}|--match|client_id={regex}"))).await;
     }
     let mut connection = broker.connect();
