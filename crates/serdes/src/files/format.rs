@@ -13,7 +13,8 @@ const JSON_TYPES: [&str; 7] = ["null", "boolean", "integer", "number", "string",
 const AVRO_TYPES: [&str; 10] = ["record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
 /// The keywords of JSON Schema that a record may well have as fields.
 const COMMON_WORDS: [&str; 8] = ["const", "contains", "enum", "format", "items", "not", "pattern", "required"];
-const ANNOTATIONS: [&str; 6] = ["$comment", "$schema", "default", "description", "examples", "title"];
+const ANNOTATIONS: [&str; 9] =
+    ["$comment", "$schema", "default", "deprecated", "description", "examples", "readOnly", "title", "writeOnly"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
@@ -73,6 +74,9 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
         Format::Guessed(SchemaType::Json)
     } else if is_json_schema(json) {
         as_json
+    } else if json.as_object().is_some_and(|members| members.keys().all(|name| ANNOTATIONS.contains(&name.as_str()))) {
+        // This schema takes every record.
+        Format::Guessed(SchemaType::Json)
     } else {
         Format::Unknown
     }
@@ -110,6 +114,12 @@ fn is_json_schema(json: &Value) -> bool {
         }
         ("allOf" | "anyOf" | "oneOf" | "prefixItems", Value::Array(list)) => list.iter().all(is_subschema),
         ("additionalProperties" | "unevaluatedProperties" | "propertyNames" | "dependentRequired" | "if", _) => is_subschema(value),
+        ("enum", Value::Array(_)) | ("const", _) | ("pattern", Value::String(_)) | ("uniqueItems", Value::Bool(_)) => true,
+        ("required", Value::Array(names)) => names.iter().all(Value::is_string),
+        // Many records have objects as their `items`, so these must look like schemas themselves.
+        ("items", Value::Array(tuple)) => tuple.iter().any(is_json_schema),
+        ("items" | "contains" | "not", _) => is_json_schema(value),
+        (name, Value::Number(_)) => is_bound(name),
         _ => false,
     };
     let is_common = |name: &String| COMMON_WORDS.contains(&name.as_str()) || is_bound(name);

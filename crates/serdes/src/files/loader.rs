@@ -7,11 +7,11 @@ use std::sync::Arc;
 use ottla_schema::json::links::{self, Link, Links};
 use ottla_schema::{SchemaType, limits, protobuf};
 
-use super::SchemaFile;
 use super::avro::AvroFiles;
 use super::folders::Folders;
 use super::format::uncommented;
 use super::json::{JsonFiles, is_absolute};
+use super::read_import;
 use super::shadowing::{Check, Document};
 use crate::avro::names::Names;
 use crate::entities::References;
@@ -149,12 +149,11 @@ impl Loader {
             return Ok(None);
         }
         let subject = self.subject(&name, &path, &uri).map_err(refusal)?;
-        let file = SchemaFile::read(&path, Some(self.schema_type))?;
-        file.check_complete(&References::default())?;
-        if self.imports.len() + above.len() >= limits::DEPENDENCIES || self.bytes + file.text.len() > limits::TOTAL_BYTES {
+        let text = read_import(&path)?;
+        if self.imports.len() + above.len() >= limits::DEPENDENCIES || self.bytes + text.len() > limits::TOTAL_BYTES {
             return Err(refusal(format!("which exceeds {} files or {} bytes", limits::DEPENDENCIES, limits::TOTAL_BYTES)));
         }
-        let open = self.open(path, Import { name, subject, text: file.text, needs: Vec::new() })?;
+        let open = self.open(path, Import { name, subject, text, needs: Vec::new() })?;
         Ok(Some(Open { reached_by: link, uri: if is_absolute(&uri) { uri } else { String::new() }, ..open }))
     }
 

@@ -133,6 +133,17 @@ impl SchemaFile {
     }
 }
 
+/// Returns the text of an imported file. A `$ref` may point to any member, even one called `schema`.
+fn read_import(path: &Path) -> Result<Arc<str>> {
+    let text = read_text(path)?;
+    let is_saved = |json: Value| format::is_wrapper(&json) && json["schemaType"].is_string();
+    // As a JSON Schema, such a file would take every record.
+    if text.contains("\"schemaType\"") && format::first_value(&text).is_some_and(is_saved) {
+        return Err(refusal(path, "is a request or an answer of a registry, which cannot be imported; save only the text of its schema"));
+    }
+    Ok(text.into())
+}
+
 fn refusal(path: &Path, problem: &str) -> SerdesError {
     SerdesError::Schema(excerpt(&format!("{} {problem}", path.display())))
 }

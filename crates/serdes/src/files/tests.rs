@@ -78,6 +78,12 @@ fn the_text_tells_the_format_where_the_extension_does_not() {
         ("a.json", r#"{"type": "object", "schema": "public"}"#.to_owned(), (Json, false)),
         ("a.json", r#"{"title": "Suit", "enum": [1]}"#.to_owned(), (Json, false)),
         ("a.json", r#"{"$schema": "http://json-schema.org/draft-07/schema#"}"#.to_owned(), (Json, false)),
+        ("a.json", r#"{"enum": ["a"], "javaType": "x"}"#.to_owned(), (Json, false)),
+        ("a.json", r#"{"required": ["a"], "version": 1}"#.to_owned(), (Json, false)),
+        ("a.json", r#"{"maxLength": 3, "schema": "v1"}"#.to_owned(), (Json, false)),
+        ("a.json", r#"{"items": {"type": "string"}, "javaType": "x"}"#.to_owned(), (Json, false)),
+        ("a.json", r#"{"title": "t"}"#.to_owned(), (Json, true)),
+        ("a.json", "{}".to_owned(), (Json, true)),
         ("a", proto.to_owned(), (Protobuf, true)),
         ("a.json", json!({"schema": order}).to_string(), (Avro, true)),
         ("a.avsc", json!({"schema": order, "id": 1, "subject": "a", "references": []}).to_string(), (Avro, false)),
@@ -92,8 +98,8 @@ fn the_text_tells_the_format_where_the_extension_does_not() {
 #[test]
 fn a_record_is_not_taken_for_a_schema() {
     for text in [
-        "{}",
         "17",
+        r#"{"id": 1, "items": [{"sku": 1}], "required": true, "minimum": "low"}"#,
         r#"{"id": 1, "title": "Dune", "description": "A book"}"#,
         r#"{"type": "order", "items": [{"sku": 1}], "format": "pdf"}"#,
         r#"{"type": "Feature", "properties": {"name": "Oslo"}}"#,
@@ -104,7 +110,7 @@ fn a_record_is_not_taken_for_a_schema() {
         let tree = Tree::of(&[("a.json", text)]);
         assert!(tree.load("a.json", &[]).unwrap_err().contains("so it is not a schema"), "{text}");
     }
-    assert!(SchemaFile::read(&Tree::of(&[("a.json", "{}")]).path("a.json"), Some(SchemaType::Json)).is_ok());
+    assert!(SchemaFile::read(&Tree::of(&[("a.json", r#"{"id": 1}"#)]).path("a.json"), Some(SchemaType::Json)).is_ok());
 }
 
 #[test]
@@ -119,7 +125,14 @@ fn nothing_of_a_saved_request_is_dropped_in_silence() {
         assert!(Tree::of(&[("a.json", request)]).load("a.json", &[]).unwrap_err().contains(problem));
     }
     let saved = json!({"schemaType": "JSON", "schema": r#"{"type": "integer"}"#});
-    let schema = Tree::of(&[("a.json", json!({"$ref": "b.json"})), ("b.json", saved)]).load("a.json", &[]).unwrap();
+    let tree = Tree::of(&[("a.json", json!({"$ref": "b.json"})), ("b.json", saved)]);
+    assert!(tree.load("a.json", &[]).unwrap_err().contains("which cannot be imported"));
+}
+
+#[test]
+fn an_import_may_have_a_member_called_schema() {
+    let definitions = json!({"schema": "v1", "count": {"type": "integer"}});
+    let schema = Tree::of(&[("a.json", json!({"$ref": "b.json#/count"})), ("b.json", definitions)]).load("a.json", &[]).unwrap();
     assert!(takes(&schema, &json!(1)) && !takes(&schema, &json!("a")));
 }
 
