@@ -185,6 +185,8 @@ fn each_side_of_against_has_its_own_imports() {
     user.says(&format!("{check} --against v1/store/order.proto --against-include v1"), 1, "Money.cents");
     user.write("single/shop/order.proto", order);
     user.says(&format!("{check} --against single/shop/order.proto"), 0, "so a change there is not checked");
+    user.says(&format!("{check} --against single/shop/order.proto --strict --quiet"), 1, "so a change there is not checked");
+    user.run(&format!("{check} --against single/shop/order.proto --strict --against-include v2"), 0);
     user.says(&format!("{check} --subject a --against-include v1"), 2, "works only with --against");
 }
 

@@ -32,7 +32,13 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
     let (mut found, mut warnings) = (Vec::new(), Warnings::of(new));
     for (age, (&name, old_file)) in names.iter().zip(&old_files).rev().enumerate() {
         let old_side = load(options, old_flag, name, old_file, if others.is_empty() { &all[..names.len()] } else { others })?;
-        check_apart(session, new_side.shared_with(&old_side), path, name)?;
+        if let Some(gap) = check_apart(new_side.shared_with(&old_side), path, name)? {
+            if options.has("strict") {
+                warnings.add_gap(format!("{gap}; give {name} its own imports with --against-include"));
+            } else if !session.quiet() {
+                session.warn(format_args!("{gap}"));
+            }
+        }
         let old = Named { name, schema: &*old_side.schema.parsed };
         found.extend(breaks::between(old, new, level, Policy::Strict)?);
         warnings.compare(old, new, level, Policy::Strict);
@@ -53,8 +59,8 @@ fn load(options: &Options, flag: &str, path: &str, file: &SchemaFile, others: &[
     file::check_not_empty(&side.schema, path).map(|()| side)
 }
 
-/// A change in a file that both versions import cannot be seen.
-fn check_apart(session: &mut Session, shared: Vec<SharedFile>, new: &str, old: &str) -> Result<(), Usage> {
+/// A change in a file that both versions import cannot be seen. Returns a sentence that says so.
+fn check_apart(shared: Vec<SharedFile>, new: &str, old: &str) -> Result<Option<String>, Usage> {
     for SharedFile { path, twin } in &shared {
         if let Some(twin) = twin {
             return Err(Usage(format!(
@@ -64,9 +70,7 @@ fn check_apart(session: &mut Session, shared: Vec<SharedFile>, new: &str, old: &
             )));
         }
     }
-    if let Some(first) = shared.first().filter(|_| !session.quiet()) {
-        let more = if shared.len() > 1 { format!(" and {} more", shared.len() - 1) } else { String::new() };
-        session.warn(format_args!("{new} and {old} both import {}{more}, so a change there is not checked", first.path.display()));
-    }
-    Ok(())
+    let Some(first) = shared.first() else { return Ok(None) };
+    let more = if shared.len() > 1 { format!(" and {} more", shared.len() - 1) } else { String::new() };
+    Ok(Some(format!("{new} and {old} both import {}{more}, so a change there is not checked", first.path.display())))
 }

@@ -54,8 +54,12 @@ impl Warnings {
 
     /// A search that fails must neither pass for a clean result nor change the registry's verdict.
     pub(super) fn not_checked(&mut self, cause: impl Display) {
-        let hazard =
-            Hazard { kind: "NOT_CHECKED", field: String::new(), reason: format!("it was not searched for harmful changes: {cause}") };
+        self.add_gap(format!("it was not searched for harmful changes: {cause}"));
+    }
+
+    /// Adds a sentence that says what was not checked.
+    pub(super) fn add_gap(&mut self, reason: String) {
+        let hazard = Hazard { kind: "NOT_CHECKED", field: String::new(), reason };
         self.0.push(Warning { hazard, comparison: None });
     }
 
