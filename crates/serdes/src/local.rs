@@ -100,7 +100,7 @@ impl LocalSchema {
         for import in &self.imports {
             let schema = placement.text(&import.text, &import.needs);
             let own_subject = placement.subject(import, schema.as_ref()).await?;
-            let subject = in_context_of(&placement.home, own_subject);
+            let subject = in_context_of(&placement.home, &own_subject);
             let version = match &schema {
                 Some(schema) => match registry.look_up(&subject, schema, normalize).await {
                     Err(error) if error.is_not_found() => None,
@@ -132,9 +132,10 @@ impl LocalSchema {
             for import in &self.imports {
                 let schema = placement.text(&import.text, &import.needs).expect(IN_ORDER);
                 let subject = placement.subject(import, Some(&schema)).await?;
-                let published = publish(registry, &in_context_of(&placement.home, subject), &schema, publication, normalize).await?;
+                let published = publish(registry, &in_context_of(&placement.home, &subject), &schema, publication, normalize).await?;
                 let unnumbered = || SerdesError::Protocol(excerpt(&format!("the registry names no version of {subject}")));
-                placement.versions.push(Some((subject, published.version.ok_or_else(unnumbered)?)));
+                let version = published.version.ok_or_else(unnumbered)?;
+                placement.versions.push(Some((subject, version)));
             }
             let mut schema = placement.text(&self.text, &self.needs).expect(IN_ORDER);
             let own = std::mem::replace(&mut schema.references, self.registered.direct.clone());
@@ -153,9 +154,9 @@ struct Placement<'a> {
     /// A name in the context of the imports.
     home: String,
     /// The subject and the version of each import so far, unless the registry lacks it.
-    versions: Vec<Option<(&'a str, i32)>>,
-    /// The subjects to which the latest version leads. They are fetched when they are first needed.
-    in_use: Option<HashSet<String>>,
+    versions: Vec<Option<(String, i32)>>,
+    /// The references to which the latest version leads. They are fetched when they are first needed.
+    in_use: Option<Vec<Reference>>,
 }
 
 impl<'a> Placement<'a> {
@@ -170,8 +171,8 @@ impl<'a> Placement<'a> {
         for Need { name, import } in needs {
             references.extend(match import {
                 Some(import) => {
-                    let (subject, version) = self.versions[*import]?;
-                    Some(Reference { name: name.clone(), subject: subject.to_owned(), version })
+                    let (subject, version) = self.versions[*import].clone()?;
+                    Some(Reference { name: name.clone(), subject, version })
                 }
                 None => self.schema.registered.direct.iter().find(|reference| reference.name == *name).cloned(),
             });
@@ -179,39 +180,53 @@ impl<'a> Placement<'a> {
         Some(SchemaText { schema_type: self.schema.parsed.schema_type(), text: Arc::clone(text), references })
     }
 
-    /// Returns the subject of an import. Earlier releases and other clients use its name as the
-    /// subject, so it stays there if it is there already, or if the latest version takes it from there.
-    async fn subject(&mut self, import: &'a Import, schema: Option<&SchemaText>) -> Result<&'a str> {
+    /// Returns the subject of an import. That of a `$ref` depends on the include folders, so it stays
+    /// where the latest version has the same schema under this name. Earlier releases and other
+    /// clients use the name as the subject, so it also stays there if it is there already, or if the
+    /// latest version takes it from there.
+    async fn subject(&mut self, import: &Import, schema: Option<&SchemaText>) -> Result<String> {
         let Import { name, subject, .. } = import;
-        if name == subject {
-            return Ok(subject);
+        if self.schema.parsed.schema_type() != SchemaType::Json {
+            return Ok(subject.clone());
         }
-        if let Some(schema) = schema {
-            for choice in [subject, name] {
+        if self.in_use.is_none() {
+            self.in_use = Some(self.references_in_use().await?);
+        }
+        let in_use = self.in_use.as_deref().unwrap_or_default();
+        let mut choices: Vec<&String> = in_use.iter().filter(|used| used.name == *name).map(|used| &used.subject).collect();
+        // Two files may have one name and one text, and then each keeps its own subject.
+        choices.sort_by_key(|choice| (*choice != subject, *choice));
+        choices.dedup();
+        for choice in [subject, name] {
+            if !choices.contains(&choice) {
+                choices.push(choice);
+            }
+        }
+        if let Some(schema) = schema.filter(|_| choices.len() > 1) {
+            for choice in choices {
                 if answered(self.registry.look_up(&in_context_of(&self.home, choice), schema, self.normalize).await)?.is_some() {
-                    return Ok(choice);
+                    return Ok(choice.clone());
                 }
             }
         }
-        if self.schema.imports.iter().any(|other| other.subject != *subject && (other.name == *name || other.subject == *name)) {
-            return Ok(subject);
-        }
-        if self.in_use.is_none() {
-            self.in_use = Some(self.subjects_in_use().await?);
-        }
-        let stays = self.in_use.as_ref().is_some_and(|in_use| in_use.contains(name) && !in_use.contains(subject));
-        Ok(if stays { name } else { subject })
+        let is_shared =
+            self.schema.imports.iter().any(|other| other.subject != *subject && (other.name == *name || other.subject == *name));
+        let is_used = |subject: &String| in_use.iter().any(|used| used.subject == *subject);
+        let stays = !is_shared && is_used(name) && !is_used(subject);
+        Ok(if stays { name.clone() } else { subject.clone() })
     }
 
-    async fn subjects_in_use(&self) -> Result<HashSet<String>> {
+    async fn references_in_use(&self) -> Result<Vec<Reference>> {
         let latest = answered(self.registry.own_version(self.subject, Version::Latest, false).await)?;
         let mut waiting = latest.map(|latest| latest.schema.references).unwrap_or_default();
-        let mut in_use = HashSet::new();
-        while let Some(Reference { subject, version, .. }) = waiting.pop() {
-            if in_use.len() < limits::DEPENDENCIES && in_use.insert(subject.clone()) {
-                let found = answered(self.registry.version(&in_context_of(&self.home, &subject), Version::Number(version), true).await)?;
+        let (mut in_use, mut fetched) = (Vec::new(), HashSet::new());
+        while let Some(reference) = waiting.pop() {
+            if fetched.len() < limits::DEPENDENCIES && fetched.insert(reference.subject.clone()) {
+                let subject = in_context_of(&self.home, &reference.subject);
+                let found = answered(self.registry.version(&subject, Version::Number(reference.version), true).await)?;
                 waiting.extend(found.map(|found| found.schema.references).unwrap_or_default());
             }
+            in_use.push(reference);
         }
         Ok(in_use)
     }

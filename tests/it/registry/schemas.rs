@@ -191,6 +191,18 @@ fn each_side_of_against_has_its_own_imports() {
 }
 
 #[test]
+fn other_include_folders_make_no_new_version() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    user.write("tree/shop/order.json", r#"{"properties": {"total": {"$ref": "money.json"}}}"#);
+    user.write("tree/shop/money.json", r#"{"type": "integer"}"#);
+    user.says("register tree/shop/order.json --subject a --include tree", 0, "Registered the import shop/money.json.");
+    user.says("check tree/shop/order.json --subject a", 0, "is version 1 of 'a' already");
+    user.says("register tree/shop/order.json --subject a", 0, "is version 1 of 'a' already");
+    assert_eq!(registry.get("/subjects"), json!(["a", "shop/money.json"]));
+}
+
+#[test]
 fn a_saved_answer_is_registered_as_the_schema_in_it() {
     let (_broker, registry) = start();
     let user = User::of(&registry);
