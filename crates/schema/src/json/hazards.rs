@@ -286,6 +286,9 @@ impl<'a> Search<'a, '_> {
         if !(is_subschema || is_assertion) || values(written, keyword).any(|theirs| is_subschema || implies(keyword, theirs, ours)) {
             return;
         }
+        if is_met_anyway(keyword, ours, written) {
+            return;
+        }
         let (kind, theirs) = match values(written, keyword).next() {
             Some(theirs) => ("CONSTRAINT_CHANGED", shown(theirs)),
             None => ("CONSTRAINT_ADDED", "not set".to_owned()),
@@ -306,6 +309,25 @@ fn implies(keyword: &str, theirs: &Json, ours: &Json) -> bool {
         }
         (Json::String(theirs), Json::String(ours)) => theirs == ours,
         (theirs, _) => matches!(theirs, Json::Bool(true)),
+    }
+}
+
+/// Returns whether the reader's keyword demands nothing, or only what other keywords of the writer do.
+fn is_met_anyway(keyword: &str, ours: &Json, written: &[&Json]) -> bool {
+    let number = |value: &Json| if let Json::Number(text) = value { text.parse::<f64>().ok() } else { None };
+    let Some(bound) = number(ours) else {
+        return keyword == "pattern" && matches!(ours, Json::String(pattern) if pattern.is_empty() || pattern == ".*");
+    };
+    let theirs = |keyword: &'static str| values(written, keyword).filter_map(number);
+    match keyword {
+        "minLength" | "minItems" | "minProperties" => bound == 0.0,
+        "minContains" => bound == 0.0 || (bound == 1.0 && theirs("minContains").next().is_none()),
+        "minimum" => theirs("exclusiveMinimum").any(|other| other >= bound),
+        "maximum" => theirs("exclusiveMaximum").any(|other| other <= bound),
+        "exclusiveMinimum" => theirs("minimum").any(|other| other > bound),
+        "exclusiveMaximum" => theirs("maximum").any(|other| other < bound),
+        "multipleOf" => bound == 1.0 && values(written, "type").any(|names| texts(Some(names)).all(|name| name != "number")),
+        _ => false,
     }
 }
 
