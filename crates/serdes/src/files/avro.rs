@@ -34,10 +34,13 @@ impl AvroFiles {
         opened: &HashMap<String, PathBuf>,
     ) -> Result<Option<(String, PathBuf)>, String> {
         if self.searched.is_none() {
-            self.search(folders, Reach::Folders)?;
+            self.search(folders, Reach::Folders)
+                .map_err(|limit| format!("but {limit}; correct the name, or move the schemas to a smaller folder"))?;
         }
         if self.searched == Some(Reach::Folders) && !self.definers.contains_key(wanted) {
-            self.search(folders, Reach::Subfolders)?;
+            let advice = "correct the name, or name its folder as an include folder";
+            self.search(folders, Reach::Subfolders)
+                .map_err(|limit| format!("which no file at the top of a folder defines, and {limit}; {advice}"))?;
         }
         let mut files: Vec<&AvroFile> = self.definers.get(wanted).into_iter().flatten().map(|index| &self.files[*index]).collect();
         let rank = |file: &AvroFile| {

@@ -12,7 +12,7 @@ use ottla_wire::common::text;
 use crate::error::{Result, SerdesError};
 
 /// The files and folders that one search of subfolders lists.
-const SEARCHED_ENTRIES: usize = 100_000;
+const SEARCHED_ENTRIES: usize = if cfg!(test) { 200 } else { 100_000 };
 /// The bytes that one search reads.
 const SEARCHED_BYTES: u64 = 256 << 20;
 
@@ -76,7 +76,7 @@ impl Folders {
             };
             bytes += size;
             if bytes > SEARCHED_BYTES {
-                return Err(format!("but the .{wanted} files to search have more than {SEARCHED_BYTES} bytes; move the schemas apart"));
+                return Err(format!("the .{wanted} files to search have more than {SEARCHED_BYTES} bytes"));
             }
             if let Ok(text) = read_text(&path) {
                 visit(path, &text, found_in, hasher.hash_one(&text));
@@ -98,7 +98,7 @@ impl Folders {
             for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
                 listed += 1;
                 if reach == Reach::Subfolders && listed > SEARCHED_ENTRIES {
-                    return Err(format!("but the folders to search have more than {SEARCHED_ENTRIES} entries; move the schemas apart"));
+                    return Err(format!("the folders to search have more than {SEARCHED_ENTRIES} entries"));
                 }
                 let (path, name) = (entry.path(), entry.file_name());
                 if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {

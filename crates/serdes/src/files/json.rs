@@ -49,7 +49,9 @@ impl JsonFiles {
                     return Err(format!("but both {} and {} have that $id; change one", first.display(), second.display()));
                 }
             },
-            Err(problem) if spelled.is_none() && unnamed.is_none() => return Err(problem.clone()),
+            Err(limit) if spelled.is_none() && unnamed.is_none() => {
+                return Err(format!("but {limit}; correct the $ref, or move the schemas to a smaller folder"));
+            }
             Err(_) => {}
         }
         let alike = similar.iter().find(|path| path.as_path() != referrer && is_same_page(self.id(path), uri)).cloned();

@@ -36,7 +36,7 @@ use crate::rules::Rule;
 /// or its text decides. Names that are among `registered` are not looked for in files.
 pub fn load_schema(path: &Path, schema_type: Option<SchemaType>, includes: &[PathBuf], registered: References) -> Result<LocalSchema> {
     let file = SchemaFile::read(path, schema_type)?;
-    file.check_without_rules()?;
+    file.refuse_rules("which ottla does not run; to use the schema without its rules, remove the ruleSet from the file")?;
     file.load(includes, registered)
 }
 
@@ -97,12 +97,17 @@ impl SchemaFile {
         self.schema_type
     }
 
-    /// Refuses a file with rules. They are no part of a [`LocalSchema`], so nothing would obey them.
+    /// Refuses to register a file with rules.
     pub fn check_without_rules(&self) -> Result<()> {
+        self.refuse_rules("which would be left out; send the file to the REST API, or remove its ruleSet")
+    }
+
+    /// Rules are no part of a [`LocalSchema`], so nothing would obey them.
+    fn refuse_rules(&self, explanation: &str) -> Result<()> {
         if Rule::all(&self.others).next().is_none() {
             return Ok(());
         }
-        Err(refusal(&self.path, "has a ruleSet, which would be left out; send the file to the REST API, or remove its ruleSet"))
+        Err(refusal(&self.path, &format!("has a ruleSet, {explanation}")))
     }
 
     /// Refuses references that `registered` lacks, because a file of that name may be another version.

@@ -116,7 +116,7 @@ fn a_record_is_not_taken_for_a_schema() {
 #[test]
 fn nothing_of_a_saved_request_is_dropped_in_silence() {
     for (more, problem) in [
-        (json!({"ruleSet": {"domainRules": [{"name": "hide"}]}}), "has a ruleSet"),
+        (json!({"ruleSet": {"domainRules": [{"name": "hide"}]}}), "has a ruleSet, which ottla does not run"),
         (json!({"references": [{"name": "A", "subject": "a", "version": 2}]}), "refers to version 2 of 'a'"),
         (json!({"schemaType": "XML"}), "needs AVRO, PROTOBUF or JSON"),
     ] {
@@ -169,6 +169,15 @@ fn an_avro_type_is_found_in_a_subfolder() {
     tree.write("types/old/Money.avsc", &money(r#""int""#));
     assert!(tree.imports("shop/order.avsc", &["types"]).unwrap_err().contains("name the folder of the right one"));
     assert!(tree.load("shop/order.avsc", &["types", "types/com/shop"]).unwrap().dependencies()[0].text.contains("long"));
+}
+
+#[test]
+fn the_advice_for_a_type_in_too_large_a_folder_works() {
+    let tree = Tree::of(&[("order.avsc", record("Order", r#""Money""#)), ("types/Money.avsc", record("Money", r#""long""#))]);
+    (0..200).for_each(|number| tree.write(&format!("logs/{number}"), ""));
+    let refusal = tree.imports("order.avsc", &[]).unwrap_err();
+    assert!(refusal.ends_with("entries; correct the name, or name its folder as an include folder"), "{refusal}");
+    assert_eq!(tree.imports("order.avsc", &["types"]).unwrap(), ["shop.Money"]);
 }
 
 #[test]
