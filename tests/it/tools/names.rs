@@ -116,7 +116,9 @@ async fn the_errors_of_every_tool_are_one_harmless_line() {
 /// A tool that opened a standard stream itself would get past the session's guard.
 #[test]
 fn tools_write_only_to_the_streams_of_their_session() {
-    const CHECKED: [&str; 7] = [
+    const CHECKED: [&str; 8] = [
+        // The stuck work holds the session, and the notice has no text of a user.
+        "cli/src/signals.rs",
         "connect/waiting.rs",
         "session.rs",
         "lost_brokers.rs",
