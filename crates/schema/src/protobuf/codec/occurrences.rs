@@ -19,11 +19,13 @@ pub(super) struct Occurrences<'a> {
     stack: Vec<(usize, Raw<'a>)>,
     /// How many values belonged to no field.
     pub(super) unknown: usize,
+    /// Whether a value stays although a later field of its oneof has replaced it.
+    pub(super) keeps_replaced: bool,
 }
 
 impl<'a> Occurrences<'a> {
     pub(super) fn new() -> Occurrences<'a> {
-        Occurrences { stack: Vec::with_capacity(24), unknown: 0 }
+        Occurrences { stack: Vec::with_capacity(24), unknown: 0, keeps_replaced: false }
     }
 
     /// Adds a message that is not a field of another one.
@@ -52,7 +54,7 @@ impl<'a> Occurrences<'a> {
                 self.stack.push((index, raw));
             }
         }
-        if in_oneofs > 1 {
+        if in_oneofs > 1 && !self.keeps_replaced {
             self.drop_replaced(message, start);
         }
         self.stack[start..].sort_by_key(|(index, _)| *index);

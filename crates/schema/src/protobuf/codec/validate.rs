@@ -8,6 +8,8 @@ use super::types::{Kind, Member, MessageType, Types};
 
 pub(super) fn validate(types: &Types, message: &MessageType, bytes: &[u8]) -> Fit {
     let mut walk = Walk { types, found: Occurrences::new() };
+    // A generated parser reads a replaced value too, and fails if that is damaged.
+    walk.found.keeps_replaced = true;
     let record = walk.found.push(bytes);
     walk.message(message, record, 1)
 }
@@ -73,5 +75,13 @@ mod tests {
             assert!(validate(path, bytes).is_err(), "{path:?} {bytes:?}");
         }
         assert_eq!((codec.message_name(&[0, 0]), codec.message_name(&[1])), (Some("p.A.B"), None));
+    }
+
+    #[test]
+    fn a_damaged_value_counts_although_its_oneof_has_a_later_one() {
+        let text = "syntax = \"proto3\"; message A { oneof o { A a = 1; int32 n = 2; } }";
+        let codec = crate::parse(SchemaType::Protobuf, text, &[], Strictness::New).unwrap().codec(&CodecOptions::default()).unwrap();
+        assert_eq!(codec.validate(&[0], b"\x0a\x00\x10\x01", &mut Vec::new()), Ok(()));
+        assert!(codec.validate(&[0], b"\x0a\x01\x10\x10\x01", &mut Vec::new()).is_err());
     }
 }
