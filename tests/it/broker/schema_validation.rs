@@ -171,8 +171,8 @@ fn an_alias_counts_and_another_context_does_not() {
 fn the_full_mode_holds_the_bytes_against_the_schema() {
     let mut cluster = Cluster::start(&[]);
     let object = r#"{"type":"object","properties":{"cents":{"type":"integer"}}}"#;
-    let cases: [(&str, &str, &[u8], &[u8], &str); 3] = [
-        ("AVRO", ORDER, b"\x02a", b"\x04a", "Order.item: the record ends too early"),
+    let cases = [
+        ("AVRO", ORDER, &b"\x02a"[..], &b"\x04a"[..], "Order.item: the record ends too early"),
         ("PROTOBUF", MESSAGES, b"\0\x0a\x01a", b"\0\x0a\x01\xff", "Bill"),
         ("JSON", object, br#"{"cents":1}"#, br#"{"cents":"1"}"#, "#/cents"),
     ];
