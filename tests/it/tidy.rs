@@ -30,7 +30,7 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("record-tools", &["wire", "security", "log", "client", "cli", "schema", "serdes"]),
     ("tools", &["wire", "security", "log", "client", "cli", "record-tools", "schema", "serdes"]),
     ("connect", &["budget", "client", "connect-api", "connect-converters", "connect-transforms", "security", "service", "wire"]),
-    ("connect-api", &["client", "security", "wire"]),
+    ("connect-api", &["wire"]),
     ("connect-cli", &["cli", "client", "connect", "connect-api", "security", "service", "wire"]),
     ("connect-converters", &["connect-api", "schema", "serdes", "wire"]),
     ("connect-transforms", &["connect-api", "connect-converters", "wire"]),
@@ -49,7 +49,7 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("connector-sqlite", &["connect-api", "connector-jdbc", "wire"]),
     ("streams", &["client", "serdes", "wire"]),
     ("sql-language", &["wire"]),
-    ("sql-functions", &["connect-api", "security", "sql-language", "wire"]),
+    ("sql-functions", &["connect-api", "sql-language", "wire"]),
     ("sql-formats", &["connect-api", "connect-converters", "schema", "serdes", "sql-language", "wire"]),
     ("sql", &["sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
     (
