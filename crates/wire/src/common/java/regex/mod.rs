@@ -7,7 +7,7 @@
 //! Matching takes linear time unless it needs look-around, back-references or atomic groups.
 //! Backtracking has a limit: a match that reaches it is an error, where Java could run for years.
 //! Java's anchors need look-around, but only in rare texts, so an expression has a quick and an
-//! exact translation ([`anchors`]).
+//! exact translation (`anchors`).
 //!
 //! Differs: the tables of Unicode are newer, and an empty match never splits a surrogate pair.
 //! Java's accidents are not copied: there a group can keep a text from an attempt that has failed,
