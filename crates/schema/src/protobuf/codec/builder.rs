@@ -9,9 +9,8 @@ use std::mem::take;
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::groups::WasGroup;
 use super::scalar::{Raw, Scalar};
-use super::types::{EnumType, Kind, Member, MessageType, Types, WellKnown};
+use super::types::{EnumType, Kind, Member, MessageType, Types, WasGroup, WellKnown};
 use crate::limits::TOTAL_BYTES;
 use crate::model::SchemaError;
 use crate::protobuf::features::{Features, Presence};

@@ -9,11 +9,11 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::prost_types::{Duration, Timestamp};
 use serde_json::value::RawValue;
 
-use super::groups::{self, WasGroup};
+use super::groups;
 use super::json::{Json, Members, integer, with_double_quotes};
 use super::misfit::{Fit, Misfit, check_depth, excerpt};
 use super::scalar::{Raw, Scalar};
-use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
+use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WasGroup, WellKnown, check_duration, check_timestamp};
 use crate::protobuf::features::Presence;
 
 pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut Vec<u8>) -> Fit {

@@ -8,21 +8,11 @@
 use std::collections::HashSet;
 
 use super::misfit::{Misfit, excerpt};
-use super::types::{Kind, Types};
+use super::types::{Kind, Types, WasGroup};
 use crate::protobuf::names::{Names, Scope};
 use crate::protobuf::tree::Field;
 
 const ADVICE: &str = "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";
-
-/// Whether a message field was a group.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum WasGroup {
-    No,
-    /// People name fields so too, as in `Address address`.
-    Possibly,
-    /// The words of the type are run together, where people would write `line_item`.
-    Probably,
-}
 
 impl WasGroup {
     /// Judges a message field of proto2 that is declared in `scope`.

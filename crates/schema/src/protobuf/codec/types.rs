@@ -7,7 +7,6 @@ use indexmap::IndexMap;
 use prost::encoding::WireType;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
-use super::groups::WasGroup;
 use super::misfit::{Fit, Misfit, excerpt};
 use super::scalar::{Raw, Scalar};
 use crate::protobuf::features::Presence;
@@ -112,6 +111,16 @@ impl Member {
             kind => raw.wire_type() == kind.wire_type() || self.is_list && matches!(raw, Raw::Sized(_)),
         }
     }
+}
+
+/// Whether a message field was a group.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum WasGroup {
+    No,
+    /// People name fields so too, as in `Address address`.
+    Possibly,
+    /// The words of the type are run together, where people would write `line_item`.
+    Probably,
 }
 
 /// A type. Messages and enums are indexes into [`Types`].
