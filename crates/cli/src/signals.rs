@@ -49,7 +49,7 @@ impl Signals {
 }
 
 /// Runs the work of a tool that decodes or encodes records. Work that listens for signals notices
-/// one only while it waits. If it computes through all of the [`GRACE`] instead, this ends the
+/// one only while it waits. If it computes through all of the `GRACE` instead, this ends the
 /// process. An orderly close waits for brokers, so it may take longer.
 ///
 /// The runtime must have a thread of its own, and the work must listen for signals from its start.
