@@ -181,7 +181,7 @@ mod tests {
             let (regex, name, matches, ..): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
             // Kafka rewrites commas and blanks before it compiles a pattern.
             if pattern_text(&regex) == regex {
-                let selection = to_change(&[Candidate { name, internal: false }], &[regex], false).unwrap();
+                let selection = select(&[Candidate { name, internal: false }], &[regex], false, false).unwrap();
                 assert_eq!(selection.names.len(), usize::from(matches), "{line}");
             }
         }
