@@ -24,7 +24,7 @@ pub fn main(own: Vec<Plugin>) -> ExitCode {
     let mut all = plugins();
     all.retain(|built_in| own.iter().all(|plugin| plugin.facts().class != built_in.facts().class));
     all.extend(own);
-    ottla_connect_cli::main(&program, words.collect(), all)
+    ottla_connect_start::main(&program, words.collect(), all)
 }
 
 /// Returns the connectors of this build. The worker itself adds the converters and Kafka's

@@ -7,6 +7,7 @@ mod schema_validation;
 use ottla::broker::container;
 use ottla::connect::plugins;
 use ottla::tools::{self, OwnCommand};
+use ottla_connect_start::mirror_maker;
 use ottla_node::internal::{Companion, check_start, child, serve_command, serve_main, service_command};
 
 /// The services of `ottla serve --with`, in the order in which they start.
@@ -14,13 +15,13 @@ const COMPANIONS: &[Companion] = &[
     ottla_registry::COMPANION,
     Companion {
         name: "connect",
-        default_port: ottla_connect_cli::DEFAULT_PORT,
+        default_port: ottla_connect_rest::DEFAULT_PORT,
         // Its connectors read and write files.
         stays_on_localhost: true,
         is_in_all: true,
         is_parallel: true,
         java_options: None,
-        start: |surroundings| ottla_connect_cli::start_beside(surroundings, plugins()),
+        start: |surroundings| ottla_connect_start::start_beside(surroundings, plugins()),
     },
     ottla_sql_server::COMPANION,
     // It comes last, because it shows the others.
@@ -32,9 +33,9 @@ const SERVERS: [OwnCommand; 8] = [
     OwnCommand { command: service_command, run: |words| child::main(&words, COMPANIONS) },
     OwnCommand { command: container::command, run: container::main },
     OwnCommand { command: ottla_registry::command, run: ottla_registry::main },
-    OwnCommand { command: ottla_connect_cli::command, run: |words| ottla_connect_cli::main("ottla connect", words, plugins()) },
+    OwnCommand { command: ottla_connect_cli::command, run: |words| ottla_connect_start::main("ottla connect", words, plugins()) },
     OwnCommand { command: ottla_console::command, run: ottla_console::main },
-    OwnCommand { command: ottla_connector_mirror::command, run: |words| ottla_connector_mirror::main(words, plugins()) },
+    OwnCommand { command: mirror_maker::command, run: |words| mirror_maker::main(words, plugins()) },
     OwnCommand { command: ottla_sql_cli::command, run: ottla_sql_cli::main },
 ];
 

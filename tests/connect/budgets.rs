@@ -162,7 +162,7 @@ impl OwnWorker {
         rustix::process::setrlimit(rustix::process::Resource::Core, none).expect("no core dumps");
         let keys = || ConfigDef::new(&[ConfigKey::new("harm", ConfigType::String, "What it does.")]);
         let plugins = vec![Plugin::source("test.HarmfulConnector", keys, || Box::new(Harmful(String::new())))];
-        let exit = ottla_connect_cli::main("worker", arguments.split(' ').map(Into::into).collect(), plugins);
+        let exit = ottla_connect_start::main("worker", arguments.split(' ').map(Into::into).collect(), plugins);
         std::process::exit(i32::from(exit != std::process::ExitCode::SUCCESS));
     }
 

@@ -3,9 +3,10 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla_connect_api::internal::{DateFormat, Factory};
+use ottla_java::time::simple::{DateFormat};
+use ottla_connect_api::internal::{Factory};
 use ottla_connect_api::{Bytes, Data, Properties};
-use ottla_connect_converters::json::{Style, read_plain, write_plain};
+use ottla_data::json::{Style, read_plain, write_plain};
 
 fuzz_target!(|bytes: &[u8]| {
     let mut converters = Vec::new();

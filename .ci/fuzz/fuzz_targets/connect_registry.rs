@@ -4,5 +4,5 @@
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
-    ottla_connect_converters::fuzz_registry(bytes);
+    ottla_data::registry::fuzz_registry(bytes);
 });

@@ -12,7 +12,7 @@ use ottla_wire::internal::config_def::{Validator, Value};
 use ottla_wire::internal::java::trim;
 use ottla_wire::protocol::config_type::ConfigType;
 
-use crate::error::{ConnectError, Result};
+use crate::{ConnectError, Result};
 
 pub type Properties = BTreeMap<String, String>;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::Result;
 use crate::config::{Config, ConfigProblem, Properties};
-use crate::error::Result;
 
 /// What the worker tells a connector or a task.
 #[derive(Clone)]

@@ -12,44 +12,31 @@
 
 mod config;
 mod connector;
-mod date_format;
-mod error;
-mod fit;
-mod java_text;
 mod offsets;
 mod plugin;
 mod record;
-mod schema;
 mod sink;
 mod source;
 mod stages;
-mod value;
 
 pub use async_trait::async_trait;
-pub use bigdecimal::BigDecimal;
-pub use bytes::Bytes;
 pub use config::{Config, ConfigDef, ConfigKey, ConfigProblem, Importance, Properties};
 pub use connector::{Connector, Context};
-pub use error::{ConnectError, ErrorKind, Result};
 pub use offsets::{JsonMap, Offsets};
+pub use ottla_data::{BigDecimal, Bytes, ConnectError, Data, ErrorKind, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
 pub use ottla_wire::common::topic_partition::TopicPartition;
 pub use ottla_wire::protocol::batch::{RecordHeader, TimestampType};
 pub use ottla_wire::protocol::config_type::ConfigType;
 pub use plugin::Plugin;
-pub use record::{Data, Header, Origin, Record};
-pub use schema::{Field, Logical, Schema, SchemaRef, Type};
+pub use record::{Header, Origin, Record};
 pub use sink::{Rejection, SinkConnector, SinkOffsets, SinkRecord, SinkTask};
 pub use source::{SourceBatch, SourceConnector, SourceTask, Written};
 pub use stages::{Converter, HeaderConverter, Predicate, Transformation};
-pub use value::{Struct, Value};
 
 /// What ottla's other crates need from this one. It is not part of the API, and may change in any
 /// release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::config::KeyFacts;
-    pub use crate::date_format::{DAY_MS, DateFormat, civil};
-    pub use crate::fit::{check_fit, has_type, java_class};
-    pub use crate::java_text::exact_text;
     pub use crate::plugin::{Factory, PluginFacts};
 }

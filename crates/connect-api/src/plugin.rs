@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::Result;
 use crate::config::{Config, ConfigDef};
-use crate::error::Result;
 use crate::sink::SinkConnector;
 use crate::source::SourceConnector;
 use crate::stages::{Converter, HeaderConverter, Predicate, Transformation};

@@ -1,31 +1,12 @@
 //! A record between a connector and its converters.
 //!
-//! Source: `ConnectRecord`, `SchemaAndValue`, `ConnectHeader`.
+//! Source: `ConnectRecord`, `ConnectHeader`.
 
 use std::sync::Arc;
 
+use ottla_data::Data;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::TimestampType;
-
-use crate::schema::SchemaRef;
-use crate::value::Value;
-
-/// A value and its schema, if it has one. The default is null without a schema.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Data {
-    pub schema: Option<SchemaRef>,
-    pub value: Value,
-}
-
-impl Data {
-    pub fn new(schema: impl Into<SchemaRef>, value: impl Into<Value>) -> Data {
-        Data { schema: Some(schema.into()), value: value.into() }
-    }
-
-    pub fn schemaless(value: impl Into<Value>) -> Data {
-        Data { schema: None, value: value.into() }
-    }
-}
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Header {

@@ -9,8 +9,8 @@ use ottla_wire::common::topic_partition::TopicPartition;
 
 use crate::config::Config;
 use crate::connector::{Connector, Context};
-use crate::error::{ConnectError, Result};
 use crate::record::{Origin, Record};
+use crate::{ConnectError, Result};
 
 /// For each partition, the offset of the next record to read.
 pub type SinkOffsets = BTreeMap<TopicPartition, i64>;

@@ -4,9 +4,9 @@
 
 use async_trait::async_trait;
 
+use crate::Result;
 use crate::config::Config;
 use crate::connector::{Connector, Context};
-use crate::error::Result;
 use crate::offsets::{JsonMap, Offsets};
 use crate::record::Record;
 

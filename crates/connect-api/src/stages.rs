@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_wire::protocol::batch::RecordHeader;
 
-use crate::error::Result;
-use crate::record::{Data, Origin, Record};
+use crate::record::{Origin, Record};
+use crate::{Data, Result};
 
 /// Turns keys or values into bytes and back. It may wait, because it may ask a schema registry.
 #[async_trait]

@@ -11,14 +11,15 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::profile;
 use ottla_cli::session::Session;
-use ottla_connect::{NewConnector, encoded};
+use ottla_connect_rest::bodies::NewConnector;
+use ottla_connect_rest::encoded;
 use ottla_wire::common::inert::line;
 use serde_json::{Value, json};
 
 use crate::client::{Client, items, path_of, text};
 
 /// Reads the files of connectors, which must have different names.
-pub(crate) fn connectors_of(session: &mut Session, paths: &[String]) -> anyhow::Result<Vec<NewConnector>> {
+pub fn connectors_of(session: &mut Session, paths: &[String]) -> anyhow::Result<Vec<NewConnector>> {
     let mut connectors: Vec<NewConnector> = Vec::new();
     for path in paths {
         let bytes = std::fs::read(path).with_context(|| format!("cannot read {path}"))?;

@@ -1,7 +1,7 @@
 //! The command `ottla connect`.
 //!
-//! `options` defines the command. Without an action it runs a `worker`, whose properties `defaults`
-//! completes. With one it is a `client` of any worker's REST API, also of Apache's: `status`,
+//! `options` defines the command. Without an action it runs the caller's [`Worker`].
+//! With one it is a `client` of any worker's REST API, also of Apache's: `status`,
 //! `changes`, `plugins` and `dead_letters`.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
@@ -9,14 +9,12 @@
 mod changes;
 mod client;
 mod dead_letters;
-mod defaults;
 mod explained;
 mod lag;
 mod options;
 mod plugins;
 mod status;
 mod subscription;
-mod worker;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -25,32 +23,34 @@ use ottla_cli::args::{self, Options};
 use ottla_cli::exit::Exit;
 use ottla_cli::help::{help, version};
 use ottla_cli::session::{Session, runtime};
-use ottla_connect_api::Plugin;
 
+pub use self::changes::connectors_of;
 use self::client::Client;
 pub use self::options::command;
-pub use self::worker::start_beside;
-pub use ottla_connect::DEFAULT_PORT;
 
 /// What the console needs of this crate, so that a click and its command do the same.
 #[doc(hidden)]
 pub mod internal {
-    pub use ottla_connect::{encoded, is_named_as_secret, is_reference, says_where, without_logins, without_stored_secrets};
+    pub use ottla_connect_rest::encoded;
+    pub use ottla_connect_rest::secrets::{is_named_as_secret, is_reference, says_where, without_logins};
+    pub use ottla_connect_rest::stored_secrets::without_stored_secrets;
 
     pub use crate::dead_letters::{CONSUMER_PROPERTIES, Cause, Queue, Resending, causes, dead_letter_topic};
     pub use crate::status::{cause, state_of};
     pub use crate::subscription::{group_of, subscribes_to};
 }
 
-/// Runs the command with the arguments after its name. `program` is what messages call it, and
-/// `plugins` are the connectors of a worker.
-pub fn main(program: &str, words: Vec<OsString>, plugins: Vec<Plugin>) -> ExitCode {
+/// Runs a worker. The last argument says whether it is to behave exactly as Kafka's.
+pub type Worker = Box<dyn FnOnce(&mut Session, &Options, bool) -> anyhow::Result<Exit>>;
+
+/// Runs the command with the arguments after its name. `program` is what messages call it.
+pub fn main(program: &str, words: Vec<OsString>, worker: Worker) -> ExitCode {
     let mut session = Session::of_process(program.to_owned(), Exit(2));
-    let result = run(&mut session, words, plugins);
+    let result = run(&mut session, words, worker);
     session.conclude(result).into()
 }
 
-fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> anyhow::Result<Exit> {
+fn run(session: &mut Session, words: Vec<OsString>, worker: Worker) -> anyhow::Result<Exit> {
     let words = args::utf8(words)?;
     session.hide_secrets_of(&words);
     let options = Options::parse(command(), &words, false)?;
@@ -66,7 +66,7 @@ fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> any
     for notice in options.notices() {
         session.warn(notice);
     }
-    let Some((action, operands)) = options::action(&options)? else { return worker::run(session, &options, plugins, like_kafka) };
+    let Some((action, operands)) = options::action(&options)? else { return worker(session, &options, like_kafka) };
     ottla_security::allow_commands();
     session.limit_waits(options.wait_limit()?);
     session.log_to_stderr();

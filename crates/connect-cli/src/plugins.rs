@@ -3,7 +3,7 @@
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{self, Cut, Format, MISSING, Table, TableCell, Tone, print_json};
 use ottla_cli::session::Session;
-use ottla_connect::encoded;
+use ottla_connect_rest::encoded;
 use serde_json::Value;
 
 use crate::client::{Client, items, text};

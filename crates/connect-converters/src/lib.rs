@@ -1,11 +1,9 @@
-//! The converters of ottla's Kafka Connect, which [`plugins`] lists. Connectors that handle JSON
-//! themselves use [`json`]. The other public modules hold what the transforms need too.
+//! The converters of ottla's Kafka Connect, which [`plugins`] lists. The formats are in
+//! `ottla_data`. The public modules hold what the transforms need too.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
-pub mod decimal;
-pub mod json;
-pub mod maps;
+mod json;
 mod registry;
 pub mod schema_cache;
 mod simple;
@@ -16,11 +14,7 @@ pub mod values;
 use ottla_connect_api::{Bytes, Config, ConfigDef, ConfigKey, ConfigType, Converter, Data, HeaderConverter, Importance};
 use ottla_connect_api::{Plugin, RecordHeader, Result, Type, async_trait};
 
-use crate::json::converter::JsonConverter;
-pub use crate::registry::avro::standalone::AvroWriter;
-pub use crate::registry::direct;
-#[doc(hidden)]
-pub use crate::registry::fuzz::fuzz_registry;
+use crate::json::JsonConverter;
 use crate::simple::{BinaryConverter, StringConverter};
 use crate::values::SimpleHeaderConverter;
 
@@ -53,7 +47,7 @@ pub fn plugins() -> Vec<Plugin> {
             add!(concat!("converters.", $name, "Converter"), &[], make);
         })*};
     }
-    add!("json.JsonConverter", json::converter::KEYS, JsonConverter::new);
+    add!("json.JsonConverter", json::KEYS, JsonConverter::new);
     add!("storage.StringConverter", simple::STRING_KEYS, StringConverter::new);
     binary!("ByteArray" Bytes, "Boolean" Boolean, "Short" Int16, "Integer" Int32, "Long" Int64, "Float" Float32, "Double" Float64);
     let class = "org.apache.kafka.connect.storage.SimpleHeaderConverter";

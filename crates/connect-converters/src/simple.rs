@@ -2,9 +2,9 @@
 //!
 //! Source: `StringConverter`, `ByteArrayConverter`, `NumberConverter`, `BooleanConverter`.
 
-use ottla_connect_api::internal::java_class;
 use ottla_connect_api::{Bytes, Config, ConfigKey, ConfigType, ConnectError, Data, HeaderConverter, Importance, Result};
 use ottla_connect_api::{Schema, SchemaRef, Type, Value};
+use ottla_data::fit::java_class;
 
 pub(crate) const STRING_KEYS: &[ConfigKey] = &[ConfigKey::new("converter.encoding", ConfigType::String, "The character set of the bytes.")
     .default("UTF-8")

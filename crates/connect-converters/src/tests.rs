@@ -2,12 +2,13 @@ use std::sync::Arc;
 
 use ottla_connect_api::internal::Factory;
 use ottla_connect_api::{Bytes, Data, ErrorKind, Field, HeaderConverter, Result, Schema, Struct, Type, Value};
+use ottla_data::json::syntax::MAX_DEPTH;
+use ottla_data::json::{Decimals, Style, Times, read_plain, write_plain};
+use ottla_java::decimal;
 use proptest::prelude::*;
 use serde_json::json;
 
-use crate::json::syntax::MAX_DEPTH;
-use crate::json::{Decimals, Style, Times, read_plain, write_plain};
-use crate::{decimal, plugins, values};
+use crate::{plugins, values};
 
 fn converter(class: &str, config: &serde_json::Value) -> Result<Box<dyn HeaderConverter>> {
     let properties = serde_json::from_value(config.clone()).unwrap();

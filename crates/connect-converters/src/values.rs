@@ -8,12 +8,12 @@
 use std::sync::LazyLock;
 
 use bigdecimal::ToPrimitive;
-use ottla_connect_api::internal::{DAY_MS, DateFormat};
 use ottla_connect_api::{BigDecimal, Bytes, Data, HeaderConverter, Logical, Result, Schema, SchemaRef, Type, Value};
+use ottla_data::json::syntax::MAX_DEPTH;
+use ottla_data::maps;
+use ottla_java::decimal;
+use ottla_java::time::simple::{DAY_MS, DateFormat};
 use ottla_wire::internal::java::trim;
-
-use crate::json::syntax::MAX_DEPTH;
-use crate::{decimal, maps};
 
 /// The formats of a date, a time and a timestamp.
 static FORMATS: LazyLock<[DateFormat; 3]> = LazyLock::new(|| {

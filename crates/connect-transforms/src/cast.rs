@@ -1,9 +1,10 @@
 //! `Cast` changes the type of fields, or of a whole key or value.
 
-use ottla_connect_api::internal::java_class;
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result, Schema, SchemaRef, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
-use ottla_connect_converters::{decimal, values};
+use ottla_connect_converters::values;
+use ottla_data::fit::java_class;
+use ottla_java::decimal;
 use ottla_wire::internal::java::number::parse_double;
 use ottla_wire::internal::java::trim;
 

@@ -5,10 +5,10 @@
 
 use std::collections::HashSet;
 
-use ottla_connect_api::internal::{check_fit, java_class};
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result};
 use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Value};
-use ottla_connect_converters::maps::{self, Entries};
+use ottla_data::fit::{check_fit, java_class};
+use ottla_data::maps::{self, Entries};
 
 pub(crate) const REPLACE_NULL: ConfigKey =
     ConfigKey::new("replace.null.with.default", ConfigType::Boolean, "Whether a null becomes the default of its field.").default("true");

@@ -1,10 +1,10 @@
 //! `Flatten` moves the fields of nested structs or maps to the top, under joined names.
 
-use ottla_connect_api::internal::java_class;
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result};
 use ottla_connect_api::{Schema, SchemaRef, Struct, Type, Value};
-use ottla_connect_converters::maps::{self, Entries};
 use ottla_connect_converters::schema_cache::SchemaCache;
+use ottla_data::fit::java_class;
+use ottla_data::maps::{self, Entries};
 
 use crate::common::{self, Nulls, OneSided};
 

@@ -4,7 +4,8 @@ use ottla_connect_api::{
     Config, ConfigKey, ConfigType, ConnectError, Data, Header, Origin, Record, Result, SchemaRef, Transformation, Value,
 };
 use ottla_connect_converters::schema_cache::SchemaCache;
-use ottla_connect_converters::{maps, values};
+use ottla_connect_converters::values;
+use ottla_data::maps;
 
 use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
 

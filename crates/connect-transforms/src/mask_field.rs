@@ -1,8 +1,8 @@
 //! `MaskField` replaces the values of fields.
 
-use ottla_connect_api::internal::java_class;
 use ottla_connect_api::{BigDecimal, Config, ConfigKey, ConfigType, ConnectError, Data, Importance, Origin, Record, Result, Type, Value};
-use ottla_connect_converters::decimal;
+use ottla_data::fit::java_class;
+use ottla_java::decimal;
 
 use crate::cast::cast_number;
 use crate::common::{self, Nulls, OneSided, REPLACE_NULL};

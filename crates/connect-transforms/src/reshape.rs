@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Importance, Origin, Record, Result};
 use ottla_connect_api::{Schema, SchemaRef, Transformation, Value};
-use ottla_connect_converters::maps;
 use ottla_connect_converters::schema_cache::SchemaCache;
+use ottla_data::maps;
 
 use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
 

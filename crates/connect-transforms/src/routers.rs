@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_connect_api::internal::DateFormat;
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Importance, Origin, Record, Result, Transformation};
+use ottla_java::time::simple::DateFormat;
 
 use crate::regex::{self, Pattern, Replacement};
 

@@ -1,10 +1,11 @@
 //! `TimestampConverter` converts between strings, Unix times and Connect's three kinds of time.
 
-use ottla_connect_api::internal::{DAY_MS, DateFormat, java_class};
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Importance, Origin, Record, Result};
 use ottla_connect_api::{Logical, Schema, SchemaRef, Struct, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_converters::values::epoch_ms;
+use ottla_data::fit::java_class;
+use ottla_java::time::simple::{DAY_MS, DateFormat};
 
 use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
 

@@ -18,17 +18,17 @@ mod server;
 mod storage;
 mod worker;
 
-pub use config::{is_named_as_secret, is_reference, is_source_key, says_where, without_logins, without_stored_secrets};
+pub use config::is_source_key;
 pub use flows::{FlowSettings, Flows};
 #[doc(hidden)]
 pub use herder::fuzz;
-pub use rest::{DEFAULT_PORT, NewConnector, encoded, is_rest_key};
+pub use rest::is_rest_key;
 pub use server::{Server, Settings};
 
 /// Reads any bytes as a file of offsets, as a connector's file, and as a value in its config.
 #[doc(hidden)]
 pub fn fuzz_worker(bytes: &[u8]) {
     worker::fuzz(bytes);
-    let _ = NewConnector::of_file(bytes);
+    let _ = ottla_connect_rest::bodies::NewConnector::of_file(bytes);
     config::fuzz(&String::from_utf8_lossy(bytes));
 }

@@ -38,5 +38,5 @@ use ottla_cli::{args, brokers, connect, exit, java_exception, java_json, lost_br
 use ottla_client as client;
 use ottla_log::{metadata, raft};
 use ottla_wire::common::suggest;
-use ottla_wire::internal::java::{date_format, number as java_number};
+use ottla_wire::internal::java::number as java_number;
 use ottla_wire::{common, protocol};

@@ -17,7 +17,7 @@ pub use crate::registry::{ChangeGuard, Registry};
 pub use crate::rules::{DISABLE_RULES, Permit, Rule, has_metadata, tell_of_read_rules};
 pub use crate::subject::{strategy_of_class, subject_name};
 pub use crate::url::RegistryUrl;
-pub use crate::wire::{Frame, Framed, IdPlace, Part, SchemaId, read_long, write_long};
+pub use crate::wire::{Frame, Framed, IdPlace, Part, SchemaId};
 pub use crate::writers::{Writers, fetch as fetch_writer};
 
 /// Checks a producer's records against their schemas.

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_connect_api::{BigDecimal, Data, Value};
-use ottla_connect_converters::decimal;
-use ottla_connect_converters::json::{Decimals, Style, write_plain};
+use ottla_data::json::{Decimals, Style, write_plain};
+use ottla_data::{BigDecimal, Data, Value};
+use ottla_java::decimal;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::case::{Record, Window};

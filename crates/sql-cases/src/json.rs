@@ -4,8 +4,8 @@ use std::fmt::{self, Display};
 use std::ops::Index;
 
 use indexmap::IndexMap;
-use ottla_connect_converters::decimal;
-use ottla_connect_converters::json::syntax::{Node, Parser};
+use ottla_data::json::syntax::{Node, Parser};
+use ottla_java::decimal;
 use ottla_sql_language::BigDecimal;
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ottla_connect_api::{BigDecimal, Logical, SchemaRef, Struct, Type, Value};
-use ottla_connect_converters::decimal;
-use ottla_connect_converters::direct::Options;
+use ottla_data::registry::Options;
+use ottla_data::{BigDecimal, Logical, SchemaRef, Struct, Type, Value};
+use ottla_java::decimal;
 use ottla_serdes::internal::Framed;
 use ottla_sql::{Engine, QueryTopic, Source, WindowType};
 use ottla_sql_formats::internal::{Physical, fit, message_name, options_of, unregistered_schema};

@@ -3,7 +3,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_connect_converters::json::syntax::Node;
+use ottla_data::json::syntax::Node;
 use ottla_sql_functions::{clock_text, date_text, timestamp_text};
 use ottla_sql_language::{SqlType, Value, double_text};
 
@@ -103,5 +103,5 @@ impl Cell {
 
 /// Reads JSON that a server has sent.
 pub(crate) fn parse(json: &str) -> Option<Cell> {
-    ottla_connect_converters::json::syntax::Parser::new(json).value(0).ok().map(|node| Cell::of_json(&node))
+    ottla_data::json::syntax::Parser::new(json).value(0).ok().map(|node| Cell::of_json(&node))
 }

@@ -1,7 +1,7 @@
 //! Fits a decimal to a column, at a cost that its exponent cannot raise.
 
 use bigdecimal::{BigDecimal, Zero};
-use ottla_connect_converters::decimal;
+use ottla_java::decimal;
 
 /// Returns the number with the column's scale, unless that would round it or it is too large.
 pub fn fit(number: BigDecimal, precision: u32, scale: u32) -> Result<BigDecimal, String> {
@@ -36,5 +36,5 @@ pub(crate) fn parse(text: &str) -> Result<BigDecimal, String> {
 
 /// Prints as `BigDecimal.toString` does.
 pub(crate) fn text(number: &BigDecimal) -> String {
-    ottla_connect_api::Value::from(number.clone()).to_string()
+    ottla_data::Value::from(number.clone()).to_string()
 }

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use indexmap::IndexMap;
-use ottla_connect_converters::direct::Options;
-use ottla_connect_converters::json::syntax::{Node, Parser};
+use ottla_data::json::syntax::{Node, Parser};
+use ottla_data::registry::Options;
 use ottla_schema::{SchemaType, limits};
 use ottla_serdes::internal::{Framed, Part, SchemaId};
 use ottla_sql_language::{Column, Field, Namespace, SqlError, SqlResult, SqlType, is_system_column};

@@ -1,6 +1,6 @@
 //! Between columns and the schemas of a registry, in both directions.
 
-use ottla_connect_api::{Logical, Schema, Type};
+use ottla_data::{Logical, Schema, Type};
 use ottla_schema::SchemaType;
 use ottla_schema::protobuf::outline::top_level_names;
 use ottla_serdes::internal::{Part, SchemaId, SchemaText};

@@ -163,5 +163,5 @@ pub(crate) fn to_long(number: &BigDecimal) -> i64 {
 
 /// Prints as `BigDecimal.toString` does, which uses an exponent for very small and for rounded numbers.
 pub(crate) fn java_text(number: &BigDecimal) -> String {
-    ottla_connect_api::Value::from(number.clone()).to_string()
+    ottla_java::decimal::text(number)
 }

@@ -63,7 +63,7 @@ impl Host for Confinement {
     }
 
     fn screen(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-        ottla_connect::without_stored_secrets(key, value)
+        ottla_connect_rest::stored_secrets::without_stored_secrets(key, value)
     }
 
     fn memory_limit(&self) -> (&'static str, usize) {

@@ -91,7 +91,7 @@ async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [Side; 2], o
                 .key
                 .as_deref()
                 .zip(record.value.as_deref())
-                .and_then(|(key, value)| ottla_connect::without_stored_secrets(key, value));
+                .and_then(|(key, value)| ottla_connect_rest::stored_secrets::without_stored_secrets(key, value));
             let texts =
                 [key.text(&record, record.key.as_deref()).await, value.text(&record, hidden.as_deref().or(record.value.as_deref())).await];
             let mut lines = Vec::new();

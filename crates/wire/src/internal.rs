@@ -18,7 +18,7 @@ pub mod connect_records {
     pub use crate::protocol::connect_records::*;
 }
 
-/// Numbers, times, regular expressions and hashes as Java has them.
+/// Numbers, regular expressions and hashes as Java has them.
 pub mod java {
     pub use crate::common::java::*;
 }

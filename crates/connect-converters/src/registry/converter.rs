@@ -8,28 +8,28 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use ottla_connect_api::{Bytes, Config, ConnectError, Converter, Data, RecordHeader, Result, SchemaRef};
+use ottla_data::registry::{self, Options, Plan};
 use ottla_schema::protobuf::outline::has_message;
-use ottla_schema::{CodecOptions, SchemaType, Strictness, limits};
+use ottla_schema::{CodecOptions, Dependency, SchemaType, Strictness, limits};
 use ottla_serdes::internal::{
     Cache, DISABLE_RULES, Frame, Framed, IdPlace, Part, Permit, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText, Version,
     Writers, fetch_writer, is_registry_property, strategy_of_class, subject_name,
 };
 use ottla_serdes::{SchemaChoice, SerdesError, SubjectNameStrategy};
 
-use super::model::{Format, Plan, Registered};
-use super::options::Options;
+use super::options;
 
 const KEEP_LATEST_FOR: Duration = Duration::from_secs(60);
 const SCHEMA_NOT_FOUND: i32 = 40403;
 
-pub(super) fn new(format: &'static Format, config: &Config, is_key: bool) -> Result<Box<dyn Converter>> {
+pub(super) fn new(schema_type: SchemaType, config: &Config, is_key: bool) -> Result<Box<dyn Converter>> {
     let part = if is_key { Part::Key } else { Part::Value };
     let mut properties = config.originals().clone();
     properties.retain(|key, _| is_registry_property(key));
     let in_header = config.string(&format!("{}.schema.id.serializer", part.name())).ends_with("HeaderSchemaIdSerializer");
     Ok(Box::new(RegistryConverter {
-        format,
-        options: Options::read(config),
+        schema_type,
+        options: options::read(config),
         registry: Registry::new(RegistryConfig::new(&properties).map_err(ConnectError::config)?, None),
         part,
         place: if in_header { IdPlace::Header(part) } else { IdPlace::Prefix },
@@ -47,7 +47,7 @@ pub(super) fn new(format: &'static Format, config: &Config, is_key: bool) -> Res
 }
 
 struct RegistryConverter {
-    format: &'static Format,
+    schema_type: SchemaType,
     options: Options,
     registry: Registry,
     part: Part,
@@ -103,7 +103,7 @@ impl RegistryConverter {
         }
         let text = match (self.choice, self.strategy) {
             (SchemaChoice::Latest, SubjectNameStrategy::TopicName) => String::new(),
-            _ => (self.format.text)(schema.map(Arc::as_ref), self.options)?,
+            _ => registry::text(self.schema_type, schema.map(Arc::as_ref), self.options)?,
         };
         let (weight, key) = (text.len(), (topic.to_owned(), schema.and_then(|schema| schema.name.clone()), text));
         let target = match self.by_text.get(&key) {
@@ -119,7 +119,7 @@ impl RegistryConverter {
     }
 
     async fn fetch_target(&self, topic: &str, text: &str, own_name: Option<&str>) -> Result<Target> {
-        let schema_type = self.format.schema_type;
+        let schema_type = self.schema_type;
         let invalid = |error| ConnectError::failed(format!("the record's schema has no valid form in {schema_type}: {error}"));
         let own = (!text.is_empty()).then(|| ottla_schema::parse(schema_type, text, &[], Strictness::New)).transpose().map_err(invalid)?;
         let name = own.as_ref().and_then(|own| own.name());
@@ -149,15 +149,15 @@ impl RegistryConverter {
             }
             _ => Vec::new(),
         };
-        let plan = self.plan(&Registered { parsed: &*parsed, dependencies: &dependencies, path: &path });
+        let plan = self.plan(&*parsed, &dependencies, &path);
         let plan = plan.map_err(|error| ConnectError::failed(format!("the subject {subject}: {error}")))?;
         Ok(Target { frame: permit.frame(&registered, self.place, &path).map_err(about)?, plan })
     }
 
-    fn plan(&self, schema: &Registered<'_>) -> Result<Box<dyn Plan>> {
-        match (schema.parsed.schema_type(), self.format.schema_type) {
+    fn plan(&self, parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32]) -> Result<Box<dyn Plan>> {
+        match (parsed.schema_type(), self.schema_type) {
             // The records of a schema that this converter cannot map are good, so none may be skipped.
-            (found, own) if found == own => (self.format.plan)(schema, self.options).map_err(ConnectError::failed),
+            (found, own) if found == own => registry::plan(parsed, dependencies, path, self.options).map_err(ConnectError::failed),
             (found, own) => Err(ConnectError::data(format!("it is of the type {found}, and the converter is for {own}"))),
         }
     }
@@ -189,7 +189,7 @@ impl RegistryConverter {
             if !path.is_empty() && !has_message(&*parsed, path) {
                 return Err(ConnectError::data("it has no message at the record's indexes"));
             }
-            self.plan(&Registered { parsed: &*parsed, dependencies: &writer.schema.dependencies, path }).map(Arc::from)
+            self.plan(&*parsed, &writer.schema.dependencies, path).map(Arc::from)
         });
         plans.insert(path.to_vec(), plan.clone(), writer.schema.size(), None);
         plan

@@ -1,6 +1,7 @@
 //! The keys of the three converters.
 
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigType};
+use ottla_data::registry::Options;
 use ottla_serdes::internal::{RULES_DISABLED, URL, USER_INFO, strategy_of_class};
 
 const fn text(name: &'static str, doc: &'static str) -> ConfigKey {
@@ -103,42 +104,21 @@ pub(super) fn json_schema() -> ConfigDef {
     ])
 }
 
-/// How Connect's data maps to a format. Each format reads what concerns it.
-#[derive(Clone, Copy, Default)]
-pub struct Options {
-    pub keeps_nulls: bool,
-    pub scrubs_names: bool,
-    pub is_enhanced: bool,
-    pub drops_meta_data: bool,
-    pub optional_for_nullables: bool,
-    pub wrapper_for_nullables: bool,
-    /// Protobuf's wrapper messages stand for their values, also without `wrapper_for_nullables`.
-    pub unwraps_primitives: bool,
-    pub closes_objects: bool,
-    pub optional_for_nonrequired: bool,
-    pub validates: bool,
-    pub numeric_decimals: bool,
-    /// Bytes after an Avro value make its record bad. Java's readers pass over them.
-    pub refuses_leftovers: bool,
-}
-
-impl Options {
-    pub(super) fn read(config: &Config) -> Options {
-        // Each converter defines only its own keys.
-        let is = |key: &str, word: &str| config.originals().get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case(word));
-        Options {
-            keeps_nulls: is("ignore.default.for.nullables", "true"),
-            scrubs_names: is("scrub.invalid.names", "true"),
-            is_enhanced: is("enhanced.avro.schema.support", "true") || is("enhanced.protobuf.schema.support", "true"),
-            drops_meta_data: is("connect.meta.data", "false"),
-            optional_for_nullables: is("optional.for.nullables", "true"),
-            wrapper_for_nullables: is("wrapper.for.nullables", "true"),
-            unwraps_primitives: false,
-            closes_objects: is("object.additional.properties", "false"),
-            optional_for_nonrequired: is("use.optional.for.nonrequired", "true"),
-            validates: is("json.fail.invalid.schema", "true"),
-            numeric_decimals: is("decimal.format", "NUMERIC"),
-            refuses_leftovers: false,
-        }
+pub(super) fn read(config: &Config) -> Options {
+    // Each converter defines only its own keys.
+    let is = |key: &str, word: &str| config.originals().get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case(word));
+    Options {
+        keeps_nulls: is("ignore.default.for.nullables", "true"),
+        scrubs_names: is("scrub.invalid.names", "true"),
+        is_enhanced: is("enhanced.avro.schema.support", "true") || is("enhanced.protobuf.schema.support", "true"),
+        drops_meta_data: is("connect.meta.data", "false"),
+        optional_for_nullables: is("optional.for.nullables", "true"),
+        wrapper_for_nullables: is("wrapper.for.nullables", "true"),
+        unwraps_primitives: false,
+        closes_objects: is("object.additional.properties", "false"),
+        optional_for_nonrequired: is("use.optional.for.nonrequired", "true"),
+        validates: is("json.fail.invalid.schema", "true"),
+        numeric_decimals: is("decimal.format", "NUMERIC"),
+        refuses_leftovers: false,
     }
 }

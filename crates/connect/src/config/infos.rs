@@ -5,12 +5,12 @@
 use indexmap::{IndexMap, IndexSet};
 use ottla_connect_api::internal::{KeyFacts, PluginFacts};
 use ottla_connect_api::{ConfigProblem, ConfigType, Importance, Properties};
+use ottla_connect_rest::secrets::HIDDEN;
 use ottla_wire::internal::config_def::Validator;
 use serde_json::{Value, json};
 
 use super::connector_keys::{self, Place};
 use super::references::Redactor;
-use super::secrets::HIDDEN;
 use crate::plugins::PluginType;
 
 /// One key of a config.

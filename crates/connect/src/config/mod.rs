@@ -7,7 +7,6 @@ mod infos;
 mod layout;
 mod references;
 mod secrets;
-mod stored_secrets;
 #[cfg(test)]
 mod tests;
 mod topic_creation;
@@ -21,8 +20,6 @@ pub use self::connector_keys::is_source_key;
 pub(crate) use self::infos::describe;
 pub(crate) use self::references::{Redactor, Resolved, fuzz};
 pub(crate) use self::secrets::{hide_secrets, restore_secrets};
-pub use self::secrets::{is_named_as_secret, is_reference, says_where, without_logins};
-pub use self::stored_secrets::without_stored_secrets;
 pub(crate) use self::topic_creation::TopicCreation;
 pub(crate) use self::validation::{check, validate};
 pub(crate) use self::worker::{Mode, WorkerConfig};

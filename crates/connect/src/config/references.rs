@@ -10,10 +10,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_connect_api::{ConfigProblem, ConnectError, ErrorKind, Properties, Result};
+use ottla_connect_rest::secrets::{HIDDEN, without_logins};
 use ottla_wire::common::config_providers::{ProviderError, resolve_strictly};
 use percent_encoding::percent_decode_str;
 
-use super::secrets::{HIDDEN, hide_secrets, secrets_in, without_logins};
+use super::secrets::{hide_secrets, secrets_in};
 use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 

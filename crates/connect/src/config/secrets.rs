@@ -3,47 +3,12 @@
 //! Differs: Java shows a config as it was stored, with its passwords.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use ottla_connect_api::{ConfigType, Properties};
+use ottla_connect_rest::secrets::{HIDDEN, is_named_as_secret, is_reference, logins, says_where, without_logins};
 
 use super::layout::parts;
 use crate::plugins::Plugins;
-
-/// What stands for a secret.
-pub(super) const HIDDEN: &str = "[hidden]";
-
-/// The endings of the names of secrets, for the keys that no plugin defines.
-const SECRET_ENDINGS: &[&str] = &[
-    "password",
-    "passphrase",
-    "pwd",
-    "secret",
-    "token",
-    "credentials",
-    "jaas.config",
-    "user.info",
-    "authorization",
-    "apikey",
-    "api_key",
-    "api.key",
-    "access.key",
-    "private.key",
-    "secret.key",
-    "keystore.key",
-    "key.pem",
-    "certificate.chain",
-    "truststore.certificates",
-];
-
-/// The parameters in which web services take a token.
-const TOKEN_PARAMETERS: [&str; 11] =
-    ["key", "api-key", "accesskey", "access_key", "access-key", "subscription-key", "auth", "code", "sig", "signature", "x-amz-signature"];
-/// A shorter `code` is rather that of a country or a product.
-const MIN_CODE_BYTES: usize = 16;
-
-/// The beginnings of the words in keys that say where and how a plugin connects.
-const ADDRESS_WORDS: &str = "address domain endpoint host instance mechanism port proxy region security server ssl tls uri url";
 
 /// Returns a connector's or a task's config without its secrets. References stay.
 pub(crate) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties {
@@ -84,139 +49,6 @@ pub(crate) fn restore_secrets(plugins: &Plugins, config: &mut Properties, stored
     for ((key, shown), secret) in hidden.iter().zip(stored.values()) {
         if let Some(value) = config.get_mut(key).filter(|value| *value == shown) {
             value.clone_from(secret);
-        }
-    }
-}
-
-/// Returns whether a setting may decide which server gets a secret, or who can read it on the way.
-pub fn says_where(key: &str, value: &str) -> bool {
-    let is_address = |word: &str| ADDRESS_WORDS.split(' ').any(|known| word.starts_with(known));
-    let is_for_connection = !is_named_as_secret(key) && key.to_ascii_lowercase().split(['.', '_', '-']).any(is_address);
-    is_for_connection || key == "connector.class" || value.contains("://")
-}
-
-pub fn is_named_as_secret(key: &str) -> bool {
-    let key = key.to_ascii_lowercase();
-    SECRET_ENDINGS.iter().any(|ending| key.ends_with(ending)) || key.contains("password.") && !key.ends_with(".ms")
-}
-
-pub fn is_reference(text: &str) -> bool {
-    text.starts_with("${") && text.find('}') == Some(text.len() - 1) && text.contains(':')
-}
-
-/// Returns a text without the passwords of the URLs in it.
-pub fn without_logins(text: &str) -> String {
-    let mut shown = String::new();
-    let mut done = 0;
-    for range in logins(text) {
-        shown.push_str(&text[done..range.start]);
-        shown.push_str(HIDDEN);
-        done = range.end;
-    }
-    shown + &text[done..]
-}
-
-/// Returns where the passwords of URLs are, in order: `//user:password@`, and `?password=…`.
-///
-/// It hides too much rather than too little, because drivers take passwords that are not escaped.
-fn logins(text: &str) -> Vec<Range<usize>> {
-    // A JDBC URL is never one of a list, so a second `://` may be part of its password.
-    let is_jdbc = text.trim_start().starts_with("jdbc:");
-    let starts: Vec<usize> = text.match_indices("://").map(|(at, _)| at + 3).take(if is_jdbc { 1 } else { usize::MAX }).collect();
-    let mut found: Vec<Range<usize>> = Vec::new();
-    for (index, &start) in starts.iter().enumerate() {
-        let url = &text[start..starts.get(index + 1).map_or(text.len(), |next| next - 3)];
-        let ranges = password_before_host(url, is_jdbc).into_iter().chain(secret_parameters(url));
-        found.extend(ranges.map(|range| start + range.start..start + range.end));
-    }
-    found.retain(|range| !range.is_empty() && !is_reference(&text[range.clone()]));
-    found.sort_by_key(|range| range.start);
-    found.dedup_by(|next, last| {
-        let overlaps = next.start <= last.end;
-        if overlaps {
-            last.end = last.end.max(next.end);
-        }
-        overlaps
-    });
-    found
-}
-
-/// A question mark or a semicolon may begin a parameter, but only `&` ends its value.
-fn secret_parameters(url: &str) -> Vec<Range<usize>> {
-    let (mut found, mut at) = (Vec::new(), 0);
-    for pair in url.split('&') {
-        let end = at + pair.len();
-        for part in pair.split_inclusive(['?', ';']) {
-            if let Some((name, _)) = part.split_once('=').filter(|(name, value)| is_named_as_secret(name) || is_token(name, value)) {
-                found.push(at + name.len() + 1..end);
-                break;
-            }
-            at += part.len();
-        }
-        at = end + 1;
-    }
-    found
-}
-
-fn is_token(name: &str, value: &str) -> bool {
-    let is_plain_code = name.eq_ignore_ascii_case("code") && value.len() < MIN_CODE_BYTES;
-    !is_plain_code && !value.contains("${") && TOKEN_PARAMETERS.iter().any(|known| name.eq_ignore_ascii_case(known))
-}
-
-fn password_before_host(url: &str, is_jdbc: bool) -> Option<Range<usize>> {
-    let ends_authority = |c: char| c == '?' || c == '/' && !is_jdbc;
-    let user_start = if url.starts_with("${") { url.find('}')? } else { 0 };
-    let colon = user_start + url[user_start..].find(|c| c == ':' || ends_authority(c))?;
-    let rest = url[colon..].strip_prefix(':')?;
-    let after_digits = rest.trim_start_matches(|c: char| c.is_ascii_digit());
-    let has_login = rest.split(ends_authority).next().is_some_and(|authority| authority.contains('@'));
-    let is_port = after_digits.len() < rest.len() && after_digits.starts_with(['/', ',', '?', ';']);
-    let is_in_path = url[user_start..colon].contains('/');
-    // People do not always escape their passwords, so the last `@` counts.
-    rest.rfind('@').filter(|_| has_login || !is_port && !is_in_path).map(|length| colon + 1..colon + 1 + length)
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn urls_lose_their_passwords_and_nothing_else() {
-        for (url, shown) in [
-            ("mongodb://app:p@ss/w@a:27017,b:27017/db", "mongodb://app:[hidden]@a:27017,b:27017/db"),
-            ("http://a:one@x:9200,https://b:two@y", "http://a:[hidden]@x:9200,https://b:[hidden]@y"),
-            (
-                "jdbc:postgresql://db:5432/shop?user=a@b&password=x?y&ssl=true",
-                "jdbc:postgresql://db:5432/shop?user=a@b&password=[hidden]&ssl=true",
-            ),
-            ("jdbc:mysql://db/shop?Password=x", "jdbc:mysql://db/shop?Password=[hidden]"),
-            ("https://host/run?code=US&sig=0123456789abcdef&v=2", "https://host/run?code=US&sig=[hidden]&v=2"),
-            ("https://host/run?key=s3cret&v=2", "https://host/run?key=[hidden]&v=2"),
-            ("https://host/run?key=${customer.number}", "https://host/run?key=${customer.number}"),
-            ("https://host/run?access-key=0123456789abcdef", "https://host/run?access-key=[hidden]"),
-            ("https://host/run?auth=0123456789abcdef&accessKey=0123456789abcdef", "https://host/run?auth=[hidden]&accessKey=[hidden]"),
-            ("redis://:secret@cache", "redis://:[hidden]@cache"),
-            ("http://${env:USER}:${env:PASSWORD}@host", "http://${env:USER}:${env:PASSWORD}@host"),
-            ("http://host/a:b@c", "http://host/a:b@c"),
-            ("jdbc:mysql://db/${env:DB}?user=a@b", "jdbc:mysql://db/${env:DB}?user=a@b"),
-            ("http://host:80/a@b", "http://host:80/a@b"),
-            ("mongodb://a:1,b:2/db?appName=x@y", "mongodb://a:1,b:2/db?appName=x@y"),
-            ("mongodb://app:2024,x@a/db", "mongodb://app:[hidden]@a/db"),
-            ("jdbc:mysql://a/b:12/x@db/shop", "jdbc:mysql://a/b:[hidden]@db/shop"),
-            ("jdbc:mysql://db/shop?password=a;b://c&ssl", "jdbc:mysql://db/shop?password=[hidden]&ssl"),
-            ("jdbc:postgresql://app:a@db/shop?sslpassword=b@c", "jdbc:postgresql://app:[hidden]"),
-        ] {
-            assert_eq!(without_logins(url), shown);
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn any_text_can_be_hidden(text in "(://|[:@?&;/é1a]|password=|\\$\\{|\\}){0,24}") {
-            prop_assert!(text.contains("://") || without_logins(&text) == text);
-            prop_assert_eq!(without_logins(&text).is_empty(), text.is_empty());
         }
     }
 }

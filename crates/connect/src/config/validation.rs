@@ -11,6 +11,7 @@ use std::time::Duration;
 use ottla_budget::polled_aside;
 use ottla_connect_api::internal::{Factory, PluginFacts};
 use ottla_connect_api::{ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Properties, Result};
+use ottla_connect_rest::secrets::HIDDEN;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_name;
 
@@ -20,7 +21,7 @@ use super::connector_keys::{self, OF_TRANSFORMS, version};
 use super::infos::{ConfigInfos, Info};
 use super::layout::{CONVERTERS, MAX_ALIASES, Part, items, parts};
 use super::references::Resolved;
-use super::secrets::{HIDDEN, hide_secrets};
+use super::secrets::hide_secrets;
 use super::topic_creation::{self, TopicCreation};
 use super::worker::{Mode, WorkerConfig};
 use crate::plugins::{PLUGIN_VERSION, PluginType, Plugins, guarded};

@@ -6,16 +6,9 @@ use bytes::Bytes;
 use hyper::header::CONTENT_TYPE;
 use hyper::{Request, StatusCode};
 use ottla_service::routes::segments;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
 
 use super::error::{Refusal, Result};
-
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-
-/// Returns a name as one segment of a path.
-pub fn encoded(name: &str) -> String {
-    utf8_percent_encode(name, RESERVED).to_string()
-}
 
 fn decoded(text: &str) -> Result<String> {
     percent_decode_str(text).decode_utf8().map(Cow::into_owned).map_err(|_| Refusal::bad_request("The URL is not UTF-8"))

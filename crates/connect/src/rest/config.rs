@@ -11,6 +11,7 @@ use anyhow::{Context, anyhow, bail};
 use hyper::header::HeaderValue;
 use ottla_client::ClientKind;
 use ottla_connect_api::Properties;
+use ottla_connect_rest::DEFAULT_PORT;
 use ottla_security::internal::{jaas_section, read_text};
 use ottla_security::secret::Secret;
 use ottla_security::security_protocol::SecurityProtocol;
@@ -22,8 +23,6 @@ use ottla_wire::common::properties;
 use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use tracing::warn;
-
-pub const DEFAULT_PORT: u16 = 8083;
 
 const TLS_PREFIX: &str = "listeners.https.";
 const ADMIN_TLS_PREFIX: &str = "admin.listeners.https.";

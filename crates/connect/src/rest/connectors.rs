@@ -5,11 +5,12 @@
 use bytes::Bytes;
 use hyper::header::{HeaderValue, LOCATION};
 use hyper::{Response, StatusCode};
+use ottla_connect_rest::bodies::{self, NewConnector};
+use ottla_connect_rest::encoded;
 use ottla_service::caller::{AclOperation, Caller, Resource};
 use serde_json::{Map, Value, json};
 
-use super::bodies::{self, NewConnector};
-use super::call::{Call, encoded};
+use super::call::Call;
 use super::entities;
 use super::error::{Refusal, Result, empty, ok, with_json};
 use super::forward::{SIGNATURE, SIGNATURE_ALGORITHM};

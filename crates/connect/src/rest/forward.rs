@@ -7,10 +7,11 @@ use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT, WWW_AUTHENTICATE};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Response, StatusCode};
+use ottla_connect_rest::encoded;
 use ottla_security::internal::http_client::{HttpClient, HttpErrorKind};
 use ottla_service::routes::segments;
 
-use super::call::{Call, encoded};
+use super::call::Call;
 use super::error::{Refusal, Result, empty, message_of};
 use crate::herder::{LeaderCall, LeaderClient, LeaderRequest};
 

@@ -8,11 +8,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use hyper::{Response, StatusCode};
+use ottla_connect_rest::bodies;
 use ottla_service::loggers::{LEVELS, ROOT, loggers};
 use ottla_wire::common::clock::SystemClock;
 use serde_json::{Map, Value, json};
 
-use super::bodies;
 use super::call::Call;
 use super::error::{Refusal, Result, empty, ok};
 use crate::herder::Herder;

@@ -3,7 +3,6 @@
 //! Source: `RestServer`, `ConnectRestServer`, `MirrorRestServer`.
 
 mod api;
-mod bodies;
 mod call;
 mod config;
 mod connectors;
@@ -31,9 +30,6 @@ use tracing::warn;
 
 pub(crate) use self::api::{Backend, Scope};
 use self::api::{REQUEST_TIMEOUT, Rest};
-pub use self::bodies::NewConnector;
-pub use self::call::encoded;
-pub use self::config::DEFAULT_PORT;
 pub use self::config::is_rest_key;
 use self::config::{Endpoint, RestConfig};
 use self::forward::Peers;

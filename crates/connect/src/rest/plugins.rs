@@ -5,9 +5,9 @@
 use bytes::Bytes;
 use hyper::Response;
 use ottla_connect_api::internal::PluginFacts;
+use ottla_connect_rest::bodies;
 use serde_json::json;
 
-use super::bodies;
 use super::call::Call;
 use super::error::{Refusal, Result, ok};
 use crate::config::{self, WorkerConfig};

@@ -25,13 +25,6 @@ impl fmt::Display for TaskId {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TargetState {
-    Started,
-    Paused,
-    Stopped,
-}
-
 /// The states that a worker reports. `Unassigned` follows a stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RunState {

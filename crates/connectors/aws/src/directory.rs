@@ -10,8 +10,8 @@ use std::path::{Component, Path, PathBuf};
 use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_connect_api::{Config, ConfigDef, Context, Result};
-use ottla_connector_http::client::excerpt;
-use ottla_connector_http::keys::{Checked, problem, text};
+use ottla_connector_kit::client::excerpt;
+use ottla_connector_kit::keys::{Checked, problem, text};
 
 use crate::objects::{self, Content, Store, blocking};
 

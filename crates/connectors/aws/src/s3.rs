@@ -9,12 +9,12 @@ use bytes::Bytes;
 use hyper::Method;
 use md5::{Digest, Md5};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Context, Result};
-use ottla_connector_http::client::{Reply, excerpt};
-use ottla_connector_http::keys::{Checked, flag, lacking, number, problem, text};
-use ottla_connector_http::proxy::ProxyKeys;
-use ottla_connector_http::retries::Retries;
-use ottla_connector_http::tls_keys;
-use ottla_connector_http::url::escape;
+use ottla_connector_kit::client::{Reply, excerpt};
+use ottla_connector_kit::keys::{Checked, flag, lacking, number, problem, text};
+use ottla_connector_kit::proxy::ProxyKeys;
+use ottla_connector_kit::retries::Retries;
+use ottla_connector_kit::tls_keys;
+use ottla_connector_kit::url::escape;
 use ottla_security::internal::xml_text;
 
 use crate::objects::{self, Content, Store, blocking};

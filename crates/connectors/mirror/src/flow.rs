@@ -17,7 +17,7 @@ use crate::policy::Policy;
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Side {
+pub enum Side {
     Source,
     Target,
 }
@@ -36,9 +36,9 @@ impl Names {
     }
 }
 
-pub(crate) struct Flow {
-    pub(crate) config: Config,
-    pub(crate) policy: Policy,
+pub struct Flow {
+    pub config: Config,
+    pub policy: Policy,
     pub(crate) excluded_configs: Names,
     topics: [Names; 2],
     groups: [Names; 2],
@@ -47,7 +47,7 @@ pub(crate) struct Flow {
 }
 
 impl Flow {
-    pub(crate) fn new(config: &Config, worker: &Properties) -> Result<Flow> {
+    pub fn new(config: &Config, worker: &Properties) -> Result<Flow> {
         Flow::read(config, worker).map_err(|problem| ConnectError::config(problem.message))
     }
 
@@ -97,16 +97,16 @@ impl Flow {
         problems
     }
 
-    pub(crate) fn alias(&self, side: Side) -> &str {
+    pub fn alias(&self, side: Side) -> &str {
         self.config.string(if side == Side::Source { "source.cluster.alias" } else { "target.cluster.alias" })
     }
 
-    pub(crate) fn remote_topic(&self, topic: &str) -> String {
+    pub fn remote_topic(&self, topic: &str) -> String {
         self.policy.remote_topic(self.alias(Side::Source), topic)
     }
 
     /// Returns whether `topics` and `topics.exclude` select a topic.
-    pub(crate) fn selects_topic(&self, topic: &str) -> bool {
+    pub fn selects_topic(&self, topic: &str) -> bool {
         self.topics[0].has(topic) && !self.topics[1].has(topic)
     }
 
@@ -114,7 +114,7 @@ impl Flow {
         self.groups[0].has(group) && !self.groups[1].has(group)
     }
 
-    pub(crate) fn copies(&self, topic: &str) -> bool {
+    pub fn copies(&self, topic: &str) -> bool {
         let is_heartbeats = self.config.boolean("heartbeats.replication.enabled") && self.policy.is_heartbeats(topic);
         (is_heartbeats || self.selects_topic(topic))
             && !self.policy.is_internal(topic)
@@ -139,7 +139,7 @@ impl Flow {
     }
 
     /// Returns the properties that the user has given a client.
-    pub(crate) fn properties(&self, side: Side, kind: ClientKind) -> Properties {
+    pub fn properties(&self, side: Side, kind: ClientKind) -> Properties {
         let name = if side == Side::Source { "source" } else { "target" };
         let role = match kind {
             ClientKind::Admin => "admin",
@@ -160,7 +160,7 @@ impl Flow {
     }
 
     /// The user's properties replace `defaults`, and `fixed` replaces the user's.
-    pub(crate) fn client(&self, side: Side, kind: ClientKind, defaults: &[(&str, &str)], fixed: &[(&str, &str)]) -> Result<ClientConfig> {
+    pub fn client(&self, side: Side, kind: ClientKind, defaults: &[(&str, &str)], fixed: &[(&str, &str)]) -> Result<ClientConfig> {
         let mut properties = self.properties(side, kind);
         let name = self.config.originals().get("name").map_or("", String::as_str);
         let client_id = format!("{}->{}|{name}", self.alias(Side::Source), self.alias(Side::Target));
@@ -213,7 +213,7 @@ fn client_key(key: &str) -> Option<(&'static str, &str)> {
 }
 
 /// Returns why a key with the prefix of a client has no effect.
-pub(crate) fn why_unused(key: &str) -> Option<String> {
+pub fn why_unused(key: &str) -> Option<String> {
     let (prefix, rest) = client_key(key)?;
     let kind = match prefix.rsplit('.').nth(1) {
         _ if is_of_connection(rest) => return None,

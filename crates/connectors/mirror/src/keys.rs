@@ -7,11 +7,11 @@
 use ottla_connect_api::ConfigType::{Boolean, Class, Int, List, Long, Short, String as Text};
 use ottla_connect_api::{ConfigDef, ConfigKey, ConfigType};
 
-pub(crate) const SOURCE_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorSourceConnector";
-pub(crate) const CHECKPOINT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorCheckpointConnector";
-pub(crate) const HEARTBEAT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorHeartbeatConnector";
+pub const SOURCE_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorSourceConnector";
+pub const CHECKPOINT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorCheckpointConnector";
+pub const HEARTBEAT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorHeartbeatConnector";
 pub(crate) const IDENTITY_POLICY: &str = "org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
-pub(crate) const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
+pub const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 const DEFAULT_POLICY: &str = "org.apache.kafka.connect.mirror.DefaultReplicationPolicy";
 
 /// The beginnings of the keys of clients.
@@ -94,17 +94,17 @@ const KEYS: &[ConfigKey] = &[
     key("metric.names.formats", List, "legacy", "Only the default exists.").fixed(NO_JMX),
 ];
 
-pub(crate) fn definition() -> ConfigDef {
+pub fn definition() -> ConfigDef {
     CLIENT_PREFIXES.into_iter().fold(ConfigDef::new(KEYS), ConfigDef::with_prefix)
 }
 
 /// Returns whether a key is the connectors' own, and not a client's.
-pub(crate) fn is_own(key: &str) -> bool {
+pub fn is_own(key: &str) -> bool {
     KEYS.iter().any(|own| own.facts().name == key)
 }
 
 /// Returns whether a client's key says where a cluster is or how to log in, so that it suits each
 /// kind of client.
-pub(crate) fn is_of_connection(key: &str) -> bool {
+pub fn is_of_connection(key: &str) -> bool {
     ["bootstrap.servers", "security.protocol"].contains(&key) || key.starts_with("sasl.") || key.starts_with("ssl.")
 }

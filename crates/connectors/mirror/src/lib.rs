@@ -2,7 +2,7 @@
 //!
 //! The connectors `source`, `checkpoint` and `heartbeat` share their `keys`, from which each reads
 //! its `flow`. `policy` names the topics, `formats` has the records of the internal ones, and
-//! `runs` translates offsets. `maker` is the command that runs the flows of a file.
+//! `runs` translates offsets. `ottla mirror-maker` is in `crates/connect-start`.
 //!
 //! Invariant: a translated offset is never after the copy of a record that the group has yet to
 //! read.
@@ -12,19 +12,16 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
 mod checkpoint;
-mod flow;
+pub mod flow;
 mod formats;
 mod heartbeat;
-mod keys;
-mod maker;
-mod policy;
+pub mod keys;
+pub mod policy;
 mod runs;
 mod source;
 mod topics;
 
 use ottla_connect_api::Plugin;
-
-pub use self::maker::{command, main};
 
 pub fn plugins() -> Vec<Plugin> {
     vec![

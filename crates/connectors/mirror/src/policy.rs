@@ -7,10 +7,10 @@ use ottla_connect_api::Config;
 
 use crate::keys::IDENTITY_POLICY;
 
-pub(crate) const HEARTBEATS: &str = "heartbeats";
+pub const HEARTBEATS: &str = "heartbeats";
 
-pub(crate) struct Policy {
-    pub(crate) is_identity: bool,
+pub struct Policy {
+    pub is_identity: bool,
     separator: String,
     internal_separator: String,
 }

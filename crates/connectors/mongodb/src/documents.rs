@@ -2,8 +2,8 @@
 
 use mongodb::bson::spec::BinarySubtype;
 use mongodb::bson::{Binary, Bson, DateTime, Document};
-use ottla_connect_api::internal::exact_text;
 use ottla_connect_api::{ConnectError, Result, Value};
+use ottla_data::java_text::exact_text;
 use serde_json::{Value as Json, json};
 
 /// MongoDB stores no deeper document.

@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use ottla_connect_api::internal::exact_text;
 use ottla_connect_api::{ConnectError, Data, Record, Result, Value};
-use ottla_connect_converters::json::{Style, read_plain, write_plain};
+use ottla_data::java_text::exact_text;
+use ottla_data::json::{Style, read_plain, write_plain};
 use redis::{Cmd, cmd};
 
 use crate::config::{Kind, Layout, MAX_TTL};

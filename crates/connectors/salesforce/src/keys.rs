@@ -2,9 +2,9 @@
 
 use jiff::civil::Date;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};
-use ottla_connector_http::keys::{Checked, choice, flag, lacking, number, problem, secret, text, with_confluent_keys};
-use ottla_connector_http::proxy::ProxyKeys;
-use ottla_connector_http::tls_keys;
+use ottla_connector_kit::keys::{Checked, choice, flag, lacking, number, problem, secret, text, with_confluent_keys};
+use ottla_connector_kit::proxy::ProxyKeys;
+use ottla_connector_kit::tls_keys;
 use ottla_wire::common::topic_name;
 
 const KEYS: &[ConfigKey] = &[

@@ -16,7 +16,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Result};
 use ottla_connect_api::{SourceBatch, SourceConnector, SourceTask};
-use ottla_connector_http::keys::refusal;
+use ottla_connector_kit::keys::refusal;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

@@ -4,8 +4,8 @@ use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use ottla_connect_api::{ConnectError, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
-use ottla_connector_http::client::excerpt;
-use ottla_connector_http::url::escape;
+use ottla_connector_kit::client::excerpt;
+use ottla_connector_kit::url::escape;
 use serde_json::Value as Json;
 
 use crate::keys::is_name;

@@ -10,9 +10,9 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{Config, ConnectError, Context, Data, ErrorKind, Offsets, Record, Result, Schema, SourceBatch, Type, Value};
-use ottla_connector_http::client::Reply;
-use ottla_connector_http::retries::Retries;
-use ottla_connector_http::url::escape;
+use ottla_connector_kit::client::Reply;
+use ottla_connector_kit::retries::Retries;
+use ottla_connector_kit::url::escape;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -44,7 +44,7 @@ impl Reader {
         let since = config.optional("salesforce.since").and_then(|day| day.parse::<Date>().ok()?.to_zoned(TimeZone::UTC).ok());
         let stored = offsets.get(&position::partition(config.string("salesforce.object"))).map(Position::of_offset).transpose()?;
         let position = stored.or(since.map(|day| Position { time: day.timestamp(), id: None }));
-        let topic = keys::topic(config).map_err(ottla_connector_http::keys::refusal)?.into();
+        let topic = keys::topic(config).map_err(ottla_connector_kit::keys::refusal)?.into();
         let mut reader = Reader { session, config: config.clone(), context, topic, object: None, position };
         let reply = reader.get_once(&reader.describe_path()).await?;
         if !is_at_limit(&reply) {

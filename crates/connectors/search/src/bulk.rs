@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use hyper::Method;
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_http::client::{excerpt, is_passing};
+use ottla_connector_kit::client::{excerpt, is_passing};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, explain, refusal};

@@ -8,11 +8,11 @@ use flate2::write::GzEncoder;
 use hyper::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method};
 use ottla_connect_api::{Config, ConnectError, Context, Result};
-use ottla_connector_http::client::{Client, Reply, basic, is_passing};
-use ottla_connector_http::keys::{Checked, problem};
-use ottla_connector_http::retries::Retries;
-use ottla_connector_http::tls::client_tls;
-use ottla_connector_http::url;
+use ottla_connector_kit::client::{Client, Reply, basic, is_passing};
+use ottla_connector_kit::keys::{Checked, problem};
+use ottla_connector_kit::retries::Retries;
+use ottla_connector_kit::tls::client_tls;
+use ottla_connector_kit::url;
 use serde_json::Value;
 
 use crate::keys::PROXY;

@@ -2,8 +2,8 @@
 
 use hyper::Method;
 use ottla_connect_api::{ConnectError, Result, Schema, Type};
-use ottla_connector_http::client::excerpt;
-use ottla_connector_http::url::escape;
+use ottla_connector_kit::client::excerpt;
+use ottla_connector_kit::url::escape;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, refusal};

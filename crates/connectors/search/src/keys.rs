@@ -1,9 +1,9 @@
 //! The keys of Confluent's Elasticsearch sink and of Aiven's OpenSearch sink.
 
 use ottla_connect_api::{ConfigDef, ConfigKey};
-use ottla_connector_http::keys::{choice, flag, lacking, list, number, secret, text};
-use ottla_connector_http::proxy::ProxyKeys;
-use ottla_connector_http::tls_keys;
+use ottla_connector_kit::keys::{choice, flag, lacking, list, number, secret, text};
+use ottla_connector_kit::proxy::ProxyKeys;
+use ottla_connector_kit::tls_keys;
 
 const NULL_VALUES: &str = "What a record without a value does.";
 const WRITE_METHOD: &str = "Whether a record replaces its document, or is merged into it.";

@@ -18,7 +18,7 @@ mod task;
 
 use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigProblem, Connector, Context, Plugin, Properties, Result, SinkConnector, SinkTask};
-use ottla_connector_http::keys::refusal;
+use ottla_connector_kit::keys::refusal;
 
 use crate::cluster::Cluster;
 use crate::settings::{Original, Settings};

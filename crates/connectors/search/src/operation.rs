@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use ottla_connect_api::{ConnectError, Data, Origin, Record, Result, SinkRecord, Value};
-use ottla_connector_http::bad_records::{misshapen, null_value};
-use ottla_connector_http::json;
+use ottla_connector_kit::bad_records::{misshapen, null_value};
+use ottla_connector_kit::json;
 
 use crate::mapping::{DAY_MS, needs_reshaping, reshaped};
 use crate::settings::{Ids, Settings, TIMESTAMP, Time};

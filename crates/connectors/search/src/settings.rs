@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use ottla_connect_api::Config;
-use ottla_connector_http::bad_records::OnBadRecord;
-use ottla_connector_http::keys::{Checked, problem};
+use ottla_connector_kit::bad_records::OnBadRecord;
+use ottla_connector_kit::keys::{Checked, problem};
 
 pub(crate) const TIMESTAMP: &str = "@timestamp";
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use hyper::Method;
 use ottla_connect_api::{ConnectError, ErrorKind, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
-use ottla_connector_http::client::excerpt;
+use ottla_connector_kit::client::excerpt;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 

@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use clap::Command;
+use ottla_java::time::zoned::DateFormat;
 
 use crate::args::{self, Options, connection_args, file, flag, optional_value, value};
 use crate::client::{ClientConfig, ClientKind};
 use crate::connect::{self, ConnectError};
 use crate::consumer_perf_test::options::{DATE_FORMAT, REPORTING_INTERVAL_MS, TIMEOUT_MS, one_of};
-use crate::date_format::DateFormat;
 use crate::exit::{Failure, Usage};
 use crate::session::Session;
 

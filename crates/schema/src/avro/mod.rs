@@ -37,6 +37,7 @@ mod text;
 mod types;
 mod union;
 mod validate;
+pub mod varint;
 
 use std::any::Any;
 use std::sync::Arc;

@@ -6,12 +6,12 @@
 
 use std::ops::Range;
 
+use ottla_schema::avro::varint::{read_long, write_long};
 use ottla_schema::limits;
 use serde_json::Value;
 
 use super::types::{Fields, Name, Type, TypeId, Types, Unit};
 use crate::error::{Result, invalid_record};
-use crate::wire::{read_long, write_long};
 
 /// A record may have this many values, and [`VALUES_PER_BYTE`] more for each of its bytes.
 const FREE_VALUES: usize = 1_000_000;

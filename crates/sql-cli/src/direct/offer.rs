@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use ottla_client::ConsumerRecord;
-use ottla_connect_converters::json::syntax::{Node, Parser};
+use ottla_data::json::syntax::{Node, Parser};
 use ottla_sql::Source;
 use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, guess, infer};
 use ottla_sql_language::ast::SourceKind;

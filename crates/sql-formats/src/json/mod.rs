@@ -5,7 +5,7 @@ mod write;
 
 use std::sync::Arc;
 
-use ottla_connect_converters::json::syntax::{Node, Parser, text_of};
+use ottla_data::json::syntax::{Node, Parser, text_of};
 use ottla_sql_language::{Column, Field, Row, Value};
 
 use self::read::Reader;

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::fmt::{self, Display, Write};
 
 use indexmap::IndexMap;
-use ottla_connect_converters::decimal::long_value;
-use ottla_connect_converters::json::syntax::Node;
+use ottla_data::json::syntax::Node;
+use ottla_java::decimal::long_value;
 use ottla_sql_language::{Entries, Field, SqlType, Value};
 use ottla_wire::internal::java::number::parse_double;
 

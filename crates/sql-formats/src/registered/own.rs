@@ -1,7 +1,7 @@
 //! The schemas that SQL makes for its own columns.
 
-use ottla_connect_api::{Field, Schema, Type};
-use ottla_connect_converters::direct::{self, Options};
+use ottla_data::registry::{self, Options};
+use ottla_data::{Field, Schema, Type};
 use ottla_schema::{SchemaType, Strictness};
 use ottla_serdes::internal::SchemaText;
 use ottla_sql_language::{Column, SqlError, SqlResult, SqlType};
@@ -121,7 +121,7 @@ pub(crate) fn own_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResult<Sch
             schema
         }
     };
-    let text = direct::text(schema_type, &schema, options_of(spec));
+    let text = registry::text(schema_type, Some(&schema), options_of(spec));
     // Connect's advice is about a setting that SQL does not have.
     let text = text.map_err(|error| refused(&error.to_string().trim_end_matches(", or set the converter's scrub.invalid.names")))?;
     let parsed = ottla_schema::parse(schema_type, &text, &[], Strictness::New).map_err(|error| refused(&error))?;

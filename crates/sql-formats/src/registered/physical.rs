@@ -1,8 +1,8 @@
 //! A registered schema, ready to read and write Connect's values.
 
 use bytes::Bytes;
-use ottla_connect_api::{SchemaRef, Value};
-use ottla_connect_converters::direct::{self, Options, Plan};
+use ottla_data::registry::{self, Options, Plan};
+use ottla_data::{SchemaRef, Value};
 use ottla_schema::protobuf::outline::{has_message, message_name};
 use ottla_schema::{CodecOptions, SchemaType, limits};
 use ottla_serdes::internal::{Frame, Framed};
@@ -45,7 +45,7 @@ impl Physical {
     }
 
     fn of(stored: &StoredSchema, parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<Physical, RecordError> {
-        let plan = direct::plan(parsed, &stored.dependencies, path, options).map_err(|error| unusable(stored, error))?;
+        let plan = registry::plan(parsed, &stored.dependencies, path, options).map_err(|error| unusable(stored, error))?;
         Ok(Physical { plan, prefix: Frame::in_front(stored.id, path).prefix })
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use ottla_connect_api::{Logical, Schema, Type, Value as Connect};
+use ottla_data::{Logical, Schema, Type, Value as Connect};
 use ottla_sql_language::{Entries, Field, SqlType, Value};
 
 use crate::decimals;
@@ -44,7 +44,7 @@ impl Reading {
             (SqlType::Struct(fields), Type::Struct(members)) => {
                 let name = |field: &Field| if is_own_avro { field.name.replace('.', "_") } else { field.name.to_string() };
                 let places: HashMap<String, usize> = fields.iter().enumerate().map(|(place, field)| (name(field), place)).collect();
-                let member = |member: &ottla_connect_api::Field| {
+                let member = |member: &ottla_data::Field| {
                     let place = *places.get(&member.name).or_else(|| places.get(&member.name.to_uppercase()))?;
                     let path = format!("{path}->{}", fields[place].name);
                     Some((place, Reading::new(&fields[place].sql_type, &member.schema, is_own_avro, &path)))

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use ottla_connect_api::{SchemaRef, Struct, Type, Value as Connect};
+use ottla_data::{SchemaRef, Struct, Type, Value as Connect};
 use ottla_sql_language::{SqlType, Value};
 
 use crate::decimals;

@@ -1,6 +1,6 @@
 //! The functions on dates and times. Where a call names no zone it works in UTC, on every server.
 
-use ottla_connect_api::internal::DateFormat;
+use ottla_java::time::simple::DateFormat;
 use ottla_sql_language::Value;
 
 use crate::arguments::Arguments;

@@ -1,12 +1,12 @@
 //! Days since 1970, and their years, months and weeks.
 
-pub(crate) use ottla_connect_api::internal::DAY_MS;
+pub(crate) use ottla_java::time::simple::DAY_MS;
 
 pub(crate) const MAX_YEAR: i64 = 999_999_999;
 
 /// Returns the year, month and day.
 pub(crate) fn civil(days: i64) -> (i64, i64, i64) {
-    ottla_connect_api::internal::civil(days, false)
+    ottla_java::time::simple::civil(days, false)
 }
 
 /// The sums count years from March, so that a leap day is last.

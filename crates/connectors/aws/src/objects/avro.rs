@@ -9,8 +9,8 @@ use flate2::write::DeflateEncoder;
 use flate2::{Compression, Crc};
 use md5::{Digest, Md5};
 use ottla_connect_api::{ConnectError, Result, Value};
-use ottla_connect_converters::AvroWriter;
-use ottla_serdes::internal::write_long;
+use ottla_data::registry::AvroWriter;
+use ottla_schema::avro::varint::write_long;
 
 use super::store::Content;
 

@@ -3,9 +3,9 @@
 use flate2::Compression;
 use flate2::read::{GzDecoder, GzEncoder};
 use ottla_connect_api::{Config, ConnectError, Data, Result, SchemaRef, Value};
-use ottla_connect_converters::AvroWriter;
-use ottla_connector_http::json;
-use ottla_connector_http::keys::{Checked, problem};
+use ottla_connector_kit::json;
+use ottla_connector_kit::keys::{Checked, problem};
+use ottla_data::registry::AvroWriter;
 
 use super::avro;
 use super::layout::simple_name;

@@ -8,9 +8,9 @@ use std::fmt::Write;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{Config, ConnectError, Data, Result, SinkRecord, TopicPartition, Value};
-use ottla_connector_http::bad_records::{misshapen, missing_field};
-use ottla_connector_http::keys::{Checked, problem};
-use ottla_wire::internal::java::date_format::DateFormat;
+use ottla_connector_kit::bad_records::{misshapen, missing_field};
+use ottla_connector_kit::keys::{Checked, problem};
+use ottla_java::time::zoned::DateFormat;
 
 /// What file systems allow.
 const MAX_SEGMENT_BYTES: usize = 255;

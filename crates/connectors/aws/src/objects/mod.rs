@@ -11,7 +11,7 @@ mod tests;
 
 use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigKey, ConfigProblem, ConfigType, Connector, Context, Properties, Result, SinkConnector, SinkTask};
-use ottla_connector_http::keys::{Checked, choice, flag, lacking, list, number, refusal, text};
+use ottla_connector_kit::keys::{Checked, choice, flag, lacking, list, number, refusal, text};
 
 use self::format::Format;
 use self::layout::Layout;

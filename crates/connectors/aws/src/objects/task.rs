@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use jiff::Timestamp;
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
-use ottla_connector_http::bad_records::{OnBadRecord, Stops, null_value};
-use ottla_connector_http::time_slice;
+use ottla_connector_kit::bad_records::{OnBadRecord, Stops, null_value};
+use ottla_connector_kit::time_slice;
 
 use super::format::{Format, is_same_schema};
 use super::layout::Layout;

@@ -9,16 +9,16 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, StatusCode};
-use ottla_connect_api::internal::exact_text;
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties, Result, Value};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
+use ottla_connector_kit::bad_records::{null_value, place};
+use ottla_connector_kit::batches::{BatchLimits, BatchTask, Item, Receiver};
+use ottla_connector_kit::client::{Reply, is_passing};
+use ottla_connector_kit::keys::{Checked, refusal};
+use ottla_connector_kit::time_slice;
+use ottla_data::java_text::exact_text;
 
 use self::settings::{Format, Settings};
-use crate::bad_records::{null_value, place};
-use crate::batches::{BatchLimits, BatchTask, Item, Receiver};
-use crate::client::{Reply, is_passing};
-use crate::keys::{Checked, refusal};
-use crate::time_slice;
 
 /// A batch ends at this size, even if it could take more records.
 const MAX_BATCH_BYTES: usize = 16 << 20;
@@ -116,7 +116,7 @@ impl Receiver for Endpoint {
             (value @ Value::String(_), Format::TextOrJson) | (value, Format::Text) => Some(exact_text(value).into_bytes()),
             _ => {
                 let mut json = Vec::new();
-                crate::json::write(&record.value, settings.has_numeric_decimals, &mut json)?;
+                ottla_connector_kit::json::write(&record.value, settings.has_numeric_decimals, &mut json)?;
                 Some(json)
             }
         };

@@ -5,11 +5,10 @@ use std::time::Duration;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method};
 use ottla_connect_api::{Config, ConnectError, Result};
+use ottla_connector_kit::client::{Client, basic, bearer};
+use ottla_connector_kit::keys::{Checked, problem};
+use ottla_connector_kit::url;
 use tokio::time::Instant;
-
-use crate::client::{Client, basic, bearer};
-use crate::keys::{Checked, problem};
-use crate::url;
 
 /// The names that a connector gives to the keys on which the originals disagree.
 pub(super) struct OauthKeys {

@@ -6,15 +6,15 @@ use std::time::Duration;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};
+use ottla_connector_kit::bad_records::OnBadRecord;
+use ottla_connector_kit::client::{Client, basic};
+use ottla_connector_kit::keys::{Checked, choice, flag, lacking, number, problem, secret, text, with_confluent_keys};
+use ottla_connector_kit::proxy::ProxyKeys;
+use ottla_connector_kit::retries::Retries;
+use ottla_connector_kit::tls::client_tls;
 
 use super::oauth::{Oauth, OauthKeys};
 use super::template::Template;
-use crate::bad_records::OnBadRecord;
-use crate::client::{Client, basic};
-use crate::keys::{Checked, choice, flag, lacking, number, problem, secret, text, with_confluent_keys};
-use crate::proxy::ProxyKeys;
-use crate::retries::Retries;
-use crate::tls::client_tls;
 
 const SHARED: &[ConfigKey] = &[
     text("batch.prefix", "The text before the records of a batch."),
@@ -78,7 +78,9 @@ const PROXY: ProxyKeys =
     ProxyKeys { address: "http.proxy.host", port: Some("http.proxy.port"), user: "http.proxy.user", password: "http.proxy.password" };
 
 pub(super) fn confluent_keys() -> ConfigDef {
-    with_confluent_keys(ConfigDef::new(CONFLUENT).with_keys(&PROXY.keys()).with_keys(SHARED).with_keys(crate::tls_keys!("https.")))
+    with_confluent_keys(
+        ConfigDef::new(CONFLUENT).with_keys(&PROXY.keys()).with_keys(SHARED).with_keys(ottla_connector_kit::tls_keys!("https.")),
+    )
 }
 
 pub(super) fn aiven_keys() -> ConfigDef {

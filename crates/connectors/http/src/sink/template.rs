@@ -1,10 +1,9 @@
 //! Texts with `${topic}`, `${key}` and `${FIELD}`, which each record fills in.
 
-use ottla_connect_api::internal::exact_text;
 use ottla_connect_api::{ConnectError, Record, Result, Value};
-
-use crate::bad_records::{misshapen, missing_field};
-use crate::url;
+use ottla_connector_kit::bad_records::{misshapen, missing_field};
+use ottla_connector_kit::url;
+use ottla_data::java_text::exact_text;
 
 /// A text, then a variable, and so on. The last part is a text.
 pub(super) struct Template(Vec<String>);

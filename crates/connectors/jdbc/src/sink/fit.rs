@@ -9,8 +9,8 @@ use bigdecimal::{BigDecimal, ToPrimitive};
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
-use ottla_connect_api::internal::exact_text;
 use ottla_connect_api::{Schema, Type, Value};
+use ottla_data::java_text::exact_text;
 
 use super::datum::Datum;
 use crate::dialect::Dialect;

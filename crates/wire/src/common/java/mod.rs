@@ -1,7 +1,7 @@
-//! What Kafka's output, configs and placements inherit from Java's library: the texts of numbers
-//! and times, regular expressions, the hashes of strings, and the order of hash maps.
+//! What Kafka's output, configs and placements inherit from Java's library: the texts of numbers,
+//! regular expressions, the hashes of strings, and the order of hash maps. What only formats and
+//! tools need of Java is in `crates/java`.
 
-pub mod date_format;
 pub mod hash;
 pub mod number;
 pub mod regex;

@@ -1,0 +1,156 @@
+//! `JsonConverter`: JSON, alone or in an envelope with its schema.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use ottla_connect_api::{Bytes, Config, ConfigKey, ConfigType, ConnectError, Data, HeaderConverter, Importance, Result, SchemaRef};
+use ottla_data::json::syntax::{Node, Parser, text_of};
+use ottla_data::json::{Decimals, Reader, Style, Times, schemas};
+
+use crate::schema_cache::SchemaCache;
+
+pub(crate) const KEYS: &[ConfigKey] = &[
+    ConfigKey::new("schemas.enable", ConfigType::Boolean, "Whether each key or value is in an envelope with its schema.")
+        .default("true")
+        .importance(Importance::High),
+    ConfigKey::new("schemas.cache.size", ConfigType::Int, "The most schemas that the converter remembers.")
+        .default("1000")
+        .importance(Importance::High),
+    ConfigKey::new("schema.content", ConfigType::String, "The schema of all records that a sink reads. They then have no envelope.")
+        .importance(Importance::High),
+    ConfigKey::new("decimal.format", ConfigType::String, "How decimals are written: BASE64 or NUMERIC. Both are read.")
+        .default("BASE64")
+        .one_of(&["BASE64", "NUMERIC"])
+        .importance(Importance::Low),
+    ConfigKey::new("replace.null.with.default", ConfigType::Boolean, "Whether a null becomes the default of its field.")
+        .default("true")
+        .importance(Importance::Low),
+];
+
+/// The most text of schemas that a converter remembers having read.
+const MAX_CACHED_BYTES: usize = 32 << 20;
+const NO_ENVELOPE: &str = "JsonConverter with schemas.enable requires \"schema\" and \"payload\" fields and may not contain additional \
+    fields. If you are trying to deserialize plain JSON data, set schemas.enable=false in your converter configuration.";
+
+pub(crate) struct JsonConverter {
+    has_schemas: bool,
+    content: Option<SchemaRef>,
+    style: Style,
+    /// The text of an envelope up to its payload.
+    written: SchemaCache<Vec<u8>>,
+    read: HashMap<Arc<str>, SchemaRef>,
+    read_bytes: usize,
+    cache_size: usize,
+    /// Most records repeat the schema of the one before, which a comparison finds without parsing.
+    last_read: Option<(Arc<str>, SchemaRef)>,
+    last_payload_bytes: usize,
+}
+
+impl JsonConverter {
+    pub(crate) fn new(config: &Config) -> Result<JsonConverter> {
+        let decimals = if config.string("decimal.format") == "NUMERIC" { Decimals::Numeric } else { Decimals::Base64 };
+        let cache_size = config.count("schemas.cache.size");
+        let mut converter = JsonConverter {
+            has_schemas: config.boolean("schemas.enable"),
+            content: None,
+            style: Style { decimals, times: Times::Numeric, replace_null_with_default: config.boolean("replace.null.with.default") },
+            written: SchemaCache::new(cache_size),
+            read: HashMap::new(),
+            read_bytes: 0,
+            cache_size,
+            last_read: None,
+            last_payload_bytes: 0,
+        };
+        if let Some(text) = config.optional("schema.content") {
+            let invalid =
+                |error| ConnectError::config(format!("Failed to parse schema in converter config due to serialization error: {error}"));
+            converter.content = converter.schema(text).map_err(invalid)?;
+        }
+        Ok(converter)
+    }
+
+    fn schema(&mut self, text: &str) -> Result<Option<SchemaRef>> {
+        if let Some((text, schema)) = self.read.get_key_value(text) {
+            self.last_read = Some((text.clone(), schema.clone()));
+            return Ok(Some(schema.clone()));
+        }
+        let schema = match Parser::new(text).document().map_err(not_json)? {
+            Node::Null => return Ok(None),
+            node => schemas::read(&node, &mut Reader::new(self.style.replace_null_with_default))?,
+        };
+        if self.read.len() >= self.cache_size || self.read_bytes > MAX_CACHED_BYTES {
+            self.read.clear();
+            self.read_bytes = 0;
+        }
+        self.read_bytes += text.len();
+        self.read.insert(text.into(), schema.clone());
+        Ok(Some(schema))
+    }
+
+    fn envelope<'a>(&mut self, text: &'a str) -> Result<(Option<SchemaRef>, Node<'a>)> {
+        let mut parser = Parser::new(text);
+        let (mut schema, mut payload) = (None, None);
+        let mut is_closed = !parser.eat(b'{') || parser.eat(b'}');
+        while !is_closed {
+            match &*parser.name().map_err(not_json)? {
+                "payload" => payload = Some(parser.value(0).map_err(not_json)?),
+                "schema" => {
+                    schema = Some(match &self.last_read {
+                        Some((text, schema)) if parser.eat_text(text) => Ok(Some(schema.clone())),
+                        _ => self.schema(parser.skip().map_err(not_json)?),
+                    });
+                }
+                _ => {
+                    payload = None;
+                    break;
+                }
+            }
+            is_closed = parser.closes(b'}').map_err(not_json)?;
+        }
+        if let (Some(schema), Some(payload)) = (schema, payload) {
+            return Ok((schema?, payload));
+        }
+        // The advice about envelopes would mislead if the text is not JSON at all.
+        Parser::new(text).document().map_err(not_json)?;
+        Err(ConnectError::data(NO_ENVELOPE))
+    }
+}
+
+fn not_json(error: ConnectError) -> ConnectError {
+    error.context("Converting byte[] to Kafka Connect data failed due to serialization error")
+}
+
+impl HeaderConverter for JsonConverter {
+    fn encode(&mut self, data: &Data) -> Result<Option<Bytes>> {
+        let style = self.style;
+        let head: &[u8] = match &data.schema {
+            None if data.value.is_null() => return Ok(None),
+            _ if !self.has_schemas => b"",
+            None => b"{\"schema\":null,\"payload\":",
+            Some(schema) => self.written.get(schema, || {
+                let mut head = b"{\"schema\":".to_vec();
+                schemas::write(&mut head, schema, None, style)?;
+                head.extend_from_slice(b",\"payload\":");
+                Ok(head)
+            })?,
+        };
+        let mut out = Vec::with_capacity(head.len() + self.last_payload_bytes.min(4096) + 32);
+        out.extend_from_slice(head);
+        style.write(&mut out, data.schema.as_deref(), &data.value)?;
+        self.last_payload_bytes = out.len() - head.len();
+        out.extend(self.has_schemas.then_some(b'}'));
+        Ok(Some(out.into()))
+    }
+
+    fn decode(&mut self, bytes: Option<&Bytes>) -> Result<Data> {
+        let Some(bytes) = bytes else { return Ok(Data::default()) };
+        let text = text_of(bytes).map_err(not_json)?;
+        let (schema, node) = if self.has_schemas && self.content.is_none() {
+            self.envelope(&text)?
+        } else {
+            (self.content.clone().filter(|_| self.has_schemas), Parser::new(&text).document().map_err(not_json)?)
+        };
+        let value = Reader::new(self.style.replace_null_with_default).read(schema.as_ref(), &node)?;
+        Ok(Data { schema, value })
+    }
+}

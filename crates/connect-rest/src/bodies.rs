@@ -1,0 +1,213 @@
+//! Reads the JSON of requests, and of the files that describe a connector.
+//!
+//! Invariant: an error names keys and places, never a value, which may be a secret.
+//!
+//! Source: `CreateConnectorRequest`, `ConnectorOffsets`, `ConnectStandalone`.
+
+use std::collections::BTreeMap;
+
+use ottla_connect_api::{JsonMap, Properties};
+use ottla_wire::common::{properties, text};
+use ottla_wire::internal::java::trim;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+/// A config in which `null` is a value.
+pub type Patch = BTreeMap<String, Option<String>>;
+
+type Fields<'a> = BTreeMap<String, &'a RawValue>;
+
+fn fields<'a>(json: &'a [u8], what: &str) -> Result<Fields<'a>, String> {
+    let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
+    serde_json::from_slice(json).map_err(|error| match error.is_data() {
+        true => format!("{what} must be a JSON object"),
+        false => format!("{what} is not valid JSON: {error}"),
+    })
+}
+
+/// Returns a string, or a number or boolean as it was written, as Jackson does.
+fn scalar(key: &str, value: &RawValue) -> Result<Option<String>, String> {
+    match value.get() {
+        "null" => Ok(None),
+        text if text.starts_with('"') => serde_json::from_str(text).map_err(|error| format!("The value of {key} is invalid: {error}")),
+        text if text.starts_with('[') => Err(format!("The value of {key} is an array; write its items in one string, with commas")),
+        _ if key == "config" && value.get().starts_with('{') => {
+            Err("This request takes the config itself, not an object with the keys name and config".to_owned())
+        }
+        text if text.starts_with('{') => Err(format!("The value of {key} is an object; it must be a string")),
+        text => Ok(Some(text.to_owned())),
+    }
+}
+
+pub fn patch(json: &[u8]) -> Result<Patch, String> {
+    let mut patch = Patch::new();
+    for (key, value) in fields(json, "The config")? {
+        let value = scalar(&key, value)?;
+        patch.insert(key, value);
+    }
+    Ok(patch)
+}
+
+pub fn config(json: &[u8]) -> Result<Properties, String> {
+    let mut config = Properties::new();
+    for (key, value) in patch(json)? {
+        let value = value.ok_or_else(|| format!("Null value can not be supplied as the configuration value. Remove {key}."))?;
+        config.insert(key, value);
+    }
+    Ok(config)
+}
+
+/// Adds the key `name` to a config, unless it contradicts the one there.
+pub fn named(name: &str, mut config: Properties) -> Result<Properties, String> {
+    match config.insert("name".to_owned(), name.to_owned()) {
+        Some(own) if own != name => Err(format!("Connector name configuration ({own}) doesn't match connector name in the URL ({name})")),
+        _ => Ok(config),
+    }
+}
+
+/// The state that a user wants a connector to have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TargetState {
+    Started,
+    Paused,
+    Stopped,
+}
+
+/// A connector that is to be created.
+#[derive(Clone)]
+pub struct NewConnector {
+    pub name: String,
+    /// It has the key `name`.
+    pub config: Properties,
+    pub initial_state: Option<TargetState>,
+}
+
+impl NewConnector {
+    /// Reads the body of `POST /connectors`. `others` are further keys that it may have.
+    pub fn of_request(json: &[u8], others: &[&str]) -> Result<NewConnector, String> {
+        let mut fields = fields(json, "The body")?;
+        let mut text = |key: &str| fields.remove(key).map_or(Ok(None), |value| scalar(key, value));
+        let name = trim(&text("name")?.unwrap_or_default()).to_owned();
+        let initial_state = match text("initial_state")?.map(|state| state.to_ascii_uppercase()).as_deref() {
+            None => None,
+            Some("RUNNING") => Some(TargetState::Started),
+            Some("PAUSED") => Some(TargetState::Paused),
+            Some("STOPPED") => Some(TargetState::Stopped),
+            Some(_) => return Err("initial_state takes RUNNING, PAUSED or STOPPED".to_owned()),
+        };
+        let given = fields.remove("config").ok_or(r#"The key config is missing: send {"name":NAME,"config":{…}}"#)?;
+        if let Some(key) = fields.keys().find(|key| !others.contains(&key.as_str())) {
+            return Err(format!("Unrecognized field \"{key}\": there are name, config and initial_state"));
+        }
+        Ok(NewConnector { config: named(&name, config(given.get().as_bytes())?)?, name, initial_state })
+    }
+
+    /// Reads a file of properties, a JSON object of them, the body of `POST /connectors`, or the
+    /// response to `GET /connectors/NAME`. Also returns warnings about its lines.
+    pub fn of_file(bytes: &[u8]) -> Result<(NewConnector, Vec<String>), String> {
+        let content = text::decode(bytes);
+        let (config, warnings) = if content.trim_start().starts_with(['{', '[']) {
+            if fields(content.as_bytes(), "It")?.get("config").is_some_and(|config| config.get().starts_with('{')) {
+                let connector = NewConnector::of_request(content.as_bytes(), &["tasks", "type"])?;
+                return if connector.name.is_empty() { Err(NO_NAME.to_owned()) } else { Ok((connector, Vec::new())) };
+            }
+            (config(content.as_bytes())?, Vec::new())
+        } else {
+            let file = properties::read(bytes).map_err(|error| error.to_string())?;
+            (file.properties, file.warnings.iter().map(ToString::to_string).collect())
+        };
+        let name = config.get("name").map(|name| trim(name).to_owned()).filter(|name| !name.is_empty()).ok_or(NO_NAME)?;
+        let mut connector = NewConnector { name, config, initial_state: None };
+        connector.config.insert("name".to_owned(), connector.name.clone());
+        Ok((connector, warnings))
+    }
+
+    /// Returns the body of `POST /connectors`.
+    pub fn to_json(&self) -> Value {
+        let mut body = json!({"name": self.name, "config": self.config});
+        if let Some(state) = self.initial_state {
+            body["initial_state"] = json!(match state {
+                TargetState::Started => "RUNNING",
+                TargetState::Paused => "PAUSED",
+                TargetState::Stopped => "STOPPED",
+            });
+        }
+        body
+    }
+}
+
+const NO_NAME: &str = "It lacks the key name, which names the connector";
+
+/// Reads the body of `PATCH /connectors/NAME/offsets`.
+///
+/// Differs: in Java a missing or misspelt `offset` is null, and so deletes the offset.
+pub fn offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, String> {
+    let given = fields(json, "The body")?.remove("offsets").map(|offsets| serde_json::from_str::<Value>(offsets.get()));
+    let Some(Ok(Value::Array(entries))) = given.filter(|given| given.as_ref().is_ok_and(|offsets| offsets != &json!([]))) else {
+        return Err("Partitions / offsets need to be provided for an alter offsets request".to_owned());
+    };
+    let entry = |entry: &Value| match (entry.get("partition"), entry.get("offset")) {
+        (Some(Value::Object(partition)), Some(Value::Object(offset))) => Ok((partition.clone(), Some(offset.clone()))),
+        (Some(Value::Object(partition)), Some(Value::Null)) => Ok((partition.clone(), None)),
+        _ => Err("Each of the offsets needs the objects partition and offset; an offset of null removes it".to_owned()),
+    };
+    entries.iter().map(entry).collect()
+}
+
+/// Returns whether a body says nothing. Some clients send `{}` or `null` in the place of none.
+pub fn is_blank(json: &[u8]) -> bool {
+    json.trim_ascii().is_empty() || serde_json::from_slice::<Option<JsonMap>>(json).is_ok_and(|it| it.is_none_or(|it| it.is_empty()))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn numbers_stay_as_they_were_written() {
+        let config = config(br#"{"a": 1.10, "b": 12345678901234567890123, "c": true, "d": "\u00e9"}"#).unwrap();
+        assert_eq!(config.values().collect::<Vec<_>>(), ["1.10", "12345678901234567890123", "true", "é"]);
+    }
+
+    #[test]
+    fn each_form_of_a_file_gives_the_same_connector() {
+        let utf16: Vec<u8> = "\u{feff}{\"name\":\"a\",\"k\":1}".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let answer = br#"{"name":"a","config":{"k":"1","name":"a"},"tasks":[],"type":"sink"}"#;
+        for file in [&b"\xef\xbb\xbfname=a \r\nk=1"[..], br#" {"name":"a","config":{"k":1}}"#, answer, &utf16] {
+            let body = NewConnector::of_file(file).map(|(connector, _)| connector.to_json());
+            assert_eq!(body, Ok(json!({"name": "a", "config": {"k": "1", "name": "a"}})));
+        }
+    }
+
+    #[test]
+    fn a_misspelt_key_neither_starts_a_connector_nor_deletes_an_offset() {
+        assert!(NewConnector::of_file(br#"{"name":"a","config":{},"initialState":"STOPPED"}"#).is_err());
+        assert!(offsets(br#"{"offsets":[{"partition":{},"ofset":{}}]}"#).is_err());
+        assert_eq!(offsets(br#"{"offsets":[{"partition":{},"offset":null}]}"#), Ok(vec![(JsonMap::new(), None)]));
+    }
+
+    #[test]
+    fn a_body_with_incomplete_offsets_is_not_blank() {
+        assert_eq!(["", "\n", "{ }", "null"].map(|body| is_blank(body.as_bytes())), [true; 4]);
+        assert_eq!([r#"{"offsets":[{"partition":{}}]}"#, r#"{"offsets":[]}"#, "{"].map(|body| is_blank(body.as_bytes())), [false; 3]);
+    }
+
+    #[test]
+    fn deep_nesting_is_refused() {
+        let deep = format!(r#"{{"offsets":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
+        assert!(offsets(deep.as_bytes()).is_err() && patch(deep.as_bytes()).is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn an_error_does_not_repeat_a_value(before in r#"[{}\[\]":,]{0,3}"#, after in r#"[{}\[\]":,]{0,3}"#) {
+            for start in ["", r#"{"k":"#, r#"{"name":"a","config":"#, r#"{"name":"a","config":{"k":"#] {
+                let json = format!(r#"{start}{before}"hunter2"{after}"#);
+                let errors = [config(json.as_bytes()).err(), NewConnector::of_request(json.as_bytes(), &[]).err()];
+                prop_assert!(errors.iter().flatten().all(|error| !error.contains("hunter2")), "{json}: {errors:?}");
+            }
+        }
+    }
+}

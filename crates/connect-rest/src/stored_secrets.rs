@@ -1,0 +1,27 @@
+//! Hides the secrets in the records of a config topic from those who read it as a topic.
+
+use ottla_wire::internal::connect_records;
+use serde_json::{Map, json};
+
+use crate::secrets::{HIDDEN, is_reference};
+
+/// Only a connector's plugin knows which of its keys are passwords, so all others are hidden.
+fn is_harmless(key: &str) -> bool {
+    ["name", "tasks.max", "topic", "topics", "topics.regex", "transforms", "predicates"].contains(&key)
+        || ["connector.class", "task.class", "key.converter", "value.converter", "header.converter"].contains(&key)
+}
+
+/// Returns the value of a config topic's record without its secrets, or `None` if it has none or is
+/// another kind of record.
+pub fn without_stored_secrets(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    if let Some(algorithm) = connect_records::session_key_algorithm(key, value) {
+        return Some(json!({"key": HIDDEN, "algorithm": algorithm}).to_string().into());
+    }
+    let (mut config, mut hides) = (Map::new(), false);
+    for (name, stored) in connect_records::config(key, value)? {
+        let shown = stored.filter(|text| is_harmless(&name) || is_reference(text));
+        hides |= shown.is_none();
+        config.insert(name, shown.unwrap_or_else(|| HIDDEN.to_owned()).into());
+    }
+    hides.then(|| json!({"properties": config}).to_string().into())
+}

@@ -1,0 +1,23 @@
+//! The commands that start workers of Kafka Connect.
+//!
+//! `worker` runs one, alone or beside a broker, and `defaults` completes its properties.
+//! [`mirror_maker`] runs one for each flow of a file.
+//!
+//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+
+mod defaults;
+pub mod mirror_maker;
+mod worker;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use ottla_connect_api::Plugin;
+
+pub use self::worker::start_beside;
+
+/// Runs `ottla connect` with the arguments after its name. `program` is what messages call it, and
+/// `plugins` are the connectors of a worker.
+pub fn main(program: &str, words: Vec<OsString>, plugins: Vec<Plugin>) -> ExitCode {
+    ottla_connect_cli::main(program, words, Box::new(|session, options, like_kafka| worker::run(session, options, plugins, like_kafka)))
+}

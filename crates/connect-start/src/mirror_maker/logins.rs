@@ -1,0 +1,63 @@
+//! Tries the logins at the sources before the flows start.
+//!
+//! Differs: Java runs on although no source admits it, and copies nothing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::bail;
+use ottla_client::{Admin, ClientConfig, ClientKind};
+use ottla_connect::FlowSettings;
+use ottla_connect_api::Properties;
+use ottla_connector_mirror::flow::{Flow, Side};
+use ottla_connector_mirror::keys::definition;
+use ottla_wire::common::config_providers::resolve_strictly;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tracing::error;
+
+/// A source that does not answer in this time may only be away, so its flows start.
+const LIMIT: Duration = Duration::from_secs(3);
+
+/// Logs each source that refuses its login, and fails if all do.
+pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
+    let (mut tries, mut count) = (JoinSet::new(), 0);
+    for flow in flows {
+        let Some((_, config)) = flow.connectors.first().filter(|(_, config)| is_enabled(config)) else { continue };
+        count += 1;
+        let (Some(client), source) = (source_client(config, &flow.worker), flow.source.clone()) else { continue };
+        tries.spawn(async move {
+            let error = timeout(LIMIT, Admin::connect(&client)).await.ok()?.err()?;
+            let cause = error.authentication()?.to_string();
+            let advice = format!("check {source}.security.protocol, {source}.sasl.* and {source}.ssl.*");
+            Some((source.clone(), format!("the login at the cluster {source} has failed: {}; {advice}", cause.trim_end_matches('.'))))
+        });
+    }
+    let refusals: Vec<(String, String)> = tries.join_all().await.into_iter().flatten().collect();
+    let is_hopeless = count > 0 && refusals.len() == count;
+    let reasons: Vec<String> = BTreeMap::from_iter(refusals).into_values().collect();
+    if is_hopeless {
+        bail!("{}", reasons.join("; "));
+    }
+    for reason in reasons {
+        error!("{reason}. Its flows copy nothing, and keep trying");
+    }
+    Ok(())
+}
+
+/// A flow that is not enabled only writes heartbeats.
+fn is_enabled(config: &Properties) -> bool {
+    config.get("enabled").is_none_or(|enabled| !enabled.trim().eq_ignore_ascii_case("false"))
+}
+
+/// Returns `None` for a config with a mistake, which its validation reports.
+fn source_client(config: &Properties, worker: &Properties) -> Option<ClientConfig> {
+    let mut config = config.clone();
+    let is_of_providers = |key: &String| key.starts_with("config.providers");
+    config.extend(worker.clone().into_iter().filter(|(key, _)| is_of_providers(key)));
+    resolve_strictly(&mut config, |_| false).ok()?;
+    config.retain(|key, _| !is_of_providers(key));
+    let flow = Flow::new(&definition().parse(&config).ok()?, &Properties::new()).ok()?;
+    let has_address = flow.properties(Side::Source, ClientKind::Admin).contains_key("bootstrap.servers");
+    flow.client(Side::Source, ClientKind::Admin, &[], &[]).ok().filter(|_| has_address)
+}

@@ -1,0 +1,360 @@
+//! Turns `mm2.properties` into a worker and three connectors for each flow, and names the keys that
+//! reach none of them.
+//!
+//! Source: `MirrorMakerConfig`.
+//!
+//! Differs: Java also starts a worker for each flow that is not enabled, to write heartbeats, and
+//! so creates four more topics in a cluster that is only read. Here the file has to ask for that.
+
+use std::collections::BTreeSet;
+
+use anyhow::{bail, ensure};
+use ottla_connect::{FlowSettings, is_rest_key, is_source_key};
+use ottla_connect_api::Properties;
+use ottla_connector_mirror::flow::{Flow, Side, why_unused};
+use ottla_connector_mirror::keys::{BYTES, CHECKPOINT_CLASS, HEARTBEAT_CLASS, SOURCE_CLASS, definition, is_of_connection, is_own};
+use ottla_wire::common::config_providers::resolve_strictly;
+use ottla_wire::common::suggest::closest;
+
+const INTERNAL_REST: &str = "dedicated.mode.enable.internal.rest";
+const ROLES: [&str; 3] = ["consumer.", "producer.", "admin."];
+/// The beginnings of the keys without a prefix that all workers get.
+#[rustfmt::skip]
+const OF_WORKERS: [&str; 11] = [
+    "offset.storage.", "config.storage.", "status.storage.", "key.converter", "value.converter", "header.converter", "task.", "worker.",
+    "config.providers", "connector.tasks.max", "state.dir",
+];
+/// Each pair of clusters is looked at.
+const MAX_CLUSTERS: usize = 200;
+
+pub(super) struct Plan {
+    pub(super) flows: Vec<FlowSettings>,
+    /// The properties of the port for other processes, if there is one.
+    pub(super) rest: Option<Properties>,
+    pub(super) warnings: Vec<String>,
+}
+
+struct File<'a> {
+    properties: &'a Properties,
+    clusters: BTreeSet<&'a str>,
+    /// The source and the target of each flow that has a worker, here or in another process.
+    pairs: Vec<(&'a str, &'a str)>,
+}
+
+impl Plan {
+    /// Without `targets`, the plan has the flows to all clusters.
+    pub(super) fn new(properties: &Properties, targets: &[&str], like_kafka: bool) -> anyhow::Result<Plan> {
+        let file = File::new(properties, like_kafka)?;
+        if let Some(unknown) = targets.iter().find(|target| !file.clusters.contains(*target)) {
+            bail!("--clusters names {unknown}, which clusters does not list");
+        }
+        let has_rest = file.flag(INTERNAL_REST)?.unwrap_or(false);
+        let unused = |key: &String| Some(format!("{key} has no effect: {}", file.why_unused(key, has_rest)?));
+        let warnings: Vec<_> = properties.keys().filter_map(unused).collect();
+        file.refuse_circles()?;
+        let chosen = file.pairs.iter().filter(|(_, target)| targets.is_empty() || targets.contains(target));
+        let flows = chosen.map(|(source, target)| file.settings(source, target)).collect::<anyhow::Result<Vec<_>>>()?;
+        if flows.is_empty() {
+            let hint = warnings.iter().find(|warning| warning.contains("->")).map(|warning| format!(" ({warning})")).unwrap_or_default();
+            bail!("No source->target replication flows. Add a line such as A->{}.enabled=true{hint}", targets.first().unwrap_or(&"B"));
+        }
+        let mut rest = properties.clone();
+        rest.retain(|key, _| has_rest && (is_rest_key(key) || key.starts_with("config.providers")));
+        resolve_strictly(&mut rest, |_| true)?;
+        Ok(Plan { flows, rest: has_rest.then_some(rest), warnings })
+    }
+}
+
+impl<'a> File<'a> {
+    fn new(properties: &'a Properties, like_kafka: bool) -> anyhow::Result<File<'a>> {
+        let listed = properties.get("clusters").map_or("", String::as_str);
+        let clusters: BTreeSet<_> = listed.split(',').map(str::trim).filter(|alias| !alias.is_empty()).collect();
+        ensure!((2..=MAX_CLUSTERS).contains(&clusters.len()), "clusters must list from 2 to {MAX_CLUSTERS} aliases, as in clusters=A,B");
+        let mut file = File { properties, clusters: clusters.clone(), pairs: Vec::new() };
+        let has_heartbeats = file.flag("emit.heartbeats.enabled")?.unwrap_or(like_kafka);
+        for source in &clusters {
+            for target in clusters.iter().filter(|target| *target != source) {
+                let flag = |key| file.flag(&format!("{source}->{target}.{key}"));
+                if flag("enabled")?.or(file.flag("enabled")?) == Some(true) || flag("emit.heartbeats.enabled")?.unwrap_or(has_heartbeats) {
+                    file.pairs.push((source, target));
+                }
+            }
+        }
+        Ok(file)
+    }
+
+    fn flag(&self, key: &str) -> anyhow::Result<Option<bool>> {
+        let parse = |text: &String| text.trim().to_ascii_lowercase().parse().map_err(|_| anyhow::anyhow!("{key} must be true or false"));
+        self.properties.get(key).map(parse).transpose()
+    }
+
+    fn with_prefix(&self, prefix: &str) -> Properties {
+        self.properties.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone()))).collect()
+    }
+
+    fn select(&self, is_wanted: &dyn Fn(&str) -> bool) -> Properties {
+        self.properties.iter().filter(|(key, _)| is_wanted(key)).map(|(key, value)| (key.clone(), value.clone())).collect()
+    }
+
+    /// Returns a cluster's keys without its alias. An address or a login without an alias is for
+    /// all.
+    fn cluster(&self, alias: &str) -> Properties {
+        let mut properties = self.select(&is_of_connection);
+        properties.extend(self.with_prefix(&format!("{alias}.")));
+        properties
+    }
+
+    fn settings(&self, source: &str, target: &str) -> anyhow::Result<FlowSettings> {
+        for alias in [source, target] {
+            ensure!(self.cluster(alias).contains_key("bootstrap.servers"), "{alias}.bootstrap.servers is missing");
+        }
+        self.refuse_other_aliases(source, target)?;
+        let mut worker = self.cluster(target);
+        for (key, value) in worker.clone().into_iter().filter(|(key, _)| is_of_connection(key)) {
+            for role in ROLES {
+                worker.entry(format!("{role}{key}")).or_insert_with(|| value.clone());
+            }
+        }
+        worker.extend(self.select(&|key| OF_WORKERS.iter().any(|beginning| key.starts_with(beginning))));
+        let topic = |kind| format!("mm2-{kind}.{source}.internal");
+        for (key, value) in [
+            ("client.id", format!("{source}->{target}")),
+            ("group.id", format!("{source}-mm2")),
+            ("offset.storage.topic", topic("offsets")),
+            ("status.storage.topic", topic("status")),
+            ("config.storage.topic", topic("configs")),
+            ("key.converter", BYTES.to_owned()),
+            ("value.converter", BYTES.to_owned()),
+            ("header.converter", BYTES.to_owned()),
+        ] {
+            worker.entry(key.to_owned()).or_insert(value);
+        }
+        let connector = |class: &str| {
+            let (name, mut config) = (class.rsplit('.').next().unwrap_or(class).to_owned(), self.connector(source, target));
+            config.extend([("name".to_owned(), name.clone()), ("connector.class".to_owned(), class.to_owned())]);
+            if class != SOURCE_CLASS {
+                // Only the records of topics have a position, and so only they can be copied
+                // exactly once.
+                config.remove("exactly.once.support");
+            }
+            (name, config)
+        };
+        let connectors = [SOURCE_CLASS, HEARTBEAT_CLASS, CHECKPOINT_CLASS].map(connector).into();
+        Ok(FlowSettings { source: source.to_owned(), target: target.to_owned(), worker, connectors })
+    }
+
+    /// In Java, an alias without a flow's prefix renames the cluster in all flows. To ignore it
+    /// would copy everything again, and to follow it would hide a circle of opposite flows.
+    fn refuse_other_aliases(&self, source: &str, target: &str) -> anyhow::Result<()> {
+        let config = self.connector(source, target);
+        if !config["enabled"].trim().eq_ignore_ascii_case("true") {
+            return Ok(());
+        }
+        for key in ["source.cluster.alias", "target.cluster.alias"] {
+            let own_key = format!("{source}->{target}.{key}");
+            let Some(shared) = self.properties.get(key).filter(|_| !self.properties.contains_key(&own_key)) else { continue };
+            ensure!(
+                shared.trim() == config[key],
+                "{key} differs from the alias in {source}->{target}; to keep Java's names and offsets, write it as {own_key}"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns what the connectors of a flow share. References to secrets stay references.
+    fn connector(&self, source: &str, target: &str) -> Properties {
+        let mut config = self.select(&is_shared);
+        for (side, alias) in [("source", source), ("target", target)] {
+            for (key, value) in self.cluster(alias) {
+                let has_role = ROLES.iter().any(|role| key.starts_with(role));
+                config.insert(if has_role { format!("{side}.{key}") } else { format!("{side}.cluster.{key}") }, value);
+            }
+            config.insert(format!("{side}.cluster.alias"), alias.to_owned());
+        }
+        config.extend(self.with_prefix(&format!("{source}->{target}.")));
+        config.retain(|key, _| why_not_of_connector(key).is_none());
+        config.entry("enabled".to_owned()).or_insert_with(|| "false".to_owned());
+        config
+    }
+
+    fn why_unused(&self, key: &str, has_rest: bool) -> Option<String> {
+        if let Some((source, rest)) = key.split_once("->") {
+            let Some((target, own)) = self.split_alias(rest).filter(|(target, _)| self.clusters.contains(source) && *target != source)
+            else {
+                return Some("a flow needs two different aliases that clusters lists".to_owned());
+            };
+            return match own {
+                "enabled" | "emit.heartbeats.enabled" => None,
+                _ if !self.pairs.contains(&(source, target)) => Some(format!("{source}->{target}.enabled is not true")),
+                _ if own.starts_with("producer.") && !own.starts_with("producer.override.") => {
+                    Some(format!("only offset syncs get it; for the records, write {target}.{own}"))
+                }
+                _ => why_not_of_connector(own),
+            };
+        }
+        if ["clusters", INTERNAL_REST].contains(&key) || is_shared(key) || is_of_connection(key) {
+            return None;
+        }
+        if let Some((alias, own)) = self.split_alias(key) {
+            let is_target = self.pairs.iter().any(|(_, target)| *target == alias);
+            return match ROLES.iter().any(|role| own.starts_with(role)) {
+                _ if !is_target && !self.pairs.iter().any(|(source, _)| *source == alias) => {
+                    Some(format!("no flow has the cluster {alias}"))
+                }
+                true => why_unused(&format!("source.{own}")),
+                // The worker names the keys that it lacks.
+                false if is_target || is_of_connection(own) => None,
+                false if is_own(own) => Some(format!("it is a key of a flow, as in {alias}->TARGET.{own}")),
+                false => {
+                    Some(format!("{alias} is only read, so it takes its address, its login, and keys of consumer., producer. or admin."))
+                }
+            };
+        }
+        if OF_WORKERS.iter().any(|beginning| key.starts_with(beginning)) {
+            return None;
+        }
+        if is_rest_key(key) {
+            return (!has_rest).then(|| format!("{INTERNAL_REST} is not true"));
+        }
+        let similar = closest(key, definition().keys().iter().map(|key| key.facts().name)).map(|name| format!("did you mean {name}?"));
+        Some(similar.unwrap_or_else(|| "a key of a client or a worker needs a cluster's alias before it".to_owned()))
+    }
+
+    /// Splits a key after the longest alias with which it begins.
+    fn split_alias<'k>(&self, key: &'k str) -> Option<(&'a str, &'k str)> {
+        self.clusters.iter().rev().find_map(|alias| Some((*alias, key.strip_prefix(alias)?.strip_prefix('.')?)))
+    }
+
+    /// Refuses flows that keep the names of topics, and would carry one back to where it came from.
+    fn refuse_circles(&self) -> anyhow::Result<()> {
+        let mut flows = Vec::new();
+        for (source, target) in &self.pairs {
+            // The validation of the connectors reports what is wrong, after it has resolved
+            // references.
+            let config = definition().parse(&self.connector(source, target)).ok().filter(|config| config.boolean("enabled"));
+            flows.extend(config.and_then(|config| Flow::new(&config, &Properties::new()).ok()));
+        }
+        refuse_growing_names(&flows)?;
+        flows.retain(|flow| flow.policy.is_identity);
+        // Each expression stands for the topics that it selects.
+        for topic in flows.iter().flat_map(|flow| flow.config.list("topics")).collect::<BTreeSet<_>>() {
+            let has = |flow: &Flow, key| flow.config.list(key).contains(topic);
+            let carries = |flow: &&Flow| flow.selects_topic(topic) || (has(flow, "topics") && !has(flow, "topics.exclude"));
+            let mut circle: Vec<_> = flows.iter().filter(carries).map(|it| (it.alias(Side::Source), it.alias(Side::Target))).collect();
+            while let Some(end) = circle.iter().position(|(_, target)| !circle.iter().any(|(source, _)| source == target)) {
+                circle.remove(end);
+            }
+            let names: Vec<_> = circle.iter().map(|(source, target)| format!("{source}->{target}")).collect();
+            ensure!(
+                names.is_empty() || topic.ends_with(ottla_connector_mirror::policy::HEARTBEATS),
+                "with IdentityReplicationPolicy, the flows {} would copy the topics {topic} in a circle without end; give each flow \
+                 other topics, or use the default policy",
+                names.join(", ")
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a flow that adds a prefix, if the flow back keeps the name. That name does not tell that
+/// the topic has been in the target, so each round would make one more topic in both clusters.
+fn refuse_growing_names(flows: &[Flow]) -> anyhow::Result<()> {
+    for flow in flows.iter().filter(|flow| !flow.policy.is_identity) {
+        let (source, target) = (flow.alias(Side::Source), flow.alias(Side::Target));
+        let back = flows.iter().find(|it| it.policy.is_identity && it.alias(Side::Source) == target && it.alias(Side::Target) == source);
+        let Some(back) = back else { continue };
+        for topic in flow.config.list("topics") {
+            let copy = flow.remote_topic(topic);
+            ensure!(
+                !(back.copies(&copy) && flow.copies(&copy)),
+                "only {target}->{source} has IdentityReplicationPolicy, so it would bring back the copies of {source}->{target} in a \
+                 circle without end; leave them out with {target}->{source}.topics.exclude, or use the default policy"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a key without a prefix is for the connectors of all flows.
+fn is_shared(key: &str) -> bool {
+    is_own(key) || (is_source_key(key) && !OF_WORKERS.iter().any(|beginning| key.starts_with(beginning)))
+}
+
+fn why_not_of_connector(key: &str) -> Option<String> {
+    let definition = definition();
+    match is_source_key(key) || definition.has(key) {
+        _ if key.starts_with("metric.") => Some("ottla has no JMX".to_owned()),
+        true => why_unused(key),
+        false => Some(match closest(key, definition.keys().iter().map(|key| key.facts().name)) {
+            Some(similar) => format!("did you mean {similar}?"),
+            None => "a flow has no such key".to_owned(),
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CLUSTERS: &str = "clusters=A,B,C A.bootstrap.servers=a:1 B.bootstrap.servers=b:1 C.bootstrap.servers=c:1 A->B.enabled=true";
+    const IDENTITY: &str = "replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
+
+    fn plan(lines: &str, targets: &[&str]) -> anyhow::Result<Plan> {
+        let pairs = CLUSTERS.split(' ').chain(lines.split(' ')).filter_map(|line| line.split_once('='));
+        Plan::new(&pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(), targets, false)
+    }
+
+    fn names(lines: &str, targets: &[&str]) -> Vec<String> {
+        plan(lines, targets).unwrap().flows.iter().map(FlowSettings::name).collect()
+    }
+
+    #[test]
+    fn only_the_flows_that_were_asked_for_run() {
+        assert_eq!(names("", &[]), ["A->B"]);
+        assert_eq!(names("B->A.emit.heartbeats.enabled=true", &[]), ["A->B", "B->A"]);
+        assert_eq!(names("B->C.enabled=true", &["C"]), ["B->C"]);
+        assert!(plan("", &["A"]).is_err() && plan("", &["D"]).is_err() && plan("B->C.enabled=yes", &[]).is_err());
+    }
+
+    #[test]
+    fn keys_reach_the_worker_and_the_connectors() {
+        let plan =
+            plan("topics=a A->B.topics=b tasks.max=3 A.consumer.fetch.min.bytes=2 B.producer.acks=1 sasl.mechanism=PLAIN", &[]).unwrap();
+        let (worker, config) = (&plan.flows[0].worker, &plan.flows[0].connectors[0].1);
+        assert_eq!([&worker["group.id"], &worker["producer.acks"], &worker["producer.sasl.mechanism"]], ["A-mm2", "1", "PLAIN"]);
+        assert_eq!([&config["topics"], &config["tasks.max"], &config["source.consumer.fetch.min.bytes"]], ["b", "3", "2"]);
+        assert_eq!(config["source.cluster.sasl.mechanism"], "PLAIN");
+    }
+
+    #[test]
+    fn another_alias_needs_the_prefix_of_its_flow() {
+        assert!(plan("source.cluster.alias=A target.cluster.alias=B emit.heartbeats.enabled=true", &[]).is_ok());
+        assert!(plan("source.cluster.alias=prod", &[]).err().is_some_and(|error| error.to_string().contains("A->B.source.cluster.alias")));
+        let renamed = plan("A->B.source.cluster.alias=prod", &[]).unwrap();
+        assert_eq!(renamed.flows[0].connectors[0].1["source.cluster.alias"], "prod");
+    }
+
+    #[test]
+    fn each_key_without_effect_is_named() {
+        let usual = plan("", &[]).unwrap().warnings.len();
+        let keys = "topcs A->B.topcs A->D.topics B->A.topics A.topics A.fetch.min.bytes A.consumer.fetch.min.byts producer.acks listeners \
+                    A->B.producer.acks exactly.once.source.support A->B.source.cluster.linger.ms";
+        for key in keys.split(' ') {
+            let warnings = plan(&format!("{key}=1"), &[]).unwrap().warnings;
+            assert!(warnings.len() == usual + 1 && warnings.iter().any(|it| it.starts_with(&format!("{key} has no effect"))), "{key}");
+        }
+    }
+
+    #[test]
+    fn a_circle_is_refused_only_if_a_topic_would_go_around_without_end() {
+        let is_refused = |lines: &str| plan(lines, &[]).err().is_some_and(|error| error.to_string().contains("in a circle"));
+        assert!(is_refused(&format!("{IDENTITY} B->A.enabled=true")));
+        assert!(is_refused(&format!("{IDENTITY} B->C.enabled=true C->A.enabled=true C->A.topics=orders")));
+        assert!(is_refused(&format!("{IDENTITY} B->A.enabled=true topics=t[0-9]+")));
+        assert!(is_refused(&format!("B->A.{IDENTITY} B->A.enabled=true")));
+        assert!(!is_refused(&format!("B->A.{IDENTITY} B->A.enabled=true B->A.topics.exclude=A[.].*")));
+        assert!(!is_refused(&format!("{IDENTITY} B->A.enabled=true A->B.topics=a.* B->A.topics=b.*")));
+        assert!(!is_refused(&format!("{IDENTITY} B->A.enabled=true A->B.topics.exclude=b.* B->A.topics=b.*")));
+        assert!(!is_refused(&format!("{IDENTITY} B->C.enabled=true A->C.enabled=true")) && !is_refused("B->A.enabled=true"));
+    }
+}

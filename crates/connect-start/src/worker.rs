@@ -1,0 +1,194 @@
+//! The two ways to run a worker: `ottla connect`, and beside a broker.
+//!
+//! Standard output gets one line, when the worker is ready and has the connectors of its files. If it
+//! cannot start, standard error gets the reason in one line.
+
+use std::io::Write;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use ottla_cli::args::Options;
+use ottla_cli::connect::{environment_unless_compat, properties_file};
+use ottla_cli::exit::{Exit, Failure, Usage, one_line};
+use ottla_cli::help::KAFKA_VERSION;
+use ottla_cli::session::Session;
+use ottla_connect::{Server, Settings};
+use ottla_connect_api::{Plugin, Properties};
+use ottla_connect_cli::connectors_of;
+use ottla_connect_rest::DEFAULT_PORT;
+use ottla_connect_rest::bodies::NewConnector;
+use ottla_service::companion::{Ready, Running, Surroundings};
+use ottla_service::endpoint::Pending;
+use ottla_service::http_server::BindError;
+use ottla_service::loggers::{self, LogFormat};
+use ottla_service::rest_config::securing;
+use ottla_service::signals::StopSignals;
+use ottla_service::{open_files, variables};
+use ottla_wire::common::{properties, text};
+use tokio::sync::oneshot;
+
+use crate::defaults;
+
+/// How long a worker with a file or in a container waits for its brokers.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
+const VARIABLES: &str = "CONNECT_";
+
+/// The file of a connector was refused.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct OfFile(String);
+
+pub(crate) fn run(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_kafka: bool) -> anyhow::Result<Exit> {
+    match start(session, options, plugins, like_kafka) {
+        Ok(()) => Ok(Exit::SUCCESS),
+        Err(error) if is_port_taken(&error) => Err(port_advice(&error, "--port PORT or listeners").into()),
+        Err(error) if like_kafka => {
+            session.report(&error);
+            Ok(Exit(if error.is::<OfFile>() { 3 } else { 2 }))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn is_port_taken(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(BindError::InUse(_)))
+}
+
+fn port_advice(error: &anyhow::Error, option: &str) -> Failure {
+    Failure::new(error.to_string()).advise(format!("stop it, or choose another port with {option}"))
+}
+
+fn start(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_kafka: bool) -> anyhow::Result<()> {
+    let format = if options.last("log-format") == Some("json") { LogFormat::Json } else { LogFormat::Text };
+    loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
+    let (own_file, files) = match options.stray() {
+        [first, others @ ..] if !is_of_connector(first) => (Some(first.as_str()), others),
+        files => (None, files),
+    };
+    let mut properties = properties(session, options, own_file)?;
+    let connectors = connectors_of(session, files)?;
+    let is_standalone = options.value("mode")?.map_or_else(|| defaults::is_standalone(&properties), |mode| mode == "standalone");
+    defaults::complete(&mut properties, is_standalone);
+    let broker_timeout = if own_file.is_some() || options.has("from-environment") { BROKER_TIMEOUT } else { Duration::ZERO };
+    let settings = Settings { is_standalone, properties, plugins, users: None, broker_timeout, kafka_version: KAFKA_VERSION, like_kafka };
+    open_files::raise_limit();
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
+    let result = runtime.block_on(serve(settings, files, &connectors, options.has("until-stdin-ends")));
+    runtime.shutdown_background();
+    result
+}
+
+/// A pipe, as in `<(envsubst < FILE)`, can be read only once, so it counts as the worker's.
+fn is_of_connector(path: &str) -> bool {
+    let Some(bytes) = std::path::Path::new(path).is_file().then(|| std::fs::read(path).ok()).flatten() else { return false };
+    text::decode(&bytes).trim_start().starts_with('{')
+        || properties::read(&bytes).is_ok_and(|file| file.properties.contains_key("connector.class"))
+}
+
+fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<Properties> {
+    let mut all = Properties::new();
+    if let Some(path) = file {
+        all = properties_file(session, path)?;
+    }
+    if options.has("from-environment") {
+        securing::overlay(&mut all, variables::properties(VARIABLES))?;
+        // Nobody outside a container reaches its loopback address.
+        all.entry("listeners".to_owned()).or_insert_with(|| format!("http://:{DEFAULT_PORT}"));
+    }
+    securing::overlay(&mut all, securing::of_java_options(|_| false)?)?;
+    if let Some(path) = options.value("command-config")? {
+        all.extend(defaults::for_all_clients(&properties_file(session, path)?));
+    }
+    options.conflict("port", &["listeners"])?;
+    // A port for a test must not turn off the TLS of a file.
+    let scheme = if all.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https://")) { "https" } else { "http" };
+    let on_port = options.parsed::<u16>("port")?.map(|port| format!("{scheme}://localhost:{port}"));
+    all.extend(options.value("listeners")?.map(str::to_owned).or(on_port).map(|urls| ("listeners".to_owned(), urls)));
+    all.extend(options.value("bootstrap-server")?.map(|servers| ("bootstrap.servers".to_owned(), servers.to_owned())));
+    if let Some(servers) = environment_unless_compat(session) {
+        all.entry("bootstrap.servers".to_owned()).or_insert(servers);
+    }
+    for text in options.values("override") {
+        let pair = text.split_once('=').filter(|(key, _)| !key.trim().is_empty());
+        let (key, value) = pair.ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
+        securing::overlay(&mut all, [(key.trim().to_owned(), value.to_owned())].into())?;
+    }
+    if !options.has("from-environment") {
+        securing::check_unread_variables(VARIABLES, &all, "add --from-environment")?;
+    }
+    Ok(all)
+}
+
+async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector], until_stdin_ends: bool) -> anyhow::Result<()> {
+    let mut stop = StopSignals::new(until_stdin_ends)?;
+    let mut server = Server::start(settings, connectors).await?;
+    let work = async {
+        server.ready().await?;
+        for (path, connector) in files.iter().zip(connectors) {
+            server.apply(connector).await.map_err(|error| OfFile(format!("{path}: {}", one_line(&error))))?;
+        }
+        let ready = server.ready_line().await;
+        let _ = writeln!(std::io::stdout(), "{ready}");
+        Err(server.failed().await)
+    };
+    let result = tokio::select! {
+        result = work => result,
+        () = stop.received() => Ok(()),
+    };
+    tokio::select! {
+        () = server.stop() => result,
+        () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
+    }
+}
+
+/// Starts the worker of `ottla serve --with connect`.
+pub fn start_beside(surroundings: Surroundings, plugins: Vec<Plugin>) -> Pending<'static, Result<Running, String>> {
+    let explained = |error: anyhow::Error| match is_port_taken(&error) {
+        true => port_advice(&error, "--with connect=PORT").to_string(),
+        false => one_line(&error),
+    };
+    Box::pin(async move {
+        let settings = settings_beside(&surroundings, plugins).map_err(explained)?;
+        let mut server = Server::start(settings, &[]).await.map_err(explained)?;
+        server.ready().await.map_err(explained)?;
+        let ready = Ready { line: server.ready_line().await, url: server.url().to_owned(), topics: server.topics(), token: None };
+        let ((fail, failure), (stop, stopped)) = (oneshot::channel(), oneshot::channel::<()>());
+        let running = tokio::spawn(async move {
+            tokio::select! {
+                error = server.failed() => drop(fail.send(one_line(&error))),
+                _ = stopped => {}
+            }
+            server.stop().await;
+        });
+        let failed = Box::pin(async { failure.await.unwrap_or_else(|_| "the worker has stopped".to_owned()) });
+        let stop = Box::pin(async {
+            drop(stop);
+            let _ = running.await;
+        });
+        Ok(Running { ready, failed, stop })
+    })
+}
+
+fn settings_beside(surroundings: &Surroundings, plugins: Vec<Plugin>) -> anyhow::Result<Settings> {
+    let mut properties = Properties::new();
+    if let Some(security) = &surroundings.security {
+        properties = defaults::for_all_clients(&security.client);
+        properties.extend(security.tls.iter().map(|(key, value)| (format!("listeners.https.{key}"), value.clone())));
+    }
+    properties.insert("bootstrap.servers".to_owned(), surroundings.bootstrap_servers.clone());
+    properties.insert("listeners".to_owned(), surroundings.listener());
+    for above in [surroundings.variables("connect", VARIABLES)?, securing::of_java_options(|_| false)?, surroundings.properties.clone()] {
+        securing::overlay(&mut properties, above)?;
+    }
+    let (is_standalone, users) = (defaults::is_standalone(&properties), surroundings.users()?);
+    defaults::complete(&mut properties, is_standalone);
+    Ok(Settings {
+        is_standalone,
+        properties,
+        plugins,
+        users,
+        broker_timeout: Duration::ZERO,
+        kafka_version: KAFKA_VERSION,
+        like_kafka: false,
+    })
+}

@@ -1,0 +1,16 @@
+//! What the connectors over HTTP share: their client, their keys, batches and retries.
+//!
+//! Invariant: a message names a server, and never the rest of a URL, which may hold a secret.
+//!
+//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+
+pub mod bad_records;
+pub mod batches;
+pub mod client;
+pub mod json;
+pub mod keys;
+pub mod proxy;
+pub mod retries;
+pub mod time_slice;
+pub mod tls;
+pub mod url;

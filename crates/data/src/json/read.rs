@@ -1,0 +1,260 @@
+//! Turns parsed JSON into values.
+//!
+//! Source: `JsonConverter.convertToConnect`.
+
+use std::collections::HashMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_java::time::simple::DAY_MS;
+
+use super::syntax::{Members, Node, Parser, text_of};
+use super::write::in_field;
+use crate::fit::check_fit;
+use crate::{BigDecimal, ConnectError, Logical, Result, SchemaRef, Struct, Type, Value};
+use crate::{decimal, maps};
+
+/// The memory that the absent fields and the defaults of one record may take. Without a limit, an
+/// array of empty objects and a schema of many fields would multiply.
+const MAX_FILLED_BYTES: usize = 256 << 20;
+
+/// Reads one JSON document into a value without a schema. Unlike `JsonConverter`, it loses nothing:
+/// members keep their order, a number that neither `Int64` nor `Float64` can hold is a `Decimal`,
+/// and text after the document is an error.
+pub fn read_plain(bytes: &[u8]) -> Result<Value> {
+    let text = text_of(bytes)?;
+    let mut parser = Parser::new(&text);
+    let node = parser.value(0)?;
+    if parser.peek().is_some() {
+        return Err(parser.expected("the end"));
+    }
+    schemaless(&node, true)
+}
+
+fn schemaless(node: &Node<'_>, is_exact: bool) -> Result<Value> {
+    Ok(match node {
+        Node::Null => Value::Null,
+        Node::Boolean(value) => Value::Boolean(*value),
+        Node::Text(text) => Value::String(text.as_ref().to_owned()),
+        Node::Integer(text) | Node::Real(text) if is_exact && !fits_64_bits(node, text) => exact(text)?.into(),
+        Node::Integer(_) => Value::Int64(long_value(node)?),
+        Node::Real(_) => Value::Float64(float_text(node).parse().unwrap_or_default()),
+        Node::Array(items) => {
+            let mut values = Vec::with_capacity(items.len());
+            for item in items {
+                values.push(schemaless(item, is_exact)?);
+            }
+            Value::Array(values)
+        }
+        Node::Object(members) => {
+            let mut entries = Vec::with_capacity(members.len());
+            for (name, member) in members {
+                entries.push((name.as_ref().into(), schemaless(member, is_exact)?));
+            }
+            if is_exact { Value::Map(maps::unique(entries)) } else { hash_map(entries) }
+        }
+    })
+}
+
+fn fits_64_bits(node: &Node<'_>, text: &str) -> bool {
+    match node {
+        Node::Integer(_) => text.parse::<i64>().is_ok(),
+        _ if text.len() <= 15 && !text.contains(['e', 'E']) => true,
+        _ => text
+            .parse::<f64>()
+            .ok()
+            .and_then(|near| ottla_java::decimal::parse(&format!("{near:e}")))
+            .is_some_and(|near| Some(near) == ottla_java::decimal::parse(text)),
+    }
+}
+
+fn hash_map(entries: maps::Entries) -> Value {
+    let mut entries = maps::unique(entries);
+    maps::sort_as_hash_map(&mut entries, 16);
+    Value::Map(entries)
+}
+
+fn exact(text: &str) -> Result<BigDecimal> {
+    ottla_java::decimal::parse(text).ok_or_else(|| ConnectError::data("A number's exponent is beyond the limit of 16383."))
+}
+
+/// As in Jackson, a number that is too large wraps around, and what is not a number is zero.
+pub(super) fn long_value(node: &Node<'_>) -> Result<i64> {
+    match node {
+        Node::Integer(text) | Node::Real(text) => text.parse().or_else(|_| Ok(ottla_java::decimal::long_value(&exact(text)?))),
+        _ => Ok(0),
+    }
+}
+
+/// Java reads a number as a decimal first, which has no negative zero.
+fn float_text<'a>(node: &Node<'a>) -> &'a str {
+    match node {
+        Node::Integer(text) | Node::Real(text) if !text.bytes().all(|byte| matches!(byte, b'-' | b'0' | b'.')) => text,
+        _ => "0",
+    }
+}
+
+fn binary(text: &str) -> Result<Vec<u8>> {
+    let without_space = || text.bytes().filter(|byte| *byte > b' ').collect::<Vec<_>>();
+    STANDARD.decode(text).or_else(|_| STANDARD.decode(without_space())).map_err(|_| ConnectError::data("it is not Base64"))
+}
+
+pub(crate) fn size_of_value(value: &Value) -> usize {
+    size_of::<Value>()
+        + match value {
+            Value::String(text) => text.len(),
+            Value::Decimal(number) => number.as_bigint_and_scale().0.bits() as usize / 8,
+            Value::Array(items) => items.iter().map(size_of_value).sum(),
+            Value::Map(entries) => entries.iter().map(|(key, value)| size_of_value(key) + size_of_value(value)).sum(),
+            Value::Struct(fields) => fields.values().iter().map(size_of_value).sum(),
+            _ => 0,
+        }
+}
+
+/// Reads the values of one record.
+pub struct Reader {
+    replace_null_with_default: bool,
+    filled_bytes: usize,
+    /// Whether a node of the wrong kind has been read as null, which its struct may not allow.
+    has_made_null: bool,
+}
+
+impl Reader {
+    pub fn new(replace_null_with_default: bool) -> Reader {
+        Reader { replace_null_with_default, filled_bytes: 0, has_made_null: false }
+    }
+
+    pub fn read(&mut self, schema: Option<&SchemaRef>, node: &Node<'_>) -> Result<Value> {
+        let Some(schema) = schema else { return schemaless(node, false) };
+        let value = self.typed(schema, node)?;
+        if std::mem::take(&mut self.has_made_null) && !value.is_null() {
+            check_fit(schema, &value, None)?;
+        }
+        Ok(value)
+    }
+
+    fn typed(&mut self, schema: &SchemaRef, node: &Node<'_>) -> Result<Value> {
+        match (&schema.ty, node) {
+            (_, Node::Null) => self.absent(schema),
+            (Type::Struct(_), Node::Object(members)) => self.structure(schema, members),
+            (Type::Array(of), Node::Array(items)) => self.array(of, &mut items.iter()),
+            (Type::Array(of), Node::Object(members)) => self.array(of, &mut members.iter().map(|(_, member)| member)),
+            (Type::Map(keys, values), _) => self.map(keys, values, node),
+            _ => self.simple(schema, node),
+        }
+    }
+
+    fn absent(&mut self, schema: &SchemaRef) -> Result<Value> {
+        let value = match &schema.default {
+            Some(default) if self.replace_null_with_default => default,
+            _ if schema.optional => &Value::Null,
+            _ => return Err(ConnectError::data(format!("Invalid null value for required {} field", schema.ty.name()))),
+        };
+        self.filled_bytes += size_of_value(value);
+        if self.filled_bytes > MAX_FILLED_BYTES {
+            return Err(ConnectError::data("The record's nulls and defaults exceed the limit of 256 MiB."));
+        }
+        Ok(value.clone())
+    }
+
+    fn simple(&mut self, schema: &SchemaRef, node: &Node<'_>) -> Result<Value> {
+        if let Some(logical) = schema.logical() {
+            return logical_value(logical, schema, node);
+        }
+        Ok(match (&schema.ty, node) {
+            (Type::Boolean, _) => Value::Boolean(matches!(node, Node::Boolean(true))),
+            (Type::Int8, _) => Value::Int8(long_value(node)? as i8),
+            (Type::Int16, _) => Value::Int16(long_value(node)? as i16),
+            (Type::Int32, _) => Value::Int32(long_value(node)? as i32),
+            (Type::Int64, _) => Value::Int64(long_value(node)?),
+            // JSON lacks these numbers, so they are written as strings. Java reads them back as 0.
+            (Type::Float32 | Type::Float64, Node::Text(text)) if ["NaN", "Infinity", "-Infinity"].contains(&text.as_ref()) => {
+                let number: f64 = text.parse().unwrap_or_default();
+                if schema.ty == Type::Float32 { Value::Float32(number as f32) } else { Value::Float64(number) }
+            }
+            (Type::Float32, _) => Value::Float32(float_text(node).parse().unwrap_or_default()),
+            (Type::Float64, _) => Value::Float64(float_text(node).parse().unwrap_or_default()),
+            (Type::String, Node::Text(text)) => text.as_ref().into(),
+            (Type::Bytes, Node::Text(text)) => Value::Bytes(binary(text).map_err(|error| error.context("Invalid bytes field"))?.into()),
+            (Type::Array(_), _) => Value::Array(Vec::new()),
+            (Type::Struct(_), _) => return Err(misshapen("Structs should be encoded as JSON objects, but found", node)),
+            _ => {
+                self.has_made_null = true;
+                Value::Null
+            }
+        })
+    }
+
+    fn array(&mut self, of: &SchemaRef, items: &mut dyn ExactSizeIterator<Item = &Node<'_>>) -> Result<Value> {
+        let mut values = Vec::with_capacity(items.len());
+        for item in items {
+            values.push(self.typed(of, item)?);
+        }
+        Ok(Value::Array(values))
+    }
+
+    fn map(&mut self, keys: &SchemaRef, values: &SchemaRef, node: &Node<'_>) -> Result<Value> {
+        let mut entries = Vec::new();
+        match (&keys.ty, node) {
+            (Type::String, Node::Object(members)) => {
+                for (name, member) in members {
+                    entries.push((name.as_ref().into(), self.typed(values, member)?));
+                }
+            }
+            (Type::String, _) => return Err(misshapen("Maps with string fields should be encoded as JSON objects, but found", node)),
+            (_, Node::Array(pairs)) => {
+                for pair in pairs {
+                    let Node::Array(pair) = pair else { return Err(misshapen("Found invalid map entry instead of array tuple:", pair)) };
+                    let [key, value] = &pair[..] else {
+                        return Err(ConnectError::data(format!("Found invalid map entry, expected length 2 but found :{}", pair.len())));
+                    };
+                    entries.push((self.typed(keys, key)?, self.typed(values, value)?));
+                }
+            }
+            _ => return Err(misshapen("Maps with non-string fields should be encoded as JSON array of tuples, but found", node)),
+        }
+        Ok(hash_map(entries))
+    }
+
+    fn structure(&mut self, schema: &SchemaRef, members: &Members<'_>) -> Result<Value> {
+        let fields = schema.fields();
+        let is_in_order = fields.len() == members.len() && fields.iter().zip(members).all(|(field, (name, _))| field.name == *name);
+        let by_name: Option<HashMap<&str, &Node<'_>>> =
+            (!is_in_order).then(|| members.iter().map(|(name, member)| (name.as_ref(), member)).collect());
+        let mut values = Vec::with_capacity(fields.len());
+        for (index, field) in fields.iter().enumerate() {
+            let node = match &by_name {
+                Some(by_name) => by_name.get(field.name.as_str()).copied().unwrap_or(&Node::Null),
+                None => &members[index].1,
+            };
+            values.push(self.typed(&field.schema, node).map_err(|error| in_field(&error, &field.name))?);
+        }
+        Ok(Struct::new(schema.clone(), values).into())
+    }
+}
+
+fn logical_value(logical: Logical, schema: &SchemaRef, node: &Node<'_>) -> Result<Value> {
+    let wrong = |wanted| misshapen(&format!("Invalid type for {logical:?}, underlying representation should be {wanted} but was"), node);
+    match (logical, node) {
+        (Logical::Decimal, Node::Integer(text) | Node::Real(text)) => exact(text).map(Value::from),
+        (Logical::Decimal, Node::Text(text)) => {
+            let number = binary(text).and_then(|bytes| decimal::from_bytes(schema, &bytes));
+            number.map(Value::from).map_err(|error| error.context("Invalid bytes for Decimal field"))
+        }
+        (Logical::Decimal, _) => Err(wrong("numeric or bytes")),
+        (Logical::Timestamp, Node::Integer(_)) => long_value(node).map(Value::Timestamp),
+        (Logical::Timestamp, _) => Err(wrong("integral")),
+        (Logical::Date, Node::Integer(text)) => text.parse().map(Value::Date).map_err(|_| wrong("integer")),
+        (Logical::Time, Node::Integer(text)) => match text.parse::<i32>() {
+            Ok(ms) if (0..=DAY_MS).contains(&ms.into()) => Ok(Value::Time(ms)),
+            Ok(_) => Err(ConnectError::data("Time values must use number of milliseconds greater than 0 and less than 86400000")),
+            Err(_) => Err(wrong("integer")),
+        },
+        _ => Err(wrong("integer")),
+    }
+}
+
+#[cold]
+fn misshapen(message: &str, node: &Node<'_>) -> ConnectError {
+    ConnectError::data(format!("{message} {}", node.kind()))
+}

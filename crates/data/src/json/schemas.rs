@@ -1,0 +1,150 @@
+//! Writes and reads the schema in an envelope.
+//!
+//! Source: `JsonConverter.asJsonSchema` and `asConnectSchema`.
+//!
+//! Differs: a struct may have a default. Java writes one, but cannot read it.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use super::read::{Reader, long_value};
+use super::syntax::Node;
+use super::write::{Style, close, integer, string};
+use crate::{ConnectError, Field, Result, Schema, SchemaRef, Type};
+
+const SIMPLE: [(&str, Type); 9] = [
+    ("string", Type::String),
+    ("int8", Type::Int8),
+    ("int16", Type::Int16),
+    ("int32", Type::Int32),
+    ("int64", Type::Int64),
+    ("float", Type::Float32),
+    ("double", Type::Float64),
+    ("boolean", Type::Boolean),
+    ("bytes", Type::Bytes),
+];
+
+pub fn write(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: Style) -> Result<()> {
+    out.extend_from_slice(b"{\"type\":");
+    match &schema.ty {
+        Type::Array(items) => {
+            out.extend_from_slice(b"\"array\",\"items\":");
+            write(out, items, None, style)?;
+        }
+        Type::Map(keys, values) => {
+            out.extend_from_slice(b"\"map\",\"keys\":");
+            write(out, keys, None, style)?;
+            member(out, "values");
+            write(out, values, None, style)?;
+        }
+        Type::Struct(fields) => {
+            out.extend_from_slice(b"\"struct\",\"fields\":[");
+            for field in fields {
+                write(out, &field.schema, Some(&field.name), style)?;
+                out.push(b',');
+            }
+            close(out, b']');
+        }
+        simple => string(out, SIMPLE.iter().find(|(_, ty)| ty == simple).map_or("", |(name, _)| name)),
+    }
+    member(out, "optional");
+    out.extend_from_slice(if schema.optional { b"true" } else { b"false" });
+    text_member(out, "name", schema.name.as_deref());
+    if let Some(version) = schema.version {
+        member(out, "version");
+        integer(out, version.into());
+    }
+    text_member(out, "doc", schema.doc.as_deref());
+    if !schema.parameters.is_empty() {
+        member(out, "parameters");
+        out.push(b'{');
+        for (key, value) in &schema.parameters {
+            string(out, key);
+            out.push(b':');
+            string(out, value);
+            out.push(b',');
+        }
+        close(out, b'}');
+    }
+    if let Some(default) = schema.default.as_ref().filter(|default| !default.is_null()) {
+        member(out, "default");
+        style.write(out, Some(schema), default)?;
+    }
+    text_member(out, "field", field);
+    out.push(b'}');
+    Ok(())
+}
+
+fn member(out: &mut Vec<u8>, name: &str) {
+    out.push(b',');
+    string(out, name);
+    out.push(b':');
+}
+
+fn text_member(out: &mut Vec<u8>, name: &str, text: Option<&str>) {
+    if let Some(text) = text {
+        member(out, name);
+        string(out, text);
+    }
+}
+
+pub fn read(node: &Node<'_>, reader: &mut Reader) -> Result<SchemaRef> {
+    let text = |name| node.get(name).and_then(Node::text);
+    let mut inner = |name, missing: &str| match node.get(name) {
+        None | Some(Node::Null) => Err(ConnectError::data(missing)),
+        Some(inner) => read(inner, reader),
+    };
+    let ty = match text("type").ok_or_else(|| ConnectError::data("Schema must contain 'type' field"))? {
+        "array" => Type::Array(inner("items", "Array schema did not specify the element type")?),
+        "map" => {
+            let keys = inner("keys", "Map schema did not specify the key type")?;
+            Type::Map(keys, inner("values", "Map schema did not specify the value type")?)
+        }
+        "struct" => Type::Struct(fields(node, reader)?),
+        other => match SIMPLE.iter().find(|(name, _)| *name == other) {
+            Some((_, ty)) => ty.clone(),
+            None => return Err(ConnectError::data(format!("Unknown schema type: {}", other.escape_debug()))),
+        },
+    };
+    described(ty, node, reader)
+}
+
+/// Returns the schema of a type with all else that the node says about it.
+fn described(ty: Type, node: &Node<'_>, reader: &mut Reader) -> Result<SchemaRef> {
+    let text = |name| node.get(name).and_then(Node::text).map(str::to_owned);
+    let mut schema = Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Node::Boolean(true))));
+    (schema.name, schema.doc) = (text("name"), text("doc"));
+    if let Some(version @ Node::Integer(_)) = node.get("version") {
+        schema.version = Some(long_value(version)? as i32);
+    }
+    if let Some(Node::Object(parameters)) = node.get("parameters") {
+        for (key, value) in parameters {
+            let value = value.text().ok_or_else(|| ConnectError::data("Schema parameters must have string values."))?;
+            schema.parameters.insert(key.as_ref().to_owned(), value.to_owned());
+        }
+    }
+    if let Some(default) = node.get("default") {
+        let default = reader.read(Some(&Arc::new(schema.clone())), default)?;
+        if default.is_null() && !schema.optional {
+            return Err(ConnectError::data("Invalid default value"));
+        }
+        schema.default = Some(default).filter(|default| !default.is_null());
+    }
+    Ok(schema.into())
+}
+
+fn fields(node: &Node<'_>, reader: &mut Reader) -> Result<Vec<Field>> {
+    let Some(Node::Array(nodes)) = node.get("fields") else {
+        return Err(ConnectError::data("Struct schema's \"fields\" argument is not an array."));
+    };
+    let (mut fields, mut names) = (Vec::with_capacity(nodes.len()), HashSet::new());
+    for node in nodes {
+        let name = node.get("field").and_then(Node::text).filter(|name| !name.is_empty());
+        let name = name.ok_or_else(|| ConnectError::data("Struct schema's field name not specified properly"))?;
+        if !names.insert(name) {
+            return Err(ConnectError::data(format!("Cannot create field because of field name duplication {}", name.escape_debug())));
+        }
+        fields.push(Field::new(name, read(node, reader)?));
+    }
+    Ok(fields)
+}

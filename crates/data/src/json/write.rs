@@ -1,0 +1,231 @@
+//! Writes values as JSON, with the bytes that Jackson gives them.
+//!
+//! Source: `JsonConverter.convertToJson`.
+
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_java::time::simple::{DAY_MS, civil};
+
+use crate::decimal;
+use crate::fit::{has_type, java_class};
+use crate::{ConnectError, Data, Logical, Result, Schema, Struct, Type, Value};
+
+/// Defaults within defaults can multiply a small record, so they are not written beyond this size.
+const MAX_BYTES_WITH_DEFAULTS: usize = 1 << 30;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decimals {
+    /// The unscaled value in Base64, which is `JsonConverter`'s default. A decimal without a schema
+    /// is a number, because nothing else would tell its scale.
+    Base64,
+    /// A number with all its digits.
+    Numeric,
+    /// That number in a string.
+    Text,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Times {
+    /// Days or milliseconds, as `JsonConverter` writes them.
+    Numeric,
+    /// `2026-03-07`, `14:05:09.042` and `2026-03-07T14:05:09.042Z`.
+    Iso,
+}
+
+/// How JSON is written. The default is `JsonConverter`'s.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Style {
+    pub decimals: Decimals,
+    pub times: Times,
+    pub replace_null_with_default: bool,
+}
+
+impl Default for Style {
+    fn default() -> Style {
+        Style { decimals: Decimals::Base64, times: Times::Numeric, replace_null_with_default: true }
+    }
+}
+
+/// Appends data as JSON without an envelope, on one line. After an error, `out` is as it was.
+pub fn write_plain(out: &mut Vec<u8>, data: &Data, style: Style) -> Result<()> {
+    let start = out.len();
+    style.write(out, data.schema.as_deref(), &data.value).inspect_err(|_| out.truncate(start))
+}
+
+impl Style {
+    pub fn write(self, out: &mut Vec<u8>, schema: Option<&Schema>, value: &Value) -> Result<()> {
+        if let Some(schema) = schema
+            && !has_type(schema, value)
+        {
+            return self.write_absent(out, schema, value);
+        }
+        match value {
+            Value::Array(items) => {
+                let of = if let Some(Type::Array(of)) = schema.map(|schema| &schema.ty) { Some(&**of) } else { None };
+                out.push(b'[');
+                for item in items {
+                    self.write(out, of, item)?;
+                    out.push(b',');
+                }
+                close(out, b']');
+                Ok(())
+            }
+            Value::Map(entries) => self.write_map(out, schema, entries),
+            Value::Struct(fields) => self.write_struct(out, schema, fields),
+            _ => self.write_simple(out, schema, value),
+        }
+    }
+
+    /// Writes a null or its default, and refuses a value of the wrong type.
+    fn write_absent(self, out: &mut Vec<u8>, schema: &Schema, value: &Value) -> Result<()> {
+        if !value.is_null() {
+            let (ty, class) = (schema.ty.name(), java_class(value));
+            return Err(ConnectError::data(match schema.logical() {
+                Some(Logical::Decimal) => format!("Invalid type for Decimal, expected BigDecimal but was class {class}"),
+                Some(logical) => format!("Invalid type for {logical:?}, expected Date but was class {class}"),
+                None => format!("Invalid type for {ty}: class {class}"),
+            }));
+        }
+        match schema.default.as_ref().filter(|default| self.replace_null_with_default && !default.is_null()) {
+            Some(_) if out.len() > MAX_BYTES_WITH_DEFAULTS => Err(ConnectError::data("The record's defaults make its JSON exceed 1 GiB.")),
+            Some(default) => self.write(out, Some(schema), default),
+            None if schema.optional => self.write_simple(out, None, value),
+            None => Err(ConnectError::data("Conversion error: null value for field that is required and has no default value")),
+        }
+    }
+
+    fn write_simple(self, out: &mut Vec<u8>, schema: Option<&Schema>, value: &Value) -> Result<()> {
+        match *value {
+            Value::Null => out.extend_from_slice(b"null"),
+            Value::Boolean(value) => out.extend_from_slice(if value { b"true" } else { b"false" }),
+            Value::String(ref text) => string(out, text),
+            Value::Bytes(ref bytes) => base64(out, bytes),
+            Value::Int8(number) => integer(out, number.into()),
+            Value::Int16(number) => integer(out, number.into()),
+            Value::Int32(number) => integer(out, number.into()),
+            Value::Int64(number) => integer(out, number),
+            Value::Float32(number) if !number.is_finite() => string(out, &value.to_string()),
+            Value::Float64(number) if !number.is_finite() => string(out, &value.to_string()),
+            Value::Decimal(ref number) => match (self.decimals, schema) {
+                (Decimals::Base64, Some(schema)) => base64(out, &decimal::to_bytes(schema, number)?),
+                (Decimals::Text, _) => string(out, &value.to_string()),
+                _ => out.extend_from_slice(value.to_string().as_bytes()),
+            },
+            Value::Time(ms) if !(0..=DAY_MS).contains(&ms.into()) => {
+                return Err(ConnectError::data("Kafka Connect Time type should not have any date fields set to non-zero values."));
+            }
+            Value::Date(days) if self.times == Times::Iso => string(out, &iso_date(days.into())),
+            Value::Time(ms) if self.times == Times::Iso => string(out, &iso_time(ms.into())),
+            Value::Timestamp(ms) if self.times == Times::Iso => {
+                string(out, &format!("{}T{}Z", iso_date(ms.div_euclid(DAY_MS)), iso_time(ms.rem_euclid(DAY_MS))));
+            }
+            Value::Date(number) | Value::Time(number) => integer(out, number.into()),
+            Value::Timestamp(ms) => integer(out, ms),
+            _ => out.extend_from_slice(value.to_string().as_bytes()),
+        }
+        Ok(())
+    }
+
+    /// A map is an object if its keys are strings, and otherwise an array of pairs.
+    fn write_map(self, out: &mut Vec<u8>, schema: Option<&Schema>, entries: &[(Value, Value)]) -> Result<()> {
+        let (keys, values, is_object) = match schema.map(|schema| &schema.ty) {
+            Some(Type::Map(keys, values)) => (Some(&**keys), Some(&**values), matches!(keys.ty, Type::String)),
+            _ => (None, None, entries.iter().all(|(key, _)| key.as_str().is_some())),
+        };
+        out.push(if is_object { b'{' } else { b'[' });
+        for (key, value) in entries {
+            out.extend_from_slice(if is_object { b"" } else { b"[" });
+            let start = out.len();
+            self.write(out, keys, key)?;
+            if is_object && out[start] != b'"' {
+                out.truncate(start);
+                string(out, "null");
+            }
+            out.push(if is_object { b':' } else { b',' });
+            self.write(out, values, value)?;
+            out.extend_from_slice(if is_object { b"," } else { b"]," });
+        }
+        close(out, if is_object { b'}' } else { b']' });
+        Ok(())
+    }
+
+    fn write_struct(self, out: &mut Vec<u8>, schema: Option<&Schema>, fields: &Struct) -> Result<()> {
+        let own = fields.schema();
+        if schema.is_some_and(|schema| !std::ptr::eq(schema, Arc::as_ptr(own)) && schema.ty != own.ty) {
+            return Err(ConnectError::data("Mismatching schema."));
+        }
+        out.push(b'{');
+        for (field, value) in own.fields().iter().zip(fields.values()) {
+            string(out, &field.name);
+            out.push(b':');
+            self.write(out, Some(&field.schema), value).map_err(|error| in_field(&error, &field.name))?;
+            out.push(b',');
+        }
+        close(out, b'}');
+        Ok(())
+    }
+}
+
+/// Adds the field to a message of Java's, which does not say where in a record it arose.
+#[cold]
+pub(super) fn in_field(error: &ConnectError, name: &str) -> ConnectError {
+    ConnectError::data(format!("{error} (in field {name:?})"))
+}
+
+/// Ends an array or object, in place of the comma after its last item.
+pub fn close(out: &mut Vec<u8>, bracket: u8) {
+    out.pop_if(|last| *last == b',');
+    out.push(bracket);
+}
+
+/// Appends an integer.
+pub fn integer(out: &mut Vec<u8>, number: i64) {
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+}
+
+/// Appends bytes as a string.
+pub fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
+    let start = out.len() + 1;
+    out.resize(start + bytes.len().div_ceil(3) * 4 + 1, b'"');
+    STANDARD.encode_slice(bytes, &mut out[start..]).expect("there is room");
+}
+
+/// Jackson escapes control characters, and both halves of a character above U+FFFF.
+pub fn string(out: &mut Vec<u8>, text: &str) {
+    let is_escaped = |byte: u8| !(b' '..0xf0).contains(&byte) | (byte == b'"') | (byte == b'\\');
+    out.reserve(text.len() + 2);
+    out.push(b'"');
+    let mut rest = text;
+    // A test without an early exit compiles to vector instructions, and most strings pass it.
+    if text.bytes().fold(false, |found, byte| found | is_escaped(byte)) {
+        while let Some(at) = rest.bytes().position(is_escaped) {
+            out.extend_from_slice(&rest.as_bytes()[..at]);
+            let character = rest[at..].chars().next().unwrap_or_default();
+            match "\"\\\u{8}\u{c}\n\r\t".find(character) {
+                Some(index) => out.extend_from_slice(&[b'\\', b"\"\\bfnrt"[index]]),
+                None => {
+                    for unit in character.encode_utf16(&mut [0; 2]) {
+                        out.extend_from_slice(b"\\u");
+                        out.extend([12, 8, 4, 0].map(|shift| b"0123456789ABCDEF"[usize::from((*unit >> shift) & 15)]));
+                    }
+                }
+            }
+            rest = &rest[at + character.len_utf8()..];
+        }
+    }
+    out.extend_from_slice(rest.as_bytes());
+    out.push(b'"');
+}
+
+fn iso_date(days: i64) -> String {
+    match civil(days, false) {
+        (year @ 0..=9999, month, day) => format!("{year:04}-{month:02}-{day:02}"),
+        (year, month, day) => format!("{year:+05}-{month:02}-{day:02}"),
+    }
+}
+
+fn iso_time(ms: i64) -> String {
+    format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000)
+}

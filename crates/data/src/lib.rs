@@ -1,0 +1,29 @@
+//! Values with schemas, as Kafka Connect models them, and their forms in Avro, Protobuf and JSON.
+//! Connect and SQL both read and write their records through this crate.
+//!
+//! The bytes of each format belong to `ottla_schema`. This crate maps values onto them.
+//!
+//! The crate `ottla` re-exports the types at this root as `ottla::connect`. The modules have no API:
+//! any release may change them.
+//!
+//! Source: `org.apache.kafka.connect.data`.
+
+mod data;
+mod decimal;
+mod error;
+pub mod fit;
+pub mod java_text;
+pub mod json;
+pub mod maps;
+pub mod registry;
+mod schema;
+mod value;
+
+pub use bigdecimal::BigDecimal;
+pub use bytes::Bytes;
+pub use data::Data;
+pub use error::{ConnectError, ErrorKind, Result};
+pub use schema::{Field, Logical, Schema, SchemaRef, Type};
+pub use value::{Struct, Value};
+
+type JsonMap = serde_json::Map<String, serde_json::Value>;

@@ -1,0 +1,84 @@
+//! Gives the entries of a map the unique keys and the order that Java's maps give them. Users see
+//! that order in every file and document that a sink writes from JSON without a schema.
+
+use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
+
+use ottla_java::time::simple::DAY_MS;
+use ottla_wire::internal::java::hash::hash_code;
+
+use crate::Value;
+
+pub type Entries = Vec<(Value, Value)>;
+
+/// Returns the capacity with which Java 17's `new HashMap<>(map)` begins.
+pub fn capacity_of_copy(len: usize) -> usize {
+    if len == 0 { 16 } else { len * 4 / 3 + 1 }
+}
+
+/// Sorts entries from the order of their insertion into that of a `HashMap` of this first capacity.
+pub fn sort_as_hash_map(entries: &mut Entries, capacity: usize) {
+    let buckets = capacity.max((entries.len() * 4).div_ceil(3)).next_power_of_two();
+    entries.sort_by_cached_key(|(key, _)| {
+        let hash = hash(key);
+        (hash ^ (hash >> 16)) as usize & (buckets - 1)
+    });
+}
+
+/// Returns Java's `hashCode` of a simple value. Other keys keep their order.
+fn hash(key: &Value) -> u32 {
+    let long = |bits: u64| (bits ^ (bits >> 32)) as u32;
+    match *key {
+        Value::String(ref text) => hash_code(text) as u32,
+        Value::Boolean(true) => 1231,
+        Value::Boolean(false) => 1237,
+        Value::Int64(number) | Value::Timestamp(number) => long(number as u64),
+        Value::Date(days) => long((i64::from(days) * DAY_MS) as u64),
+        Value::Time(ms) => ms as u32,
+        Value::Float32(number) => number.to_bits(),
+        Value::Float64(number) => long(number.to_bits()),
+        _ => key.as_i64().unwrap_or(0) as u32,
+    }
+}
+
+/// Keeps, for a key that occurs twice, the first place and the last value.
+pub fn unique(entries: Entries) -> Entries {
+    fn identity(key: &Value) -> (std::mem::Discriminant<Value>, Cow<'_, str>) {
+        let text = match key {
+            Value::String(text) => Cow::Borrowed(text.as_str()),
+            _ => Cow::Owned(exact_text(key)),
+        };
+        (std::mem::discriminant(key), text)
+    }
+    let is_unique = if entries.len() <= 24 {
+        entries.iter().enumerate().all(|(index, (key, _))| entries[..index].iter().all(|(other, _)| other != key))
+    } else {
+        let mut seen = HashSet::with_capacity(entries.len());
+        entries.iter().all(|(key, _)| seen.insert(identity(key)))
+    };
+    if is_unique {
+        return entries;
+    }
+    let (mut kept, mut places) = (Entries::new(), HashMap::new());
+    for (key, value) in entries {
+        let (variant, text) = identity(&key);
+        let place = *places.entry((variant, text.into_owned())).or_insert(kept.len());
+        match kept.get_mut(place) {
+            Some(entry) => entry.1 = value,
+            None => kept.push((key, value)),
+        }
+    }
+    kept
+}
+
+/// Returns a text that differs for different keys. `Debug` would repeat a struct's whole schema.
+fn exact_text(key: &Value) -> String {
+    match key {
+        Value::Struct(fields) => fields.values().iter().map(exact_text).collect::<Vec<_>>().join(","),
+        Value::Array(items) => format!("[{}]", items.iter().map(exact_text).collect::<Vec<_>>().join(",")),
+        Value::Map(entries) => {
+            format!("{{{}}}", entries.iter().flat_map(|(key, value)| [key, value]).map(exact_text).collect::<Vec<_>>().join(","))
+        }
+        _ => format!("{key:?}"),
+    }
+}

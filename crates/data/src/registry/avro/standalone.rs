@@ -1,0 +1,34 @@
+//! Avro for files, which hold their schema themselves and need no registry.
+
+use super::types::{self, Node};
+use super::{binary, text};
+use crate::registry::options::Options;
+use crate::{Result, Schema, Value};
+
+/// Writes the values of one schema in Avro's binary encoding. A null stays null.
+pub struct AvroWriter {
+    text: String,
+    root: Option<Node>,
+    options: Options,
+}
+
+impl AvroWriter {
+    /// The flags are those of `enhanced.avro.schema.support` and `connect.meta.data`.
+    pub fn new(schema: Option<&Schema>, is_enhanced: bool, keeps_meta_data: bool) -> Result<AvroWriter> {
+        let options = Options { keeps_nulls: true, is_enhanced, drops_meta_data: !keeps_meta_data, ..Options::default() };
+        let text = text::text(schema, options)?;
+        Ok(AvroWriter { root: types::read(&text, options)?, text, options })
+    }
+
+    /// Returns the Avro schema.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    pub fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+        match &self.root {
+            Some(root) => binary::write(root, value, self.options, out),
+            None => binary::write_anything(value, 0, out),
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! What the fuzz target of the three formats runs. It needs no registry.
+
+use ottla_schema::Strictness;
+
+use super::model::{Format, Plan, Registered};
+use super::options::Options;
+use super::{avro, json_schema, protobuf};
+use crate::{Bytes, ErrorKind};
+
+/// Takes a byte of options, a line with a schema, and a record. Each format that knows the schema
+/// reads the record, and all formats write what it has read. Returns how many have read it.
+pub fn fuzz_registry(bytes: &[u8]) -> usize {
+    let Some((flags, rest)) = bytes.split_first() else { return 0 };
+    let end = rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
+    let (text, record) = (String::from_utf8_lossy(&rest[..end]), rest.get(end + 1..).unwrap_or_default());
+    let flag = |bit: u8| (flags >> bit) & 1 == 1;
+    let options = Options {
+        is_enhanced: flag(0),
+        keeps_nulls: flag(1),
+        scrubs_names: flag(2),
+        optional_for_nullables: flag(3),
+        wrapper_for_nullables: flag(4) && !flag(3),
+        numeric_decimals: flag(5),
+        validates: flag(6),
+        drops_meta_data: flag(7),
+        ..Options::default()
+    };
+    let formats = [&avro::FORMAT, &protobuf::FORMAT, &json_schema::FORMAT];
+    let mut readers = 0;
+    for own in formats.iter().filter_map(|format| plan(format, &text, options)) {
+        let data = match own.read(Bytes::copy_from_slice(record)) {
+            Ok(data) => data,
+            Err(error) => {
+                assert_eq!(error.kind(), ErrorKind::Data, "a bad record must be one that a worker can skip: {error}");
+                continue;
+            }
+        };
+        readers += 1;
+        let others = formats.iter().filter_map(|format| plan(format, &(format.text)(data.schema.as_deref(), options).ok()?, options));
+        for writer in others.chain([own]) {
+            let _ = writer.write(&data.value, &mut Vec::new());
+        }
+    }
+    readers
+}
+
+fn plan(format: &Format, text: &str, options: Options) -> Option<Box<dyn Plan>> {
+    let parsed = ottla_schema::parse(format.schema_type, text, &[], Strictness::New).ok()?;
+    (format.plan)(&Registered { parsed: &*parsed, dependencies: &[], path: &[0] }, options).ok()
+}

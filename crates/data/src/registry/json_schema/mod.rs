@@ -1,0 +1,59 @@
+//! JSON Schema. `text` makes a schema from Connect's, `types` reads one, and `values` converts the
+//! records.
+
+mod text;
+mod types;
+mod values;
+
+use ottla_schema::{Codec, CodecOptions, SchemaType};
+
+use super::model::{Budget, Format, Plan, Registered};
+use super::options::Options;
+use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
+
+pub(super) static FORMAT: Format = Format { schema_type: SchemaType::Json, text: text::text, plan };
+
+/// The beginning of the parameters that only this converter reads.
+const NAMESPACE: &str = "io.confluent.connect.json";
+const ENUM: &str = "io.confluent.connect.json.Enum";
+const ONE_OF: &str = "io.confluent.connect.json.OneOf";
+/// Stands for null among the symbols of an enum.
+const NULL_SYMBOL: &str = "<NULL>";
+
+fn plan(schema: &Registered<'_>, options: Options) -> Result<Box<dyn Plan>> {
+    let validator = options.validates.then(|| schema.parsed.codec(&CodecOptions { validate: true, ..CodecOptions::default() }));
+    let validator = validator.transpose().map_err(ConnectError::data)?;
+    Ok(Box::new(JsonPlan { schema: types::read(schema.parsed.canonical(), schema.dependencies, options)?, validator, options }))
+}
+
+struct JsonPlan {
+    /// `None` if the schema allows every value.
+    schema: Option<SchemaRef>,
+    validator: Option<Box<dyn Codec>>,
+    options: Options,
+}
+
+impl JsonPlan {
+    fn validate(&self, json: &[u8]) -> Result<()> {
+        self.validator.iter().try_for_each(|validator| validator.decode(&[], json, &mut Vec::new())).map_err(ConnectError::data)
+    }
+}
+
+impl Plan for JsonPlan {
+    fn schema(&self) -> Option<&SchemaRef> {
+        self.schema.as_ref()
+    }
+
+    fn read(&self, bytes: Bytes) -> Result<Data> {
+        self.validate(&bytes)?;
+        let json = serde_json::from_slice(&bytes).map_err(|error| ConnectError::data(format!("it is not JSON: {error}")))?;
+        let mut reader = values::Reader::new(self.options, Budget::of_record(bytes.len()));
+        Ok(Data { value: reader.value(self.schema.as_ref(), json, 0)?, schema: self.schema.clone() })
+    }
+
+    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+        let start = out.len();
+        values::write(self.schema.as_deref(), value, self.options, 0, out)?;
+        self.validate(&out[start..])
+    }
+}

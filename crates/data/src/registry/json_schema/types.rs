@@ -1,0 +1,268 @@
+//! Finds Connect's schema for a JSON Schema. It reads the types, and leaves the assertions to the
+//! validator.
+
+use indexmap::IndexMap;
+use ottla_schema::Dependency;
+use serde_json::Value as Json;
+
+use super::{ENUM, NULL_SYMBOL, ONE_OF, values};
+use crate::registry::model::{Budget, deeper, is_union};
+use crate::registry::options::Options;
+use crate::{ConnectError, Field, Result, Schema, SchemaRef, Type};
+
+/// Returns `None` for a schema that allows every value.
+pub(super) fn read(text: &str, dependencies: &[Dependency], options: Options) -> Result<Option<SchemaRef>> {
+    let parse = |text: &str| serde_json::from_str::<Json>(text).map_err(ConnectError::data);
+    let root = parse(text)?;
+    if !has_type(&root) {
+        return Ok(None);
+    }
+    let others = dependencies.iter().map(|it| Ok((it.name.as_str(), parse(&it.text)?))).collect::<Result<Vec<_>>>()?;
+    let mut reader = Reader { options, others: &others, budget: Budget::of_schema() };
+    reader.schema(Place { json: &root, document: &root }, 0).map(|schema| Some(schema.into()))
+}
+
+/// A subschema, and the document in which its references are looked up.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    json: &'a Json,
+    document: &'a Json,
+}
+
+impl<'a> Place<'a> {
+    fn at(self, json: &'a Json) -> Place<'a> {
+        Place { json, ..self }
+    }
+
+    fn list(self, key: &str) -> impl Iterator<Item = Place<'a>> + use<'a> {
+        self.json[key].as_array().into_iter().flatten().map(move |json| self.at(json))
+    }
+}
+
+/// The subschemas of an object's properties, and the names of those that are required.
+#[derive(Default)]
+struct Properties<'a> {
+    /// Each has at least one subschema, and more if several parts of an `allOf` give it a type.
+    all: IndexMap<&'a str, Vec<Place<'a>>>,
+    required: std::collections::HashSet<&'a str>,
+}
+
+struct Reader<'a> {
+    options: Options,
+    others: &'a [(&'a str, Json)],
+    budget: Budget,
+}
+
+impl<'a> Reader<'a> {
+    fn follow(&self, place: Place<'a>, reference: &str) -> Result<Place<'a>> {
+        let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
+        let document = match self.others.iter().find(|other| other.0 == name || other.1["$id"] == name) {
+            Some((_, other)) => Some(other),
+            None => (name.is_empty() || place.document["$id"] == name).then_some(place.document),
+        };
+        let found = document.and_then(|document| Some(Place { json: document.pointer(pointer)?, document }));
+        found.ok_or_else(|| ConnectError::data(format!("the converter cannot follow the $ref {reference}")))
+    }
+
+    fn deeper(&mut self, depth: usize) -> Result<usize> {
+        self.budget.spend(1)?;
+        deeper(depth).map_err(|_| ConnectError::data("it contains itself or nests too deep, and the converter reads no recursive type"))
+    }
+
+    fn schema(&mut self, place: Place<'a>, depth: usize) -> Result<Schema> {
+        let (json, depth) = (place.json, self.deeper(depth)?);
+        let types: Vec<&str> = json["type"].as_str().into_iter().chain(place.list("type").filter_map(|it| it.json.as_str())).collect();
+        let mut properties = Properties::default();
+        self.collect(place, &mut properties, depth)?;
+        let branches: Vec<Place<'a>> = place.list("oneOf").chain(place.list("anyOf")).collect();
+        let mut schema = if let Some(reference) = json["$ref"].as_str().filter(|_| json.get("properties").is_none()) {
+            self.schema(self.follow(place, reference)?, depth)?
+        } else if !branches.is_empty() && properties.all.is_empty() && branches.iter().any(|branch| has_type(branch.json)) {
+            let typed = branches.iter().filter(|branch| branch.json["type"] != "null");
+            let typed = typed.map(|branch| self.schema(*branch, depth)).collect::<Result<Vec<_>>>()?;
+            union(branches.len() > typed.len(), typed)?
+        } else if !types.is_empty() {
+            let typed = types.iter().filter(|ty| **ty != "null").map(|ty| self.typed(ty, place, &properties, depth));
+            union(types.contains(&"null"), typed.collect::<Result<_>>()?)?
+        } else if !properties.all.is_empty() {
+            self.object(&properties, depth)?
+        } else if let Some(part) = place.list("allOf").find(|part| has_type(part.json)) {
+            self.schema(part, depth)?
+        } else if has_type(json) {
+            let first = place.list("enum").map(|it| it.json).chain(json.get("const")).find(|it| !it.is_null()).unwrap_or(&Json::Null);
+            let ty = [(first.is_boolean(), "boolean"), (first.is_number(), "number")].iter().find(|it| it.0).map_or("string", |it| it.1);
+            self.typed(ty, place, &properties, depth)?
+        } else {
+            return Err(ConnectError::data("it has no type"));
+        };
+        if json.get("allOf").is_some() {
+            let ty = self.narrowed(&[place], schema.ty.clone(), depth)?;
+            if ty != schema.ty {
+                (schema.ty, schema.default) = (ty, None);
+            }
+        }
+        self.describe(json, &mut schema)?;
+        Ok(schema)
+    }
+
+    /// Gathers the properties of an object and of all that it extends.
+    fn collect(&mut self, place: Place<'a>, properties: &mut Properties<'a>, depth: usize) -> Result<()> {
+        let mut parts = Vec::new();
+        self.gather(place, &mut parts, depth)?;
+        for part in parts {
+            for (name, json) in part.json["properties"].as_object().into_iter().flatten() {
+                self.budget.spend(1 + name.len() / 256)?;
+                let places = properties.all.entry(name.as_str()).or_default();
+                if has_type(json) || places.is_empty() {
+                    places.push(part.at(json));
+                }
+            }
+            properties.required.extend(part.list("required").filter_map(|name| name.json.as_str()));
+        }
+        Ok(())
+    }
+
+    fn typed(&mut self, ty: &str, place: Place<'a>, properties: &Properties<'a>, depth: usize) -> Result<Schema> {
+        let json = place.json;
+        let ty = match (ty, json["connect.type"].as_str().unwrap_or("")) {
+            ("boolean", _) => Type::Boolean,
+            ("integer", "int8") => Type::Int8,
+            ("integer", "int16") => Type::Int16,
+            ("integer", "int32") => Type::Int32,
+            ("integer", _) => Type::Int64,
+            ("number" | "string", "bytes") => Type::Bytes,
+            ("number", "float32") => Type::Float32,
+            ("number", _) => Type::Float64,
+            ("string", _) if json["enum"].is_array() => {
+                let symbols = place.list("enum").map(|symbol| symbol.json.as_str().unwrap_or(NULL_SYMBOL));
+                let schema =
+                    Schema::new(Type::String).with_parameter(ENUM, "").with_optional(place.list("enum").any(|it| it.json.is_null()));
+                return Ok(symbols.fold(schema, |schema, symbol| schema.with_parameter(format!("{ENUM}.{symbol}"), symbol)));
+            }
+            ("string", _) => Type::String,
+            ("array", "map") => {
+                let mut part = |name: &str| self.schema(place.at(&json["items"]["properties"][name]), depth).map(SchemaRef::new);
+                Type::Map(part("key")?, part("value")?)
+            }
+            ("array", _) => Type::Array(self.schema(place.at(&json["items"]), depth)?.into()),
+            ("object", _) if properties.all.is_empty() && has_type(&json["additionalProperties"]) => {
+                Type::Map(Schema::shared(Type::String, false), self.schema(place.at(&json["additionalProperties"]), depth)?.into())
+            }
+            _ => return self.object(properties, depth),
+        };
+        Ok(Schema::new(ty))
+    }
+
+    fn object(&mut self, properties: &Properties<'a>, depth: usize) -> Result<Schema> {
+        let mut fields = Vec::new();
+        for (place_in_text, (name, places)) in (0..).zip(&properties.all) {
+            let place = places[places.len() - 1];
+            let mut schema = self.merged(places, depth).map_err(|error| error.context(name))?;
+            schema.optional |= self.options.optional_for_nonrequired && !properties.required.contains(name);
+            fields.push((place.json["connect.index"].as_i64().unwrap_or(place_in_text), Field::new(*name, schema)));
+        }
+        fields.sort_by_key(|field| field.0);
+        Ok(Schema::structure(fields.into_iter().map(|field| field.1).collect()))
+    }
+
+    /// Returns the schema of the last place, with what the other places add to it, because a value
+    /// has to fit them all.
+    fn merged(&mut self, places: &[Place<'a>], depth: usize) -> Result<Schema> {
+        // An array without items only adds assertions, such as `minItems`.
+        let complete = places.iter().copied().rfind(|place| place.json["type"] != "array" || has_type(&place.json["items"]));
+        let last = complete.unwrap_or(places[places.len() - 1]);
+        let mut schema = self.schema(last, depth)?;
+        if places.len() == 1 || is_union(&schema) {
+            return Ok(schema);
+        }
+        let depth = self.deeper(depth)?;
+        let ty = match &schema.ty {
+            Type::Struct(fields) => {
+                let mut properties = Properties::default();
+                for place in places {
+                    self.collect(*place, &mut properties, depth)?;
+                }
+                // The fields of a `oneOf` with null are not among those that were gathered.
+                if fields.iter().any(|field| !properties.all.contains_key(field.name.as_str())) {
+                    return Ok(schema);
+                }
+                self.object(&properties, depth)?.ty
+            }
+            other => other.clone(),
+        };
+        let ty = self.narrowed(places, ty, depth)?;
+        if ty != schema.ty {
+            // The default has to be read again, with the new fields.
+            (schema.ty, schema.default) = (ty, None);
+            self.describe(last.json, &mut schema)?;
+        }
+        Ok(schema)
+    }
+
+    /// Returns the type that one part has given, with the items, the values of a map or the
+    /// restriction to integers that any part of these places has.
+    fn narrowed(&mut self, places: &[Place<'a>], ty: Type, depth: usize) -> Result<Type> {
+        let mut parts = Vec::new();
+        for place in places {
+            self.gather(*place, &mut parts, depth)?;
+        }
+        let inner = |key: &str| -> Vec<Place<'a>> {
+            parts.iter().map(|part| part.at(&part.json[key])).filter(|inner| has_type(inner.json)).collect()
+        };
+        let (items, values) = (inner("items"), inner("additionalProperties"));
+        // The items of a branch are not among those that were gathered.
+        let has_branches = parts.iter().any(|part| part.list("oneOf").chain(part.list("anyOf")).any(|branch| has_type(branch.json)));
+        Ok(match ty {
+            Type::Array(_) if items.len() > 1 && !has_branches => Type::Array(SchemaRef::new(self.merged(&items, depth)?)),
+            Type::Struct(fields) if fields.is_empty() && !values.is_empty() => {
+                Type::Map(Schema::shared(Type::String, false), SchemaRef::new(self.merged(&values, depth)?))
+            }
+            Type::Float64 if parts.iter().any(|part| part.json["type"] == "integer") => Type::Int64,
+            other => other,
+        })
+    }
+
+    /// Adds all that a subschema extends, and then the subschema itself.
+    fn gather(&mut self, place: Place<'a>, parts: &mut Vec<Place<'a>>, depth: usize) -> Result<()> {
+        let depth = self.deeper(depth)?;
+        let referred = place.json["$ref"].as_str().map(|reference| self.follow(place, reference)).transpose()?;
+        referred.into_iter().chain(place.list("allOf")).try_for_each(|part| self.gather(part, parts, depth))?;
+        parts.push(place);
+        Ok(())
+    }
+
+    fn describe(&mut self, json: &Json, schema: &mut Schema) -> Result<()> {
+        let text = |key: &str| json[key].as_str().map(str::to_owned);
+        schema.name = schema.name.take().or_else(|| text("title"));
+        schema.doc = text("description").or(schema.doc.take());
+        schema.version = json["connect.version"].as_i64().and_then(|version| version.try_into().ok()).or(schema.version);
+        let parameters = json["connect.parameters"].as_object().into_iter().flatten();
+        schema.parameters.extend(parameters.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))));
+        let texts = schema.parameters.iter().flat_map(|(key, value)| [key, value]).chain(&schema.doc).chain(&schema.name);
+        self.budget.spend(texts.map(|text| 1 + text.len() / 256).sum())?;
+        if let Some(default) = json.get("default").filter(|default| !default.is_null()) {
+            let raw = serde_json::value::to_raw_value(default).map_err(ConnectError::data)?;
+            self.budget.spend(raw.get().len() / 16)?;
+            let mut reader = values::Reader::new(self.options, Budget::of_record(0));
+            schema.default = reader.value(Some(&schema.clone().into()), &raw, 0).ok();
+        }
+        Ok(())
+    }
+}
+
+fn has_type(json: &Json) -> bool {
+    ["type", "properties", "$ref", "oneOf", "anyOf", "allOf", "enum", "const"].iter().any(|key| json.get(key).is_some())
+}
+
+fn union(has_null: bool, mut branches: Vec<Schema>) -> Result<Schema> {
+    let mut schema = match branches.len() {
+        0 => return Err(ConnectError::data("Connect has no type for null alone")),
+        1 => branches.swap_remove(0),
+        _ => {
+            let field = |(index, branch): (usize, Schema)| Field::new(format!("{ONE_OF}.field.{index}"), branch.with_optional(true));
+            Schema::structure(branches.into_iter().enumerate().map(field).collect()).with_name(ONE_OF)
+        }
+    };
+    schema.optional |= has_null;
+    Ok(schema)
+}

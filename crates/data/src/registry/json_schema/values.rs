@@ -1,0 +1,266 @@
+//! Converts between Connect's values and the JSON of a record. Numbers are read from their text, so
+//! that a decimal keeps all its digits.
+
+use std::collections::HashMap;
+use std::io::Write;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use indexmap::IndexMap;
+use serde_json::value::RawValue;
+
+use crate::registry::model::{
+    Budget, deeper, from_bytes, from_integer, is_plain_key, is_union, map_of, members, misfit, to_bytes, to_integer, to_real, union_member,
+};
+use crate::registry::options::Options;
+use crate::{ConnectError, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
+
+type Members<'a> = HashMap<String, &'a RawValue>;
+
+fn parse<'a, T: serde::Deserialize<'a>>(json: &'a RawValue, expected: &str) -> Result<T> {
+    serde_json::from_str(json.get()).map_err(|_| ConnectError::data(format!("expected {expected}")))
+}
+
+/// Returns the members of an object in their order.
+fn entries(json: &RawValue) -> Result<IndexMap<String, &RawValue>> {
+    struct Visitor;
+
+    impl<'a> serde::de::Visitor<'a> for Visitor {
+        type Value = IndexMap<String, &'a RawValue>;
+
+        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str("an object")
+        }
+
+        fn visit_map<A: serde::de::MapAccess<'a>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+            std::iter::from_fn(|| map.next_entry().transpose()).collect()
+        }
+    }
+    let mut text = serde_json::Deserializer::from_str(json.get());
+    serde::Deserializer::deserialize_map(&mut text, Visitor).map_err(|_| ConnectError::data("expected an object"))
+}
+
+pub(super) struct Reader {
+    options: Options,
+    budget: Budget,
+    /// The bytes of the members that no field has taken, and one for each integer that a double
+    /// may have rounded.
+    dropped: usize,
+}
+
+impl Reader {
+    pub(super) fn new(options: Options, budget: Budget) -> Reader {
+        Reader { options, budget, dropped: 0 }
+    }
+
+    pub(super) fn value(&mut self, schema: Option<&SchemaRef>, json: &RawValue, depth: usize) -> Result<Value> {
+        let depth = deeper(depth)?;
+        self.budget.spend(1)?;
+        let Some(schema) = schema else { return self.schemaless(json, depth) };
+        if json.get() == "null" {
+            return match &schema.default {
+                Some(default) if !(self.options.keeps_nulls && schema.optional) => self.budget.copy(default),
+                _ if schema.optional => Ok(Value::Null),
+                _ => Err(misfit(&Value::Null, schema)),
+            };
+        }
+        match &schema.ty {
+            Type::Boolean => parse(json, "true or false").map(Value::Boolean),
+            Type::String => parse(json, "a string").map(Value::String),
+            Type::Float32 => real(json).map(|number| Value::Float32(number as f32)),
+            Type::Float64 => {
+                self.dropped += usize::from(json.get().parse::<i64>().is_ok_and(|number| number.unsigned_abs() > 1 << 53));
+                real(json).map(Value::Float64)
+            }
+            Type::Bytes if schema.logical() == Some(Logical::Decimal) && !json.get().starts_with('"') => {
+                ottla_java::decimal::parse(json.get()).map(Value::from).ok_or_else(|| ConnectError::data("expected a decimal"))
+            }
+            Type::Bytes => from_bytes(STANDARD.decode(parse::<String>(json, "Base64")?).map_err(ConnectError::data)?.into(), schema),
+            Type::Array(items) => self.items(Some(items), json, depth),
+            Type::Map(key, values) if is_plain_key(key) => self.members(Some(values), json, depth),
+            Type::Map(key, values) => {
+                let mut entries = Vec::new();
+                for entry in parse::<Vec<Members<'_>>>(json, "an array of keys and values")? {
+                    let mut part = |name: &str, schema| self.value(Some(schema), entry.get(name).unwrap_or(&RawValue::NULL), depth);
+                    entries.push((part("key", key)?, part("value", values)?));
+                }
+                Ok(map_of(entries))
+            }
+            Type::Struct(_) if is_union(schema) => self.union(schema, json, depth),
+            Type::Struct(fields) => {
+                let mut members: Members<'_> = parse(json, "an object")?;
+                self.budget.spend(fields.len())?;
+                let values = fields.iter().map(|field| match members.remove(&field.name) {
+                    Some(json) => self.value(Some(&field.schema), json, depth).map_err(|error| error.context(&field.name)),
+                    None => self.budget.copy(field.schema.default.as_ref().unwrap_or(&Value::Null)),
+                });
+                let values = values.collect::<Result<_>>()?;
+                self.dropped += members.iter().map(|(name, json)| name.len() + json.get().len()).sum::<usize>();
+                Ok(Struct::new(schema.clone(), values).into())
+            }
+            _ => from_integer(integer(json)?, schema),
+        }
+    }
+
+    fn items(&mut self, schema: Option<&SchemaRef>, json: &RawValue, depth: usize) -> Result<Value> {
+        let items = parse::<Vec<&RawValue>>(json, "an array")?.into_iter().map(|item| self.value(schema, item, depth));
+        items.collect::<Result<_>>().map(Value::Array)
+    }
+
+    fn members(&mut self, schema: Option<&SchemaRef>, json: &RawValue, depth: usize) -> Result<Value> {
+        let members = entries(json)?.into_iter().map(|(key, value)| Ok((key.into(), self.value(schema, value, depth)?)));
+        members.collect::<Result<_>>().map(Value::Map)
+    }
+
+    fn schemaless(&mut self, json: &RawValue, depth: usize) -> Result<Value> {
+        match json.get().as_bytes() {
+            [b'n', ..] => Ok(Value::Null),
+            [b't' | b'f', ..] => parse(json, "true or false").map(Value::Boolean),
+            [b'"', ..] => parse(json, "a string").map(Value::String),
+            [b'[', ..] => self.items(None, json, depth),
+            [b'{', ..] => self.members(None, json, depth),
+            _ => json.get().parse().map(Value::Int64).or_else(|_| real(json).map(Value::Float64)),
+        }
+    }
+
+    /// Takes a branch that fits and has the most of an object's members. Of several such, it takes the
+    /// first that drops the least, because branches may differ only further down.
+    fn union(&mut self, schema: &SchemaRef, json: &RawValue, depth: usize) -> Result<Value> {
+        self.budget.spend(schema.fields().len() * (1 + json.get().len() / 64))?;
+        let members: Members<'_> = parse(json, "").unwrap_or_default();
+        let mut branches: Vec<_> = schema.fields().iter().enumerate().collect();
+        let known = |branch: &Schema| match branch.ty {
+            Type::Map(..) => members.len(),
+            _ => branch.fields().iter().filter(|field| members.contains_key(&field.name)).count(),
+        };
+        branches.sort_by_cached_key(|(_, branch)| std::cmp::Reverse(known(&branch.schema)));
+        let (before, mut best) = (self.dropped, None::<(usize, usize, Value)>);
+        for (index, branch) in branches {
+            if best
+                .as_ref()
+                .is_some_and(|(dropped, best, _)| *dropped == 0 || known(&branch.schema) < known(&schema.fields()[*best].schema))
+            {
+                break;
+            }
+            self.dropped = 0;
+            if let Ok(value) = self.value(Some(&branch.schema), json, depth)
+                && best.as_ref().is_none_or(|(dropped, ..)| self.dropped < *dropped)
+            {
+                best = Some((self.dropped, index, value));
+            }
+        }
+        // A better branch may have failed only because the budget has run out.
+        self.budget.spend(1)?;
+        let (dropped, index, value) = best.ok_or_else(|| ConnectError::data("no branch of the union fits"))?;
+        self.dropped = before + dropped;
+        let mut values = vec![Value::Null; index];
+        values.push(value);
+        Ok(Struct::new(schema.clone(), values).into())
+    }
+}
+
+/// JSON Schema counts `1.0` as an integer.
+fn integer(json: &RawValue) -> Result<i64> {
+    let whole = json.get().split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
+    whole.map_or(json.get(), |(whole, _)| whole).parse().map_err(|_| ConnectError::data("expected an integer of at most 64 bits"))
+}
+
+/// Jackson writes the numbers that JSON lacks as strings.
+fn real(json: &RawValue) -> Result<f64> {
+    match json.get() {
+        "\"NaN\"" => Ok(f64::NAN),
+        "\"Infinity\"" => Ok(f64::INFINITY),
+        "\"-Infinity\"" => Ok(f64::NEG_INFINITY),
+        text => text.parse().map_err(|_| ConnectError::data("expected a number")),
+    }
+}
+
+fn write_list<T>(
+    [open, close]: [u8; 2],
+    items: impl Iterator<Item = T>,
+    out: &mut Vec<u8>,
+    mut write: impl FnMut(T, &mut Vec<u8>) -> Result<()>,
+) -> Result<()> {
+    out.push(open);
+    for (index, item) in items.enumerate() {
+        out.extend((index > 0).then_some(b','));
+        write(item, out)?;
+    }
+    out.push(close);
+    Ok(())
+}
+
+fn write_text(text: &str, out: &mut Vec<u8>) -> Result<()> {
+    serde_json::to_writer(out, text).map_err(ConnectError::data)
+}
+
+/// Writes a value. `schema` is the registered one, as far as it describes this value.
+pub(super) fn write(schema: Option<&Schema>, value: &Value, options: Options, depth: usize, out: &mut Vec<u8>) -> Result<()> {
+    let depth = deeper(depth)?;
+    if let Some((name, member)) = union_member(value) {
+        let own = if let Value::Struct(own) = value {
+            own.schema().index_of(name).map(|index| &*own.schema().fields()[index].schema)
+        } else {
+            None
+        };
+        return write(own, member, options, depth, out);
+    }
+    let schema = schema.filter(|schema| !is_union(schema));
+    let named = |(name, schema, value): (&str, Option<&Schema>, &Value), out: &mut Vec<u8>| {
+        write_text(name, out)?;
+        out.push(b':');
+        write(schema, value, options, depth, out).map_err(|error| error.context(name))
+    };
+    let (keys, inner) = match schema.map(|schema| &schema.ty) {
+        Some(Type::Array(items)) => (None, Some(&**items)),
+        Some(Type::Map(keys, values)) => (Some(&**keys), Some(&**values)),
+        _ => (None, None),
+    };
+    // The fields of a struct mostly have the order of the registered ones.
+    let member = |index: usize, name: &str| {
+        let fields = schema.map_or(&[][..], Schema::fields);
+        let field = fields.get(index).filter(|field| field.name == name).or_else(|| fields.iter().find(|field| field.name == name));
+        field.map(|field| &*field.schema).or(inner)
+    };
+    match value {
+        Value::Array(items) => write_list(*b"[]", items.iter(), out, |item, out| write(inner, item, options, depth, out)),
+        Value::Struct(own) => {
+            let members = members(own, options).enumerate().map(|(index, (name, value))| (name, member(index, name), value));
+            write_list(*b"{}", members.filter(|(_, schema, value)| !value.is_null() || schema.is_none_or(|it| it.optional)), out, named)
+        }
+        Value::Map(entries) if keys.is_none_or(is_plain_key) && entries.iter().all(|(key, _)| key.as_str().is_some()) => {
+            let members =
+                entries.iter().enumerate().filter_map(|(index, (key, value))| key.as_str().map(|key| (key, member(index, key), value)));
+            write_list(*b"{}", members, out, named)
+        }
+        Value::Map(entries) => write_list(*b"[]", entries.iter(), out, |(key, value), out| {
+            write_list(*b"{}", [("key", keys, key), ("value", inner, value)].into_iter(), out, named)
+        }),
+        _ => write_scalar(schema, value, options, out),
+    }
+}
+
+fn write_scalar(schema: Option<&Schema>, value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
+    if let Some(schema) = schema {
+        match (&schema.ty, value) {
+            (_, Value::Null) if schema.optional => {}
+            (Type::Boolean, Value::Boolean(_)) | (Type::String, Value::String(_)) | (Type::Float32 | Type::Float64, Value::Float64(_)) => {}
+            (Type::Bytes, Value::Decimal(_)) if options.numeric_decimals => {}
+            (Type::Float32 | Type::Float64, Value::Decimal(number)) => return write!(out, "{number}").map_err(ConnectError::data),
+            (Type::Float32 | Type::Float64, _) => drop(to_real(value, schema)?),
+            (Type::Bytes, _) => return write_text(&STANDARD.encode(to_bytes(value, schema)?), out),
+            (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, _) => drop(to_integer(value, schema)?),
+            _ => return Err(misfit(value, schema)),
+        }
+    }
+    let written = match value {
+        Value::String(text) => return write_text(text, out),
+        Value::Bytes(bytes) => return write_text(&STANDARD.encode(bytes), out),
+        Value::Float32(number) if !number.is_finite() => write!(out, "\"{value}\""),
+        Value::Float64(number) if !number.is_finite() => write!(out, "\"{value}\""),
+        Value::Date(number) | Value::Time(number) => write!(out, "{number}"),
+        Value::Timestamp(number) => write!(out, "{number}"),
+        _ => write!(out, "{value}"),
+    };
+    written.map_err(ConnectError::data)
+}

@@ -1,0 +1,247 @@
+//! What the three formats share: their interface, their limits, and how a value fits a registered
+//! schema, which need not be the one that it came with.
+
+use std::borrow::Cow;
+use std::fmt::Write;
+
+use indexmap::IndexMap;
+use ottla_schema::{Dependency, SchemaType};
+
+use super::options::Options;
+use crate::decimal;
+use crate::json::size_of_value;
+use crate::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
+
+/// How deep a schema or a value may nest.
+pub(super) const MAX_DEPTH: usize = 64;
+/// The types of a schema, where a named one counts at each use.
+const MAX_TYPES: usize = 200_000;
+
+pub(super) struct Format {
+    pub(super) schema_type: SchemaType,
+    /// Returns the text to register for Connect's schema.
+    pub(super) text: fn(Option<&Schema>, Options) -> Result<String>,
+    pub(super) plan: fn(&Registered<'_>, Options) -> Result<Box<dyn Plan>>,
+}
+
+/// A schema of the registry.
+pub(super) struct Registered<'a> {
+    pub(super) parsed: &'a dyn ottla_schema::Schema,
+    pub(super) dependencies: &'a [Dependency],
+    /// The indexes of a Protobuf message.
+    pub(super) path: &'a [i32],
+}
+
+/// Reads and writes the records of one registered schema, without the schema's id.
+pub trait Plan: Send + Sync {
+    /// Returns `None` if the schema allows every value.
+    fn schema(&self) -> Option<&SchemaRef>;
+
+    fn read(&self, bytes: Bytes) -> Result<Data>;
+
+    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()>;
+}
+
+/// Counts what is made of an input, because a few bytes can stand for many types or values.
+pub(super) struct Budget(usize);
+
+impl Budget {
+    pub(super) fn of_schema() -> Budget {
+        Budget(MAX_TYPES)
+    }
+
+    pub(super) fn of_record(bytes: usize) -> Budget {
+        Budget(bytes.saturating_mul(4).saturating_add(1_000_000))
+    }
+
+    pub(super) fn spend(&mut self, count: usize) -> Result<()> {
+        let rest = self.0.checked_sub(count);
+        self.0 = rest.unwrap_or(0);
+        rest.map(drop).ok_or_else(|| ConnectError::data("it stands for too many types or values"))
+    }
+
+    /// Returns a copy of what a schema has for an absent value. A record may lack it very often.
+    pub(super) fn copy(&mut self, default: &Value) -> Result<Value> {
+        self.spend((size_of_value(default) - size_of::<Value>()) / 64).map(|()| default.clone())
+    }
+}
+
+pub(super) fn deeper(depth: usize) -> Result<usize> {
+    if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(ConnectError::data(format!("it nests deeper than {MAX_DEPTH} levels"))) }
+}
+
+pub(super) fn misfit(value: &Value, schema: &Schema) -> ConnectError {
+    let found = match value {
+        Value::Null => "null",
+        Value::Boolean(_) => "a boolean",
+        Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_) => "this integer",
+        Value::Float32(_) | Value::Float64(_) => "this floating-point number",
+        Value::String(_) => "this string",
+        Value::Bytes(_) => "these bytes",
+        Value::Array(_) => "an array",
+        Value::Map(_) => "a map",
+        Value::Struct(_) => "a struct",
+        Value::Decimal(_) => "this decimal",
+        Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => "this time",
+    };
+    ConnectError::data(format!("the type {} cannot hold {found}", schema.name.as_deref().unwrap_or(schema.ty.name())))
+}
+
+/// Returns the value that an integer stands for under a schema.
+pub(super) fn from_integer(number: i64, schema: &Schema) -> Result<Value> {
+    let value = match (&schema.ty, schema.logical()) {
+        (_, Some(Logical::Date)) => number.try_into().ok().map(Value::Date),
+        (_, Some(Logical::Time)) => number.try_into().ok().map(Value::Time),
+        (_, Some(Logical::Timestamp)) => Some(Value::Timestamp(number)),
+        (Type::Int8, _) => number.try_into().ok().map(Value::Int8),
+        (Type::Int16, _) => number.try_into().ok().map(Value::Int16),
+        (Type::Int32, _) => number.try_into().ok().map(Value::Int32),
+        _ => Some(Value::Int64(number)),
+    };
+    value.ok_or_else(|| misfit(&Value::Int64(number), schema))
+}
+
+/// Returns the integer for a value, if the schema can hold it and means the same by it.
+pub(super) fn to_integer(value: &Value, schema: &Schema) -> Result<i64> {
+    let number = match (value, schema.logical()) {
+        (Value::Date(number), None | Some(Logical::Date)) | (Value::Time(number), None | Some(Logical::Time)) => Some(i64::from(*number)),
+        (Value::Timestamp(number), None | Some(Logical::Timestamp)) => Some(*number),
+        _ => value.as_i64(),
+    };
+    let number = number.ok_or_else(|| misfit(value, schema))?;
+    from_integer(number, schema).map(|_| number)
+}
+
+/// Returns the number for a value, if the schema holds it without rounding.
+pub(super) fn to_real(value: &Value, schema: &Schema) -> Result<f64> {
+    let number = match *value {
+        Value::Float32(number) => Some(number.into()),
+        Value::Float64(number) => Some(number),
+        _ => value.as_i64().filter(|number| number.unsigned_abs() <= 1 << 53).map(|number| number as f64),
+    };
+    let fits = |number: &f64| schema.ty != Type::Float32 || number.is_nan() || f64::from(*number as f32) == *number;
+    number.filter(fits).ok_or_else(|| misfit(value, schema))
+}
+
+/// Returns the value that bytes stand for under a schema.
+pub(super) fn from_bytes(bytes: Bytes, schema: &Schema) -> Result<Value> {
+    match schema.logical() {
+        Some(Logical::Decimal) => decimal::from_bytes(schema, &bytes).map(Value::from),
+        _ => Ok(Value::Bytes(bytes)),
+    }
+}
+
+/// Returns the bytes for a value. A decimal is never rounded.
+pub(super) fn to_bytes<'a>(value: &'a Value, schema: &Schema) -> Result<Cow<'a, [u8]>> {
+    match (value, schema.logical()) {
+        (Value::Bytes(bytes), None) => Ok(Cow::Borrowed(bytes)),
+        (Value::Decimal(number), Some(Logical::Decimal)) => decimal::to_bytes(schema, number).map(Cow::Owned),
+        _ => Err(misfit(value, schema)),
+    }
+}
+
+/// Returns the names and values of a struct's fields. A default replaces a null.
+pub(super) fn members(fields: &Struct, options: Options) -> impl Iterator<Item = (&str, &Value)> {
+    fields.schema().fields().iter().zip(fields.values()).map(move |(field, value)| {
+        let default = field.schema.default.as_ref().filter(|_| value.is_null() && !(options.keeps_nulls && field.schema.optional));
+        (field.name.as_str(), default.unwrap_or(value))
+    })
+}
+
+/// Returns the member that is set, if the value is a struct that stands for a union.
+pub(super) fn union_member(value: &Value) -> Option<(&str, &Value)> {
+    let Value::Struct(fields) = value else { return None };
+    let set = fields.schema().fields().iter().zip(fields.values()).find(|(_, value)| !value.is_null());
+    is_union(fields.schema()).then(|| set.map_or(("", &Value::Null), |(field, value)| (field.name.as_str(), value)))
+}
+
+pub(super) fn is_union(schema: &Schema) -> bool {
+    let format = schema.name.as_deref().and_then(|name| name.strip_prefix("io.confluent.connect."));
+    format.is_some_and(|name| name == "avro.Union" || name == "json.OneOf" || name.starts_with("protobuf.Union"))
+}
+
+/// Returns whether a union is Protobuf's.
+pub(super) fn is_oneof(schema: &Schema) -> bool {
+    schema.name.as_deref().is_some_and(|name| name.starts_with("io.confluent.connect.protobuf.Union."))
+}
+
+/// Returns the members of a struct or of a map, in the order of a registered schema's fields. A
+/// member that has no place there is an error, because it would be lost.
+pub(super) fn aligned<'a, T>(
+    value: &'a Value,
+    schema: &Schema,
+    fields: &IndexMap<String, T>,
+    options: Options,
+) -> Result<Vec<Option<&'a Value>>> {
+    let mut slots = vec![None; fields.len()];
+    let scrubs_names = options.scrubs_names || matches!(value, Value::Struct(own) if is_union(own.schema()));
+    let mut place = |index: usize, name: &str, member: &'a Value| {
+        let slot = match fields.get_index(index) {
+            Some((known, _)) if known == name => Some(index),
+            _ => fields.get_index_of(name).or_else(|| scrubs_names.then(|| find_scrubbed(fields, name))?),
+        };
+        match slot {
+            Some(slot) => slots[slot] = Some(member),
+            None if member.is_null() => {}
+            None => return Err(ConnectError::data(format!("the registered schema has no field {name}"))),
+        }
+        Ok(())
+    };
+    match value {
+        Value::Struct(own) => members(own, options).enumerate().try_for_each(|(index, (name, member))| place(index, name, member))?,
+        Value::Map(entries) => {
+            for (index, (key, member)) in entries.iter().enumerate() {
+                place(index, key.as_str().ok_or_else(|| misfit(value, schema))?, member)?;
+            }
+        }
+        _ => return Err(misfit(value, schema)),
+    }
+    Ok(slots)
+}
+
+/// Protobuf also puts a letter before a leading underscore, and Avro does not.
+fn find_scrubbed<T>(fields: &IndexMap<String, T>, name: &str) -> Option<usize> {
+    let scrubbed = scrubbed(name);
+    fields.get_index_of(&scrubbed).or_else(|| fields.get_index_of(&format!("x{scrubbed}")))
+}
+
+/// Replaces what a name must not have as Confluent does: each such byte by `_` and its code.
+pub(super) fn scrubbed(name: &str) -> String {
+    let mut valid = String::from(if name.starts_with(|first: char| first.is_ascii_digit()) { "x" } else { "" });
+    for byte in name.bytes() {
+        match byte {
+            b' ' | b'.' | b'-' | b'*' | b'_' => valid.push('_'),
+            _ if byte.is_ascii_alphanumeric() => valid.push(byte.into()),
+            _ => drop(write!(valid, "_{byte:02X}")),
+        }
+    }
+    valid
+}
+
+/// Returns a name that may stand in the text of an Avro or Protobuf schema.
+pub(super) fn identifier(name: &str, options: Options) -> Result<String> {
+    let valid = scrubbed(name);
+    if !name.is_empty() && (options.scrubs_names || valid == name) {
+        return Ok(valid);
+    }
+    Err(ConnectError::failed(format!("{name:?} is not a valid name in this format; rename it, or set the converter's scrub.invalid.names")))
+}
+
+/// Returns the symbols of a string's schema that stands for an enum, with what each one maps to.
+pub(super) fn symbols<'a>(schema: &'a Schema, parameter: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+    schema.parameters.iter().filter_map(move |(key, value)| Some((key.strip_prefix(parameter)?.strip_prefix('.')?, value.as_str())))
+}
+
+/// Returns whether a map's keys can be those of a JSON object or of an Avro map.
+pub(super) fn is_plain_key(key: &Schema) -> bool {
+    key.ty == Type::String && !key.optional
+}
+
+/// Keeps the last entry of each key, as a map on the wire may repeat one.
+pub(super) fn map_of(entries: Vec<(Value, Value)>) -> Value {
+    if entries.len() < 2 {
+        return Value::Map(entries);
+    }
+    let text = |key: &Value| key.as_str().map_or_else(|| format!("\0{key:?}"), str::to_owned);
+    Value::Map(entries.into_iter().map(|entry| (text(&entry.0), entry)).collect::<IndexMap<_, _>>().into_values().collect())
+}

@@ -1,0 +1,374 @@
+//! Tests of the three formats without a registry.
+
+use ottla_schema::{CodecOptions, Strictness};
+use proptest::prelude::*;
+
+use super::model::{Format, Plan, Registered};
+use super::options::Options;
+use super::{avro, json_schema, protobuf};
+use crate::{BigDecimal, Bytes, Data, ErrorKind, Field, Result, Schema, SchemaRef, Struct, Type, Value};
+
+static FORMATS: [&Format; 3] = [&avro::FORMAT, &protobuf::FORMAT, &json_schema::FORMAT];
+
+fn plan(format: &Format, text: &str, options: Options) -> Result<Box<dyn Plan>> {
+    let parsed = ottla_schema::parse(format.schema_type, text, &[], Strictness::New).unwrap_or_else(|error| panic!("{error}: {text}"));
+    (format.plan)(&Registered { parsed: &*parsed, dependencies: &[], path: &[0] }, options)
+}
+
+fn written(format: &Format, data: &Data, options: Options) -> (String, Vec<u8>) {
+    let (text, mut bytes) = ((format.text)(data.schema.as_deref(), options).expect("a text"), Vec::new());
+    plan(format, &text, options).expect("a plan").write(&data.value, &mut bytes).expect("written");
+    (text, bytes)
+}
+
+fn structure(name: &str, fields: Vec<(&str, Schema, Value)>) -> Data {
+    let schema = SchemaRef::new(Schema::structure(fields.iter().map(|it| Field::new(it.0, it.1.clone())).collect()).with_name(name));
+    Data::new(schema.clone(), Struct::new(schema, fields.into_iter().map(|it| it.2).collect()))
+}
+
+fn order() -> Data {
+    let of = Schema::new;
+    let line = structure("shop.Line", vec![("sku", of(Type::String), "ä".into())]);
+    let line_schema = line.schema.clone().expect("a schema");
+    structure(
+        "shop.Order",
+        vec![
+            ("tiny", of(Type::Int8), Value::Int8(-8)),
+            ("id", of(Type::Int64), i64::MIN.into()),
+            ("ratio", of(Type::Float32), Value::Float32(0.1)),
+            ("paid", of(Type::Boolean).with_default(true.into()), false.into()),
+            ("note", of(Type::String).with_optional(true), Value::Null),
+            ("empty", of(Type::String).with_optional(true), "".into()),
+            ("blob", of(Type::Bytes), Bytes::from_static(b"\0\xff").into()),
+            ("price", Schema::decimal(2), "-12345678901234567890.10".parse::<BigDecimal>().expect("a decimal").into()),
+            ("day", Schema::date(), Value::Date(-1)),
+            ("time", Schema::time(), Value::Time(86_399_999)),
+            ("at", Schema::timestamp(), Value::Timestamp(-1)),
+            ("first", Schema::clone(&line_schema).with_optional(true), line.value.clone()),
+            ("lines", of(Type::Array(line_schema)), Value::Array(vec![line.value])),
+            ("sizes", of(Type::Array(of(Type::Int32).into())), Value::Array(vec![Value::Int32(0), Value::Int32(-1)])),
+            ("tags", of(Type::Map(of(Type::String).into(), of(Type::Int16).into())), Value::Map(vec![("a".into(), Value::Int16(1))])),
+            ("ranks", of(Type::Map(of(Type::Int32).into(), of(Type::String).into())), Value::Map(vec![(Value::Int32(1), "x".into())])),
+        ],
+    )
+}
+
+fn with_nulls() -> Options {
+    Options { optional_for_nullables: true, ..Options::default() }
+}
+
+#[test]
+fn a_record_comes_back_from_each_format() {
+    let wrappers = Options { wrapper_for_nullables: true, numeric_decimals: true, validates: true, ..Options::default() };
+    for (format, options) in FORMATS.into_iter().flat_map(|format| [(format, with_nulls()), (format, wrappers)]) {
+        for data in [order(), Data::new(Schema::new(Type::String), "key"), Data::new(Schema::new(Type::Bytes), Bytes::from_static(b"k"))] {
+            let (text, bytes) = written(format, &data, options);
+            let read = plan(format, &text, options).expect("a plan").read(bytes.clone().into()).expect("read");
+            assert_eq!(read.value.to_string(), data.value.to_string(), "{text}");
+            assert_eq!(written(format, &read, options).1, bytes, "what was read is written alike: {text}");
+        }
+    }
+}
+
+#[test]
+fn the_decoders_of_the_tools_read_the_records() {
+    for (format, part) in
+        FORMATS.into_iter().zip([r#""price":"-12345678901234567890.10""#, r#""at":"1969-12-31T23:59:59.999Z""#, r#""day":-1"#])
+    {
+        let (text, bytes) = written(format, &order(), with_nulls());
+        let parsed = ottla_schema::parse(format.schema_type, &text, &[], Strictness::New).expect("valid");
+        let (codec, mut json) = (parsed.codec(&CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() }), Vec::new());
+        codec.expect("a codec").decode(&[], &bytes, &mut json).expect("decoded");
+        let json = String::from_utf8(json).expect("text");
+        assert!(json.replace('"', "").contains(&part.replace('"', "")) && json.contains(r#""sku":"ä""#), "{json}");
+    }
+}
+
+#[test]
+fn an_avro_schema_has_the_properties_that_confluents_converter_reads() {
+    let amount = Schema::decimal(2).with_optional(true);
+    let data =
+        structure("a.B", vec![("n", Schema::new(Type::Int16).with_default(Value::Int16(1)), Value::Null), ("d", amount, Value::Null)]);
+    let expected = concat!(
+        r#"{"type":"record","name":"B","namespace":"a","fields":["#,
+        r#"{"name":"n","type":{"type":"int","connect.default":1,"connect.type":"int16"},"default":1},"#,
+        r#"{"name":"d","type":["null",{"type":"bytes","scale":2,"precision":64,"connect.version":1,"connect.parameters":{"scale":"2"},"#,
+        r#""connect.name":"org.apache.kafka.connect.data.Decimal","logicalType":"decimal"}],"default":null}],"connect.name":"a.B"}"#
+    );
+    assert_eq!(written(&avro::FORMAT, &data, Options::default()), (expected.to_owned(), vec![2, 0]));
+}
+
+#[test]
+fn avro_takes_a_row_twice_whose_column_has_the_default_nan() {
+    let column = Schema::new(Type::Float64).with_default(Value::Float64(f64::NAN));
+    let row = structure("a.Row", vec![("x", column, Value::Float64(0.0))]);
+    let of_row = Schema::clone(row.schema.as_ref().expect("a schema"));
+    let change = structure("a.Change", vec![("before", of_row.clone(), row.value.clone()), ("after", of_row, row.value)]);
+    assert_eq!(written(&avro::FORMAT, &change, Options::default()).1, [0u8; 16]);
+}
+
+#[test]
+fn a_value_without_a_schema_comes_back() {
+    let data = Data::schemaless(Value::Map(vec![("a".into(), Value::Array(vec![Value::Int64(1), Value::Null, Value::Float64(0.5)]))]));
+    for format in [&avro::FORMAT, &json_schema::FORMAT] {
+        let (text, bytes) = written(format, &data, Options::default());
+        assert_eq!(plan(format, &text, Options::default()).expect("a plan").read(bytes.into()), Ok(data.clone()));
+    }
+}
+
+#[test]
+fn unions_and_enums_of_other_writers_are_read_and_written_again() {
+    let cases: [(&Format, &str, &[u8], &str); 3] = [
+        (
+            &avro::FORMAT,
+            r#"{"type":"record","name":"R","fields":[{"name":"u","type":["null","int","long"]},
+                {"name":"e","type":{"type":"enum","name":"E","symbols":["A","B"]}}]}"#,
+            &[4, 2, 2],
+            "Struct{u=Struct{long=1},e=B}",
+        ),
+        (
+            &protobuf::FORMAT,
+            r#"syntax = "proto3"; message R { enum E { A = 0; B = 1; } E e = 1; oneof u { sint32 i = 2; string s = 3; } map<string, E> m = 4; }"#,
+            &[8, 1, 16, 3, 34, 5, 10, 1, b'k', 16, 7],
+            "Struct{u_0=Struct{i=-2},e=B,m={k=UNKNOWN_ENUM_VALUE_E_7}}",
+        ),
+        (
+            &json_schema::FORMAT,
+            r##"{"properties":{"u":{"type":["integer","string"]},"e":{"$ref":"#/definitions/e"}},"definitions":{"e":{"enum":["A","B"]}}}"##,
+            br#"{"u":"x","e":"B"}"#,
+            "Struct{u=Struct{io.confluent.connect.json.OneOf.field.1=x},e=B}",
+        ),
+    ];
+    for (format, text, bytes, expected) in cases {
+        let options = Options { is_enhanced: true, ..Options::default() };
+        let read = plan(format, text, options).expect("a plan").read(Bytes::from_static(bytes)).expect("read");
+        assert_eq!((read.value.to_string().as_str(), &written(format, &read, options).1[..]), (expected, bytes));
+    }
+}
+
+#[test]
+fn the_members_of_a_union_are_told_apart_by_their_namespaces() {
+    let union = |names: [&str; 2]| {
+        let [first, second] = names.map(|name| format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"n","type":"int"}}]}}"#));
+        plan(&avro::FORMAT, &format!("[{first},{second}]"), Options::default()).expect("a plan")
+    };
+    for [first, second] in [["a.U", "U"], ["U", "a.U"], ["a.U", "b.U"]] {
+        for branch in [0, 2] {
+            let data = union([first, second]).read(vec![branch, 8].into()).expect("read");
+            for (target, expected) in [([first, second], branch), ([second, first], 2 - branch)] {
+                let mut out = Vec::new();
+                union(target).write(&data.value, &mut out).expect("written");
+                assert_eq!(out, [expected, 8], "{first} and {second} as {target:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_name_that_avro_would_take_for_another_is_refused() {
+    let named = |name: &str| Schema::structure(vec![Field::new("n", Schema::new(Type::Int32))]).with_name(name);
+    let fields = [("x", "U"), ("y", "a.U"), ("z", "U")].map(|(field, name)| Field::new(field, named(name)));
+    let text = |name: &str| (avro::FORMAT.text)(Some(&Schema::structure(fields.to_vec()).with_name(name)), Options::default());
+    assert!(text("b.R").is_ok());
+    assert!(text("a.R").expect_err("refused").to_string().contains("the schema U beside a.U"));
+}
+
+#[test]
+fn an_avro_file_keeps_the_member_of_any_union() {
+    let cases: [(&Format, &str, &[u8], &str); 5] = [
+        (&protobuf::FORMAT, r#"syntax = "proto3"; message R { oneof u { int32 a = 1; int64 b = 2; } }"#, &[16, 5], "{b=5}"),
+        (&protobuf::FORMAT, r#"syntax = "proto3"; message R { oneof u { string a = 1; string b = 2; } }"#, &[18, 1, b'x'], "{b=x}"),
+        (&json_schema::FORMAT, r#"{"oneOf":[{"type":"string"},{"properties":{"a":{"type":"integer"}}}]}"#, br#"{"a":1}"#, "{a=1}"),
+        (
+            &json_schema::FORMAT,
+            r#"{"oneOf":[{"type":"array","items":{"type":"string"}},{"type":"array","items":{"type":"integer"}}]}"#,
+            b"[7]",
+            "field_1=[7]",
+        ),
+        (&avro::FORMAT, r#"["string",{"type":"enum","name":"a.E","symbols":["A"]}]"#, &[2, 0], "E=A}"),
+    ];
+    for (format, text, bytes, expected) in cases {
+        let data = plan(format, text, Options::default()).expect("a plan").read(Bytes::from_static(bytes)).expect("read");
+        for (is_enhanced, keeps_meta_data) in [(true, true), (false, false)] {
+            let (writer, mut out) =
+                (super::AvroWriter::new(data.schema.as_deref(), is_enhanced, keeps_meta_data).expect("a writer"), Vec::new());
+            writer.write(&data.value, &mut out).expect("written");
+            let read = plan(&avro::FORMAT, writer.text(), Options::default()).expect("a plan").read(out.into()).expect("read");
+            assert!(read.value.to_string().contains(expected), "{} of {}", read.value, writer.text());
+        }
+    }
+}
+
+#[test]
+fn a_json_union_takes_the_branch_that_keeps_the_nested_members() {
+    let branch = |name: &str| format!(r#"{{"properties":{{"data":{{"properties":{{"{name}":{{"type":"integer"}}}}}}}}}}"#);
+    let text = format!(r#"{{"oneOf":[{},{}]}}"#, branch("paid"), branch("refunded"));
+    let plan = plan(&json_schema::FORMAT, &text, Options::default()).expect("a plan");
+    for (record, expected) in
+        [(r#"{"data":{"refunded":5},"more":1}"#, "field.1=Struct{data=Struct{refunded=5}}"), (r#"{"data":{}}"#, "field.0=")]
+    {
+        let read = plan.read(record.into()).expect("read").value.to_string();
+        assert!(read.contains(expected), "{read}");
+    }
+}
+
+#[test]
+fn a_json_object_keeps_the_members_of_every_part_of_an_all_of() {
+    let (id, amount) = (r#"{"properties":{"id":{"type":"integer"}}}"#, r#"{"properties":{"amount":{"type":"integer"}}}"#);
+    let array = |items: &str| format!(r#"{{"type":"array","items":{items}}}"#);
+    for (base, own, record, expected) in [
+        (id.to_owned(), amount.to_owned(), r#"{"data":{"id":1,"amount":2}}"#, "Struct{data=Struct{id=1,amount=2}}"),
+        (array(id), array(r#"{"type":"object","required":["id"]}"#), r#"{"data":[{"id":1}]}"#, "Struct{data=[Struct{id=1}]}"),
+    ] {
+        let text = format!(r#"{{"allOf":[{{"properties":{{"data":{base}}}}},{{"properties":{{"data":{own}}}}}]}}"#);
+        let read = plan(&json_schema::FORMAT, &text, Options::default()).expect("a plan").read(record.into()).expect("read");
+        assert_eq!(read.value.to_string(), expected);
+    }
+}
+
+#[test]
+fn json_maps_arrays_and_integers_keep_what_any_part_of_an_all_of_says() {
+    let (map, object) = (r#"{"type":"object","additionalProperties":{"type":"string"}}"#, r#"{"type":"object","required":["x"]}"#);
+    let ids = r#"{"type":"array","items":{"properties":{"id":{"type":"integer"}}}}"#;
+    let amounts = r#"{"type":"array","items":{"properties":{"amount":{"type":"integer"}}}}"#;
+    for (base, own, value, expected) in [
+        (map, object, r#"{"x":"1","y":"2"}"#, "{x=1, y=2}"),
+        (object, map, r#"{"x":"1"}"#, "{x=1}"),
+        (ids, amounts, r#"[{"id":1,"amount":2}]"#, "[Struct{id=1,amount=2}]"),
+        (ids, r#"{"type":"array","minItems":1}"#, r#"[{"id":1}]"#, "[Struct{id=1}]"),
+        (r#"{"type":"integer"}"#, r#"{"const":2}"#, "2", "2"),
+    ] {
+        let of_objects = format!(r#"{{"allOf":[{{"properties":{{"data":{base}}}}},{{"properties":{{"data":{own}}}}}]}}"#);
+        let of_member = format!(r#"{{"properties":{{"data":{{"allOf":[{base},{own}]}}}}}}"#);
+        for text in [of_objects, of_member] {
+            let record = format!(r#"{{"data":{value}}}"#);
+            let read = plan(&json_schema::FORMAT, &text, Options::default()).expect("a plan").read(record.into()).expect("read");
+            assert_eq!(read.value.to_string(), format!("Struct{{data={expected}}}"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_json_union_takes_the_branch_that_keeps_the_digits() {
+    let plan = plan(&json_schema::FORMAT, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
+    let read = plan.read("9007199254740993".into()).expect("read").value.to_string();
+    assert!(read.contains("field.1=9007199254740993"), "{read}");
+}
+
+#[test]
+fn what_the_latest_version_cannot_hold_is_refused() {
+    let latest = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"string","default":"x"}]}"#;
+    let write = |entries: &[(&str, i64)]| {
+        let (value, mut out) = (Value::Map(entries.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()), Vec::new());
+        plan(&avro::FORMAT, latest, Options::default())?.write(&value, &mut out).map(|()| out)
+    };
+    assert_eq!(write(&[("a", 1)]), Ok(vec![2, 2, b'x']));
+    for entries in [&[("a", 1 << 31)][..], &[("a", 1), ("c", 1)], &[]] {
+        assert_eq!(write(entries).map_err(|error| error.kind()), Err(ErrorKind::Data), "{entries:?}");
+    }
+}
+
+#[test]
+fn a_message_without_a_required_field_is_not_written() {
+    let text = r#"syntax = "proto2"; message R { required int32 a = 1; optional int32 b = 2; }"#;
+    let latest = plan(&protobuf::FORMAT, text, Options::default()).expect("a plan");
+    let write = |name: &str| latest.write(&Value::Map(vec![(name.into(), Value::Int32(1))]), &mut Vec::new()).map_err(|error| error.kind());
+    assert_eq!((write("a"), write("b")), (Ok(()), Err(ErrorKind::Data)));
+}
+
+#[test]
+fn groups_and_the_features_of_editions_are_obeyed() {
+    let proto2 = "message R { optional int32 a = 1; repeated group G = 2 { optional int32 x = 1; } }";
+    let edition = "edition = '2023'; option features.message_encoding = DELIMITED; message R {
+        int32 a = 1; R.N n = 2; int32 b = 3 [features.field_presence = IMPLICIT]; map<int32, N> m = 4; repeated int32 r = 5;
+        message N { int32 x = 1 [features.field_presence = LEGACY_REQUIRED]; } }";
+    for (text, bytes, expected) in [
+        (proto2, &[0x13, 8, 7, 0x14, 0x13, 0x14][..], "Struct{g=[Struct{x=7}, Struct{}]}"),
+        (
+            edition,
+            &[8, 0, 0x13, 8, 0, 0x14, 0x22, 6, 8, 1, 0x12, 2, 8, 7, 0x2a, 1, 5],
+            "Struct{a=0,n=Struct{x=0},b=0,m={1=Struct{x=7}},r=[5]}",
+        ),
+        (edition, &[], "Struct{b=0,m={},r=[]}"),
+    ] {
+        let (plan, mut again) = (plan(&protobuf::FORMAT, text, Options::default()).expect("a plan"), Vec::new());
+        let unknown_group = [0x7b, 8, 1, 0x7c];
+        let read = plan.read([bytes, &unknown_group].concat().into()).expect("read");
+        assert_eq!(read.value.to_string(), expected);
+        plan.write(&read.value, &mut again).expect("written");
+        assert_eq!(again, bytes);
+    }
+}
+
+#[test]
+fn milliseconds_are_not_written_as_microseconds() {
+    let micros = plan(&avro::FORMAT, r#"{"type":"long","logicalType":"timestamp-micros"}"#, Options::default()).expect("a plan");
+    assert!(micros.write(&Value::Timestamp(1), &mut Vec::new()).is_err());
+    assert!(micros.write(&Value::Int64(1), &mut Vec::new()).is_ok());
+}
+
+#[test]
+fn a_name_is_refused_or_scrubbed_and_never_spliced() {
+    let data = structure("R", vec![("1 a;}", Schema::new(Type::Int32), Value::Int32(1))]);
+    for format in [&avro::FORMAT, &protobuf::FORMAT] {
+        assert!(
+            (format.text)(data.schema.as_deref(), Options::default()).expect_err("refused").to_string().contains("scrub.invalid.names")
+        );
+        assert!(written(format, &data, Options { scrubs_names: true, ..Options::default() }).0.contains("x1_a_3B_7D"));
+    }
+}
+
+#[test]
+fn a_recursive_type_and_an_endless_array_are_refused() {
+    let texts = [
+        r#"{"type":"record","name":"R","fields":[{"name":"next","type":["null","R"]}]}"#,
+        r#"syntax = "proto3"; message R { R next = 1; }"#,
+        r##"{"properties":{"next":{"$ref":"#"}}}"##,
+    ];
+    for (format, text) in FORMATS.into_iter().zip(texts) {
+        assert!(plan(format, text, Options::default()).err().is_some_and(|error| error.to_string().contains("itself")), "{text}");
+    }
+    let empty = plan(&avro::FORMAT, r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#, Options::default());
+    assert!(empty.expect("a plan").read(Bytes::from_static(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f])).is_err());
+}
+
+#[test]
+fn defaults_cannot_multiply_a_small_record() {
+    let long = "A".repeat(50_000);
+    let of_json = format!(r#"{{"type":"array","items":{{"properties":{{"a":{{"type":"string","default":"{long}"}}}}}}}}"#);
+    let cases: [(&Format, &str, Vec<u8>); 2] = [
+        (&json_schema::FORMAT, &of_json, format!("[{}{{}}]", "{},".repeat(2000)).into()),
+        (&json_schema::FORMAT, &of_json, format!("[{}{{}}]", r#"{"a":null},"#.repeat(2000)).into()),
+    ];
+    for (format, text, bytes) in cases {
+        let error = plan(format, text, Options::default()).expect("a plan").read(bytes.into()).err();
+        assert!(error.is_some_and(|error| error.to_string().contains("too many")), "{}", format.schema_type);
+    }
+}
+
+#[test]
+fn no_damage_makes_a_reader_panic() {
+    for format in FORMATS {
+        let (text, bytes) = written(format, &order(), with_nulls());
+        let plan = plan(format, &text, with_nulls()).expect("a plan");
+        proptest!(|(changes in prop::collection::vec((0..bytes.len(), any::<u8>()), 1..4))| {
+            let mut damaged = bytes.clone();
+            changes.into_iter().for_each(|(at, byte)| damaged[at] = byte);
+            prop_assert!(plan.read(damaged.into()).err().is_none_or(|error| error.kind() == ErrorKind::Data));
+        });
+    }
+}
+
+#[test]
+fn no_damage_to_a_schema_or_its_options_makes_a_format_panic() {
+    for format in FORMATS {
+        let (text, record) = written(format, &order(), with_nulls());
+        let input = [&[8][..], text.replace('\n', " ").as_bytes(), &b"\n"[..], &record[..]].concat();
+        assert!(super::fuzz_registry(&input) > 0, "{text}");
+        proptest!(ProptestConfig::with_cases(32), |(flags in any::<u8>(), at in 0..input.len(), byte in 32..127u8)| {
+            let mut damaged = input.clone();
+            (damaged[0], damaged[at]) = (flags, byte);
+            super::fuzz_registry(&damaged);
+        });
+    }
+}

@@ -1,0 +1,1 @@
+//! JSON as Jackson reads and writes it.

@@ -1,0 +1,4 @@
+//! Java's patterns of dates, and its calendars.
+
+pub mod simple;
+pub mod zoned;
