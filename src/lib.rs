@@ -75,7 +75,7 @@
 //! # Modules
 //! The modules are in the crates of one workspace, so that after an edit only its dependents are
 //! compiled. A crate uses only those in its own row of this table and in the rows below;
-//! `tests/it/tidy.rs` has the exact rule for each. This crate puts them together:
+//! `tests/it/tidy.rs` has the exact rules. This crate puts them together:
 //!
 //! | Crate | Modules |
 //! |---|---|
@@ -87,15 +87,18 @@
 //! | `crates/sql-server` | not re-exported: ksqlDB's REST API, the command topic, the queries that run |
 //! | `crates/sql` | not re-exported: it checks statements and compiles them onto `streams` |
 //! | `crates/sql-functions`, `crates/sql-formats`, `crates/sql-language` | not re-exported: expressions; records as rows; types and grammar |
-//! | `crates/connect-cli` | none: it holds `ottla connect` |
+//! | `crates/connect-start`, `crates/connect-cli` | none: they hold `ottla mirror-maker` and `ottla connect` |
 //! | `crates/connectors/*` | none: each holds the connectors for one system, or what several of them share |
 //! | `crates/connect` | not re-exported: the worker of Kafka Connect |
 //! | `crates/connect-transforms`, `crates/connect-converters` | not re-exported: what a record passes between a connector and a topic |
+//! | `crates/connect-rest` | not re-exported: what a worker and the clients of its REST API share |
 //! | `crates/connect-api` | `connect` |
 //! | `crates/streams` | `streams` |
 //! | `crates/cli` | none: it holds what commands share (arguments, session, connections, profiles, output) |
 //! | `crates/serdes` | `serdes` |
+//! | `crates/data` | the values in `connect` |
 //! | `crates/schema` | not re-exported: Avro, Protobuf and JSON Schema; pure |
+//! | `crates/java` | not re-exported: JSON, dates and decimals as Java has them |
 //! | `crates/broker` | none: it offers `TemporaryBroker` to tests that need no tool or service |
 //! | `crates/node` | `broker`, `controller`, `replication` |
 //! | `crates/coordinator` | `coordinator` |

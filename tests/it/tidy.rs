@@ -10,105 +10,35 @@ use std::path::{Path, PathBuf};
 use ottla::broker::dispatch::SERVED;
 use ottla::common::loggers;
 
-/// Each folder in `crates`, and the others on which it may depend. Only the tools, the node's crates and the simulator use `log`, and only
-/// the facades use `node`, and only `ottla` and the console use `tools`: a service reaches a cluster as a client, and builds without the broker.
-const CRATE_MAY_USE: &[(&str, &[&str])] = &[
-    ("wire", &[]),
-    ("kerberos", &["wire"]),
-    ("security", &["wire", "kerberos"]),
-    ("log", &["wire"]),
-    ("client", &["wire", "security"]),
-    ("service", &["wire", "security", "client"]),
-    ("budget", &[]),
-    ("schema", &["wire"]),
-    ("serdes", &["wire", "security", "schema"]),
-    ("registry", &["wire", "security", "client", "service", "schema"]),
-    ("cli", &["wire", "security", "client", "serdes"]),
-    ("coordinator", &["wire", "log"]),
-    ("node", &["wire", "security", "log", "client", "service", "coordinator"]),
-    ("broker", &["node"]),
-    ("record-tools", &["wire", "security", "log", "client", "cli", "schema", "serdes"]),
-    ("tools", &["wire", "security", "log", "client", "cli", "record-tools", "schema", "serdes"]),
-    ("connect", &["budget", "client", "connect-api", "connect-converters", "connect-transforms", "security", "service", "wire"]),
-    ("connect-api", &["wire"]),
-    ("connect-cli", &["cli", "client", "connect", "connect-api", "security", "service", "wire"]),
-    ("connect-converters", &["connect-api", "schema", "serdes", "wire"]),
-    ("connect-transforms", &["connect-api", "connect-converters", "wire"]),
-    ("connector-aws", &["connect-api", "connect-converters", "connector-http", "security", "serdes", "wire"]),
-    ("connector-capture", &["connect-api", "connect-converters", "connect-transforms", "wire"]),
-    ("connector-file", &["connect-api", "wire"]),
-    ("connector-http", &["connect-api", "connect-converters", "security", "wire"]),
-    ("connector-jdbc", &["connect-api", "security", "wire"]),
-    ("connector-mirror", &["cli", "client", "connect", "connect-api", "service", "wire"]),
-    ("connector-mongodb", &["connect-api", "security", "wire"]),
-    ("connector-mysql", &["client", "connect-api", "connector-capture", "connector-jdbc", "security", "wire"]),
-    ("connector-postgres", &["connect-api", "connector-capture", "connector-jdbc", "security", "wire"]),
-    ("connector-redis", &["connect-api", "connect-converters", "security", "wire"]),
-    ("connector-salesforce", &["connect-api", "connector-http", "security", "wire"]),
-    ("connector-search", &["connect-api", "connector-http"]),
-    ("connector-sqlite", &["connect-api", "connector-jdbc", "wire"]),
-    ("streams", &["client", "serdes", "wire"]),
-    ("sql-language", &["wire"]),
-    ("sql-functions", &["connect-api", "sql-language", "wire"]),
-    ("sql-formats", &["connect-api", "connect-converters", "schema", "serdes", "sql-language", "wire"]),
-    ("sql", &["sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
-    (
-        "sql-server",
-        &[
-            "budget",
-            "client",
-            "connect",
-            "schema",
-            "security",
-            "serdes",
-            "service",
-            "sql",
-            "sql-formats",
-            "sql-functions",
-            "sql-language",
-            "streams",
-            "wire",
-        ],
-    ),
-    (
-        "sql-cases",
-        &[
-            "client",
-            "connect-api",
-            "connect-converters",
-            "schema",
-            "serdes",
-            "sql",
-            "sql-formats",
-            "sql-functions",
-            "sql-language",
-            "streams",
-            "wire",
-        ],
-    ),
-    (
-        "sql-cli",
-        &[
-            "cli",
-            "client",
-            "connect-converters",
-            "security",
-            "service",
-            "sql",
-            "sql-cases",
-            "sql-formats",
-            "sql-functions",
-            "sql-language",
-            "sql-server",
-            "streams",
-            "wire",
-        ],
-    ),
-    (
-        "console",
-        &["cli", "client", "connect-cli", "record-tools", "schema", "security", "serdes", "service", "sql-language", "tools", "wire"],
-    ),
-    ("simulator", &["wire", "security", "log", "client"]),
+/// The parts of `docs/internals/architecture.md`: each one's name, its crates, and the other parts and
+/// single crates that they may use. A `*` stands for any ending.
+const PARTS: &[(&str, &[&str], &[&str])] = &[
+    ("Base", &["wire", "kerberos", "security", "client", "service", "budget"], &[]),
+    ("Broker", &["log", "coordinator", "node", "broker"], &["Base"]),
+    ("Formats", &["java", "schema", "data", "serdes"], &["wire", "security"]),
+    ("Tools", &["cli", "tools", "record-tools"], &["Base", "Formats", "log"]),
+    ("Services", &["registry", "connect", "connect-*", "streams", "sql*", "console"], &["Base", "Formats", "cli"]),
+    ("Connectors", &["connector-*"], &["Base", "Formats", "connect-api", "connect-converters", "connect-transforms"]),
+    ("Simulator", &["simulator"], &["Base", "log"]),
+];
+
+/// Dependencies between parts that only one crate may have.
+const EXCEPTIONS: &[(&str, &str)] = &[("console", "tools"), ("console", "record-tools"), ("connect-start", "connector-mirror")];
+
+/// Crates, and those that they must not need, directly or not, although their parts allow it.
+const KEPT_APART: &[(&str, &[&str])] = &[
+    // These open no socket.
+    ("log", &["security"]),
+    ("coordinator", &["security"]),
+    ("data", &["security"]),
+    ("connect-api", &["security"]),
+    ("sql-functions", &["security", "schema"]),
+    // A client of a service does not link its server.
+    ("cli", &["service", "log"]),
+    ("console", &["connect", "registry", "sql-server"]),
+    ("sql*", &["connect*"]),
+    ("streams", &["cli", "service"]),
+    ("connector-*", &["connector-http"]),
 ];
 
 /// A module of a crate that has several, and the modules it may use besides itself.
@@ -194,13 +124,37 @@ fn dependencies(owner: &str) -> Vec<String> {
     names.filter(|name| name.starts_with("ottla")).map(|name| name.trim_start_matches("ottla-").to_owned()).collect()
 }
 
+fn is_among(name: &str, patterns: &[&str]) -> bool {
+    patterns.iter().any(|pattern| pattern.strip_suffix('*').map_or(name == *pattern, |start| name.starts_with(start)))
+}
+
 #[test]
 fn crates_use_only_what_stands_below_them() {
     assert!(dependencies("client").contains(&"wire".to_owned()), "Cargo.lock has another format");
+    let part_of = |name: &str| PARTS.iter().find(|part| is_among(name, part.1)).unwrap_or_else(|| panic!("{name} is in no part"));
     for owner in crate_names() {
-        let Some((_, may_use)) = CRATE_MAY_USE.iter().find(|(name, _)| *name == owner) else { panic!("{owner} is not in the table") };
+        let (own_part, _, may_use) = part_of(&owner);
         for used in dependencies(&owner) {
-            assert!(may_use.contains(&used.as_str()), "{owner} may not use {used}");
+            let (part, used) = (part_of(&used).0, used.as_str());
+            let is_allowed = part == *own_part || may_use.contains(&part) || may_use.contains(&used);
+            assert!(is_allowed || EXCEPTIONS.contains(&(&owner, used)), "{owner} may not use {used}");
+        }
+    }
+}
+
+#[test]
+fn crates_that_are_kept_apart_do_not_reach_each_other() {
+    for (owners, forbidden) in KEPT_APART {
+        let owners: Vec<String> = crate_names().into_iter().filter(|name| is_among(name, &[owners])).collect();
+        assert!(!owners.is_empty(), "a row names no crate");
+        for owner in owners {
+            let (mut unvisited, mut needed) = (dependencies(&owner), BTreeSet::new());
+            while let Some(used) = unvisited.pop() {
+                assert!(!is_among(&used, forbidden), "{owner} must not need {used}");
+                if needed.insert(used.clone()) {
+                    unvisited.extend(dependencies(&used));
+                }
+            }
         }
     }
 }
@@ -293,7 +247,8 @@ fn every_module_has_a_logger_whose_level_users_can_set() {
         for entry in std::fs::read_dir(sources(owner)).expect("the sources are there") {
             let file = entry.expect("a readable folder").path();
             let files = if file.is_dir() { files_below(&file, "rs") } else { vec![file.clone()] };
-            let logs = files.iter().any(|file| std::fs::read_to_string(file).is_ok_and(|text| text.contains("tracing::")));
+            let uses_own_name = |text: String| text.contains("tracing::") && !text.contains("target: LOGGER");
+            let logs = files.iter().any(|file| std::fs::read_to_string(file).is_ok_and(uses_own_name));
             if !logs || file.ends_with("lib.rs") {
                 continue;
             }

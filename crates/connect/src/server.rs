@@ -9,6 +9,7 @@ use anyhow::{anyhow, bail};
 use hyper::StatusCode;
 use ottla_client::{ClientKind, Cluster};
 use ottla_connect_api::{Plugin, Properties};
+use ottla_connect_rest::bodies::NewConnector;
 use ottla_service::endpoint::Pending;
 use ottla_service::logins::Users;
 use tokio::sync::{oneshot, watch};
@@ -19,7 +20,7 @@ use tracing::{error, info, warn};
 use crate::config::{Mode, WorkerConfig, client_config};
 use crate::herder::{Herder, SetLogLevel, Surroundings};
 use crate::plugins::Plugins;
-use crate::rest::{self, Backend, NewConnector, Ports, Scope, Serving};
+use crate::rest::{self, Backend, Ports, Scope, Serving};
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// How long the connector of a file waits for the end of a rebalance, or for another leader.

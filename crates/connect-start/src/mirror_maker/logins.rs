@@ -16,6 +16,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::error;
 
+/// Users have set levels for this name.
+const LOGGER: &str = "ottla_connector_mirror::maker::logins";
+
 /// A source that does not answer in this time may only be away, so its flows start.
 const LIMIT: Duration = Duration::from_secs(3);
 
@@ -40,7 +43,7 @@ pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
         bail!("{}", reasons.join("; "));
     }
     for reason in reasons {
-        error!("{reason}. Its flows copy nothing, and keep trying");
+        error!(target: LOGGER, "{reason}. Its flows copy nothing, and keep trying");
     }
     Ok(())
 }

@@ -29,6 +29,9 @@ use tracing::warn;
 
 use self::plan::Plan;
 
+/// Users have set levels for this name.
+const LOGGER: &str = "ottla_connector_mirror::maker";
+
 /// Returns the command line of `ottla mirror-maker`.
 pub fn command() -> Command {
     let file = Arg::new("mirror-file").value_name("FILE").num_args(0..).value_hint(ValueHint::FilePath);
@@ -84,7 +87,7 @@ fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> any
     let Plan { flows, rest, warnings } = Plan::new(&properties, &targets, like_kafka).with_context(|| path.clone())?;
     let format = if options.last("log-format") == Some("json") { LogFormat::Json } else { LogFormat::Text };
     loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
-    warnings.iter().for_each(|warning| warn!("{warning}"));
+    warnings.iter().for_each(|warning| warn!(target: LOGGER, "{warning}"));
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(flows, rest, plugins, like_kafka, options.has("until-stdin-ends")));

@@ -20,6 +20,8 @@ use bytes::Bytes;
 use hyper::header::CONTENT_TYPE;
 use hyper::{Method, Request, StatusCode};
 use ottla_connect_api::Properties;
+use ottla_connect_rest::bodies::NewConnector;
+use ottla_connect_rest::encoded;
 use ottla_security::internal::http_client::{self, HttpClient};
 use ottla_service::browsers::Names;
 use ottla_service::http_server::{self, Api, Limits, Options};

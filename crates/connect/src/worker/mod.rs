@@ -31,5 +31,4 @@ pub(crate) use self::counts::{Count, Counts};
 pub(crate) use self::offsets::{OffsetChanges, fuzz};
 pub(crate) use self::run::SourceGate;
 pub(crate) use self::runtime::Worker;
-pub(crate) use self::status::{LastError, Report, RunState, StatusListener, TaskId};
-pub(crate) use ottla_connect_rest::bodies::TargetState;
+pub(crate) use self::status::{LastError, Report, RunState, StatusListener, TargetState, TaskId};

@@ -7,6 +7,8 @@ use std::fmt;
 
 use ottla_connect_api::Properties;
 
+pub(crate) use ottla_connect_rest::bodies::TargetState;
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct TaskId {
     pub(crate) connector: String,

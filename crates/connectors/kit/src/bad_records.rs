@@ -6,6 +6,9 @@ use ottla_connect_api::{
 
 use crate::keys::problem;
 
+/// Users have set levels for this name.
+const LOGGER: &str = "ottla_connector_http::bad_records";
+
 /// The meaning of a key such as `behavior.on.error`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnBadRecord {
@@ -42,7 +45,7 @@ impl OnBadRecord {
         match self {
             OnBadRecord::Fail | OnBadRecord::Report => return Some(Rejection { index, error }),
             OnBadRecord::Warn => context.warn(&format!("Skipped {}: {error}", place(&records[index]))),
-            OnBadRecord::Ignore => tracing::debug!("Skipped {}: {error}", place(&records[index])),
+            OnBadRecord::Ignore => tracing::debug!(target: LOGGER, "Skipped {}: {error}", place(&records[index])),
         }
         None
     }

@@ -8,6 +8,9 @@ use ottla_security::tls::ClientTls;
 
 use crate::keys::Checked;
 
+/// Users have set levels for this name.
+const LOGGER: &str = "ottla_connector_http::tls";
+
 /// Returns the keys of TLS for a prefix such as `"https."`.
 #[macro_export]
 macro_rules! tls_keys {
@@ -47,6 +50,6 @@ pub fn client_tls(config: &Config, prefix: &str, more: &[(&str, &str)]) -> Check
         let key = keys.iter().find(|key| error.0.contains(key.as_str())).unwrap_or(&keys[0]);
         ConfigProblem::new(format!("{prefix}{key}"), format!("Invalid configuration below {prefix}ssl: {}", error.0))
     })?;
-    tls.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    tls.warnings().iter().for_each(|warning| tracing::warn!(target: LOGGER, "{warning}"));
     Ok(Some(Arc::new(tls)))
 }
