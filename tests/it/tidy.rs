@@ -36,7 +36,7 @@ const KEPT_APART: &[(&str, &[&str])] = &[
     // A client of a service does not link its server.
     ("cli", &["service", "log"]),
     ("console", &["connect", "registry", "sql-server"]),
-    ("sql*", &["connect*"]),
+    ("sql*", &["connect", "connect-converters"]),
     ("streams", &["cli", "service"]),
     ("connector-*", &["connector-http"]),
 ];
@@ -306,7 +306,7 @@ const CIRCLES: &[(&str, &[&str], &str)] = &[
         "the log defines the types that its parts share",
     ),
     ("log", &["raft/election", "raft/engine", "raft/fetching"], "the methods of one engine are in files by their subject"),
-    ("connect-api", &["schema", "value"], "a schema has a default value, and a struct has a schema"),
+    ("data", &["schema", "value"], "a schema has a default value, and a struct has a schema"),
     ("node", &["broker/dispatch", "broker/handlers/envelope"], "an Envelope carries a request of another API"),
     ("coordinator", &["group"], "one state machine: each kind of group can become another"),
     ("record-tools", &["console_consumer"], "formatters name each other's errors"),
