@@ -130,6 +130,24 @@ fn a_protobuf_field_that_is_not_set_must_mean_the_same() {
 }
 
 #[test]
+fn a_protobuf_group_is_not_a_message_with_a_length() {
+    let (group, message) = ("optional group G = 1 {}", "optional N g = 1;");
+    // A registry's text for the descriptor of an edition has features, and names no edition.
+    let delimited = "optional N g = 1 [features.message_encoding = DELIMITED];";
+    let all_delimited = "option features.message_encoding = DELIMITED;";
+    for (one, other, expected) in [
+        (group, message, "ENCODING_CHANGED M.g"),
+        ("oneof o { group G = 1 {} }", message, "ENCODING_CHANGED M.g"),
+        (delimited, message, "ENCODING_CHANGED M.g"),
+        (group, delimited, ""),
+        (&format!("{all_delimited} optional string g = 1; map<int32, N> m = 2;"), "optional string g = 1; map<int32, N> m = 2;", ""),
+    ] {
+        let [one, other] = [one, other].map(|fields| parse(SchemaType::Protobuf, &format!("message M {{ {fields} }} message N {{}}")));
+        assert_eq!([found(&*one, &*other), found(&*other, &*one)], [expected; 2], "{}", one.canonical());
+    }
+}
+
+#[test]
 fn a_protobuf_import_is_searched_too() {
     let [old, new] = ["int64 units = 1; int64 nanos = 2;", "int64 units = 2; int64 nanos = 1;"].map(|fields| {
         let money = Dependency { name: "m.proto".to_owned(), text: format!("syntax = \"proto3\"; message Money {{ {fields} }}").into() };

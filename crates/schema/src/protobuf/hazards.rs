@@ -2,7 +2,7 @@
 //! so a registry checks neither which name a number has nor whether a value fits its new type.
 
 use std::any::Any;
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use super::ProtobufSchema;
 use super::features::Presence;
@@ -162,7 +162,23 @@ impl Search<'_> {
                 (None, None) => {}
             }
         }
+        self.encodings(scopes, ours, theirs)?;
         self.declared(scopes, &ours.messages, &ours.enums)
+    }
+
+    /// Reports the numbers under which only one side has a group. Generated classes take a value of
+    /// the other wire type for an unknown field.
+    fn encodings(&mut self, scopes: Scopes, ours: &Message, theirs: &Message) -> Result<(), SchemaError> {
+        let written = encodings(self.writer, scopes[1], theirs);
+        self.report.spend(written.len())?;
+        for (number, (name, reads_group)) in encodings(self.reader, scopes[0], ours) {
+            let place = self.report.name(&ours.name, &name)?;
+            if written.get(&number).is_some_and(|&(_, writes_group)| writes_group != reads_group) {
+                let side = if reads_group { "reader" } else { "writer" };
+                self.report.add("ENCODING_CHANGED", &place, format!("only the {side} has it as a group, so the reader gets no value"));
+            }
+        }
+        Ok(())
     }
 
     fn fields(&mut self, scopes: Scopes, place: &str, ours: &Field, theirs: &Field) -> Result<(), SchemaError> {
@@ -240,6 +256,21 @@ impl Search<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns for each number the name of its field, and whether that is encoded as a group.
+fn encodings(names: &Names<'_>, scope: Scope, message: &Message) -> BTreeMap<i32, (String, bool)> {
+    let node = names.node(scope);
+    let is_plain_message = |found: Scope| names.message(found).is_some() && names.node(found).map_entry.is_none();
+    let may_be_group = |field: &Field| field.kind.name().and_then(|name| names.find_type(scope, name)).is_some_and(is_plain_message);
+    let oneofs = message.oneofs.iter().map(|oneof| (node.features.of_oneof(oneof), &oneof.fields, &oneof.groups));
+    let mut found = BTreeMap::new();
+    for (features, fields, groups) in oneofs.chain([(node.features, &message.fields, &message.groups)]) {
+        let is_group = |field: &Field| features.of_field(field).is_delimited && node.map_entry.is_none() && may_be_group(field);
+        found.extend(fields.iter().map(|field| (field.number, (field.name.clone(), is_group(field)))));
+        found.extend(groups.iter().map(|group| (group.number, (group.as_field().name, true))));
+    }
+    found
 }
 
 /// Returns the value of a field that is not set, as a text and, if it is one, as a number. For an
