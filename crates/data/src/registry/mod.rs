@@ -16,8 +16,8 @@ use ottla_schema::{Dependency, SchemaType};
 
 pub use self::avro::standalone::AvroWriter;
 pub use self::fuzz::fuzz_registry;
-pub use self::model::Plan;
 use self::model::{Format, Registered};
+pub use self::model::{Plan, Tell};
 pub use self::options::Options;
 use crate::{Result, Schema};
 

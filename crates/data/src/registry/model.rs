@@ -32,6 +32,9 @@ pub(super) struct Registered<'a> {
     pub(super) path: &'a [i32],
 }
 
+/// Takes a line for the user.
+pub type Tell<'a> = &'a dyn Fn(&str);
+
 /// Reads and writes the records of one registered schema, without the schema's id.
 pub trait Plan: Send + Sync {
     /// Returns `None` if the schema allows every value.
@@ -40,6 +43,16 @@ pub trait Plan: Send + Sync {
     fn read(&self, bytes: Bytes) -> Result<Data>;
 
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()>;
+
+    /// Reads a record, and tells of what its value cannot keep. A plan tells each thing only once.
+    fn read_telling(&self, bytes: Bytes, _tell: Tell<'_>) -> Result<Data> {
+        self.read(bytes)
+    }
+
+    /// Writes a record, and tells of what readers may get differently.
+    fn write_telling(&self, value: &Value, out: &mut Vec<u8>, _tell: Tell<'_>) -> Result<()> {
+        self.write(value, out)
+    }
 }
 
 /// Counts what is made of an input, because a few bytes can stand for many types or values.

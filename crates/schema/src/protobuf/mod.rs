@@ -5,7 +5,7 @@
 //! syntax or an edition means for records, and `wire` reads and writes their fields.
 
 mod built_in;
-mod codec;
+pub mod codec;
 mod compare;
 mod descriptor;
 mod features;
@@ -21,7 +21,7 @@ pub(crate) mod tags;
 #[cfg(test)]
 mod tests;
 mod tree;
-pub mod wire;
+mod wire;
 
 use std::any::Any;
 use std::collections::HashSet;

@@ -1,19 +1,19 @@
-//! Reads and writes the fields of an encoded message without a schema. Descriptors, the records of
-//! the tools and those of Connect all pass through here.
+//! Reads and writes the fields of an encoded message without a schema. Descriptors and all records
+//! pass through here.
 
-use prost::bytes::{Buf, Bytes};
+use prost::bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
 /// One value as it is on the wire.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Raw<B> {
+pub enum Raw<'a> {
     Varint(u64),
     Four(u32),
     Eight(u64),
     /// The bytes that follow a length.
-    Sized(B),
+    Sized(&'a [u8]),
     /// The fields between the start and the end of a group.
-    Group(B),
+    Group(&'a [u8]),
 }
 
 /// Why bytes are not an encoded message.
@@ -29,28 +29,16 @@ pub enum Malformed {
     Group,
 }
 
-/// Bytes whose front can be split off without a copy.
-pub trait Source: Buf + AsRef<[u8]> {
-    fn split_front(&mut self, len: usize) -> Self;
-}
-
-impl Source for &[u8] {
-    fn split_front(&mut self, len: usize) -> Self {
-        let (front, rest) = self.split_at(len);
-        *self = rest;
-        front
+impl<'a> Raw<'a> {
+    /// Returns an `int32` or the number of an enum's constant, whose sign fills all 64 bits.
+    #[inline]
+    pub fn int32(number: i32) -> Raw<'a> {
+        Raw::Varint(i64::from(number) as u64)
     }
-}
 
-impl Source for Bytes {
-    fn split_front(&mut self, len: usize) -> Bytes {
-        self.split_to(len)
-    }
-}
-
-impl<B: Source> Raw<B> {
     /// Reads the next field, and returns it with its number.
-    pub fn read_field(bytes: &mut B) -> Result<(u32, Raw<B>), Malformed> {
+    #[inline]
+    pub fn read_field(bytes: &mut &'a [u8]) -> Result<(u32, Raw<'a>), Malformed> {
         match decode_key(bytes).map_err(|_| Malformed::Key)? {
             (number, WireType::StartGroup) => Ok((number, Raw::Group(read_group(number, bytes)?))),
             (number, wire_type) => Ok((number, Raw::read(wire_type, bytes)?)),
@@ -58,45 +46,22 @@ impl<B: Source> Raw<B> {
     }
 
     /// Reads a value without a key, as a packed field has them.
-    pub fn read(wire_type: WireType, bytes: &mut B) -> Result<Raw<B>, Malformed> {
+    #[inline]
+    pub(super) fn read(wire_type: WireType, bytes: &mut &'a [u8]) -> Result<Raw<'a>, Malformed> {
         match wire_type {
             WireType::Varint => decode_varint(bytes).map(Raw::Varint).map_err(|_| Malformed::Varint),
             WireType::ThirtyTwoBit => bytes.try_get_u32_le().map(Raw::Four).map_err(|_| Malformed::Truncated),
             WireType::SixtyFourBit => bytes.try_get_u64_le().map(Raw::Eight).map_err(|_| Malformed::Truncated),
             WireType::LengthDelimited => {
                 let len = decode_varint(bytes).map_err(|_| Malformed::Varint)?;
-                let len = usize::try_from(len).ok().filter(|len| *len <= bytes.remaining()).ok_or(Malformed::Truncated)?;
-                Ok(Raw::Sized(bytes.split_front(len)))
+                usize::try_from(len).ok().and_then(|len| bytes.split_off(..len)).map(Raw::Sized).ok_or(Malformed::Truncated)
             }
             WireType::StartGroup | WireType::EndGroup => Err(Malformed::Group),
         }
     }
-}
 
-/// Takes the rest of a group, and returns its fields. Inner groups are only counted, so their depth
-/// costs no stack.
-fn read_group<B: Source>(number: u32, bytes: &mut B) -> Result<B, Malformed> {
-    let mut rest: &[u8] = B::as_ref(bytes);
-    let (available, mut inner_groups) = (rest.len(), 0_usize);
-    while !rest.is_empty() {
-        let len = available - rest.len();
-        match decode_key(&mut rest).map_err(|_| Malformed::Key)? {
-            (_, WireType::StartGroup) => inner_groups += 1,
-            (_, WireType::EndGroup) if inner_groups > 0 => inner_groups -= 1,
-            (end, WireType::EndGroup) if end == number => {
-                let end_len = available - rest.len() - len;
-                let fields = bytes.split_front(len);
-                bytes.advance(end_len);
-                return Ok(fields);
-            }
-            (_, wire_type) => _ = Raw::read(wire_type, &mut rest)?,
-        }
-    }
-    Err(Malformed::Truncated)
-}
-
-impl<B: AsRef<[u8]>> Raw<B> {
-    pub fn wire_type(&self) -> WireType {
+    #[inline]
+    pub(super) fn wire_type(&self) -> WireType {
         match self {
             Raw::Varint(_) => WireType::Varint,
             Raw::Four(_) => WireType::ThirtyTwoBit,
@@ -108,31 +73,34 @@ impl<B: AsRef<[u8]>> Raw<B> {
 
     /// Returns the fields of a message in either of its encodings. Readers take both, because the
     /// text that a registry makes of a descriptor does not say which fields were groups.
-    pub fn message(&self) -> Option<&B> {
+    pub fn message(self) -> Option<&'a [u8]> {
         match self {
             Raw::Sized(fields) | Raw::Group(fields) => Some(fields),
             _ => None,
         }
     }
 
+    #[inline]
     pub fn is_zero(&self) -> bool {
-        matches!(self, Raw::Varint(0) | Raw::Four(0) | Raw::Eight(0)) || matches!(self, Raw::Sized(bytes) if bytes.as_ref().is_empty())
+        matches!(self, Raw::Varint(0) | Raw::Four(0) | Raw::Eight(0) | Raw::Sized([]))
     }
 
     /// Writes the value without a key, as a packed field has them.
+    #[inline]
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
             Raw::Varint(number) => encode_varint(*number, out),
             Raw::Four(number) => out.extend(number.to_le_bytes()),
             Raw::Eight(number) => out.extend(number.to_le_bytes()),
             Raw::Sized(bytes) => {
-                encode_varint(bytes.as_ref().len() as u64, out);
-                out.extend_from_slice(bytes.as_ref());
+                encode_varint(bytes.len() as u64, out);
+                out.extend_from_slice(bytes);
             }
-            Raw::Group(fields) => out.extend_from_slice(fields.as_ref()),
+            Raw::Group(fields) => out.extend_from_slice(fields),
         }
     }
 
+    #[inline]
     pub fn write_field(&self, number: u32, out: &mut Vec<u8>) {
         encode_key(number, self.wire_type(), out);
         self.write(out);
@@ -140,6 +108,22 @@ impl<B: AsRef<[u8]>> Raw<B> {
             encode_key(number, WireType::EndGroup, out);
         }
     }
+}
+
+/// Takes the rest of a group, and returns its fields. Inner groups are only counted, so their depth
+/// costs no stack.
+fn read_group<'a>(number: u32, bytes: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
+    let (all, mut inner_groups) = (*bytes, 0_usize);
+    while !bytes.is_empty() {
+        let len = all.len() - bytes.len();
+        match decode_key(bytes).map_err(|_| Malformed::Key)? {
+            (_, WireType::StartGroup) => inner_groups += 1,
+            (_, WireType::EndGroup) if inner_groups > 0 => inner_groups -= 1,
+            (end, WireType::EndGroup) if end == number => return Ok(&all[..len]),
+            (_, wire_type) => _ = Raw::read(wire_type, bytes)?,
+        }
+    }
+    Err(Malformed::Truncated)
 }
 
 #[cfg(test)]

@@ -2,57 +2,49 @@
 
 use std::fmt::Write;
 
-use ottla_schema::protobuf::outline::{KindOutline, MessageOutline, outline};
+use ottla_schema::protobuf::codec::{Kind, MessageType, Plain, Raw, Types};
+use ottla_schema::protobuf::outline::types_at;
 use ottla_schema::{SchemaType, Strictness};
-use ottla_serdes::prost::encoding::{WireType, decode_key, decode_varint};
 use ottla_sql_language::double_text;
 
 pub(super) fn print(schema: &str, bytes: &[u8]) -> Result<String, String> {
-    let message = ottla_schema::parse(SchemaType::Protobuf, schema, &[], Strictness::Stored).and_then(|parsed| outline(&*parsed, &[0]));
-    let (message, mut text) = (message.map_err(|error| format!("the protoSchema is invalid: {error}"))?, String::new());
-    fields(&message, bytes, "", &mut text).ok_or("a row does not fit the protoSchema")?;
+    let types = ottla_schema::parse(SchemaType::Protobuf, schema, &[], Strictness::Stored).and_then(|parsed| types_at(&*parsed, &[0]));
+    let (types, mut text) = (types.map_err(|error| format!("the protoSchema is invalid: {error}"))?, String::new());
+    fields(&types, &types.messages[0], bytes, "", &mut text).ok_or("a row does not fit the protoSchema")?;
     Ok(text)
 }
 
-fn sized<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let size = usize::try_from(decode_varint(bytes).ok()?).ok()?;
-    bytes.split_off(..size)
-}
-
 /// Knows the scalars that SQL's types have, and prints the fields in their order on the wire.
-fn fields(message: &MessageOutline, mut bytes: &[u8], indent: &str, out: &mut String) -> Option<()> {
+fn fields(types: &Types, message: &MessageType, mut bytes: &[u8], indent: &str, out: &mut String) -> Option<()> {
     while !bytes.is_empty() {
-        let (number, wire) = decode_key(&mut bytes).ok()?;
-        let field = message.fields.iter().find(|field| field.number == number)?;
-        let name = &field.name;
-        match (&field.kind, wire) {
-            (KindOutline::Message(inner), WireType::LengthDelimited) => {
+        let (number, raw) = Raw::read_field(&mut bytes).ok()?;
+        let member = &message.members[message.index_of(number)?];
+        let name = &member.name;
+        match member.kind {
+            Kind::Message(inner) => {
                 writeln!(out, "{indent}{name} {{").ok()?;
-                fields(inner, sized(&mut bytes)?, &format!("{indent}  "), out)?;
+                fields(types, &types.messages[inner], raw.message()?, &format!("{indent}  "), out)?;
                 writeln!(out, "{indent}}}").ok()?;
             }
-            (KindOutline::Scalar("string" | "bytes"), WireType::LengthDelimited) => {
-                writeln!(out, "{indent}{name}: \"{}\"", escaped(sized(&mut bytes)?)).ok()?;
-            }
-            (KindOutline::Scalar(scalar), WireType::LengthDelimited) => {
-                let mut packed = sized(&mut bytes)?;
-                while !packed.is_empty() {
-                    writeln!(out, "{indent}{name}: {}", number_text(scalar, &mut packed)?).ok()?;
+            Kind::Scalar(scalar) => {
+                for item in member.kind.items(raw) {
+                    writeln!(out, "{indent}{name}: {}", scalar_text(scalar.read(item.ok()?).ok()?)?).ok()?;
                 }
             }
-            (KindOutline::Scalar(scalar), _) => writeln!(out, "{indent}{name}: {}", number_text(scalar, &mut bytes)?).ok()?,
-            _ => return None,
+            Kind::Enum(_) => return None,
         }
     }
     Some(())
 }
 
-fn number_text(scalar: &str, bytes: &mut &[u8]) -> Option<String> {
-    match scalar {
-        "double" => Some(double_text(f64::from_le_bytes(bytes.split_off(..8)?.try_into().ok()?))),
-        "bool" => Some((decode_varint(bytes).ok()? != 0).to_string()),
-        "int32" | "int64" | "uint32" => Some((decode_varint(bytes).ok()? as i64).to_string()),
-        _ => None,
+fn scalar_text(value: Plain<'_>) -> Option<String> {
+    match value {
+        Plain::Double(number) => Some(double_text(number)),
+        Plain::Bool(value) => Some(value.to_string()),
+        Plain::Int(number) | Plain::Long(number) => Some(number.to_string()),
+        Plain::Text(text) => Some(format!("\"{}\"", escaped(text.as_bytes()))),
+        Plain::Bytes(bytes) => Some(format!("\"{}\"", escaped(bytes))),
+        Plain::UnsignedLong(_) | Plain::Float(_) => None,
     }
 }
 

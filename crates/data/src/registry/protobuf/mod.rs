@@ -1,15 +1,22 @@
-//! Protobuf. `text` makes a schema from Connect's, `types` reads one, and `binary` converts the
-//! records.
+//! Protobuf. `text` makes a schema from Connect's, and `types` does the reverse. `reading` and
+//! `writing` convert the values of records, whose bytes are the business of `ottla_schema`.
 
-mod binary;
+mod plan;
+mod reading;
+#[cfg(test)]
+mod tests;
 mod text;
 mod types;
+mod writing;
 
+use jiff::civil::{Date, date};
 use ottla_schema::SchemaType;
 
 use super::model::Format;
 
-pub(super) static FORMAT: Format = Format { schema_type: SchemaType::Protobuf, text: text::text, plan: binary::plan };
+pub(super) static FORMAT: Format = Format { schema_type: SchemaType::Protobuf, text: text::text, plan: plan::plan };
+
+const EPOCH: Date = date(1970, 1, 1);
 
 // The parameters in which Connect's schemas keep what Protobuf had.
 const ENUM: &str = "io.confluent.connect.protobuf.Enum";

@@ -1,34 +1,46 @@
-//! Reads a Protobuf message into types that each know their schema in Connect.
+//! Gives each use of a Protobuf type its schema in Connect, and each field its place in a struct.
 
-use std::collections::HashMap;
+use std::sync::Once;
 
 use indexmap::IndexMap;
-use ottla_schema::protobuf::outline::{FieldOutline, KindOutline, MessageOutline, Presence};
+use ottla_schema::limits::DEPTH;
+use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Presence, Scalar, Types};
 
 use super::{DATE, DECIMAL, ENUM, PRECISION, TAG, TIME, TIMESTAMP, TYPE, UNION, WRAPPERS};
-use crate::registry::model::from_integer;
+use crate::registry::model::Budget;
 use crate::registry::options::Options;
-use crate::{Bytes, ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
+use crate::{ConnectError, Field, Result, Schema, SchemaRef, Type};
 
 pub(super) struct Node {
     pub(super) schema: SchemaRef,
     pub(super) shape: Shape,
+    /// The name by which notices call its field, or the outermost message. Each of the notices
+    /// below is told once.
+    pub(super) field: String,
+    pub(super) negative_read: Once,
+    pub(super) negative_written: Once,
+    pub(super) group_written: Once,
+}
+
+impl Node {
+    fn new(schema: SchemaRef, shape: Shape, field: &str) -> Node {
+        let field = field.escape_debug().to_string();
+        Node { schema, shape, field, negative_read: Once::new(), negative_written: Once::new(), group_written: Once::new() }
+    }
 }
 
 pub(super) enum Shape {
-    Scalar(&'static str),
-    Enum(Vec<(String, i32)>),
+    /// A scalar, an enum, or a message that is a decimal, a date, a time or a timestamp. Connect's
+    /// schema tells which one.
+    Plain,
     /// A message whose field 1 has the value.
-    Wrapper(&'static str),
-    /// A decimal, a date, a time or a timestamp. Connect's schema tells which one.
-    Logical,
+    Wrapper(Scalar),
     Message(Message),
 }
 
 pub(super) struct Message {
-    pub(super) members: Vec<Member>,
-    /// The member that has each number.
-    pub(super) numbers: HashMap<u32, usize>,
+    /// One for each member of the Protobuf message, in the same order.
+    pub(super) mappings: Vec<Mapping>,
     /// The fields of Connect's struct.
     pub(super) slots: IndexMap<String, Slot>,
 }
@@ -39,160 +51,184 @@ pub(super) enum Slot {
     Oneof(IndexMap<String, usize>),
 }
 
-pub(super) struct Member {
-    pub(super) number: u32,
+/// What a field is in Connect.
+pub(super) struct Mapping {
+    /// That of one item if the field is repeated, and that of an entry if it is a map.
     pub(super) node: Node,
-    pub(super) count: Count,
-    /// Readers refuse a message without it.
+    pub(super) is_map: bool,
+    /// Whether it is null, and not zero or empty, if a record lacks it.
+    pub(super) is_nullable: bool,
+    /// Whether a writer refuses a null.
     pub(super) is_required: bool,
-    /// Its message is encoded as a group.
-    pub(super) is_delimited: bool,
     /// The index of its slot.
     pub(super) slot: usize,
+    /// Its index in the struct of its oneof.
+    pub(super) choice: usize,
 }
 
-pub(super) enum Count {
-    /// It has this value if the record lacks it.
-    One {
-        absent: Value,
-        writes_zero: bool,
-    },
-    Many {
-        is_packed: bool,
-    },
-    /// Its node is the message of an entry.
-    Map,
+/// Returns the node of the first message. One that contains itself has none.
+pub(super) fn root(types: &Types, options: Options) -> Result<Node> {
+    let (schema, shape) = match wrapped(&types.messages[0]) {
+        Some(scalar) => (scalar_schema(scalar, None), Shape::Wrapper(scalar)),
+        None => Mapper { types, options, open: Vec::new(), budget: Budget::of_schema() }.structure(0)?,
+    };
+    Ok(Node::new(schema.into(), shape, types.messages[0].name()))
 }
 
-pub(super) fn root(message: MessageOutline, options: Options) -> Result<Node> {
-    match wrapped(&message) {
-        Some(scalar) => Ok(Node { schema: scalar_schema(scalar, None).into(), shape: Shape::Wrapper(scalar) }),
-        None => structure(message, options).map(|(schema, shape)| Node { schema: schema.into(), shape }),
+/// Returns how Java begins the name of a constant that the schema lacks.
+pub(super) fn unknown_prefix(enumeration: &EnumType) -> String {
+    format!("UNKNOWN_ENUM_VALUE_{}_", name_of(&enumeration.full_name, Options::default()))
+}
+
+struct Mapper<'a> {
+    types: &'a Types,
+    options: Options,
+    /// The messages around the one that is being mapped.
+    open: Vec<usize>,
+    budget: Budget,
+}
+
+impl Mapper<'_> {
+    fn structure(&mut self, index: usize) -> Result<(Schema, Shape)> {
+        let message = &self.types.messages[index];
+        if self.open.contains(&index) {
+            return Err(ConnectError::data(format!("the message {} contains itself", message.full_name)));
+        }
+        if self.open.len() >= DEPTH / 2 {
+            return Err(ConnectError::data(format!("messages nest deeper than {}", DEPTH / 2)));
+        }
+        self.budget.spend(message.full_name.len() / 64)?;
+        self.open.push(index);
+        let (fields, mapped) = self.slots(message)?;
+        self.open.pop();
+        Ok((Schema::structure(fields).with_name(name_of(&message.full_name, self.options)), Shape::Message(mapped)))
+    }
+
+    fn slots(&mut self, message: &MessageType) -> Result<(Vec<Field>, Message)> {
+        // Connect's struct has the oneofs first.
+        let mut members: Vec<(usize, &Member)> = message.members.iter().enumerate().collect();
+        members.sort_by_key(|(_, member)| (member.oneof.unwrap_or(usize::MAX), member.position));
+        let (mut mappings, mut slots, mut fields) = (Vec::new(), IndexMap::new(), Vec::new());
+        for (slot, group) in members.chunk_by(|(_, one), (_, next)| one.oneof.is_some() && one.oneof == next.oneof).enumerate() {
+            let (mut own, mut indexes) = (Vec::new(), IndexMap::new());
+            for (choice, &(index, member)) in group.iter().enumerate() {
+                let (schema, mapping) = self.field(message, member, slot, choice)?;
+                own.push(Field::new(&member.name, schema));
+                indexes.insert(member.name.clone(), index);
+                mappings.push((index, mapping));
+            }
+            let has_namesakes = indexes.len() < own.len();
+            let (field, filled) = match group[0].1.oneof.map(|oneof| &message.oneofs[oneof]) {
+                Some(name) => {
+                    let union = format!("{UNION}{}", name_of(&format!("{}.{name}", message.full_name), self.options));
+                    self.budget.spend(union.len() / 64)?;
+                    let schema = Schema::structure(own).with_name(union).with_optional(true);
+                    (Field::new(format!("{name}_{slot}"), schema), Slot::Oneof(indexes))
+                }
+                None => (own.swap_remove(0), Slot::Member(group[0].0)),
+            };
+            if slots.insert(field.name.clone(), filled).is_some() || has_namesakes {
+                return Err(ConnectError::data(format!("the message {} has two fields of the name {}", message.full_name, field.name)));
+            }
+            fields.push(field);
+        }
+        mappings.sort_by_key(|(index, _)| *index);
+        Ok((fields, Message { mappings: mappings.into_iter().map(|(_, mapping)| mapping).collect(), slots }))
+    }
+
+    /// Returns the schema of a singular field, or of one item.
+    fn item(&mut self, member: &Member) -> Result<(Schema, Shape)> {
+        let param = |key: &str| member.params.iter().find(|param| param.0 == key).map(|param| param.1.as_str());
+        let (types, options) = (self.types, self.options);
+        let index = match member.kind {
+            Kind::Scalar(scalar) => return Ok((scalar_schema(scalar, param("connect.type")), Shape::Plain)),
+            Kind::Enum(index) => return Ok((self.enum_schema(&types.enums[index])?, Shape::Plain)),
+            Kind::Message(index) => index,
+        };
+        let message = &types.messages[index];
+        Ok(match (message.full_name.as_str(), wrapped(message)) {
+            (DECIMAL, _) => {
+                let mut schema = Schema::decimal(param("scale").and_then(|scale| scale.parse().ok()).unwrap_or(0));
+                schema.parameters.extend(param("precision").map(|precision| (PRECISION.to_owned(), precision.to_owned())));
+                (schema, Shape::Plain)
+            }
+            (DATE, _) => (Schema::date(), Shape::Plain),
+            (TIME, _) => (Schema::time(), Shape::Plain),
+            (TIMESTAMP, _) => (Schema::timestamp(), Shape::Plain),
+            (_, Some(scalar)) if options.wrapper_for_nullables || options.unwraps_primitives => {
+                (scalar_schema(scalar, param("connect.type")), Shape::Wrapper(scalar))
+            }
+            _ => self.structure(index)?,
+        })
+    }
+
+    fn enum_schema(&mut self, EnumType { full_name, numbers, .. }: &EnumType) -> Result<Schema> {
+        self.budget.spend(numbers.keys().chain([full_name]).map(|name| 1 + name.len() / 64).sum())?;
+        let schema = Schema::new(Type::String).with_name(name_of(full_name, self.options));
+        let schema = schema.with_parameter(ENUM, name_of(full_name, Options::default()));
+        Ok(numbers.iter().fold(schema, |schema, (name, number)| schema.with_parameter(format!("{ENUM}.{name}"), number.to_string())))
+    }
+
+    fn field(&mut self, owner: &MessageType, member: &Member, slot: usize, choice: usize) -> Result<(SchemaRef, Mapping)> {
+        let name = format!("{}.{}", owner.name(), member.name);
+        self.budget.spend(member.params.iter().flat_map(|(key, value)| [key, value]).chain([&name]).map(|it| 1 + it.len() / 64).sum())?;
+        let (schema, shape) = self.item(member)?;
+        let is_map = member.is_list && matches!(member.kind, Kind::Message(index) if is_entry(&self.types.messages[index]));
+        let is_scalar = !matches!(member.kind, Kind::Message(_));
+        // An entry that lacks its key or its value has the zero, which only proto3 leaves out.
+        let presence = if owner.is_map_entry && member.presence == Presence::Explicit { Presence::Required } else { member.presence };
+        let is_nullable = !member.is_list && (!is_scalar || presence == Presence::Explicit);
+        let marks_nulls = self.options.optional_for_nullables || self.options.wrapper_for_nullables;
+        let optional = is_nullable || member.is_list || !marks_nulls || matches!(member.kind, Kind::Enum(_));
+        let tagged = |schema: Schema| SchemaRef::new(schema.with_optional(optional).with_parameter(TAG, member.number.to_string()));
+        let (own, of_node) = if is_map {
+            let name = schema.name.as_deref().and_then(|name| name.strip_suffix("Entry")).filter(|name| !name.is_empty());
+            let mut map = Schema::new(Type::Map(schema.fields()[0].schema.clone(), schema.fields()[1].schema.clone()));
+            map.name = name.map(snake_case);
+            (tagged(map), schema.into())
+        } else if member.is_list {
+            let items = SchemaRef::new(schema.with_optional(!is_scalar || !marks_nulls));
+            (tagged(Schema::new(Type::Array(items.clone()))), items)
+        } else {
+            let schema = tagged(schema);
+            (schema.clone(), schema)
+        };
+        let node = Node::new(of_node, shape, &name);
+        Ok((own, Mapping { node, is_map, is_nullable, is_required: presence == Presence::Required, slot, choice }))
     }
 }
 
-fn wrapped(message: &MessageOutline) -> Option<&'static str> {
+fn wrapped(message: &MessageType) -> Option<Scalar> {
     let name = message.full_name.strip_prefix("google.protobuf.")?;
-    WRAPPERS.iter().find(|wrapper| wrapper.1 == name).map(|wrapper| wrapper.0)
+    WRAPPERS.iter().find(|wrapper| wrapper.1 == name).and_then(|wrapper| Scalar::from_name(wrapper.0))
 }
 
 fn name_of(full_name: &str, options: Options) -> &str {
     full_name.rsplit('.').next().filter(|_| !options.is_enhanced).unwrap_or(full_name)
 }
 
-fn scalar_schema(scalar: &str, narrow: Option<&str>) -> Schema {
+fn scalar_schema(scalar: Scalar, narrow: Option<&str>) -> Schema {
     let ty = match (scalar, narrow) {
-        ("int32", Some("int8")) => Type::Int8,
-        ("int32", Some("int16")) => Type::Int16,
-        ("int32" | "sint32" | "sfixed32", _) => Type::Int32,
-        ("float", _) => Type::Float32,
-        ("double", _) => Type::Float64,
-        ("bool", _) => Type::Boolean,
-        ("string", _) => Type::String,
-        ("bytes", _) => Type::Bytes,
+        (Scalar::Int32, Some("int8")) => Type::Int8,
+        (Scalar::Int32, Some("int16")) => Type::Int16,
+        (Scalar::Int32 | Scalar::Sint32 | Scalar::Sfixed32, _) => Type::Int32,
+        (Scalar::Float, _) => Type::Float32,
+        (Scalar::Double, _) => Type::Float64,
+        (Scalar::Bool, _) => Type::Boolean,
+        (Scalar::String, _) => Type::String,
+        (Scalar::Bytes, _) => Type::Bytes,
         _ => Type::Int64,
     };
-    let is_other = matches!(ty, Type::Int32 | Type::Int64) && !scalar.starts_with("int");
-    if is_other { Schema::new(ty).with_parameter(TYPE, scalar) } else { Schema::new(ty) }
-}
-
-fn structure(message: MessageOutline, options: Options) -> Result<(Schema, Shape)> {
-    // Connect's struct has the oneofs first.
-    let mut groups = IndexMap::<(bool, String), Vec<FieldOutline>>::new();
-    let (in_oneofs, others): (Vec<_>, Vec<_>) = message.fields.into_iter().partition(|field| field.oneof.is_some());
-    for field in in_oneofs.into_iter().chain(others) {
-        groups.entry((field.oneof.is_some(), field.oneof.clone().unwrap_or_else(|| field.name.clone()))).or_default().push(field);
-    }
-    let (mut members, mut slots, mut fields) = (Vec::new(), IndexMap::new(), Vec::new());
-    for (slot, ((is_oneof, name), group)) in groups.into_iter().enumerate() {
-        let (mut own, mut indexes) = (Vec::new(), IndexMap::new());
-        for field in group {
-            let name = field.name.clone();
-            let (schema, member) = member(field, slot, options).map_err(|error| error.context(&name))?;
-            own.push(Field::new(&name, schema));
-            indexes.insert(name, members.len());
-            members.push(member);
-        }
-        let is_valid = indexes.len() == own.len() && (is_oneof || own.len() == 1);
-        let (field, filled) = if is_oneof {
-            let union = format!("{UNION}{}", name_of(&format!("{}.{name}", message.full_name), options));
-            (Field::new(format!("{name}_{slot}"), Schema::structure(own).with_name(union).with_optional(true)), Slot::Oneof(indexes))
-        } else {
-            (own.swap_remove(0), Slot::Member(members.len() - 1))
-        };
-        if slots.insert(field.name.clone(), filled).is_some() || !is_valid {
-            return Err(ConnectError::data(format!("the message {} has two fields of the name {}", message.full_name, field.name)));
-        }
-        fields.push(field);
-    }
-    let numbers = members.iter().enumerate().map(|(index, member)| (member.number, index)).collect();
-    Ok((Schema::structure(fields).with_name(name_of(&message.full_name, options)), Shape::Message(Message { members, numbers, slots })))
+    let is_other = matches!(ty, Type::Int32 | Type::Int64) && !matches!(scalar, Scalar::Int32 | Scalar::Int64);
+    if is_other { Schema::new(ty).with_parameter(TYPE, scalar.name()) } else { Schema::new(ty) }
 }
 
 /// The value may be repeated, because a map of arrays or of maps is written so.
-fn is_entry(message: &MessageOutline) -> bool {
-    let [key, value] = &message.fields[..] else { return false };
-    let is_plain = key.oneof.is_none() && value.oneof.is_none() && !key.is_repeated;
+fn is_entry(message: &MessageType) -> bool {
+    let [first, second] = &message.members[..] else { return false };
+    let (key, value) = if first.position < second.position { (first, second) } else { (second, first) };
+    let is_plain = key.oneof.is_none() && value.oneof.is_none() && !key.is_list;
     message.full_name.ends_with("Entry") && key.name == "key" && value.name == "value" && is_plain
-}
-
-fn member(field: FieldOutline, slot: usize, options: Options) -> Result<(SchemaRef, Member)> {
-    let param = |key: &str| field.params.iter().find(|param| param.0 == key).map(|param| param.1.as_str());
-    let is_map = field.is_repeated && matches!(&field.kind, KindOutline::Message(message) if is_entry(message));
-    let (schema, shape) = match field.kind {
-        KindOutline::Scalar(scalar) => (scalar_schema(scalar, param("connect.type")), Shape::Scalar(scalar)),
-        KindOutline::Enum(name, constants) => {
-            let schema =
-                Schema::new(Type::String).with_name(name_of(&name, options)).with_parameter(ENUM, name_of(&name, Options::default()));
-            let add = |schema: Schema, (name, number): &(String, i32)| schema.with_parameter(format!("{ENUM}.{name}"), number.to_string());
-            (constants.iter().fold(schema, add), Shape::Enum(constants))
-        }
-        KindOutline::Message(message) => match (message.full_name.as_str(), wrapped(&message)) {
-            (DECIMAL, _) => {
-                let mut schema = Schema::decimal(param("scale").and_then(|scale| scale.parse().ok()).unwrap_or(0));
-                schema.parameters.extend(param("precision").map(|precision| (PRECISION.to_owned(), precision.to_owned())));
-                (schema, Shape::Logical)
-            }
-            (DATE, _) => (Schema::date(), Shape::Logical),
-            (TIME, _) => (Schema::time(), Shape::Logical),
-            (TIMESTAMP, _) => (Schema::timestamp(), Shape::Logical),
-            (_, Some(scalar)) if options.wrapper_for_nullables || options.unwraps_primitives => {
-                (scalar_schema(scalar, param("connect.type")), Shape::Wrapper(scalar))
-            }
-            _ => structure(message, options)?,
-        },
-    };
-    let is_required = field.presence == Presence::Required;
-    let is_scalar = matches!(shape, Shape::Scalar(_) | Shape::Enum(_));
-    let has_presence = !is_scalar || field.presence == Presence::Explicit;
-    let marks_nulls = options.optional_for_nullables || options.wrapper_for_nullables;
-    let optional = has_presence || field.is_repeated || !marks_nulls || matches!(shape, Shape::Enum(_));
-    let tagged = |schema: Schema| SchemaRef::new(schema.with_optional(optional).with_parameter(TAG, field.number.to_string()));
-    let (own, node_schema, count) = if is_map {
-        let name = schema.name.as_deref().and_then(|name| name.strip_suffix("Entry")).filter(|name| !name.is_empty());
-        let mut map = Schema::new(Type::Map(schema.fields()[0].schema.clone(), schema.fields()[1].schema.clone()));
-        map.name = name.map(snake_case);
-        (tagged(map), schema.into(), Count::Map)
-    } else if field.is_repeated {
-        let items = SchemaRef::new(schema.with_optional(!is_scalar || !marks_nulls));
-        let is_packed = field.is_packed && is_scalar && !matches!(shape, Shape::Scalar("string" | "bytes"));
-        (tagged(Schema::new(Type::Array(items.clone()))), items, Count::Many { is_packed })
-    } else {
-        let absent = if has_presence { Value::Null } else { zero(&schema, &shape)? };
-        let schema = tagged(schema);
-        (schema.clone(), schema, Count::One { absent, writes_zero: has_presence || is_required })
-    };
-    Ok((
-        own,
-        Member {
-            number: field.number,
-            node: Node { schema: node_schema, shape },
-            count,
-            is_required,
-            is_delimited: field.is_delimited,
-            slot,
-        },
-    ))
 }
 
 fn snake_case(name: &str) -> String {
@@ -202,17 +238,4 @@ fn snake_case(name: &str) -> String {
         snake.push(letter.to_ascii_lowercase());
     }
     snake
-}
-
-/// Returns the value of a scalar or an enum that a record lacks.
-pub(super) fn zero(schema: &Schema, shape: &Shape) -> Result<Value> {
-    Ok(match (shape, &schema.ty) {
-        (Shape::Enum(constants), _) => constants.first().map(|(name, _)| name.as_str()).into(),
-        (_, Type::Boolean) => false.into(),
-        (_, Type::Float32) => Value::Float32(0.0),
-        (_, Type::Float64) => Value::Float64(0.0),
-        (_, Type::String) => "".into(),
-        (_, Type::Bytes) => Bytes::new().into(),
-        _ => from_integer(0, schema)?,
-    })
 }

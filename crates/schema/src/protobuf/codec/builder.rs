@@ -4,18 +4,19 @@
 //! as a number that two fields have. Types without their import, and the same constant in two enums
 //! of one scope, do no harm and pass.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::mem::take;
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::scalar::{Raw, Scalar};
+use super::scalar::Scalar;
 use super::types::{EnumType, Kind, Member, MessageType, Types, WasGroup, WellKnown};
 use crate::limits::TOTAL_BYTES;
 use crate::model::SchemaError;
 use crate::protobuf::features::{Features, Presence};
 use crate::protobuf::names::{Definition, Names, Scope};
-use crate::protobuf::tree::{Enum, Field, Group, Label, MAX_NUMBER, Message, Type, camel_case};
+use crate::protobuf::tree::{Enum, Field, Group, Label, MAX_NUMBER, Message, Type, Value, camel_case};
+use crate::protobuf::wire::Raw;
 
 /// The bytes of a default, which JSON can repeat for every two bytes of a record.
 const DEFAULT_BYTES: usize = 4_096;
@@ -25,20 +26,33 @@ type Built<T = ()> = Result<T, SchemaError>;
 /// With `as_java`, JSON shows the fields and defaults that Confluent's tools show. Otherwise it shows
 /// all fields that are set, and the defaults of those without presence.
 pub(super) fn build(names: &Names<'_>, as_java: bool) -> Built<Types> {
-    let mut builder = Builder { names, as_java, types: Types::default(), kinds: HashMap::new(), name_bytes: 0 };
-    names.scopes().try_for_each(|scope| builder.declare(scope))?;
-    for scope in names.scopes() {
-        if let (Some(message), Some(&Kind::Message(index))) = (names.message(scope), builder.kinds.get(&scope)) {
-            builder.define(index, scope, message)?;
-        }
-    }
+    let mut builder = Builder::new(names, if as_java { Purpose::JavaJson } else { Purpose::PlainJson });
+    names.scopes().try_for_each(|scope| builder.declare(scope).map(drop))?;
+    builder.define_declared()?;
     builder.add_extensions()?;
-    builder.types.messages.iter_mut().for_each(index_members);
-    Ok(builder.types)
+    Ok(builder.finish())
+}
+
+/// Returns one message, which comes first, and the types that it uses. A fault in another type does
+/// not matter to its records.
+pub(in crate::protobuf) fn reachable_types(names: &Names<'_>, root: Scope) -> Built<Types> {
+    let mut builder = Builder::new(names, Purpose::Values);
+    builder.declare(root)?;
+    builder.define_declared()?;
+    Ok(builder.finish())
 }
 
 fn invalid(reason: String) -> SchemaError {
     SchemaError::Invalid(format!("the schema describes no valid messages: {reason}").replace(char::is_control, " "))
+}
+
+/// What records are converted to.
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    JavaJson,
+    PlainJson,
+    /// Values that have neither the names of JSON nor stated defaults.
+    Values,
 }
 
 /// Where fields are declared.
@@ -54,14 +68,25 @@ struct Place {
 
 struct Builder<'a> {
     names: &'a Names<'a>,
-    as_java: bool,
+    purpose: Purpose,
     types: Types,
     kinds: HashMap<Scope, Kind>,
+    /// The messages that have an index and no fields yet.
+    undefined: VecDeque<(usize, Scope, &'a Message)>,
     /// The bytes of all full names so far. A short name can stand for a very long one.
     name_bytes: usize,
 }
 
-impl Builder<'_> {
+impl<'a> Builder<'a> {
+    fn new(names: &'a Names<'a>, purpose: Purpose) -> Builder<'a> {
+        Builder { names, purpose, types: Types::default(), kinds: HashMap::new(), undefined: VecDeque::new(), name_bytes: 0 }
+    }
+
+    fn finish(mut self) -> Types {
+        self.types.messages.iter_mut().for_each(index_members);
+        self.types
+    }
+
     fn count(&mut self, name_bytes: usize) -> Built {
         self.name_bytes += name_bytes;
         if self.name_bytes > TOTAL_BYTES {
@@ -75,28 +100,39 @@ impl Builder<'_> {
     }
 
     /// Gives a type its index, so that fields can name it before its own fields are known.
-    fn declare(&mut self, scope: Scope) -> Built {
+    fn declare(&mut self, scope: Scope) -> Built<Option<Kind>> {
+        if let Some(&known) = self.kinds.get(&scope) {
+            return Ok(Some(known));
+        }
         let node = self.names.node(scope);
-        let Some((definition, _)) = node.definition else { return Ok(()) };
+        let Some((definition, _)) = node.definition else { return Ok(None) };
         let full_name = self.counted(self.names.full_name(scope))?;
         let kind = match definition {
             _ if node.name.is_empty() => return Err(invalid(format!("the type {full_name:?} has no name"))),
-            Definition::Message(_) => {
+            Definition::Message(message) => {
+                self.undefined.push_back((self.types.messages.len(), scope, message));
                 self.types.by_name.insert(full_name.clone(), self.types.messages.len());
                 Kind::Message(self.add_message(full_name, node.map_entry.is_some()))
             }
             Definition::Enum(enumeration) => {
-                self.types.enums.push(enum_type(&full_name, enumeration, node.features)?);
+                self.types.enums.push(enum_type(full_name, enumeration, node.features)?);
                 Kind::Enum(self.types.enums.len() - 1)
             }
         };
         self.kinds.insert(scope, kind);
-        Ok(())
+        Ok(Some(kind))
     }
 
     fn add_message(&mut self, full_name: String, is_map_entry: bool) -> usize {
         self.types.messages.push(MessageType { well_known: WellKnown::of(&full_name), full_name, is_map_entry, ..MessageType::default() });
         self.types.messages.len() - 1
+    }
+
+    fn define_declared(&mut self) -> Built {
+        while let Some((index, scope, message)) = self.undefined.pop_front() {
+            self.define(index, scope, message)?;
+        }
+        Ok(())
     }
 
     fn define(&mut self, owner: usize, scope: Scope, message: &Message) -> Built {
@@ -113,7 +149,7 @@ impl Builder<'_> {
         }
         self.types.messages[owner].oneofs = oneofs.into_iter().collect();
         let is_type = |name: &str| self.names.below(scope, name).is_some_and(|inner| self.kinds.contains_key(&inner));
-        check_members(&mut self.types.messages[owner], is_type)
+        check_members(&mut self.types.messages[owner], self.purpose, is_type)
     }
 
     fn add_members(&mut self, place: Place, fields: &[Field], groups: &[Group]) -> Built {
@@ -124,7 +160,7 @@ impl Builder<'_> {
         }
         for group in groups {
             let kind = self.inner_message(place, &group.name, &group.fields, false)?;
-            let member = Member { is_hidden: self.as_java, ..self.member(place, &group.as_field(), kind)? };
+            let member = Member { is_hidden: self.purpose == Purpose::JavaJson, ..self.member(place, &group.as_field(), kind)? };
             self.types.messages[place.owner].members.push(member);
         }
         Ok(())
@@ -135,7 +171,7 @@ impl Builder<'_> {
         let full_name = self.counted(format!("{}.{name}", self.types.messages[outer.owner].full_name))?;
         let owner = self.add_message(full_name, is_map_entry);
         self.add_members(Place { owner, oneof: None, ..outer }, fields, &[])?;
-        check_members(&mut self.types.messages[owner], |_| false)?;
+        check_members(&mut self.types.messages[owner], self.purpose, |_| false)?;
         Ok(Kind::Message(owner))
     }
 
@@ -145,8 +181,12 @@ impl Builder<'_> {
         {
             return self.inner_message(place, &format!("{}Entry", field.name), &Field::of_entry(key, value), true);
         }
-        let named = |name: &str| self.names.find_type(place.scope, name).map(|found| self.kinds[&found]);
-        field.kind.name().and_then(|name| Scalar::from_name(name).map(Kind::Scalar).or_else(|| named(name))).ok_or_else(|| {
+        let kind = match field.kind.name().map(|name| (Scalar::from_name(name), name)) {
+            Some((Some(scalar), _)) => Some(Kind::Scalar(scalar)),
+            Some((None, name)) => self.names.find_type(place.scope, name).map_or(Ok(None), |found| self.declare(found))?,
+            None => None,
+        };
+        kind.ok_or_else(|| {
             let (kind, owner) = (field.kind.to_string(), &self.types.messages[place.owner].full_name);
             SchemaError::Invalid(format!("Could not resolve type: {} (in {})", kind.escape_debug(), owner.escape_debug()))
         })
@@ -154,27 +194,35 @@ impl Builder<'_> {
 
     fn member(&self, place: Place, field: &Field, kind: Kind) -> Built<Member> {
         let (owner, features) = (&self.types.messages[place.owner], place.features.of_field(field));
-        if !(1..=MAX_NUMBER).contains(&field.number) || (19_000..20_000).contains(&field.number) {
+        let is_reserved = (19_000..20_000).contains(&field.number) && self.purpose != Purpose::Values;
+        if !(1..=MAX_NUMBER).contains(&field.number) || is_reserved {
             return Err(invalid(format!("{}.{} has the invalid field number {}", owner.full_name, field.name, field.number)));
         }
         let is_list = field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..));
         let is_map = matches!(kind, Kind::Message(index) if is_list && self.types.messages[index].is_map_entry);
         let is_single_scalar = !is_list && !matches!(kind, Kind::Message(_));
-        let is_filled_by_java = self.as_java && place.oneof.is_none() && !features.is_proto3;
+        let is_filled_by_java = self.purpose == Purpose::JavaJson && place.oneof.is_none() && !features.is_proto3;
         let may_hide_group = matches!(kind, Kind::Message(_)) && !features.lacks_groups && !features.is_delimited && !is_map;
+        let mut params = Vec::new();
+        for option in field.options.iter().filter(|option| option.name.contains("confluent.field_meta")) {
+            collect_params(&option.value, &mut params);
+        }
         Ok(Member {
             name: field.name.clone(),
             json_name: field.json_name.clone().unwrap_or_else(|| camel_case(&field.name)),
             has_own_json_name: field.json_name.is_some(),
             key: Vec::new(),
             number: field.number.unsigned_abs(),
+            position: owner.members.len(),
             kind,
-            // Other writers give an entry its key and its value even when they are zero.
-            presence: if owner.is_map_entry && features.presence == Presence::Implicit { Presence::Explicit } else { features.presence },
+            presence: features.presence,
             oneof: place.oneof,
             is_list,
             is_packed: is_list && features.is_packed && kind.is_packable(),
             is_delimited: features.is_delimited && !is_map && !owner.is_map_entry,
+            // Generated classes give an entry its key and its value even when they are zero.
+            writes_default: is_list || owner.is_map_entry || features.presence != Presence::Implicit,
+            params,
             was_group: if may_hide_group { WasGroup::of(field, place.scope, self.names) } else { WasGroup::No },
             is_hidden: false,
             shows_default: is_list || is_single_scalar && (features.presence == Presence::Implicit || is_filled_by_java),
@@ -184,7 +232,7 @@ impl Builder<'_> {
 
     fn default(&self, field: &Field, kind: Kind) -> Built<Vec<u8>> {
         let mut bytes = Vec::new();
-        let written = match (kind, field.default.as_deref()) {
+        let written = match (kind, field.default.as_deref().filter(|_| self.purpose != Purpose::Values)) {
             (_, Some(text)) if text.len() > DEFAULT_BYTES => {
                 return Err(SchemaError::TooLarge(format!("the default of {:?} has more than {DEFAULT_BYTES} bytes", field.name)));
             }
@@ -196,7 +244,7 @@ impl Builder<'_> {
             (Kind::Enum(index), name) => {
                 let numbers = &self.types.enums[index].numbers;
                 let number = name.map_or(numbers.values().next(), |name| numbers.get(name));
-                number.map(|number| Raw::Varint(i64::from(*number) as u64).write(&mut bytes))
+                number.map(|number| Raw::int32(*number).write(&mut bytes))
             }
             (Kind::Message(_), text) => text.is_none().then_some(()),
         };
@@ -230,18 +278,22 @@ impl Builder<'_> {
         self.count(self.types.messages[owner].full_name.len())?;
         let place = Place { owner, scope, features: node.features, oneof: None };
         let Ok(member) = self.kind(place, field).and_then(|kind| self.member(place, field, kind)) else { return Ok(None) };
-        Ok(Some((owner, Member { presence: Presence::Explicit, is_hidden: self.as_java, shows_default: false, ..member })))
+        let is_hidden = self.purpose == Purpose::JavaJson;
+        Ok(Some((owner, Member { presence: Presence::Explicit, writes_default: true, is_hidden, shows_default: false, ..member })))
     }
 }
 
 /// Sorts the fields of a message, and refuses two that records or their JSON could not tell apart.
-fn check_members(message: &mut MessageType, is_type: impl Fn(&str) -> bool) -> Built {
+fn check_members(message: &mut MessageType, purpose: Purpose, is_type: impl Fn(&str) -> bool) -> Built {
     let MessageType { full_name, members, oneofs, .. } = message;
     members.sort_by_key(|member| member.number);
-    separate_json_names(members);
     if let Some([first, second]) = members.windows(2).find(|pair| pair[0].number == pair[1].number) {
         return Err(invalid(format!("{full_name} uses the field number {} for both {} and {}", first.number, first.name, second.name)));
     }
+    if purpose == Purpose::Values {
+        return Ok(());
+    }
+    separate_json_names(members);
     let mut seen = HashSet::new();
     let mut names = members.iter().map(|member| &member.name).chain(oneofs.iter());
     if let Some(name) = names.find(|name| name.is_empty() || is_type(name) || !seen.insert(*name)) {
@@ -279,7 +331,7 @@ fn index_members(message: &mut MessageType) {
     message.members = members;
 }
 
-fn enum_type(full_name: &str, enumeration: &Enum, features: Features) -> Built<EnumType> {
+fn enum_type(full_name: String, enumeration: &Enum, features: Features) -> Built<EnumType> {
     let (mut numbers, mut first_names) = (IndexMap::new(), HashMap::new());
     for (index, constant) in enumeration.constants.iter().enumerate() {
         if constant.name.is_empty() || numbers.insert(constant.name.clone(), constant.number).is_some() {
@@ -290,5 +342,17 @@ fn enum_type(full_name: &str, enumeration: &Enum, features: Features) -> Built<E
     if numbers.is_empty() {
         return Err(invalid(format!("the enum {full_name} has no constants")));
     }
-    Ok(EnumType { numbers, first_names, is_open: features.is_open, is_null: full_name == "google.protobuf.NullValue" })
+    Ok(EnumType { numbers, first_names, is_open: features.is_open, is_null: full_name == "google.protobuf.NullValue", full_name })
+}
+
+fn collect_params(value: &Value, params: &mut Vec<(String, String)>) {
+    match value {
+        Value::Map(members) => match (members.get("key"), members.get("value")) {
+            (Some(Value::Text(key)), Some(Value::Text(value))) => params.push((key.clone(), value.clone())),
+            _ => members.values().for_each(|member| collect_params(member, params)),
+        },
+        Value::List(items) => items.iter().for_each(|item| collect_params(item, params)),
+        Value::Member(member) => collect_params(&member.value, params),
+        _ => {}
+    }
 }

@@ -5,16 +5,16 @@ use std::collections::HashMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_PAD_INDIFFERENT, URL_SAFE_PAD_INDIFFERENT};
-use prost::encoding::{WireType, encode_key, encode_varint};
+use prost::encoding::encode_key;
 use prost_reflect::prost_types::{Duration, Timestamp};
 use serde_json::value::RawValue;
 
 use super::groups;
 use super::json::{Json, Members, integer, with_double_quotes};
 use super::misfit::{Fit, Misfit, check_depth, excerpt};
-use super::scalar::{Raw, Scalar};
+use super::scalar::Scalar;
 use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WasGroup, WellKnown, check_duration, check_timestamp};
-use crate::protobuf::features::Presence;
+use crate::protobuf::wire::Raw;
 
 pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut Vec<u8>) -> Fit {
     let quoted;
@@ -105,22 +105,19 @@ impl Writer<'_> {
         let types = self.types;
         if let Some(entry) = types.map_entry(member) {
             for (key, json) in json.members()? {
-                let written = self.sized(member.number, |writer| writer.entry(entry, &key, json, depth));
+                let written = member.write(self.out, |out| Writer { types, out }.entry(entry, &key, json, depth));
                 written.map_err(|misfit| misfit.in_field(&excerpt(&key)))?;
             }
             return Ok(());
         }
         if !member.is_list {
-            return self.value(member, json, depth);
+            return member.write(self.out, |out| Writer { types, out }.value(member, json, depth));
         }
         let items = json.items()?;
-        let mut numbered = items.iter().map(|item| Json(item.get())).enumerate();
-        if member.is_packed && !items.is_empty() {
-            return self.sized(member.number, |writer| {
-                numbered.try_for_each(|(index, item)| writer.scalar(member.kind, item).map_err(|misfit| misfit.in_item(index)))
-            });
-        }
-        numbered.try_for_each(|(index, item)| self.value(member, item, depth).map_err(|misfit| misfit.in_item(index)))
+        let numbered = items.iter().map(|item| Json(item.get())).enumerate();
+        member.write_list(numbered, self.out, |(index, item), out| {
+            Writer { types, out }.value(member, item, depth).map_err(|misfit| misfit.in_item(index))
+        })
     }
 
     fn entry(&mut self, entry: &MessageType, key: &str, json: Json<'_>, depth: usize) -> Fit {
@@ -133,38 +130,14 @@ impl Writer<'_> {
         self.field(value, json, depth)
     }
 
-    /// Writes a singular field, or one item of a list that is not packed.
+    /// Writes the content of a singular field, or of one item of a list.
     fn value(&mut self, member: &Member, json: Json<'_>, depth: usize) -> Fit {
-        let (types, start) = (self.types, self.out.len());
+        let types = self.types;
         match member.kind {
-            Kind::Message(_) if member.was_group == WasGroup::Probably => return Err(groups::refusal()),
-            Kind::Message(index) if member.is_delimited => {
-                encode_key(member.number, WireType::StartGroup, self.out);
-                self.message(&types.messages[index], json, depth + 1)?;
-                encode_key(member.number, WireType::EndGroup, self.out);
-            }
-            Kind::Message(index) => self.sized(member.number, |writer| writer.message(&types.messages[index], json, depth + 1))?,
-            kind => {
-                encode_key(member.number, kind.wire_type(), self.out);
-                let value_start = self.out.len();
-                self.scalar(kind, json)?;
-                if !member.is_list && member.presence == Presence::Implicit && self.out[value_start..] == member.default[..] {
-                    self.out.truncate(start);
-                }
-            }
+            Kind::Message(_) if member.was_group == WasGroup::Probably => Err(Misfit::new(groups::refusal(groups::ADVICE))),
+            Kind::Message(index) => self.message(&types.messages[index], json, depth + 1),
+            kind => self.scalar(kind, json),
         }
-        Ok(())
-    }
-
-    /// Writes a field whose length stands before its content.
-    fn sized(&mut self, number: u32, content: impl FnOnce(&mut Self) -> Fit) -> Fit {
-        encode_key(number, WireType::LengthDelimited, self.out);
-        let start = self.out.len();
-        content(self)?;
-        let len = self.out.len() - start;
-        encode_varint(len as u64, self.out);
-        self.out[start..].rotate_left(len);
-        Ok(())
     }
 
     /// Writes a scalar or an enum without a key.
@@ -191,7 +164,7 @@ impl Writer<'_> {
                 let enumeration = &self.types.enums[index];
                 let is_allowed = |number: &i32| enumeration.is_open || enumeration.name_of(*number).is_some();
                 let number = enumeration.numbers.get(text).copied().or_else(|| integer(text)?.try_into().ok().filter(is_allowed))?;
-                Scalar::Int32.integer(number.into())?
+                Raw::int32(number)
             }
             Kind::Message(_) => return None,
         };
@@ -213,10 +186,10 @@ impl Writer<'_> {
 
     /// Writes a singular field of a well-known type.
     fn part(&mut self, message: &MessageType, number: u32, scalar: Scalar, raw: Raw<'_>) -> Fit {
-        if message.standard_scalar(number, scalar, false)?.presence != Presence::Implicit || !raw.is_zero() {
-            raw.write_field(number, self.out);
-        }
-        Ok(())
+        message.standard_scalar(number, scalar, false)?.write(self.out, |out| {
+            raw.write(out);
+            Ok(())
+        })
     }
 
     fn time(&mut self, message: &MessageType, json: Json<'_>) -> Fit {
@@ -232,7 +205,7 @@ impl Writer<'_> {
             (span.seconds, span.nanos)
         };
         self.part(message, 1, Scalar::Int64, Raw::Varint(seconds as u64))?;
-        self.part(message, 2, Scalar::Int32, Raw::Varint(i64::from(nanos) as u64))
+        self.part(message, 2, Scalar::Int32, Raw::int32(nanos))
     }
 
     fn field_mask(&mut self, message: &MessageType, json: Json<'_>) -> Fit {

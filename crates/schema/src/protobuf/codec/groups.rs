@@ -7,12 +7,13 @@
 
 use std::collections::HashSet;
 
-use super::misfit::{Misfit, excerpt};
+use super::misfit::excerpt;
 use super::types::{Kind, Types, WasGroup};
 use crate::protobuf::names::{Names, Scope};
 use crate::protobuf::tree::Field;
 
-const ADVICE: &str = "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";
+/// What the user of a tool can do.
+pub(super) const ADVICE: &str = "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";
 
 impl WasGroup {
     /// Judges a message field of proto2 that is declared in `scope`.
@@ -29,12 +30,18 @@ impl WasGroup {
     }
 }
 
-pub(super) fn refusal() -> Misfit {
-    Misfit::new(format!("the field looks like a group, which a registry's text does not mark, so readers would lose it; {ADVICE}"))
+/// Returns why a field that was probably a group is not written.
+pub fn refusal(advice: &str) -> String {
+    format!("the field looks like a group, which a registry's text does not mark, so readers would lose it; {advice}")
 }
 
-/// Returns a warning if records of a message can have a field that was possibly a group.
-pub(super) fn warning(types: &Types, message: usize) -> Option<String> {
+/// Returns the warning about fields that were possibly groups.
+pub fn warning(fields: &str, advice: &str) -> String {
+    format!("a registry's text does not mark groups; if the source declares {fields} with 'group', readers lose that, so {advice}")
+}
+
+/// Names the fields that were possibly groups, if records of a message can have any.
+pub(super) fn possible(types: &Types, message: usize) -> Option<String> {
     let (mut seen, mut open, mut fields) = (HashSet::from([message]), vec![message], Vec::new());
     while let Some(message) = open.pop().map(|index| &types.messages[index]) {
         for member in &message.members {
@@ -50,7 +57,5 @@ pub(super) fn warning(types: &Types, message: usize) -> Option<String> {
     }
     let more = if fields.len() > 5 { " and more" } else { "" };
     let named = fields.chunks(5).next()?.join(", ").replace(char::is_control, "\u{fffd}");
-    Some(format!(
-        "a registry's text does not mark groups; if the source declares {named}{more} with 'group', readers lose that, so {ADVICE}"
-    ))
+    Some(named + more)
 }

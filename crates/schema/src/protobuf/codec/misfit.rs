@@ -1,13 +1,15 @@
 //! Why a value does not fit its type. The place is put together while the error travels outwards,
 //! so that a record that fits pays nothing for it.
 
+use std::fmt;
+
 use crate::limits::DEPTH;
 use crate::model::CodecError;
 use crate::protobuf::wire::Malformed;
 
 pub(super) type Fit<T = ()> = Result<T, Misfit>;
 
-pub(super) struct Misfit {
+pub struct Misfit {
     /// The steps to the place, the innermost first.
     steps: Vec<String>,
     reason: String,
@@ -35,6 +37,14 @@ impl Misfit {
     pub(super) fn into_error(self, message: &str) -> CodecError {
         let place: String = self.steps.into_iter().rev().collect();
         CodecError(format!("{message}{place}: {}", self.reason).replace(char::is_control, "\u{fffd}"))
+    }
+}
+
+/// It leaves out the outermost message, for a caller that names the place itself.
+impl fmt::Display for Misfit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.steps.iter().rev().try_for_each(|step| write!(f, "{}: ", step.trim_start_matches('.')))?;
+        f.write_str(&self.reason)
     }
 }
 

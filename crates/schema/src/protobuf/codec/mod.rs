@@ -6,10 +6,13 @@
 //!
 //! `builder` resolves a schema into `types`, by which `to_json` and `from_json` convert between
 //! bytes and text. No tree of values stands between the two.
+//!
+//! What is public here also serves `ottla_data`, which converts between bytes and Connect's values.
+//! So all readers share `occurrences` and `scalar`, and all writers share `writing` and `groups`.
 
 mod builder;
 mod from_json;
-mod groups;
+pub mod groups;
 mod json;
 mod misfit;
 mod occurrences;
@@ -17,10 +20,17 @@ mod scalar;
 mod to_json;
 mod types;
 mod validate;
+mod writing;
 
-use self::types::{MessageType, Types};
+pub(super) use self::builder::reachable_types;
+pub use self::misfit::Misfit;
+pub use self::occurrences::{Occurrences, Run};
+pub use self::scalar::{Plain, Scalar};
+pub use self::types::{EnumType, Kind, Member, MessageType, Types, WasGroup};
+pub use super::features::Presence;
 use super::names::Names;
 use super::tree::{File, Message};
+pub use super::wire::{Malformed, Raw};
 use crate::model::{Codec, CodecError, CodecOptions, SchemaError};
 
 pub(super) struct ProtobufCodec {
@@ -107,7 +117,7 @@ impl Codec for ProtobufCodec {
     }
 
     fn write_warning(&self) -> Option<String> {
-        groups::warning(&self.types, self.chosen)
+        groups::possible(&self.types, self.chosen).map(|fields| groups::warning(&fields, groups::ADVICE))
     }
 
     fn message_path(&self) -> &[i32] {

@@ -1,5 +1,5 @@
 //! Finds the fields of an encoded message. They may come in any order and several times, so a
-//! message is read to its end before it is printed.
+//! message is read to its end before it is converted.
 //!
 //! Invariant: only the messages that lead to the current one are held, and only as slices of the
 //! record. So the memory is a small multiple of the record's size, whatever the schema.
@@ -7,39 +7,43 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use super::misfit::Fit;
-use super::scalar::{Raw, other_wire_type};
+use super::misfit::{Fit, Misfit};
+use super::scalar::{Plain, Scalar, other_wire_type};
 use super::types::{Member, MessageType};
+use crate::protobuf::wire::Raw;
 
 /// Neighbouring occurrences: those of one field, or of all fields of a message.
-pub(super) type Run = Range<usize>;
+pub type Run = Range<usize>;
 
 /// A stack of values, each with the index of its field in its message.
-pub(super) struct Occurrences<'a> {
+pub struct Occurrences<'a> {
     stack: Vec<(usize, Raw<'a>)>,
     /// How many values belonged to no field.
-    pub(super) unknown: usize,
+    pub unknown: usize,
     /// Whether a value stays although a later field of its oneof has replaced it.
     pub(super) keeps_replaced: bool,
 }
 
-impl<'a> Occurrences<'a> {
-    pub(super) fn new() -> Occurrences<'a> {
+impl Default for Occurrences<'_> {
+    fn default() -> Self {
         Occurrences { stack: Vec::with_capacity(24), unknown: 0, keeps_replaced: false }
     }
+}
 
+impl<'a> Occurrences<'a> {
     /// Adds a message that is not a field of another one.
-    pub(super) fn push(&mut self, bytes: &'a [u8]) -> Run {
+    #[inline]
+    pub fn push(&mut self, bytes: &'a [u8]) -> Run {
         self.stack.push((0, Raw::Sized(bytes)));
         self.stack.len() - 1..self.stack.len()
     }
 
     /// Adds the fields of a message in the order of their numbers. A message that occurs several
     /// times is the sum of these `parts`.
-    pub(super) fn open(&mut self, message: &MessageType, parts: Run) -> Fit<Run> {
+    pub fn open(&mut self, message: &MessageType, parts: Run) -> Fit<Run> {
         let (start, mut in_oneofs) = (self.stack.len(), 0_usize);
         for part in parts {
-            let mut bytes = self.raw(part).message().copied().unwrap_or_default();
+            let mut bytes = self.raw(part).message().unwrap_or_default();
             while !bytes.is_empty() {
                 let (number, raw) = Raw::read_field(&mut bytes)?;
                 let Some(index) = message.index_of(number).filter(|&index| !message.members[index].is_hidden) else {
@@ -76,21 +80,39 @@ impl<'a> Occurrences<'a> {
         self.stack.extend(fields.into_iter().rev());
     }
 
+    /// Refuses a message that lacks a required field.
+    #[inline]
+    pub fn check_required(&self, message: &MessageType, fields: &Run) -> Fit {
+        let mut required = message.required.iter().map(|index| &message.members[*index]);
+        match required.find(|member| !member.is_hidden && self.of(message, fields, member).is_empty()) {
+            Some(missing) => Err(Misfit::missing(&missing.name)),
+            None => Ok(()),
+        }
+    }
+
     /// Removes a message's fields, and all that was added after them.
-    pub(super) fn close(&mut self, fields: Run) {
+    #[inline]
+    pub fn close(&mut self, fields: Run) {
         self.stack.truncate(fields.start);
     }
 
-    pub(super) fn raw(&self, at: usize) -> Raw<'a> {
+    #[inline]
+    pub fn raw(&self, at: usize) -> Raw<'a> {
         self.stack[at].1
     }
 
     /// Takes the first field from those of a message, and returns its index and its occurrences.
     pub(super) fn next_field(&self, fields: &mut Run) -> Option<(usize, Run)> {
-        let rest = &self.stack[fields.clone()];
-        let (index, start) = (rest.first()?.0, fields.start);
-        fields.start += rest.iter().take_while(|(other, _)| *other == index).count();
-        Some((index, start..fields.start))
+        let index = self.stack[fields.clone()].first()?.0;
+        Some((index, self.take_field(fields, index)))
+    }
+
+    /// Takes the occurrences of the field with this index from the front of those of a message.
+    #[inline]
+    pub fn take_field(&self, fields: &mut Run, index: usize) -> Run {
+        let start = fields.start;
+        fields.start += self.stack[fields.clone()].iter().take_while(|(other, _)| *other == index).count();
+        start..fields.start
     }
 
     /// Returns the occurrences of one field among those of its message.
@@ -101,10 +123,17 @@ impl<'a> Occurrences<'a> {
     }
 
     /// Returns the value of a singular scalar or enum: its last occurrence, or else its default.
-    pub(super) fn last(&self, member: &'a Member, mut own: Run) -> Fit<Raw<'a>> {
+    #[inline]
+    pub fn last(&self, member: &'a Member, mut own: Run) -> Fit<Raw<'a>> {
         match own.next_back() {
             Some(at) => Ok(self.raw(at)),
             None => Ok(Raw::read(member.kind.wire_type(), &mut &member.default[..])?),
         }
+    }
+
+    /// Returns the value of a singular field of a well-known type.
+    pub fn part(&self, message: &'a MessageType, fields: &Run, number: u32, scalar: Scalar) -> Fit<Plain<'a>> {
+        let member = message.standard_scalar(number, scalar, false)?;
+        scalar.read(self.last(member, self.of(message, fields, member))?)
     }
 }

@@ -3,15 +3,14 @@
 use prost::encoding::WireType;
 
 use super::misfit::{Fit, Misfit};
+use crate::protobuf::number;
 use crate::protobuf::scanner::ESCAPES;
 use crate::protobuf::tree::SCALARS;
-use crate::protobuf::{number, wire};
+use crate::protobuf::wire::Raw;
 
-pub(super) type Raw<'a> = wire::Raw<&'a [u8]>;
-
-/// The variants are in the order of [`SCALARS`].
+/// The variants are in the order of `SCALARS`.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Scalar {
+pub enum Scalar {
     Double,
     Float,
     Int64,
@@ -30,7 +29,7 @@ pub(super) enum Scalar {
 }
 
 /// The value of a scalar.
-pub(super) enum Plain<'a> {
+pub enum Plain<'a> {
     Bool(bool),
     /// An integer of 32 bits, with or without a sign.
     Int(i64),
@@ -43,16 +42,17 @@ pub(super) enum Plain<'a> {
 }
 
 impl Scalar {
-    pub(super) fn from_name(name: &str) -> Option<Scalar> {
+    pub fn from_name(name: &str) -> Option<Scalar> {
         use Scalar::*;
         let all = [Double, Float, Int64, Uint64, Int32, Fixed64, Fixed32, Bool, String, Bytes, Uint32, Sfixed32, Sfixed64, Sint32, Sint64];
         all.into_iter().find(|scalar| scalar.name() == name)
     }
 
-    pub(super) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         SCALARS[self as usize].0
     }
 
+    #[inline]
     pub(super) fn zero(self) -> Raw<'static> {
         match self {
             Scalar::Double | Scalar::Fixed64 | Scalar::Sfixed64 => Raw::Eight(0),
@@ -62,7 +62,8 @@ impl Scalar {
         }
     }
 
-    pub(super) fn read(self, raw: Raw<'_>) -> Fit<Plain<'_>> {
+    #[inline]
+    pub fn read(self, raw: Raw<'_>) -> Fit<Plain<'_>> {
         let unzigzag = |bits: u64| (bits >> 1) as i64 ^ -((bits & 1) as i64);
         Ok(match (self, raw) {
             (Scalar::Bool, Raw::Varint(bits)) => Plain::Bool(bits != 0),
@@ -83,10 +84,11 @@ impl Scalar {
     }
 
     /// Returns an integer as it is on the wire, if this is a type of integers that can hold it.
-    pub(super) fn integer(self, value: i128) -> Option<Raw<'static>> {
+    #[inline]
+    pub fn integer(self, value: i128) -> Option<Raw<'static>> {
         let zigzag = |value: i64| ((value << 1) ^ (value >> 63)) as u64;
         Some(match self {
-            Scalar::Int32 => Raw::Varint(i64::from(i32::try_from(value).ok()?) as u64),
+            Scalar::Int32 => Raw::int32(value.try_into().ok()?),
             Scalar::Int64 => Raw::Varint(i64::try_from(value).ok()? as u64),
             Scalar::Uint32 => Raw::Varint(u32::try_from(value).ok()?.into()),
             Scalar::Uint64 => Raw::Varint(value.try_into().ok()?),

@@ -10,11 +10,12 @@ use prost_reflect::prost_types::{Duration, Timestamp};
 
 use super::misfit::{Fit, Misfit, check_depth};
 use super::occurrences::{Occurrences, Run};
-use super::scalar::{Plain, Raw, Scalar, other_wire_type};
+use super::scalar::{Plain, Scalar, other_wire_type};
 use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
 use crate::model::NAMES_MARK;
 use crate::protobuf::features::Presence;
 use crate::protobuf::tree::camel_case;
+use crate::protobuf::wire::Raw;
 
 /// The bytes of one record's JSON. Two bytes of a record can stand for thousands of defaults.
 const JSON_BYTES: usize = 256 << 20;
@@ -37,7 +38,7 @@ pub(super) struct Style {
 pub(super) fn write(types: &Types, message: &MessageType, bytes: &[u8], style: Style, out: &mut Vec<u8>) -> Fit<usize> {
     let start = out.len();
     let print = |out: &mut Vec<u8>, kept_bytes: usize| {
-        let mut printer = Printer { types, style, found: Occurrences::new(), out, start, kept_bytes, discarded_bytes: 0 };
+        let mut printer = Printer { types, style, found: Occurrences::default(), out, start, kept_bytes, discarded_bytes: 0 };
         let record = printer.found.push(bytes);
         printer.message(message, record, 1).map(|()| (printer.found.unknown, printer.discarded_bytes))
     };
@@ -186,22 +187,13 @@ impl<'a> Printer<'a, '_> {
         let types = self.types;
         self.put("[");
         for (index, at) in own.enumerate() {
-            let printed = match (kind, self.found.raw(at)) {
-                (Kind::Message(message), _) => self.separate().and_then(|()| self.message(&types.messages[message], at..at + 1, depth + 1)),
-                (_, Raw::Sized(items)) if kind.is_packable() => self.packed(kind, items),
-                (_, raw) => self.separate().and_then(|()| self.scalar(kind, raw)),
+            let printed = match kind {
+                Kind::Message(message) => self.separate().and_then(|()| self.message(&types.messages[message], at..at + 1, depth + 1)),
+                _ => kind.items(self.found.raw(at)).try_for_each(|item| self.separate().and_then(|()| self.scalar(kind, item?))),
             };
             printed.map_err(|misfit| misfit.in_item(index))?;
         }
         self.end("]")
-    }
-
-    fn packed(&mut self, kind: Kind, mut items: &[u8]) -> Fit {
-        while !items.is_empty() {
-            self.separate()?;
-            self.scalar(kind, Raw::read(kind.wire_type(), &mut items)?)?;
-        }
-        Ok(())
     }
 
     fn map(&mut self, entry: &'a MessageType, own: Run, depth: usize) -> Fit {
@@ -277,12 +269,6 @@ impl<'a> Printer<'a, '_> {
         string(text, self.style, self.out);
     }
 
-    /// Returns the value of a singular field of a well-known type.
-    fn part(&self, message: &'a MessageType, fields: &Run, number: u32, scalar: Scalar) -> Fit<Plain<'a>> {
-        let member = message.standard_scalar(number, scalar, false)?;
-        scalar.read(self.found.last(member, self.found.of(message, fields, member))?)
-    }
-
     /// Prints a `google.protobuf.Value`.
     fn dynamic_value(&mut self, message: &'a MessageType, mut fields: Run, depth: usize) -> Fit {
         let Some((index, own)) = self.found.next_field(&mut fields) else { return self.end("null") };
@@ -296,7 +282,7 @@ impl<'a> Printer<'a, '_> {
     }
 
     fn time(&mut self, message: &'a MessageType, fields: &Run) -> Fit {
-        let parts = (self.part(message, fields, 1, Scalar::Int64)?, self.part(message, fields, 2, Scalar::Int32)?);
+        let parts = (self.found.part(message, fields, 1, Scalar::Int64)?, self.found.part(message, fields, 2, Scalar::Int32)?);
         let (Plain::Long(seconds), Plain::Int(nanos)) = parts else { return Err(message.redefined()) };
         let text = match message.well_known {
             Some(WellKnown::Timestamp) => check_timestamp(Timestamp { seconds, nanos: nanos as i32 })?.to_string(),
@@ -319,7 +305,7 @@ impl<'a> Printer<'a, '_> {
     }
 
     fn any(&mut self, any: &'a MessageType, fields: &Run, depth: usize) -> Fit {
-        let parts = (self.part(any, fields, 1, Scalar::String)?, self.part(any, fields, 2, Scalar::Bytes)?);
+        let parts = (self.found.part(any, fields, 1, Scalar::String)?, self.found.part(any, fields, 2, Scalar::Bytes)?);
         let (Plain::Text(url), Plain::Bytes(bytes)) = parts else { return Err(any.redefined()) };
         if url.is_empty() && bytes.is_empty() {
             return self.end("{}");

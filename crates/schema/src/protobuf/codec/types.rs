@@ -8,16 +8,17 @@ use prost::encoding::WireType;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
 use super::misfit::{Fit, Misfit, excerpt};
-use super::scalar::{Raw, Scalar};
+use super::scalar::Scalar;
 use crate::protobuf::features::Presence;
+use crate::protobuf::wire::{Malformed, Raw};
 
 /// The key under which an `Any` has its content in base64. No field can have this name.
 pub(super) const ANY_BYTES: &str = "@value";
 
 #[derive(Default)]
-pub(super) struct Types {
-    pub(super) messages: Vec<MessageType>,
-    pub(super) enums: Vec<EnumType>,
+pub struct Types {
+    pub messages: Vec<MessageType>,
+    pub enums: Vec<EnumType>,
     /// The index of each message by its full name.
     pub(super) by_name: HashMap<String, usize>,
 }
@@ -39,15 +40,15 @@ impl Types {
 }
 
 #[derive(Default)]
-pub(super) struct MessageType {
-    pub(super) full_name: String,
+pub struct MessageType {
+    pub full_name: String,
     pub(super) well_known: Option<WellKnown>,
-    pub(super) is_map_entry: bool,
+    pub is_map_entry: bool,
     /// The fields in the order of their numbers. The collections below hold indexes into them.
-    pub(super) members: Vec<Member>,
+    pub members: Vec<Member>,
     /// Each field under both of its names.
     pub(super) by_key: HashMap<String, usize>,
-    pub(super) oneofs: Vec<String>,
+    pub oneofs: Vec<String>,
     pub(super) required: Vec<usize>,
     /// The required fields and those that JSON shows with their defaults. A record's cost does not
     /// depend on the others, of which there can be thousands.
@@ -55,11 +56,11 @@ pub(super) struct MessageType {
 }
 
 impl MessageType {
-    pub(super) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         self.full_name.rsplit('.').next().unwrap_or_default()
     }
 
-    pub(super) fn index_of(&self, number: u32) -> Option<usize> {
+    pub fn index_of(&self, number: u32) -> Option<usize> {
         self.members.binary_search_by_key(&number, |member| member.number).ok()
     }
 
@@ -69,7 +70,7 @@ impl MessageType {
     }
 
     /// Returns such a field if it has the type that Protobuf gives it.
-    pub(super) fn standard_scalar(&self, number: u32, scalar: Scalar, is_list: bool) -> Fit<&Member> {
+    pub fn standard_scalar(&self, number: u32, scalar: Scalar, is_list: bool) -> Fit<&Member> {
         let member = self.standard(number)?;
         if member.kind == Kind::Scalar(scalar) && member.is_list == is_list { Ok(member) } else { Err(self.redefined()) }
     }
@@ -80,21 +81,27 @@ impl MessageType {
 }
 
 /// A field, a group or an extension. Both names of an extension are its full name in brackets.
-pub(super) struct Member {
-    pub(super) name: String,
+pub struct Member {
+    pub name: String,
     pub(super) json_name: String,
     /// Whether the option `json_name` has given that name.
     pub(super) has_own_json_name: bool,
     /// The name in quotes and the colon, as JSON has them.
     pub(super) key: Vec<u8>,
-    pub(super) number: u32,
-    pub(super) kind: Kind,
-    pub(super) presence: Presence,
-    pub(super) oneof: Option<usize>,
-    pub(super) is_list: bool,
+    pub number: u32,
+    /// How many fields of its message are declared before it. Those of oneofs count last.
+    pub position: usize,
+    pub kind: Kind,
+    pub presence: Presence,
+    pub oneof: Option<usize>,
+    pub is_list: bool,
     pub(super) is_packed: bool,
     pub(super) is_delimited: bool,
-    pub(super) was_group: WasGroup,
+    /// Whether a record has the value even if it is the default.
+    pub(super) writes_default: bool,
+    pub was_group: WasGroup,
+    /// The `params` of its option `confluent.field_meta`.
+    pub params: Vec<(String, String)>,
     /// Whether Confluent's tools leave it out, as they do with extensions and with `group`.
     pub(super) is_hidden: bool,
     /// Whether JSON shows its default when it is not set.
@@ -115,7 +122,7 @@ impl Member {
 
 /// Whether a message field was a group.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum WasGroup {
+pub enum WasGroup {
     No,
     /// People name fields so too, as in `Address address`.
     Possibly,
@@ -125,13 +132,14 @@ pub(super) enum WasGroup {
 
 /// A type. Messages and enums are indexes into [`Types`].
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Kind {
+pub enum Kind {
     Scalar(Scalar),
     Enum(usize),
     Message(usize),
 }
 
 impl Kind {
+    #[inline]
     pub(super) fn wire_type(self) -> WireType {
         match self {
             Kind::Scalar(scalar) => scalar.zero().wire_type(),
@@ -140,14 +148,28 @@ impl Kind {
         }
     }
 
+    #[inline]
     pub(super) fn is_packable(self) -> bool {
         self.wire_type() != WireType::LengthDelimited
     }
+
+    /// Returns the items in one occurrence of a list. Readers take numbers packed or one by one,
+    /// whatever the schema says. The caller must stop at an error.
+    #[inline]
+    pub fn items(self, raw: Raw<'_>) -> impl Iterator<Item = Result<Raw<'_>, Malformed>> {
+        let (single, mut packed) = match raw {
+            Raw::Sized(items) if self.is_packable() => (None, items),
+            _ => (Some(Ok(raw)), &[][..]),
+        };
+        let wire_type = self.wire_type();
+        single.into_iter().chain(std::iter::from_fn(move || (!packed.is_empty()).then(|| Raw::read(wire_type, &mut packed))))
+    }
 }
 
-pub(super) struct EnumType {
+pub struct EnumType {
+    pub full_name: String,
     /// The names in the order of their declaration.
-    pub(super) numbers: IndexMap<String, i32>,
+    pub numbers: IndexMap<String, i32>,
     /// The index of the first name of each number.
     pub(super) first_names: HashMap<i32, usize>,
     /// Whether it takes numbers that it does not declare.
@@ -157,7 +179,7 @@ pub(super) struct EnumType {
 }
 
 impl EnumType {
-    pub(super) fn name_of(&self, number: i32) -> Option<&str> {
+    pub fn name_of(&self, number: i32) -> Option<&str> {
         self.numbers.get_index(*self.first_names.get(&number)?).map(|(name, _)| name.as_str())
     }
 }

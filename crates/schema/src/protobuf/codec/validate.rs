@@ -1,13 +1,13 @@
 //! Checks that bytes are a message. It accepts unknown fields, as a generated parser does, and
 //! values that have no JSON, such as an `Any` of a foreign type.
 
-use super::misfit::{Fit, Misfit, check_depth};
+use super::misfit::{Fit, check_depth};
 use super::occurrences::{Occurrences, Run};
-use super::scalar::Raw;
 use super::types::{Kind, Member, MessageType, Types};
+use crate::protobuf::wire::Raw;
 
 pub(super) fn validate(types: &Types, message: &MessageType, bytes: &[u8]) -> Fit {
-    let mut walk = Walk { types, found: Occurrences::new() };
+    let mut walk = Walk { types, found: Occurrences::default() };
     // A generated parser reads a replaced value too, and fails if that is damaged.
     walk.found.keeps_replaced = true;
     let record = walk.found.push(bytes);
@@ -23,10 +23,7 @@ impl Walk<'_> {
     fn message(&mut self, message: &MessageType, parts: Run, depth: usize) -> Fit {
         check_depth(depth)?;
         let fields = self.found.open(message, parts)?;
-        let mut required = message.required.iter().map(|index| &message.members[*index]);
-        if let Some(missing) = required.find(|member| !member.is_hidden && self.found.of(message, &fields, member).is_empty()) {
-            return Err(Misfit::missing(&missing.name));
-        }
+        self.found.check_required(message, &fields)?;
         let mut rest = fields.clone();
         while let Some((index, own)) = self.found.next_field(&mut rest) {
             let member = &message.members[index];
@@ -49,12 +46,7 @@ impl Walk<'_> {
 /// Checks one scalar or enum, or the items of a packed field.
 fn check_scalars(kind: Kind, raw: Raw<'_>) -> Fit {
     match (kind, raw) {
-        (_, Raw::Sized(mut items)) if kind.is_packable() => {
-            while !items.is_empty() {
-                Raw::read(kind.wire_type(), &mut items)?;
-            }
-            Ok(())
-        }
+        (_, Raw::Sized(_)) if kind.is_packable() => Ok(kind.items(raw).try_for_each(|item| item.map(drop))?),
         (Kind::Scalar(scalar), _) => scalar.read(raw).map(drop),
         _ => Ok(()),
     }

@@ -3,9 +3,9 @@
 //! The numbers in this module are the fields of `google/protobuf/descriptor.proto`. Its generated
 //! types would not do: they drop `confluent.field_meta` and the other extensions of options.
 
+mod fields;
 mod options;
 mod reader;
-mod wire;
 mod writer;
 
 pub(super) use self::reader::{drop_default_json_names, read};

@@ -3,7 +3,7 @@
 
 use indexmap::IndexMap;
 
-use super::wire::{Encoded, Fields};
+use super::fields::{Encoded, Fields};
 use crate::model::SchemaError;
 use crate::protobuf::normalize::{by_key, distinct_items};
 use crate::protobuf::number;

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use indexmap::IndexMap;
 
-use super::wire::{Fields, malformed};
+use super::fields::{Fields, malformed};
 use super::{TYPE_GROUP, options};
 use crate::limits::DEPTH;
 use crate::model::SchemaError;

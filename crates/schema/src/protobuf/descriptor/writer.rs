@@ -5,8 +5,8 @@ use std::collections::HashSet;
 
 use indexmap::IndexSet;
 
+use super::fields::Encoded;
 use super::options::{self, Known};
-use super::wire::Encoded;
 use super::{TYPE_ENUM, TYPE_MESSAGE};
 use crate::protobuf::names::{Names, Scope};
 use crate::protobuf::tree::{

@@ -88,11 +88,11 @@ pub(super) struct Encoded(pub(super) Vec<u8>);
 
 impl Encoded {
     pub(super) fn integer(&mut self, number: u32, value: i32) {
-        Raw::<&[u8]>::Varint(i64::from(value) as u64).write_field(number, &mut self.0);
+        Raw::int32(value).write_field(number, &mut self.0);
     }
 
     pub(super) fn text(&mut self, number: u32, text: &str) {
-        Raw::Sized(text).write_field(number, &mut self.0);
+        Raw::Sized(text.as_bytes()).write_field(number, &mut self.0);
     }
 
     pub(super) fn child(&mut self, number: u32, child: &Encoded) {

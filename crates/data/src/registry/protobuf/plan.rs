@@ -1,0 +1,54 @@
+//! The reader and writer of one message's records.
+
+use std::sync::Once;
+
+use ottla_schema::protobuf::codec::{Kind, Types};
+use ottla_schema::protobuf::outline::types_at;
+
+use super::reading;
+use super::types::{self, Node};
+use super::writing::Writer;
+use crate::registry::model::{Plan, Registered, Tell};
+use crate::registry::options::Options;
+use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
+
+pub(super) fn plan(schema: &Registered<'_>, options: Options) -> Result<Box<dyn Plan>> {
+    let types = types_at(schema.parsed, schema.path).map_err(ConnectError::data)?;
+    Ok(Box::new(ProtobufPlan { root: types::root(&types, options)?, types, options, unknown_notice: Once::new() }))
+}
+
+struct ProtobufPlan {
+    types: Types,
+    root: Node,
+    options: Options,
+    unknown_notice: Once,
+}
+
+impl Plan for ProtobufPlan {
+    fn schema(&self) -> Option<&SchemaRef> {
+        Some(&self.root.schema)
+    }
+
+    fn read(&self, bytes: Bytes) -> Result<Data> {
+        self.read_telling(bytes, &|_| ())
+    }
+
+    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+        self.write_telling(value, out, &|_| ())
+    }
+
+    fn read_telling(&self, bytes: Bytes, tell: Tell<'_>) -> Result<Data> {
+        let (value, lacks_fields) = reading::read(&self.types, &self.root, &bytes, tell)?;
+        if lacks_fields {
+            let text =
+                || format!("a record of {} has extensions or fields that its schema lacks; such fields are dropped", self.root.field);
+            self.unknown_notice.call_once(|| tell(&text()));
+        }
+        Ok(Data::new(self.root.schema.clone(), value))
+    }
+
+    fn write_telling(&self, value: &Value, out: &mut Vec<u8>, tell: Tell<'_>) -> Result<()> {
+        let (writer, start) = (Writer { types: &self.types, options: self.options, tell }, out.len());
+        writer.content(&self.root, Kind::Message(0), value, out).inspect_err(|_| out.truncate(start))
+    }
+}

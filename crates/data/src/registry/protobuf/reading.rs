@@ -1,0 +1,156 @@
+//! Makes Connect's values of the fields that `ottla_schema` finds in a record.
+
+use jiff::civil::Date;
+use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Occurrences, Plain, Raw, Run, Scalar, Types};
+
+use super::EPOCH;
+use super::types::{Mapping, Message, Node, Shape, unknown_prefix};
+use crate::registry::model::{Budget, Tell, from_bytes, from_integer, map_of};
+use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Value};
+
+/// Returns the value of a record, and whether it lacks fields that the record has.
+pub(super) fn read(types: &Types, root: &Node, record: &Bytes, tell: Tell<'_>) -> Result<(Value, bool)> {
+    let mut reader = Reader { types, record, found: Occurrences::default(), budget: Budget::of_record(record.len()), tell };
+    let whole = reader.found.push(record);
+    let value = reader.message(root, &types.messages[0], whole)?;
+    Ok((value, reader.found.unknown > 0))
+}
+
+struct Reader<'a> {
+    types: &'a Types,
+    /// Values of bytes share it.
+    record: &'a Bytes,
+    found: Occurrences<'a>,
+    budget: Budget,
+    tell: Tell<'a>,
+}
+
+impl<'a> Reader<'a> {
+    fn message(&mut self, node: &Node, declared: &'a MessageType, parts: Run) -> Result<Value> {
+        self.budget.spend(1)?;
+        let fields = self.found.open(declared, parts).map_err(ConnectError::data)?;
+        let value = match &node.shape {
+            Shape::Message(message) => Struct::new(node.schema.clone(), self.slots(node, message, declared, fields.clone())?).into(),
+            Shape::Wrapper(scalar) => self.plain(node, self.found.part(declared, &fields, 1, *scalar).map_err(ConnectError::data)?)?,
+            Shape::Plain => self.logical(&node.schema, declared, &fields)?,
+        };
+        self.found.close(fields);
+        Ok(value)
+    }
+
+    /// Returns the values of the fields of Connect's struct.
+    fn slots(&mut self, node: &Node, message: &Message, declared: &'a MessageType, mut fields: Run) -> Result<Vec<Value>> {
+        self.budget.spend(declared.members.len())?;
+        self.found.check_required(declared, &fields).map_err(ConnectError::data)?;
+        let mut values = vec![Value::Null; message.slots.len()];
+        for (index, (member, mapping)) in declared.members.iter().zip(&message.mappings).enumerate() {
+            let own = self.found.take_field(&mut fields, index);
+            if own.is_empty() && mapping.is_nullable {
+                continue;
+            }
+            let mut value = self.field(member, mapping, own).map_err(|error| error.context(&member.name))?;
+            if member.oneof.is_some() {
+                let union = &node.schema.fields()[mapping.slot].schema;
+                let mut choices = vec![Value::Null; union.fields().len()];
+                choices[mapping.choice] = value;
+                value = Struct::new(union.clone(), choices).into();
+            }
+            values[mapping.slot] = value;
+        }
+        Ok(values)
+    }
+
+    fn field(&mut self, member: &'a Member, mapping: &Mapping, own: Run) -> Result<Value> {
+        let (types, node) = (self.types, &mapping.node);
+        match member.kind {
+            Kind::Message(index) if mapping.is_map => {
+                let entries = own.map(|at| self.message(node, &types.messages[index], at..at + 1).map(key_and_value));
+                entries.collect::<Result<_>>().map(map_of)
+            }
+            Kind::Message(index) if member.is_list => {
+                own.map(|at| self.message(node, &types.messages[index], at..at + 1)).collect::<Result<_>>().map(Value::Array)
+            }
+            Kind::Message(index) => self.message(node, &types.messages[index], own),
+            kind if member.is_list => {
+                let mut items = Vec::with_capacity(own.len());
+                for at in own {
+                    for item in kind.items(self.found.raw(at)) {
+                        items.push(self.scalar(node, kind, item.map_err(ConnectError::data)?)?);
+                    }
+                }
+                Ok(Value::Array(items))
+            }
+            kind => self.scalar(node, kind, self.found.last(member, own).map_err(ConnectError::data)?),
+        }
+    }
+
+    fn scalar(&mut self, node: &Node, kind: Kind, raw: Raw<'_>) -> Result<Value> {
+        self.budget.spend(1)?;
+        let types = self.types;
+        let scalar = if let Kind::Scalar(scalar) = kind { scalar } else { Scalar::Int32 };
+        match (kind, scalar.read(raw).map_err(ConnectError::data)?) {
+            (Kind::Enum(index), Plain::Int(number)) => self.constant(&types.enums[index], number as i32),
+            (_, plain) => self.plain(node, plain),
+        }
+    }
+
+    fn constant(&mut self, enumeration: &EnumType, number: i32) -> Result<Value> {
+        let name = enumeration.name_of(number).map_or_else(|| format!("{}{number}", unknown_prefix(enumeration)), str::to_owned);
+        self.budget.spend(name.len() / 64).map(|()| name.into())
+    }
+
+    fn plain(&self, node: &Node, plain: Plain<'_>) -> Result<Value> {
+        Ok(match plain {
+            Plain::Bool(value) => Value::Boolean(value),
+            Plain::Int(number) | Plain::Long(number) => from_integer(number, &node.schema)?,
+            Plain::UnsignedLong(number) => {
+                // Connect has no larger integer. All 64 bits stay, so Protobuf gets the value back.
+                let signed = number.cast_signed();
+                if signed < 0 {
+                    let text =
+                        || format!("{} has a value of 2^63 or more, which is read as a negative number; add 2^64 to those", node.field);
+                    node.negative_read.call_once(|| (self.tell)(&text()));
+                }
+                Value::Int64(signed)
+            }
+            Plain::Float(number) => Value::Float32(number),
+            Plain::Double(number) => Value::Float64(number),
+            Plain::Text(text) => text.into(),
+            Plain::Bytes(bytes) => Value::Bytes(self.record.slice_ref(bytes)),
+        })
+    }
+
+    fn logical(&self, schema: &Schema, declared: &'a MessageType, fields: &Run) -> Result<Value> {
+        let part = |number: u32, scalar: Scalar| self.found.part(declared, fields, number, scalar).map_err(ConnectError::data);
+        let integer = |number: u32, scalar: Scalar| {
+            part(number, scalar).map(|plain| if let Plain::Int(it) | Plain::Long(it) = plain { it } else { 0 })
+        };
+        let int = |number: u32| integer(number, Scalar::Int32);
+        let number = match schema.logical() {
+            Some(Logical::Decimal) => {
+                let unscaled = match part(1, Scalar::Bytes)? {
+                    Plain::Bytes(bytes) if !bytes.is_empty() => self.record.slice_ref(bytes),
+                    _ => Bytes::from_static(&[0]),
+                };
+                return from_bytes(unscaled, &Schema::decimal(int(3)? as i32));
+            }
+            Some(Logical::Date) => days_of(int(1)?, int(2)?, int(3)?),
+            Some(Logical::Time) => Some(((int(1)? * 60 + int(2)?) * 60 + int(3)?) * 1000 + int(4)? / 1_000_000),
+            _ => {
+                let (seconds, nanos) = (integer(1, Scalar::Int64)?, int(2)?);
+                seconds.checked_mul(1000).and_then(|ms| ms.checked_add(nanos / 1_000_000))
+            }
+        };
+        from_integer(number.ok_or_else(|| ConnectError::data("the date or time does not exist"))?, schema)
+    }
+}
+
+fn days_of(year: i64, month: i64, day: i64) -> Option<i64> {
+    let date = Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()?;
+    Some((date - EPOCH).get_days().into())
+}
+
+fn key_and_value(entry: Value) -> (Value, Value) {
+    let Value::Struct(entry) = entry else { unreachable!("the node of a map is a message") };
+    <[Value; 2]>::try_from(entry.into_values()).expect("an entry has two fields").into()
+}

@@ -1,0 +1,151 @@
+//! Writes Connect's values as the content of the fields that `ottla_schema` frames.
+
+use jiff::ToSpan;
+use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Raw, Scalar, Types, WasGroup, groups};
+
+use super::EPOCH;
+use super::types::{Mapping, Message, Node, Shape, Slot, unknown_prefix};
+use crate::registry::model::{Tell, aligned, misfit, to_bytes, to_integer, to_real};
+use crate::registry::options::Options;
+use crate::{ConnectError, Logical, Result, Schema, Struct, Value};
+
+/// Connect and SQL take every schema from the registry, whose text of a source keeps its groups.
+const GROUP_ADVICE: &str = "register the text of the original .proto file, and write with that schema";
+
+pub(super) struct Writer<'a> {
+    pub(super) types: &'a Types,
+    pub(super) options: Options,
+    pub(super) tell: Tell<'a>,
+}
+
+impl Writer<'_> {
+    /// Writes the fields of a message, or a scalar without its key.
+    pub(super) fn content(&self, node: &Node, kind: Kind, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+        let declared = match kind {
+            Kind::Scalar(scalar) => return self.scalar(node, scalar, value, out),
+            Kind::Enum(index) => {
+                return constant(&self.types.enums[index], value).map(|raw| raw.write(out)).ok_or_else(|| misfit(value, &node.schema));
+            }
+            Kind::Message(index) => &self.types.messages[index],
+        };
+        match &node.shape {
+            Shape::Message(message) => self.fields(&node.schema, message, declared, value, out),
+            Shape::Wrapper(scalar) => {
+                let member = declared.standard_scalar(1, *scalar, false).map_err(ConnectError::data)?;
+                member.write(out, |out| self.scalar(node, *scalar, value, out))
+            }
+            Shape::Plain => logical(&node.schema, value, out),
+        }
+    }
+
+    /// Writes fields in the order of their numbers, as Java does, so equal keys have equal bytes.
+    fn fields(&self, schema: &Schema, message: &Message, declared: &MessageType, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+        let mut given = vec![None; declared.members.len()];
+        for ((name, slot), own) in message.slots.iter().zip(aligned(value, schema, &message.slots, self.options)?) {
+            match (slot, own.filter(|own| !own.is_null())) {
+                (_, None) => {}
+                (Slot::Member(index), own) => given[*index] = own,
+                (Slot::Oneof(indexes), Some(own)) => {
+                    let choices = indexes.values().zip(aligned(own, schema, indexes, self.options)?);
+                    let mut set = choices.filter(|(_, choice)| choice.is_some_and(|choice| !choice.is_null()));
+                    if let Some((index, choice)) = set.next() {
+                        given[*index] = choice;
+                    }
+                    if set.next().is_some() {
+                        return Err(ConnectError::data(format!("the oneof {name} has several values, and readers would keep only one")));
+                    }
+                }
+            }
+        }
+        for ((member, mapping), own) in declared.members.iter().zip(&message.mappings).zip(given) {
+            match own {
+                Some(own) => self.field(member, mapping, own, out).map_err(|error| error.context(&member.name))?,
+                None if mapping.is_required => return Err(ConnectError::data(format!("the required field {} has no value", member.name))),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn field(&self, member: &Member, mapping: &Mapping, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+        let node = &mapping.node;
+        let content = |value: &Value, out: &mut Vec<u8>| {
+            match member.was_group {
+                WasGroup::No => {}
+                WasGroup::Possibly => node.group_written.call_once(|| (self.tell)(&groups::warning(&node.field, GROUP_ADVICE))),
+                // The record is good, so a worker must not skip it.
+                WasGroup::Probably => return Err(ConnectError::failed(groups::refusal(GROUP_ADVICE))),
+            }
+            self.content(node, member.kind, value, out)
+        };
+        match value {
+            _ if !member.is_list => member.write(out, |out| content(value, out)),
+            Value::Array(items) if !mapping.is_map => member.write_list(items.iter(), out, content),
+            Value::Map(entries) if mapping.is_map => member.write_list(entries.iter(), out, |(key, value), out| {
+                content(&Struct::new(node.schema.clone(), vec![key.clone(), value.clone()]).into(), out)
+            }),
+            _ => Err(ConnectError::data("the field is repeated, and the value is of another kind")),
+        }
+    }
+
+    fn scalar(&self, node: &Node, scalar: Scalar, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+        let schema = &node.schema;
+        match (scalar, value) {
+            (Scalar::Bool, Value::Boolean(value)) => Raw::Varint((*value).into()).write(out),
+            (Scalar::String, Value::String(text)) => Raw::Sized(text.as_bytes()).write(out),
+            (Scalar::Bool | Scalar::String, _) => return Err(misfit(value, schema)),
+            (Scalar::Bytes, _) => Raw::Sized(&to_bytes(value, schema)?).write(out),
+            (Scalar::Float, _) => Raw::Four((to_real(value, schema)? as f32).to_bits()).write(out),
+            (Scalar::Double, _) => Raw::Eight(to_real(value, schema)?.to_bits()).write(out),
+            _ => scalar.integer(self.integer(node, scalar, value)?).ok_or_else(|| misfit(value, schema))?.write(out),
+        }
+        Ok(())
+    }
+
+    fn integer(&self, node: &Node, scalar: Scalar, value: &Value) -> Result<i128> {
+        let number = to_integer(value, &node.schema)?;
+        if number >= 0 || !matches!(scalar, Scalar::Uint64 | Scalar::Fixed64) {
+            return Ok(number.into());
+        }
+        // Nothing tells a number that is negative from one that only became so when it was read.
+        let text =
+            || format!("{} has no sign, so a negative number is written with 2^64 added; check that it came from such a field", node.field);
+        node.negative_written.call_once(|| (self.tell)(&text()));
+        Ok(number.cast_unsigned().into())
+    }
+}
+
+fn constant(enumeration: &EnumType, value: &Value) -> Option<Raw<'static>> {
+    let name = value.as_str()?;
+    enumeration.numbers.get(name).copied().or_else(|| name.strip_prefix(&unknown_prefix(enumeration))?.parse().ok()).map(Raw::int32)
+}
+
+fn logical(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+    let varint = |number: i64| Raw::Varint(number as u64);
+    match (schema.logical(), value) {
+        (Some(Logical::Decimal), Value::Decimal(number)) => {
+            let (unscaled, scale) = number.as_bigint_and_scale();
+            well_known([Raw::Sized(&unscaled.to_signed_bytes_be()), Raw::Varint(number.digits()), varint(scale)], out);
+        }
+        (Some(Logical::Date), _) => {
+            let days = Some(to_integer(value, schema)?).filter(|days| days.abs() < 7_000_000);
+            let day = days.and_then(|days| EPOCH.checked_add(days.days()).ok()).ok_or_else(|| misfit(value, schema))?;
+            well_known([day.year().into(), day.month().into(), day.day().into()].map(varint), out);
+        }
+        (Some(Logical::Time), _) => {
+            let ms = to_integer(value, schema)?;
+            well_known([ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000 * 1_000_000].map(varint), out);
+        }
+        (Some(Logical::Timestamp), _) => {
+            let ms = to_integer(value, schema)?;
+            well_known([ms.div_euclid(1000), ms.rem_euclid(1000) * 1_000_000].map(varint), out);
+        }
+        _ => return Err(misfit(value, schema)),
+    }
+    Ok(())
+}
+
+/// Writes the fields of a well-known message, which are numbered from 1.
+fn well_known<const N: usize>(fields: [Raw<'_>; N], out: &mut Vec<u8>) {
+    (1..).zip(fields).filter(|(_, raw)| !raw.is_zero()).for_each(|(number, raw)| raw.write_field(number, out));
+}
