@@ -40,7 +40,7 @@ impl Notices {
         std::mem::take(&mut lists.1)
     }
 
-    pub(crate) fn warn(&self, text: &str) {
+    pub fn warn(&self, text: &str) {
         self.add(Notice { text: excerpt(text), is_hint: false });
     }
 

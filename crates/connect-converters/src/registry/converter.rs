@@ -91,6 +91,10 @@ fn of_registry(error: &SerdesError) -> ConnectError {
     if error.is_retriable() { ConnectError::retriable(error) } else { ConnectError::failed(error) }
 }
 
+fn warn(topic: &str, text: &str) {
+    tracing::warn!("in topic {topic}, {text}");
+}
+
 impl RegistryConverter {
     fn lifetime(&self) -> Option<Duration> {
         (self.choice == SchemaChoice::Latest).then_some(KEEP_LATEST_FOR)
@@ -207,7 +211,7 @@ impl Converter for RegistryConverter {
         let target = self.target(topic, data.schema.as_ref()).await?;
         let mut bytes = Vec::with_capacity(128);
         bytes.extend_from_slice(&target.frame.prefix);
-        target.plan.write(&data.value, &mut bytes)?;
+        target.plan.write_telling(&data.value, &mut bytes, &|text| warn(topic, text))?;
         headers.extend(target.frame.header.clone());
         Ok(Some(bytes.into()))
     }
@@ -222,7 +226,7 @@ impl Converter for RegistryConverter {
             SchemaType::Protobuf => framed.certain_message(&mut buffer, |path| writer.has_message(path)).map_err(ConnectError::data)?,
             _ => (&[][..], framed.data()),
         };
-        let read = self.reader(&writer, path).and_then(|plan| plan.read(bytes.slice_ref(data)));
+        let read = self.reader(&writer, path).and_then(|plan| plan.read_telling(bytes.slice_ref(data), &|text| warn(topic, text)));
         read.map_err(|error| error.context(format_args!("schema {}", framed.id)))
     }
 }

@@ -138,7 +138,7 @@ impl Registered {
             return source.clone();
         }
         let is_own_avro = self.spec.format == Format::Avro && self.spec.schema_id().is_none();
-        let physical = Physical::at(&written.stored, path, options_of(&self.spec));
+        let physical = Physical::at(&written.stored, path, options_of(&self.spec)).map(|physical| physical.telling(self.registry.clone()));
         let source = physical.and_then(|physical| Source::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)).map(Arc::new);
         written.sources.write().unwrap_or_else(PoisonError::into_inner).insert(path.to_vec(), source.clone(), written.stored.size(), None);
         source
@@ -159,7 +159,7 @@ impl Registered {
             return Err(RecordError::setup(self.other_type(&stored)));
         }
         registry.check_rules(&subject, stored.id)?;
-        let physical = Physical::named(&stored, message_name(&self.spec), options_of(&self.spec))?;
+        let physical = Physical::named(&stored, message_name(&self.spec), options_of(&self.spec))?.telling(self.registry.clone());
         let target = Arc::new(Target::new(physical, &self.root, self.spec.is_unwrapped(), self.spec.format)?);
         self.targets.write().unwrap_or_else(PoisonError::into_inner).insert(topic.to_owned(), target.clone());
         Ok(target)

@@ -1,5 +1,7 @@
 //! A registered schema, ready to read and write Connect's values.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use ottla_data::registry::{self, Options, Plan};
 use ottla_data::{SchemaRef, Value};
@@ -8,12 +10,15 @@ use ottla_schema::{CodecOptions, SchemaType, limits};
 use ottla_serdes::internal::{Frame, Framed};
 
 use crate::error::RecordError;
-use crate::registry::StoredSchema;
+use crate::registry::{SchemaRegistry, StoredSchema};
 
 pub struct Physical {
     plan: Box<dyn Plan>,
     /// What stands before the data: the id, and the indexes of a Protobuf message.
     prefix: Vec<u8>,
+    id: i32,
+    /// It takes what the plan has to tell.
+    registry: Option<Arc<dyn SchemaRegistry>>,
 }
 
 fn unusable(stored: &StoredSchema, reason: impl std::fmt::Display) -> RecordError {
@@ -46,7 +51,17 @@ impl Physical {
 
     fn of(stored: &StoredSchema, parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<Physical, RecordError> {
         let plan = registry::plan(parsed, &stored.dependencies, path, options).map_err(|error| unusable(stored, error))?;
-        Ok(Physical { plan, prefix: Frame::in_front(stored.id, path).prefix })
+        Ok(Physical { plan, prefix: Frame::in_front(stored.id, path).prefix, id: stored.id, registry: None })
+    }
+
+    pub(crate) fn telling(self, registry: Option<Arc<dyn SchemaRegistry>>) -> Physical {
+        Physical { registry, ..self }
+    }
+
+    fn tell(&self, text: &str) {
+        if let Some(registry) = &self.registry {
+            registry.tell(&format!("with schema {}, {text}", self.id));
+        }
     }
 
     /// Returns the name of the Protobuf message that a record holds.
@@ -65,11 +80,11 @@ impl Physical {
 
     /// Reads the data behind the prefix.
     pub fn read(&self, data: &[u8]) -> Result<Value, RecordError> {
-        self.plan.read(Bytes::copy_from_slice(data)).map(|data| data.value).map_err(RecordError::record)
+        self.plan.read_telling(Bytes::copy_from_slice(data), &|text| self.tell(text)).map(|data| data.value).map_err(RecordError::record)
     }
 
     /// Appends the data, without the prefix.
     pub fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), RecordError> {
-        self.plan.write(value, out).map_err(RecordError::record)
+        self.plan.write_telling(value, out, &|text| self.tell(text)).map_err(RecordError::record)
     }
 }

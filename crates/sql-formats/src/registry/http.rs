@@ -145,6 +145,10 @@ impl SchemaRegistry for HttpRegistry {
         self.call(Box::pin(request)).map_err(refusal)
     }
 
+    fn tell(&self, text: &str) {
+        self.notices.warn(text);
+    }
+
     fn notices(&self) -> Vec<String> {
         self.notices.take().into_iter().map(|notice| notice.text).collect()
     }

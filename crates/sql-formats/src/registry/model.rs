@@ -53,6 +53,9 @@ pub trait SchemaRegistry: Send + Sync {
         Ok(())
     }
 
+    /// Passes on what the user must know about records that were read or written by its schemas.
+    fn tell(&self, _text: &str) {}
+
     /// Returns what is new to tell about the schemas with which records were read.
     fn notices(&self) -> Vec<String> {
         Vec::new()

@@ -50,3 +50,20 @@ fn a_rule_of_writers_stops_a_query_and_skips_no_row() {
         assert!(refusal.fault == Fault::Setup && refusal.message.contains("the rule 'hide'"), "{refusal:?}");
     }
 }
+
+#[test]
+fn a_uint64_that_changes_its_sign_is_told_once() {
+    let version = (200, r#"{"id": 1, "version": 1, "schemaType": "PROTOBUF", "schema": "message M { optional uint64 n = 1; }"}"#);
+    // The requests are for the id by the reader and by the writer, and then for the rules.
+    let client = answering(&[version, version, (200, "{}"), version, version]).client().clone();
+    let registry = std::sync::Arc::new(HttpRegistry::from(client));
+    let spec = FormatSpec::new(Format::Protobuf).with(crate::property::SCHEMA_ID, "1");
+    let serde = Serde::new(&spec, Part::Value, &super::columns("`n` BIGINT"), Some(registry.clone())).unwrap();
+    let record = b"\0\0\0\0\x01\0\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
+    for _ in 0..2 {
+        assert_eq!(super::written(&serde, &super::read(&serde, record).unwrap()), record);
+    }
+    let [read, written] = &registry.notices()[..] else { panic!("two notices") };
+    assert!(read.starts_with("with schema 1, M.n has a value of 2^63 or more"), "{read}");
+    assert!(written.starts_with("with schema 1, M.n has no sign"), "{written}");
+}
