@@ -103,6 +103,19 @@ fn another_schema_changes_no_bytes_and_no_number_in_silence() {
 }
 
 #[test]
+fn a_possible_group_and_an_unknown_field_of_protobuf_are_named() {
+    let (_serve, browser) = start("t", 1);
+    let text = "message M { optional .M.Item item = 1; message Item {} }";
+    browser.change("subject/register", json!({"subject": "t-value", "type": "PROTOBUF", "text": text}));
+    let warnings = browser.warnings("records/produce", json!({"topic": "t", "value": {"as": "schema", "text": r#"{"item":{}}"#}}));
+    assert!(warnings.contains("declares M.item with 'group'"), "{warnings}");
+
+    browser.change("records/produce", json!({"topic": "t", "value": {"as": "hex", "text": "0000000001001001"}}));
+    let page = browser.post("records/scan", &json!({"topic": "t", "from": "oldest", "limit": 10})).body;
+    assert!(page.contains("has fields that its schema lacks"), "{page}");
+}
+
+#[test]
 fn a_tombstone_reaches_each_partition_of_its_key_and_keeps_to_its_preview() {
     let (_serve, browser) = start("t", 4);
     fill(&browser, "t", [1, 3].map(|partition| ("k".to_owned(), partition)));

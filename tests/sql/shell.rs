@@ -183,6 +183,19 @@ fn print_shows_avro_without_the_names_of_its_branches() {
 }
 
 #[test]
+fn a_changed_sign_and_an_unknown_field_of_protobuf_are_warned_of() {
+    let place = Place::with(&["schema-registry", "sql"]);
+    place.ok("echo 'message M { optional uint64 n = 1; }' >m.proto; ottla schemas register m.proto --subject t-value");
+    // The record has the largest uint64, and then a field 2.
+    let record = r"\0\0\0\0\1\0\10\377\377\377\377\377\377\377\377\377\1\20\1";
+    place.ok(&format!("kafka-topics --create --topic t; printf '{record}\\n' | kafka-console-producer --topic t"));
+    let asked = place.run("ottla sql 'SELECT n FROM t'");
+    assert!(asked.out.contains("-1") && asked.err.contains("M.n has a value of 2^63 or more"), "{asked:?}");
+    let printed = place.ok("ottla sql $SERVER 'PRINT t FROM BEGINNING LIMIT 1'");
+    assert!(printed.contains("Warning: a value has fields that its schema lacks"), "{printed}");
+}
+
+#[test]
 fn a_question_that_goes_on_reads_new_partitions() {
     let place = Place::with(&[]);
     place.topic("grows", 1, &[r#"a|{"n": 0}"#]);

@@ -132,7 +132,10 @@ impl Lens {
         let options = CodecOptions { plain_json: true, bare_values: condition.is_some(), ..CodecOptions::default() };
         let decoder = |registry: &Registry, at: usize| Decoder::new(registry.clone(), PARTS[at], options.clone());
         let decoders = |registry| [0, 1].map(|at| deserializers[at].is_none().then(|| decoder(registry, at)));
-        let decoding = registry.map(|registry| Decoding::new(decoders(registry), Tolerance::Mixed));
+        let mut decoding = registry.map(|registry| Decoding::new(decoders(registry), Tolerance::Mixed));
+        if let Some(decoding) = &mut decoding {
+            decoding.tells_of_unknown_fields = [true; 2];
+        }
         Lens {
             parts: Parts { decoding, is_decoded: false, deserializers, texts: Default::default(), shown: [Shown::Bytes; 2], misfit: None },
             outage: None,

@@ -6,7 +6,7 @@ pub use crate::cache::Cache;
 pub use crate::config::{
     RULES_DISABLED, RegistryConfig, URL, USER_INFO, is_credential, is_login_property, is_registry_property, registry_properties,
 };
-pub use crate::decoder::{Decoded, Decoder};
+pub use crate::decoder::{Decoded, Decoder, unknown_fields_notice};
 pub use crate::encoder::Encoder;
 pub use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version};
 pub use crate::error::Boxed;

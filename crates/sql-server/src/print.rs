@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_budget::polled_aside;
 use ottla_client::{Consumer, ConsumerRecord};
 use ottla_schema::CodecOptions;
-use ottla_serdes::internal::{Decoded, Decoder, Part};
+use ottla_serdes::internal::{Decoded, Decoder, Part, unknown_fields_notice};
 use ottla_service::caller::{AclOperation, Caller};
 use ottla_sql::WindowInfo;
 use ottla_sql_formats::{SchemaRegistry, SchemaType};
@@ -59,6 +59,7 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, print: Print, text:
     let mut sides = [(Part::Key, window), (Part::Value, None)].map(|(part, window)| Side {
         window,
         registry: registry.clone().map(|it| (Decoder::new(it.client().clone(), part, options.clone()), it as Arc<dyn SchemaRegistry>)),
+        part,
         last_schema: None,
         format: None,
     });
@@ -101,6 +102,8 @@ async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [Side; 2], o
                     format.clone_into(announced);
                     lines.push(format!("{label} format: {format}"));
                 }
+                let notices = side.registry.iter().flat_map(|(decoder, _)| decoder.notices().take());
+                lines.extend(notices.map(|notice| format!("Warning: {}", notice.text)));
             }
             lines.push(format!(
                 "rowtime: {}, key: {}, value: {}, partition: {}",
@@ -123,6 +126,7 @@ fn time(ms: i64) -> String {
 
 /// The keys or the values.
 struct Side {
+    part: Part,
     /// Of the stream or table that has the topic.
     window: Option<WindowInfo>,
     registry: Option<(Decoder, Arc<dyn SchemaRegistry>)>,
@@ -152,7 +156,11 @@ impl Side {
             decoder.fetch(&record.topic, id).await;
         }
         let mut json = Vec::new();
-        let Ok(Decoded::Json { id: Some(id), .. }) = decoder.decode(&record.topic, &record.headers, bytes, &mut json) else { return None };
+        let decoded = decoder.decode(&record.topic, &record.headers, bytes, &mut json);
+        let Ok(Decoded::Json { id: Some(id), unknown_fields }) = decoded else { return None };
+        if unknown_fields > 0 {
+            decoder.notices().warn(&unknown_fields_notice(self.part));
+        }
         if self.last_schema.is_none_or(|(last, _)| last != id) {
             let registry = Arc::clone(registry);
             let stored = blocking(move || Ok(registry.schema(id, None).ok().flatten())).await.ok().flatten();

@@ -1,6 +1,7 @@
 //! The schemas of a topic: encodes new records by them, and finds those that do not follow them.
 
 use std::collections::HashMap;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use tokio::time::timeout;
 use super::fetch::{self, Wanted};
 use crate::call::Call;
 use crate::plan::counted;
-use crate::problem::{Cause, Problem, Result};
+use crate::problem::{Cause, Problem, Result, sentence};
 
 const PATIENCE: Duration = Duration::from_secs(8);
 /// The most schemas that are looked up for one request. Bytes that only look like ids have more.
@@ -79,6 +80,8 @@ pub(crate) struct Typed<'a> {
     registry: Result<&'a Registry>,
     /// The subject's latest version, if it exists.
     pub(crate) latest: Result<Option<RegisteredSchema>>,
+    /// What a writer has to assume, because its schema does not say it.
+    doubt: OnceLock<String>,
 }
 
 impl<'a> Typed<'a> {
@@ -92,7 +95,7 @@ impl<'a> Typed<'a> {
                     Ok(found) => found.map_err(Problem::from),
                 },
             };
-            Typed { topic, part, subject, registry, latest }
+            Typed { topic, part, subject, registry, latest, doubt: OnceLock::new() }
         };
         tokio::join!(of(Part::Key), of(Part::Value)).into()
     }
@@ -105,7 +108,15 @@ impl<'a> Typed<'a> {
     pub(crate) async fn writer(&self) -> Result<Writer> {
         let missing =
             || Cause::NotFound.because(format!("there is no subject '{}'", self.subject)).advise("register it, or choose a format");
-        Writer::of(self.registry.clone()?, &self.subject, self.latest.clone()?.ok_or_else(missing)?).await
+        self.writer_of(self.latest.clone()?.ok_or_else(missing)?).await
+    }
+
+    async fn writer_of(&self, schema: RegisteredSchema) -> Result<Writer> {
+        let writer = Writer::of(self.registry.clone()?, &self.subject, schema).await?;
+        if let Some(warning) = writer.encoder.warning() {
+            self.doubt.get_or_init(|| sentence(&warning));
+        }
+        Ok(writer)
     }
 
     /// Returns the writer of the schema that a stored key or value names, if it names one.
@@ -121,7 +132,7 @@ impl<'a> Typed<'a> {
                 Cause::Unsupported.because("the record is not of the first message of its schema, and the console writes no other");
             return Err(problem.advise("use 'ottla produce' with --value-message"));
         }
-        Writer::of(registry, &self.subject, schema).await.map(Some)
+        self.writer_of(schema).await.map(Some)
     }
 
     /// Returns a key or value as JSON, if it names a schema that decodes it.
@@ -206,6 +217,7 @@ async fn neighbour(call: &Call, topic: &TopicMetadata) -> Option<RecordRead> {
 pub(crate) async fn warnings(call: &Call, topic: &TopicMetadata, parts: &[Typed<'_>; 2], records: &[RecordRead]) -> Vec<String> {
     let (neighbour, mut warnings) = (timeout(PATIENCE, neighbour(call, topic)).await.ok().flatten(), Vec::new());
     for typed @ Typed { part, subject, .. } in parts.iter().filter(|it| records.iter().any(|record| part_of(record, it.part).is_some())) {
+        warnings.extend(typed.doubt.get().cloned());
         let names = |record: &RecordRead| part_of(record, *part).map(|bytes| names_schema(*part, &record.headers, bytes));
         let (count, schema) = match typed.misfits(records).await {
             Ok(count) if typed.has_schema() => (count, format!("the schema of subject '{subject}'")),

@@ -4,7 +4,7 @@
 //! If the registry cannot be asked, reading ends before the record, so a group does not lose it.
 
 use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Decoded, Decoder, Notice, SchemaId};
+use ottla_serdes::internal::{Decoded, Decoder, Notice, SchemaId, unknown_fields_notice};
 
 use super::filter::Filter;
 use super::formatter::FormatError;
@@ -41,6 +41,9 @@ pub struct Decoding {
     unprinted: UnknownFields,
     /// Whether the command line asks for decoding by the registry.
     pub(super) is_asked_for: bool,
+    /// For the key and the value, whether the next unknown field becomes a notice. A viewer needs
+    /// that, because it never concludes.
+    pub(crate) tells_of_unknown_fields: [bool; 2],
 }
 
 impl Decoding {
@@ -55,6 +58,7 @@ impl Decoding {
             unknown_fields: 0,
             unprinted: UnknownFields::default(),
             is_asked_for: false,
+            tells_of_unknown_fields: [false; 2],
         }
     }
 
@@ -78,6 +82,9 @@ impl Decoding {
                 Ok(Decoded::Json { id, unknown_fields }) => {
                     self.shown[at] = Shown::Json(id);
                     self.unknown_fields += unknown_fields;
+                    if unknown_fields > 0 && std::mem::take(&mut self.tells_of_unknown_fields[at]) {
+                        decoder.notices().warn(&unknown_fields_notice(PARTS[at]));
+                    }
                 }
                 Ok(Decoded::Miss) => return false,
                 Ok(Decoded::NoSchema) if self.tolerance == Tolerance::Mixed => {}

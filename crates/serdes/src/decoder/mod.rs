@@ -32,6 +32,11 @@ pub enum Decoded {
     Miss,
 }
 
+/// Returns the line for a viewer that has met `unknown_fields`, and cannot count them at its end.
+pub fn unknown_fields_notice(part: Part) -> String {
+    format!("a {} has fields that its schema lacks; such fields are not shown, so check that it is the writer's schema", part.name())
+}
+
 /// Decodes either the keys or the values of any topics.
 pub struct Decoder {
     part: Part,

@@ -120,7 +120,7 @@ impl Source {
     /// Returns why the rows so far may be incomplete or misleading.
     pub(super) fn omission(&self) -> Option<String> {
         let outage = self.lens.outage().map(|why| format!("records are not decoded: {why}"));
-        self.damage.clone().or(outage).or_else(|| self.lens.notices().pop())
+        self.damage.clone().or(outage).or_else(|| Some(self.lens.notices().join("; ")).filter(|notices| !notices.is_empty()))
     }
 
     /// Decodes a record, and returns whether the search finds it.
