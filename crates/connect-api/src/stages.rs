@@ -16,6 +16,12 @@ pub trait Converter: Send {
     async fn encode(&mut self, topic: &str, data: &Data, headers: &mut Vec<RecordHeader>) -> Result<Option<Bytes>>;
 
     async fn decode(&mut self, topic: &str, bytes: Option<&Bytes>, headers: &[RecordHeader]) -> Result<Data>;
+
+    /// Returns what is new to tell about the records that it has decoded.
+    #[doc(hidden)]
+    fn take_warnings(&mut self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// Turns the values of headers into bytes and back.

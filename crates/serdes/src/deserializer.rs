@@ -14,6 +14,7 @@ use crate::cache::lock;
 use crate::client::RegistryClient;
 use crate::entities::ResolvedSchema;
 use crate::error::{Boxed, Result, SerdesError, invalid_record, invalid_schema};
+use crate::notices::Notices;
 use crate::registry::Registry;
 use crate::schema::{Schema, expect_type, message_path};
 use crate::wire::{Framed, Part, SchemaId};
@@ -35,6 +36,7 @@ struct Core {
     part: Part,
     format: Format,
     writers: Mutex<Writers<Arc<Writer>>>,
+    notices: Notices,
 }
 
 enum Format {
@@ -121,7 +123,7 @@ impl<T> fmt::Debug for Deserializer<T> {
 
 impl Core {
     fn new(registry: &RegistryClient, format: Format) -> Core {
-        Core { registry: registry.0.clone(), part: Part::Value, format, writers: Mutex::default() }
+        Core { registry: registry.0.clone(), part: Part::Value, format, writers: Mutex::default(), notices: Notices::logged() }
     }
 
     fn cached(&self, topic: &str, id: SchemaId) -> Option<Result<Arc<Writer>>> {
@@ -130,7 +132,7 @@ impl Core {
 
     fn fetch<'a>(&'a self, topic: &'a str, id: SchemaId) -> Boxed<'a, Result<Arc<Writer>>> {
         Box::pin(async move {
-            let writer = writers::fetch(&self.registry, topic, self.part, id).await.and_then(|schema| {
+            let writer = writers::fetch(&self.registry, topic, self.part, id, &self.notices).await.and_then(|schema| {
                 let writer = self.writer(&schema).map_err(|error| error.about(format_args!("schema {id}")))?;
                 Ok((Arc::new(writer), schema.size()))
             });

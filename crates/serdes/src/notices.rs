@@ -9,6 +9,8 @@ use crate::error::excerpt;
 
 /// Further notices are dropped, because a topic may have any number of schemas.
 const MOST: usize = 20;
+/// A service meets more schemas in its life than a tool does, and its log has room for them.
+const MOST_LOGGED: usize = 1_000;
 
 /// One line for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,12 +26,18 @@ pub struct Notices(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
+    is_logged: bool,
     has_new: AtomicBool,
     /// All texts so far, and the notices that nobody has taken.
     lists: Mutex<(HashSet<String>, Vec<Notice>)>,
 }
 
 impl Notices {
+    /// Returns notices that go to the log at once, for readers from which nobody takes them.
+    pub fn logged() -> Notices {
+        Notices(Arc::new(Shared { is_logged: true, ..Shared::default() }))
+    }
+
     /// Returns the new notices. Without any it takes no lock, so it may follow each record.
     pub fn take(&self) -> Vec<Notice> {
         if !self.0.has_new.load(Ordering::Relaxed) {
@@ -50,7 +58,13 @@ impl Notices {
 
     fn add(&self, notice: Notice) {
         let (told, new) = &mut *lock(&self.0.lists);
-        if told.len() < MOST && told.insert(notice.text.clone()) {
+        let most = if self.0.is_logged { MOST_LOGGED } else { MOST };
+        if told.len() == most || !told.insert(notice.text.clone()) {
+            return;
+        }
+        if self.0.is_logged {
+            tracing::warn!(target: "ottla::serdes", "{}", notice.text);
+        } else {
             new.push(notice);
             self.0.has_new.store(true, Ordering::Relaxed);
         }

@@ -121,7 +121,7 @@ impl Permit {
 pub fn tell_of_read_rules(registry: &Registry, id: SchemaId, registered: &RegisteredSchema, notices: &Notices) {
     if let Some(rule) = first_rule(&[rule_set(registered)], |mode| mode != "WRITE").filter(|_| !registry.ignores_rules()) {
         notices.warn(&format!(
-            "schema {id} has the rule {rule} for readers, and ottla runs no rules; its records are shown as they are stored"
+            "schema {id} has the rule {rule} for readers, and ottla runs no rules; its records are read as they are stored"
         ));
     }
 }

@@ -11,7 +11,9 @@ use tokio::time::Instant;
 use crate::cache::Cache;
 use crate::entities::ResolvedSchema;
 use crate::error::{Boxed, Result, SerdesError};
+use crate::notices::Notices;
 use crate::registry::Registry;
+use crate::rules::tell_of_read_rules;
 use crate::wire::{Part, SchemaId};
 
 const KEEP_FAILURES_FOR: Duration = Duration::from_secs(30);
@@ -64,8 +66,14 @@ impl<T> Writers<T> {
     }
 }
 
-/// Fetches the schema that a record of `topic` names.
-pub fn fetch<'a>(registry: &'a Registry, topic: &'a str, part: Part, id: SchemaId) -> Boxed<'a, Result<ResolvedSchema>> {
+/// Fetches the schema that a record of `topic` names, and tells of its rules for readers.
+pub fn fetch<'a>(
+    registry: &'a Registry,
+    topic: &'a str,
+    part: Part,
+    id: SchemaId,
+    notices: &'a Notices,
+) -> Boxed<'a, Result<ResolvedSchema>> {
     Box::pin(async move {
         let registered = registry.schema(id, Some(&format!("{topic}-{}", part.name()))).await.map_err(|mut error| {
             if let SerdesError::Registry { status: 404, message, .. } = &mut error {
@@ -73,6 +81,7 @@ pub fn fetch<'a>(registry: &'a Registry, topic: &'a str, part: Part, id: SchemaI
             }
             error
         })?;
+        tell_of_read_rules(registry, id, &registered, notices);
         registry.resolve(registered).await
     })
 }

@@ -1,7 +1,8 @@
 //! Writers refuse the rules of data contracts, which ottla does not run, and readers name them.
 //! Connect's converters, SQL and the web console have such tests of their own.
 
-use ottla::serdes::{RegistryClient, Schema, SchemaChoice, Serializer};
+use ottla::serdes::{Deserializer, RegistryClient, Schema, SchemaChoice, Serializer};
+use ottla_service::loggers::warnings_of;
 use serde_json::{Value, json};
 
 use super::console::{ALL, done, refused, run, tool};
@@ -81,4 +82,20 @@ async fn the_rules_of_a_schema_count_under_any_subject_and_a_reader_names_them_o
     done(write(" --ignore-rules")).await;
     let (code, out, err) = run(tool(&broker, &format!("console-consumer {flags} {ALL} --where true"))).await;
     assert_eq!((code, &*out, err.matches("'hide' (ENCRYPT) for readers").count()), (Some(0), "\"a\"\n\"b\"\n", 1), "{err}");
+}
+
+#[test]
+fn a_deserializer_logs_a_rule_of_readers_once() {
+    let (_broker, registry) = start();
+    tell(&registry, "POST", "/subjects/t-value/versions", json!({"schema": TEXT, "ruleSet": encryption()}));
+    let (client, schema) = (RegistryClient::new(&registry.url).expect("a client"), Schema::avro(TEXT).expect("a schema"));
+    let deserializer = Deserializer::<String>::avro(&client, &schema).expect("a deserializer");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let warnings = warnings_of(&mut || {
+        for topic in ["t", "u"] {
+            let read = runtime.block_on(deserializer.deserialize(topic, &[], Some(b"\0\0\0\0\x01\x02a".as_slice())));
+            assert_eq!(read.expect("read").as_deref(), Some("a"));
+        }
+    });
+    assert!(matches!(&warnings[..], [warning] if warning.contains("'hide' (ENCRYPT) for readers")), "{warnings:?}");
 }

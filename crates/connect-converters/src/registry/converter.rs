@@ -12,8 +12,8 @@ use ottla_data::registry::{self, Options, Plan};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{CodecOptions, Dependency, SchemaType, Strictness, limits};
 use ottla_serdes::internal::{
-    Cache, DISABLE_RULES, Frame, Framed, IdPlace, Part, Permit, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText, Version,
-    Writers, fetch_writer, is_registry_property, strategy_of_class, subject_name,
+    Cache, DISABLE_RULES, Frame, Framed, IdPlace, Notices, Part, Permit, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText,
+    Version, Writers, fetch_writer, is_registry_property, strategy_of_class, subject_name,
 };
 use ottla_serdes::{SchemaChoice, SerdesError, SubjectNameStrategy};
 
@@ -43,6 +43,7 @@ pub(super) fn new(schema_type: SchemaType, config: &Config, is_key: bool) -> Res
         by_address: Cache::default(),
         by_text: Cache::default(),
         writers: Writers::default(),
+        notices: Notices::default(),
     }))
 }
 
@@ -61,6 +62,7 @@ struct RegistryConverter {
     /// again. The latest version needs no text, and then only the name chooses its Protobuf message.
     by_text: Cache<(String, Option<String>, String), Arc<Target>>,
     writers: Writers<Arc<Writer>>,
+    notices: Notices,
 }
 
 /// How records are written.
@@ -170,7 +172,7 @@ impl RegistryConverter {
         let found = match self.writers.get(topic, id) {
             Some(found) => found.cloned(),
             None => {
-                let fetched = fetch_writer(&self.registry, topic, self.part, id).await;
+                let fetched = fetch_writer(&self.registry, topic, self.part, id, &self.notices).await;
                 let found = fetched.map(|schema| Arc::new(Writer { schema, plans: Default::default(), parsed: OnceLock::new() }));
                 self.writers.put(topic, id, found.clone().map(|writer| (writer.clone(), writer.schema.size())));
                 found
@@ -228,5 +230,9 @@ impl Converter for RegistryConverter {
         };
         let read = self.reader(&writer, path).and_then(|plan| plan.read_telling(bytes.slice_ref(data), &|text| warn(topic, text)));
         read.map_err(|error| error.context(format_args!("schema {}", framed.id)))
+    }
+
+    fn take_warnings(&mut self) -> Vec<String> {
+        self.notices.take().into_iter().map(|notice| notice.text).collect()
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
-use ottla_connect_api::{Data, ErrorKind, Field, Properties, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connect_api::{Bytes, Data, ErrorKind, Field, Properties, Schema, SchemaRef, Struct, Type, Value};
 use ottla_schema::SchemaType;
 
 /// Returns the URL of a registry that answers every request with this version.
@@ -38,10 +38,10 @@ async fn each_record_gets_the_latest_versions_message_of_its_own_name() {
 }
 
 #[tokio::test]
-async fn a_rule_of_writers_fails_the_task_unless_rules_are_disabled() {
+async fn a_rule_fails_a_source_and_warns_a_sink_once_unless_rules_are_disabled() {
     let rules = serde_json::json!({"domainRules": [{"name": "hide", "type": "ENCRYPT"}]});
     let url = registry_of(serde_json::json!({"id": 1, "version": 1, "schema": "\"string\"", "ruleSet": rules}).to_string());
-    for (disabled, expected) in [("false", Err(ErrorKind::Failed)), ("true", Ok(()))] {
+    for (disabled, expected, warnings) in [("false", Err(ErrorKind::Failed), 1), ("true", Ok(()), 0)] {
         let settings = [
             ("schema.registry.url", url.as_str()),
             ("auto.register.schemas", "false"),
@@ -52,5 +52,9 @@ async fn a_rule_of_writers_fails_the_task_unless_rules_are_disabled() {
         let mut converter = super::converter::new(SchemaType::Avro, &config.expect("a config"), false).expect("a converter");
         let written = converter.encode("t", &Data::new(Schema::new(Type::String), "secret"), &mut Vec::new()).await;
         assert_eq!(written.map(drop).map_err(|error| error.kind()), expected);
+        for (topic, count) in [("t", warnings), ("u", 0)] {
+            converter.decode(topic, Some(&Bytes::from_static(b"\0\0\0\0\x01\x02a")), &[]).await.expect("read");
+            assert_eq!(converter.take_warnings().iter().filter(|text| text.contains("'hide' (ENCRYPT) for readers")).count(), count);
+        }
     }
 }

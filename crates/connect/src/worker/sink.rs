@@ -283,6 +283,7 @@ impl Sink<'_> {
                 break;
             }
         }
+        self.stages.take_warnings().for_each(|warning| self.run.reporter.warn(&warning));
         self.put(batch, &records, &places).await?;
         self.advance(batch, end).await
     }

@@ -82,6 +82,11 @@ impl Stages {
         Ok(Encoded { topic: topic.clone(), partition: record.partition, timestamp: record.timestamp, key, value, headers })
     }
 
+    /// Returns what is new to tell about the records that were decoded.
+    pub(super) fn take_warnings(&mut self) -> impl Iterator<Item = String> + use<> {
+        self.key.plugin.take_warnings().into_iter().chain(self.value.plugin.take_warnings())
+    }
+
     /// Converts and transforms a record of `partition`.
     pub(super) async fn decode(&mut self, raw: &ConsumerRecord, partition: &Arc<TopicPartition>) -> Result<Option<SinkRecord>, StageError> {
         let (topic, headers) = (&raw.topic, &raw.headers);

@@ -16,7 +16,6 @@ use self::reader::Reader;
 use crate::error::{Boxed, Result, SerdesError};
 use crate::notices::Notices;
 use crate::registry::Registry;
-use crate::rules::tell_of_read_rules;
 use crate::wire::{Framed, Part, SchemaId};
 use crate::writers::{self, Writers};
 
@@ -124,10 +123,8 @@ impl Decoder {
             };
             let Some(registry) = registry else { return };
             let about = |error: SerdesError| error.about(format_args!("schema {id}"));
-            let fetched = writers::fetch(registry, topic, self.part, id).await.and_then(|schema| {
-                tell_of_read_rules(registry, id, &schema.registered, &self.notices);
-                Ok((schema.parse().map_err(about)?, schema.size()))
-            });
+            let fetched = writers::fetch(registry, topic, self.part, id, &self.notices).await;
+            let fetched = fetched.and_then(|schema| Ok((schema.parse().map_err(about)?, schema.size())));
             match &mut self.source {
                 Source::Registry(_, writers) => {
                     let reader = fetched.and_then(|(schema, size)| Ok((Reader::new(&*schema, &self.options).map_err(about)?, size)));

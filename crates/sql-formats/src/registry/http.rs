@@ -29,10 +29,11 @@ pub struct HttpRegistry {
 }
 
 impl HttpRegistry {
-    /// Takes `schema.registry.url` and the other properties of Confluent's clients. It does not connect.
+    /// Takes `schema.registry.url` and the other properties of Confluent's clients. It does not
+    /// connect, and its notices go to the log.
     pub fn new(properties: BTreeMap<String, String>) -> Result<HttpRegistry, RegistryError> {
         let config = registry_properties(properties).and_then(|properties| RegistryConfig::new(&properties)).map_err(refusal)?;
-        Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new(), notices: Notices::default() })
+        Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new(), notices: Notices::logged() })
     }
 
     /// Returns the asynchronous client that this registry calls.

@@ -67,3 +67,14 @@ fn a_uint64_that_changes_its_sign_is_told_once() {
     assert!(read.starts_with("with schema 1, M.n has a value of 2^63 or more"), "{read}");
     assert!(written.starts_with("with schema 1, M.n has no sign"), "{written}");
 }
+
+#[test]
+fn a_rule_of_readers_waits_for_a_question_and_not_in_a_server() {
+    let ruled = (200, r#"{"schema": "\"int\"", "ruleSet": {"domainRules": [{"name": "hide"}]}}"#);
+    let of_server = answering(&[ruled; 4]);
+    let of_question = HttpRegistry::from(of_server.client().clone());
+    for (registry, waiting) in [(of_server, 0), (of_question, 1)] {
+        assert!([1, 1].iter().all(|id| registry.schema(crate::SchemaId::Id(*id), None).is_ok()));
+        assert_eq!(registry.notices().len(), waiting);
+    }
+}
