@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use ottla_schema::names::in_context_of;
+use ottla_schema::json::links::absolute_path;
+use ottla_schema::names::{in_context_of, without_context};
 use ottla_schema::{Dependency, Schema, SchemaType, Strictness, limits};
 
 use crate::entities::{Reference, References, RegisteredSchema, SchemaText, Version};
@@ -184,6 +185,9 @@ impl<'a> Placement<'a> {
     /// where the latest version has the same schema under this name. Earlier releases and other
     /// clients use the name as the subject, so it also stays there if it is there already, or if the
     /// latest version takes it from there.
+    ///
+    /// A mere path such as `common.json` may be another project's. If that subject has only other
+    /// schemas, and the latest version does not use it, the import gets one that nobody shares.
     async fn subject(&mut self, import: &Import, schema: Option<&SchemaText>) -> Result<String> {
         let Import { name, subject, .. } = import;
         if self.schema.parsed.schema_type() != SchemaType::Json {
@@ -197,7 +201,8 @@ impl<'a> Placement<'a> {
         // Two files may have one name and one text, and then each keeps its own subject.
         choices.sort_by_key(|choice| (*choice != subject, *choice));
         choices.dedup();
-        for choice in [subject, name] {
+        let unshared = absolute_path(subject).is_none().then(|| format!("{}:{subject}", without_context(self.subject)));
+        for choice in [subject, name].into_iter().chain(&unshared) {
             if !choices.contains(&choice) {
                 choices.push(choice);
             }
@@ -212,8 +217,15 @@ impl<'a> Placement<'a> {
         let is_shared =
             self.schema.imports.iter().any(|other| other.subject != *subject && (other.name == *name || other.subject == *name));
         let is_used = |subject: &String| in_use.iter().any(|used| used.subject == *subject);
-        let stays = !is_shared && is_used(name) && !is_used(subject);
-        Ok(if stays { name.clone() } else { subject.clone() })
+        if is_used(subject) {
+            return Ok(subject.clone());
+        }
+        if !is_shared && is_used(name) {
+            return Ok(name.clone());
+        }
+        let Some(unshared) = unshared else { return Ok(subject.clone()) };
+        let is_taken = is_used(&unshared) || answered(self.registry.versions(&in_context_of(&self.home, subject), false).await)?.is_some();
+        Ok(if is_taken { unshared } else { subject.clone() })
     }
 
     async fn references_in_use(&self) -> Result<Vec<Reference>> {

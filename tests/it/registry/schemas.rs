@@ -255,6 +255,25 @@ fn a_json_import_gets_one_subject_and_keeps_the_one_that_it_has() {
 }
 
 #[test]
+fn two_projects_may_each_have_a_common_json_without_an_id() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    for (project, types, import) in [
+        ("shop", json!("string"), "common.json"),
+        ("bank", json!("integer"), "bank:common.json"),
+        ("bank", json!(["integer", "null"]), "bank:common.json"),
+        ("shop", json!(["string", "null"]), "common.json"),
+    ] {
+        user.write(&format!("{project}/order.json"), r#"{"properties": {"a": {"$ref": "common.json"}}}"#);
+        user.write(&format!("{project}/common.json"), &json!({"type": types}).to_string());
+        let register = format!("register {project}/order.json --subject {project}");
+        user.says(&register, 0, &format!("Registered the import {import}."));
+        user.says(&register, 0, "already");
+    }
+    assert_eq!(registry.get("/subjects/common.json/versions"), json!([1, 2]));
+}
+
+#[test]
 fn a_compatible_change_that_harms_records_is_a_warning_and_fails_with_strict() {
     let (_broker, registry) = start();
     let user = User::of(&registry);
