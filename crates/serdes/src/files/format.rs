@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::path::Path;
 
 use ottla_schema::{SchemaType, avro};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::folders::extension;
 
@@ -15,14 +15,18 @@ const AVRO_TYPES: [&str; 10] = ["record", "error", "enum", "fixed", "map", "int"
 const COMMON_WORDS: [&str; 8] = ["const", "contains", "enum", "format", "items", "not", "pattern", "required"];
 const ANNOTATIONS: [&str; 9] =
     ["$comment", "$schema", "default", "deprecated", "description", "examples", "readOnly", "title", "writeOnly"];
+/// The member with which each description of an API states its version.
+const API_FORMATS: [(&str, &str); 3] = [("swagger", "Swagger"), ("openapi", "OpenAPI"), ("asyncapi", "AsyncAPI")];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
     /// The extension says so, and the text does not disagree.
     Evident(SchemaType),
     Guessed(SchemaType),
-    /// The text is JSON, but nothing in it is a schema's.
+    /// The text is JSON, but nothing in it constrains a record, and not all of it is a schema's.
     Unknown,
+    /// The text describes an API in the format of this name, and only has schemas in it.
+    Api(&'static str),
 }
 
 /// Returns the first JSON value of a text, which may have Avro's comments.
@@ -65,16 +69,19 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
             Format::Guessed(SchemaType::Protobuf)
         };
     };
-    if names_a_draft(json) {
+    let api = API_FORMATS.iter().find(|(member, _)| json[*member].is_string() || json[*member].is_number());
+    if let Some((_, name)) = api.filter(|_| !constrains(json) && !is_avro(json)) {
+        Format::Api(name)
+    } else if names_a_draft(json) {
         Format::Evident(SchemaType::Json)
     } else if is_avro(json) || json.is_array() || json.is_string() {
         Format::Guessed(SchemaType::Avro)
     } else if json.is_boolean() || matches!(json["type"].as_str(), Some("null" | "boolean" | "string")) {
         // Both formats have these types, and their records differ.
         Format::Guessed(SchemaType::Json)
-    } else if is_json_schema(json) {
+    } else if constrains(json) {
         as_json
-    } else if json.as_object().is_some_and(|members| members.keys().all(|name| ANNOTATIONS.contains(&name.as_str()))) {
+    } else if json.as_object().is_some_and(|members| members.iter().all(|member| is_annotation(member.0) || is_keyword(member))) {
         // This schema takes every record.
         Format::Guessed(SchemaType::Json)
     } else {
@@ -99,13 +106,31 @@ fn is_avro(json: &Value) -> bool {
     }
 }
 
-/// Returns whether an object has a keyword of JSON Schema, with a value of the right shape.
 fn is_json_schema(json: &Value) -> bool {
+    names_a_draft(json) || constrains(json)
+}
+
+/// Returns whether an object demands something of records. Other documents have `definitions`, an
+/// `$id` or empty `properties` too, and as schemas they would take every record.
+fn constrains(json: &Value) -> bool {
     let Some(members) = json.as_object() else { return false };
+    let is_idle = |(name, value): (&String, &Value)| {
+        matches!(name.as_str(), "$id" | "$defs" | "definitions") || *value == json!({}) || *value == json!([])
+    };
+    let is_common = |name: &String| COMMON_WORDS.contains(&name.as_str()) || is_bound(name);
+    let has_only_keywords = members.iter().all(|member| is_common(member.0) || is_annotation(member.0) || is_keyword(member));
+    members.iter().any(|member| is_keyword(member) && !is_idle(member)) || (has_only_keywords && members.keys().any(is_common))
+}
+
+fn is_annotation(name: &str) -> bool {
+    ANNOTATIONS.contains(&name)
+}
+
+/// Returns whether a member is a keyword of JSON Schema, with a value of the right shape.
+fn is_keyword((name, value): (&String, &Value)) -> bool {
     let is_type = |name: &Value| name.as_str().is_some_and(|name| JSON_TYPES.contains(&name));
     let is_subschema = |value: &Value| value.is_object() || value.is_boolean();
-    let is_keyword = |(name, value): (&String, &Value)| match (name.as_str(), value) {
-        ("$schema", _) => names_a_draft(json),
+    match (name.as_str(), value) {
         ("$id" | "$ref" | "$dynamicRef", _) => value.is_string(),
         ("type", Value::Array(names)) => !names.is_empty() && names.iter().all(is_type),
         ("type", _) => is_type(value),
@@ -121,10 +146,7 @@ fn is_json_schema(json: &Value) -> bool {
         ("items" | "contains" | "not", _) => is_json_schema(value),
         (name, Value::Number(_)) => is_bound(name),
         _ => false,
-    };
-    let is_common = |name: &String| COMMON_WORDS.contains(&name.as_str()) || is_bound(name);
-    let has_only_keywords = members.keys().all(|name| is_common(name) || ANNOTATIONS.contains(&name.as_str()));
-    members.iter().any(is_keyword) || (has_only_keywords && members.keys().any(is_common))
+    }
 }
 
 fn is_bound(name: &str) -> bool {

@@ -66,7 +66,16 @@ impl SchemaFile {
             Format::Guessed(schema_type) => (schema_type, true),
             Format::Unknown => {
                 let advice = r#"if it is meant as one, add "$schema": "http://json-schema.org/draft-07/schema#""#;
-                return Err(refusal(path, &format!("has no keyword of Avro or JSON Schema, so it is not a schema; {advice}")));
+                return Err(refusal(
+                    path,
+                    &format!("has no keyword of Avro or JSON Schema that constrains a record, so it is not a schema; {advice}"),
+                ));
+            }
+            Format::Api(name) => {
+                let file = path.file_name().unwrap_or_default().display();
+                let place = if name == "Swagger" { "definitions" } else { "components/schemas" };
+                let advice = format!(r#"name one of its schemas in a file beside it: {{"$ref": "{file}#/{place}/NAME"}}"#);
+                return Err(refusal(path, &format!("describes an API in {name}, so it is not a schema; {advice}")));
             }
         };
         let (references, others) = Default::default();

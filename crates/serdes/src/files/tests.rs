@@ -83,6 +83,9 @@ fn the_text_tells_the_format_where_the_extension_does_not() {
         ("a.json", r#"{"maxLength": 3, "schema": "v1"}"#.to_owned(), (Json, false)),
         ("a.json", r#"{"items": {"type": "string"}, "javaType": "x"}"#.to_owned(), (Json, false)),
         ("a.json", r#"{"title": "t"}"#.to_owned(), (Json, true)),
+        ("a.json", r#"{"$id": "urn:a", "definitions": {"a": {}}}"#.to_owned(), (Json, true)),
+        ("a.json", r#"{"$id": "urn:a", "format": "date"}"#.to_owned(), (Json, false)),
+        ("a.json", r#"{"openapi": "3.0.0", "type": "object"}"#.to_owned(), (Json, false)),
         ("a.json", "{}".to_owned(), (Json, true)),
         ("a", proto.to_owned(), (Protobuf, true)),
         ("a.json", json!({"schema": order}).to_string(), (Avro, true)),
@@ -103,6 +106,9 @@ fn a_record_is_not_taken_for_a_schema() {
         r#"{"id": 1, "title": "Dune", "description": "A book"}"#,
         r#"{"type": "order", "items": [{"sku": 1}], "format": "pdf"}"#,
         r#"{"type": "Feature", "properties": {"name": "Oslo"}}"#,
+        r#"{"type": "Feature", "properties": {}}"#,
+        r#"{"$id": "1", "name": "Ada", "required": []}"#,
+        r#"{"info": {}, "definitions": {"a": {"type": "string"}}}"#,
         r#"{"$schema": "./order.schema.json", "id": 1}"#,
         r#"{"schema": {"type": "struct"}, "payload": {}}"#,
         "{\"id\": 1}\n{\"id\": 2}",
@@ -111,6 +117,24 @@ fn a_record_is_not_taken_for_a_schema() {
         assert!(tree.load("a.json", &[]).unwrap_err().contains("so it is not a schema"), "{text}");
     }
     assert!(SchemaFile::read(&Tree::of(&[("a.json", r#"{"id": 1}"#)]).path("a.json"), Some(SchemaType::Json)).is_ok());
+}
+
+#[test]
+fn the_description_of_an_api_is_refused_by_name_and_the_advice_works() {
+    let named = json!({"NAME": {"type": "integer"}});
+    let draft = "http://json-schema.org/draft-07/schema#";
+    for (name, api) in [
+        ("Swagger", json!({"swagger": "2.0", "definitions": named})),
+        ("OpenAPI", json!({"openapi": "3.1.0", "$schema": draft, "components": {"schemas": named}})),
+        ("AsyncAPI", json!({"asyncapi": "3.0.0", "components": {"schemas": named}})),
+    ] {
+        let tree = Tree::of(&[("api.json", api)]);
+        let refusal = tree.load("api.json", &[]).unwrap_err();
+        assert!(refusal.contains(&format!("describes an API in {name}")), "{refusal}");
+        tree.write("a.json", refusal.split_once("beside it: ").unwrap().1);
+        let schema = tree.load("a.json", &[]).unwrap();
+        assert!(takes(&schema, &json!(1)) && !takes(&schema, &json!("a")), "{name}");
+    }
 }
 
 #[test]
