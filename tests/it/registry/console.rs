@@ -100,17 +100,19 @@ async fn no_group_loses_records_to_a_registry_that_is_down() {
     let registry = Registry::start(&broker, &[]);
     orders(&broker, &registry).await;
     begin_at_the_start(&broker, "workers").await;
-    let down = format!("http://{} --formatter-property max.retries=0", free_address());
+    let down = format!("http://{}", free_address());
     // A share group gives a record up after five deliveries.
     for (reader, runs, stop) in [
         ("console-consumer --group g --from-beginning", 1, "stopped before offset 0 of t-0"),
         ("console-share-consumer --group workers", 6, "stopped before the first record"),
     ] {
-        let read = |url: &str| tool(&broker, &format!("{reader} --topic t --max-messages 1 --schema-registry {url}"));
+        let read = |rest: &str| tool(&broker, &format!("{reader} --topic t --max-messages 1 --formatter-property max.retries=0{rest}"));
         for _ in 0..runs {
-            refused(read(&down), &[stop, "cannot reach the schema registry"]).await;
+            for call in [read(&format!(" --schema-registry {down}")), read("").variable("KAFKA_SCHEMA_REGISTRY_URL", &down)] {
+                refused(call, &[stop, "cannot reach the schema registry"]).await;
+            }
         }
-        assert!(done(read(&registry.url)).await.contains("9007199254740993"), "{reader}");
+        assert!(done(read(&format!(" --schema-registry {}", registry.url))).await.contains("9007199254740993"), "{reader}");
     }
 }
 

@@ -39,8 +39,6 @@ pub struct Decoding {
     /// The fields of the current record that its texts lack.
     unknown_fields: usize,
     unprinted: UnknownFields,
-    /// Whether the command line asks for decoding by the registry.
-    pub(super) is_asked_for: bool,
     /// For the key and the value, whether the next unknown field becomes a notice. A viewer needs
     /// that, because it never concludes.
     pub(crate) tells_of_unknown_fields: [bool; 2],
@@ -57,7 +55,6 @@ impl Decoding {
             failures: 0,
             unknown_fields: 0,
             unprinted: UnknownFields::default(),
-            is_asked_for: false,
             tells_of_unknown_fields: [false; 2],
         }
     }
@@ -115,11 +112,10 @@ impl Decoding {
         Ok(())
     }
 
-    /// Returns an error if the user has asked for a registry that cannot be used. A share consumer
+    /// Returns an error if [`Decoding::fetch`] would fail for the registry's sake. A share consumer
     /// calls it before it takes a record, because each record that it gives back loses a delivery.
     pub(crate) async fn check_registry(&self, topic: &str) -> anyhow::Result<()> {
-        let registry = self.decoders.iter().flatten().find_map(Decoder::needed_registry).filter(|_| self.is_asked_for);
-        let Some(registry) = registry else { return Ok(()) };
+        let Some(registry) = self.decoders.iter().flatten().find_map(Decoder::needed_registry) else { return Ok(()) };
         // No registry hands out this id, so one that works says that it lacks it.
         let id = SchemaId::Id(0);
         match registry.schema(id, Some(&format!("{topic}-value"))).await {

@@ -131,8 +131,7 @@ impl Settings {
             (false, true) => self.find_registry(session, options).unwrap_or(None),
             (false, false) => None,
         };
-        let is_asked_for = matches!(found, Some((_, true)));
-        if let Some((registry, _)) = found {
+        if let Some((registry, is_asked_for)) = found {
             decoders.as_flattened_mut().iter_mut().flatten().for_each(|of_file| of_file.check_ids(&registry));
             if !is_asked_for && formatter.keeps_bytes() && !session.terminals.stdout {
                 if wants_registry[0].contains(&true) && !session.quiet() {
@@ -150,9 +149,8 @@ impl Settings {
             decoders.iter().any(Option::is_some).then(|| Box::new(Decoding::new(decoders, tolerance)))
         };
         let [printed, searched] = decoders;
-        let mut printed = decoding(printed, if self.is_confluents { Tolerance::Named } else { Tolerance::Mixed });
-        if let Some(printed) = &mut printed {
-            printed.is_asked_for = is_asked_for;
+        let printed = decoding(printed, if self.is_confluents { Tolerance::Named } else { Tolerance::Mixed });
+        if printed.is_some() {
             let hides_header_values = self.is_confluents && (session.compat() || !session.terminals.stdout);
             formatter.show_schemas(self.id_separator.as_deref(), hides_header_values);
         }
