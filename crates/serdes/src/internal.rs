@@ -22,5 +22,5 @@ pub use crate::writers::{Writers, fetch as fetch_writer};
 
 /// Checks a producer's records against their schemas.
 pub mod validation {
-    pub use crate::validation::{Attempt, Rule, TopicValidator, Validator, Verdict};
+    pub use crate::validation::{Attempt, Rule, TopicValidator, Validator, Verdict, is_refusal};
 }

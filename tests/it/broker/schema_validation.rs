@@ -16,6 +16,7 @@ use super::admin::{alter, describe};
 use super::transactions::Producer;
 use super::{Broker, Connection, batch, data_dir, free_address, metrics, produce_request};
 use crate::registry::{Registry, eventually};
+use crate::tools::call;
 
 const TOPIC: i8 = 2;
 const SET: i8 = 0;
@@ -135,6 +136,18 @@ fn keys_and_guids_in_headers_are_checked() {
     }
     let faults = cluster.faults("t", &builder.finish().expect("a batch"));
     assert!(matches!(&faults[..], [(1, reason)] if reason.starts_with("Invalid key") && reason.ends_with("t-key")), "{faults:?}");
+}
+
+#[tokio::test]
+async fn a_copy_that_is_refused_says_what_to_do() {
+    let (mut cluster, state) = (Cluster::start(&[]), tempfile::tempdir().expect("a directory"));
+    cluster.client.create_topic("plain", 1);
+    cluster.client.create_topic_with("checked", 1, &[VALUES]);
+    assert_eq!(cluster.refused("plain", &[b"text".to_vec()]), NONE);
+    let copy = call(&format!("ottla copy --bootstrap-server {} plain checked", cluster.broker.address));
+    let output = copy.variable("XDG_STATE_HOME", &state.path().display().to_string()).output().await;
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("turn its schema validation off for the copy"), "{said}");
 }
 
 #[test]

@@ -52,7 +52,15 @@ pub struct Description {
 /// Returns whether a topic config is one of schema validation. Another topic has other subjects, and
 /// with these configs it would refuse the copied records.
 pub fn is_of_schema_validation(config: &str) -> bool {
-    config.contains(".schema.validation") || config.ends_with(".subject.name.strategy")
+    const NAMES: [&str; 6] = [
+        "confluent.key.schema.validation",
+        "confluent.value.schema.validation",
+        "confluent.key.subject.name.strategy",
+        "confluent.value.subject.name.strategy",
+        "key.schema.validation.mode",
+        "value.schema.validation.mode",
+    ];
+    NAMES.contains(&config)
 }
 
 impl Description {

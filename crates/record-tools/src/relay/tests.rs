@@ -148,3 +148,9 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
     fs::write(&path, bytes).unwrap();
     assert!(Journal::open(&path).is_err_and(|error| error.to_string().contains("is damaged")));
 }
+
+#[test]
+fn only_the_brokers_six_configs_are_of_schema_validation() {
+    assert_eq!(crate::metadata::config::topic().iter().filter(|config| is_of_schema_validation(config.name)).count(), 6);
+    assert!(!is_of_schema_validation("confluent.schema.validation.context.name"));
+}

@@ -21,6 +21,7 @@ use std::ops::Range;
 
 use anyhow::Context;
 use bytes::Bytes;
+use ottla_serdes::internal::validation;
 use ottla_wire::internal::Collect;
 
 use super::description::Description;
@@ -333,7 +334,7 @@ impl TopicSink {
         let lane = self.journal.lane(partition);
         if code != ErrorCode::None {
             let reason = answer.record_errors.into_iter().find_map(|it| it.batch_index_error_message).or(answer.error_message);
-            let is_of_schema = reason.as_deref().is_some_and(|text| text.starts_with("Invalid key:") || text.starts_with("Invalid value:"));
+            let is_of_schema = reason.as_deref().is_some_and(validation::is_refusal);
             let (error, place) = (ApiError::new(code, reason), format!("cannot write to {}", self.topic.partition(partition)));
             let advised = |advice: &str| Failure::new(format!("{place}: {error}")).advise(format!("{advice}, and run this again")).into();
             return Err(match code {

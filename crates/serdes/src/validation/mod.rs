@@ -28,7 +28,7 @@ use ottla_wire::protocol::batch::{BatchError, BatchView};
 
 use self::lookups::{Lookups, Topic};
 pub use self::rule::Rule;
-pub use self::scan::{Attempt, Verdict};
+pub use self::scan::{Attempt, Verdict, is_refusal};
 use self::settings::Settings;
 
 /// A broker's client of its registry.

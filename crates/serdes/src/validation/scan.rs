@@ -32,6 +32,8 @@ const MAX_UNKNOWN_IDS: usize = 100;
 /// A response may have thousands of reasons.
 const REASON_CHARACTERS: usize = 300;
 
+/// How the reason begins for a key and for a value. A producer has nothing else to know it by.
+const OPENINGS: [&str; 2] = ["Invalid key: ", "Invalid value: "];
 const NO_ID: &str = "no schema id is in front of the data or in a header; write it with a serializer of the Schema Registry";
 
 /// The circumstances of a check.
@@ -60,6 +62,11 @@ pub enum Verdict {
     Unavailable(String),
     /// The check needs more time than the attempt has.
     TooLong,
+}
+
+/// Returns whether a broker's reason for INVALID_RECORD is one of a [`Verdict::Invalid`].
+pub fn is_refusal(reason: &str) -> bool {
+    OPENINGS.iter().any(|opening| reason.starts_with(opening))
 }
 
 pub(super) fn check(topic: &Arc<Topic>, batch: &BatchView<'_>, attempt: &Attempt) -> Result<Verdict, BatchError> {
@@ -155,7 +162,7 @@ impl Findings<'_> {
         }
         self.count += 1;
         if self.errors.len() < self.attempt.max_errors {
-            let message: String = format!("Invalid {}: {reason}", part.name()).chars().take(REASON_CHARACTERS).collect();
+            let message: String = format!("{}{reason}", OPENINGS[part as usize]).chars().take(REASON_CHARACTERS).collect();
             self.errors.push((self.index, inert::line(&message).into_owned()));
         }
     }

@@ -28,6 +28,10 @@ impl Held {
     }
 }
 
+fn attempt() -> Attempt {
+    Attempt { arrived: Instant::now(), limits: DecompressionLimits::default(), max_errors: 100, is_brief: false, may_wait: true }
+}
+
 struct Fixture {
     held: Arc<Mutex<Held>>,
     validator: Validator,
@@ -60,8 +64,7 @@ impl Fixture {
             builder.append(0, None, Some(&[&[0][..], &id.to_be_bytes()].concat()), &[]).unwrap();
         }
         let batch = builder.finish_vec().unwrap();
-        let limits = DecompressionLimits::default();
-        let attempt = Attempt { arrived: Instant::now(), limits, max_errors: 100, is_brief: false, may_wait: true };
+        let attempt = attempt();
         loop {
             match self.topic.check(&BatchView::parse(&batch).unwrap(), &attempt).unwrap() {
                 Verdict::Valid => return Ok(Vec::new()),
@@ -124,4 +127,20 @@ async fn without_an_answer_known_ids_pass_and_no_id_is_invalid() {
         assert_eq!(fixture.invalid(&[2]).await, [0; 0]);
         assert_eq!(fixture.invalid(&[1]).await, [0], "a deleted id ends with its answer's life");
     }
+}
+
+#[tokio::test]
+async fn a_producer_can_tell_these_refusals_from_a_brokers_others() {
+    let rule = Some(Rule { strategy: SubjectNameStrategy::TopicName, is_full: false });
+    let topic = Fixture::start(&[], &[]).validator.for_topic("t", rule, rule);
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.append(0, Some(b"text"), None, &[]).unwrap();
+    builder.append(0, None, Some(b"text"), &[]).unwrap();
+    let batch = builder.finish_vec().unwrap();
+    let Ok(Verdict::Invalid { errors, .. }) = topic.check(&BatchView::parse(&batch).unwrap(), &attempt()) else { panic!("no refusal") };
+    assert_eq!(
+        errors.iter().map(|(_, reason)| (&reason[..11], is_refusal(reason))).collect::<Vec<_>>(),
+        [("Invalid key", true), ("Invalid val", true)]
+    );
+    assert!(!is_refusal("Compacted topic cannot accept message without key in topic partition t-0"));
 }
