@@ -5,6 +5,7 @@
 use std::fmt;
 
 use hyper::Uri;
+use ottla_schema::names::context_in_path;
 use ottla_security::secret::Secret;
 use percent_encoding::percent_decode_str;
 
@@ -59,6 +60,11 @@ impl RegistryUrl {
         })
     }
 
+    /// Returns the context with which the path ends, as in `/contexts/.staging`.
+    pub fn context(&self) -> Option<String> {
+        context_in_path(&percent_decode_str(self.path.rsplit_once("/contexts/")?.1).decode_utf8_lossy()).ok()
+    }
+
     /// Returns whether `other` is this URL or lies below it, so that it may get this one's login.
     pub fn covers(&self, other: &RegistryUrl) -> bool {
         let is_below = other.path.strip_prefix(&self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with("/contexts/"));
@@ -92,6 +98,15 @@ mod tests {
         {
             assert!(RegistryUrl::parse_list(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_context_is_found_in_each_spelling() {
+        let context = |path: &str| RegistryUrl::parse(&format!("http://contexts{path}")).unwrap().context();
+        for path in ["/contexts/a", "/x/contexts/.a/", "/contexts/:.a:", "/contexts/%3A.a%3A"] {
+            assert_eq!(context(path).as_deref(), Some(".a"), "{path}");
+        }
+        assert_eq!(context("/a"), None);
     }
 
     #[test]

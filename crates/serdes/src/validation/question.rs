@@ -59,7 +59,8 @@ impl Question<'_> {
     }
 
     async fn decide(&self) -> Result<Answer> {
-        let (context, Rule { strategy, is_full }) = (self.context(), self.rule);
+        let Rule { strategy, is_full } = self.rule;
+        let context = self.registry.url().context().unwrap_or_else(|| names::DEFAULT_CONTEXT.to_owned());
         let Some(number) = self.number_in(&context).await? else { return Ok(self.unknown()) };
         let fixed_subject = subject_name(strategy, self.topic, self.part, None).ok();
         let usages = self.registry.usages(number, fixed_subject.as_deref(), false).await?;
@@ -79,12 +80,6 @@ impl Question<'_> {
         let subject = subject_name(strategy, self.topic, self.part, name.as_deref()).map_err(invalid_schema)?;
         let is_registered = self.is_among(&subject, &subjects, &context).await?;
         Ok(if is_registered { Answer::Yes(permit) } else { Answer::No(not_registered(self.id, &subject)) })
-    }
-
-    /// Returns the context that the registry's URL names, or else the default one.
-    fn context(&self) -> String {
-        let url = self.registry.url().to_string();
-        format!(".{}", url.rsplit_once("/contexts/").map_or("", |(_, name)| name.trim_matches(':').trim_start_matches('.')))
     }
 
     async fn number_in(&self, context: &str) -> Result<Option<i32>> {

@@ -5,7 +5,9 @@
 
 use std::io::Write;
 
-use ottla_schema::names::{GLOBAL_CONTEXT, context_in_path, context_of, is_context, normalize, prefix_of_context, without_context};
+use ottla_schema::names::{
+    DEFAULT_CONTEXT, GLOBAL_CONTEXT, context_of, has_context, is_context, normalize, prefix_of_context, without_context,
+};
 use ottla_serdes::internal::Registry;
 use serde_json::{Value, json};
 
@@ -75,7 +77,9 @@ fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result
             Err(Usage(format!("'{name}' names no subject and no context; --global stands for the whole registry")))
         }
         // A registry drops the first context when it changes a setting, but not when it lists.
-        Some(name) if name.starts_with(":.::.") => Err(Usage(format!("'{name}' names two contexts; leave out the first"))),
+        Some(name) if context_of(name) == DEFAULT_CONTEXT && has_context(without_context(name)) => {
+            Err(Usage(format!("'{name}' names two contexts; leave out the first")))
+        }
         None if options.has("reset") => Err(Usage::new("--reset needs a SUBJECT")),
         None if options.has(setter) && !options.has("global") => {
             Err(Usage(format!("--{setter} needs a SUBJECT, or --global for the whole registry")))
@@ -102,10 +106,8 @@ async fn check_subject(options: &Options, registry: &Registry, subject: Option<&
 
 /// Refuses an import among other schemas, whose ids and numbers the imported ones may need.
 async fn check_empty(registry: &Registry, scope: Option<&str>) -> anyhow::Result<()> {
-    let url = registry.url().to_string();
-    let of_url = url.rsplit_once("/contexts/").and_then(|(_, segment)| context_in_path(segment).ok());
     let prefix = match scope {
-        None => of_url.filter(|context| context == GLOBAL_CONTEXT).map(|context| prefix_of_context(&context)),
+        None => registry.url().context().filter(|context| context == GLOBAL_CONTEXT).map(|context| prefix_of_context(&context)),
         Some(context) if is_context(context) => Some(prefix_of_context(context_of(context))),
         Some(subject) => Some(subject.to_owned()),
     };
