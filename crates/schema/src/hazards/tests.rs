@@ -201,6 +201,30 @@ fn a_stricter_json_schema_is_found_where_the_registry_does_not_look() {
         (json!({"type": "string"}), json!({"type": ["string", "integer"], "minimum": 1}), ""),
         (json!({"format": "date"}), json!({"format": "date-time"}), "CONSTRAINT_CHANGED a"),
         (json!({"items": {"type": "number"}}), json!({"items": {"type": "integer"}}), "TYPE_CHANGED a[]"),
+        (json!({"type": "array"}), json!({"items": {"type": "integer"}}), "TYPE_CHANGED a[]"),
+        (json!({"type": "array"}), json!({"items": {"title": "any"}, "additionalItems": false}), ""),
+        (nullable("array"), json!({"items": true}), ""),
+        (json!({"oneOf": [{"items": {"type": "null"}}]}), json!({"items": {"type": "null"}}), ""),
+        (json!({"items": [{}]}), json!({"items": [{}, {"minimum": 1}]}), "CONSTRAINT_ADDED a[1]"),
+        (json!({"items": [{}]}), json!({"items": [{}], "additionalItems": false}), "CONSTRAINT_ADDED a[]"),
+        (json!({"items": [{}], "maxItems": 1}), json!({"items": [{}], "additionalItems": false}), ""),
+        (json!({"items": {"minimum": 1}}), json!({"items": [{"minimum": 1}]}), ""),
+        (json!({"items": [{}], "additionalItems": {"minimum": 1}}), json!({"items": {"minimum": 1}}), "CONSTRAINT_ADDED a[]"),
+        (json!({}), json!({"additionalProperties": {"type": "null"}}), "TYPE_CHANGED a[]"),
+        (json!({}), json!({"not": {"const": 1}}), "CONSTRAINT_ADDED a"),
+        (json!({"type": "string"}), json!({"not": {"type": "null"}}), ""),
+        (json!({"not": {"const": 1}}), json!({"not": {"enum": [1, 2]}}), "CONSTRAINT_CHANGED a"),
+        (json!({"not": {"enum": [1, 2]}}), json!({"not": {"const": 1}}), ""),
+        (json!({"not": {"required": ["x", "y"]}}), json!({"not": {"required": ["x"]}}), "CONSTRAINT_CHANGED a.y"),
+        (json!({"not": {"properties": {"x": {"const": 1}}}}), json!({"not": {"properties": {}}}), "CONSTRAINT_CHANGED a.x"),
+        (json!({"not": {"not": {"maximum": 2}}}), json!({"not": {"not": {"maximum": 1}}}), "CONSTRAINT_CHANGED a"),
+        (json!({"not": {"not": {"maximum": 1}}}), json!({"not": {"not": {"maximum": 2}}}), ""),
+        (json!({"dependencies": {"x": ["y"]}}), json!({"dependencies": {"x": ["y", "z"]}}), "REQUIRED_ADDED a.z"),
+        (json!({}), json!({"dependentRequired": {"x": ["y"]}}), "REQUIRED_ADDED a.y"),
+        (json!({}), json!({"dependentSchemas": {"x": {"required": ["y"]}}}), "REQUIRED_ADDED a.y"),
+        (json!({"dependencies": {"x": ["y"]}}), json!({"dependentSchemas": {"x": {"required": ["y"]}}}), ""),
+        (json!({"required": ["y"]}), json!({"dependencies": {"x": ["y"]}}), ""),
+        (closed(json!({"y": {}})), json!({"dependencies": {"x": ["y"]}}), ""),
         (closed(json!({"x": {}, "y": {}})), closed(json!({"x": {}})), "PROPERTY_FORBIDDEN a.y"),
         (
             json!({"oneOf": [{"type": "null"}, {"maximum": 2}]}),
@@ -228,6 +252,16 @@ fn a_branch_may_demand_what_the_whole_schema_has_demanded() {
     assert_eq!(found(&*schema("a", &[], &["x"]), &*schema("a", &[], &["x", "y"])), "REQUIRED_ADDED y");
     assert_eq!(found(&*schema("a", &["y"], &["x"]), &*schema("a", &[], &["x", "y"])), "");
     assert_eq!(found(&*schema("a", &[], &["x"]), &*schema("b", &[], &["x"])), "CONDITION_CHANGED ");
+}
+
+#[test]
+fn each_version_has_its_own_definitions_under_not() {
+    let refusing = |values: &[u8]| {
+        let definitions = json!({"a": {"$ref": "#/definitions/b"}, "b": {"enum": values}});
+        json_schema(&json!({"not": {"$ref": "#/definitions/a"}, "definitions": definitions}))
+    };
+    assert_eq!(found(&*refusing(&[1]), &*refusing(&[1, 2])), "CONSTRAINT_CHANGED ");
+    assert_eq!(found(&*refusing(&[1, 2]), &*refusing(&[1])), "");
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //! look: behind a chain of `$ref`s, under `then` and `else`, and in keywords that it ignores.
 //!
 //! Each subschema of the reader is held against all those of the writer that apply to the same
-//! value. One of them must be at least as strict.
+//! value. One of them must be at least as strict. Under `not` the two change places, because there
+//! the wider subschema refuses more.
 
 use std::any::Any;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -18,6 +19,9 @@ use crate::compatibility::Policy;
 use crate::hazards::Report;
 use crate::model::{Schema, SchemaError};
 
+/// The keywords that demand something of an object if it has a certain property.
+const DEPENDENCIES: [&str; 3] = ["dependencies", "dependentRequired", "dependentSchemas"];
+
 fn json(schema: &dyn Schema) -> Option<&JsonSchema> {
     (schema as &dyn Any).downcast_ref()
 }
@@ -28,11 +32,12 @@ pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, policy: Policy, 
     let (their_root, their_dependencies) = (documents::read(&writer.canonical)?, documents::read_all(&writer.dependencies)?);
     let (ours, theirs) = (Documents::new(&our_root, &our_dependencies)?, Documents::new(&their_root, &their_dependencies)?);
     let (seen, waiting, fingerprints, retyped) = Default::default();
-    let parties = [Party::reader(&ours), Party::writer(&theirs)];
+    let parties = [[Party::reader(&ours), Party::writer(&theirs)], [Party::reader(&theirs), Party::writer(&ours)]];
     let mut search = Search { reader: &ours, writer: &theirs, parties, policy, report, seen, waiting, fingerprints, retyped };
-    let place = Place { field: excerpt(reader.title.as_deref().unwrap_or_default()), branch: None };
+    let place = Place { field: excerpt(reader.title.as_deref().unwrap_or_default()), branch: None, is_negated: false };
     search.visit(&our_root, vec![&their_root], &place)?;
     while let Some((schema, written, place)) = search.waiting.pop_front() {
+        (search.reader, search.writer) = if place.is_negated { (&theirs, &ours) } else { (&ours, &theirs) };
         search.pair(schema, &written, &place)?;
     }
     Ok(())
@@ -68,15 +73,27 @@ fn collect_tags(schema: &Json, field: &str, report: &mut Report) -> Result<(), S
 #[derive(Clone)]
 struct Place {
     field: String,
-    /// `then` or `else`, if the subschema applies only there.
+    /// A keyword such as `then`, if the subschema applies only there.
     branch: Option<&'static str>,
+    /// Whether the reader and the writer have changed places.
+    is_negated: bool,
+}
+
+impl Place {
+    fn at(&self, field: &str) -> Place {
+        Place { field: excerpt(field), ..*self }
+    }
+
+    fn under(&self, keyword: &'static str) -> Place {
+        Place { branch: Some(keyword), ..self.clone() }
+    }
 }
 
 struct Search<'a, 'r> {
     reader: &'a Documents<'a>,
     writer: &'a Documents<'a>,
-    /// The reader and the writer.
-    parties: [Party<'a>; 2],
+    /// The reader and the writer, and then both as they are under `not`.
+    parties: [[Party<'a>; 2]; 2],
     policy: Policy,
     report: &'r mut Report,
     /// The addresses of what has been waiting.
@@ -88,24 +105,29 @@ struct Search<'a, 'r> {
 }
 
 impl<'a> Search<'a, '_> {
+    /// Without any subschemas, the writer allows every value.
     fn visit(&mut self, schema: &'a Json, written: Vec<&'a Json>, place: &Place) -> Result<(), SchemaError> {
         self.report.spend(4 + written.len() + place.field.len() / 32)?;
         let mut addresses: Vec<usize> = written.iter().map(|schema| schema.address()).collect();
         addresses.sort_unstable();
         addresses.dedup();
-        if !written.is_empty() && self.seen.insert((schema.address(), addresses)) {
+        if self.seen.insert((schema.address(), addresses)) {
             self.waiting.push_back((schema, written, place.clone()));
         }
         Ok(())
     }
 
     fn add(&mut self, kind: &'static str, place: &Place, reason: String) {
+        if place.is_negated {
+            let reason = "under \"not\", the reader refuses values that the writer allows";
+            return self.report.add("CONSTRAINT_CHANGED", &place.field, reason.to_owned());
+        }
         let branch = place.branch.map(|branch| format!("under \"{branch}\", ")).unwrap_or_default();
         self.report.add(kind, &place.field, format!("{branch}{reason}"));
     }
 
     fn inside(&mut self, place: &Place, name: &str) -> Result<Place, SchemaError> {
-        Ok(Place { field: excerpt(&self.report.name(&place.field, name)?), branch: place.branch })
+        Ok(place.at(&self.report.name(&place.field, name)?))
     }
 
     fn pair(&mut self, schema: &'a Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
@@ -115,10 +137,13 @@ impl<'a> Search<'a, '_> {
         }
         let has = |keywords: [&str; 2]| keywords.iter().any(|keyword| values(&written, keyword).next().is_some());
         let (has_alternatives, has_constants) = (has(["anyOf", "oneOf"]), has(["enum", "const"]));
-        self.types(&read, &written, place)?;
+        let written_types = self.types(&read, &written, place)?;
         for schema in read {
             if matches!(schema, Json::Bool(false)) {
                 self.add("CONSTRAINT_ADDED", place, "the reader allows no value here, and the writer does".to_owned());
+            }
+            if let Json::Array(_) = schema {
+                self.required(schema, &written, place)?;
             }
             for (keyword, value) in schema.members().into_iter().flatten() {
                 self.report.spend(1 + written.len() / 8)?;
@@ -126,12 +151,13 @@ impl<'a> Search<'a, '_> {
                 if constrained.is_some_and(|of| !can_be(&written, of)) {
                     continue;
                 }
-                self.descend(schema, keyword, value, &written, place)?;
                 // What the writer does not say here may follow from its alternatives or its constants.
+                self.descend(schema, (keyword, value), &written, !has_alternatives && !has_constants, place)?;
                 let is_stated = values(&written, keyword).next().is_some();
                 match keyword.as_str() {
                     "enum" | "const" if has_constants || !has_alternatives => self.constants(keyword, value, &written, place)?,
                     _ if has_constants || (has_alternatives && !is_stated) => {}
+                    "not" => self.negation(value, &written, written_types, place)?,
                     "required" => self.required(schema, &written, place)?,
                     "additionalProperties" if matches!(value, Json::Bool(false)) => self.closed(schema, &written, place)?,
                     _ if constrained.is_some() || (keyword == "format" && is_stated) => self.assertion(keyword, value, &written, place),
@@ -142,13 +168,14 @@ impl<'a> Search<'a, '_> {
         Ok(())
     }
 
-    /// Pairs the subschemas under one keyword of the reader with the writer's.
+    /// Pairs the subschemas under one keyword of the reader with the writer's. Those that the
+    /// writer lacks count only if it `says_all` in `written`.
     fn descend(
         &mut self,
         schema: &'a Json,
-        keyword: &str,
-        value: &'a Json,
+        (keyword, value): (&str, &'a Json),
         written: &[&'a Json],
+        says_all: bool,
         place: &Place,
     ) -> Result<(), SchemaError> {
         match (keyword, value) {
@@ -156,26 +183,83 @@ impl<'a> Search<'a, '_> {
                 for (name, member) in members.iter() {
                     self.report.spend(written.len() / 8)?;
                     let place = self.inside(place, name)?;
-                    self.visit(member, values(written, keyword).filter_map(|map| map.get(name)).collect(), &place)?;
+                    let same: Vec<&Json> = values(written, keyword).filter_map(|map| map.get(name)).collect();
+                    // Records seldom have a property that their schema does not list, but a `not`
+                    // that drops one refuses more.
+                    if !same.is_empty() || (says_all && place.is_negated) {
+                        self.visit(member, same, &place)?;
+                    }
                 }
                 Ok(())
             }
-            ("dependencies" | "dependentSchemas", Json::Object(members)) => members.iter().try_for_each(|(name, member)| {
-                let same = values(written, keyword).filter_map(|map| map.get(name));
-                self.visit(member, same.chain(written.iter().copied()).collect(), place)
-            }),
-            ("items" | "prefixItems", Json::Array(tuple)) => tuple.iter().enumerate().try_for_each(|(index, item)| {
-                let place = Place { field: format!("{}[{index}]", place.field), branch: place.branch };
-                self.visit(item, values(written, keyword).filter_map(|tuple| items(Some(tuple)).get(index)).collect(), &place)
-            }),
-            ("items" | "contains" | "additionalProperties" | "propertyNames", Json::Object(_)) => {
-                let place = Place { field: excerpt(&format!("{}[]", place.field)), branch: place.branch };
-                self.visit(value, values(written, keyword).filter(|other| !matches!(other, Json::Array(_))).collect(), &place)
+            ("dependencies" | "dependentRequired" | "dependentSchemas", _) => self.dependencies((keyword, value), written, says_all, place),
+            ("items" | "prefixItems", Json::Array(first)) => first
+                .iter()
+                .enumerate()
+                .try_for_each(|(index, item)| self.item(item, index, written, says_all, &place.at(&format!("{}[{index}]", place.field)))),
+            ("items" | "additionalItems", _) if further_items(schema).is_some_and(|further| further.address() == value.address()) => {
+                let first = tuple(schema).len();
+                let last = written.iter().map(|other| tuple(other).len()).fold(first, usize::max);
+                let place = place.at(&format!("{}[]", place.field));
+                (first..=last).try_for_each(|index| self.item(value, index, written, says_all, &place))
+            }
+            ("contains" | "additionalProperties" | "propertyNames", Json::Object(_)) => {
+                let same: Vec<&Json> = values(written, keyword).collect();
+                // A new one of the other two is an assertion.
+                let may_be_new = says_all && keyword == "additionalProperties" && self.policy != Policy::Lenient;
+                if same.is_empty() && !may_be_new {
+                    return Ok(());
+                }
+                self.visit(value, same, &place.at(&format!("{}[]", place.field)))
             }
             ("anyOf" | "oneOf", Json::Array(alternatives)) => self.alternatives(alternatives, written, place),
             ("if", _) if self.reader.draft(schema) >= Draft::Seven => self.conditional(schema, value, written, place),
             _ => Ok(()),
         }
+    }
+
+    /// Pairs the reader's subschema for the item at `index` with the writer's.
+    fn item(&mut self, ours: &'a Json, index: usize, written: &[&'a Json], says_all: bool, place: &Place) -> Result<(), SchemaError> {
+        self.report.spend(1 + written.len() / 8)?;
+        let theirs: Vec<&Json> = written.iter().filter_map(|&other| tuple(other).get(index).or_else(|| further_items(other))).collect();
+        let ends_before = values(written, "maxItems").filter_map(number).any(|most| most <= index as f64);
+        if ends_before || (theirs.is_empty() && !says_all) { Ok(()) } else { self.visit(ours, theirs, place) }
+    }
+
+    /// Pairs each dependency, which is a subschema or a list of names, with all that the writer
+    /// demands of an object that has the same property.
+    fn dependencies(
+        &mut self,
+        (keyword, ours): (&str, &'a Json),
+        written: &[&'a Json],
+        says_all: bool,
+        place: &Place,
+    ) -> Result<(), SchemaError> {
+        let place = Place { branch: DEPENDENCIES.into_iter().find(|known| *known == keyword), ..place.clone() };
+        for (name, dependency) in ours.members().into_iter().flatten() {
+            self.report.spend(1 + written.len() / 2)?;
+            let maps = DEPENDENCIES.into_iter().flat_map(|keyword| values(written, keyword));
+            let same: Vec<&Json> = maps.filter_map(|map| map.get(name)).collect();
+            if (says_all || !same.is_empty()) && !written.iter().any(|other| forbids(other, name)) {
+                self.visit(dependency, [&same[..], written].concat(), &place)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Pairs a `not` with the writer's of the same text, or else with its only one.
+    fn negation(&mut self, ours: &'a Json, written: &[&'a Json], written_types: TypeSet, place: &Place) -> Result<(), SchemaError> {
+        let refused = applied(self.reader, &[ours], self.report)?;
+        if !self.parties[usize::from(place.is_negated)][0].types(&refused, self.report)?.meets(written_types) {
+            return Ok(());
+        }
+        let (text, theirs) = (ours.fingerprint(&mut self.fingerprints), values(written, "not").collect::<Vec<_>>());
+        let alike = theirs.iter().find(|other| other.fingerprint(&mut self.fingerprints) == text);
+        let Some(&partner) = alike.or(theirs.first().filter(|_| theirs.len() == 1)) else {
+            self.add("CONSTRAINT_ADDED", place, "the reader has a \"not\" that the writer lacks".to_owned());
+            return Ok(());
+        };
+        self.visit(partner, vec![ours], &Place { is_negated: !place.is_negated, ..place.under("not") })
     }
 
     /// Pairs each alternative of the writer with the reader's of the same text, or else with the only
@@ -216,18 +300,19 @@ impl<'a> Search<'a, '_> {
         for branch in ["then", "else"] {
             let Some(ours) = schema.get(branch) else { continue };
             let theirs = values(&alike, branch).chain(written.iter().copied()).collect();
-            self.visit(ours, theirs, &Place { field: place.field.clone(), branch: Some(branch) })?;
+            self.visit(ours, theirs, &place.under(branch))?;
         }
         Ok(())
     }
 
-    fn types(&mut self, read: &[&'a Json], written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
-        let [reader, writer] = &mut self.parties;
+    /// Returns the writer's types.
+    fn types(&mut self, read: &[&'a Json], written: &[&'a Json], place: &Place) -> Result<TypeSet, SchemaError> {
+        let [reader, writer] = &mut self.parties[usize::from(place.is_negated)];
         let (ours, theirs) = (reader.types(read, self.report)?, writer.types(written, self.report)?);
         if ours != TypeSet::NONE && !theirs.is_within(ours) && self.retyped.insert(place.field.clone()) {
             self.add("TYPE_CHANGED", place, format!("the writer can write {theirs}, and the reader takes only {ours}"));
         }
-        Ok(())
+        Ok(theirs)
     }
 
     fn constants(&mut self, keyword: &str, ours: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
@@ -244,11 +329,11 @@ impl<'a> Search<'a, '_> {
     }
 
     fn required(&mut self, schema: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
-        let present: HashSet<&str> = values(written, "required").flat_map(|names| texts(Some(names))).collect();
+        let present: HashSet<&str> = written.iter().flat_map(|other| required_names(other)).collect();
         self.report.spend(present.len() / 4)?;
         // A registry allows this on purpose, because Confluent's deserializer fills in the default.
         let has_default = |name: &str| schema.get("properties").and_then(|properties| properties.get(name)?.get("default")).is_some();
-        for name in texts(schema.get("required")).filter(|name| !present.contains(name) && !has_default(name)) {
+        for name in required_names(schema).filter(|name| !present.contains(name) && !has_default(name)) {
             let place = self.inside(place, name)?;
             self.add("REQUIRED_ADDED", &place, "the reader requires it, and the writer may leave it out".to_owned());
         }
@@ -314,7 +399,6 @@ fn implies(keyword: &str, theirs: &Json, ours: &Json) -> bool {
 
 /// Returns whether the reader's keyword demands nothing, or only what other keywords of the writer do.
 fn is_met_anyway(keyword: &str, ours: &Json, written: &[&Json]) -> bool {
-    let number = |value: &Json| if let Json::Number(text) = value { text.parse::<f64>().ok() } else { None };
     let Some(bound) = number(ours) else {
         return keyword == "pattern" && matches!(ours, Json::String(pattern) if pattern.is_empty() || pattern == ".*");
     };
@@ -329,6 +413,31 @@ fn is_met_anyway(keyword: &str, ours: &Json, written: &[&Json]) -> bool {
         "multipleOf" => bound == 1.0 && values(written, "type").any(|names| texts(Some(names)).all(|name| name != "number")),
         _ => false,
     }
+}
+
+fn number(value: &Json) -> Option<f64> {
+    if let Json::Number(text) = value { text.parse().ok() } else { None }
+}
+
+/// Returns the names that a subschema requires, or that a dependency lists.
+fn required_names(schema: &Json) -> impl Iterator<Item = &str> {
+    items(Some(schema.get("required").unwrap_or(schema))).iter().filter_map(Json::as_str)
+}
+
+/// Returns whether a subschema is closed to a property.
+fn forbids(schema: &Json, name: &str) -> bool {
+    let unlisted = schema.get("additionalProperties").filter(|_| schema.get("patternProperties").is_none());
+    matches!(schema.get("properties").and_then(|properties| properties.get(name)).or(unlisted), Some(Json::Bool(false)))
+}
+
+/// Returns the subschemas of an array's first items.
+fn tuple(schema: &Json) -> &[Json] {
+    items(schema.get("prefixItems").or(schema.get("items")))
+}
+
+/// Returns the subschema of all other items.
+fn further_items(schema: &Json) -> Option<&Json> {
+    schema.get("items").and_then(|items| if let Json::Array(_) = items { schema.get("additionalItems") } else { Some(items) })
 }
 
 /// Returns whether the writer's `type`s allow a value of this type.

@@ -25,6 +25,10 @@ impl TypeSet {
         self.0 & !other.0 == 0
     }
 
+    pub(super) fn meets(self, other: TypeSet) -> bool {
+        self.0 & other.0 != 0
+    }
+
     fn named<'a>(names: impl Iterator<Item = &'a str>) -> TypeSet {
         TypeSet(names.filter_map(|name| NAMES.iter().find(|known| known.0 == name)).fold(0, |all, (_, bits)| all | bits))
     }
