@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use super::documents::{Documents, Draft, SCHEMA_MAPS, Target};
 use super::load::typed_keyword;
 use super::matching::Matching;
-use super::pattern::{calls_group, has_horizontal_space, states, with_ascii_classes};
+use super::pattern::{calls_group, has_horizontal_space, states, with_ascii_classes, with_posix_classes};
 use super::text::{Json, excerpt};
 use super::tolls::{ENUM_SET, EnumSet, Toll, is_only_reference};
 use crate::limits;
@@ -209,7 +209,7 @@ impl<'a> Copier<'a> {
 
     /// Returns a pattern as the validator must get it.
     fn pattern(&mut self, pattern: &'a str) -> Result<String, SchemaError> {
-        let escaped = with_literal_hyphens(pattern);
+        let escaped = with_posix_classes(&with_literal_hyphens(pattern));
         if !self.patterns.contains_key(pattern) {
             let matching = self.spend(&escaped, pattern)?;
             self.patterns.insert(pattern, Arc::new(matching));

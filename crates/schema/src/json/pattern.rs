@@ -1,4 +1,7 @@
 //! What a pattern means to Java, and what compiling it costs.
+//!
+//! The validator matches patterns itself, and `matching` must know the program that it runs. So
+//! `ottla_wire`'s translation, which shows neither its program nor its steps, cannot serve here.
 
 use fancy_regex::Expr;
 
@@ -8,6 +11,63 @@ const CLASS_STATES: usize = 200_000;
 
 /// The members of Java's `\h`.
 const HORIZONTAL_SPACE: &str = r"\t\x20\xA0\x{1680}\x{180E}\x{2000}-\x{200A}\x{202F}\x{205F}\x{3000}";
+
+/// The classes that hold only ASCII in Java, each with the first and last characters of its ranges.
+const POSIX_CLASSES: [(&str, &[u8]); 12] = [
+    ("{Alnum}", b"09AZaz"),
+    ("{Alpha}", b"AZaz"),
+    ("{Blank}", b"\t\t  "),
+    ("{Cntrl}", b"\0\x1f\x7f\x7f"),
+    ("{Digit}", b"09"),
+    ("{Graph}", b"!~"),
+    ("{Lower}", b"az"),
+    ("{Print}", b" ~"),
+    ("{Punct}", b"!/:@[`{~"),
+    ("{Space}", b"\t\r  "),
+    ("{Upper}", b"AZ"),
+    ("{XDigit}", b"09AFaf"),
+];
+
+/// Spells out `\p{Alnum}` and its relatives, which hold all of Unicode in our engine, and `\<` and
+/// `\>`, which are the ends of a word there. The result means the same in ECMA 262.
+pub(super) fn with_posix_classes(pattern: &str) -> String {
+    // Under this flag they hold all of Unicode in Java too.
+    let classes = if pattern.contains("(?U") { &[][..] } else { &POSIX_CLASSES };
+    let (mut out, mut chars, mut is_in_class) = (String::new(), pattern.chars(), false);
+    while let Some(c) = chars.next() {
+        let escaped = if c == '\\' { chars.next() } else { None };
+        let class = classes.iter().find_map(|(name, bounds)| Some((*bounds, chars.as_str().strip_prefix(name)?)));
+        match (escaped, class) {
+            (Some(letter @ ('p' | 'P')), Some((bounds, rest))) => {
+                let members = ranges(bounds, letter == 'P');
+                out.push_str(&if is_in_class { members } else { format!("[{members}]") });
+                chars = rest.chars();
+            }
+            (Some(sign @ ('<' | '>')), _) => out.push(sign),
+            (Some(other), _) => out.extend([c, other]),
+            (None, _) => {
+                is_in_class = c == '[' || (is_in_class && c != ']');
+                out.push(c);
+            }
+        }
+    }
+    out
+}
+
+/// Returns the members of a class. ECMA 262 nests no classes, so a negated one lists the gaps.
+fn ranges(bounds: &[u8], is_negated: bool) -> String {
+    let spelled = |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!(r"\x{byte:02x}") };
+    let range = |first: u8, last: u8| format!("{}-{}", spelled(first), spelled(last));
+    if !is_negated {
+        return bounds.chunks(2).map(|pair| range(pair[0], pair[1])).collect();
+    }
+    let (mut gaps, mut next) = (String::new(), 0);
+    for pair in bounds.chunks(2) {
+        gaps.extend(pair[0].checked_sub(1).map(|last| range(next, last)));
+        next = pair[1] + 1;
+    }
+    format!("{gaps}{}-{}", spelled(next), char::MAX)
+}
 
 /// Spells out `\w`, `\d` and `\s`. They hold only ASCII in Java, and all of Unicode in our engine,
 /// which cannot even compile `\w{1,255}` for its size. It also spells out `\cA`,
@@ -30,8 +90,6 @@ pub(super) fn with_ascii_classes(pattern: &str) -> String {
             Some('c') if chars.as_str().starts_with(|letter: char| letter.is_ascii_alphabetic()) => {
                 out.extend(chars.next().map(|letter| format!(r"\x{:02x}", letter as u8 % 32)));
             }
-            // Our engine would read these as the ends of a word.
-            Some(sign @ ('<' | '>')) => out.push(sign),
             Some(other) => out.extend([c, other]),
         }
     }

@@ -1,5 +1,8 @@
 //! JSON Schema through the traits that its users see.
 
+use std::collections::BTreeSet;
+
+use ottla_wire::internal::java::regex::Regex;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -233,6 +236,48 @@ fn a_horizontal_space_is_no_hex_digit() {
         let new = |name: &str| json!({"patternProperties": old["patternProperties"], "properties": {name: {"type": "string"}}});
         assert_eq!([matched, other].map(|name| breaks(&old, &new(name)).is_empty()), [false, true], "{pattern}");
     }
+}
+
+/// Returns a test of strings against a pattern, unless the pattern is refused.
+fn finder(pattern: &str) -> Option<impl Fn(&str) -> bool + use<>> {
+    let codec = validating(&*with(&json!({"pattern": pattern}), &[]).ok()?).ok()?;
+    Some(move |text: &str| encode(&*codec, &json!(text).to_string()).is_ok())
+}
+
+#[test]
+fn the_classes_of_posix_are_those_of_java() {
+    for name in "Alnum Alpha Blank Cntrl Digit Graph Lower Print Punct Space Upper XDigit".split(' ') {
+        for shape in [r"^\p{N}$", r"^\P{N}$", r"^[é\P{N}]$", r"^[^\p{N}-é]$", r"^\[?\p{N}\h?$", r"(?=\p{N})\<?"] {
+            let pattern = shape.replace('N', name);
+            let (ours, javas) = (finder(&pattern).expect(&pattern), Regex::new(&pattern).unwrap());
+            for text in ('\0'..='\u{80}').chain("\u{a0}§éÉ٣😀".chars()).map(String::from) {
+                assert_eq!(Ok(ours(&text)), javas.is_found_in(&text), "{pattern} in {text:?}");
+            }
+        }
+    }
+    let names = json!({"patternProperties": {r"^\p{Alnum}+$": {"type": "null"}}});
+    let codec = validating(&*schema(&names)).unwrap();
+    for (name, is_matched) in [("a", true), ("é", false)] {
+        let new = json!({"patternProperties": names["patternProperties"], "properties": {name: {"type": "string"}}});
+        assert_eq!([encode(&*codec, &json!({name: 1}).to_string()).is_err(), !breaks(&names, &new).is_empty()], [is_matched; 2]);
+    }
+}
+
+/// tests/golden/regex/Cases.java writes the table. What the validator cannot compile is refused.
+#[test]
+fn a_pattern_finds_what_java_finds_except_for_the_known_differences() {
+    let as_in_ecma_262 = ["a$", "(a){0}(b)$", "[a-z&&[^b]]+", "[^a[b]]", "(?m)^", "(?i)aé", r"(?i)(.)\1", "(?s:.)."];
+    let as_in_our_engine = [r"\R\n", r"(?U)\w+\s\d", r"a\Z|b\z", "(?iu)éi", r"(?x) a [ b] \  # c", "a{2}{3}"];
+    let (mut different, mut refused) = (BTreeSet::new(), 0);
+    for line in include_str!("../../../../tests/golden/regex/cases.jsonl").lines() {
+        let (pattern, text, _, _, replaced, _): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
+        match finder(&pattern) {
+            Some(finds) => different.extend((finds(&text) != (replaced != text)).then_some(pattern)),
+            None => refused += 1,
+        }
+    }
+    assert_eq!(different, as_in_ecma_262.into_iter().chain(as_in_our_engine).map(str::to_owned).collect::<BTreeSet<_>>());
+    assert_eq!(refused, 21);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use ottla_wire::internal::java::hash::sort_as_map;
 use super::Comparison;
 use crate::json::assertions;
 use crate::json::graph::{Additional, Graph, NodeId, Rules, Shape};
-use crate::json::pattern::{states, with_ascii_classes};
+use crate::json::pattern::{states, with_ascii_classes, with_posix_classes};
 use crate::json::report::{Change, Harm, Outcome, Step};
 use crate::json::text::excerpt;
 use crate::limits;
@@ -150,7 +150,7 @@ impl<'a> Comparison<'a> {
         };
         self.spend(MATCH_STEPS + pattern.len() + name.len())?;
         if !self.patterns.contains_key(pattern) {
-            let spelled = with_ascii_classes(pattern);
+            let spelled = with_ascii_classes(&with_posix_classes(pattern));
             self.spend(COMPILE_STEPS + states(&Expr::parse_tree(&spelled).map_err(refusal)?.expr).min(limits::JSON_STEPS))?;
             self.patterns.insert(pattern, RegexBuilder::new(&spelled).backtrack_limit(limits::JSON_BACKTRACKS).build().map_err(refusal)?);
         }
