@@ -66,6 +66,12 @@ pub const fn avro_converted_bytes(size: usize) -> usize {
     size.saturating_mul(256).saturating_add(8 << 20)
 }
 
+/// Avro: returns the fields and items that a record of `size` bytes may have when it is resolved,
+/// or read into Connect's values.
+pub const fn avro_values(size: usize) -> usize {
+    size.saturating_mul(4).saturating_add(1_000_000)
+}
+
 pub(crate) fn check_size(text: &str, dependencies: &[Dependency]) -> Result<(), SchemaError> {
     let total = text.len() + dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>();
     let excess = if text.len() > TEXT_BYTES {

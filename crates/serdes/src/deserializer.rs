@@ -3,13 +3,13 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
+use ottla_schema::avro::{Resolver, Surplus};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{Codec, CodecOptions, SchemaType, limits};
 use ottla_wire::protocol::batch::RecordHeader;
 use serde::de::DeserializeOwned;
 
-use crate::avro::resolution::{self, Surplus};
-use crate::avro::{self, OwnSchema, Types};
+use crate::avro::{self, OwnSchema};
 use crate::cache::lock;
 use crate::client::RegistryClient;
 use crate::entities::ResolvedSchema;
@@ -50,7 +50,7 @@ enum Format {
 
 /// What reading needs of the schema with which a record was written.
 enum Writer {
-    Avro(Types, Arc<OwnSchema>),
+    Avro(Resolver),
     /// The place of the program's message in that schema.
     Protobuf(Vec<i32>, Arc<dyn ottla_schema::Schema>),
     Json(Option<Box<dyn Codec>>),
@@ -144,7 +144,7 @@ impl Core {
     fn writer(&self, schema: &ResolvedSchema) -> Result<Writer> {
         let parse = |expected| expect_type(schema.registered.schema.schema_type, expected).and_then(|()| schema.parse());
         Ok(match &self.format {
-            Format::Avro(own) => Writer::Avro(avro::types(&*parse(SchemaType::Avro)?)?, Arc::clone(own)),
+            Format::Avro(own) => Writer::Avro(Resolver::new(&avro::types(&*parse(SchemaType::Avro)?)?, &own.types, Surplus::Drop)),
             Format::Protobuf(name) => {
                 let schema = parse(SchemaType::Protobuf)?;
                 Writer::Protobuf(message_path(&*schema, name.as_deref())?, schema)
@@ -161,8 +161,8 @@ impl Writer {
     /// Returns the data of a record as the program's own schema has it.
     fn own_bytes<'a>(&self, framed: &Framed<'a>, buffer: &'a mut Vec<u8>) -> Result<&'a [u8]> {
         match self {
-            Writer::Avro(types, own) => {
-                resolution::resolve_record(types, &own.types, Surplus::Drop, framed.data(), buffer)?;
+            Writer::Avro(resolver) => {
+                resolver.resolve_record(framed.data(), buffer).map_err(invalid_record)?;
                 Ok(buffer)
             }
             Writer::Protobuf(expected, schema) => {

@@ -4,13 +4,14 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_schema::avro::binary::drop_length;
+use ottla_schema::avro::{Resolver, Surplus};
 use ottla_schema::compatibility::Policy;
 use ottla_schema::{Codec, CodecOptions, SchemaType};
 use ottla_wire::protocol::batch::RecordHeader;
 use serde::Serialize;
 
-use crate::avro::resolution::{self, Surplus};
-use crate::avro::{self, OwnSchema, Types};
+use crate::avro::{self, OwnSchema};
 use crate::cache::{Cache, lock};
 use crate::client::RegistryClient;
 use crate::entities::Version;
@@ -80,7 +81,7 @@ enum Finish {
     Keep,
     /// Avro's `bytes` lose their length.
     DropLength,
-    Resolve(Arc<OwnSchema>, Types),
+    Resolve(Resolver),
     Validate(Box<dyn Codec>),
 }
 
@@ -221,9 +222,9 @@ impl Core {
                 (Vec::new(), Finish::Validate(schema.codec(&options).map_err(invalid_schema)?))
             }
             (SchemaType::Avro, Some(own)) if self.choice == SchemaChoice::Latest => {
-                (Vec::new(), Finish::Resolve(Arc::clone(own), avro::types(&*schema)?))
+                (Vec::new(), Finish::Resolve(Resolver::new(&own.types, &avro::types(&*schema)?, Surplus::Refuse)))
             }
-            (SchemaType::Avro, Some(own)) if own.types.is_only_bytes() => (Vec::new(), Finish::DropLength),
+            (SchemaType::Avro, Some(own)) if own.types.is_bare() => (Vec::new(), Finish::DropLength),
             (SchemaType::Avro, _) => (Vec::new(), Finish::Keep),
         };
         let place = if self.is_id_in_header { IdPlace::Header(self.part) } else { IdPlace::Prefix };
@@ -252,14 +253,13 @@ impl Target {
         let data = &bytes[self.frame.prefix.len()..];
         match &self.finish {
             Finish::Keep => {}
-            Finish::DropLength => resolution::drop_length(&mut bytes, self.frame.prefix.len()),
-            Finish::Resolve(own, latest) => {
+            Finish::DropLength => drop_length(&mut bytes, self.frame.prefix.len()),
+            Finish::Resolve(resolver) => {
                 let mut resolved = self.frame.prefix.clone();
-                resolution::resolve(&own.types, latest, Surplus::Refuse, data, &mut resolved)
-                    .map_err(|it| it.about("the latest version"))?;
+                resolver.resolve(data, &mut resolved).map_err(|error| invalid_record(error).about("the latest version"))?;
                 bytes = resolved;
-                if latest.is_only_bytes() {
-                    resolution::drop_length(&mut bytes, self.frame.prefix.len());
+                if resolver.reader().is_bare() {
+                    drop_length(&mut bytes, self.frame.prefix.len());
                 }
             }
             Finish::Validate(codec) => codec.decode(&[], data, &mut Vec::new()).map_err(invalid_record)?,

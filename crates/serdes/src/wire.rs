@@ -12,7 +12,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use ottla_schema::avro::varint::{read_long, write_long};
+use ottla_schema::avro::binary::{Input, write_long};
 use ottla_schema::identity::Guid;
 use ottla_schema::limits;
 use ottla_wire::protocol::batch::RecordHeader;
@@ -116,15 +116,15 @@ impl<'a> Framed<'a> {
     /// Returns the path and the data of a Protobuf message.
     pub fn message<'b>(&self, buffer: &'b mut PathBuffer) -> Result<(&'b [i32], &'a [u8])> {
         let invalid = || invalid_record("the schema id is not followed by the path of a Protobuf message");
-        let mut rest = self.after_id;
-        let mut next = || read_long(&mut rest).and_then(|number| i32::try_from(number).ok()).filter(|number| *number >= 0);
+        let mut input = Input::new(self.after_id, 0);
+        let mut next = || input.int().ok().filter(|number| *number >= 0);
         let count = next().ok_or_else(invalid)? as usize;
         let path = buffer.get_mut(..count.max(1)).ok_or_else(invalid)?;
         path[0] = 0;
         for index in &mut path[..count] {
             *index = next().ok_or_else(invalid)?;
         }
-        Ok((path, self.apart.unwrap_or(rest)))
+        Ok((path, self.apart.unwrap_or(input.rest())))
     }
 
     /// Returns the data of a Protobuf message if it may have been written without its path. A path of
@@ -173,8 +173,8 @@ fn with_path(mut bytes: Vec<u8>, path: &[i32]) -> Vec<u8> {
         [] => {}
         [0] => bytes.push(0),
         _ => {
-            write_long(path.len() as i64, &mut bytes);
-            path.iter().for_each(|index| write_long((*index).into(), &mut bytes));
+            write_long(&mut bytes, path.len() as i64);
+            path.iter().for_each(|index| write_long(&mut bytes, (*index).into()));
         }
     }
     bytes

@@ -165,6 +165,47 @@ fn the_members_of_a_union_are_told_apart_by_their_namespaces() {
 }
 
 #[test]
+fn a_name_keeps_the_type_that_it_had_where_it_was_written() {
+    // Printed as one text, the last `U` stands in the namespace `a`, where it would mean `a.U`.
+    let with = |name: &str, of: &str| format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"n","type":{of}}}]}}"#);
+    let dependencies = [("U", with("U", r#""int""#)), ("a.V", with("a.V", r#""U""#))];
+    let dependencies = dependencies.map(|(name, text)| ottla_schema::Dependency { name: name.to_owned(), text: text.into() });
+    let text = format!(r#"["U",{},"a.V"]"#, with("a.U", r#""boolean""#));
+    let parsed = ottla_schema::parse(avro::FORMAT.schema_type, &text, &dependencies, Strictness::New).expect("valid");
+    let read = super::plan(&*parsed, &dependencies, &[], Options::default()).expect("a plan").read(vec![4, 8].into());
+    assert_eq!(read.expect("read").value.to_string(), "Struct{V=Struct{n=Struct{n=4}}}");
+}
+
+#[test]
+fn connect_and_the_tools_agree_on_odd_avro_records() {
+    let (ints, too_long) = (r#"{"type":"array","items":"int"}"#, [&[0x80; 9][..], &[2]].concat());
+    let cases: [(&str, &[u8], Option<&str>); 7] = [
+        (r#""boolean""#, &[2], None),
+        (r#""long""#, &too_long, None),
+        (r#""int""#, &[0x80, 0x80, 0x80, 0x80, 0x10], None),
+        (r#""string""#, &[2, 0xff], None),
+        (r#""int""#, &[2, 0], None),
+        (r#""int""#, &[0x82, 0x80, 0], Some("1")),
+        (ints, &[1, 2, 6, 0], Some("[3]")),
+    ];
+    for (text, bytes, expected) in cases {
+        let connect = plan(&avro::FORMAT, text, Options { refuses_leftovers: true, ..Options::default() }).expect("a plan");
+        assert_eq!(connect.read(Bytes::copy_from_slice(bytes)).ok().map(|data| data.value.to_string()).as_deref(), expected, "{bytes:?}");
+        let parsed = ottla_schema::parse(avro::FORMAT.schema_type, text, &[], Strictness::New).expect("valid");
+        let (codec, mut json) = (parsed.codec(&CodecOptions::default()).expect("a codec"), Vec::new());
+        assert_eq!(codec.decode(&[], bytes, &mut json).ok().map(|()| &json[..]), expected.map(str::as_bytes), "{bytes:?}");
+    }
+}
+
+#[test]
+fn an_avro_default_may_be_of_any_branch_of_its_union() {
+    let text = r#"{"type":"record","name":"R","fields":[{"name":"u","type":["null","int","string"],"default":"x"}]}"#;
+    let mut out = Vec::new();
+    plan(&avro::FORMAT, text, Options::default()).expect("a plan").write(&Value::Map(Vec::new()), &mut out).expect("written");
+    assert_eq!(out, [4, 2, b'x']);
+}
+
+#[test]
 fn a_name_that_avro_would_take_for_another_is_refused() {
     let named = |name: &str| Schema::structure(vec![Field::new("n", Schema::new(Type::Int32))]).with_name(name);
     let fields = [("x", "U"), ("y", "a.U"), ("z", "U")].map(|(field, name)| Field::new(field, named(name)));

@@ -3,8 +3,10 @@
 //! Differs from `kafka-avro-console-consumer`: bytes after the value and strings that are not UTF-8 are
 //! errors, and a record without fields is `{}`, where Java prints nothing.
 
+use super::binary::{Input, utf8};
+use super::fault::Fault;
 use super::map_order::MapOrder;
-use super::plan::{Fault, Plan};
+use super::plan::Plan;
 use super::scalar::Notation;
 use super::syntax::{self, Dialect};
 use super::types::{Id, Kind, Node, Record};
@@ -13,31 +15,25 @@ use crate::limits::{self, AVRO_DEPTH};
 
 pub(super) fn decode(plan: &Plan, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Fault> {
     let (start, limit) = (out.len(), limits::avro_converted_bytes(bytes.len()));
-    let mut decoder = Decoder { plan, rest: bytes, out, start, limit, depth: 0, map_order: MapOrder::default() };
+    // Each item prints at least a character and a comma.
+    let input = Input::new(bytes, limit / 2);
+    let mut decoder = Decoder { plan, input, out, start, limit, depth: 0, map_order: MapOrder::default() };
     let root = &plan.types[plan.types.root];
     match &root.kind {
-        // The serializers write such a record without a length.
-        Kind::Bytes => decoder.bytes(root, bytes.len())?,
+        _ if plan.types.is_bare() => decoder.input.fixed(bytes.len()).map(|bytes| decoder.bytes(root, bytes))?,
         // Confluent's consumer prints the value that it has read, which no longer knows of the union.
         Kind::Union(branches) if !plan.is_plain => {
-            let position = decoder.index(branches.len(), "branch")?;
+            let position = decoder.input.branch(branches.len())?;
             decoder.value(branches[position])?;
         }
         _ => decoder.value(plan.types.root)?,
     }
-    match decoder.rest.len() {
-        0 => Ok(()),
-        left => Err(Fault::new(format!(
-            "the value ends after {} of {} bytes; another schema may have written it",
-            bytes.len() - left,
-            bytes.len()
-        ))),
-    }
+    decoder.input.finish()
 }
 
 struct Decoder<'a> {
     plan: &'a Plan,
-    rest: &'a [u8],
+    input: Input<'a>,
     out: &'a mut Vec<u8>,
     /// Where the record begins in `out`, and how long it may get.
     start: usize,
@@ -69,40 +65,30 @@ impl<'a> Decoder<'a> {
 
     fn scalar(&mut self, id: Id, node: &Node) -> Result<(), Fault> {
         match &node.kind {
-            Kind::Boolean => match self.array_of::<1>()? {
-                [0] => self.out.extend_from_slice(b"false"),
-                [1] => self.out.extend_from_slice(b"true"),
-                [other] => return Err(Fault::new(format!("a boolean is 0 or 1, not {other}"))),
+            Kind::Boolean => match self.input.boolean()? {
+                false => self.out.extend_from_slice(b"false"),
+                true => self.out.extend_from_slice(b"true"),
             },
             Kind::Int | Kind::Long => {
-                let value = self.long()?;
-                if matches!(node.kind, Kind::Int) && i32::try_from(value).is_err() {
-                    return Err(Fault::new(format!("{value} is too large for an int")));
-                }
+                let value = if matches!(node.kind, Kind::Int) { self.input.int()?.into() } else { self.input.long()? };
                 if !(self.plan.is_plain && node.logical.is_some_and(|logical| logical.write_number(value, self.out))) {
                     text::integer(self.out, value);
                 }
             }
             Kind::Float => {
-                let value = f32::from_le_bytes(self.array_of()?);
+                let value = self.input.float()?;
                 // Java adds a double zero, which shows more digits and drops the sign of a zero.
                 if self.plan.is_plain { text::real(self.out, value) } else { text::real(self.out, f64::from(value) + 0.0) }
             }
-            Kind::Double => {
-                let value = f64::from_le_bytes(self.array_of()?);
-                text::real(self.out, value);
-            }
+            Kind::Double => text::real(self.out, self.input.double()?),
             Kind::String => {
                 self.string()?;
             }
-            Kind::Bytes => {
-                let length = self.length()?;
-                self.bytes(node, length)?;
-            }
-            Kind::Fixed(size) => self.bytes(node, *size)?,
+            Kind::Bytes => self.input.bytes().map(|bytes| self.bytes(node, bytes))?,
+            Kind::Fixed(size) => self.input.fixed(*size).map(|bytes| self.bytes(node, bytes))?,
             Kind::Enum(_) => {
                 let symbols = &self.plan.prepared[id].texts;
-                let position = self.index(symbols.len(), "symbol")?;
+                let position = self.input.symbol(symbols.len())?;
                 self.out.extend_from_slice(&symbols[position]);
             }
             _ => self.out.extend_from_slice(b"null"),
@@ -122,7 +108,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn union(&mut self, id: Id, branches: &[Id]) -> Result<(), Fault> {
-        let position = self.index(branches.len(), "branch")?;
+        let position = self.input.branch(branches.len())?;
         let (branch, start) = (branches[position], self.out.len());
         let name = &self.plan.prepared[id].texts[position];
         if matches!(self.plan.types[branch].kind, Kind::Null) {
@@ -168,7 +154,7 @@ impl<'a> Decoder<'a> {
     fn array(&mut self, items: Id) -> Result<(), Fault> {
         self.out.push(b'[');
         let mut index = 0;
-        while let count @ 1.. = self.block()? {
+        while let count @ 1.. = self.input.block()? {
             for _ in 0..count {
                 self.value(items).map_err(|fault| fault.in_item(index))?;
                 self.out.push(b',');
@@ -182,7 +168,7 @@ impl<'a> Decoder<'a> {
     fn map(&mut self, id: Id, values: Id) -> Result<(), Fault> {
         self.out.push(b'{');
         let mark = self.map_order.open();
-        while let count @ 1.. = self.block()? {
+        while let count @ 1.. = self.input.block()? {
             for _ in 0..count {
                 let start = self.out.len();
                 let key = self.string()?;
@@ -199,79 +185,24 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Returns the number of items in the next block of an array or a map; 0 at its end.
-    fn block(&mut self) -> Result<u64, Fault> {
-        let count = self.long()?;
-        if count < 0 {
-            // The size in bytes follows, for readers that skip the block.
-            self.long()?;
-        }
-        // Each item prints at least a character and a comma.
-        if count.unsigned_abs() > self.limit as u64 / 2 {
-            return Err(Fault::new(format!("{} items are too many for a record of this size", count.unsigned_abs())));
-        }
-        Ok(count.unsigned_abs())
-    }
-
     /// Prints a string and returns its bytes.
     fn string(&mut self) -> Result<&'a [u8], Fault> {
-        let length = self.length()?;
-        let bytes = self.take(length)?;
+        let bytes = self.input.bytes()?;
         if text::is_verbatim(bytes) {
             self.out.push(b'"');
             self.out.extend_from_slice(bytes);
             self.out.push(b'"');
         } else {
-            let invalid = |error: std::str::Utf8Error| Fault::new(format!("the string is not UTF-8 at its byte {}", error.valid_up_to()));
-            text::string_with(self.out, str::from_utf8(bytes).map_err(invalid)?, !self.plan.is_plain);
+            text::string_with(self.out, utf8(bytes)?, !self.plan.is_plain);
         }
         Ok(bytes)
     }
 
-    fn bytes(&mut self, node: &Node, length: usize) -> Result<(), Fault> {
-        let bytes = self.take(length)?;
+    fn bytes(&mut self, node: &Node, bytes: &[u8]) {
         match self.plan.is_plain && node.logical.is_some_and(|logical| logical.write_bytes(bytes, self.out)) {
             true => {}
             false if self.plan.marks_bytes => text::string(self.out, &crate::model::marked(bytes)),
             false => text::latin1(self.out, bytes),
         }
-        Ok(())
-    }
-
-    fn index(&mut self, count: usize, what: &str) -> Result<usize, Fault> {
-        let index = self.long()?;
-        let position = usize::try_from(index).ok().filter(|&position| position < count);
-        position.ok_or_else(|| Fault::new(format!("there is no {what} with the index {index}; the type has {count}")))
-    }
-
-    fn length(&mut self) -> Result<usize, Fault> {
-        let length = self.long()?;
-        usize::try_from(length).map_err(|_| Fault::new(format!("the length {length} is negative")))
-    }
-
-    fn long(&mut self) -> Result<i64, Fault> {
-        let mut zigzag = 0;
-        for (position, &byte) in self.rest.iter().enumerate() {
-            if position == 9 && byte > 1 {
-                return Err(Fault::new("a number has more than 64 bits"));
-            }
-            zigzag |= u64::from(byte & 0x7f) << (7 * position);
-            if byte < 0x80 {
-                self.rest = &self.rest[position + 1..];
-                return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
-            }
-        }
-        Err(Fault::new("the record ends too early"))
-    }
-
-    fn take(&mut self, length: usize) -> Result<&'a [u8], Fault> {
-        let ended = || Fault::new(format!("the record ends too early: it has {} of the value's {length} bytes", self.rest.len()));
-        let (taken, rest) = self.rest.split_at_checked(length).ok_or_else(ended)?;
-        self.rest = rest;
-        Ok(taken)
-    }
-
-    fn array_of<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
-        Ok(self.take(N)?.try_into().expect("`take` returns as many bytes as it is asked for"))
     }
 }

@@ -19,6 +19,15 @@ enum Stop {
     ContainsOwner,
 }
 
+/// Returns the position of the first branch that a default suits, as Java chooses it, and adds the
+/// work to `steps`.
+pub(super) fn branch(types: &Types, branches: &[Id], default: &Json<'_>, steps: &mut usize) -> Option<usize> {
+    let mut check = DefaultCheck::default();
+    let position = branches.iter().position(|&branch| matches!(check.suits(types, branch, default, None, 0), Ok(true)));
+    *steps += check.steps;
+    position
+}
+
 impl DefaultCheck {
     /// `owner` is the record that has the field, once its names are linked.
     pub(super) fn check(&mut self, types: &Types, field: &Field, owner: Option<Id>) -> Result<(), SchemaError> {

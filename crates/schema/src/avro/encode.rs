@@ -4,30 +4,42 @@
 //! field, a character above U+00FF in bytes, and a number beyond the range of a float. A missing field
 //! takes its default, and `"NaN"` is a number.
 
-use super::plan::{Fault, Plan};
+use super::binary::{drop_length, end_block, write_bytes, write_long};
+use super::fault::Fault;
+use super::plan::Plan;
 use super::scalar::{self, Notation};
 use super::syntax::{self, Dialect, Json, Members, SyntaxError};
 use super::text::{described, listed, quoted};
-use super::types::{Field, Id, Kind, Node, Record};
-use super::union;
+use super::types::{Field, Id, Kind, Node, Record, Types};
+use super::{defaults, union};
 use crate::limits::{self, AVRO_DEPTH};
 
 pub(super) fn encode(plan: &Plan, text: &str, out: &mut Vec<u8>) -> Result<(), Fault> {
     let json = syntax::read(text, Dialect::Record)
         .map_err(|(SyntaxError::Malformed(reason) | SyntaxError::TooDeep(reason))| Fault::new(reason))?;
     let start = out.len();
-    let mut encoder = Encoder { plan, out, start, limit: limits::avro_converted_bytes(text.len()), work: 0, depth: 0 };
+    let limit = limits::avro_converted_bytes(text.len());
+    let mut encoder = Encoder { types: &plan.types, plan: Some(plan), out, start, limit, work: 0, depth: 0 };
     encoder.value(plan.types.root, &json, if plan.is_plain { Notation::Plain } else { Notation::Avro })?;
-    if matches!(plan.types[plan.types.root].kind, Kind::Bytes) {
-        // The serializers write such a record without its length.
-        let length_bytes = out[start..].iter().take_while(|&&byte| byte >= 0x80).count() + 1;
-        out.drain(start..start + length_bytes);
+    if plan.types.is_bare() {
+        drop_length(out, start);
     }
     Ok(())
 }
 
+/// Appends a default of the type `id`, for a value at `depth`. A short default can stand for a huge
+/// value, so this also returns its cost: one for every 16 values and bytes, even after an error.
+pub fn write_default(types: &Types, id: Id, default: &Json<'_>, depth: usize, out: &mut Vec<u8>) -> (Result<(), Fault>, usize) {
+    let start = out.len();
+    let mut encoder = Encoder { types, plan: None, out, start, limit: limits::avro_converted_bytes(0), work: 0, depth };
+    let result = encoder.value(id, default, Notation::Default);
+    (result, (encoder.work + encoder.out.len() - start) / 16)
+}
+
 struct Encoder<'a> {
-    plan: &'a Plan,
+    types: &'a Types,
+    /// A default needs none, because it never names a branch.
+    plan: Option<&'a Plan>,
     out: &'a mut Vec<u8>,
     /// Where the record begins in `out`, and how long it may get.
     start: usize,
@@ -43,14 +55,14 @@ impl Encoder<'_> {
             return Err(Fault::too_deep());
         }
         self.spend(1)?;
-        let node = &self.plan.types[id];
+        let node = &self.types[id];
         self.depth += 1;
         let result = match (&node.kind, json) {
             (Kind::Record(record), Json::Object(members)) => self.record(record, members, notation),
             (Kind::Array(inner), Json::Array(items)) => self.array(*inner, items, notation),
             (Kind::Map(inner), Json::Object(members)) => self.map(*inner, members, notation),
             (Kind::Union(branches), _) => self.branch(id, branches, json, notation).and_then(|(position, json)| {
-                scalar::write_long(self.out, position as i64);
+                write_long(self.out, position as i64);
                 self.value(branches[position], json, notation)
             }),
             _ => self.scalar(node, json, notation),
@@ -92,33 +104,33 @@ impl Encoder<'_> {
     }
 
     fn array(&mut self, inner: Id, items: &[Json<'_>], notation: Notation) -> Result<(), Fault> {
-        scalar::write_long(self.out, items.len() as i64);
+        write_long(self.out, items.len() as i64);
         for (index, item) in items.iter().enumerate() {
             self.value(inner, item, notation).map_err(|fault| fault.in_item(index))?;
         }
-        self.out.extend((!items.is_empty()).then_some(0));
+        end_block(self.out, items.len());
         Ok(())
     }
 
     fn map(&mut self, inner: Id, members: &Members<'_>, notation: Notation) -> Result<(), Fault> {
-        scalar::write_long(self.out, members.len() as i64);
+        write_long(self.out, members.len() as i64);
         for (key, member) in members {
-            scalar::write_bytes(self.out, key.as_bytes());
+            write_bytes(self.out, key.as_bytes());
             self.value(inner, member, notation).map_err(|fault| fault.in_entry(key.as_bytes()))?;
         }
-        self.out.extend((!members.is_empty()).then_some(0));
+        end_block(self.out, members.len());
         Ok(())
     }
 
     /// Returns the position of a union's branch, and the value for it.
     fn branch<'j, 't>(&mut self, id: Id, branches: &[Id], json: &'j Json<'t>, notation: Notation) -> Result<(usize, &'j Json<'t>), Fault> {
-        let types = &*self.plan.types;
+        let types = self.types;
         // `decode` prints a union at the top bare in either notation.
         let may_be_bare = notation != Notation::Avro || self.depth == 1 || *json == Json::Null;
         let mut named = None;
         if let Json::Object(members) = json
             && let Some((key, inner)) = members.first().filter(|_| members.len() == 1 && notation != Notation::Default)
-            && let Some(&position) = self.plan.union(id).positions.get(&**key)
+            && let Some(&position) = self.plan.and_then(|plan| plan.union(id).positions.get(&**key))
         {
             named = Some((position, inner));
             let node = &types[branches[position]];
@@ -132,7 +144,10 @@ impl Encoder<'_> {
             }
         }
         self.spend(branches.len() / 8)?;
-        let bare = may_be_bare.then(|| union::choose(types, branches, json, notation)).flatten();
+        let bare = match (notation, json) {
+            (Notation::Default, Json::Object(_)) => defaults::branch(types, branches, json, &mut self.work),
+            _ => may_be_bare.then(|| union::choose(types, branches, json, notation)).flatten(),
+        };
         // If only one branch can be meant, its own error says best what is wrong.
         let only = || {
             let is_meant = |kind: &Kind| {

@@ -1,49 +1,60 @@
 //! Avro schemas and records, as Apache Avro's Java library 1.12 treats them in a Schema Registry.
 //!
-//! The crate `apache-avro` serves the serializers of Rust programs, and is not used here. A schema's
-//! id depends on every byte of its canonical text, and that crate accepts other texts than Java,
-//! prints them differently and has other rules of compatibility. It also builds a tree for each
-//! record, which `decode` avoids.
+//! The tools, the broker, the serializers, Connect and SQL all use this model and this encoding.
+//! The crate `apache-avro` only maps the types of Rust programs for the serializers. A schema's id
+//! depends on every byte of its canonical text, and that crate accepts other texts than Java,
+//! prints them differently and has other rules of compatibility.
 //!
 //! | File | Job |
 //! |---|---|
 //! | `syntax`, `text` | read and write JSON as Java does |
 //! | `types`, `parser`, `names`, `defaults` | the model of a schema, and which texts are valid |
 //! | `printer`, `normalize` | the canonical, resolved and normalized texts |
+//! | `matching` | which type, branch or field of a reader matches a writer's |
 //! | `resolution`, `findings` | whether a reader reads a writer, and the words for why not |
 //! | `hazards` | what a reader reads, but as another value |
-//! | `plan`, `decode`, `encode` | records, with `scalar`, `logical`, `union` and `map_order` |
+//! | `binary`, `fault` | the bytes of single values, and the errors of records |
+//! | `plan`, `decode`, `encode` | records as JSON, with `scalar`, `logical`, `union`, `map_order` |
 //! | `validate` | whether bytes are a record, without converting them |
+//! | `resolver` | a writer's record as one of a reader |
 
+pub mod binary;
 mod decode;
 mod defaults;
 mod encode;
+mod fault;
 mod findings;
 pub(crate) mod hazards;
 mod logical;
 mod map_order;
+mod matching;
 mod names;
 mod normalize;
 mod parser;
 mod plan;
 mod printer;
 mod resolution;
+mod resolver;
 mod scalar;
 mod syntax;
 pub(crate) mod tags;
 #[cfg(test)]
 mod tests;
 mod text;
-mod types;
+pub mod types;
 mod union;
 mod validate;
-pub mod varint;
 
 use std::any::Any;
 use std::sync::Arc;
 
+pub use self::encode::write_default;
+pub use self::fault::Fault;
+pub use self::parser::{Outline, outline};
 use self::plan::Plan;
 use self::printer::Style;
+pub use self::resolver::{Resolver, Surplus};
+pub use self::syntax::Json;
 use self::types::{Kind, Types};
 use crate::compatibility::Policy;
 use crate::model::{Codec, CodecError, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
@@ -52,6 +63,11 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
     let types = parser::parse(text, dependencies, strictness)?;
     let canonical = printer::print(&types, types.root, Style::Canonical)?;
     Ok(Arc::new(AvroSchema { types: Arc::new(types), canonical, dependencies: dependencies.to_vec(), strictness }))
+}
+
+/// Returns the types of a schema and of its dependencies, unless it has another format.
+pub fn types_of(schema: &dyn Schema) -> Option<&Arc<Types>> {
+    (schema as &dyn Any).downcast_ref::<AvroSchema>().map(|schema| &schema.types)
 }
 
 /// Returns a schema's text as standard JSON, or `None` if it is not JSON even with comments allowed.
@@ -107,8 +123,8 @@ impl Schema for AvroSchema {
     }
 
     fn incompatibilities(&self, writer: &dyn Schema, _policy: Policy) -> Result<Vec<Incompatibility>, SchemaError> {
-        match (writer as &dyn Any).downcast_ref::<AvroSchema>() {
-            Some(writer) => resolution::incompatibilities(&self.types, &writer.types),
+        match types_of(writer) {
+            Some(writer) => resolution::incompatibilities(&self.types, writer),
             None => Err(SchemaError::Invalid(format!("an AVRO schema cannot be compared with a {} schema", writer.schema_type()))),
         }
     }
@@ -120,14 +136,14 @@ impl Schema for AvroSchema {
 
 impl Codec for Plan {
     fn decode(&self, _message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
-        decode::decode(self, bytes, out).map_err(|fault| self.error(fault))
+        decode::decode(self, bytes, out).map_err(|fault| fault.placed(&self.types))
     }
 
     fn validate(&self, _message_path: &[i32], bytes: &[u8], _scratch: &mut Vec<u8>) -> Result<(), CodecError> {
-        validate::validate(&self.types, bytes).map_err(|fault| self.error(fault))
+        validate::validate(&self.types, bytes).map_err(|fault| fault.placed(&self.types))
     }
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
-        encode::encode(self, json, out).map_err(|fault| self.error(fault))
+        encode::encode(self, json, out).map_err(|fault| fault.placed(&self.types))
     }
 }

@@ -20,14 +20,7 @@ const TYPE_KEYS: [&str; 10] = ["type", "name", "namespace", "doc", "aliases", "f
 const FIELD_KEYS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
 
 pub(super) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Types, SchemaError> {
-    let mut parser = Parser {
-        types: Types::default(),
-        by_name: HashMap::new(),
-        is_new: strictness == Strictness::New,
-        defaults: DefaultCheck::default(),
-        place: Vec::new(),
-        name_bytes: 0,
-    };
+    let mut parser = Parser { is_new: strictness == Strictness::New, ..Parser::default() };
     for dependency in dependencies {
         let id =
             parser.document(&dependency.text).map_err(|error| within(&format!("the reference {}", quoted(&dependency.name)), error))?;
@@ -38,6 +31,23 @@ pub(super) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
         names::check_stored(&parser.types)?;
     }
     Ok(parser.types)
+}
+
+/// The full names that a text defines and those that it takes from other schemas, in its order.
+pub struct Outline {
+    pub defined: Vec<String>,
+    pub foreign: Vec<String>,
+}
+
+/// Returns the names of a text, which must be known before its dependencies can be found. Those
+/// after an error are missing, and parsing the schema reports that error.
+pub fn outline(text: &str) -> Outline {
+    let mut parser = Parser { outlined: Some(Vec::new()), ..Parser::default() };
+    _ = parser.document(text);
+    let defined = parser.outlined.unwrap_or_default();
+    let mut seen: HashSet<String> = defined.iter().cloned().collect();
+    let pending = parser.types.nodes.into_iter().filter_map(|node| if let Kind::Pending(name) = node.kind { Some(name) } else { None });
+    Outline { defined, foreign: pending.filter(|name| seen.insert(name.clone())).collect() }
 }
 
 fn within(place: &str, error: SchemaError) -> SchemaError {
@@ -55,6 +65,7 @@ fn too_deep(what: &str) -> SchemaError {
     SchemaError::TooLarge(format!("{what} deeper than the limit of {DEPTH} levels"))
 }
 
+#[derive(Default)]
 struct Parser {
     types: Types,
     by_name: HashMap<String, Id>,
@@ -64,6 +75,8 @@ struct Parser {
     place: Vec<String>,
     /// The length of all full names so far. Each repeats its namespace, which the text states once.
     name_bytes: usize,
+    /// The definitions that have begun, if the text is read for its [`Outline`].
+    outlined: Option<Vec<String>>,
 }
 
 impl Parser {
@@ -164,7 +177,8 @@ impl Parser {
         let id = self.add(node);
         if let Some(named) = &self.types[id].named {
             let first = *self.by_name.entry(named.name.0.clone()).or_insert(id);
-            if !names::may_redefine(&self.types, first, id) {
+            // Without the dependencies, two definitions cannot be compared.
+            if self.outlined.is_none() && !names::may_redefine(&self.types, first, id) {
                 return invalid(format!("Can't redefine: {}", named.name.0.escape_debug()));
             }
         }
@@ -192,6 +206,7 @@ impl Parser {
 
     fn named(&mut self, json: &Json<'_>, namespace: Option<&str>) -> Result<Named, SchemaError> {
         let name = self.name(required_text(json, "name")?, json.get("namespace").and_then(Json::as_str).or(namespace))?;
+        self.outlined.iter_mut().for_each(|defined| defined.push(name.0.clone()));
         self.check_name("name", name.simple())?;
         if Kind::primitive(&name.0).is_some() {
             return invalid(format!("a type cannot be named {}, as a primitive type is", quoted(&name.0)));

@@ -1,4 +1,4 @@
-//! What a codec works out once for a schema, and the errors of both its directions.
+//! What a codec works out once for a schema.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -6,8 +6,7 @@ use std::sync::{Arc, OnceLock};
 use super::syntax::Json;
 use super::text;
 use super::types::{Id, Kind, Node, Types};
-use crate::limits::AVRO_DEPTH;
-use crate::model::{CodecError, CodecOptions};
+use crate::model::CodecOptions;
 
 pub(super) struct Plan {
     pub(super) types: Arc<Types>,
@@ -52,17 +51,6 @@ impl Plan {
     pub(super) fn union(&self, id: Id) -> &PreparedUnion {
         self.prepared[id].union.as_deref().expect("every union is prepared")
     }
-
-    pub(super) fn error(&self, fault: Fault) -> CodecError {
-        let FaultDetail { reason, mut steps } = *fault.0;
-        if steps.len() > 16 {
-            steps.splice(8..steps.len() - 8, [".(...)".to_owned()]);
-        }
-        let root = &self.types[self.types.root];
-        steps.extend(root.named.as_ref().map(|_| root.simple_name().to_owned()));
-        let place: String = steps.into_iter().rev().collect();
-        CodecError(if place.is_empty() { reason } else { format!("{}: {reason}", place.trim_start_matches('.')) })
-    }
 }
 
 fn prepare(types: &Types, node: &Node) -> Prepared {
@@ -92,48 +80,4 @@ fn prepare(types: &Types, node: &Node) -> Prepared {
         _ => {}
     }
     prepared
-}
-
-/// An error on its way out of a record. It collects its place as it goes, so success pays nothing.
-pub(super) struct Fault(Box<FaultDetail>);
-
-struct FaultDetail {
-    reason: String,
-    /// From the inside out.
-    steps: Vec<String>,
-}
-
-impl Fault {
-    #[cold]
-    pub(super) fn new(reason: impl Into<String>) -> Fault {
-        Fault(Box::new(FaultDetail { reason: reason.into(), steps: Vec::new() }))
-    }
-
-    #[cold]
-    pub(super) fn too_deep() -> Fault {
-        Fault::new(format!("the values nest deeper than the limit of {AVRO_DEPTH} levels"))
-    }
-
-    #[cold]
-    pub(super) fn too_large(limit: usize) -> Fault {
-        Fault::new(format!("the record would grow beyond {limit} bytes, the limit for one of its size"))
-    }
-
-    #[cold]
-    pub(super) fn in_field(mut self, name: &str) -> Fault {
-        self.0.steps.push(format!(".{name}"));
-        self
-    }
-
-    #[cold]
-    pub(super) fn in_item(mut self, index: usize) -> Fault {
-        self.0.steps.push(format!("[{index}]"));
-        self
-    }
-
-    #[cold]
-    pub(super) fn in_entry(mut self, key: &[u8]) -> Fault {
-        self.0.steps.push(format!("[{}]", text::quoted(&String::from_utf8_lossy(key))));
-        self
-    }
 }

@@ -6,7 +6,8 @@
 use std::collections::HashMap;
 
 use super::findings::{self, Findings, Mismatch, Outcome, Place, Step};
-use super::types::{Field, Id, Kind, Node, Record, Types};
+use super::matching::{self, BranchIndex, answers_to, is_promotion};
+use super::types::{Field, Id, Kind, Record, Types};
 use crate::limits::{AVRO_DEPTH, AVRO_STEPS};
 use crate::model::{Incompatibility, SchemaError};
 
@@ -35,10 +36,6 @@ enum Stop {
     /// The field at this place matches several fields of this record of the writer.
     Ambiguous(Place, Id),
 }
-
-/// The positions of a union's branches under each simple name and alias, and under "" for the
-/// branches without a name.
-type BranchIndex<'a> = HashMap<&'a str, Vec<usize>>;
 
 struct Comparison<'a> {
     reader: &'a Types,
@@ -122,22 +119,8 @@ impl<'a> Comparison<'a> {
         if self.is_exhaustive {
             return (0..branches.len()).collect();
         }
-        let types = self.reader;
-        let index = self.branch_indexes.entry(union).or_insert_with(|| {
-            let mut index = BranchIndex::new();
-            for (position, &branch) in branches.iter().enumerate() {
-                let named = types[branch].named.as_deref();
-                let aliases = named.iter().flat_map(|named| &named.aliases).map(|alias| alias.0.as_str());
-                for key in aliases.chain([named.map_or("", |named| named.name.simple())]) {
-                    index.entry(key).or_default().push(position);
-                }
-            }
-            index
-        });
-        let keys = self.writer[writer].named.as_ref().map_or(["", ""], |named| [named.name.simple(), &named.name.0]);
-        let mut positions: Vec<usize> = keys.iter().filter_map(|key| index.get(key)).flatten().copied().collect();
-        positions.sort_unstable();
-        positions.dedup();
+        let index = self.branch_indexes.entry(union).or_insert_with(|| BranchIndex::new(self.reader, branches));
+        let positions = index.candidates(&self.writer[writer]);
         self.steps_left = self.steps_left.saturating_sub(positions.len());
         positions
     }
@@ -163,8 +146,8 @@ impl<'a> Comparison<'a> {
     /// Returns the type of the writer's field that has the name or an alias of the reader's.
     fn source(&mut self, name: &str, field: &Field, (writer, theirs): (Id, &Record), place: Place) -> Result<Option<Id>, Stop> {
         self.spend(1 + field.aliases.len())?;
-        let mut sources = field.aliases.iter().map(String::as_str).chain([name]).filter_map(|name| theirs.fields.get(name));
-        let first = sources.next().map(|source| source.id);
+        let mut sources = matching::sources(name, field, theirs);
+        let first = sources.next().map(|position| theirs.fields[position].id);
         if sources.next().is_some() { Err(Stop::Ambiguous(place, writer)) } else { Ok(first) }
     }
 
@@ -184,22 +167,11 @@ impl<'a> Comparison<'a> {
                 self.spend(theirs.symbols.len())?;
                 (ours.default.is_none() && !theirs.symbols.is_subset(&ours.symbols)).then_some(Mismatch::Symbols(ours, theirs))
             }
-            (Kind::Long, Kind::Int)
-            | (Kind::Float, Kind::Int | Kind::Long)
-            | (Kind::Double, Kind::Int | Kind::Long | Kind::Float)
-            | (Kind::Bytes, Kind::String)
-            | (Kind::String, Kind::Bytes) => return Ok(None),
-            (ours, theirs) if ours.name() == theirs.name() => return Ok(None),
+            (ours, theirs) if ours.name() == theirs.name() || is_promotion(ours, theirs) => return Ok(None),
             _ => return Ok(self.findings.add(Mismatch::Type, reader, writer, place)),
         };
         let names = self.names(reader, writer, place);
         let content = mismatch.and_then(|mismatch| self.findings.add(mismatch, reader, writer, place));
         Ok(self.findings.join(names, content))
     }
-}
-
-/// Returns whether the names match. Namespaces count only in aliases.
-fn answers_to(reader: &Node, writer: &Node) -> bool {
-    reader.simple_name() == writer.simple_name()
-        || reader.named.as_ref().zip(writer.named.as_ref()).is_some_and(|(ours, theirs)| ours.has_alias(&theirs.name))
 }

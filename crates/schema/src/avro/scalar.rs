@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 use num_bigint::{BigInt, Sign};
-use prost::encoding::decode_varint;
 
+use super::binary::{Input, write_bytes, write_long};
 use super::logical::{self, Logical};
 use super::syntax::{self, Dialect, Json};
 use super::text::listed;
@@ -84,10 +84,8 @@ fn latin1<'a>(node: &Node, json: &'a Json<'_>) -> Option<&'a str> {
 /// then its scale.
 fn is_big_decimal(text: &str) -> bool {
     let bytes: Vec<u8> = text.chars().map(|c| c as u8).collect();
-    let mut rest = &bytes[..];
-    let length = decode_varint(&mut rest).ok().filter(|zigzag| *zigzag > 0 && zigzag % 2 == 0).map(|zigzag| zigzag / 2);
-    let scale = length.and_then(|length| rest.get(usize::try_from(length).ok()?..));
-    scale.is_some_and(|mut scale| decode_varint(&mut scale).is_ok() && scale.is_empty())
+    let mut input = Input::new(&bytes, 0);
+    input.bytes().is_ok_and(|digits| !digits.is_empty()) && input.long().is_ok() && input.finish().is_ok()
 }
 
 /// Returns the text of a number, which may stand in quotes.
@@ -127,20 +125,6 @@ pub(super) fn expectation(node: &Node, notation: Notation) -> String {
         Kind::Map(_) | Kind::Record(_) => "an object".to_owned(),
         kind => format!("a {}", kind.name()),
     }
-}
-
-pub(super) fn write_long(out: &mut Vec<u8>, value: i64) {
-    let mut rest = ((value << 1) ^ (value >> 63)) as u64;
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
-}
-
-pub(super) fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    write_long(out, bytes.len() as i64);
-    out.extend_from_slice(bytes);
 }
 
 impl Scalar<'_> {

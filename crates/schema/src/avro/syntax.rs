@@ -11,7 +11,7 @@ use crate::limits::{AVRO_DEPTH, AVRO_DIGITS};
 pub(super) type Members<'a> = IndexMap<Cow<'a, str>, Json<'a>>;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Json<'a> {
+pub enum Json<'a> {
     Null,
     Bool(bool),
     /// A number as it was written.
@@ -28,7 +28,7 @@ impl<'a> Json<'a> {
         if let Json::Object(members) = self { members.get(key) } else { None }
     }
 
-    pub(super) fn as_str(&self) -> Option<&str> {
+    pub fn as_str(&self) -> Option<&str> {
         if let Json::String(text) = self { Some(text) } else { None }
     }
 

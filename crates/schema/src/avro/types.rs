@@ -9,17 +9,24 @@ use super::syntax::Json;
 
 /// The position of a type in [`Types`]. A named type has one for all its uses; any other type has
 /// one for each.
-pub(super) type Id = usize;
+pub type Id = usize;
 
 /// The attributes to which Avro gives no meaning of its own, in the order of the text.
-pub(super) type Properties = Vec<(String, Json<'static>)>;
+pub type Properties = Vec<(String, Json<'static>)>;
 
 #[derive(Debug, Default)]
-pub(super) struct Types {
+pub struct Types {
     pub(super) nodes: Vec<Node>,
-    pub(super) root: Id,
+    pub root: Id,
     /// The top type of each dependency. The canonical text only names them.
     pub(super) referenced: Vec<Id>,
+}
+
+impl Types {
+    /// Returns whether the schema is `bytes`. Serializers write such a record without its length.
+    pub fn is_bare(&self) -> bool {
+        matches!(self[self.root].kind, Kind::Bytes)
+    }
 }
 
 impl Index<Id> for Types {
@@ -31,11 +38,11 @@ impl Index<Id> for Types {
 }
 
 #[derive(Debug)]
-pub(super) struct Node {
-    pub(super) kind: Kind,
+pub struct Node {
+    pub kind: Kind,
     /// Records, enums and fixed types have it.
-    pub(super) named: Option<Box<Named>>,
-    pub(super) properties: Properties,
+    pub named: Option<Box<Named>>,
+    pub properties: Properties,
     /// The logical type, if the properties state one that is valid for the kind.
     pub(super) logical: Option<Logical>,
 }
@@ -46,7 +53,7 @@ impl Node {
     }
 
     /// Returns the name that tells the type from the others in a union.
-    pub(super) fn full_name(&self) -> &str {
+    pub fn full_name(&self) -> &str {
         self.named.as_ref().map_or(self.kind.name(), |named| &named.name.0)
     }
 
@@ -54,13 +61,21 @@ impl Node {
         self.named.as_ref().map_or(self.kind.name(), |named| named.name.simple())
     }
 
-    pub(super) fn property(&self, key: &str) -> Option<&Json<'static>> {
+    pub fn property(&self, key: &str) -> Option<&Json<'static>> {
         self.properties.iter().find(|(name, _)| name == key).map(|(_, value)| value)
+    }
+
+    pub fn text_property(&self, key: &str) -> Option<&str> {
+        self.property(key)?.as_str()
+    }
+
+    pub fn long_property(&self, key: &str) -> Option<i64> {
+        self.property(key)?.as_long()
     }
 }
 
 #[derive(Debug)]
-pub(super) enum Kind {
+pub enum Kind {
     Null,
     Boolean,
     Int,
@@ -94,7 +109,7 @@ impl Kind {
         })
     }
 
-    pub(super) fn name(&self) -> &'static str {
+    pub fn name(&self) -> &'static str {
         match self {
             Kind::Null => "null",
             Kind::Boolean => "boolean",
@@ -115,9 +130,9 @@ impl Kind {
 }
 
 #[derive(Debug)]
-pub(super) struct Named {
+pub struct Named {
     pub(super) name: Name,
-    pub(super) doc: Option<String>,
+    pub doc: Option<String>,
     pub(super) aliases: IndexSet<Name>,
 }
 
@@ -134,13 +149,18 @@ impl Named {
     }
 }
 
+/// Returns a name without its namespace.
+pub fn simple(name: &str) -> &str {
+    name.rsplit_once('.').map_or(name, |(_, simple)| simple)
+}
+
 /// A full name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Name(pub(super) String);
 
 impl Name {
     pub(super) fn simple(&self) -> &str {
-        self.0.rsplit_once('.').map_or(&self.0, |(_, simple)| simple)
+        simple(&self.0)
     }
 
     pub(super) fn namespace(&self) -> Option<&str> {
@@ -156,17 +176,17 @@ impl Name {
 }
 
 #[derive(Debug)]
-pub(super) struct Record {
-    pub(super) fields: IndexMap<String, Field>,
+pub struct Record {
+    pub fields: IndexMap<String, Field>,
     /// Whether the text calls it `error`, as protocols do.
     pub(super) is_error: bool,
 }
 
 #[derive(Debug)]
-pub(super) struct Field {
-    pub(super) id: Id,
-    pub(super) doc: Option<String>,
-    pub(super) default: Option<Json<'static>>,
+pub struct Field {
+    pub id: Id,
+    pub doc: Option<String>,
+    pub default: Option<Json<'static>>,
     /// The sort order, unless it is ascending.
     pub(super) order: Option<&'static str>,
     pub(super) aliases: Vec<String>,
@@ -174,7 +194,7 @@ pub(super) struct Field {
 }
 
 #[derive(Debug)]
-pub(super) struct Enum {
-    pub(super) symbols: IndexSet<String>,
+pub struct Enum {
+    pub symbols: IndexSet<String>,
     pub(super) default: Option<String>,
 }

@@ -1,47 +1,45 @@
 //! Avro for serde types.
 //!
-//! Invariant: `apache_avro` sees only the program's own schema, and only bytes that [`resolution`]
+//! Invariant: `apache_avro` sees only the program's own schema, and only bytes that a [`Resolver`]
 //! has written for it. By itself it would allocate by the lengths that a record claims, ignore the
 //! aliases of fields, and choose among the records of a union by their shape and not their name.
 
-pub(crate) mod names;
-pub(crate) mod resolution;
-mod types;
-
-use std::sync::Once;
+use std::sync::{Arc, Once};
 
 use apache_avro::error::Details;
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::writer::datum::GenericDatumWriter;
-use ottla_schema::{Schema, limits};
+use ottla_schema::avro::types::Types;
+use ottla_schema::avro::{Resolver, Surplus, types_of};
+use ottla_schema::{Schema, SchemaType, Strictness, limits};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::types::Types;
 use crate::error::{Result, SerdesError, invalid_record, invalid_schema};
 
 /// The schema of a program's own type.
 pub(crate) struct OwnSchema {
-    pub(crate) types: Types,
+    pub(crate) types: Arc<Types>,
     schema: apache_avro::Schema,
 }
 
 impl OwnSchema {
     pub(crate) fn new(schema: &dyn Schema) -> Result<OwnSchema> {
-        let text = whole_text(schema)?;
-        Ok(OwnSchema { types: Types::parse(&text)?, schema: apache_avro::Schema::parse_str(&text).map_err(invalid_schema)? })
+        // The library has one limit for the process, which counts the value at the top. Its first
+        // use fixes it, and the parser already uses it for defaults. It stays if the program has
+        // set it.
+        static RAISE_LIMIT: Once = Once::new();
+        RAISE_LIMIT.call_once(|| _ = apache_avro::util::max_decode_recursion_depth(limits::DEPTH + 1));
+        let text = schema.formatted("resolved").map_err(invalid_schema)?;
+        Ok(OwnSchema { types: types(schema)?, schema: apache_avro::Schema::parse_str(&text).map_err(invalid_schema)? })
     }
 
     pub(crate) fn write<T: Serialize>(&self, value: &T, out: &mut Vec<u8>) -> Result<()> {
         GenericDatumWriter::builder(&self.schema).build().map_err(invalid_schema)?.write_ser(out, value).map(drop).map_err(mismatch)
     }
 
-    /// Reads a record that [`resolution`] has written for this schema.
+    /// Reads a record that a [`Resolver`] has written for this schema.
     pub(crate) fn read<T: DeserializeOwned>(&self, mut resolved: &[u8]) -> Result<T> {
-        // The library has one limit for the process, which stays as it is if the program has set it.
-        // It counts the value at the top, which the resolution does not.
-        static RAISE_LIMIT: Once = Once::new();
-        RAISE_LIMIT.call_once(|| _ = apache_avro::util::max_decode_recursion_depth(limits::DEPTH + 1));
         let reader = GenericDatumReader::builder(&self.schema).build().map_err(invalid_schema)?;
         reader.read_deser(&mut resolved).map_err(mismatch)
     }
@@ -49,17 +47,13 @@ impl OwnSchema {
 
 /// Rewrites a record for the fuzzer. Both schemas refer to no other.
 pub fn resolve_avro(writer: &str, reader: &str, data: &[u8]) -> Result<Vec<u8>> {
+    let parse = |text| types(&*ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::Stored).map_err(invalid_schema)?);
     let mut out = Vec::new();
-    resolution::resolve(&Types::parse(writer)?, &Types::parse(reader)?, resolution::Surplus::Drop, data, &mut out).map(|()| out)
+    Resolver::new(&parse(writer)?, &parse(reader)?, Surplus::Drop).resolve(data, &mut out).map(|()| out).map_err(invalid_record)
 }
 
-/// Returns the types of a schema and of those to which it refers.
-pub(crate) fn types(schema: &dyn Schema) -> Result<Types> {
-    Types::parse(&whole_text(schema)?)
-}
-
-fn whole_text(schema: &dyn Schema) -> Result<String> {
-    schema.formatted("resolved").map_err(invalid_schema)
+pub(crate) fn types(schema: &dyn Schema) -> Result<Arc<Types>> {
+    types_of(schema).cloned().ok_or_else(|| invalid_schema("it is not an Avro schema"))
 }
 
 /// Leaves out the dump of the schema that the library's own messages have.
@@ -85,12 +79,11 @@ mod tests {
     }
 
     #[test]
-    fn a_value_may_nest_as_deep_as_the_resolution_allows() {
-        let text = r#"{"type": "record", "name": "Node", "fields": [{"name": "next", "type": ["null", "Node"]}]}"#;
+    fn a_value_may_nest_100_levels_deep() {
+        let text = r#"{"type": "record", "name": "Node", "fields": [{"name": "next", "type": ["null", "Node"], "default": null}]}"#;
         let own = OwnSchema::new(&*crate::Schema::avro(text).unwrap().local.parsed).unwrap();
-        let list = |nodes: usize| resolve_avro(text, text, &[vec![2; nodes - 1], vec![0]].concat());
-        let first: Node = own.read(&list(50).unwrap()).unwrap();
-        assert_eq!(std::iter::successors(Some(&first), |node| node.next.as_deref()).count(), 50);
-        assert!(list(51).is_err());
+        let list = |nodes: usize| own.read::<Node>(&resolve_avro(text, text, &[vec![2; nodes - 1], vec![0]].concat())?);
+        assert_eq!(std::iter::successors(Some(&list(50).unwrap()), |node| node.next.as_deref()).count(), 50);
+        assert!([51, 499, 500].into_iter().all(|nodes| list(nodes).is_err()));
     }
 }

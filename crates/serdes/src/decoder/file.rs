@@ -6,12 +6,14 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Once};
 
+use ottla_schema::avro::binary::drop_length;
+use ottla_schema::avro::types::{Types, simple};
+use ottla_schema::avro::{Resolver, Surplus, types_of};
 use ottla_schema::{CodecOptions, Schema, SchemaType};
 
 use super::Decoded;
 use super::reader::{Messages, Reader};
-use crate::avro::resolution::{self, Surplus};
-use crate::avro::{self, Types};
+use crate::avro;
 use crate::error::{Result, SerdesError, invalid_record};
 use crate::notices::Notices;
 use crate::registry::Registry;
@@ -24,7 +26,7 @@ pub(super) struct FileReader {
     /// Whether the user has chosen the Protobuf message, so that the records' paths do not count.
     has_chosen_message: bool,
     normalized: Option<String>,
-    avro: Option<Result<Types>>,
+    avro: Option<Arc<Types>>,
     pub(super) registry: Option<Registry>,
     writers: Writers<Writer>,
     unchecked_notice: Once,
@@ -34,7 +36,7 @@ pub(super) struct FileReader {
 enum Writer {
     /// The schema is the file's, or its records name their fields themselves.
     Alike,
-    Avro(Types),
+    Avro(Resolver),
     /// Its messages, and for their paths those of the same messages in the file.
     Protobuf(Messages, HashMap<Vec<i32>, Vec<i32>>),
     Unusable(SerdesError),
@@ -46,7 +48,7 @@ impl FileReader {
             reader: Reader::new(schema, options)?,
             has_chosen_message: options.message.is_some(),
             normalized: schema.normalized().ok(),
-            avro: (schema.schema_type() == SchemaType::Avro).then(|| avro::types(schema)),
+            avro: types_of(schema).cloned(),
             registry: None,
             writers: Writers::default(),
             unchecked_notice: Once::new(),
@@ -68,7 +70,7 @@ impl FileReader {
             return bare(out).or_else(|error| self.framed(topic, &framed, notices, out).map_err(|_| error));
         }
         self.framed(topic, &framed, notices, out).or_else(|error| match self.writers.get(topic, framed.id) {
-            Some(Ok(Writer::Avro(types))) if resolved(types, types, framed.data()).is_ok() => Err(error),
+            Some(Ok(Writer::Avro(resolver))) if resolver.fits_writer(framed.data()) => Err(error),
             _ => bare(out).map_err(|_| error),
         })
     }
@@ -95,13 +97,12 @@ impl FileReader {
 
     fn writer(&self, id: SchemaId, schema: &dyn Schema, notices: &Notices) -> Result<Writer> {
         expect_type(schema.schema_type(), self.reader.schema_type)?;
-        Ok(match schema.schema_type() {
-            SchemaType::Json => Writer::Alike,
-            SchemaType::Avro => match (avro::types(schema)?, &self.avro) {
-                (types, Some(Ok(own))) if types == *own => Writer::Alike,
-                (types, _) => Writer::Avro(types),
-            },
-            SchemaType::Protobuf => {
+        Ok(match (schema.schema_type(), &self.avro) {
+            (SchemaType::Avro, Some(own)) => {
+                let resolver = Resolver::new(&avro::types(schema)?, own, Surplus::Drop);
+                if resolver.changes_nothing() { Writer::Alike } else { Writer::Avro(resolver) }
+            }
+            (SchemaType::Protobuf, _) => {
                 if schema.normalized().ok() != self.normalized {
                     notices.warn(&format!("schema {id} differs from the schema file, whose fields are matched with it by their numbers"));
                 }
@@ -109,6 +110,7 @@ impl FileReader {
                 let places = places(&written, &self.reader.messages);
                 Writer::Protobuf(written, places)
             }
+            _ => Writer::Alike,
         })
     }
 
@@ -140,25 +142,25 @@ impl FileReader {
 
     fn written_by(&self, writer: &Writer, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
         let id = Some(framed.id);
-        match (writer, &self.avro) {
-            (Writer::Unusable(error), _) | (Writer::Avro(_), Some(Err(error))) => Err(error.clone()),
-            (Writer::Avro(types), Some(Ok(own))) => self.reader.read(id, &[], &resolved(types, own, framed.data())?, out),
-            (Writer::Protobuf(written, places), _) => written.read(framed, notices, |path, data| {
+        match writer {
+            Writer::Unusable(error) => Err(error.clone()),
+            Writer::Avro(resolver) => self.reader.read(id, &[], &resolved(resolver, framed.data())?, out),
+            Writer::Protobuf(written, places) => written.read(framed, notices, |path, data| {
                 let name = written.names.get(path).ok_or_else(|| invalid_record("it has no message at the record's indexes"))?;
                 let lacking = || invalid_record(format_args!("the schema file has no message {name}; name the one to read it as"));
                 let place: &[i32] = if self.has_chosen_message { &[] } else { places.get(path).ok_or_else(lacking)? };
                 self.reader.read(id, place, data, out)
             }),
-            _ => self.as_own(framed, notices, out),
+            Writer::Alike => self.as_own(framed, notices, out),
         }
     }
 }
 
-fn resolved(writer: &Types, reader: &Types, data: &[u8]) -> Result<Vec<u8>> {
+fn resolved(resolver: &Resolver, data: &[u8]) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(data.len());
-    resolution::resolve_record(writer, reader, Surplus::Drop, data, &mut out)?;
-    if reader.is_only_bytes() {
-        resolution::drop_length(&mut out, 0);
+    resolver.resolve_record(data, &mut out).map_err(invalid_record)?;
+    if resolver.reader().is_bare() {
+        drop_length(&mut out, 0);
     }
     Ok(out)
 }
@@ -169,8 +171,8 @@ fn places(written: &Messages, own: &Messages) -> HashMap<Vec<i32>, Vec<i32>> {
     let (mut by_full_name, mut by_simple_name) = (HashMap::new(), HashMap::new());
     for (path, name) in &own.names {
         by_full_name.insert(name.as_str(), path);
-        by_simple_name.entry(avro::names::simple(name)).and_modify(|only| *only = None).or_insert(Some(path));
+        by_simple_name.entry(simple(name)).and_modify(|only| *only = None).or_insert(Some(path));
     }
-    let place = |name: &str| by_full_name.get(name).copied().or_else(|| *by_simple_name.get(avro::names::simple(name))?);
+    let place = |name: &str| by_full_name.get(name).copied().or_else(|| *by_simple_name.get(simple(name))?);
     written.names.iter().filter_map(|(path, name)| Some((path.clone(), place(name)?.clone()))).collect()
 }

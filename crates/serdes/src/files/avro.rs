@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 
+use ottla_schema::avro::outline;
+use ottla_schema::avro::types::simple;
+
 use super::folders::{Folders, Reach};
-use super::format::uncommented;
-use crate::avro::names::{self, Names};
 
 /// The files of the folders, which are read when a name is first missing.
 #[derive(Default)]
@@ -45,7 +46,7 @@ impl AvroFiles {
         let mut files: Vec<&AvroFile> = self.definers.get(wanted).into_iter().flatten().map(|index| &self.files[*index]).collect();
         let rank = |file: &AvroFile| {
             let stem = file.path.file_stem().unwrap_or_default();
-            let is_named_so = stem.eq_ignore_ascii_case(wanted) || stem.eq_ignore_ascii_case(names::simple(wanted));
+            let is_named_so = stem.eq_ignore_ascii_case(wanted) || stem.eq_ignore_ascii_case(simple(wanted));
             (opened.get(&file.name) == Some(&file.path), !file.is_in_subfolder, file.name == wanted, is_named_so)
         };
         let best = files.iter().map(|file| rank(file)).max();
@@ -58,7 +59,7 @@ impl AvroFiles {
                 let advice = if first.is_in_subfolder {
                     "name the folder of the right one as an include folder".to_owned()
                 } else {
-                    format!("call only the right file {}.avsc", names::simple(wanted))
+                    format!("call only the right file {}.avsc", simple(wanted))
                 };
                 Err(format!("which both {} and {} define; {advice}", first.path.display(), second.path.display()))
             }
@@ -68,7 +69,7 @@ impl AvroFiles {
     fn search(&mut self, folders: &Folders, reach: Reach) -> Result<(), String> {
         *self = AvroFiles { searched: Some(reach), ..AvroFiles::default() };
         folders.search("avsc", reach, |path, text, found_in, text_hash| {
-            let defined = Names::of(&uncommented(text)).defined;
+            let defined = outline(text).defined;
             let Some(name) = defined.first().cloned() else { return };
             let index = self.files.len();
             self.files.push(AvroFile { path, name, is_in_subfolder: found_in == Reach::Subfolders, text_hash });

@@ -1,6 +1,5 @@
 //! Tells from a file's name and text which format its schema has, or that it holds none.
 
-use std::borrow::Cow;
 use std::path::Path;
 
 use ottla_schema::{SchemaType, avro};
@@ -33,12 +32,6 @@ pub(super) enum Format {
 pub(super) fn first_value(text: &str) -> Option<Value> {
     let read = |text: &str| serde_json::Deserializer::from_str(text).into_iter::<Value>().next()?.ok();
     read(text).or_else(|| read(&avro::without_comments(text)?))
-}
-
-/// Returns the text of an Avro schema as standard JSON.
-pub(super) fn uncommented(text: &str) -> Cow<'_, str> {
-    let may_have_comments = text.contains("//") || text.contains("/*");
-    may_have_comments.then(|| avro::without_comments(text)).flatten().map_or(Cow::Borrowed(text), Cow::Owned)
 }
 
 /// Returns whether the value is a request or an answer of the REST API, which has a schema as text.

@@ -4,16 +4,15 @@ use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_schema::avro::outline;
 use ottla_schema::json::links::{self, Link, Links};
 use ottla_schema::{SchemaType, limits, protobuf};
 
 use super::avro::AvroFiles;
 use super::folders::Folders;
-use super::format::uncommented;
 use super::json::{JsonFiles, is_absolute};
 use super::read_import;
 use super::shadowing::{Check, Document};
-use crate::avro::names::Names;
 use crate::entities::References;
 use crate::error::{Result, SerdesError, excerpt, invalid_schema};
 use crate::local::{Import, Need};
@@ -68,7 +67,7 @@ impl Loader {
     pub(super) fn new(schema_type: SchemaType, folders: Folders, registered: &References) -> Loader {
         let mut provided: HashSet<String> = registered.dependencies.iter().map(|dependency| dependency.name.clone()).collect();
         if schema_type == SchemaType::Avro {
-            provided.extend(registered.dependencies.iter().flat_map(|dependency| Names::of(&dependency.text).defined));
+            provided.extend(registered.dependencies.iter().flat_map(|dependency| outline(&dependency.text).defined));
         }
         let (imports, documents, positions, files, subjects, avro_files, json_files) = Default::default();
         Loader {
@@ -115,7 +114,7 @@ impl Loader {
             ..Links::default()
         };
         let links = match self.schema_type {
-            SchemaType::Avro => Ok(of_names(Names::of(&uncommented(&import.text)).foreign)),
+            SchemaType::Avro => Ok(of_names(outline(&import.text).foreign)),
             SchemaType::Json => Links::of(&import.text),
             SchemaType::Protobuf => protobuf::imports(&import.text).map(of_names),
         };

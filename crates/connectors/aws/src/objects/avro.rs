@@ -10,7 +10,7 @@ use flate2::{Compression, Crc};
 use md5::{Digest, Md5};
 use ottla_connect_api::{ConnectError, Result, Value};
 use ottla_data::registry::AvroWriter;
-use ottla_schema::avro::varint::write_long;
+use ottla_schema::avro::binary::{write_bytes, write_long};
 
 use super::store::Content;
 
@@ -31,12 +31,11 @@ pub(super) fn write_record(writer: &AvroWriter, value: &Value, out: &mut Vec<u8>
 /// Returns the file for the records of an open object, and the length of its header.
 pub(super) fn container(writer: &AvroWriter, codec: &'static str, records: Content) -> (Content, usize) {
     let mut header = b"Obj\x01".to_vec();
-    write_long(2, &mut header);
+    write_long(&mut header, 2);
     for text in ["avro.schema", writer.text(), "avro.codec", codec] {
-        write_long(text.len() as i64, &mut header);
-        header.extend_from_slice(text.as_bytes());
+        write_bytes(&mut header, text.as_bytes());
     }
-    write_long(0, &mut header);
+    write_long(&mut header, 0);
     let length = header.len() + MARKER_BYTES;
     let blocks = Blocks { records: BufReader::new(records), codec, marker: None, ready: Cursor::default() };
     (Box::new(Cursor::new(header).chain(blocks)), length)
@@ -68,9 +67,8 @@ impl Blocks {
         }
         let Some(marker) = self.marker.filter(|_| count > 0) else { return Ok(out) };
         let data = compressed(self.codec, data)?;
-        write_long(count, &mut out);
-        write_long(data.len() as i64, &mut out);
-        out.extend(data);
+        write_long(&mut out, count);
+        write_bytes(&mut out, &data);
         out.extend(marker);
         Ok(out)
     }

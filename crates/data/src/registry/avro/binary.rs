@@ -1,30 +1,26 @@
 //! Converts between Connect's values and Avro's binary encoding.
 
-use bytes::Buf;
-use ottla_schema::avro::varint::{read_long, write_long};
+use ottla_schema::avro::Fault;
+use ottla_schema::avro::binary::{Input, end_block, write_bytes, write_long};
+use ottla_schema::limits;
 
 use super::ANYTHING_FIELDS;
 use super::types::{self, Node, Shape};
 use crate::registry::model::{
-    Budget, Plan, Registered, aligned, deeper, from_bytes, from_integer, map_of, misfit, to_bytes, to_integer, to_real, union_member,
+    Plan, Registered, aligned, deeper, from_bytes, from_integer, map_of, misfit, to_bytes, to_integer, to_real, union_member,
 };
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
 
 pub(super) fn plan(schema: &Registered<'_>, options: Options) -> Result<Box<dyn Plan>> {
-    let text = schema.parsed.formatted("resolved").map_err(ConnectError::data)?;
-    Ok(Box::new(AvroPlan { root: types::read(&text, options)?, options }))
+    let types = types::of(schema.parsed)?;
+    Ok(Box::new(AvroPlan { root: types::read(types, options)?, is_bare: types.is_bare(), options }))
 }
 
 struct AvroPlan {
     root: Option<Node>,
+    is_bare: bool,
     options: Options,
-}
-
-/// Returns whether a record is nothing but bytes, which the registry's clients write without their
-/// length.
-fn is_bare(root: &Node) -> bool {
-    matches!(root.shape, Shape::Primitive) && root.schema.ty == Type::Bytes
 }
 
 impl Plan for AvroPlan {
@@ -33,100 +29,79 @@ impl Plan for AvroPlan {
     }
 
     fn read(&self, bytes: Bytes) -> Result<Data> {
-        let mut input = Input { budget: Budget::of_record(bytes.len()), bytes };
+        let mut reader = Reader::new(&bytes);
         let data = match &self.root {
-            Some(root) if is_bare(root) => return Ok(Data::new(root.schema.clone(), from_bytes(input.bytes, &root.schema)?)),
-            Some(root) => Data::new(root.schema.clone(), input.value(root)?),
-            None => Data::schemaless(input.anything(0)?),
+            Some(root) if self.is_bare => return Ok(Data::new(root.schema.clone(), from_bytes(bytes, &root.schema)?)),
+            Some(root) => Data::new(root.schema.clone(), reader.value(root)?),
+            None => Data::schemaless(reader.anything(0)?),
         };
-        match input.bytes.len() {
-            left @ 1.. if self.options.refuses_leftovers => {
-                Err(ConnectError::data(format!("{left} bytes follow the value; another schema may have written it")))
-            }
-            _ => Ok(data),
+        if self.options.refuses_leftovers {
+            reader.input.finish().map_err(bad)?;
         }
+        Ok(data)
     }
 
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         match &self.root {
-            Some(root) if is_bare(root) => to_bytes(value, &root.schema).map(|bytes| out.extend_from_slice(&bytes)),
+            Some(root) if self.is_bare => to_bytes(value, &root.schema).map(|bytes| out.extend_from_slice(&bytes)),
             Some(root) => write(root, value, self.options, out),
             None => write_anything(value, 0, out),
         }
     }
 }
 
-struct Input {
-    bytes: Bytes,
-    budget: Budget,
+pub(super) struct Reader<'a> {
+    /// Values of bytes share the memory of their record.
+    record: &'a Bytes,
+    input: Input<'a>,
 }
 
-fn damaged() -> ConnectError {
-    ConnectError::data("the bytes do not fit the schema")
+fn bad(fault: Fault) -> ConnectError {
+    ConnectError::data(fault)
 }
 
-impl Input {
-    fn long(&mut self) -> Result<i64> {
-        let mut rest = &self.bytes[..];
-        let number = read_long(&mut rest).ok_or_else(damaged)?;
-        self.bytes.advance(self.bytes.len() - rest.len());
-        Ok(number)
-    }
-
-    fn size(&mut self) -> Result<usize> {
-        self.long()?.try_into().map_err(|_| damaged())
-    }
-
-    fn take(&mut self, size: usize) -> Result<Bytes> {
-        if size <= self.bytes.len() { Ok(self.bytes.split_to(size)) } else { Err(damaged()) }
+impl<'a> Reader<'a> {
+    pub(super) fn new(record: &'a Bytes) -> Reader<'a> {
+        Reader { record, input: Input::new(record, limits::avro_values(record.len())) }
     }
 
     fn primitive(&mut self, schema: &Schema) -> Result<Value> {
         match schema.ty {
-            Type::Boolean => Ok(Value::Boolean(self.bytes.try_get_u8().map_err(|_| damaged())? != 0)),
-            Type::Float32 => self.bytes.try_get_f32_le().map(Value::Float32).map_err(|_| damaged()),
-            Type::Float64 => self.bytes.try_get_f64_le().map(Value::Float64).map_err(|_| damaged()),
-            Type::String => {
-                let bytes = self.size().and_then(|size| self.take(size))?;
-                str::from_utf8(&bytes).map(Value::from).map_err(|_| ConnectError::data("a string is not UTF-8"))
-            }
-            Type::Bytes => from_bytes(self.size().and_then(|size| self.take(size))?, schema),
-            _ => from_integer(self.long()?, schema),
+            Type::Boolean => self.input.boolean().map(Value::Boolean).map_err(bad),
+            Type::Float32 => self.input.float().map(Value::Float32).map_err(bad),
+            Type::Float64 => self.input.double().map(Value::Float64).map_err(bad),
+            Type::String => self.input.string().map(Value::from).map_err(bad),
+            Type::Bytes => from_bytes(self.record.slice_ref(self.input.bytes().map_err(bad)?), schema),
+            _ => from_integer(self.input.long().map_err(bad)?, schema),
         }
     }
 
-    fn blocks<T>(&mut self, mut item: impl FnMut(&mut Input) -> Result<T>) -> Result<Vec<T>> {
+    fn blocks<T>(&mut self, mut item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         let mut items = Vec::new();
-        loop {
-            let count = self.long()?;
-            match count {
-                0 => return Ok(items),
-                // The block's size follows a negative count.
-                ..0 => drop(self.long()?),
-                _ => {}
-            }
-            for _ in 0..count.unsigned_abs() {
+        while let count @ 1.. = self.input.block().map_err(bad)? {
+            for _ in 0..count {
                 items.push(item(self)?);
             }
         }
+        Ok(items)
     }
 
-    fn value(&mut self, node: &Node) -> Result<Value> {
-        self.budget.spend(1)?;
+    pub(super) fn value(&mut self, node: &Node) -> Result<Value> {
         match &node.shape {
             Shape::Primitive | Shape::FineTime => self.primitive(&node.schema),
-            Shape::Fixed(size) => from_bytes(self.take(*size)?, &node.schema),
+            Shape::Fixed(size) => from_bytes(self.record.slice_ref(self.input.fixed(*size).map_err(bad)?), &node.schema),
             Shape::Enum(symbols) => {
-                let symbol = symbols.get(self.size()?).ok_or_else(damaged)?;
-                self.budget.spend(symbol.len() / 64).map(|()| symbol.as_str().into())
+                let symbol = &symbols[self.input.symbol(symbols.len()).map_err(bad)?];
+                self.input.spend(symbol.len() / 64).map(|()| symbol.as_str().into()).map_err(bad)
             }
-            Shape::Array(items) => self.blocks(|input| input.value(items)).map(Value::Array),
+            Shape::Array(items) => self.blocks(|reader| reader.value(items)).map(Value::Array),
             Shape::Map(values) => {
                 let key = Schema::new(Type::String);
-                self.blocks(|input| Ok((input.primitive(&key)?, input.value(values)?))).map(map_of)
+                self.blocks(|reader| Ok((reader.primitive(&key)?, reader.value(values)?))).map(map_of)
             }
-            Shape::Entries(entry) => self.blocks(|input| Ok((input.value(&entry[0])?, input.value(&entry[1])?))).map(map_of),
+            Shape::Entries(entry) => self.blocks(|reader| Ok((reader.value(&entry[0])?, reader.value(&entry[1])?))).map(map_of),
             Shape::Record(fields) => {
+                self.input.spend(fields.len()).map_err(bad)?;
                 let mut values = Vec::with_capacity(fields.len());
                 for (name, (field, _)) in fields {
                     values.push(self.value(field).map_err(|error| error.context(name))?);
@@ -134,12 +109,12 @@ impl Input {
                 Ok(Struct::new(node.schema.clone(), values).into())
             }
             Shape::Nullable(branches) => {
-                branches.get(self.size()?).ok_or_else(damaged)?.as_ref().map_or(Ok(Value::Null), |it| self.value(it))
+                branches[self.input.branch(branches.len()).map_err(bad)?].as_ref().map_or(Ok(Value::Null), |it| self.value(it))
             }
             Shape::Union(branches) => {
-                let index = self.size()?;
-                let Some(branch) = branches.get(index).ok_or_else(damaged)? else { return Ok(Value::Null) };
-                self.budget.spend(branches.len())?;
+                let index = self.input.branch(branches.len()).map_err(bad)?;
+                let Some(branch) = &branches[index] else { return Ok(Value::Null) };
+                self.input.spend(branches.len()).map_err(bad)?;
                 let mut values = vec![Value::Null; branches[..index].iter().flatten().count()];
                 values.push(self.value(branch)?);
                 Ok(Struct::new(node.schema.clone(), values).into())
@@ -150,12 +125,12 @@ impl Input {
     fn anything(&mut self, depth: usize) -> Result<Value> {
         let (depth, mut found) = (deeper(depth)?, Value::Null);
         for field in ANYTHING_FIELDS {
-            if self.long()? == 0 {
+            if self.input.branch(2).map_err(bad)? == 0 {
                 continue;
             }
             found = match field {
-                "array" => Value::Array(self.blocks(|input| input.anything(depth))?),
-                "map" => map_of(self.blocks(|input| Ok((input.anything(depth)?, input.anything(depth)?)))?),
+                "array" => Value::Array(self.blocks(|reader| reader.anything(depth))?),
+                "map" => map_of(self.blocks(|reader| Ok((reader.anything(depth)?, reader.anything(depth)?)))?),
                 "boolean" => self.primitive(&Schema::new(Type::Boolean))?,
                 "bytes" => self.primitive(&Schema::new(Type::Bytes))?,
                 "double" => self.primitive(&Schema::new(Type::Float64))?,
@@ -169,29 +144,22 @@ impl Input {
     }
 }
 
-fn write_sized(bytes: &[u8], out: &mut Vec<u8>) {
-    write_long(bytes.len() as i64, out);
-    out.extend_from_slice(bytes);
-}
-
 fn write_block<T>(items: &[T], out: &mut Vec<u8>, mut write: impl FnMut(&T, &mut Vec<u8>) -> Result<()>) -> Result<()> {
-    if !items.is_empty() {
-        write_long(items.len() as i64, out);
-        items.iter().try_for_each(|item| write(item, out))?;
-    }
-    out.push(0);
+    write_long(out, items.len() as i64);
+    items.iter().try_for_each(|item| write(item, out))?;
+    end_block(out, items.len());
     Ok(())
 }
 
 fn write_primitive(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<()> {
     match (&schema.ty, value) {
         (Type::Boolean, Value::Boolean(value)) => out.push((*value).into()),
-        (Type::String, Value::String(text)) => write_sized(text.as_bytes(), out),
+        (Type::String, Value::String(text)) => write_bytes(out, text.as_bytes()),
         (Type::Boolean | Type::String, _) => return Err(misfit(value, schema)),
         (Type::Float32, _) => out.extend((to_real(value, schema)? as f32).to_le_bytes()),
         (Type::Float64, _) => out.extend(to_real(value, schema)?.to_le_bytes()),
-        (Type::Bytes, _) => write_sized(&to_bytes(value, schema)?, out),
-        _ => write_long(to_integer(value, schema)?, out),
+        (Type::Bytes, _) => write_bytes(out, &to_bytes(value, schema)?),
+        _ => write_long(out, to_integer(value, schema)?),
     }
     Ok(())
 }
@@ -212,11 +180,11 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
             Ok(())
         }
         (Shape::Enum(symbols), Value::String(text)) => {
-            symbols.iter().position(|symbol| symbol == text).map(|index| write_long(index as i64, out)).ok_or_else(unfit)
+            symbols.iter().position(|symbol| symbol == text).map(|index| write_long(out, index as i64)).ok_or_else(unfit)
         }
         (Shape::Array(items), Value::Array(values)) => write_block(values, out, |value, out| write(items, value, options, out)),
         (Shape::Map(values), Value::Map(entries)) => write_block(entries, out, |(key, value), out| {
-            write_sized(key.as_str().ok_or_else(unfit)?.as_bytes(), out);
+            write_bytes(out, key.as_str().ok_or_else(unfit)?.as_bytes());
             write(values, value, options, out)
         }),
         (Shape::Entries(entry), Value::Map(entries)) => write_block(entries, out, |(key, value), out| {
@@ -251,7 +219,7 @@ fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: 
     let mut typed = branches.iter().enumerate().filter_map(|(index, branch)| Some((index, branch.as_ref()?)));
     if value.is_null() {
         let index = branches.iter().position(Option::is_none).ok_or_else(|| misfit(value, &node.schema))?;
-        write_long(index as i64, out);
+        write_long(out, index as i64);
         return Ok(());
     }
     // A member's name may lack its namespace, so `U` can be `a.U` in one union and `b.U` in another.
@@ -262,7 +230,7 @@ fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: 
     let (start, mut failure) = (out.len(), None);
     let chosen = named.or_else(|| typed.clone().find(same_name));
     for (index, branch) in chosen.into_iter().chain(typed.by_ref().filter(|_| chosen.is_none())) {
-        write_long(index as i64, out);
+        write_long(out, index as i64);
         match write(branch, value, options, out) {
             Ok(()) => return Ok(()),
             Err(error) => failure = failure.or(Some(error)),
@@ -288,7 +256,7 @@ pub(super) fn write_anything(value: &Value, depth: usize, out: &mut Vec<u8>) -> 
         _ => return Err(ConnectError::data("a struct, a decimal or a time needs a schema")),
     };
     for field in ANYTHING_FIELDS {
-        write_long((field == own).into(), out);
+        write_long(out, (field == own).into());
         match value {
             _ if field != own => {}
             Value::Array(items) => write_block(items, out, |item, out| write_anything(item, depth, out))?,

@@ -1,4 +1,5 @@
-//! Avro. `text` makes a schema from Connect's, `types` reads one, and `binary` converts the records.
+//! Avro. `text` makes a schema from Connect's, `types` maps one back, and `binary` converts
+//! records.
 //!
 //! Source: `AvroData`, for the names and properties that others expect in a schema.
 

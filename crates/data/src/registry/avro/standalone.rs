@@ -1,9 +1,11 @@
 //! Avro for files, which hold their schema themselves and need no registry.
 
+use ottla_schema::{SchemaType, Strictness};
+
 use super::types::{self, Node};
 use super::{binary, text};
 use crate::registry::options::Options;
-use crate::{Result, Schema, Value};
+use crate::{ConnectError, Result, Schema, Value};
 
 /// Writes the values of one schema in Avro's binary encoding. A null stays null.
 pub struct AvroWriter {
@@ -17,7 +19,8 @@ impl AvroWriter {
     pub fn new(schema: Option<&Schema>, is_enhanced: bool, keeps_meta_data: bool) -> Result<AvroWriter> {
         let options = Options { keeps_nulls: true, is_enhanced, drops_meta_data: !keeps_meta_data, ..Options::default() };
         let text = text::text(schema, options)?;
-        Ok(AvroWriter { root: types::read(&text, options)?, text, options })
+        let parsed = ottla_schema::parse(SchemaType::Avro, &text, &[], Strictness::Stored).map_err(ConnectError::failed)?;
+        Ok(AvroWriter { root: types::read(types::of(&*parsed)?, options)?, text, options })
     }
 
     /// Returns the Avro schema.

@@ -1,16 +1,18 @@
-//! Reads an Avro schema into types that each know their schema in Connect.
+//! Maps the types of an Avro schema to nodes that each know their schema in Connect.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use indexmap::IndexMap;
-use serde_json::Value as Json;
+use ottla_schema::avro::types::{Id, Kind, Node as AvroType, Record, Types};
+use ottla_schema::avro::{Json, types_of, write_default};
 
+use super::binary::Reader;
 use super::{
     ANYTHING, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC, UNION,
 };
-use crate::registry::model::{Budget, deeper, from_bytes, from_integer};
+use crate::registry::model::{Budget, deeper};
 use crate::registry::options::Options;
-use crate::{Bytes, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value};
+use crate::{Bytes, ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
 
 #[derive(Clone)]
 pub(super) struct Node {
@@ -38,93 +40,67 @@ pub(super) enum Shape {
     Union(Vec<Option<Node>>),
 }
 
-/// Reads a text that has all its types in it. `None` stands for values without a schema.
-pub(super) fn read(text: &str, options: Options) -> Result<Option<Node>> {
-    let json: Json = serde_json::from_str(text).map_err(ConnectError::data)?;
-    if full_name(&json, "").as_deref() == Some(ANYTHING) {
+pub(super) fn of(schema: &dyn ottla_schema::Schema) -> Result<&Types> {
+    types_of(schema).map(|types| &**types).ok_or_else(|| ConnectError::data("it is not an Avro schema"))
+}
+
+/// Returns the top node. `None` stands for values without a schema.
+pub(super) fn read(types: &Types, options: Options) -> Result<Option<Node>> {
+    if types[types.root].full_name() == ANYTHING {
         return Ok(None);
     }
-    let mut reader = Reader { options, named: HashMap::new(), open: Vec::new(), budget: Budget::of_schema() };
-    reader.node(&json, "", 0).map(Some)
+    Mapper { types, options, open: Vec::new(), budget: Budget::of_schema() }.node(types.root, 0).map(Some)
 }
 
-fn full_name(json: &Json, around: &str) -> Option<String> {
-    json["name"].as_str().map(|name| qualified(name, json["namespace"].as_str().unwrap_or(around)))
-}
-
-fn qualified(name: &str, namespace: &str) -> String {
-    if name.contains('.') || namespace.is_empty() { name.to_owned() } else { format!("{namespace}.{name}") }
-}
-
-fn list(json: &Json) -> &[Json] {
-    json.as_array().map_or(&[], Vec::as_slice)
-}
-
-struct Reader<'a> {
+struct Mapper<'a> {
+    types: &'a Types,
     options: Options,
-    named: HashMap<String, &'a Json>,
-    /// The records around the type that is being read.
-    open: Vec<String>,
+    /// The records around the type that is being mapped.
+    open: Vec<Id>,
     budget: Budget,
 }
 
-impl<'a> Reader<'a> {
-    /// Follows a reference. It returns the definition, and its full name if it has one.
-    fn resolve(&mut self, json: &'a Json, namespace: &str) -> (&'a Json, Option<String>) {
-        let Some(word) = json.as_str() else {
-            let name = full_name(json, namespace).filter(|_| matches!(json["type"].as_str(), Some("record" | "error" | "enum" | "fixed")));
-            self.named.extend(name.clone().map(|name| (name, json)));
-            return (json, name);
-        };
-        let found = [qualified(word, namespace), word.to_owned()].into_iter().find_map(|name| Some((*self.named.get(&name)?, Some(name))));
-        found.unwrap_or((json, None))
-    }
-
-    fn node(&mut self, json: &'a Json, namespace: &str, depth: usize) -> Result<Node> {
-        let depth = deeper(depth)?;
-        if let Json::Array(branches) = json {
-            return self.union(branches, namespace, depth);
-        }
-        let (json, name) = self.resolve(json, namespace);
-        let (mut schema, shape) = match (json.as_str().or(json["type"].as_str()).unwrap_or(""), &name) {
-            ("array", _) => self.array(&json["items"], namespace, depth)?,
-            ("map", _) => {
-                let values = self.node(&json["values"], namespace, depth)?;
+impl Mapper<'_> {
+    fn node(&mut self, id: Id, depth: usize) -> Result<Node> {
+        let (depth, types) = (deeper(depth)?, self.types);
+        let avro = &types[id];
+        let (mut schema, shape) = match &avro.kind {
+            Kind::Union(branches) => return self.union(branches, depth),
+            Kind::Array(items) => self.array(*items, depth)?,
+            Kind::Map(values) => {
+                let values = self.node(*values, depth)?;
                 (Schema::new(Type::Map(Schema::shared(Type::String, false), values.schema.clone())), Shape::Map(values.into()))
             }
-            ("record" | "error", Some(name)) => self.record(json, name, depth)?,
-            ("enum", Some(name)) => {
-                let symbols: Vec<String> = list(&json["symbols"]).iter().filter_map(|symbol| Some(symbol.as_str()?.to_owned())).collect();
-                let schema = Schema::new(Type::String).with_parameter(ENUM, name);
+            Kind::Record(record) => self.record(id, record, depth)?,
+            Kind::Enum(enumeration) => {
+                let symbols: Vec<String> = enumeration.symbols.iter().cloned().collect();
+                let schema = Schema::new(Type::String).with_parameter(ENUM, avro.full_name());
                 (
                     symbols.iter().fold(schema, |schema, symbol| schema.with_parameter(format!("{ENUM}.{symbol}"), symbol)),
                     Shape::Enum(symbols),
                 )
             }
-            ("fixed", _) => {
-                let size = json["size"].as_u64().and_then(|size| usize::try_from(size).ok()).unwrap_or(0);
-                (primitive("bytes", json)?.with_parameter(FIXED_SIZE, size.to_string()), Shape::Fixed(size))
-            }
-            ("long", _) if json["logicalType"].as_str().is_some_and(|it| it.ends_with("-micros") || it.ends_with("-nanos")) => {
+            Kind::Fixed(size) => (primitive(avro)?.with_parameter(FIXED_SIZE, size.to_string()), Shape::Fixed(*size)),
+            Kind::Long if avro.text_property("logicalType").is_some_and(|it| it.ends_with("-micros") || it.ends_with("-nanos")) => {
                 (Schema::new(Type::Int64), Shape::FineTime)
             }
-            (word, _) => (primitive(word, json)?, Shape::Primitive),
+            _ => (primitive(avro)?, Shape::Primitive),
         };
-        self.describe(json, name, &mut schema);
+        self.describe(avro, &mut schema);
         let texts = schema.parameters.iter().flat_map(|(key, value)| [key, value]).chain(&schema.doc).chain(&schema.name);
-        self.budget.spend(1 + texts.map(|text| 1 + text.len() / 256).sum::<usize>())?;
+        self.budget.spend(1 + avro.properties.len() / 16 + texts.map(|text| 1 + text.len() / 256).sum::<usize>())?;
         let node = Node { schema: schema.into(), shape };
-        Ok(match default(&node, &json["connect.default"]) {
+        Ok(match self.default(id, &node, avro.property("connect.default"))? {
             Some(default) if !default.is_null() => changed(node, |schema| schema.with_default(default)),
             _ => node,
         })
     }
 
-    fn array(&mut self, items: &'a Json, namespace: &str, depth: usize) -> Result<(Schema, Shape)> {
-        let (definition, name) = self.resolve(items, namespace);
+    fn array(&mut self, items: Id, depth: usize) -> Result<(Schema, Shape)> {
+        let avro = &self.types[items];
         let is_entry =
-            name.is_some_and(|name| name == format!("{NAMESPACE}.MapEntry")) || definition["connect.internal.type"] == "MapEntry";
-        let items = self.node(items, namespace, depth)?;
+            avro.full_name() == format!("{NAMESPACE}.MapEntry") || avro.text_property("connect.internal.type") == Some("MapEntry");
+        let items = self.node(items, depth)?;
         Ok(match &items.shape {
             Shape::Record(fields) if is_entry && fields.keys().eq(["key", "value"]) => {
                 let [key, value] = [0, 1].map(|index| fields[index].0.clone());
@@ -134,45 +110,53 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn record(&mut self, json: &'a Json, name: &str, depth: usize) -> Result<(Schema, Shape)> {
-        if self.open.iter().any(|open| open == name) {
+    fn record(&mut self, id: Id, record: &Record, depth: usize) -> Result<(Schema, Shape)> {
+        let avro = &self.types[id];
+        if self.open.contains(&id) {
+            let name = avro.full_name();
             return Err(ConnectError::data(format!("the record {name} contains itself, and the converter reads no recursive type")));
         }
-        self.open.push(name.to_owned());
-        let (mut fields, mut docs) = (IndexMap::new(), Vec::from_iter(json["doc"].as_str().map(|doc| (RECORD_DOC.to_owned(), doc))));
-        for field in list(&json["fields"]) {
-            let own = field["name"].as_str().unwrap_or("");
-            let node = self.node(&field["type"], name.rsplit_once('.').map_or("", |(namespace, _)| namespace), depth);
-            let mut node = node.map_err(|error| error.context(own))?;
-            let default = field.get("default").and_then(|json| default(&node, json));
+        self.open.push(id);
+        let doc = avro.named.as_ref().and_then(|named| named.doc.as_ref());
+        let (mut fields, mut docs) = (IndexMap::new(), Vec::from_iter(doc.map(|doc| (RECORD_DOC.to_owned(), doc))));
+        for (name, field) in &record.fields {
+            let mut node = self.node(field.id, depth).map_err(|error| error.context(name))?;
+            let default = self.default(field.id, &node, field.default.as_ref())?;
             // As in Confluent's converter, an optional field does not get Avro's default, which
             // would replace its nulls.
             if let Some(default) = default.clone().filter(|_| node.schema.default.is_none() && !node.schema.optional) {
                 node = changed(node, |schema| schema.with_default(default).with_parameter(FIELD_DEFAULT, "true"));
             }
-            docs.extend(field["doc"].as_str().map(|doc| (format!("{FIELD_DOC}{own}"), doc)));
-            self.budget.spend(own.len() / 256 + field["default"].to_string().len() / 16)?;
-            fields.insert(own.to_owned(), (node, default));
+            docs.extend(field.doc.as_ref().map(|doc| (format!("{FIELD_DOC}{name}"), doc)));
+            self.budget.spend(name.len() / 256)?;
+            fields.insert(name.clone(), (node, default));
         }
         self.open.pop();
         let mut schema = Schema::structure(fields.iter().map(|(name, (node, _))| Field::new(name, node.schema.clone())).collect());
         if !self.options.drops_meta_data {
-            schema.parameters.extend(docs.into_iter().map(|(key, doc)| (key, doc.to_owned())));
+            schema.parameters.extend(docs.into_iter().map(|(key, doc)| (key, doc.clone())));
         }
         Ok((schema, Shape::Record(fields)))
     }
 
-    fn union(&mut self, types: &'a [Json], namespace: &str, depth: usize) -> Result<Node> {
+    /// Returns the value of a default, unless it does not fit its type.
+    fn default(&mut self, id: Id, node: &Node, default: Option<&Json<'_>>) -> Result<Option<Value>> {
+        let Some(default) = default else { return Ok(None) };
+        let mut bytes = Vec::new();
+        let (written, cost) = write_default(self.types, id, default, 0, &mut bytes);
+        self.budget.spend(cost)?;
+        Ok(written.ok().and_then(|()| Reader::new(&Bytes::from(bytes)).value(node).ok()))
+    }
+
+    fn union(&mut self, ids: &[Id], depth: usize) -> Result<Node> {
         let (mut branches, mut fields) = (Vec::new(), Vec::<Field>::new());
-        for json in types {
-            let (definition, name) = self.resolve(json, namespace);
-            let word = definition.as_str().or(definition["type"].as_str()).unwrap_or("");
-            if word == "null" {
+        for &id in ids {
+            if matches!(self.types[id].kind, Kind::Null) {
                 branches.push(None);
                 continue;
             }
-            let node = self.node(json, namespace, depth)?;
-            fields.push(Field::new(name.as_deref().unwrap_or(word), node.schema.clone()));
+            let node = self.node(id, depth)?;
+            fields.push(Field::new(self.types[id].full_name(), node.schema.clone()));
             branches.push(Some(node));
         }
         if !self.options.is_enhanced {
@@ -192,24 +176,26 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn describe(&self, json: &Json, name: Option<String>, schema: &mut Schema) {
-        if let Some(version) = json["connect.version"].as_i64() {
+    fn describe(&self, avro: &AvroType, schema: &mut Schema) {
+        if let Some(version) = avro.long_property("connect.version") {
             schema.version = version.try_into().ok();
         }
-        let mut add = |key: &String, value: &Json| {
+        let mut add = |key: &str, value: &Json<'_>| {
             // The schema's own scale counts, because the bytes were written with it.
             if let Some(value) = value.as_str() {
-                schema.parameters.entry(key.clone()).or_insert_with(|| value.to_owned());
+                schema.parameters.entry(key.to_owned()).or_insert_with(|| value.to_owned());
             }
         };
-        let parameters = json["connect.parameters"].as_object().filter(|_| !self.options.drops_meta_data);
-        parameters.into_iter().flatten().for_each(|(key, value)| add(key, value));
-        json.as_object().into_iter().flatten().filter(|(key, _)| key.starts_with("avro")).for_each(|(key, value)| add(key, value));
+        if let Some(Json::Object(parameters)) = avro.property("connect.parameters").filter(|_| !self.options.drops_meta_data) {
+            parameters.iter().for_each(|(key, value)| add(key, value));
+        }
+        avro.properties.iter().filter(|(key, _)| key.starts_with("avro")).for_each(|(key, value)| add(key, value));
         if !self.options.drops_meta_data {
-            schema.doc = json["connect.doc"].as_str().map(str::to_owned);
+            schema.doc = avro.text_property("connect.doc").map(str::to_owned);
         }
         if schema.name.is_none() {
-            schema.name = json["connect.name"].as_str().map(str::to_owned).or(name).filter(|name| !name.starts_with(DEFAULT_NAME));
+            let name = avro.text_property("connect.name").or(avro.named.as_ref().map(|_| avro.full_name()));
+            schema.name = name.filter(|name| !name.starts_with(DEFAULT_NAME)).map(str::to_owned);
         }
     }
 }
@@ -230,53 +216,27 @@ fn changed(node: Node, change: impl FnOnce(Schema) -> Schema) -> Node {
     Node { schema: change(Schema::clone(&node.schema)).into(), ..node }
 }
 
-fn primitive(word: &str, json: &Json) -> Result<Schema> {
-    Ok(match (word, json["logicalType"].as_str().or(json["connect.type"].as_str())) {
-        ("boolean", _) => Schema::new(Type::Boolean),
-        ("int", Some("date")) => Schema::date(),
-        ("int", Some("time-millis")) => Schema::time(),
-        ("int", Some("int8")) => Schema::new(Type::Int8),
-        ("int", Some("int16")) => Schema::new(Type::Int16),
-        ("int", _) => Schema::new(Type::Int32),
-        ("long", Some("timestamp-millis")) => Schema::timestamp(),
-        ("long", _) => Schema::new(Type::Int64),
-        ("float", _) => Schema::new(Type::Float32),
-        ("double", _) => Schema::new(Type::Float64),
-        ("string", _) => Schema::new(Type::String),
-        ("bytes", Some("decimal")) => {
-            let decimal = Schema::decimal(json["scale"].as_i64().unwrap_or(0).try_into().map_err(ConnectError::data)?);
-            match json["precision"].as_i64().filter(|precision| *precision != DEFAULT_PRECISION) {
+fn primitive(avro: &AvroType) -> Result<Schema> {
+    Ok(match (&avro.kind, avro.text_property("logicalType").or(avro.text_property("connect.type"))) {
+        (Kind::Boolean, _) => Schema::new(Type::Boolean),
+        (Kind::Int, Some("date")) => Schema::date(),
+        (Kind::Int, Some("time-millis")) => Schema::time(),
+        (Kind::Int, Some("int8")) => Schema::new(Type::Int8),
+        (Kind::Int, Some("int16")) => Schema::new(Type::Int16),
+        (Kind::Int, _) => Schema::new(Type::Int32),
+        (Kind::Long, Some("timestamp-millis")) => Schema::timestamp(),
+        (Kind::Long, _) => Schema::new(Type::Int64),
+        (Kind::Float, _) => Schema::new(Type::Float32),
+        (Kind::Double, _) => Schema::new(Type::Float64),
+        (Kind::String, _) => Schema::new(Type::String),
+        (Kind::Bytes | Kind::Fixed(_), Some("decimal")) => {
+            let decimal = Schema::decimal(avro.long_property("scale").unwrap_or(0).try_into().map_err(ConnectError::data)?);
+            match avro.long_property("precision").filter(|precision| *precision != DEFAULT_PRECISION) {
                 Some(precision) => decimal.with_parameter(PRECISION, precision.to_string()),
                 None => decimal,
             }
         }
-        ("bytes", _) => Schema::new(Type::Bytes),
-        _ => return Err(ConnectError::data(format!("Connect has no type for {word}"))),
+        (Kind::Bytes | Kind::Fixed(_), _) => Schema::new(Type::Bytes),
+        (kind, _) => return Err(ConnectError::data(format!("Connect has no type for {}", kind.name()))),
     })
-}
-
-/// Returns the value of a default, unless it does not fit its type.
-fn default(node: &Node, json: &Json) -> Option<Value> {
-    let schema = &node.schema;
-    match (&node.shape, &schema.ty) {
-        _ if json.is_null() => schema.optional.then_some(Value::Null),
-        (Shape::Nullable(branches), _) => default(branches.iter().flatten().next()?, json),
-        (Shape::Union(branches), _) => Some(Struct::new(schema.clone(), vec![default(branches.iter().flatten().next()?, json)?]).into()),
-        (Shape::Array(items), _) => json.as_array()?.iter().map(|item| default(items, item)).collect::<Option<_>>().map(Value::Array),
-        (Shape::Map(values), _) => {
-            let entries = json.as_object()?.iter().map(|(key, value)| Some((key.as_str().into(), default(values, value)?)));
-            entries.collect::<Option<_>>().map(Value::Map)
-        }
-        (Shape::Entries(_), _) => json.as_array()?.is_empty().then(|| Value::Map(Vec::new())),
-        (Shape::Record(fields), _) => {
-            let values = fields.iter().map(|(name, (node, own))| json.get(name).map_or_else(|| own.clone(), |json| default(node, json)));
-            Some(Struct::new(schema.clone(), values.collect::<Option<_>>()?).into())
-        }
-        (_, Type::Boolean) => json.as_bool().map(Value::Boolean),
-        (_, Type::Float32) => json.as_f64().map(|number| Value::Float32(number as f32)),
-        (_, Type::Float64) => json.as_f64().map(Value::Float64),
-        (_, Type::String) => json.as_str().map(Value::from),
-        (_, Type::Bytes) => from_bytes(json.as_str()?.chars().map(|byte| u8::try_from(byte).ok()).collect::<Option<Bytes>>()?, schema).ok(),
-        _ => from_integer(json.as_i64()?, schema).ok(),
-    }
 }

@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod records;
+mod resolver;
 mod schemas;
 
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::{doubling, json, record, schema};
-use crate::avro::scalar::{write_bytes, write_long};
+use crate::avro::binary::{write_bytes, write_long};
 use crate::{Codec, CodecOptions};
 
 fn codec(text: &str, plain_json: bool) -> Box<dyn Codec> {

@@ -118,3 +118,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_outline_has_the_names_that_a_text_defines_and_lacks() {
+    let twice = record("In", "{'name':'money','type':'Money'}");
+    let fields = format!("{{'name':'a','type':{twice}}},{{'name':'b','type':{twice}}},{{'name':'c','type':['R','b.Id','Money']}}");
+    let outline = crate::avro::outline(&json(&format!("/* a comment */ {}", record("a.R", &fields))));
+    assert_eq!(outline.defined, ["a.R", "a.In", "a.In"]);
+    assert_eq!(outline.foreign, ["a.Money", "b.Id"]);
+}

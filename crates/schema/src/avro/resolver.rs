@@ -1,0 +1,293 @@
+//! Rewrites a record of a writer's schema as one of a reader's, by "Schema Resolution" in Avro's
+//! specification.
+//!
+//! Invariant: the output is valid for the reader's schema, and time and memory grow only with the
+//! bytes that are there. Nulls, empty records and defaults take no bytes, so they are counted.
+//!
+//! Differs from Java: a decimal is not read with another scale, nor a time in another unit.
+
+use std::mem::discriminant;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::binary::{Input, write_bytes, write_long};
+use super::encode::write_default;
+use super::fault::Fault;
+use super::matching;
+use super::types::{Enum, Field, Id, Kind, Node, Record, Types};
+use super::validate::skip;
+use crate::limits::{AVRO_DEPTH, avro_values};
+use crate::model::CodecError;
+
+/// What becomes of a field that only the writer has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Surplus {
+    Drop,
+    Refuse,
+}
+
+pub struct Resolver {
+    writer: Arc<Types>,
+    reader: Arc<Types>,
+    surplus: Surplus,
+    /// One entry for each of the types.
+    written_units: Vec<Option<Unit>>,
+    read_units: Vec<Option<Unit>>,
+}
+
+impl Resolver {
+    pub fn new(writer: &Arc<Types>, reader: &Arc<Types>, surplus: Surplus) -> Resolver {
+        let [written_units, read_units] = [writer, reader].map(|types| types.nodes.iter().map(Unit::of).collect::<Vec<_>>());
+        Resolver { writer: Arc::clone(writer), reader: Arc::clone(reader), surplus, written_units, read_units }
+    }
+
+    pub fn reader(&self) -> &Types {
+        &self.reader
+    }
+
+    /// Appends the rewritten value to `out`. Bytes at the top have their length in both.
+    pub fn resolve(&self, value: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
+        let mut pass = Pass { resolver: self, input: Input::new(value, avro_values(value.len())), out };
+        let result = pass.value(self.writer.root, self.reader.root, 0).and_then(|()| pass.input.finish());
+        result.map_err(|fault| if fault.has_place() { fault.placed(&self.writer) } else { CodecError(fault.to_string()) })
+    }
+
+    /// As [`resolve`](Self::resolve), for a whole record, which may be [bare](Types::is_bare).
+    pub fn resolve_record(&self, data: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
+        if !self.writer.is_bare() {
+            return self.resolve(data, out);
+        }
+        let mut value = Vec::new();
+        write_bytes(&mut value, data);
+        self.resolve(&value, out)
+    }
+
+    /// Returns whether the writer can have written a record, even if the reader cannot read it.
+    pub fn fits_writer(&self, data: &[u8]) -> bool {
+        let mut input = Input::new(data, avro_values(data.len()));
+        self.writer.is_bare() || skip(&self.writer, self.writer.root, 0, &mut input).and_then(|()| input.finish()).is_ok()
+    }
+
+    /// Returns whether the schemas differ only in what no record shows, such as docs and defaults.
+    pub fn changes_nothing(&self) -> bool {
+        let is_alike = |(ours, theirs): (&Node, &Node)| match (&ours.kind, &theirs.kind) {
+            _ if ours.full_name() != theirs.full_name() => false,
+            (Kind::Record(a), Kind::Record(b)) => {
+                a.fields.keys().eq(b.fields.keys()) && a.fields.values().zip(b.fields.values()).all(|(a, b)| a.id == b.id)
+            }
+            (Kind::Enum(a), Kind::Enum(b)) => a.symbols.iter().eq(&b.symbols),
+            (Kind::Union(a), Kind::Union(b)) => a == b,
+            (Kind::Array(a), Kind::Array(b)) | (Kind::Map(a), Kind::Map(b)) | (Kind::Fixed(a), Kind::Fixed(b)) => a == b,
+            (a, b) => discriminant(a) == discriminant(b),
+        };
+        let (reader, writer) = (&self.reader, &self.writer);
+        reader.root == writer.root && self.read_units == self.written_units && reader.nodes.iter().zip(&writer.nodes).all(is_alike)
+    }
+
+    /// Checks that a reader's type, which is no union, gives a writer's values their meaning.
+    fn check(&self, written: Id, read: Id) -> Result<(), Fault> {
+        let (theirs, ours) = (&self.writer[written], &self.reader[read]);
+        Err(Fault::new(match (self.written_units[written], self.read_units[read]) {
+            _ if matching::closeness(ours, theirs).is_none() => format!("{} cannot be read as {}", theirs.full_name(), ours.full_name()),
+            (Some(Unit::Scale(a)), Some(Unit::Scale(b))) if a != b => {
+                format!("a decimal with the scale {a} cannot be read with the scale {b}")
+            }
+            (Some(Unit::Time(a)), Some(Unit::Time(b))) if a != b => format!("a time in {a} cannot be read in {b}"),
+            _ => return Ok(()),
+        }))
+    }
+}
+
+/// What the number of a logical type counts. Read in another unit, it would be another value.
+#[derive(Clone, Copy, PartialEq)]
+enum Unit {
+    Scale(i64),
+    Time(&'static str),
+}
+
+impl Unit {
+    /// A logical type that Avro ignores, such as a decimal without precision, still has a unit.
+    fn of(node: &Node) -> Option<Unit> {
+        Some(match node.text_property("logicalType")?.trim_start_matches("local-") {
+            "decimal" if matches!(node.kind, Kind::Bytes | Kind::Fixed(_)) => Unit::Scale(node.long_property("scale").unwrap_or(0)),
+            _ if !matches!(node.kind, Kind::Int | Kind::Long) => return None,
+            "date" => Unit::Time("days"),
+            "time-millis" | "timestamp-millis" => Unit::Time("milliseconds"),
+            "time-micros" | "timestamp-micros" => Unit::Time("microseconds"),
+            "timestamp-nanos" => Unit::Time("nanoseconds"),
+            _ => return None,
+        })
+    }
+}
+
+/// The rewriting of one record.
+struct Pass<'a> {
+    resolver: &'a Resolver,
+    input: Input<'a>,
+    out: &'a mut Vec<u8>,
+}
+
+/// A field of the reader.
+struct Part {
+    /// The position of the writer's field, or [`NO_SOURCE`].
+    source: usize,
+    position: usize,
+    /// Where its value lies in the output.
+    span: Range<usize>,
+}
+
+const NO_SOURCE: usize = usize::MAX;
+
+impl Pass<'_> {
+    fn value(&mut self, written: Id, read: Id, depth: usize) -> Result<(), Fault> {
+        if depth >= AVRO_DEPTH {
+            return Err(Fault::too_deep());
+        }
+        let resolver = self.resolver;
+        let theirs = &resolver.writer[written];
+        if let Kind::Union(branches) = &theirs.kind {
+            let position = self.input.branch(branches.len())?;
+            return self.value(branches[position], read, depth + 1);
+        }
+        let ours = &resolver.reader[self.target(written, read)?];
+        match (&theirs.kind, &ours.kind) {
+            (Kind::Record(theirs), Kind::Record(ours)) => self.record(theirs, ours, depth + 1),
+            (Kind::Array(written), Kind::Array(read)) => self.blocks(false, *written, *read, depth + 1),
+            (Kind::Map(written), Kind::Map(read)) => self.blocks(true, *written, *read, depth + 1),
+            (Kind::Enum(written), Kind::Enum(read)) => self.symbol(written, read, ours.full_name()),
+            (written, read) => self.scalar(written, read),
+        }
+    }
+
+    /// Returns the reader's type for a value. For a union's branch, it writes the position.
+    fn target(&mut self, written: Id, mut read: Id) -> Result<Id, Fault> {
+        let (reader, theirs) = (&*self.resolver.reader, &self.resolver.writer[written]);
+        // A stranger's names can be long, and each value has its own compared.
+        self.input.spend(theirs.named.as_ref().map_or(0, |named| named.name.0.len() / 256))?;
+        if let Kind::Union(branches) = &reader[read].kind {
+            let position = matching::branch(reader, branches, 0..branches.len(), theirs);
+            let position = position.ok_or_else(|| Fault::new(format!("the reader's union has no branch for {}", theirs.full_name())))?;
+            write_long(self.out, position as i64);
+            read = branches[position];
+        }
+        self.resolver.check(written, read).map(|()| read)
+    }
+
+    fn scalar(&mut self, written: &Kind, read: &Kind) -> Result<(), Fault> {
+        match (written, read) {
+            (Kind::Boolean, _) => self.out.push(self.input.boolean()?.into()),
+            (Kind::Int | Kind::Long, _) => {
+                let number = if matches!(written, Kind::Int) { self.input.int()?.into() } else { self.input.long()? };
+                match read {
+                    Kind::Float => self.out.extend((number as f32).to_le_bytes()),
+                    Kind::Double => self.out.extend((number as f64).to_le_bytes()),
+                    _ => write_long(self.out, number),
+                }
+            }
+            (Kind::Float, Kind::Double) => self.out.extend(f64::from(self.input.float()?).to_le_bytes()),
+            (Kind::Float, _) => self.out.extend(self.input.float()?.to_le_bytes()),
+            (Kind::Double, _) => self.out.extend(self.input.double()?.to_le_bytes()),
+            (Kind::Fixed(size), _) => self.out.extend_from_slice(self.input.fixed(*size)?),
+            (_, Kind::String) => write_bytes(self.out, self.input.string_bytes()?),
+            (_, Kind::Bytes) => write_bytes(self.out, self.input.bytes()?),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn symbol(&mut self, written: &Enum, read: &Enum, name: &str) -> Result<(), Fault> {
+        let symbol = &written.symbols[self.input.symbol(written.symbols.len())?];
+        self.input.spend(symbol.len() / 256)?;
+        let position = read.symbols.get_index_of(symbol).or_else(|| read.symbols.get_index_of(read.default.as_ref()?));
+        let position = position.ok_or_else(|| Fault::new(format!("{name} has no symbol {symbol}, and no default")))?;
+        write_long(self.out, position as i64);
+        Ok(())
+    }
+
+    /// Rewrites an array or a map.
+    fn blocks(&mut self, has_keys: bool, written: Id, read: Id, depth: usize) -> Result<(), Fault> {
+        while let count @ 1.. = self.input.block()? {
+            write_long(self.out, count as i64);
+            for _ in 0..count {
+                if has_keys {
+                    write_bytes(self.out, self.input.string_bytes()?);
+                }
+                self.value(written, read, depth)?;
+            }
+        }
+        write_long(self.out, 0);
+        Ok(())
+    }
+
+    /// Writes the fields in the writer's order and then the defaults, and reorders them at the end.
+    fn record(&mut self, theirs: &Record, ours: &Record, depth: usize) -> Result<(), Fault> {
+        self.input.spend(theirs.fields.len().max(ours.fields.len()))?;
+        let (start, mut parts) = (self.out.len(), parts(theirs, ours)?);
+        let mut waiting = parts.iter_mut().peekable();
+        for (source, (name, field)) in theirs.fields.iter().enumerate() {
+            if waiting.peek().is_none_or(|part| part.source != source) {
+                self.surplus(field.id, depth).map_err(|fault| fault.in_field(name))?;
+            }
+            // Through an alias, several of the reader's fields can have one source.
+            let before = self.input.rest();
+            while let Some(part) = waiting.next_if(|part| part.source == source) {
+                self.input.rewind(before)?;
+                part.span.start = self.out.len();
+                self.value(field.id, ours.fields[part.position].id, depth).map_err(|fault| fault.in_field(name))?;
+                part.span.end = self.out.len();
+            }
+        }
+        for part in waiting {
+            let (name, field) = ours.fields.get_index(part.position).expect("each part is a field");
+            part.span = self.default(field, depth).map_err(|fault| fault.in_field(name))?;
+        }
+        self.reorder(start, parts);
+        Ok(())
+    }
+
+    fn surplus(&mut self, written: Id, depth: usize) -> Result<(), Fault> {
+        match self.resolver.surplus {
+            Surplus::Drop => skip(&self.resolver.writer, written, depth, &mut self.input),
+            Surplus::Refuse => Err(Fault::new("the schema has no such field, so its value would be lost")),
+        }
+    }
+
+    /// Writes the default of a reader's field, and returns where it lies.
+    fn default(&mut self, field: &Field, depth: usize) -> Result<Range<usize>, Fault> {
+        let default = field.default.as_ref().ok_or_else(|| Fault::new("the record lacks it, and it has no default"))?;
+        let start = self.out.len();
+        let (result, cost) = write_default(&self.resolver.reader, field.id, default, depth, self.out);
+        result.and_then(|()| self.input.spend(cost)).map(|()| start..self.out.len())
+    }
+
+    /// Puts the fields from `start` on into the reader's order.
+    fn reorder(&mut self, start: usize, mut parts: Vec<Part>) {
+        if !parts.is_sorted_by_key(|part| part.position) {
+            let end = self.out.len();
+            parts.sort_unstable_by_key(|part| part.position);
+            parts.into_iter().for_each(|part| self.out.extend_from_within(part.span));
+            self.out.drain(start..end);
+        }
+    }
+}
+
+/// Returns the reader's fields in the order of their sources.
+fn parts(theirs: &Record, ours: &Record) -> Result<Vec<Part>, Fault> {
+    let mut parts = Vec::with_capacity(ours.fields.len());
+    // Most fields keep their order, so trying the next one saves the search.
+    let mut next = 0;
+    for (position, (name, field)) in ours.fields.iter().enumerate() {
+        let has_name = |source: usize| theirs.fields.get_index(source).is_some_and(|(written, _)| written == name);
+        let mut sources = matching::sources(name, field, theirs);
+        let source = if has_name(next) { next } else { sources.next().unwrap_or(NO_SOURCE) };
+        if !has_name(source) && sources.next().is_some() {
+            return Err(Fault::new("the writer has several fields with its aliases").in_field(name));
+        }
+        if source != NO_SOURCE {
+            next = source + 1;
+        }
+        parts.push(Part { source, position, span: 0..0 });
+    }
+    parts.sort_unstable_by_key(|part| (part.source, part.position));
+    Ok(parts)
+}

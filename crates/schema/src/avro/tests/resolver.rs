@@ -1,0 +1,124 @@
+//! A writer's records as those of a reader.
+
+use std::sync::Arc;
+
+use proptest::prelude::*;
+
+use super::{record, schema};
+use crate::CodecOptions;
+use crate::avro::{Resolver, Surplus, types_of};
+use crate::compatibility::Policy;
+
+fn resolver(writer: &str, reader: &str) -> Resolver {
+    let [writer, reader] = [writer, reader].map(|text| Arc::clone(types_of(&*schema(text)).unwrap()));
+    Resolver::new(&writer, &reader, Surplus::Drop)
+}
+
+fn resolved(writer: &str, reader: &str, data: &[u8]) -> Result<Vec<u8>, String> {
+    let mut out = Vec::new();
+    resolver(writer, reader).resolve(data, &mut out).map(|()| out).map_err(|error| error.0)
+}
+
+#[test]
+fn fields_are_matched_by_name_or_alias_and_get_their_defaults() {
+    let writer = record("R", "{'name':'a','type':'int'},{'name':'gone','type':'string'},{'name':'old','type':'int'}");
+    let tags = "{'name':'tags','type':{'type':'array','items':'string'},'default':['x']}";
+    let reader = record("R", &format!("{{'name':'new','aliases':['old'],'type':['null','long']}},{tags},{{'name':'a','type':'float'}}"));
+    assert_eq!(resolved(&writer, &reader, &[2, 2, b'g', 6]).unwrap(), [&[2, 6, 2, 2, b'x', 0][..], &1f32.to_le_bytes()].concat());
+    assert_eq!(resolved(&record("R", ""), &reader, &[]).unwrap_err(), "R.new: the record lacks it, and it has no default");
+    let either = record("R", "{'name':'new','aliases':['a','old'],'type':'int'}");
+    assert_eq!(resolved(&writer, &either, &[2, 0, 6]).unwrap_err(), "R.new: the writer has several fields with its aliases");
+}
+
+#[test]
+fn what_the_registry_calls_compatible_is_read() {
+    let [a, b] = ["a", "b"].map(|name| format!("{{'name':'{name}','type':'int'}}"));
+    for (writer, reader, expected) in [
+        (record("R", &a), record("R", &format!("{{'name':'b','type':'long','aliases':['a']}},{a}")), [8, 8]),
+        (record("z.R", &b), format!("[{},{}]", record("x.R", &a), record("y.R", &b)), [2, 8]),
+    ] {
+        assert_eq!(schema(&reader).incompatibilities(&*schema(&writer), Policy::Strict), Ok(Vec::new()));
+        assert_eq!(resolved(&writer, &reader, &[8]).unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_union_tells_records_of_one_shape_apart() {
+    let [paid, refunded] = ["Paid", "Refunded"].map(|name| record(name, "{'name':'cents','type':'long'}"));
+    assert_eq!(resolved(&refunded, &format!("[{paid},{refunded}]"), &[8]).unwrap(), [2, 8]);
+    assert_eq!(resolved(&refunded, &format!("[{paid}]"), &[8]).unwrap_err(), "the reader's union has no branch for Refunded");
+    assert_eq!(resolved(&refunded, &paid, &[8]).unwrap_err(), "Refunded cannot be read as Paid");
+}
+
+#[test]
+fn the_default_of_a_union_takes_the_first_branch_that_it_suits() {
+    let [number, text] = [("A", "int"), ("B", "string")].map(|(name, of)| record(name, &format!("{{'name':'x','type':'{of}'}}")));
+    let reader = record("R", &format!("{{'name':'v','type':[{number},{text}],'default':{{'x':''}}}}"));
+    let mut encoded = Vec::new();
+    schema(&reader).codec(&CodecOptions::default()).unwrap().encode("{}", &mut encoded).unwrap();
+    assert_eq!([resolved(&record("R", ""), &reader, &[]).unwrap(), encoded], [[2, 0], [2, 0]]);
+}
+
+#[test]
+fn a_decimal_is_not_read_with_another_scale() {
+    let [cents, mills] = [2, 3].map(|scale| format!("{{'type':'bytes','logicalType':'decimal','precision':9,'scale':{scale}}}"));
+    assert_eq!(resolved(&cents, &format!("['null',{cents}]"), &[2, 7]).unwrap(), [2, 2, 7]);
+    assert_eq!(resolved(&cents, &mills, &[2, 7]).unwrap_err(), "a decimal with the scale 2 cannot be read with the scale 3");
+    assert!(!resolver(&cents, &mills).changes_nothing());
+}
+
+#[test]
+fn a_time_is_not_read_in_another_unit() {
+    let [millis, local, micros] =
+        ["timestamp-millis", "local-timestamp-millis", "timestamp-micros"].map(|name| format!("{{'type':'long','logicalType':'{name}'}}"));
+    assert_eq!([&local[..], "'long'"].map(|reader| resolved(&millis, reader, &[2]).unwrap()), [[2], [2]]);
+    assert_eq!(resolved(&millis, &micros, &[2]).unwrap_err(), "a time in milliseconds cannot be read in microseconds");
+}
+
+#[test]
+fn an_unknown_symbol_becomes_the_default() {
+    let writer = "{'type':'enum','name':'E','symbols':['A','B']}";
+    let reader = "{'type':'enum','name':'E','symbols':['B','OTHER'],'default':'OTHER'}";
+    assert_eq!([[0], [2]].map(|data| resolved(writer, reader, &data).unwrap()), [[2], [0]]);
+    assert_eq!([reader, &writer.replace('}', ",'doc':'d'}")].map(|reader| resolver(writer, reader).changes_nothing()), [false, true]);
+}
+
+#[test]
+fn only_what_the_reader_takes_for_a_string_must_be_utf8() {
+    let [string, bytes] = ["string", "bytes"].map(|of| record("R", &format!("{{'name':'v','type':'{of}'}}")));
+    assert_eq!(resolved(&bytes, &string, b"\x02\xff").unwrap_err(), "R.v: the string is not UTF-8 at its byte 0");
+    assert_eq!(resolved(&string, &bytes, b"\x02\xff").unwrap(), b"\x02\xff");
+    assert_eq!(resolved(&string, &record("R", ""), b"\x02\xff").unwrap(), b"");
+}
+
+#[test]
+fn a_few_bytes_cannot_claim_much_memory_or_stack() {
+    let huge = [0xfe, 0xff, 0xff, 0xff, 0x0f];
+    let same = |schema: &str, data: &[u8]| resolved(schema, schema, data).unwrap_err();
+    assert!(same("'string'", &huge).starts_with("the record ends too early"));
+    assert!(same("{'type':'array','items':'null'}", &huge).contains("items are too many"));
+    assert!(same(&record("R", "{'name':'next','type':'R'}"), &[]).ends_with("the limit of 1000 levels"));
+    let long = format!("{{'name':'v','type':'string','default':'{}'}}", "x".repeat(100_000));
+    let [empty, filled] = ["", &long].map(|fields| format!("{{'type':'array','items':{}}}", record("R", fields)));
+    assert!(resolved(&empty, &filled, b"\xfe\x7f\0").unwrap_err().contains("too many values"));
+}
+
+proptest! {
+    #[test]
+    fn what_is_written_is_valid_for_the_reader(data in prop::collection::vec(prop_oneof![8 => 0..5u8, 1 => any::<u8>()], 0..40)) {
+        let writer = record("R", "{'name':'a','type':{'type':'map','values':'int'}},{'name':'b','type':['null','R','bytes']}");
+        let reader = record(
+            "R",
+            "{'name':'b','type':['R','string','null']},{'name':'c','type':'boolean','default':true},
+             {'name':'a','type':{'type':'map','values':'double'}}",
+        );
+        let (resolver, codec) = (resolver(&writer, &reader), schema(&reader).codec(&CodecOptions::default()).unwrap());
+        for end in 0..=data.len() {
+            let mut out = Vec::new();
+            if resolver.resolve(&data[..end], &mut out).is_ok() {
+                prop_assert_eq!(codec.validate(&[], &out, &mut Vec::new()), Ok(()));
+                prop_assert_eq!(resolved(&reader, &reader, &out), Ok(out.clone()));
+            }
+        }
+    }
+}
