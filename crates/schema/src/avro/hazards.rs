@@ -1,19 +1,15 @@
 //! Finds what an Avro reader reads as another value than was written. Schema resolution ignores
 //! logical types, rounds when it promotes, and fills in a default for what it does not find.
 
-use std::any::Any;
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
-use super::AvroSchema;
 use super::logical::Logical;
+use super::matching::{self, BranchIndex};
 use super::text::listed;
 use super::types::{Enum, Id, Kind, Node, Record, Types};
+use super::types_of;
 use crate::hazards::{Direction, Report};
 use crate::model::{Schema, SchemaError};
-
-fn types_of(schema: &dyn Schema) -> Option<&Types> {
-    (schema as &dyn Any).downcast_ref::<AvroSchema>().map(|schema| &*schema.types)
-}
 
 pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, report: &mut Report) -> Result<(), SchemaError> {
     let (Some(reader), Some(writer)) = (types_of(reader), types_of(writer)) else { return Ok(()) };
@@ -77,25 +73,16 @@ impl Search<'_> {
         }
     }
 
-    /// Pairs each branch of the writer with the reader's of its name, or else with the first one to
-    /// which it can be promoted.
+    /// Pairs each branch of the writer with the reader's that reads it.
     fn branches(&mut self, read: &[Id], written: &[Id], field: &str) -> Result<(), SchemaError> {
         let (reader, writer) = (self.reader, self.writer);
-        self.report.spend(read.len())?;
-        let mut by_name: HashMap<&str, Id> = read.iter().map(|&id| (reader[id].full_name(), id)).collect();
-        for &id in read {
-            let aliases = reader[id].named.iter().flat_map(|named| &named.aliases).map(|alias| alias.0.as_str());
-            for name in aliases.chain([reader[id].simple_name()]) {
-                self.report.spend(1)?;
-                by_name.entry(name).or_insert(id);
-            }
-        }
+        self.report.spend(read.iter().map(|&id| 1 + reader[id].named.as_ref().map_or(0, |named| named.aliases.len())).sum())?;
+        let index = BranchIndex::new(reader, read);
         for &theirs in written {
-            let node = &writer[theirs];
-            let named = by_name.get(node.full_name()).or_else(|| by_name.get(node.simple_name())).copied();
-            let promoted = || read.iter().copied().find(|&id| is_promotion(&reader[id].kind, &node.kind));
-            if let Some(ours) = if node.named.is_some() { named } else { named.or_else(promoted) } {
-                self.visit(ours, theirs, field)?;
+            let candidates = index.candidates(&writer[theirs]);
+            self.report.spend(candidates.len())?;
+            if let Some(position) = matching::branch(reader, read, candidates.iter().copied(), &writer[theirs]) {
+                self.visit(read[position], theirs, field)?;
             }
         }
         Ok(())
@@ -106,19 +93,31 @@ impl Search<'_> {
         for (position, (name, field)) in ours.fields.iter().enumerate() {
             self.report.spend(field.aliases.len())?;
             let place = self.report.name(record, name)?;
-            match [name].into_iter().chain(&field.aliases).find_map(|name| theirs.fields.get_full(name)) {
-                Some((source_position, _, source)) => {
-                    read.insert(source_position);
-                    self.visit(field.id, source.id, &place)?;
+            match matching::sources(name, field, theirs).next() {
+                Some(source) => {
+                    read.insert(source);
+                    self.visit(field.id, theirs.fields[source].id, &place)?;
                 }
                 None => unwritten.push((position, field.id, place)),
             }
         }
-        // A field that takes the place and the type of one that is gone is most likely that field.
-        for (position, id, place) in unwritten.into_iter().filter(|(position, ..)| !read.contains(position)) {
-            let Some((lost, source)) = theirs.fields.get_index(position) else { continue };
-            if branch_names(self.reader, id).eq(branch_names(self.writer, source.id)) {
-                let reason = format!("the writer has {lost} in its place, and the reader has no alias for that, so it takes the default");
+        self.report.spend(theirs.fields.len())?;
+        let mut lost: HashMap<_, BTreeMap<_, _>> = HashMap::new();
+        for (position, (name, field)) in theirs.fields.iter().enumerate().filter(|(position, _)| !read.contains(position)) {
+            lost.entry(branch_names(self.writer, field.id, self.report)?).or_default().insert(position, name);
+        }
+        // A new field with the type of one that is gone is most likely that field, above all if it
+        // takes its place.
+        for may_have_moved in [false, true] {
+            for (position, id, place) in std::mem::take(&mut unwritten) {
+                let alike = lost.get_mut(&branch_names(self.reader, id, self.report)?);
+                let found = alike.and_then(|alike| if may_have_moved { Some(alike.pop_first()?.1) } else { alike.remove(&position) });
+                let Some(name) = found else {
+                    unwritten.push((position, id, place));
+                    continue;
+                };
+                let how = if may_have_moved { "of the same type" } else { "in its place" };
+                let reason = format!("the writer has {name} {how}, and the reader has no alias for that, so it takes the default");
                 self.report.add("FIELD_RENAMED", &place, reason);
             }
         }
@@ -139,23 +138,13 @@ impl Search<'_> {
 }
 
 /// Returns the names of the types that a field can hold besides null.
-fn branch_names(types: &Types, id: Id) -> impl Iterator<Item = &str> {
-    let (single, branches) = match &types[id].kind {
-        Kind::Union(branches) => (None, branches.as_slice()),
-        _ => (Some(id), &[][..]),
+fn branch_names<'a>(types: &'a Types, id: Id, report: &mut Report) -> Result<Vec<&'a str>, SchemaError> {
+    let branches = match &types[id].kind {
+        Kind::Union(branches) => branches.as_slice(),
+        _ => std::slice::from_ref(&id),
     };
-    single.into_iter().chain(branches.iter().copied()).map(|id| types[id].simple_name()).filter(|name| *name != "null")
-}
-
-fn is_promotion(read: &Kind, written: &Kind) -> bool {
-    matches!(
-        (written, read),
-        (Kind::Int, Kind::Long)
-            | (Kind::Int | Kind::Long, Kind::Float)
-            | (Kind::Int | Kind::Long | Kind::Float, Kind::Double)
-            | (Kind::String, Kind::Bytes)
-            | (Kind::Bytes, Kind::String)
-    )
+    report.spend(branches.len())?;
+    Ok(branches.iter().map(|&id| types[id].simple_name()).filter(|name| *name != "null").collect())
 }
 
 fn lossy_promotion(read: &Kind, written: &Kind) -> Option<String> {
@@ -176,7 +165,7 @@ fn meaning(node: &Node) -> Option<&str> {
         Kind::Int | Kind::Long => "connect.name",
         _ => return None,
     };
-    node.property(key)?.as_str()
+    node.text_property(key)
 }
 
 fn changed_meaning(ours: &Node, theirs: &Node) -> Option<(&'static str, String)> {

@@ -82,6 +82,19 @@ fn an_avro_field_keeps_its_values_under_a_new_name_only_with_an_alias() {
 }
 
 #[test]
+fn an_avro_field_that_is_renamed_and_moved_is_found() {
+    let fields = |fields: &[(&str, &str)]| {
+        record(fields.iter().map(|(name, of)| json!({"name": name, "type": ["null", of], "default": null})).collect())
+    };
+    let old = fields(&[("mail", "string"), ("id", "long")]);
+    assert_eq!(found(&*old, &*fields(&[("id", "long"), ("email", "string")])), "FIELD_RENAMED R.email");
+    assert_eq!(found(&*old, &*fields(&[("key", "long"), ("email", "string")])), "FIELD_RENAMED R.key, FIELD_RENAMED R.email");
+    assert_eq!(found(&*old, &*fields(&[("id", "long"), ("age", "int")])), "");
+    // Each lost field is taken for one new field, and first for the one in its place.
+    assert_eq!(found(&*old, &*fields(&[("count", "long"), ("key", "long"), ("mail", "string")])), "FIELD_RENAMED R.key");
+}
+
+#[test]
 fn an_older_reader_may_meet_newer_symbols() {
     let suits =
         |symbols: &[&str]| record(json!([{"name": "a", "type": {"type": "enum", "name": "E", "symbols": symbols, "default": "A"}}]));
