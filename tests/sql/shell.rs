@@ -191,8 +191,8 @@ fn a_changed_sign_and_an_unknown_field_of_protobuf_are_warned_of() {
     place.ok(&format!("kafka-topics --create --topic t; printf '{record}\\n' | kafka-console-producer --topic t"));
     let asked = place.run("ottla sql 'SELECT n FROM t'");
     assert!(asked.out.contains("-1") && asked.err.contains("M.n has a value of 2^63 or more"), "{asked:?}");
-    let printed = place.ok("ottla sql $SERVER 'PRINT t FROM BEGINNING LIMIT 1'");
-    assert!(printed.contains("Warning: a value has fields that its schema lacks"), "{printed}");
+    let printed = place.run("ottla sql $SERVER 'PRINT t FROM BEGINNING LIMIT 1'");
+    assert!(printed.err.contains("a value has fields that its schema lacks") && !printed.out.contains("lacks"), "{printed:?}");
 }
 
 #[test]

@@ -17,7 +17,7 @@ pub trait Converter: Send {
 
     async fn decode(&mut self, topic: &str, bytes: Option<&Bytes>, headers: &[RecordHeader]) -> Result<Data>;
 
-    /// Returns what is new to tell about the records that it has decoded.
+    /// Returns what is new to tell about the records that it has converted.
     #[doc(hidden)]
     fn take_warnings(&mut self) -> Vec<String> {
         Vec::new()

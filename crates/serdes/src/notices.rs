@@ -56,11 +56,14 @@ impl Notices {
         self.add(Notice { text: excerpt(text), is_hint: true });
     }
 
-    fn add(&self, notice: Notice) {
+    fn add(&self, mut notice: Notice) {
         let (told, new) = &mut *lock(&self.0.lists);
         let most = if self.0.is_logged { MOST_LOGGED } else { MOST };
-        if told.len() == most || !told.insert(notice.text.clone()) {
+        if told.len() > most || !told.insert(notice.text.clone()) {
             return;
+        }
+        if told.len() > most {
+            notice.text = format!("there are more than {most} notices about schemas and records; the others are not shown");
         }
         if self.0.is_logged {
             tracing::warn!(target: "ottla::serdes", "{}", notice.text);

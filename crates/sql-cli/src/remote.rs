@@ -247,6 +247,10 @@ impl Remote {
             return Err(SqlError::new(text(&error["message"])).into());
         }
         let line = String::from_utf8_lossy(line);
+        if let Some(warning) = line.strip_prefix("Warning: ") {
+            screen.warn(warning.trim_end())?;
+            return Ok(true);
+        }
         match screen.format == Format::Json && !screen.is_ksql {
             true => screen.json(&Cell::Text(line.trim_end().to_owned()))?,
             false => screen.write(&line)?,

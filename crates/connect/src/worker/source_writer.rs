@@ -71,6 +71,7 @@ impl<'a> Writer<'a> {
             }
             batch.push(encoded);
         }
+        self.stages.take_warnings().for_each(|warning| self.run.reporter.warn(&warning));
         Ok(batch)
     }
 

@@ -82,7 +82,7 @@ impl Stages {
         Ok(Encoded { topic: topic.clone(), partition: record.partition, timestamp: record.timestamp, key, value, headers })
     }
 
-    /// Returns what is new to tell about the records that were decoded.
+    /// Returns what is new to tell about the records that were converted.
     pub(super) fn take_warnings(&mut self) -> impl Iterator<Item = String> + use<> {
         self.key.plugin.take_warnings().into_iter().chain(self.value.plugin.take_warnings())
     }
