@@ -1,5 +1,6 @@
 //! Tests of the formats through the interface of the crate.
 
+mod agreement;
 mod guesses;
 mod http;
 mod plain;

@@ -1,0 +1,110 @@
+//! A value that one part of ottla writes, every other part reads as the same value, or refuses with
+//! the name of a field.
+//!
+//! Each part is held against the generated value, and never against the output of another part.
+//! `PROPTEST_RNG_SEED` and `PROPTEST_CASES` choose the schemas and their number.
+
+mod generator;
+mod json;
+mod model;
+mod notation;
+mod parts;
+mod schemas;
+mod serializers;
+mod typed;
+
+use std::collections::BTreeMap;
+
+use self::generator::{FIELD_PREFIX, Generator};
+use self::model::{Case, Datum, Dialect};
+use self::parts::{Miss, Parts};
+
+const VALUES_PER_SCHEMA: usize = 8;
+
+#[derive(Default)]
+struct Tally {
+    attempts: usize,
+    refusals: usize,
+}
+
+#[derive(Default)]
+struct Results {
+    tallies: BTreeMap<String, Tally>,
+    /// The shortest failure of each kind, which takes the place of shrinking.
+    failures: BTreeMap<String, String>,
+}
+
+impl Results {
+    /// Counts what a part has done, and returns its result if it has one.
+    fn judge<T>(&mut self, part: &str, outcome: Result<T, Miss>, describe: impl Fn() -> String) -> Option<T> {
+        let tally = self.tallies.entry(part.to_owned()).or_default();
+        tally.attempts += 1;
+        let (fault, detail) = match outcome {
+            Ok(result) => return Some(result),
+            Err(Miss::Changed(found)) => ("changes a value", found),
+            Err(Miss::Failed(message)) => ("fails", message),
+            Err(Miss::Refused(message)) if !message.to_lowercase().contains(FIELD_PREFIX) => ("names no field", message),
+            Err(Miss::Refused(_) | Miss::CannotState) => {
+                tally.refusals += 1;
+                return None;
+            }
+        };
+        let failure = format!("{part} {fault}: {detail}\n{}", describe());
+        let shortest = self.failures.entry(format!("{part} {fault}")).or_insert_with(|| failure.clone());
+        if failure.len() < shortest.len() {
+            *shortest = failure;
+        }
+        None
+    }
+
+    fn exchange(&mut self, case: &Case, parts: &Parts, datum: &Datum) {
+        let describe = || format!("value: {datum:?}\nschema: {}", case.text);
+        let mut records = BTreeMap::<Vec<u8>, Vec<&str>>::new();
+        for (name, writer) in &parts.writers {
+            if let Some(bytes) = self.judge(&format!("writing by {name}"), writer.write(case, datum), describe) {
+                records.entry(bytes).or_default().push(name);
+            }
+        }
+        for (bytes, writers) in &records {
+            let describe = || format!("written by {writers:?} as \"{}\"\n{}", bytes.escape_ascii(), describe());
+            for (name, reader) in &parts.readers {
+                self.judge(&format!("reading by {name}"), reader.read(case, bytes, datum), describe);
+            }
+        }
+    }
+}
+
+fn assert_that_all_parts_agree(dialect: Dialect) {
+    let (mut generator, mut results) = (Generator::new(dialect), Results::default());
+    for _ in 0..generator.cases() {
+        let case = Case::new(dialect, generator.root());
+        let parts = Parts::new(&case).unwrap_or_else(|error| panic!("{error}\nschema: {}", case.text));
+        for _ in 0..VALUES_PER_SCHEMA {
+            results.exchange(&case, &parts, &generator.datum(&case.root));
+        }
+    }
+    assert!(results.failures.is_empty(), "{}", Vec::from_iter(results.failures.into_values()).join("\n\n"));
+    for (part, Tally { attempts, refusals }) in results.tallies {
+        assert!(refusals * 3 <= attempts, "{part} is refused for {refusals} of {attempts} values");
+    }
+}
+
+#[test]
+fn all_parts_agree_on_avro() {
+    assert_that_all_parts_agree(Dialect::Avro);
+}
+
+#[test]
+fn all_parts_agree_on_proto2() {
+    assert_that_all_parts_agree(Dialect::Proto2);
+}
+
+#[test]
+fn all_parts_agree_on_proto3() {
+    assert_that_all_parts_agree(Dialect::Proto3);
+}
+
+#[test]
+fn all_parts_agree_on_json_schema() {
+    assert_that_all_parts_agree(Dialect::Json);
+}

@@ -1,0 +1,147 @@
+//! The list of all that write and read records, with the tools and the broker's check.
+
+use std::error::Error;
+use std::rc::Rc;
+
+use ottla_schema::{Codec, CodecOptions, Schema, Strictness};
+
+use super::json::Json;
+use super::model::{Case, Datum, Dialect};
+use super::notation::Notation;
+use super::serializers::{AvroEncoding, AvroResolution, Prost};
+use super::typed::{Connect, Sql};
+
+pub(super) enum Miss {
+    /// The part has no such value, so nobody can ask it to write one.
+    CannotState,
+    /// A refusal by a part that has fewer values than the format.
+    Refused(String),
+    /// A refusal by a part that has all values.
+    Failed(String),
+    /// What the part has read in the place of the value.
+    Changed(String),
+}
+
+impl Miss {
+    pub(super) fn refused(error: impl ToString) -> Miss {
+        Miss::Refused(error.to_string())
+    }
+
+    pub(super) fn failed(error: impl ToString) -> Miss {
+        Miss::Failed(error.to_string())
+    }
+}
+
+/// The bytes of a record are those behind the id of its schema.
+pub(super) trait Writer {
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss>;
+}
+
+pub(super) trait Reader {
+    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss>;
+}
+
+#[derive(Default)]
+pub(super) struct Parts {
+    pub(super) writers: Vec<(&'static str, Rc<dyn Writer>)>,
+    pub(super) readers: Vec<(&'static str, Rc<dyn Reader>)>,
+}
+
+impl Parts {
+    pub(super) fn new(case: &Case) -> Result<Parts, Box<dyn Error>> {
+        let schema = ottla_schema::parse(case.dialect.schema_type(), &case.text, &[], Strictness::New)?;
+        let mut parts = Parts::default();
+        let tools = parts.add("the tools", Tools::new(&*schema, true)?);
+        parts.add("Confluent's tools", Tools::new(&*schema, false)?);
+        parts.writers.push(("the tools from their own output", Rc::new(Pipe(tools))));
+        parts.readers.push(("the broker", Rc::new(Broker(schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() })?))));
+        parts.add("Connect", Connect::new(case, &*schema, false)?);
+        parts.add("SQL with a schema id", Sql::new(case, true)?);
+        // Without an id, SQL would write with a schema of its own.
+        parts.readers.push(("SQL", Rc::new(Sql::new(case, false)?)));
+        match case.dialect {
+            Dialect::Avro => {
+                parts.writers.push(("Avro's specification", Rc::new(AvroEncoding)));
+                parts.add("the serializers", AvroResolution);
+            }
+            Dialect::Proto2 | Dialect::Proto3 => drop(parts.add("the serializers", Prost::new(&*schema)?)),
+            // The serializers leave JSON to serde_json, and check it as the broker does.
+            Dialect::Json => {}
+        }
+        Ok(parts)
+    }
+
+    fn add<T: Writer + Reader + 'static>(&mut self, name: &'static str, part: T) -> Rc<T> {
+        let part = Rc::new(part);
+        self.writers.push((name, part.clone()));
+        self.readers.push((name, part.clone()));
+        part
+    }
+}
+
+/// Returns the indexes of the root message.
+pub(super) fn message_path(case: &Case) -> &'static [i32] {
+    if case.dialect.is_protobuf() { &[0] } else { &[] }
+}
+
+/// The codec of the producers, the consumers and the web console.
+struct Tools {
+    codec: Box<dyn Codec>,
+    is_plain: bool,
+}
+
+impl Tools {
+    fn new(schema: &dyn Schema, is_plain: bool) -> Result<Tools, Box<dyn Error>> {
+        Ok(Tools { codec: schema.codec(&CodecOptions { plain_json: is_plain, ..CodecOptions::default() })?, is_plain })
+    }
+
+    fn json(&self, case: &Case, datum: &Datum, is_input: bool) -> Json {
+        Notation { dialect: case.dialect, is_plain: self.is_plain, is_input }.json(&case.root, datum)
+    }
+
+    fn encode(&self, json: &str) -> Result<Vec<u8>, Miss> {
+        let mut bytes = Vec::new();
+        self.codec.encode(json, &mut bytes).map_err(|error| Miss::Failed(format!("{error}, for {json}")))?;
+        Ok(bytes)
+    }
+
+    fn decode(&self, case: &Case, bytes: &[u8]) -> Result<String, Miss> {
+        let mut json = Vec::new();
+        self.codec.decode(message_path(case), bytes, &mut json).map_err(Miss::failed)?;
+        String::from_utf8(json).map_err(Miss::failed)
+    }
+}
+
+impl Writer for Tools {
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
+        self.encode(&self.json(case, datum, true).to_string())
+    }
+}
+
+impl Reader for Tools {
+    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss> {
+        let (text, expected) = (self.decode(case, bytes)?, self.json(case, expected, false));
+        let mut rest = text.as_str();
+        let is_same = Json::parse(&mut rest).is_some_and(|found| expected.matches(&found)) && rest.is_empty();
+        if is_same { Ok(()) } else { Err(Miss::Changed(format!("{text}, and not {expected}"))) }
+    }
+}
+
+/// A consumer's output as a producer's input. It shows whether a union without the name of its
+/// branch keeps that branch.
+struct Pipe(Rc<Tools>);
+
+impl Writer for Pipe {
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
+        self.0.encode(&self.0.decode(case, &self.0.write(case, datum)?)?)
+    }
+}
+
+/// The check of a topic with `value.schema.validation.mode=full`.
+struct Broker(Box<dyn Codec>);
+
+impl Reader for Broker {
+    fn read(&self, case: &Case, bytes: &[u8], _: &Datum) -> Result<(), Miss> {
+        self.0.validate(message_path(case), bytes, &mut Vec::new()).map_err(Miss::failed)
+    }
+}
