@@ -122,8 +122,6 @@ impl Generator {
                 members.push(Field { name: self.name(FIELD_PREFIX), ty, default: None });
             }
         }
-        // Connect and SQL would take some strings of JSON for numbers of an earlier branch.
-        members.sort_by_key(|member| self.dialect == Dialect::Json && json_type(&member.ty) != "string");
         Type::Union(members)
     }
 
