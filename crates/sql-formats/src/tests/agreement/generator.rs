@@ -174,8 +174,6 @@ impl Generator {
             // Connect and SQL make a larger number negative.
             Type::Integer("uint64" | "fixed64") if self.dialect.is_protobuf() => self.integer(0..=i64::MAX.into()),
             Type::Integer(name) => self.integer(range_of(name)),
-            // The tools drop the sign of a zero in JSON.
-            Type::Float | Type::Double if self.dialect == Dialect::Json => Datum::Real(self.real(matches!(ty, Type::Float)) + 0.0),
             Type::Float | Type::Double => Datum::Real(self.real(matches!(ty, Type::Float))),
             Type::Text => Datum::Text(self.pick(&TEXTS).to_owned()),
             Type::Bytes => self.bytes(0..=4),
