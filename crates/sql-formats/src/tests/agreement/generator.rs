@@ -16,7 +16,8 @@ const INTEGERS: [&str; 10] = ["int32", "int64", "uint64", "uint32", "sint32", "s
 /// Some of them could pass for a value of another type, or for the name of a union's branch.
 const TEXTS: [&str; 12] =
     ["", "a", "😀𝄞", "é\u{ff}", "\"\\\n\0\u{7f}", "<'\u{2028}\u{feff}", "NaN", "12.50", "1970-01-01", "null", "map", "int"];
-const FLOATS: [f32; 8] = [0.0, -0.0, 0.1, -1.0, 16_777_216.0, f32::MAX, f32::MIN_POSITIVE, 1e-45];
+/// The last one changes if its text is read as a double first.
+const FLOATS: [f32; 9] = [0.0, -0.0, 0.1, -1.0, 16_777_216.0, f32::MAX, f32::MIN_POSITIVE, 1e-45, 7.038531e-26];
 const DOUBLES: [f64; 9] = [0.0, -0.0, 0.1, -1.0, 1e23, 9_007_199_254_740_994.0, f64::MIN, f64::MIN_POSITIVE, 5e-324];
 /// The years 1 to 9999, which are all that Protobuf has.
 const DAYS: RangeInclusive<i128> = -719_162..=2_932_896;
