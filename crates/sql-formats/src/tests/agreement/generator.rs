@@ -80,6 +80,7 @@ impl Generator {
         let ty = match (self.dialect, ty) {
             (Dialect::Avro, Type::Optional(_, Absence::NullFirst)) => return self.one_in(2).then_some(Datum::Null),
             (Dialect::Avro, Type::Optional(inner, _)) => inner,
+            (Dialect::Json, Type::Optional(inner, Absence::NullFirst | Absence::NullLast)) => inner,
             (Dialect::Proto2, Type::Optional(inner, _)) if matches!(**inner, Type::Boolean | Type::Integer(_) | Type::Enum(_)) => inner,
             (Dialect::Proto2 | Dialect::Proto3, _) => return None,
             _ => ty,
