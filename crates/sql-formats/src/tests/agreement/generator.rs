@@ -224,10 +224,10 @@ impl Generator {
 
     /// Returns a time on one of these days.
     fn time(&mut self, days: RangeInclusive<i128>, digits: u32) -> Datum {
-        // Connect and SQL cut Protobuf's times to milliseconds.
-        let step = if self.dialect.is_protobuf() { 1_000_000 } else { 1 };
-        let steps_per_day = SECONDS_PER_DAY * 10_i128.pow(digits) / step;
-        Datum::Integer(step * self.number_in(days.start() * steps_per_day..=(days.end() + 1) * steps_per_day - 1))
+        let per_day = SECONDS_PER_DAY * 10_i128.pow(digits);
+        // Most of Protobuf's times are whole milliseconds, which Connect and SQL can hold.
+        let step = if self.dialect.is_protobuf() && !self.one_in(8) { 1_000_000 } else { 1 };
+        Datum::Integer(step * self.number_in(days.start() * per_day / step..=(days.end() + 1) * per_day / step - 1))
     }
 
     fn real(&mut self, is_float: bool) -> f64 {
