@@ -173,8 +173,6 @@ impl Generator {
         let (first_day, last_day) = DAYS.into_inner();
         match ty {
             Type::Boolean => Datum::Boolean(self.one_in(2)),
-            // Connect and SQL make a larger number negative.
-            Type::Integer("uint64" | "fixed64") if self.dialect.is_protobuf() => self.integer(0..=i64::MAX.into()),
             Type::Integer(name) => self.integer(range_of(name)),
             Type::Float | Type::Double => Datum::Real(self.real(matches!(ty, Type::Float))),
             Type::Text => Datum::Text(self.pick(&TEXTS).to_owned()),
