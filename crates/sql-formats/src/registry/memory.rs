@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_schema::{Dependency, Strictness};
-use ottla_serdes::internal::{SchemaId, SchemaText};
+use ottla_serdes::internal::{Notices, SchemaId, SchemaText};
 
 use super::model::{SchemaRegistry, StoredSchema};
 use crate::error::RegistryError;
 
 #[derive(Default)]
-pub struct MemoryRegistry(Mutex<State>);
+pub struct MemoryRegistry {
+    state: Mutex<State>,
+    notices: Notices,
+}
 
 #[derive(Clone, Default)]
 struct State {
@@ -30,11 +33,11 @@ impl MemoryRegistry {
     /// Returns a registry with the same schemas, whose changes do not reach this one.
     #[must_use]
     pub fn copy(&self) -> MemoryRegistry {
-        MemoryRegistry(Mutex::new(self.state().clone()))
+        MemoryRegistry { state: Mutex::new(self.state().clone()), notices: Notices::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -80,6 +83,14 @@ impl State {
 }
 
 impl SchemaRegistry for MemoryRegistry {
+    fn tell(&self, text: &str) {
+        self.notices.warn(text);
+    }
+
+    fn notices(&self) -> Vec<String> {
+        self.notices.take().into_iter().map(|notice| notice.text).collect()
+    }
+
     fn schema(&self, id: SchemaId, _: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
         Ok(match id {
             SchemaId::Id(id) => self.state().schemas.get(&id).cloned(),

@@ -44,7 +44,7 @@ pub(super) struct Reader {
     options: Options,
     budget: Budget,
     /// The bytes of the members that no field has taken, and one for each integer that a double
-    /// may have rounded.
+    /// may have rounded and each string that became a number.
     dropped: usize,
 }
 
@@ -64,10 +64,12 @@ impl Reader {
                 _ => Err(misfit(&Value::Null, schema)),
             };
         }
+        let is_number = matches!(schema.ty, Type::Float32 | Type::Float64) || schema.logical() == Some(Logical::Decimal);
+        self.dropped += usize::from(is_number && json.get().starts_with('"'));
         match &schema.ty {
             Type::Boolean => parse(json, "true or false").map(Value::Boolean),
             Type::String => parse(json, "a string").map(Value::String),
-            Type::Float32 => real(json).map(|number| Value::Float32(number as f32)),
+            Type::Float32 => real(json).map(Value::Float32),
             Type::Float64 => {
                 self.dropped += usize::from(json.get().parse::<i64>().is_ok_and(|number| number.unsigned_abs() > 1 << 53));
                 real(json).map(Value::Float64)
@@ -166,13 +168,12 @@ fn integer(json: &RawValue) -> Result<i64> {
 }
 
 /// Jackson writes the numbers that JSON lacks as strings.
-fn real(json: &RawValue) -> Result<f64> {
-    match json.get() {
-        "\"NaN\"" => Ok(f64::NAN),
-        "\"Infinity\"" => Ok(f64::INFINITY),
-        "\"-Infinity\"" => Ok(f64::NEG_INFINITY),
-        text => text.parse().map_err(|_| ConnectError::data("expected a number")),
-    }
+fn real<T: std::str::FromStr>(json: &RawValue) -> Result<T> {
+    let text = match json.get() {
+        text @ ("\"NaN\"" | "\"Infinity\"" | "\"-Infinity\"") => text.trim_matches('"'),
+        text => text,
+    };
+    text.parse().map_err(|_| ConnectError::data("expected a number"))
 }
 
 fn write_list<T>(
@@ -198,11 +199,11 @@ fn write_text(text: &str, out: &mut Vec<u8>) -> Result<()> {
 pub(super) fn write(schema: Option<&Schema>, value: &Value, options: Options, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     let depth = deeper(depth)?;
     if let Some((name, member)) = union_member(value) {
-        let own = if let Value::Struct(own) = value {
-            own.schema().index_of(name).map(|index| &*own.schema().fields()[index].schema)
-        } else {
-            None
-        };
+        let branches = if let Value::Struct(own) = value { own.schema().fields() } else { &[] };
+        let own = branches.iter().find(|branch| branch.name == name).map(|branch| &*branch.schema);
+        // Readers would take a decimal in Base64 for the union's string.
+        let is_ambiguous = matches!(member, Value::Decimal(_)) && branches.iter().any(|branch| branch.schema.ty == Type::String);
+        let options = Options { numeric_decimals: options.numeric_decimals || is_ambiguous, ..options };
         return write(own, member, options, depth, out);
     }
     let schema = schema.filter(|schema| !is_union(schema));

@@ -32,7 +32,7 @@ impl<'a> Reader<'a> {
         let value = match &node.shape {
             Shape::Message(message) => Struct::new(node.schema.clone(), self.slots(node, message, declared, fields.clone())?).into(),
             Shape::Wrapper(scalar) => self.plain(node, self.found.part(declared, &fields, 1, *scalar).map_err(ConnectError::data)?)?,
-            Shape::Plain => self.logical(&node.schema, declared, &fields)?,
+            Shape::Plain => self.logical(node, declared, &fields)?,
         };
         self.found.close(fields);
         Ok(value)
@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
                 if signed < 0 {
                     let text =
                         || format!("{} has a value of 2^63 or more, which is read as a negative number; add 2^64 to those", node.field);
-                    node.negative_read.call_once(|| (self.tell)(&text()));
+                    node.changed_on_read.call_once(|| (self.tell)(&text()));
                 }
                 Value::Int64(signed)
             }
@@ -120,12 +120,22 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn logical(&self, schema: &Schema, declared: &'a MessageType, fields: &Run) -> Result<Value> {
+    fn logical(&self, node: &Node, declared: &'a MessageType, fields: &Run) -> Result<Value> {
+        let schema = &node.schema;
         let part = |number: u32, scalar: Scalar| self.found.part(declared, fields, number, scalar).map_err(ConnectError::data);
         let integer = |number: u32, scalar: Scalar| {
             part(number, scalar).map(|plain| if let Plain::Int(it) | Plain::Long(it) = plain { it } else { 0 })
         };
         let int = |number: u32| integer(number, Scalar::Int32);
+        let milliseconds = |number: u32| {
+            let nanos = int(number)?;
+            if nanos % 1_000_000 != 0 {
+                node.changed_on_read.call_once(|| {
+                    (self.tell)(&format!("{} has a time with microseconds or nanoseconds; such times are cut to milliseconds", node.field))
+                });
+            }
+            Result::<i64>::Ok(nanos / 1_000_000)
+        };
         let number = match schema.logical() {
             Some(Logical::Decimal) => {
                 let unscaled = match part(1, Scalar::Bytes)? {
@@ -135,10 +145,10 @@ impl<'a> Reader<'a> {
                 return from_bytes(unscaled, &Schema::decimal(int(3)? as i32));
             }
             Some(Logical::Date) => days_of(int(1)?, int(2)?, int(3)?),
-            Some(Logical::Time) => Some(((int(1)? * 60 + int(2)?) * 60 + int(3)?) * 1000 + int(4)? / 1_000_000),
+            Some(Logical::Time) => Some(((int(1)? * 60 + int(2)?) * 60 + int(3)?) * 1000 + milliseconds(4)?),
             _ => {
-                let (seconds, nanos) = (integer(1, Scalar::Int64)?, int(2)?);
-                seconds.checked_mul(1000).and_then(|ms| ms.checked_add(nanos / 1_000_000))
+                let (seconds, rest) = (integer(1, Scalar::Int64)?, milliseconds(2)?);
+                seconds.checked_mul(1000).and_then(|ms| ms.checked_add(rest))
             }
         };
         from_integer(number.ok_or_else(|| ConnectError::data("the date or time does not exist"))?, schema)

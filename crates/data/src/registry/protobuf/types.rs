@@ -17,7 +17,7 @@ pub(super) struct Node {
     /// The name by which notices call its field, or the outermost message. Each of the notices
     /// below is told once.
     pub(super) field: String,
-    pub(super) negative_read: Once,
+    pub(super) changed_on_read: Once,
     pub(super) negative_written: Once,
     pub(super) group_written: Once,
 }
@@ -25,7 +25,7 @@ pub(super) struct Node {
 impl Node {
     fn new(schema: SchemaRef, shape: Shape, field: &str) -> Node {
         let field = field.escape_debug().to_string();
-        Node { schema, shape, field, negative_read: Once::new(), negative_written: Once::new(), group_written: Once::new() }
+        Node { schema, shape, field, changed_on_read: Once::new(), negative_written: Once::new(), group_written: Once::new() }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Connect and SQL, whose values have types of their own, and fewer than the formats.
 
+use std::cell::RefCell;
 use std::error::Error;
 use std::sync::Arc;
 
@@ -13,21 +14,25 @@ use ottla_sql_language::Value;
 use super::model::{Case, Datum, Dialect, Type, range_of};
 use super::parts::{Miss, Reader, Writer, message_path};
 use crate::tests::registered::text;
-use crate::{Format, FormatSpec, MemoryRegistry, Part, Serde, infer, property};
+use crate::{Format, FormatSpec, MemoryRegistry, Part, SchemaRegistry, Serde, infer, property};
 
 const SCHEMA_ID: u8 = 7;
 
-pub(super) struct Connect(Box<dyn Plan>);
+pub(super) struct Connect {
+    plan: Box<dyn Plan>,
+    /// A plan warns only once of each field, so the warnings are kept.
+    warnings: RefCell<String>,
+}
 
 impl Connect {
     /// It has `ignore.default.for.nullables=true` and `decimal.format=NUMERIC`.
     pub(super) fn new(case: &Case, schema: &dyn Schema, unwraps_primitives: bool) -> Result<Connect, Box<dyn Error>> {
         let options = Options { keeps_nulls: true, numeric_decimals: true, unwraps_primitives, ..Options::default() };
-        Ok(Connect(plan(schema, &[], message_path(case), options)?))
+        Ok(Connect { plan: plan(schema, &[], message_path(case), options)?, warnings: RefCell::default() })
     }
 
     fn value(&self, case: &Case, datum: &Datum) -> Option<ConnectValue> {
-        connect_value(case.dialect, &case.root, datum, self.0.schema().unwrap())
+        connect_value(case.dialect, &case.root, datum, self.plan.schema().unwrap())
     }
 
     fn row(&self, case: &Case, datum: &Datum) -> Option<Value> {
@@ -38,20 +43,22 @@ impl Connect {
 impl Writer for Connect {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
         let mut bytes = Vec::new();
-        self.0.write(&self.value(case, datum).ok_or(Miss::CannotState)?, &mut bytes).map_err(Miss::refused)?;
+        self.plan.write(&self.value(case, datum).ok_or(Miss::CannotState)?, &mut bytes).map_err(Miss::refused)?;
         Ok(bytes)
     }
 }
 
 impl Reader for Connect {
     fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss> {
-        let found = self.0.read(Bytes::copy_from_slice(bytes)).map_err(Miss::refused)?;
-        compare(sql_value(&found.value), self.row(case, expected))
+        let found = self.plan.read_telling(Bytes::copy_from_slice(bytes), &|text| self.warnings.borrow_mut().push_str(text));
+        compare(sql_value(&found.map_err(Miss::refused)?.value), self.row(case, expected), &self.warnings.borrow())
     }
 }
 
 pub(super) struct Sql {
     serde: Serde,
+    registry: Arc<MemoryRegistry>,
+    warnings: RefCell<String>,
     prefix: Vec<u8>,
     /// It tells the order of the columns.
     connect: Connect,
@@ -69,7 +76,13 @@ impl Sql {
         let mut prefix = vec![0, 0, 0, 0, SCHEMA_ID];
         prefix.extend(case.dialect.is_protobuf().then_some(0));
         let connect = Connect::new(case, &*ottla_schema::parse(schema_type, &case.text, &[], Strictness::Stored)?, true)?;
-        Ok(Sql { serde: Serde::new(&spec, Part::Value, &columns, Some(registry))?, prefix, connect })
+        Ok(Sql {
+            serde: Serde::new(&spec, Part::Value, &columns, Some(registry.clone()))?,
+            registry,
+            warnings: RefCell::default(),
+            prefix,
+            connect,
+        })
     }
 }
 
@@ -84,13 +97,20 @@ impl Writer for Sql {
 impl Reader for Sql {
     fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss> {
         let found = self.serde.read("t", &[&self.prefix[..], bytes].concat()).map_err(Miss::refused)?;
-        compare(Value::structure(found.unwrap()), self.connect.row(case, expected))
+        self.warnings.borrow_mut().extend(self.registry.notices());
+        compare(Value::structure(found.unwrap()), self.connect.row(case, expected), &self.warnings.borrow())
     }
 }
 
 /// SQL's values are equal only with the same sign of a zero and the same scale of a decimal.
-fn compare(found: Value, expected: Option<Value>) -> Result<(), Miss> {
-    if Some(&found) == expected.as_ref() { Ok(()) } else { Err(Miss::Changed(format!("{found:?}"))) }
+///
+/// A warning counts as a refusal, but only for a value that their types cannot hold.
+fn compare(found: Value, expected: Option<Value>, warnings: &str) -> Result<(), Miss> {
+    match expected {
+        Some(expected) if expected == found => Ok(()),
+        None if !warnings.is_empty() => Err(Miss::refused(warnings)),
+        _ => Err(Miss::Changed(format!("{found:?}"))),
+    }
 }
 
 /// Returns `None` if Connect has no such value. `schema` tells the shape of the structs.
