@@ -1,1 +1,20 @@
-//! JSON as Jackson reads and writes it.
+//! JSON as Jackson reads and writes it. A [`Parser`] turns a text into a [`Json`] by the rules of a
+//! [`Dialect`], and the functions that take an `out` append JSON to it.
+//!
+//! `serde_json` cannot serve: it rounds long numbers, knows neither comments nor `NaN`, nests only
+//! 128 levels deep, and escapes in lower case.
+//!
+//! Invariant: a schema's id depends on every byte of its canonical text, so what is written here
+//! never changes. `tests/golden/json` holds this module and its callers against Jackson.
+
+mod members;
+mod parser;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod write;
+
+pub use self::members::Members;
+pub use self::parser::{Dialect, Parser, SyntaxError, read};
+pub use self::tree::{Json, is_integer};
+pub use self::write::{base64, close, formatted, indented, integer, is_verbatim, latin1, real, stream_string, string, string_with, value};

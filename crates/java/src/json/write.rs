@@ -1,0 +1,196 @@
+//! Writes JSON with the escapes and numbers of Jackson.
+
+use std::fmt::{self, Debug, UpperExp};
+use std::io::Write;
+use std::str::FromStr;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::tree::Json;
+
+pub fn formatted(out: &mut Vec<u8>, arguments: fmt::Arguments<'_>) {
+    out.write_fmt(arguments).expect("a vector takes all bytes");
+}
+
+#[inline]
+pub(super) fn needs_escape(byte: u8) -> bool {
+    (byte < b' ') | (byte == b'"') | (byte == b'\\')
+}
+
+fn escape(out: &mut Vec<u8>, unit: u16) {
+    match b"\"\\\x08\x0c\n\r\t".iter().position(|&byte| u16::from(byte) == unit) {
+        Some(position) => out.extend_from_slice(&[b'\\', b"\"\\bfnrt"[position]]),
+        None => {
+            out.extend_from_slice(b"\\u");
+            out.extend([12, 8, 4, 0].map(|shift| b"0123456789ABCDEF"[usize::from((unit >> shift) & 15)]));
+        }
+    }
+}
+
+/// Returns whether the bytes are ASCII and need no escape. It has no early exit, so that the
+/// compiler can test many bytes at once.
+#[inline]
+pub fn is_verbatim(bytes: &[u8]) -> bool {
+    !bytes.iter().fold(false, |found, &byte| found | needs_escape(byte) | (byte >= 0x80))
+}
+
+/// Writes a string as Jackson does into a Java string, such as a schema's text.
+#[inline]
+pub fn string(out: &mut Vec<u8>, text: &str) {
+    string_with(out, text, false);
+}
+
+/// Writes a string as Jackson does into bytes, such as a record. There it also escapes both halves
+/// of a character above U+FFFF.
+#[inline]
+pub fn stream_string(out: &mut Vec<u8>, text: &str) {
+    string_with(out, text, true);
+}
+
+pub fn string_with(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
+    // UTF-8 begins a character above U+FFFF with 0xf0 or more, and never has 0xff.
+    let first_escaped = if escapes_surrogates { 0xf0 } else { 0xff };
+    let is_escaped = |byte: u8| needs_escape(byte) | (byte >= first_escaped);
+    out.reserve(text.len() + 2);
+    out.push(b'"');
+    let mut rest = text;
+    // A test without an early exit compiles to vector instructions, and most strings pass it.
+    if text.bytes().fold(false, |found, byte| found | is_escaped(byte)) {
+        while let Some(at) = rest.bytes().position(is_escaped) {
+            out.extend_from_slice(&rest.as_bytes()[..at]);
+            let character = rest[at..].chars().next().unwrap_or_default();
+            character.encode_utf16(&mut [0; 2]).iter().for_each(|&unit| escape(out, unit));
+            rest = &rest[at + character.len_utf8()..];
+        }
+    }
+    out.extend_from_slice(rest.as_bytes());
+    out.push(b'"');
+}
+
+/// Writes bytes as a string in Base64.
+pub fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
+    let start = out.len() + 1;
+    out.resize(start + bytes.len().div_ceil(3) * 4 + 1, b'"');
+    STANDARD.encode_slice(bytes, &mut out[start..]).expect("there is room");
+}
+
+/// Writes bytes as a string with one character for each.
+pub fn latin1(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.push(b'"');
+    for &byte in bytes {
+        match byte {
+            0x80.. => out.extend_from_slice(&[0xc0 | (byte >> 6), byte & 0xbf]),
+            _ if needs_escape(byte) => escape(out, byte.into()),
+            _ => out.push(byte),
+        }
+    }
+    out.push(b'"');
+}
+
+#[inline]
+pub fn integer(out: &mut Vec<u8>, value: i64) {
+    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
+}
+
+/// Writes an `f32` or an `f64` as Java does from version 19 on, without allocating. Older
+/// versions print more digits than needed for some large numbers.
+pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(out: &mut Vec<u8>, value: T) {
+    let wide: f64 = value.into();
+    if wide.is_nan() {
+        return out.extend_from_slice(b"\"NaN\"");
+    } else if wide.is_infinite() {
+        return string(out, if wide < 0.0 { "-Infinity" } else { "Infinity" });
+    }
+    let (start, is_plain) = (out.len(), wide == 0.0 || (1e-3..1e7).contains(&wide.abs()));
+    if is_plain {
+        formatted(out, format_args!("{value:?}"));
+    } else {
+        formatted(out, format_args!("{value:E}"));
+    }
+    let end = out.len();
+    let digits = out[start..].split(|&byte| byte == b'E').next().unwrap_or_default();
+    let Some(point) = digits.iter().position(|&byte| byte == b'.') else {
+        out.truncate(start);
+        return formatted(out, format_args!("{value:.1E}"));
+    };
+    // Of two shortest texts that are equally near, Java takes the even one, and so does Rust if it
+    // is told the precision. Only a text with about all the digits of its type can have such a twin.
+    if digits.len() < 2 * size_of::<T>() || digits[digits.len() - 1].is_multiple_of(2) {
+        return;
+    }
+    let places = digits.len() - point - 1;
+    if is_plain {
+        formatted(out, format_args!("{value:.places$?}"));
+    } else {
+        formatted(out, format_args!("{value:.places$E}"));
+    }
+    let is_same = str::from_utf8(&out[end..]).is_ok_and(|text| text.parse::<T>().is_ok_and(|parsed| parsed == value));
+    let unwanted = if is_same { start..end } else { end..out.len() };
+    out.drain(unwanted);
+}
+
+/// Writes a value on one line without blanks.
+pub fn value(out: &mut Vec<u8>, json: &Json<'_>) {
+    match json {
+        Json::Null => out.extend_from_slice(b"null"),
+        Json::Bool(flag) => out.extend_from_slice(if *flag { b"true" } else { b"false" }),
+        Json::Number(text) => out.extend_from_slice(text.as_bytes()),
+        Json::Double(number) => real(out, *number),
+        Json::String(text) => string(out, text),
+        Json::Array(items) => {
+            out.push(b'[');
+            for item in items {
+                value(out, item);
+                out.push(b',');
+            }
+            close(out, b']');
+        }
+        Json::Object(members) => {
+            out.push(b'{');
+            for (key, member) in members {
+                string(out, key);
+                out.push(b':');
+                value(out, member);
+                out.push(b',');
+            }
+            close(out, b'}');
+        }
+    }
+}
+
+/// Ends an array or an object in which a comma follows every item.
+#[inline]
+pub fn close(out: &mut Vec<u8>, bracket: u8) {
+    match out.last_mut() {
+        Some(last) if *last == b',' => *last = bracket,
+        _ => out.push(bracket),
+    }
+}
+
+/// Spreads JSON without spaces over indented lines.
+pub fn indented(json: &str) -> String {
+    // Deeper lines are not indented further, or spaces could make a text a hundred times as long.
+    const MAX_LEVELS: usize = 32;
+    let mut out = String::new();
+    let (mut depth, mut in_string, mut escaped, mut previous) = (0, false, false, ' ');
+    for character in json.chars() {
+        if in_string {
+            in_string = escaped || character != '"';
+            escaped = !escaped && character == '\\';
+        } else {
+            let (opened, closes) = (matches!(previous, '[' | '{'), matches!(character, ']' | '}'));
+            depth = depth + usize::from(opened) - usize::from(closes);
+            if opened != closes || previous == ',' {
+                out.push('\n');
+                out.extend(std::iter::repeat_n("  ", depth.min(MAX_LEVELS)));
+            } else if previous == ':' {
+                out.push(' ');
+            }
+            in_string = character == '"';
+        }
+        out.push(character);
+        previous = character;
+    }
+    out
+}
