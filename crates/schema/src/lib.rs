@@ -11,6 +11,7 @@
 
 pub mod avro;
 pub mod compatibility;
+mod excerpt;
 pub mod fields;
 pub mod hazards;
 pub mod identity;
@@ -23,6 +24,7 @@ pub mod tags;
 
 use std::sync::Arc;
 
+pub use self::excerpt::excerpt_of;
 pub use self::model::{
     BYTES_MARK, Codec, CodecError, CodecOptions, Dependency, Incompatibility, NAMES_MARK, Schema, SchemaError, SchemaType, Strictness,
 };

@@ -4,6 +4,8 @@ use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
+use ottla_java::json::SyntaxError;
+
 use crate::compatibility::Policy;
 
 /// The format of a schema.
@@ -64,6 +66,12 @@ pub enum SchemaError {
     /// The schema exceeds one of the [limits](crate::limits).
     #[error("{0}")]
     TooLarge(String),
+}
+
+impl From<SyntaxError> for SchemaError {
+    fn from(error: SyntaxError) -> SchemaError {
+        if error.is_too_deep { SchemaError::TooLarge(error.to_string()) } else { SchemaError::Invalid(error.to_string()) }
+    }
 }
 
 /// One reason why a reader cannot read all that a writer writes.

@@ -77,12 +77,7 @@ pub(crate) fn invalid_record(cause: impl ToString) -> SerdesError {
     SerdesError::Record(excerpt(&cause.to_string()))
 }
 
-/// Returns a stranger's text as one line of bounded length.
+/// Shortens a whole message, which may quote a stranger's text.
 pub(crate) fn excerpt(text: &str) -> String {
-    const CHARACTERS: usize = 4_000;
-    let line = ottla_wire::common::inert::line;
-    match text.char_indices().nth(CHARACTERS) {
-        Some((end, _)) => format!("{}…", line(&text[..end])),
-        None => line(text).into_owned(),
-    }
+    ottla_schema::excerpt_of(text, 4_000)
 }

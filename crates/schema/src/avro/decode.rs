@@ -8,7 +8,7 @@ use super::fault::Fault;
 use super::map_order::MapOrder;
 use super::plan::Plan;
 use super::scalar::Notation;
-use super::syntax::{self, Dialect};
+use super::syntax;
 use super::types::{Id, Kind, Node, Record};
 use super::{text, union};
 use crate::limits::{self, AVRO_DEPTH};
@@ -144,7 +144,7 @@ impl<'a> Decoder<'a> {
                 prepared.has_record || first_key.is_some_and(|key| prepared.positions.contains_key(key))
             }
             _ if prepared.has_rival_scalars => {
-                let json = str::from_utf8(printed).ok().and_then(|printed| syntax::read(printed, Dialect::Record).ok());
+                let json = str::from_utf8(printed).ok().and_then(|printed| syntax::read(printed, syntax::RECORD).ok());
                 json.and_then(|json| union::choose(types, branches, &json, Notation::Plain)) != Some(position)
             }
             _ => false,

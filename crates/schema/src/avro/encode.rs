@@ -8,15 +8,14 @@ use super::binary::{drop_length, end_block, write_bytes, write_long};
 use super::fault::Fault;
 use super::plan::Plan;
 use super::scalar::{self, Notation};
-use super::syntax::{self, Dialect, Json, Members, SyntaxError};
+use super::syntax::{self, Json, Members};
 use super::text::{described, listed, quoted};
 use super::types::{Field, Id, Kind, Node, Record, Types};
 use super::{defaults, union};
 use crate::limits::{self, AVRO_DEPTH};
 
 pub(super) fn encode(plan: &Plan, text: &str, out: &mut Vec<u8>) -> Result<(), Fault> {
-    let json = syntax::read(text, Dialect::Record)
-        .map_err(|(SyntaxError::Malformed(reason) | SyntaxError::TooDeep(reason))| Fault::new(reason))?;
+    let json = syntax::read(text, syntax::RECORD).map_err(|error| Fault::new(error.to_string()))?;
     let start = out.len();
     let limit = limits::avro_converted_bytes(text.len());
     let mut encoder = Encoder { types: &plan.types, plan: Some(plan), out, start, limit, work: 0, depth: 0 };
@@ -172,7 +171,7 @@ fn member<'j, 't>(record: &Record, name: &str, field: &Field, members: &'j Membe
 }
 
 fn check_keys(record: &Record, members: &Members<'_>) -> Result<(), Fault> {
-    if members.keys().all(|key| record.fields.contains_key(&**key)) {
+    if members.keys().all(|key| record.fields.contains_key(key)) {
         return Ok(());
     }
     let mut is_used = vec![false; members.len()];

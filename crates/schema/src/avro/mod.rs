@@ -7,7 +7,7 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `syntax`, `text` | read and write JSON as Java does |
+//! | `syntax`, `text` | the dialects of JSON, and users' text in messages |
 //! | `types`, `parser`, `names`, `defaults` | the model of a schema, and which texts are valid |
 //! | `printer`, `normalize` | the canonical, resolved and normalized texts |
 //! | `matching` | which type, branch or field of a reader matches a writer's |
@@ -72,9 +72,7 @@ pub fn types_of(schema: &dyn Schema) -> Option<&Arc<Types>> {
 
 /// Returns a schema's text as standard JSON, or `None` if it is not JSON even with comments allowed.
 pub fn without_comments(schema: &str) -> Option<String> {
-    let mut out = Vec::new();
-    text::value(&mut out, &syntax::read(schema, syntax::Dialect::Schema).ok()?.kept(2 * crate::limits::DEPTH)?);
-    String::from_utf8(out).ok()
+    syntax::kept(&syntax::read(schema, syntax::SCHEMA).ok()?, 2 * crate::limits::DEPTH).map(|json| json.to_string())
 }
 
 #[derive(Debug)]
@@ -110,7 +108,7 @@ impl Schema for AvroSchema {
     }
 
     fn pretty(&self) -> String {
-        text::indented(&self.canonical)
+        ottla_java::json::indented(&self.canonical)
     }
 
     fn name(&self) -> Option<String> {

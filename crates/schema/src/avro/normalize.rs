@@ -36,7 +36,7 @@ pub(super) fn properties(properties: &Properties, leading: &[&str]) -> Result<Pr
 
 fn sorted(value: &Json<'static>) -> Result<Json<'static>, &'static str> {
     match value {
-        Json::Number(_) if value.has_big_integer() => Err("an integer has more than 64 bits"),
+        Json::Number(_) if value.as_long().is_none() => Err("an integer has more than 64 bits"),
         Json::Array(items) => items.iter().map(sorted).collect::<Result<_, _>>().map(Json::Array),
         Json::Object(members) => sorted_object(members, &|_, member| sorted(member)),
         _ => Ok(value.clone()),
@@ -46,12 +46,10 @@ fn sorted(value: &Json<'static>) -> Result<Json<'static>, &'static str> {
 type Convert<'a> = dyn Fn(&str, &Json<'static>) -> Result<Json<'static>, &'static str> + 'a;
 
 fn sorted_object(members: &Members<'static>, convert: &Convert<'_>) -> Result<Json<'static>, &'static str> {
-    let mut result = Members::with_capacity(members.len());
-    for (key, member) in members {
-        result.insert(key.clone(), convert(key, member)?);
-    }
-    result.sort_by(|one, _, other, _| java_order(one, other));
-    Ok(Json::Object(Box::new(result)))
+    let converted = members.iter().map(|(key, member)| Ok((key.clone(), convert(key, member)?)));
+    let mut result = converted.collect::<Result<Members<'static>, &'static str>>()?;
+    result.sort();
+    Ok(Json::Object(result))
 }
 
 /// Returns `None` where the registry drops the default: for a number or a string that does not suit

@@ -10,7 +10,7 @@ use indexmap::{IndexMap, IndexSet};
 use super::defaults::DefaultCheck;
 use super::logical::{Logical, Underlying};
 use super::names;
-use super::syntax::{self, Dialect, Json, SyntaxError};
+use super::syntax::{self, Json, has_big_integer, kept};
 use super::text::{described, quoted};
 use super::types::{Enum, Field, Id, Kind, Name, Named, Node, Properties, Record, Types};
 use crate::limits::{DEPTH, TOTAL_BYTES};
@@ -81,10 +81,7 @@ struct Parser {
 
 impl Parser {
     fn document(&mut self, text: &str) -> Result<Id, SchemaError> {
-        let json = syntax::read(text, Dialect::Schema).map_err(|error| match error {
-            SyntaxError::Malformed(reason) => SchemaError::Invalid(reason),
-            SyntaxError::TooDeep(reason) => SchemaError::TooLarge(reason),
-        })?;
+        let json = syntax::read(text, syntax::SCHEMA)?;
         let first = self.types.nodes.len();
         let root = self
             .any_type(&json, None, 0)
@@ -167,7 +164,7 @@ impl Parser {
         node.logical = Logical::of(json, self.underlying(&node.kind));
         // Java copies these three kinds when it links names, and the copy shows in the text.
         if matches!(node.kind, Kind::Record(_) | Kind::Array(_) | Kind::Map(_)) {
-            if let Some((key, _)) = node.properties.iter().find(|(_, value)| value.has_big_integer()) {
+            if let Some((key, _)) = node.properties.iter().find(|(_, value)| has_big_integer(value)) {
                 return invalid(format!("the property {} has an integer of more than 64 bits", quoted(key)));
             }
             if node.logical.is_some() {
@@ -274,7 +271,7 @@ impl Parser {
                 Some(number) => Some(Json::Double(number)),
                 None => return invalid(format!("the default {} is not a number", quoted(text))),
             },
-            (Some(default), _) => Some(default.kept(DEPTH).ok_or_else(|| too_deep("the default nests"))?),
+            (Some(default), _) => Some(kept(default, DEPTH).ok_or_else(|| too_deep("the default nests"))?),
         };
         let properties = properties(json, &|key| FIELD_KEYS.contains(&key))?;
         let field = Field { id, doc: optional_text(json, "doc"), default, order, aliases: aliases(json)?, properties };
@@ -383,7 +380,7 @@ fn properties(json: &Json<'_>, is_reserved: &dyn Fn(&str) -> bool) -> Result<Pro
     let Json::Object(members) = json else { return Ok(Vec::new()) };
     let mut properties = Vec::new();
     for (key, value) in members.iter().filter(|(key, _)| !is_reserved(key)) {
-        properties.push((key.to_string(), value.kept(DEPTH).ok_or_else(|| too_deep(&format!("the property {} nests", quoted(key))))?));
+        properties.push((key.to_string(), kept(value, DEPTH).ok_or_else(|| too_deep(&format!("the property {} nests", quoted(key))))?));
     }
     Ok(properties)
 }

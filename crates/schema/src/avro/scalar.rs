@@ -6,7 +6,7 @@ use num_bigint::{BigInt, Sign};
 
 use super::binary::{Input, write_bytes, write_long};
 use super::logical::{self, Logical};
-use super::syntax::{self, Dialect, Json};
+use super::syntax::{self, Json};
 use super::text::listed;
 use super::types::{Kind, Node};
 use crate::limits::AVRO_DIGITS;
@@ -92,7 +92,7 @@ fn is_big_decimal(text: &str) -> bool {
 fn number<'a>(json: &'a Json<'_>) -> Option<Cow<'a, str>> {
     match json {
         Json::Number(text) => Some(Cow::Borrowed(text)),
-        Json::String(text) => match syntax::read(text, Dialect::Record) {
+        Json::String(text) => match syntax::read(text, syntax::RECORD) {
             Ok(Json::Number(text)) => Some(text),
             _ => None,
         },

@@ -4,11 +4,11 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use indexmap::IndexSet;
 
-use super::syntax::{self, Dialect, Json, SyntaxError};
+use super::AvroSchema;
+use super::syntax::{self, Json};
 use super::types::{Field, Id, Kind, Properties};
-use super::{AvroSchema, text};
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, Found, PROPERTY, concrete};
+use crate::tags::{Edit, Entity, Found, PROPERTY, concrete, replace};
 
 /// What the search has yet to visit. References can nest types too deep for the stack.
 enum Next<'a> {
@@ -50,57 +50,24 @@ pub(super) fn among(properties: &Properties) -> IndexSet<String> {
 fn listed(property: Option<&Json<'_>>) -> Option<IndexSet<String>> {
     match property {
         None => Some(IndexSet::new()),
-        Some(Json::Array(tags)) => Some(tags.iter().map(|tag| tag.as_str().map_or_else(|| printed(tag), str::to_owned)).collect()),
+        Some(Json::Array(tags)) => Some(tags.iter().map(|tag| tag.as_str().map_or_else(|| tag.to_string(), str::to_owned)).collect()),
         Some(_) => None,
     }
 }
 
-fn printed(json: &Json<'_>) -> String {
-    let mut out = Vec::new();
-    text::value(&mut out, json);
-    String::from_utf8_lossy(&out).into_owned()
-}
-
 pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, SchemaError> {
-    let mut root = syntax::read(schema.canonical(), Dialect::Schema).map_err(|error| match error {
-        SyntaxError::Malformed(reason) => SchemaError::Invalid(reason),
-        SyntaxError::TooDeep(reason) => SchemaError::TooLarge(reason),
-    })?;
+    let mut root = syntax::read(schema.canonical(), syntax::SCHEMA)?;
     let index = Index::of(&root);
     let mut changed: HashMap<usize, IndexSet<String>> = HashMap::new();
     for edit in edits {
         let target = index.find(edit).ok_or_else(|| edit.unmatched("'com.example.Order.id', in a record that this text defines"))?;
-        let tags = changed.remove(&address(target)).or_else(|| listed(target.get(PROPERTY)));
+        let tags = changed.remove(&target.address()).or_else(|| listed(target.get(PROPERTY)));
         let mut tags = tags.ok_or_else(|| edit.not_a_list())?;
         edit.apply(&mut tags);
-        changed.insert(address(target), tags);
+        changed.insert(target.address(), tags);
     }
-    replace(&mut root, &mut changed);
-    Ok(printed(&root))
-}
-
-/// Returns what tells a value from an equal one elsewhere in the text.
-fn address(json: &Json<'_>) -> usize {
-    std::ptr::from_ref(json).addr()
-}
-
-/// Gives the objects at these addresses their tags. Members go first, because a change moves them.
-fn replace(json: &mut Json<'_>, changed: &mut HashMap<usize, IndexSet<String>>) {
-    let tags = changed.remove(&address(json));
-    match json {
-        Json::Array(items) => items.iter_mut().for_each(|item| replace(item, changed)),
-        Json::Object(members) => {
-            members.values_mut().for_each(|member| replace(member, changed));
-            match tags {
-                Some(tags) if tags.is_empty() => _ = members.shift_remove(PROPERTY),
-                Some(tags) => {
-                    _ = members.insert(PROPERTY.into(), Json::Array(tags.into_iter().map(|tag| Json::String(tag.into())).collect()))
-                }
-                None => {}
-            }
-        }
-        _ => {}
-    }
+    replace(&mut root, changed);
+    Ok(root.to_string())
 }
 
 /// The records and fields that a canonical text defines.
@@ -129,7 +96,7 @@ impl<'a> Index<'a> {
                     index.outermost.entry(name).or_insert(json);
                     let Some(Json::Array(fields)) = json.get("fields") else { continue };
                     for field in fields {
-                        index.fields.insert((address(json), text(field, "name").unwrap_or_default()), field);
+                        index.fields.insert((json.address(), text(field, "name").unwrap_or_default()), field);
                         pending.extend(field.get("type").map(|inner| (inner, namespace)));
                     }
                 }
@@ -144,7 +111,7 @@ impl<'a> Index<'a> {
             Entity::Record => self.record(edit.path),
             Entity::Field => {
                 let (record, name) = edit.path.rsplit_once('.')?;
-                self.fields.get(&(address(self.record(record)?), name)).copied()
+                self.fields.get(&(self.record(record)?.address(), name)).copied()
             }
         }
     }

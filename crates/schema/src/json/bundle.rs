@@ -14,8 +14,9 @@ use super::documents::{Documents, Draft, SCHEMA_MAPS, Target};
 use super::load::typed_keyword;
 use super::matching::Matching;
 use super::pattern::{calls_group, has_horizontal_space, states, with_ascii_classes, with_posix_classes};
-use super::text::{Json, excerpt};
+use super::text::Json;
 use super::tolls::{ENUM_SET, EnumSet, Toll, is_only_reference};
+use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -147,8 +148,8 @@ impl<'a> Copier<'a> {
         let is_modern = draft == Draft::Modern;
         let mut copy = Map::new();
         for (name, value) in members.iter().filter(|(name, _)| is_modern || *name == "$ref" || !members.contains_key("$ref")) {
-            self.has_alternatives |= matches!(name.as_str(), "anyOf" | "oneOf");
-            let copied = match name.as_str() {
+            self.has_alternatives |= matches!(&**name, "anyOf" | "oneOf");
+            let copied = match &**name {
                 "$ref" => self.reference(schema, value, index)?,
                 "$dynamicRef" if is_modern && !members.contains_key("$ref") => {
                     copy.insert("$ref".to_owned(), self.reference(schema, value, index)?);
@@ -176,7 +177,7 @@ impl<'a> Copier<'a> {
                 keyword if SCHEMA_MAPS.contains(&keyword) => {
                     let mut map = Map::new();
                     for (name, member) in value.members().into_iter().flatten() {
-                        let mut key = if keyword == "patternProperties" { self.pattern(name)? } else { name.clone() };
+                        let mut key = if keyword == "patternProperties" { self.pattern(name)? } else { name.to_string() };
                         // Two patterns can have one spelling, so the later gets an empty prefix.
                         if map.contains_key(&key) {
                             key = format!("(?:{}){{0}}{key}", map.len());
@@ -188,7 +189,7 @@ impl<'a> Copier<'a> {
                 }
                 _ => self.child(value, index, name)?,
             };
-            copy.insert(name.clone(), copied);
+            copy.insert(name.to_string(), copied);
         }
         Ok(self.toll(schema, &copy, index).levy(copy, &mut self.tolls))
     }
@@ -201,7 +202,7 @@ impl<'a> Copier<'a> {
         Toll {
             subschemas: self.subschemas[index].applies.len(),
             pattern: copied("pattern").and_then(Json::as_str).and_then(matching),
-            names: names.filter_map(|pattern| matching(pattern)).collect(),
+            names: names.filter_map(matching).collect(),
             divisor: copy.get("multipleOf").filter(|divisor| divisor.is_f64()).and_then(Value::as_f64),
             compiles: matches!(self.syntax, PatternSyntax::Engine) && copied("format").and_then(Json::as_str) == Some("regex"),
         }

@@ -2,13 +2,15 @@
 
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{PatternOptions, PatternSyntax, ValidationError, Validator};
+use ottla_java::json;
 use serde_json::Value;
 
 use super::bundle::{Bundle, bundle};
 use super::documents::{Documents, Draft};
 use super::meter::{self, Counted, Metered};
-use super::text::{Layout, Reader, excerpt};
+use super::text::{dialect, with_java_numbers};
 use super::tolls::{ENUM_SET, EnumSet, TOLL, without_tolls};
+use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::{Codec, CodecError, SchemaError};
 
@@ -72,7 +74,7 @@ impl JsonCodec {
     fn can_explain(&self, text: &str) -> bool {
         let bytes = text.len() + self.quoted_bytes + ERROR_BYTES;
         let levels = self.visits.partition_point(|visits| visits.saturating_mul(bytes) <= limits::JSON_ERROR_BYTES);
-        self.visits.is_empty() || levels.checked_sub(1).is_some_and(|depth| Reader::new(text, depth).only().is_ok())
+        self.visits.is_empty() || levels.checked_sub(1).is_some_and(|depth| json::read(text, dialect(depth)).is_ok())
     }
 }
 
@@ -127,11 +129,12 @@ impl Codec for JsonCodec {
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
         let text = json.strip_prefix('\u{feff}').unwrap_or(json);
-        let record = Reader::new(text, self.max_depth).only().map_err(|error| CodecError(format!("invalid JSON: {}", error.message)))?;
+        let record =
+            json::read(text, dialect(self.max_depth)).and_then(with_java_numbers).map_err(|error| CodecError(error.to_string()))?;
         if let Some(validator) = &self.validator {
             self.validate(validator, &record.to_value(), text).map_err(CodecError)?;
         }
-        out.extend_from_slice(record.to_text(Layout::Compact).as_bytes());
+        json::value(out, &record);
         Ok(())
     }
 }

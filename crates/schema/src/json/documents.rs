@@ -3,7 +3,10 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use super::text::{Json, Reader, excerpt};
+use ottla_java::json::Parser;
+
+use super::text::{Json, dialect, with_java_numbers};
+use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::{Dependency, SchemaError};
 
@@ -53,10 +56,8 @@ fn meta_schema(url: &str) -> Option<String> {
 /// Reads a document. As in Confluent's registry, text after the first value does not count.
 pub(super) fn read(text: &str) -> Result<Json, SchemaError> {
     // A subschema is up to two levels of JSON below its parent.
-    Reader::new(text, 2 * limits::DEPTH + 2).first().map_err(|error| match error.too_deep {
-        true => SchemaError::TooLarge(error.message),
-        false => SchemaError::Invalid(format!("invalid JSON: {}", error.message)),
-    })
+    let root = Parser::new(text, dialect(2 * limits::DEPTH + 2)).first()?;
+    Ok(with_java_numbers(root)?.into_owned())
 }
 
 /// Reads the dependencies, each with its name.
@@ -155,8 +156,8 @@ impl<'a> Documents<'a> {
         let scope = self.enter(value, outer)?;
         for (keyword, child) in members {
             match child.members() {
-                _ if matches!(keyword.as_str(), "enum" | "const" | "default" | "examples") => {}
-                Some(map) if SCHEMA_MAPS.contains(&keyword.as_str()) => map.values().try_for_each(|child| self.index(child, &scope))?,
+                _ if matches!(&**keyword, "enum" | "const" | "default" | "examples") => {}
+                Some(map) if SCHEMA_MAPS.contains(&&**keyword) => map.values().try_for_each(|child| self.index(child, &scope))?,
                 _ => self.index(child, &scope)?,
             }
         }

@@ -13,9 +13,10 @@ use super::decimal::Decimal;
 use super::documents::{self, Documents, Draft, SCHEMA_MAPS};
 use super::graph::Type;
 use super::load::typed_keyword;
-use super::text::{Json, Layout, excerpt};
+use super::text::Json;
 use super::value_types::{Party, TypeSet, applied, items, texts};
 use crate::compatibility::Policy;
+use crate::excerpt::excerpt;
 use crate::hazards::Report;
 use crate::model::{Schema, SchemaError};
 
@@ -57,7 +58,7 @@ fn collect_tags(schema: &Json, field: &str, report: &mut Report) -> Result<(), S
     report.spend(1 + field.len() / 32)?;
     report.tag(field, super::tags::listed(schema).unwrap_or_default());
     for (keyword, value) in members {
-        match value.members().filter(|_| SCHEMA_MAPS.contains(&keyword.as_str())) {
+        match value.members().filter(|_| SCHEMA_MAPS.contains(&&**keyword)) {
             Some(named) => {
                 for (name, member) in named {
                     let field = report.name(field, name)?;
@@ -154,7 +155,7 @@ impl<'a> Search<'a, '_> {
                 // What the writer does not say here may follow from its alternatives or its constants.
                 self.descend(schema, (keyword, value), &written, !has_alternatives && !has_constants, place)?;
                 let is_stated = values(&written, keyword).next().is_some();
-                match keyword.as_str() {
+                match &**keyword {
                     "enum" | "const" if has_constants || !has_alternatives => self.constants(keyword, value, &written, place)?,
                     _ if has_constants || (has_alternatives && !is_stated) => {}
                     "not" => self.negation(value, &written, written_types, place)?,
@@ -457,5 +458,5 @@ fn values<'a>(schemas: &[&'a Json], keyword: &str) -> impl Iterator<Item = &'a J
 }
 
 fn shown(value: &Json) -> String {
-    excerpt(&value.to_text(Layout::Compact))
+    excerpt(&value.to_string())
 }

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use indexmap::IndexSet;
 
 use super::documents::{self, Documents};
-use super::text::{Json, Layout};
+use super::text::Json;
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -64,8 +64,15 @@ pub fn absolute_path(uri: &str) -> Option<&str> {
 pub fn without_own_name(text: &str, own: &[Link]) -> Result<String, SchemaError> {
     let mut root = documents::read(text)?;
     let referrers = own_referrers(&root, own)?;
-    keep_fragments(&mut root, &referrers);
-    Ok(root.to_text(Layout::Compact))
+    root.edit(&mut |value| {
+        if referrers.contains(&value.address())
+            && let Json::Object(members) = value
+            && let Some(Json::String(reference)) = members.get_mut("$ref")
+        {
+            *reference = format!("#{}", reference.split_once('#').map_or("", |(_, fragment)| fragment)).into();
+        }
+    });
+    Ok(root.to_string())
 }
 
 /// Returns the addresses of the subschemas whose `$ref` is among `own`.
@@ -85,18 +92,4 @@ fn own_referrers(root: &Json, own: &[Link]) -> Result<HashSet<usize>, SchemaErro
         referrers.insert(schema.address());
     }
     Ok(referrers)
-}
-
-fn keep_fragments(value: &mut Json, referrers: &HashSet<usize>) {
-    let is_referrer = referrers.contains(&value.address());
-    match value {
-        Json::Array(items) => items.iter_mut().for_each(|item| keep_fragments(item, referrers)),
-        Json::Object(members) => {
-            if is_referrer && let Some(Json::String(reference)) = members.get_mut("$ref") {
-                *reference = format!("#{}", reference.split_once('#').map_or("", |(_, fragment)| fragment));
-            }
-            members.values_mut().for_each(|member| keep_fragments(member, referrers));
-        }
-        _ => {}
-    }
 }

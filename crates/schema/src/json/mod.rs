@@ -1,6 +1,6 @@
 //! JSON Schema, from draft 4 to 2020-12, as Confluent's registry treats it.
 //!
-//! `text` makes the canonical text, and `documents` resolves references. `load` checks a schema and
+//! `text` reads JSON, and `documents` resolves references. `load` checks a schema and
 //! turns it into a `graph`; `compare` holds two graphs against each other, and `report` words the
 //! result. `codec` validates records against the `bundle` of a schema and its dependencies, within
 //! the steps that `meter`, `tolls` and `matching` count. `tags` finds and edits tags.
@@ -35,7 +35,7 @@ use indexmap::IndexSet;
 use self::codec::JsonCodec;
 use self::documents::Documents;
 use self::graph::Graph;
-use self::text::{Json, Layout};
+use self::text::Json;
 use crate::compatibility::Policy;
 use crate::model::{Codec, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
 
@@ -54,10 +54,11 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
     if strictness == Strictness::New {
         load::load(&Documents::new(&root, &documents::read_all(dependencies)?)?)?;
     }
-    let mut fields: Vec<String> = root.get("properties").and_then(Json::members).into_iter().flat_map(|map| map.keys().cloned()).collect();
+    let mut fields: Vec<String> =
+        root.get("properties").and_then(Json::members).into_iter().flat_map(|map| map.keys().map(str::to_owned)).collect();
     fields.sort_unstable();
     let title = root.get("title").and_then(Json::as_str).map(str::to_owned);
-    Ok(Arc::new(JsonSchema { canonical: root.to_text(Layout::Compact), dependencies: dependencies.to_vec(), title, fields }))
+    Ok(Arc::new(JsonSchema { canonical: root.to_string(), dependencies: dependencies.to_vec(), title, fields }))
 }
 
 /// Returns the other documents that a schema refers to: each once, as its `$ref` spells it, and
@@ -83,7 +84,13 @@ impl Schema for JsonSchema {
     }
 
     fn normalized(&self) -> Result<String, SchemaError> {
-        Ok(documents::read(&self.canonical)?.to_text(Layout::Sorted))
+        let mut root = documents::read(&self.canonical)?;
+        root.edit(&mut |json| {
+            if let Json::Object(members) = json {
+                members.sort();
+            }
+        });
+        Ok(root.to_string())
     }
 
     fn formatted(&self, _format: &str) -> Result<String, SchemaError> {
@@ -91,7 +98,7 @@ impl Schema for JsonSchema {
     }
 
     fn pretty(&self) -> String {
-        documents::read(&self.canonical).map_or_else(|_| self.canonical.clone(), |root| root.to_text(Layout::Indented))
+        ottla_java::json::indented(&self.canonical)
     }
 
     fn name(&self) -> Option<String> {

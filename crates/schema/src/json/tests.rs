@@ -44,14 +44,13 @@ fn chain(count: usize, link: impl Fn(Value) -> Value, last: Value) -> Value {
 
 #[test]
 fn the_canonical_text_is_jacksons() {
-    for (text, canonical) in [
-        (r#" { "a": 1, "b": 2, "a": 3 } rest"#, r#"{"a":3,"b":2}"#),
-        (r#"{"x":[1.50,1e3,0.0000001,0.000001,-0,-0.0,12.5e1,100e-2]}"#, r#"{"x":[1.50,1E+3,1E-7,0.000001,0,0.0,125,1.00]}"#),
-        (r#"{"x":[123456789012345678901234567890,NaN]}"#, r#"{"x":[123456789012345678901234567890,"NaN"]}"#),
-        (r#"{"x":"\u001f\/\u00e9\ud83d\ude00\n\\"}"#, r#"{"x":"\u001F/é😀\n\\"}"#),
-    ] {
-        assert_eq!(parse(text, &[], Strictness::New).unwrap().canonical(), canonical);
+    for line in include_str!("../../../../tests/golden/json/cases.jsonl").lines() {
+        let [text, needs, exact, ..]: [String; 5] = serde_json::from_str(line).unwrap();
+        let canonical = parse(&text, &[], Strictness::Stored).map(|schema| schema.canonical().to_owned());
+        assert_eq!(canonical.ok(), ["", "nan", "rest"].contains(&&*needs).then(|| exact.clone()), "{line}");
+        assert_eq!(encode(&JsonCodec::unchecked(), &text).ok(), ["", "nan", "bom"].contains(&&*needs).then_some(exact), "{line}");
     }
+    assert!(parse("[1e9999999999]", &[], Strictness::Stored).is_err());
 }
 
 #[test]
@@ -346,7 +345,7 @@ fn nest(depth: usize, innermost: Value, wrap: impl Fn(Value) -> Value) -> Value 
 }
 
 fn assert_too_many_steps(value: Value, record: &Value) {
-    let name = text::excerpt(&value.to_string());
+    let name = crate::excerpt::excerpt(&value.to_string());
     let refusal = encode(&*modern_codec(value).unwrap(), &record.to_string()).map(drop).expect_err(&name);
     assert!(refusal.starts_with("validating the record takes more than the limit of"), "{name}: {refusal}");
 }
@@ -478,12 +477,6 @@ proptest! {
             value["$schema"] = MODERN.into();
         }
         prop_assert_eq!(breaks(&value, &value), [""; 0]);
-    }
-
-    #[test]
-    fn the_reader_agrees_with_serde_json(text in r#"([\[\]{},: ]|"a"|"\\n"|"é|\\|-|0|17|\.5|e2,|true){0,8}"#) {
-        let ours = text::Reader::new(&text, 10).only().ok();
-        prop_assert_eq!(ours.is_some(), serde_json::from_str::<&serde_json::value::RawValue>(&text).is_ok());
     }
 
     #[test]

@@ -118,7 +118,7 @@ fn type_name(value: &Json) -> &'static str {
         Json::Null => "null",
         Json::Bool(_) => "boolean",
         Json::Number(number) if number.parse().is_ok_and(|number: f64| number.fract() == 0.0) => "integer",
-        Json::Number(_) => "number",
+        Json::Number(_) | Json::Double(_) => "number",
         Json::String(_) => "string",
         Json::Array(_) => "array",
         Json::Object(_) => "object",

@@ -5,8 +5,10 @@
 mod tests;
 
 use std::any::Any;
+use std::collections::HashMap;
 
 use indexmap::{IndexMap, IndexSet};
+use ottla_java::json::Json;
 use serde_json::{Value, json};
 
 use crate::fields::{Fields, object};
@@ -132,6 +134,17 @@ pub(crate) fn edits<'a>(added: &'a [Tagged], removed: &'a [Tagged]) -> Vec<Edit<
         }
     }
     edits.into_values().collect()
+}
+
+/// Gives the objects at these addresses their tags.
+pub(crate) fn replace(root: &mut Json<'_>, mut changed: HashMap<usize, IndexSet<String>>) {
+    root.edit(&mut |json| {
+        let (Some(tags), Json::Object(members)) = (changed.remove(&json.address()), json) else { return };
+        members.edit(|list| match tags.is_empty() {
+            true => list.retain(|(name, _)| name != PROPERTY),
+            false => list.push((PROPERTY.into(), Json::Array(tags.into_iter().map(|tag| Json::String(tag.into())).collect()))),
+        });
+    });
 }
 
 /// Returns a schema as the type of its format.

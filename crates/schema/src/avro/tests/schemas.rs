@@ -43,6 +43,19 @@ fn a_referenced_type_is_named_unless_the_format_is_resolved() {
 }
 
 #[test]
+fn json_is_read_and_printed_as_jackson_does() {
+    let strings = schema("'string'").codec(&crate::CodecOptions::default()).unwrap();
+    for line in include_str!("../../../../../tests/golden/json/cases.jsonl").lines() {
+        let [text, needs, _, doubles, streamed]: [String; 5] = serde_json::from_str(line).unwrap();
+        let expected = ["", "comments", "digits", "surrogate"].contains(&&*needs).then(|| doubles.replace('\u{fffd}', "?"));
+        assert_eq!(crate::avro::without_comments(&text), expected, "{line}");
+        let (mut record, mut printed) = (Vec::new(), Vec::new());
+        let outcome = strings.encode(&text, &mut record).and_then(|()| strings.decode(&[], &record, &mut printed));
+        assert_eq!(outcome.ok().map(|()| printed), (needs.is_empty() && text.starts_with('"')).then(|| streamed.into_bytes()), "{line}");
+    }
+}
+
+#[test]
 fn a_refusal_names_the_place() {
     for (fields, expected) in [
         ("{'name':'a','type':{'type':'array','items':['X']}}", "\"R.a\": Undefined schema: X "),
@@ -51,7 +64,7 @@ fn a_refusal_names_the_place() {
         ("{'name':'a','type':'int','default':'1'}", "\"R.a\": Invalid default"),
         ("{'name':'a','type':{'type':'fixed','name':'R','size':1}}", "\"R\": Can't redefine: R"),
         ("{'name':'a-b','type':'int'}", "\"R\": the field name \"a-b\" contains '-'"),
-        ("\n{'name':'a',}", "invalid JSON at line 2, column 13"),
+        ("\n{'name':'a',}", "invalid JSON: expected a name in double quotes but found '}' at line 2, column 13"),
     ] {
         let error = try_parse(&record("R", fields), Strictness::New).unwrap_err().to_string();
         assert!(error.starts_with(expected), "{error}");

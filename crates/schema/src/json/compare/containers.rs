@@ -5,11 +5,11 @@ use indexmap::IndexMap;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 use super::Comparison;
+use crate::excerpt::excerpt;
 use crate::json::assertions;
 use crate::json::graph::{Additional, Graph, NodeId, Rules, Shape};
 use crate::json::pattern::{states, with_ascii_classes, with_posix_classes};
 use crate::json::report::{Change, Harm, Outcome, Step};
-use crate::json::text::excerpt;
 use crate::limits;
 use crate::model::SchemaError;
 

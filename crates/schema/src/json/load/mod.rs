@@ -9,9 +9,10 @@ use std::collections::HashMap;
 use indexmap::IndexMap;
 use ottla_wire::internal::java::hash::sort_as_map;
 
+use crate::excerpt::excerpt;
 use crate::json::documents::{Documents, Draft, Target};
 use crate::json::graph::{Combination, Criterion, Graph, Node, NodeId, Shape, Type};
-use crate::json::text::{Json, Layout, Members, excerpt, fingerprint};
+use crate::json::text::{Json, Members, fingerprint};
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -122,6 +123,7 @@ impl<'a> Loader<'a> {
             Json::Null => "null",
             Json::Bool(_) => "a boolean",
             Json::Number(text) => text,
+            Json::Double(_) => "a number",
             Json::String(_) => "a string",
             Json::Array(_) => "an array",
             Json::Object(_) => "an object",
@@ -175,7 +177,7 @@ impl<'a> Loader<'a> {
         if let Some(id) = self.targets.get(&schema.address()) {
             return Ok(*id);
         }
-        self.target_bytes += schema.to_text(Layout::Compact).len();
+        self.target_bytes += schema.to_string().len();
         if self.target_bytes > limits::TOTAL_BYTES {
             let error = self.invalid(&format!("the subschemas that are referred to exceed the limit of {} bytes", limits::TOTAL_BYTES));
             return Err(SchemaError::TooLarge(error.to_string()));
@@ -216,7 +218,7 @@ impl<'a> Loader<'a> {
         let is_modern = draft == Draft::Modern;
         for (keyword, value) in members {
             self.place.push(keyword);
-            match keyword.as_str() {
+            match &**keyword {
                 "title" => node.title = Some(fingerprint(self.string(value)?)),
                 "description" => node.description = Some(fingerprint(self.string(value)?)),
                 "default" if !(is_modern && matches!(value, Json::Null)) => node.default = Some(value.fingerprint(&mut self.fingerprints)),
@@ -299,16 +301,16 @@ impl<'a> Loader<'a> {
     /// subschema has said nothing else. Outside dependencies, the order is that of a Java map.
     fn modern_parts(&mut self, schema: &Json, members: &'a Members) -> Result<Vec<Part<'a>>, SchemaError> {
         const LAST: [&str; 4] = ["properties", "patternProperties", "unevaluatedItems", "unevaluatedProperties"];
-        let mut names: Vec<&str> = members.keys().map(String::as_str).collect();
+        let mut names: Vec<&str> = members.keys().collect();
         if !self.documents.is_in_dependency(schema) {
             sort_as_map(&mut names, |name| *name);
         }
         names.retain(|name| !LAST.contains(name));
         let mut parts = Vec::new();
         let mut is_interrupted = false;
-        for (name, value) in names.into_iter().chain(LAST).filter_map(|name| members.get_key_value(name)) {
-            let part = match (name.as_str(), typed_keyword(name, Draft::Modern)) {
-                ("properties" | "patternProperties", _) if value.members().is_some_and(Members::is_empty) => continue,
+        for (_, name, value) in names.into_iter().chain(LAST).filter_map(|name| members.get_full(name)) {
+            let part = match (name, typed_keyword(name, Draft::Modern)) {
+                ("properties" | "patternProperties", _) if value.members().is_some_and(|members| members.is_empty()) => continue,
                 (_, Some((keyword, of))) => Part::Typed(Typed { of, is_integer: false, keywords: vec![(keyword, value)] }),
                 ("type", _) => self.type_part(value)?,
                 ("$ref" | "$dynamicRef" | "enum" | "const" | "allOf" | "anyOf" | "oneOf" | "not" | "if", _) => Part::Keyword(name, value),
@@ -402,7 +404,7 @@ impl<'a> Loader<'a> {
         let is_ignored =
             |name: &str, value: &Json| matches!((name, value), ("format" | "readOnly" | "writeOnly", _) | ("default", Json::Null));
         let kept = members.iter().filter(|(name, value)| !is_ignored(name, value));
-        let mut kept: Vec<_> = kept.map(|(name, value)| (name.as_str(), value.fingerprint(&mut self.fingerprints))).collect();
+        let mut kept: Vec<_> = kept.map(|(name, value)| (&**name, value.fingerprint(&mut self.fingerprints))).collect();
         kept.sort_unstable();
         let is_bare = kept
             .iter()

@@ -3,11 +3,12 @@
 use fancy_regex::{Error, Expr, ParseError};
 
 use super::{Loader, Typed};
+use crate::excerpt::excerpt;
 use crate::json::decimal::Decimal;
 use crate::json::documents::Draft;
 use crate::json::graph::{Additional, Rules, Shape};
 use crate::json::pattern::calls_group;
-use crate::json::text::{Json, excerpt, fingerprint};
+use crate::json::text::{Json, fingerprint};
 use crate::model::SchemaError;
 
 impl<'a> Loader<'a> {
@@ -61,9 +62,9 @@ impl<'a> Loader<'a> {
                     }
                     let id = self.child(name, member)?;
                     match keyword {
-                        "properties" => _ = rules.properties.insert(name.clone(), id),
-                        "patternProperties" => self.pattern(name).map(|()| rules.pattern_properties.push((name.clone(), id)))?,
-                        _ => _ = rules.dependent_schemas.insert(name.clone(), id),
+                        "properties" => _ = rules.properties.insert(name.to_string(), id),
+                        "patternProperties" => self.pattern(name).map(|()| rules.pattern_properties.push((name.to_string(), id)))?,
+                        _ => _ = rules.dependent_schemas.insert(name.to_string(), id),
                     }
                 }
             }

@@ -14,9 +14,9 @@ use indexmap::IndexSet;
 use self::view::{Shape, View, Viewer};
 use super::JsonSchema;
 use super::documents::{self, Documents};
-use super::text::{Json, Layout};
+use super::text::Json;
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, Found, PROPERTY, concrete};
+use crate::tags::{Edit, Entity, Found, PROPERTY, concrete, replace};
 
 const DEFINITIONS: [&str; 2] = ["definitions", "$defs"];
 
@@ -49,7 +49,7 @@ fn note_holders(json: &Json, holders: &mut HashSet<usize>) -> bool {
 
 /// Returns the tags of a subschema, or `None` if they are not a list.
 pub(super) fn listed(json: &Json) -> Option<IndexSet<String>> {
-    let text = |tag: &Json| tag.as_str().map_or_else(|| tag.to_text(Layout::Compact), str::to_owned);
+    let text = |tag: &Json| tag.as_str().map_or_else(|| tag.to_string(), str::to_owned);
     match json.get(PROPERTY) {
         None => Some(IndexSet::new()),
         Some(Json::Array(tags)) => Some(tags.iter().map(text).collect()),
@@ -60,9 +60,9 @@ pub(super) fn listed(json: &Json) -> Option<IndexSet<String>> {
 pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Outcome<String> {
     let mut root = documents::read(schema.canonical())?;
     let dependencies = documents::read_all(&concrete::<JsonSchema>(schema)?.dependencies)?;
-    let mut changed = new_tags(&Documents::new(&root, &dependencies)?, edits)?;
-    replace(&mut root, &mut changed);
-    Ok(root.to_text(Layout::Compact))
+    let changed = new_tags(&Documents::new(&root, &dependencies)?, edits)?;
+    replace(&mut root, changed);
+    Ok(root.to_string())
 }
 
 /// Returns the tags that the edited subschemas get, by their addresses.
@@ -95,23 +95,6 @@ fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> Outcome<Has
         changed.insert(target.address(), tags);
     }
     Ok(changed)
-}
-
-/// Gives the objects at these addresses their tags. Members go first, because a change moves them.
-fn replace(json: &mut Json, changed: &mut HashMap<usize, IndexSet<String>>) {
-    let tags = changed.remove(&json.address());
-    match json {
-        Json::Array(items) => items.iter_mut().for_each(|item| replace(item, changed)),
-        Json::Object(members) => {
-            members.values_mut().for_each(|member| replace(member, changed));
-            match tags {
-                Some(tags) if tags.is_empty() => _ = members.shift_remove(PROPERTY),
-                Some(tags) => _ = members.insert(PROPERTY.to_owned(), Json::Array(tags.into_iter().map(Json::String).collect())),
-                None => {}
-            }
-        }
-        _ => {}
-    }
 }
 
 /// Visits the records and fields of a schema by the paths of the model. It follows no `$ref`.

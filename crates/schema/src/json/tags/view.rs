@@ -7,7 +7,7 @@ use std::cell::Cell;
 use crate::json::documents::{Documents, Target};
 use crate::json::graph::Type;
 use crate::json::load::{self, Part, Typed};
-use crate::json::text::{Json, Layout, Members};
+use crate::json::text::{Json, Members};
 use crate::limits::JSON_STEPS;
 use crate::model::SchemaError;
 
@@ -82,7 +82,7 @@ impl<'a> Viewer<'a> {
     }
 
     pub(super) fn whole(&self, json: &'a Json) -> Outcome<View<'a>> {
-        self.spend(1 + json.members().map_or(0, Members::len) / 8 + json.get("type").map_or(0, |types| items(types).len()) / 8)?;
+        self.spend(1 + json.members().map_or(0, |members| members.len()) / 8 + json.get("type").map_or(0, |types| items(types).len()) / 8)?;
         Ok(View { json, is_whole: true, parts: load::parts(self.documents, json)? })
     }
 
@@ -155,7 +155,7 @@ impl<'a> Viewer<'a> {
                 "not"
             }
             Shape::Object { properties, required } => {
-                let names = properties.into_iter().flatten().map(|(name, _)| self.spend_on(name).map(|()| Cow::Borrowed(name.as_str())));
+                let names = properties.into_iter().flatten().map(|(name, _)| self.spend_on(name).map(|()| Cow::Borrowed(&**name)));
                 rank.sets = vec![sorted_set(names.collect::<Outcome<_>>()?), self.set(required)?];
                 "object"
             }
@@ -182,7 +182,7 @@ impl<'a> Viewer<'a> {
     }
 
     fn text(&self, value: &'a Json) -> Outcome<Cow<'a, str>> {
-        let text = value.as_str().map_or_else(|| Cow::Owned(value.to_text(Layout::Compact)), Cow::Borrowed);
+        let text = value.as_str().map_or_else(|| Cow::Owned(value.to_string()), Cow::Borrowed);
         // A printed value takes memory, and more time than a name.
         self.spend(if matches!(text, Cow::Owned(_)) { text.len() / 16 } else { 0 })?;
         self.spend_on(&text).map(|()| text)

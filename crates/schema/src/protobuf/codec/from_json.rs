@@ -5,27 +5,30 @@ use std::collections::HashMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_PAD_INDIFFERENT, URL_SAFE_PAD_INDIFFERENT};
+use ottla_java::json::{Json as Tree, read};
 use prost::encoding::encode_key;
 use prost_reflect::prost_types::{Duration, Timestamp};
-use serde_json::value::RawValue;
 
 use super::groups;
-use super::json::{Json, Members, integer, with_double_quotes};
-use super::misfit::{Fit, Misfit, check_depth, excerpt};
+use super::json::{DIALECT, Json, Members, integer, with_double_quotes};
+use super::misfit::{Fit, Misfit, check_depth};
 use super::scalar::Scalar;
 use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WasGroup, WellKnown, check_duration, check_timestamp};
 use crate::protobuf::wire::Raw;
+use crate::excerpt::excerpt;
 
 pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut Vec<u8>) -> Fit {
     let quoted;
-    let json: &RawValue = match serde_json::from_str(json) {
+    let json = match read(json, DIALECT) {
         Ok(json) => json,
+        // Messages have the lower limit, so that is the one to name.
+        Err(error) if error.is_too_deep => return check_depth(DIALECT.max_depth),
         Err(error) => {
             quoted = with_double_quotes(json);
-            serde_json::from_str(&quoted).map_err(|_| Misfit::new(format!("the text is not JSON: {error}")))?
+            read(&quoted, DIALECT).map_err(|_| Misfit::new(error.to_string()))?
         }
     };
-    Writer { types, out }.message(message, Json(json.get()), 1)
+    Writer { types, out }.message(message, Json(&json), 1)
 }
 
 struct Writer<'a> {
@@ -42,12 +45,12 @@ impl Writer<'_> {
             Some(WellKnown::FieldMask) => return self.field_mask(message, json),
             Some(WellKnown::Timestamp | WellKnown::Duration) => return self.time(message, json),
             Some(WellKnown::Transparent) => 1,
-            Some(WellKnown::Value) => match json.0.as_bytes() {
-                [b'n', ..] => 1,
-                [b'"', ..] => 3,
-                [b't' | b'f', ..] => 4,
-                [b'{', ..] => 5,
-                [b'[', ..] => 6,
+            Some(WellKnown::Value) => match json.0 {
+                Tree::Null => 1,
+                Tree::String(_) => 3,
+                Tree::Bool(_) => 4,
+                Tree::Object(_) => 5,
+                Tree::Array(_) => 6,
                 _ => 2,
             },
         };
@@ -71,10 +74,10 @@ impl Writer<'_> {
         let mut given = Vec::with_capacity(members.len());
         let mut oneofs = HashMap::new();
         for (key, json) in members {
-            let unknown = || Misfit::new(format!("{} has no field {:?}", message.full_name, excerpt(&key)));
-            let index = *message.by_key.get(&key).ok_or_else(unknown)?;
+            let unknown = || Misfit::new(format!("{} has no field {:?}", message.full_name, excerpt(key)));
+            let index = *message.by_key.get(key).ok_or_else(unknown)?;
             let member = &message.members[index];
-            if json.0 == "null" && (member.is_list || !self.takes_null(member.kind)) {
+            if json.0.is_null() && (member.is_list || !self.takes_null(member.kind)) {
                 continue;
             }
             if let Some(oneof) = member.oneof
@@ -105,8 +108,8 @@ impl Writer<'_> {
         let types = self.types;
         if let Some(entry) = types.map_entry(member) {
             for (key, json) in json.members()? {
-                let written = member.write(self.out, |out| Writer { types, out }.entry(entry, &key, json, depth));
-                written.map_err(|misfit| misfit.in_field(&excerpt(&key)))?;
+                let written = member.write(self.out, |out| Writer { types, out }.entry(entry, key, json, depth));
+                written.map_err(|misfit| misfit.in_field(&excerpt(key)))?;
             }
             return Ok(());
         }
@@ -114,7 +117,7 @@ impl Writer<'_> {
             return member.write(self.out, |out| Writer { types, out }.value(member, json, depth));
         }
         let items = json.items()?;
-        let numbered = items.iter().map(|item| Json(item.get())).enumerate();
+        let numbered = items.iter().map(Json).enumerate();
         member.write_list(numbered, self.out, |(index, item), out| {
             Writer { types, out }.value(member, item, depth).map_err(|misfit| misfit.in_item(index))
         })
@@ -142,8 +145,8 @@ impl Writer<'_> {
 
     /// Writes a scalar or an enum without a key.
     fn scalar(&mut self, kind: Kind, json: Json<'_>) -> Fit {
-        let text = if json.0 == "null" && self.takes_null(kind) { Some("0".into()) } else { json.text() };
-        text.and_then(|text| self.text(kind, &text)).ok_or_else(|| json.unlike(&self.expected(kind)))
+        let text = if json.0.is_null() && self.takes_null(kind) { Some("0") } else { json.text() };
+        text.and_then(|text| self.text(kind, text)).ok_or_else(|| json.unlike(&self.expected(kind)))
     }
 
     /// Writes the value for which a text stands, if there is one of this type.
@@ -221,14 +224,15 @@ impl Writer<'_> {
         if members.is_empty() {
             return Ok(());
         }
-        let url = members.shift_remove("@type").and_then(Json::text).ok_or_else(|| Misfit::new("an Any needs \"@type\""))?;
+        let url = members.iter().position(|(key, _)| *key == "@type").and_then(|place| members.remove(place).1.text());
+        let url = url.ok_or_else(|| Misfit::new("an Any needs \"@type\""))?;
         let mut content = Vec::new();
-        match members.get(ANY_BYTES) {
-            Some(json) if members.len() == 1 => {
-                content = json.text().and_then(|text| base64(&text)).ok_or_else(|| json.unlike("bytes in base64"))?;
+        match members.iter().find(|(key, _)| *key == ANY_BYTES) {
+            Some((_, json)) if members.len() == 1 => {
+                content = json.text().and_then(base64).ok_or_else(|| json.unlike("bytes in base64"))?;
             }
             Some(_) => return Err(Misfit::new(format!("an Any with {ANY_BYTES:?} has nothing else but \"@type\""))),
-            None => Writer { types: self.types, out: &mut content }.content_of_any(&url, members, depth)?,
+            None => Writer { types: self.types, out: &mut content }.content_of_any(url, members, depth)?,
         }
         self.part(any, 1, Scalar::String, Raw::Sized(url.as_bytes()))?;
         self.part(any, 2, Scalar::Bytes, Raw::Sized(&content))
@@ -237,9 +241,9 @@ impl Writer<'_> {
     fn content_of_any(&mut self, url: &str, members: Members<'_>, depth: usize) -> Fit {
         let types = self.types;
         let message = types.message_of_url(url)?;
-        match (message.well_known, members.get("value")) {
+        match (message.well_known, &members[..]) {
             (None, _) => self.fields(message, members, depth),
-            (Some(_), Some(&json)) if members.len() == 1 => self.message(message, json, depth + 1),
+            (Some(_), &[("value", json)]) => self.message(message, json, depth + 1),
             (Some(_), _) => Err(Misfit::new(format!("an Any with a {} has only \"@type\" and \"value\"", message.full_name))),
         }
     }

@@ -7,8 +7,8 @@
 
 use std::collections::HashSet;
 
-use super::misfit::excerpt;
 use super::types::{Kind, Types, WasGroup};
+use crate::excerpt::excerpt;
 use crate::protobuf::names::{Names, Scope};
 use crate::protobuf::tree::Field;
 

@@ -1,13 +1,13 @@
-//! JSON text that is taken apart level by level. Numbers stay text, so that all 64 bits are exact.
+//! The JSON of a record, as Protobuf's mapping sees it. Numbers stay text, so that all 64 bits
+//! are exact.
 
-use std::borrow::Cow;
-use std::fmt;
+use ottla_java::json::{self, Dialect};
 
-use indexmap::IndexMap;
-use serde::de::{Deserializer, MapAccess, Visitor};
-use serde_json::value::RawValue;
+use super::misfit::{Fit, Misfit};
+use crate::excerpt::excerpt;
 
-use super::misfit::{Fit, Misfit, excerpt};
+/// Java reads it with Gson, which has no limit for the digits of a number.
+pub(super) const DIALECT: Dialect = Dialect { max_digits: usize::MAX, ..Dialect::STANDARD };
 
 /// Turns `{id: 'a', state: NEW}`, which Java's parser takes too, into JSON.
 pub(super) fn with_double_quotes(text: &str) -> String {
@@ -31,7 +31,7 @@ pub(super) fn with_double_quotes(text: &str) -> String {
         } else if first.is_alphanumeric() || first == '_' || first == '-' {
             let mut word = String::from(first);
             word.extend(std::iter::from_fn(|| letters.next_if(|&letter| letter.is_alphanumeric() || "_-+.".contains(letter))));
-            let is_value = letters.peek() != Some(&':') && serde_json::from_str::<&RawValue>(&word).is_ok();
+            let is_value = letters.peek() != Some(&':') && json::read(&word, DIALECT).is_ok();
             json.extend(if is_value { ["", &word, ""] } else { ["\"", &word, "\""] });
         } else {
             json.push(first);
@@ -40,50 +40,32 @@ pub(super) fn with_double_quotes(text: &str) -> String {
     json
 }
 
-/// The text of one valid JSON value.
 #[derive(Clone, Copy)]
-pub(super) struct Json<'a>(pub(super) &'a str);
+pub(super) struct Json<'a>(pub(super) &'a json::Json<'a>);
 
-pub(super) type Members<'a> = IndexMap<String, Json<'a>>;
+pub(super) type Members<'a> = Vec<(&'a str, Json<'a>)>;
 
 impl<'a> Json<'a> {
     pub(super) fn unlike(self, expected: &str) -> Misfit {
-        Misfit::new(format!("expected {expected} but found {}", excerpt(self.0)))
+        Misfit::new(format!("expected {expected} but found {}", excerpt(&self.0.to_string())))
     }
 
     pub(super) fn members(self) -> Fit<Members<'a>> {
-        serde_json::Deserializer::from_str(self.0).deserialize_map(MembersVisitor).map_err(|_| self.unlike("an object"))
+        let members = self.0.members().ok_or_else(|| self.unlike("an object"))?;
+        Ok(members.keys().zip(members.values().map(Json)).collect())
     }
 
-    pub(super) fn items(self) -> Fit<Vec<&'a RawValue>> {
-        serde_json::from_str(self.0).map_err(|_| self.unlike("an array"))
+    pub(super) fn items(self) -> Fit<&'a [json::Json<'a>]> {
+        if let json::Json::Array(items) = self.0 { Ok(items) } else { Err(self.unlike("an array")) }
     }
 
     /// Returns the content of a string, or the text of a number or a boolean.
-    pub(super) fn text(self) -> Option<Cow<'a, str>> {
-        match self.0.as_bytes() {
-            [b'"', ..] => serde_json::from_str(self.0).ok().map(Cow::Owned),
-            [b'{' | b'[' | b'n', ..] => None,
-            _ => Some(Cow::Borrowed(self.0)),
+    pub(super) fn text(self) -> Option<&'a str> {
+        match self.0 {
+            json::Json::String(text) | json::Json::Number(text) => Some(text),
+            json::Json::Bool(value) => Some(if *value { "true" } else { "false" }),
+            _ => None,
         }
-    }
-}
-
-struct MembersVisitor;
-
-impl<'a> Visitor<'a> for MembersVisitor {
-    type Value = Members<'a>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Members<'a>, A::Error> {
-        let mut members = Members::new();
-        while let Some((key, value)) = map.next_entry::<String, &RawValue>()? {
-            members.insert(key, Json(value.get()));
-        }
-        Ok(members)
     }
 }
 

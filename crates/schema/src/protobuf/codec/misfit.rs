@@ -57,8 +57,3 @@ impl From<Malformed> for Misfit {
 pub(super) fn check_depth(depth: usize) -> Fit {
     if depth > DEPTH { Err(Misfit::new(format!("the record nests more than {DEPTH} messages deep"))) } else { Ok(()) }
 }
-
-/// Returns the start of a text from a record, for an error.
-pub(super) fn excerpt(text: &str) -> String {
-    format!("{text:.80}{}", if text.chars().nth(80).is_some() { "…" } else { "" })
-}

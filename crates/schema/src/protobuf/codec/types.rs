@@ -7,8 +7,9 @@ use indexmap::IndexMap;
 use prost::encoding::WireType;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
-use super::misfit::{Fit, Misfit, excerpt};
+use super::misfit::{Fit, Misfit};
 use super::scalar::Scalar;
+use crate::excerpt::excerpt;
 use crate::protobuf::features::Presence;
 use crate::protobuf::wire::{Malformed, Raw};
 

@@ -39,11 +39,20 @@ fn values_are_printed_as_java_prints_them() {
 }
 
 #[test]
+fn a_string_has_the_characters_that_java_reads() {
+    for line in include_str!("../../../../../tests/golden/json/cases.jsonl").lines().filter(|line| line.starts_with(r#"["\""#)) {
+        let [text, needs, exact, ..]: [String; 5] = serde_json::from_str(line).unwrap();
+        let read = with_field("optional string", &text).ok().and_then(|printed| serde_json::from_str::<String>(&printed).ok());
+        assert_eq!(read, needs.is_empty().then(|| serde_json::from_str(&exact).unwrap()), "{line}");
+    }
+}
+
+#[test]
 fn a_value_that_does_not_fit_is_named() {
     for (declaration, given, error) in [
         ("repeated int32", "[1, 2147483648]", "M.v[1]: expected a value of the type int32 but found 2147483648"),
         ("int64", "1.5", "M.v: expected a value of the type int64 but found 1.5"),
-        ("int32", "1} {", "M: the text is not JSON: trailing characters at line 1 column 9"),
+        ("int32", "1} {", "M: invalid JSON: expected the end of the text but found '{' at line 1, column 9"),
         (
             "google.protobuf.Timestamp",
             r#""2024-05-01T12:00:00""#,
