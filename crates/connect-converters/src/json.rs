@@ -1,11 +1,12 @@
 //! `JsonConverter`: JSON, alone or in an envelope with its schema.
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use ottla_connect_api::{Bytes, Config, ConfigKey, ConfigType, ConnectError, Data, HeaderConverter, Importance, Result, SchemaRef};
-use ottla_data::json::syntax::{Node, Parser, text_of};
-use ottla_data::json::{Decimals, Reader, Style, Times, schemas};
+use ottla_data::json::{DIALECT, Decimals, Reader, Style, Times, schemas, text_of};
+use ottla_java::json::{Json, Parser};
 
 use crate::schema_cache::SchemaCache;
 
@@ -74,8 +75,8 @@ impl JsonConverter {
             self.last_read = Some((text.clone(), schema.clone()));
             return Ok(Some(schema.clone()));
         }
-        let schema = match Parser::new(text).document().map_err(not_json)? {
-            Node::Null => return Ok(None),
+        let schema = match document(text)? {
+            Json::Null => return Ok(None),
             node => schemas::read(&node, &mut Reader::new(self.style.replace_null_with_default))?,
         };
         if self.read.len() >= self.cache_size || self.read_bytes > MAX_CACHED_BYTES {
@@ -87,13 +88,13 @@ impl JsonConverter {
         Ok(Some(schema))
     }
 
-    fn envelope<'a>(&mut self, text: &'a str) -> Result<(Option<SchemaRef>, Node<'a>)> {
-        let mut parser = Parser::new(text);
+    fn envelope<'a>(&mut self, text: &'a str) -> Result<(Option<SchemaRef>, Json<'a>)> {
+        let mut parser = Parser::new(text, DIALECT);
         let (mut schema, mut payload) = (None, None);
         let mut is_closed = !parser.eat(b'{') || parser.eat(b'}');
         while !is_closed {
             match &*parser.name().map_err(not_json)? {
-                "payload" => payload = Some(parser.value(0).map_err(not_json)?),
+                "payload" => payload = Some(parser.value().map_err(not_json)?),
                 "schema" => {
                     schema = Some(match &self.last_read {
                         Some((text, schema)) if parser.eat_text(text) => Ok(Some(schema.clone())),
@@ -111,13 +112,19 @@ impl JsonConverter {
             return Ok((schema?, payload));
         }
         // The advice about envelopes would mislead if the text is not JSON at all.
-        Parser::new(text).document().map_err(not_json)?;
+        document(text)?;
         Err(ConnectError::data(NO_ENVELOPE))
     }
 }
 
-fn not_json(error: ConnectError) -> ConnectError {
-    error.context("Converting byte[] to Kafka Connect data failed due to serialization error")
+/// Reads the first value, and leaves what follows it. An empty document is null.
+fn document(text: &str) -> Result<Json<'_>> {
+    let mut parser = Parser::new(text, DIALECT);
+    if parser.peek().is_none() { Ok(Json::Null) } else { parser.first().map_err(not_json) }
+}
+
+fn not_json(error: impl Display) -> ConnectError {
+    ConnectError::data(error).context("Converting byte[] to Kafka Connect data failed due to serialization error")
 }
 
 impl HeaderConverter for JsonConverter {
@@ -148,7 +155,7 @@ impl HeaderConverter for JsonConverter {
         let (schema, node) = if self.has_schemas && self.content.is_none() {
             self.envelope(&text)?
         } else {
-            (self.content.clone().filter(|_| self.has_schemas), Parser::new(&text).document().map_err(not_json)?)
+            (self.content.clone().filter(|_| self.has_schemas), document(&text)?)
         };
         let value = Reader::new(self.style.replace_null_with_default).read(schema.as_ref(), &node)?;
         Ok(Data { schema, value })

@@ -2,8 +2,7 @@ use std::sync::Arc;
 
 use ottla_connect_api::internal::Factory;
 use ottla_connect_api::{Bytes, Data, ErrorKind, Field, HeaderConverter, Result, Schema, Struct, Type, Value};
-use ottla_data::json::syntax::MAX_DEPTH;
-use ottla_data::json::{Decimals, Style, Times, read_plain, write_plain};
+use ottla_data::json::{Decimals, MAX_DEPTH, Style, Times, read_plain, write_plain};
 use ottla_java::decimal;
 use proptest::prelude::*;
 use serde_json::json;
@@ -53,6 +52,19 @@ fn converters_give_the_bytes_and_errors_of_javas() {
         }
     }
     assert!(!golden.is_empty() && wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn json_is_read_and_written_as_jackson_does() {
+    let mut converter = converter("JsonConverter", &json!({"schemas.enable": "false"})).unwrap();
+    for line in include_str!("../../../tests/golden/json/cases.jsonl").lines() {
+        let [text, needs, _, _, streamed]: [String; 5] = serde_json::from_str(line).unwrap();
+        let data = decode(&mut *converter, &text);
+        assert_eq!(data.is_ok(), ["", "zeros", "surrogate", "bom", "rest"].contains(&&*needs), "{line}");
+        if needs.is_empty() && text.contains('"') {
+            assert_eq!(converter.encode(&data.unwrap()).unwrap(), Some(streamed.into()), "{line}");
+        }
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 use bigdecimal::ToPrimitive;
 use ottla_connect_api::{BigDecimal, Bytes, Data, HeaderConverter, Logical, Result, Schema, SchemaRef, Type, Value};
-use ottla_data::json::syntax::MAX_DEPTH;
+use ottla_data::json::MAX_DEPTH;
 use ottla_data::maps;
 use ottla_java::decimal;
 use ottla_java::time::simple::{DAY_MS, DateFormat};

@@ -9,7 +9,7 @@ use ottla_sql_formats::{Part, Reference, SchemaText, SchemaType};
 use ottla_sql_language::lexer::tokens;
 use ottla_wire::protocol::batch::RecordHeader;
 
-use crate::json::Json;
+use crate::json::{Getters, Json};
 
 /// The functions that only ksqlDB's own tests load from Java classes.
 const TEST_FUNCTIONS: [&str; 15] = [
@@ -97,7 +97,7 @@ impl Case {
         let mut base = Case {
             name,
             statements: json.texts("statements")?.into_iter().map(str::to_owned).collect(),
-            properties: json.object("properties")?.iter().flat_map(|it| it.members()).map(|(key, it)| (key.clone(), it.plain())).collect(),
+            properties: json.object("properties")?.into_iter().flat_map(Json::plain_members).collect(),
             reads_doubles: false,
             topics: json.list("topics")?.iter().map(topic).collect::<Result<_, _>>()?,
             inputs: records(json, "inputs")?,

@@ -10,7 +10,7 @@ use ottla_java::decimal;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::case::{Record, Window};
-use crate::json::Json;
+use crate::json::{Getters, Json};
 use crate::records::Observed;
 
 const TOLERANCE: f64 = 0.000_001;
@@ -84,13 +84,13 @@ fn fits(expected: &Json, actual: &Value, depth: usize) -> bool {
         (Json::Null, Value::Null) => true,
         // Protobuf has no null for bytes, so ksqlDB's runner takes an empty column for one.
         (Json::Null, Value::Bytes(bytes)) => depth == 1 && bytes.is_empty(),
-        (Json::Boolean(expected), Value::Boolean(actual)) => expected == actual,
-        (Json::Text(expected), Value::String(actual)) => expected == actual,
-        (Json::Text(expected), Value::Bytes(actual)) => *expected == STANDARD.encode(actual),
+        (Json::Bool(expected), Value::Boolean(actual)) => expected == actual,
+        (Json::String(expected), Value::String(actual)) => expected == actual,
+        (Json::String(expected), Value::Bytes(actual)) => *expected == STANDARD.encode(actual),
         (Json::Number(text), Value::Decimal(actual)) if text.parse::<i64>().is_ok() => {
             actual.fractional_digit_count() <= 0 && expected.as_decimal().is_some_and(|expected| expected == **actual)
         }
-        (Json::Text(text) | Json::Number(text), Value::Decimal(actual)) => decimal::parse(text).is_some_and(|it| is_same(&it, actual)),
+        (Json::String(text) | Json::Number(text), Value::Decimal(actual)) => decimal::parse(text).is_some_and(|it| is_same(&it, actual)),
         (Json::Number(text), Value::Float64(actual)) => is_near(text, *actual),
         (Json::Number(text), Value::Float32(actual)) => text.parse() == Ok(*actual) || is_near(text, f64::from(*actual)),
         (Json::Number(_), _) => {

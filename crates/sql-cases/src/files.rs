@@ -7,7 +7,7 @@ use ottla_sql_language::split;
 use regex::Regex;
 
 use crate::case::{Case, records};
-use crate::json::Json;
+use crate::json::Getters;
 use crate::outcome::{Outcome, Summary, Verdict};
 use crate::schedule::{Job, TIME_LIMIT, run_all};
 use crate::world::read_text;
@@ -48,7 +48,7 @@ pub fn run(paths: &[PathBuf], options: &Options, report: &mut dyn FnMut(&Outcome
 pub fn run_files(statements: &Path, inputs: Option<&Path>, outputs: &Path) -> Result<Outcome, String> {
     let about = |file: &Path, reason| format!("cannot read {}: {reason}", file.display());
     let read = |file: &Path, field: &str| {
-        let json = read_text(file).and_then(|text| Json::parse_with_comments(&text));
+        let json = read_text(file).and_then(|text| crate::json::parse_with_comments(&text));
         let found = json.and_then(|json| json.get(field).map_or(Err(format!("the field '{field}' is missing")), |_| records(&json, field)));
         found.map_err(|reason| about(file, reason))
     };
@@ -103,7 +103,7 @@ fn jobs_of(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>, S
         let tests = script::tests(&stem(file), &text, file)?;
         return if tests.is_empty() && is_named { Err("it has no --@test: directive".to_owned()) } else { Ok(tests) };
     }
-    let json = Json::parse_with_comments(&text)?;
+    let json = crate::json::parse_with_comments(&text)?;
     if json.get("tests").is_none() && is_named {
         return Err("the field 'tests' is missing".to_owned());
     }

@@ -12,7 +12,7 @@ use ottla_wire::internal::java::hash::sort_as_map;
 use crate::case::Case;
 use crate::compare::{Checks, check_topic};
 use crate::driver::{Driver, now};
-use crate::json::Json;
+use crate::json::{Getters, Json};
 use crate::post::{self, KnownTopic};
 use crate::records::{Codec, Raw, layout_of};
 use crate::world::World;

@@ -9,7 +9,7 @@ use ottla_sql_language::{NoTypes, parse_schema};
 use ottla_wire::internal::java::regex::Regex;
 
 use crate::case::CaseTopic;
-use crate::json::Json;
+use crate::json::{Getters, Json};
 
 /// A topic that exists at the end of a case.
 pub(crate) struct KnownTopic<'a> {
@@ -92,8 +92,7 @@ fn check_topic(expected: &Json, topic: &KnownTopic<'_>, registry: &dyn SchemaReg
         let field = |rest: &str| format!("{}{rest}", part.name());
         let format = expected.object(&field("Format"))?.ok_or_else(|| format!("the field '{}' is missing", field("Format")))?;
         same(&field(" format"), format_named(format.required("format")?)?, actual.format)?;
-        let properties: BTreeMap<String, String> =
-            format["properties"].members().map(|(key, value)| (key.clone(), value.plain())).collect();
+        let properties: BTreeMap<String, String> = format["properties"].plain_members().collect();
         same(&field(" properties"), &properties, &actual.properties)?;
         same_features(&field(" features"), format.texts("features")?, actual)?;
         let given = topic.given.iter().flat_map(|given| &given.schemas).find(|schema| schema.part == part);
@@ -102,8 +101,8 @@ fn check_topic(expected: &Json, topic: &KnownTopic<'_>, registry: &dyn SchemaReg
         if !schema.is_null() {
             let latest = match registry.latest(&subject(&layout.name, part)).map_err(|error| error.to_string())?.map(|it| it.schema) {
                 None => Json::Null,
-                Some(latest) if latest.schema_type == SchemaType::Protobuf => Json::Text(latest.text.to_string()),
-                Some(latest) => Json::parse(&latest.text)?,
+                Some(latest) if latest.schema_type == SchemaType::Protobuf => Json::String(latest.text.to_string().into()),
+                Some(latest) => crate::json::parse(&latest.text)?,
             };
             if *schema != latest {
                 return Err(format!("expected the {} {schema} but it is {latest}", field("Schema")));

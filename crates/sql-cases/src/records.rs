@@ -1,6 +1,7 @@
 //! Writes a case's records in the format of their topic, and reads what queries have written. It
 //! goes by the bytes and the registered schemas, and not through the readers and writers under test.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 use base64::Engine as _;
@@ -17,7 +18,7 @@ use ottla_wire::internal::java::number::parse_double;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::case::{Record, Window};
-use crate::json::Json;
+use crate::json::{Getters, Json};
 
 /// A record as a topic holds it.
 #[derive(Clone, Debug)]
@@ -139,7 +140,7 @@ impl Codec<'_> {
         let read = |stored: &StoredSchema, path: &[i32], data| Physical::at(stored, path, options(spec))?.read(data);
         Ok(match (spec.format, columns.first().map(|column| &column.sql_type)) {
             (Format::None, _) => Value::Null,
-            (Format::Json, _) => self.of_json(&Json::parse(str::from_utf8(bytes).map_err(text_of)?)?)?,
+            (Format::Json, _) => self.of_json(&crate::json::parse(str::from_utf8(bytes).map_err(text_of)?)?)?,
             (Format::Kafka, Some(SqlType::Integer)) => Value::Int32(i32::from_be_bytes(bytes.try_into().map_err(size)?)),
             (Format::Kafka, Some(SqlType::BigInt)) => Value::Int64(i64::from_be_bytes(bytes.try_into().map_err(size)?)),
             (Format::Kafka, Some(SqlType::Double)) => {
@@ -163,16 +164,17 @@ impl Codec<'_> {
     fn of_json(self, json: &Json) -> Result<Value, String> {
         Ok(match json {
             Json::Null => Value::Null,
-            Json::Boolean(value) => Value::Boolean(*value),
-            Json::Text(text) => text.as_str().into(),
+            Json::Bool(value) => Value::Boolean(*value),
+            Json::String(text) => (**text).into(),
             Json::Number(text) => match text.parse() {
                 Ok(number) => Value::Int64(number),
                 Err(_) if self.reads_doubles => Value::Float64(parsed(json)?),
                 Err(_) => json.as_decimal().ok_or("a number is too large")?.into(),
             },
+            Json::Double(number) => Value::Float64(*number),
             Json::Array(items) => Value::Array(items.iter().map(|item| self.of_json(item)).collect::<Result<_, _>>()?),
             Json::Object(members) => {
-                Value::Map(members.iter().map(|(name, it)| Ok((name.as_str().into(), self.of_json(it)?))).collect::<Result<_, String>>()?)
+                Value::Map(members.iter().map(|(name, it)| Ok(((**name).into(), self.of_json(it)?))).collect::<Result<_, String>>()?)
             }
         })
     }
@@ -210,12 +212,13 @@ fn to_connect(json: &Json, schema: &SchemaRef) -> Result<Value, String> {
         (Type::Float64, ..) => Value::Float64(real()?),
         (Type::Boolean, ..) => Value::Boolean(json.plain().eq_ignore_ascii_case("true")),
         (Type::String, ..) => json.plain().into(),
-        (Type::Bytes, _, Json::Text(text)) => Value::Bytes(STANDARD.decode(text).map_err(|_| format!("{json} is not Base64"))?.into()),
+        (Type::Bytes, _, Json::String(text)) => Value::Bytes(STANDARD.decode(&**text).map_err(|_| format!("{json} is not Base64"))?.into()),
         (Type::Array(of_items), _, Json::Array(items)) => {
             Value::Array(items.iter().map(|item| to_connect(item, of_items)).collect::<Result<_, _>>()?)
         }
         (Type::Map(keys, values), _, Json::Object(members)) => {
-            let entry = |(key, value): (&String, &Json)| Ok((to_connect(&Json::Text(key.clone()), keys)?, to_connect(value, values)?));
+            let entry =
+                |(key, value): &(Cow<'static, str>, Json)| Ok((to_connect(&Json::String(key.clone()), keys)?, to_connect(value, values)?));
             Value::Map(members.iter().map(entry).collect::<Result<_, String>>()?)
         }
         (Type::Struct(fields), _, Json::Object(members)) => {

@@ -3,105 +3,74 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_data::json::syntax::Node;
+use ottla_data::json::DIALECT;
+use ottla_java::json::{Json, Parser};
 use ottla_sql_functions::{clock_text, date_text, timestamp_text};
 use ottla_sql_language::{SqlType, Value, double_text};
 
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Cell {
-    Null,
-    /// A number or a boolean.
-    Word(String),
-    Text(String),
-    List(Vec<Cell>),
-    Object(Vec<(String, Cell)>),
+pub(crate) type Cell = Json<'static>;
+
+pub(crate) fn of_value(value: &Value, sql_type: &SqlType) -> Cell {
+    match (value, sql_type) {
+        (Value::Boolean(value), _) => Cell::Bool(*value),
+        (Value::Integer(number), _) => Cell::Number(number.to_string().into()),
+        (Value::BigInt(number), _) => Cell::Number(number.to_string().into()),
+        (Value::Double(number), _) if number.is_finite() => Cell::Number(double_text(*number).into()),
+        (Value::Double(number), _) => Cell::String(double_text(*number).into()),
+        (Value::Decimal(number), _) => Cell::Number(number.to_plain_string().into()),
+        (Value::String(text), _) => Cell::String(text.to_string().into()),
+        (Value::Bytes(bytes), _) => Cell::String(STANDARD.encode(bytes).into()),
+        (Value::Date(days), _) => Cell::String(date_text((*days).into()).into()),
+        (Value::Time(ms), _) => Cell::String(clock_text((*ms).into()).trim_end_matches(".000").to_owned().into()),
+        (Value::Timestamp(ms), _) => Cell::String(timestamp_text(*ms).into()),
+        (Value::Array(items), SqlType::Array(item)) => Cell::Array(items.iter().map(|value| of_value(value, item)).collect()),
+        (Value::Map(entries), SqlType::Map(keys, values)) => {
+            Cell::Object(entries.iter().map(|(key, value)| (text(&of_value(key, keys)).into(), of_value(value, values))).collect())
+        }
+        (Value::Struct(values), SqlType::Struct(fields)) => Cell::Object(
+            fields
+                .iter()
+                .zip(values.iter())
+                .map(|(field, value)| (field.name.to_string().into(), of_value(value, &field.sql_type)))
+                .collect(),
+        ),
+        _ => Cell::Null,
+    }
 }
 
-impl Cell {
-    pub(crate) fn of_json(node: &Node<'_>) -> Cell {
-        match node {
-            Node::Null => Cell::Null,
-            Node::Boolean(value) => Cell::Word(value.to_string()),
-            Node::Integer(digits) | Node::Real(digits) => Cell::Word(digits.to_string()),
-            Node::Text(text) => Cell::Text(text.to_string()),
-            Node::Array(items) => Cell::List(items.iter().map(Cell::of_json).collect()),
-            Node::Object(members) => Cell::Object(members.iter().map(|(name, value)| (name.to_string(), Cell::of_json(value))).collect()),
-        }
-    }
+/// Returns a member of an object, unless it is null.
+pub(crate) fn member<'a>(object: &'a Cell, name: &str) -> Option<&'a Cell> {
+    object.get(name).filter(|value| !value.is_null())
+}
 
-    pub(crate) fn of_value(value: &Value, sql_type: &SqlType) -> Cell {
-        match (value, sql_type) {
-            (Value::Boolean(value), _) => Cell::Word(value.to_string()),
-            (Value::Integer(number), _) => Cell::Word(number.to_string()),
-            (Value::BigInt(number), _) => Cell::Word(number.to_string()),
-            (Value::Double(number), _) if number.is_finite() => Cell::Word(double_text(*number)),
-            (Value::Double(number), _) => Cell::Text(double_text(*number)),
-            (Value::Decimal(number), _) => Cell::Word(number.to_plain_string()),
-            (Value::String(text), _) => Cell::Text(text.to_string()),
-            (Value::Bytes(bytes), _) => Cell::Text(STANDARD.encode(bytes)),
-            (Value::Date(days), _) => Cell::Text(date_text((*days).into())),
-            (Value::Time(ms), _) => Cell::Text(clock_text((*ms).into()).trim_end_matches(".000").to_owned()),
-            (Value::Timestamp(ms), _) => Cell::Text(timestamp_text(*ms)),
-            (Value::Array(items), SqlType::Array(item)) => Cell::List(items.iter().map(|value| Cell::of_value(value, item)).collect()),
-            (Value::Map(entries), SqlType::Map(keys, values)) => {
-                Cell::Object(entries.iter().map(|(key, value)| (Cell::of_value(key, keys).text(), Cell::of_value(value, values))).collect())
-            }
-            (Value::Struct(values), SqlType::Struct(fields)) => Cell::Object(
-                fields
-                    .iter()
-                    .zip(values.iter())
-                    .map(|(field, value)| (field.name.to_string(), Cell::of_value(value, &field.sql_type)))
-                    .collect(),
-            ),
-            _ => Cell::Null,
+/// Prints as ksqlDB's shell does: `{A=1, B=[x, null]}`.
+pub(crate) fn text(cell: &Cell) -> String {
+    match cell {
+        Cell::Number(text) | Cell::String(text) => text.to_string(),
+        Cell::Array(items) => format!("[{}]", items.iter().map(text).collect::<Vec<_>>().join(", ")),
+        Cell::Object(members) => {
+            format!("{{{}}}", members.iter().map(|(name, value)| format!("{name}={}", text(value))).collect::<Vec<_>>().join(", "))
         }
+        _ => cell.to_string(),
     }
+}
 
-    /// Returns a member of an object.
-    pub(crate) fn get(&self, name: &str) -> Option<&Cell> {
-        let Cell::Object(members) = self else { return None };
-        members.iter().find(|(own, value)| own == name && *value != Cell::Null).map(|(_, value)| value)
-    }
-
-    /// Prints as ksqlDB's shell does: `{A=1, B=[x, null]}`.
-    pub(crate) fn text(&self) -> String {
-        match self {
-            Cell::Null => "null".to_owned(),
-            Cell::Word(text) | Cell::Text(text) => text.clone(),
-            Cell::List(items) => format!("[{}]", items.iter().map(Cell::text).collect::<Vec<_>>().join(", ")),
-            Cell::Object(members) => {
-                format!("{{{}}}", members.iter().map(|(name, value)| format!("{name}={}", value.text())).collect::<Vec<_>>().join(", "))
-            }
+/// Prints JSON as Jackson's pretty printer does, inside `depth` objects.
+pub(crate) fn pretty(json: &Json<'_>, depth: usize) -> String {
+    match json {
+        Json::Array(items) => format!("[{} ]", items.iter().map(|item| format!(" {}", pretty(item, depth))).collect::<Vec<_>>().join(",")),
+        Json::Object(members) if members.is_empty() => "{ }".to_owned(),
+        Json::Object(members) => {
+            let margin = "  ".repeat(depth);
+            let lines =
+                members.iter().map(|(name, value)| format!("{margin}  {} : {}", Json::String(name.clone()), pretty(value, depth + 1)));
+            format!("{{\n{}\n{margin}}}", lines.collect::<Vec<_>>().join(",\n"))
         }
-    }
-
-    /// Prints JSON on one line, or with `indent` as Jackson's pretty printer does.
-    pub(crate) fn json(&self, indent: Option<usize>) -> String {
-        let quoted = |text: &str| serde_json::Value::from(text).to_string();
-        match (self, indent) {
-            (Cell::Null | Cell::Word(_), _) => self.text(),
-            (Cell::Text(text), _) => quoted(text),
-            (Cell::List(items), None) => format!("[{}]", items.iter().map(|item| item.json(None)).collect::<Vec<_>>().join(",")),
-            (Cell::List(items), _) => {
-                format!("[{} ]", items.iter().map(|item| format!(" {}", item.json(indent))).collect::<Vec<_>>().join(","))
-            }
-            (Cell::Object(members), None) => {
-                format!(
-                    "{{{}}}",
-                    members.iter().map(|(name, value)| format!("{}:{}", quoted(name), value.json(None))).collect::<Vec<_>>().join(",")
-                )
-            }
-            (Cell::Object(members), Some(_)) if members.is_empty() => "{ }".to_owned(),
-            (Cell::Object(members), Some(depth)) => {
-                let margin = "  ".repeat(depth);
-                let member = |(name, value): &(String, Cell)| format!("{margin}  {} : {}", quoted(name), value.json(Some(depth + 1)));
-                format!("{{\n{}\n{margin}}}", members.iter().map(member).collect::<Vec<_>>().join(",\n"))
-            }
-        }
+        _ => json.to_string(),
     }
 }
 
 /// Reads JSON that a server has sent.
 pub(crate) fn parse(json: &str) -> Option<Cell> {
-    ottla_data::json::syntax::Parser::new(json).value(0).ok().map(|node| Cell::of_json(&node))
+    Parser::new(json, DIALECT).value().ok().map(Json::into_owned)
 }

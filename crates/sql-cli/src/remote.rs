@@ -22,7 +22,7 @@ use ottla_sql::Properties;
 use ottla_sql_language::{NoTypes, SqlError, parse_schema};
 use serde_json::{Value, json};
 
-use crate::cell::{self, Cell};
+use crate::cell::{self, Cell, member};
 use crate::entities::{self, items, text};
 use crate::refusal;
 use crate::screen::Screen;
@@ -252,7 +252,7 @@ impl Remote {
             return Ok(true);
         }
         match screen.format == Format::Json && !screen.is_ksql {
-            true => screen.json(&Cell::Text(line.trim_end().to_owned()))?,
+            true => screen.json(&Cell::String(line.trim_end().to_owned().into()))?,
             false => screen.write(&line)?,
         }
         *printed += u64::from(line.starts_with("rowtime:"));
@@ -267,21 +267,23 @@ fn entry(line: &[u8]) -> Option<Cell> {
 
 /// Returns whether more rows are wanted.
 fn show(screen: &mut Screen, entry: &Cell) -> anyhow::Result<bool> {
-    if let Some(error) = entry.get("errorMessage") {
-        return Err(SqlError::new(error.get("message").unwrap_or(error).text()).into());
+    if let Some(error) = member(entry, "errorMessage") {
+        return Err(SqlError::new(cell::text(member(error, "message").unwrap_or(error))).into());
     }
-    if let Some(header) = entry.get("header") {
-        let schema = header.get("schema").map(Cell::text).unwrap_or_default();
+    if let Some(header) = member(entry, "header") {
+        let schema = member(header, "schema").map(cell::text).unwrap_or_default();
         screen
             .begin(&parse_schema(&schema, &NoTypes).map_err(|error| anyhow!("cannot read the columns {schema}: {error}"))?, Some(header))?;
     }
     if let Some(message) =
-        entry.get("finalMessage").filter(|_| screen.format == Format::Plain || screen.format == Format::Json && screen.is_ksql)
+        member(entry, "finalMessage").filter(|_| screen.format == Format::Plain || screen.format == Format::Json && screen.is_ksql)
     {
-        screen.line(&message.text())?;
+        screen.line(&cell::text(message))?;
     }
-    match entry.get("row").map(|row| (row.get("columns"), row.get("tombstone"))) {
-        Some((Some(Cell::List(cells)), tombstone)) => Ok(screen.row(cells.clone(), tombstone.is_some_and(|flag| flag.text() == "true"))?),
+    match member(entry, "row").map(|row| (member(row, "columns"), member(row, "tombstone"))) {
+        Some((Some(Cell::Array(cells)), tombstone)) => {
+            Ok(screen.row(cells.clone(), tombstone.is_some_and(|flag| cell::text(flag) == "true"))?)
+        }
         _ => Ok(true),
     }
 }

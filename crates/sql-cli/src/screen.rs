@@ -7,7 +7,7 @@ use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_sql_language::LogicalSchema;
 
-use crate::cell::Cell;
+use crate::cell::{self, Cell};
 use crate::grid::{self, Grid};
 
 /// So many rows of a table decide the widths of its columns together.
@@ -68,7 +68,7 @@ impl<'a> Screen<'a> {
     }
 
     pub(crate) fn json(&mut self, value: &Cell) -> io::Result<()> {
-        self.line(&value.json(self.is_ksql.then_some(0)))
+        self.line(&if self.is_ksql { cell::pretty(value, 0) } else { value.to_string() })
     }
 
     fn color(&self) -> bool {
@@ -112,7 +112,7 @@ impl<'a> Screen<'a> {
         let texts = || {
             cells
                 .iter()
-                .map(|cell| if is_tombstone && *cell == Cell::Null { "<TOMBSTONE>".to_owned() } else { cell.text() })
+                .map(|cell| if is_tombstone && *cell == Cell::Null { "<TOMBSTONE>".to_owned() } else { cell::text(cell) })
                 .collect::<Vec<_>>()
         };
         match self.format {
@@ -125,13 +125,13 @@ impl<'a> Screen<'a> {
             }
             Format::Json => {
                 let mut members = if self.is_ksql {
-                    vec![("columns".to_owned(), Cell::List(cells))]
+                    vec![("columns".into(), Cell::Array(cells))]
                 } else {
-                    rows.names.iter().cloned().zip(cells).collect()
+                    rows.names.iter().map(|name| name.clone().into()).zip(cells).collect()
                 };
                 let mark = if self.is_ksql { "tombstone" } else { "@tombstone" };
-                members.extend(is_tombstone.then(|| (mark.to_owned(), Cell::Word("true".to_owned()))));
-                self.json(&Cell::Object(members))?;
+                members.extend(is_tombstone.then(|| (mark.into(), Cell::Bool(true))));
+                self.json(&Cell::Object(members.into()))?;
             }
         }
         Ok(wants_more)

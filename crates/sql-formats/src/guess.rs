@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use indexmap::IndexMap;
-use ottla_data::json::syntax::{Node, Parser};
 use ottla_data::registry::Options;
+use ottla_java::json::{Json, is_integer};
 use ottla_schema::{SchemaType, limits};
 use ottla_serdes::internal::{Framed, Part, SchemaId};
 use ottla_sql_language::{Column, Field, Namespace, SqlError, SqlResult, SqlType, is_system_column};
@@ -174,8 +174,8 @@ fn from_sample(sample: &[&[u8]], part: Part) -> Guess {
     if sample.is_empty() {
         return guess(Format::Kafka, None, if part == Part::Key { Vec::new() } else { bare(SqlType::String) });
     }
-    let documents: Vec<Node<'_>> = sample.iter().filter_map(|bytes| document(bytes)).collect();
-    let objects: Vec<&Node<'_>> = documents.iter().filter(|node| matches!(node, Node::Object(_))).collect();
+    let documents: Vec<Json<'_>> = sample.iter().filter_map(|bytes| document(bytes)).collect();
+    let objects: Vec<&Json<'_>> = documents.iter().filter(|node| matches!(node, Json::Object(_))).collect();
     if part == Part::Value && objects.len() * 2 > sample.len() {
         let mut fields = fields_of(&objects, MAX_COLUMNS, 0).0;
         fields.retain(|field| !is_system_column(&field.name));
@@ -184,7 +184,7 @@ fn from_sample(sample: &[&[u8]], part: Part) -> Guess {
         }
     }
     // A key of digits is more often a text than a number, and the next one may have a letter.
-    let is_json = |node: &Node<'_>| part == Part::Value || matches!(node, Node::Object(_) | Node::Array(_) | Node::Text(_));
+    let is_json = |node: &Json<'_>| part == Part::Value || matches!(node, Json::Object(_) | Json::Array(_) | Json::String(_));
     if documents.len() == sample.len() && documents.iter().all(is_json) {
         let sql_type = type_of(&documents.iter().collect::<Vec<_>>(), 0);
         if part == Part::Value || !crate::layout::contains(&sql_type, &|inner| matches!(inner, SqlType::Map(..))) {
@@ -207,19 +207,18 @@ fn from_sample(sample: &[&[u8]], part: Part) -> Guess {
 }
 
 /// Returns the JSON that these bytes are, from the first to the last.
-fn document(bytes: &[u8]) -> Option<Node<'_>> {
+fn document(bytes: &[u8]) -> Option<Json<'_>> {
     let text = str::from_utf8(bytes).ok()?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text).trim_matches([' ', '\t', '\n', '\r']);
     // A number with a leading zero is a code, which would lose that zero.
     let is_code = matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..]);
-    let mut parser = Parser::new(text);
-    parser.value(0).ok().filter(|_| parser.peek().is_none() && !is_code)
+    crate::json::document(text, true).ok().filter(|_| !is_code)
 }
 
 /// Returns the fields of objects, and whether there were more than `most`.
-fn fields_of(objects: &[&Node<'_>], most: usize, depth: usize) -> (Vec<Field>, bool) {
-    let (mut values, mut has_more) = (IndexMap::<&str, Vec<&Node<'_>>>::new(), false);
-    for (name, value) in objects.iter().flat_map(|object| members(object)).filter(|(name, _)| !name.is_empty()) {
+fn fields_of(objects: &[&Json<'_>], most: usize, depth: usize) -> (Vec<Field>, bool) {
+    let (mut values, mut has_more) = (IndexMap::<&str, Vec<&Json<'_>>>::new(), false);
+    for (name, value) in objects.iter().filter_map(|object| object.members()).flatten().filter(|(name, _)| !name.is_empty()) {
         if values.len() < most || values.contains_key(&**name) {
             values.entry(name).or_default().push(value);
         } else {
@@ -228,37 +227,33 @@ fn fields_of(objects: &[&Node<'_>], most: usize, depth: usize) -> (Vec<Field>, b
     }
     let mut spellings = HashMap::<String, usize>::new();
     values.keys().for_each(|name| *spellings.entry(name.to_uppercase()).or_default() += 1);
-    let field = |(name, values): (&&str, &Vec<&Node<'_>>)| {
+    let field = |(name, values): (&&str, &Vec<&Json<'_>>)| {
         let upper = Some(name.to_uppercase()).filter(|upper| spellings[upper] == 1 && (depth > 0 || !is_system_column(upper)));
         Field::new(upper.unwrap_or_else(|| (*name).to_owned()), type_of(values, depth + 1))
     };
     (if has_more && depth > 0 { Vec::new() } else { values.iter().map(field).collect() }, has_more)
 }
 
-fn members<'a, 'b>(node: &'a Node<'b>) -> &'a [(std::borrow::Cow<'b, str>, Node<'b>)] {
-    if let Node::Object(members) = node { members } else { &[] }
-}
-
 /// Returns the narrowest type that holds all these values. A STRING holds anything.
-fn type_of(values: &[&Node<'_>], depth: usize) -> SqlType {
-    let values: Vec<&Node<'_>> = values.iter().copied().filter(|node| !matches!(node, Node::Null)).collect();
-    let all = |test: fn(&Node<'_>) -> bool| !values.is_empty() && depth <= MAX_DEPTH && values.iter().all(|node| test(node));
-    if all(|node| matches!(node, Node::Boolean(_))) {
+fn type_of(values: &[&Json<'_>], depth: usize) -> SqlType {
+    let values: Vec<&Json<'_>> = values.iter().copied().filter(|node| !matches!(node, Json::Null)).collect();
+    let all = |test: fn(&Json<'_>) -> bool| !values.is_empty() && depth <= MAX_DEPTH && values.iter().all(|node| test(node));
+    if all(|node| matches!(node, Json::Bool(_))) {
         SqlType::Boolean
-    } else if all(|node| matches!(node, Node::Integer(text) if text.parse::<i64>().is_ok())) {
+    } else if all(|node| node.as_long().is_some()) {
         SqlType::BigInt
-    } else if all(|node| matches!(node, Node::Integer(text) if text.len() <= 38)) {
+    } else if all(|node| matches!(node, Json::Number(text) if is_integer(text) && text.len() <= 38)) {
         SqlType::Decimal { precision: 38, scale: 0 }
     } else if all(|node| crate::json::exact_double(node).is_some()) {
         SqlType::Double
-    } else if all(|node| matches!(node, Node::Array(_))) {
-        let items = values.iter().flat_map(|node| if let Node::Array(items) = node { &items[..] } else { &[] });
+    } else if all(|node| matches!(node, Json::Array(_))) {
+        let items = values.iter().flat_map(|node| if let Json::Array(items) = node { &items[..] } else { &[] });
         SqlType::array(type_of(&items.collect::<Vec<_>>(), depth + 1))
-    } else if all(|node| matches!(node, Node::Object(_))) {
+    } else if all(|node| matches!(node, Json::Object(_))) {
         match fields_of(&values, MAX_FIELDS, depth.max(1)) {
             (fields, false) if !fields.is_empty() => SqlType::Struct(fields.into()),
             _ => {
-                let inner: Vec<&Node<'_>> = values.iter().flat_map(|node| members(node)).map(|(_, value)| value).collect();
+                let inner: Vec<&Json<'_>> = values.iter().filter_map(|node| node.members()).flat_map(|members| members.values()).collect();
                 SqlType::map(SqlType::String, type_of(&inner, depth + 1))
             }
         }

@@ -2,9 +2,8 @@
 
 mod read;
 pub mod schemas;
-pub mod syntax;
 mod write;
 
 pub(crate) use read::size_of_value;
-pub use read::{Reader, read_plain};
-pub use write::{Decimals, Style, Times, base64, close, integer, string, write_plain};
+pub use read::{DIALECT, MAX_DEPTH, Reader, read_plain, text_of};
+pub use write::{Decimals, Style, Times, write_plain};

@@ -2,13 +2,14 @@
 //!
 //! Source: `JsonConverter.convertToConnect`.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_java::json::{self, Dialect, Json, Members, is_integer};
 use ottla_java::time::simple::DAY_MS;
 
-use super::syntax::{Members, Node, Parser, text_of};
 use super::write::in_field;
 use crate::fit::check_fit;
 use crate::{BigDecimal, ConnectError, Logical, Result, SchemaRef, Struct, Type, Value};
@@ -18,35 +19,62 @@ use crate::{decimal, maps};
 /// array of empty objects and a schema of many fields would multiply.
 const MAX_FILLED_BYTES: usize = 256 << 20;
 
+/// The deepest nesting of arrays and objects. Everything that walks a value recurses.
+pub const MAX_DEPTH: usize = 200;
+
+/// What Connect's Jackson reads.
+pub const DIALECT: Dialect = Dialect {
+    has_leading_zeros: true,
+    keeps_repeated_names: true,
+    lone_surrogate: Some(char::REPLACEMENT_CHARACTER),
+    max_depth: MAX_DEPTH,
+    ..Dialect::STANDARD
+};
+
+/// Returns the text of a document in UTF-8 or UTF-16, without its byte order mark.
+pub fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>> {
+    let (bytes, unit): (_, fn([u8; 2]) -> u16) = match bytes {
+        [0, 0, ..] => return Err(ConnectError::data("the bytes begin with zeros, as a Schema Registry's records do. Use their converter")),
+        [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
+        [0, _, ..] => (bytes, u16::from_be_bytes),
+        [_, 0, ..] => (bytes, u16::from_le_bytes),
+        _ => {
+            let text = str::from_utf8(bytes).map_err(|error| ConnectError::data(format!("byte {} is not UTF-8", error.valid_up_to())))?;
+            return Ok(text.strip_prefix('\u{feff}').unwrap_or(text).into());
+        }
+    };
+    let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
+    String::from_utf16(&units).map(Cow::Owned).map_err(|_| ConnectError::data("the bytes are neither UTF-8 nor UTF-16"))
+}
+
 /// Reads one JSON document into a value without a schema. Unlike `JsonConverter`, it loses nothing:
 /// members keep their order, a number that neither `Int64` nor `Float64` can hold is a `Decimal`,
 /// and text after the document is an error.
 pub fn read_plain(bytes: &[u8]) -> Result<Value> {
-    let text = text_of(bytes)?;
-    let mut parser = Parser::new(&text);
-    let node = parser.value(0)?;
-    if parser.peek().is_some() {
-        return Err(parser.expected("the end"));
-    }
-    schemaless(&node, true)
+    schemaless(&json::read(&text_of(bytes)?, DIALECT).map_err(ConnectError::data)?, true)
 }
 
-fn schemaless(node: &Node<'_>, is_exact: bool) -> Result<Value> {
+fn schemaless(node: &Json<'_>, is_exact: bool) -> Result<Value> {
     Ok(match node {
-        Node::Null => Value::Null,
-        Node::Boolean(value) => Value::Boolean(*value),
-        Node::Text(text) => Value::String(text.as_ref().to_owned()),
-        Node::Integer(text) | Node::Real(text) if is_exact && !fits_64_bits(node, text) => exact(text)?.into(),
-        Node::Integer(_) => Value::Int64(long_value(node)?),
-        Node::Real(_) => Value::Float64(float_text(node).parse().unwrap_or_default()),
-        Node::Array(items) => {
+        Json::Null => Value::Null,
+        Json::Bool(value) => Value::Boolean(*value),
+        Json::String(text) => Value::String(text.as_ref().to_owned()),
+        Json::Number(text) if is_exact && !fits_64_bits(text) => exact(text)?.into(),
+        Json::Number(text) => match text.parse() {
+            Ok(number) => Value::Int64(number),
+            Err(_) if is_integer(text) => Value::Int64(long_value(node)?),
+            Err(_) => Value::Float64(float_text(node).parse().unwrap_or_default()),
+        },
+        Json::Double(number) => Value::Float64(*number),
+        Json::Array(items) => {
             let mut values = Vec::with_capacity(items.len());
             for item in items {
                 values.push(schemaless(item, is_exact)?);
             }
             Value::Array(values)
         }
-        Node::Object(members) => {
+        Json::Object(members) => {
             let mut entries = Vec::with_capacity(members.len());
             for (name, member) in members {
                 entries.push((name.as_ref().into(), schemaless(member, is_exact)?));
@@ -56,9 +84,9 @@ fn schemaless(node: &Node<'_>, is_exact: bool) -> Result<Value> {
     })
 }
 
-fn fits_64_bits(node: &Node<'_>, text: &str) -> bool {
-    match node {
-        Node::Integer(_) => text.parse::<i64>().is_ok(),
+fn fits_64_bits(text: &str) -> bool {
+    match text {
+        _ if is_integer(text) => text.parse::<i64>().is_ok(),
         _ if text.len() <= 15 && !text.contains(['e', 'E']) => true,
         _ => text
             .parse::<f64>()
@@ -79,17 +107,17 @@ fn exact(text: &str) -> Result<BigDecimal> {
 }
 
 /// As in Jackson, a number that is too large wraps around, and what is not a number is zero.
-pub(super) fn long_value(node: &Node<'_>) -> Result<i64> {
+pub(super) fn long_value(node: &Json<'_>) -> Result<i64> {
     match node {
-        Node::Integer(text) | Node::Real(text) => text.parse().or_else(|_| Ok(ottla_java::decimal::long_value(&exact(text)?))),
+        Json::Number(text) => text.parse().or_else(|_| Ok(ottla_java::decimal::long_value(&exact(text)?))),
         _ => Ok(0),
     }
 }
 
 /// Java reads a number as a decimal first, which has no negative zero.
-fn float_text<'a>(node: &Node<'a>) -> &'a str {
+fn float_text<'a>(node: &'a Json<'_>) -> &'a str {
     match node {
-        Node::Integer(text) | Node::Real(text) if !text.bytes().all(|byte| matches!(byte, b'-' | b'0' | b'.')) => text,
+        Json::Number(text) if !text.bytes().all(|byte| matches!(byte, b'-' | b'0' | b'.')) => text,
         _ => "0",
     }
 }
@@ -124,7 +152,7 @@ impl Reader {
         Reader { replace_null_with_default, filled_bytes: 0, has_made_null: false }
     }
 
-    pub fn read(&mut self, schema: Option<&SchemaRef>, node: &Node<'_>) -> Result<Value> {
+    pub fn read(&mut self, schema: Option<&SchemaRef>, node: &Json<'_>) -> Result<Value> {
         let Some(schema) = schema else { return schemaless(node, false) };
         let value = self.typed(schema, node)?;
         if std::mem::take(&mut self.has_made_null) && !value.is_null() {
@@ -133,12 +161,12 @@ impl Reader {
         Ok(value)
     }
 
-    fn typed(&mut self, schema: &SchemaRef, node: &Node<'_>) -> Result<Value> {
+    fn typed(&mut self, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
         match (&schema.ty, node) {
-            (_, Node::Null) => self.absent(schema),
-            (Type::Struct(_), Node::Object(members)) => self.structure(schema, members),
-            (Type::Array(of), Node::Array(items)) => self.array(of, &mut items.iter()),
-            (Type::Array(of), Node::Object(members)) => self.array(of, &mut members.iter().map(|(_, member)| member)),
+            (_, Json::Null) => self.absent(schema),
+            (Type::Struct(_), Json::Object(members)) => self.structure(schema, members),
+            (Type::Array(of), Json::Array(items)) => self.array(of, &mut items.iter()),
+            (Type::Array(of), Json::Object(members)) => self.array(of, &mut members.values()),
             (Type::Map(keys, values), _) => self.map(keys, values, node),
             _ => self.simple(schema, node),
         }
@@ -157,25 +185,25 @@ impl Reader {
         Ok(value.clone())
     }
 
-    fn simple(&mut self, schema: &SchemaRef, node: &Node<'_>) -> Result<Value> {
+    fn simple(&mut self, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
         if let Some(logical) = schema.logical() {
             return logical_value(logical, schema, node);
         }
         Ok(match (&schema.ty, node) {
-            (Type::Boolean, _) => Value::Boolean(matches!(node, Node::Boolean(true))),
+            (Type::Boolean, _) => Value::Boolean(matches!(node, Json::Bool(true))),
             (Type::Int8, _) => Value::Int8(long_value(node)? as i8),
             (Type::Int16, _) => Value::Int16(long_value(node)? as i16),
             (Type::Int32, _) => Value::Int32(long_value(node)? as i32),
             (Type::Int64, _) => Value::Int64(long_value(node)?),
             // JSON lacks these numbers, so they are written as strings. Java reads them back as 0.
-            (Type::Float32 | Type::Float64, Node::Text(text)) if ["NaN", "Infinity", "-Infinity"].contains(&text.as_ref()) => {
+            (Type::Float32 | Type::Float64, Json::String(text)) if ["NaN", "Infinity", "-Infinity"].contains(&text.as_ref()) => {
                 let number: f64 = text.parse().unwrap_or_default();
                 if schema.ty == Type::Float32 { Value::Float32(number as f32) } else { Value::Float64(number) }
             }
             (Type::Float32, _) => Value::Float32(float_text(node).parse().unwrap_or_default()),
             (Type::Float64, _) => Value::Float64(float_text(node).parse().unwrap_or_default()),
-            (Type::String, Node::Text(text)) => text.as_ref().into(),
-            (Type::Bytes, Node::Text(text)) => Value::Bytes(binary(text).map_err(|error| error.context("Invalid bytes field"))?.into()),
+            (Type::String, Json::String(text)) => text.as_ref().into(),
+            (Type::Bytes, Json::String(text)) => Value::Bytes(binary(text).map_err(|error| error.context("Invalid bytes field"))?.into()),
             (Type::Array(_), _) => Value::Array(Vec::new()),
             (Type::Struct(_), _) => return Err(misshapen("Structs should be encoded as JSON objects, but found", node)),
             _ => {
@@ -185,7 +213,7 @@ impl Reader {
         })
     }
 
-    fn array(&mut self, of: &SchemaRef, items: &mut dyn ExactSizeIterator<Item = &Node<'_>>) -> Result<Value> {
+    fn array(&mut self, of: &SchemaRef, items: &mut dyn ExactSizeIterator<Item = &Json<'_>>) -> Result<Value> {
         let mut values = Vec::with_capacity(items.len());
         for item in items {
             values.push(self.typed(of, item)?);
@@ -193,18 +221,18 @@ impl Reader {
         Ok(Value::Array(values))
     }
 
-    fn map(&mut self, keys: &SchemaRef, values: &SchemaRef, node: &Node<'_>) -> Result<Value> {
+    fn map(&mut self, keys: &SchemaRef, values: &SchemaRef, node: &Json<'_>) -> Result<Value> {
         let mut entries = Vec::new();
         match (&keys.ty, node) {
-            (Type::String, Node::Object(members)) => {
+            (Type::String, Json::Object(members)) => {
                 for (name, member) in members {
                     entries.push((name.as_ref().into(), self.typed(values, member)?));
                 }
             }
             (Type::String, _) => return Err(misshapen("Maps with string fields should be encoded as JSON objects, but found", node)),
-            (_, Node::Array(pairs)) => {
+            (_, Json::Array(pairs)) => {
                 for pair in pairs {
-                    let Node::Array(pair) = pair else { return Err(misshapen("Found invalid map entry instead of array tuple:", pair)) };
+                    let Json::Array(pair) = pair else { return Err(misshapen("Found invalid map entry instead of array tuple:", pair)) };
                     let [key, value] = &pair[..] else {
                         return Err(ConnectError::data(format!("Found invalid map entry, expected length 2 but found :{}", pair.len())));
                     };
@@ -218,13 +246,13 @@ impl Reader {
 
     fn structure(&mut self, schema: &SchemaRef, members: &Members<'_>) -> Result<Value> {
         let fields = schema.fields();
-        let is_in_order = fields.len() == members.len() && fields.iter().zip(members).all(|(field, (name, _))| field.name == *name);
-        let by_name: Option<HashMap<&str, &Node<'_>>> =
+        let is_in_order = fields.len() == members.len() && fields.iter().zip(members.iter()).all(|(field, (name, _))| field.name == *name);
+        let by_name: Option<HashMap<&str, &Json<'_>>> =
             (!is_in_order).then(|| members.iter().map(|(name, member)| (name.as_ref(), member)).collect());
         let mut values = Vec::with_capacity(fields.len());
         for (index, field) in fields.iter().enumerate() {
             let node = match &by_name {
-                Some(by_name) => by_name.get(field.name.as_str()).copied().unwrap_or(&Node::Null),
+                Some(by_name) => by_name.get(field.name.as_str()).copied().unwrap_or(&Json::Null),
                 None => &members[index].1,
             };
             values.push(self.typed(&field.schema, node).map_err(|error| in_field(&error, &field.name))?);
@@ -233,19 +261,19 @@ impl Reader {
     }
 }
 
-fn logical_value(logical: Logical, schema: &SchemaRef, node: &Node<'_>) -> Result<Value> {
+fn logical_value(logical: Logical, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
     let wrong = |wanted| misshapen(&format!("Invalid type for {logical:?}, underlying representation should be {wanted} but was"), node);
     match (logical, node) {
-        (Logical::Decimal, Node::Integer(text) | Node::Real(text)) => exact(text).map(Value::from),
-        (Logical::Decimal, Node::Text(text)) => {
+        (Logical::Decimal, Json::Number(text)) => exact(text).map(Value::from),
+        (Logical::Decimal, Json::String(text)) => {
             let number = binary(text).and_then(|bytes| decimal::from_bytes(schema, &bytes));
             number.map(Value::from).map_err(|error| error.context("Invalid bytes for Decimal field"))
         }
         (Logical::Decimal, _) => Err(wrong("numeric or bytes")),
-        (Logical::Timestamp, Node::Integer(_)) => long_value(node).map(Value::Timestamp),
+        (Logical::Timestamp, Json::Number(text)) if is_integer(text) => long_value(node).map(Value::Timestamp),
         (Logical::Timestamp, _) => Err(wrong("integral")),
-        (Logical::Date, Node::Integer(text)) => text.parse().map(Value::Date).map_err(|_| wrong("integer")),
-        (Logical::Time, Node::Integer(text)) => match text.parse::<i32>() {
+        (Logical::Date, Json::Number(text)) => text.parse().map(Value::Date).map_err(|_| wrong("integer")),
+        (Logical::Time, Json::Number(text)) => match text.parse::<i32>() {
             Ok(ms) if (0..=DAY_MS).contains(&ms.into()) => Ok(Value::Time(ms)),
             Ok(_) => Err(ConnectError::data("Time values must use number of milliseconds greater than 0 and less than 86400000")),
             Err(_) => Err(wrong("integer")),
@@ -255,6 +283,14 @@ fn logical_value(logical: Logical, schema: &SchemaRef, node: &Node<'_>) -> Resul
 }
 
 #[cold]
-fn misshapen(message: &str, node: &Node<'_>) -> ConnectError {
-    ConnectError::data(format!("{message} {}", node.kind()))
+fn misshapen(message: &str, node: &Json<'_>) -> ConnectError {
+    let kind = match node {
+        Json::Null => "NULL",
+        Json::Bool(_) => "BOOLEAN",
+        Json::Number(_) | Json::Double(_) => "NUMBER",
+        Json::String(_) => "STRING",
+        Json::Array(_) => "ARRAY",
+        Json::Object(_) => "OBJECT",
+    };
+    ConnectError::data(format!("{message} {kind}"))
 }

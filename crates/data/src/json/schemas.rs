@@ -7,9 +7,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use ottla_java::json::{Json, close, integer, is_integer, stream_string as string};
+
 use super::read::{Reader, long_value};
-use super::syntax::Node;
-use super::write::{Style, close, integer, string};
+use super::write::Style;
 use crate::{ConnectError, Field, Result, Schema, SchemaRef, Type};
 
 const SIMPLE: [(&str, Type); 9] = [
@@ -88,10 +89,10 @@ fn text_member(out: &mut Vec<u8>, name: &str, text: Option<&str>) {
     }
 }
 
-pub fn read(node: &Node<'_>, reader: &mut Reader) -> Result<SchemaRef> {
-    let text = |name| node.get(name).and_then(Node::text);
+pub fn read(node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
+    let text = |name| node.get(name).and_then(Json::as_str);
     let mut inner = |name, missing: &str| match node.get(name) {
-        None | Some(Node::Null) => Err(ConnectError::data(missing)),
+        None | Some(Json::Null) => Err(ConnectError::data(missing)),
         Some(inner) => read(inner, reader),
     };
     let ty = match text("type").ok_or_else(|| ConnectError::data("Schema must contain 'type' field"))? {
@@ -110,16 +111,18 @@ pub fn read(node: &Node<'_>, reader: &mut Reader) -> Result<SchemaRef> {
 }
 
 /// Returns the schema of a type with all else that the node says about it.
-fn described(ty: Type, node: &Node<'_>, reader: &mut Reader) -> Result<SchemaRef> {
-    let text = |name| node.get(name).and_then(Node::text).map(str::to_owned);
-    let mut schema = Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Node::Boolean(true))));
+fn described(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
+    let text = |name| node.get(name).and_then(Json::as_str).map(str::to_owned);
+    let mut schema = Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Json::Bool(true))));
     (schema.name, schema.doc) = (text("name"), text("doc"));
-    if let Some(version @ Node::Integer(_)) = node.get("version") {
+    if let Some(version @ Json::Number(text)) = node.get("version")
+        && is_integer(text)
+    {
         schema.version = Some(long_value(version)? as i32);
     }
-    if let Some(Node::Object(parameters)) = node.get("parameters") {
+    if let Some(Json::Object(parameters)) = node.get("parameters") {
         for (key, value) in parameters {
-            let value = value.text().ok_or_else(|| ConnectError::data("Schema parameters must have string values."))?;
+            let value = value.as_str().ok_or_else(|| ConnectError::data("Schema parameters must have string values."))?;
             schema.parameters.insert(key.as_ref().to_owned(), value.to_owned());
         }
     }
@@ -133,13 +136,13 @@ fn described(ty: Type, node: &Node<'_>, reader: &mut Reader) -> Result<SchemaRef
     Ok(schema.into())
 }
 
-fn fields(node: &Node<'_>, reader: &mut Reader) -> Result<Vec<Field>> {
-    let Some(Node::Array(nodes)) = node.get("fields") else {
+fn fields(node: &Json<'_>, reader: &mut Reader) -> Result<Vec<Field>> {
+    let Some(Json::Array(nodes)) = node.get("fields") else {
         return Err(ConnectError::data("Struct schema's \"fields\" argument is not an array."));
     };
     let (mut fields, mut names) = (Vec::with_capacity(nodes.len()), HashSet::new());
     for node in nodes {
-        let name = node.get("field").and_then(Node::text).filter(|name| !name.is_empty());
+        let name = node.get("field").and_then(Json::as_str).filter(|name| !name.is_empty());
         let name = name.ok_or_else(|| ConnectError::data("Struct schema's field name not specified properly"))?;
         if !names.insert(name) {
             return Err(ConnectError::data(format!("Cannot create field because of field name duplication {}", name.escape_debug())));

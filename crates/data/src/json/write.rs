@@ -4,8 +4,7 @@
 
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use ottla_java::json::{base64, close, integer, stream_string as string};
 use ottla_java::time::simple::{DAY_MS, civil};
 
 use crate::decimal;
@@ -172,51 +171,6 @@ impl Style {
 #[cold]
 pub(super) fn in_field(error: &ConnectError, name: &str) -> ConnectError {
     ConnectError::data(format!("{error} (in field {name:?})"))
-}
-
-/// Ends an array or object, in place of the comma after its last item.
-pub fn close(out: &mut Vec<u8>, bracket: u8) {
-    out.pop_if(|last| *last == b',');
-    out.push(bracket);
-}
-
-/// Appends an integer.
-pub fn integer(out: &mut Vec<u8>, number: i64) {
-    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
-}
-
-/// Appends bytes as a string.
-pub fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
-    let start = out.len() + 1;
-    out.resize(start + bytes.len().div_ceil(3) * 4 + 1, b'"');
-    STANDARD.encode_slice(bytes, &mut out[start..]).expect("there is room");
-}
-
-/// Jackson escapes control characters, and both halves of a character above U+FFFF.
-pub fn string(out: &mut Vec<u8>, text: &str) {
-    let is_escaped = |byte: u8| !(b' '..0xf0).contains(&byte) | (byte == b'"') | (byte == b'\\');
-    out.reserve(text.len() + 2);
-    out.push(b'"');
-    let mut rest = text;
-    // A test without an early exit compiles to vector instructions, and most strings pass it.
-    if text.bytes().fold(false, |found, byte| found | is_escaped(byte)) {
-        while let Some(at) = rest.bytes().position(is_escaped) {
-            out.extend_from_slice(&rest.as_bytes()[..at]);
-            let character = rest[at..].chars().next().unwrap_or_default();
-            match "\"\\\u{8}\u{c}\n\r\t".find(character) {
-                Some(index) => out.extend_from_slice(&[b'\\', b"\"\\bfnrt"[index]]),
-                None => {
-                    for unit in character.encode_utf16(&mut [0; 2]) {
-                        out.extend_from_slice(b"\\u");
-                        out.extend([12, 8, 4, 0].map(|shift| b"0123456789ABCDEF"[usize::from((*unit >> shift) & 15)]));
-                    }
-                }
-            }
-            rest = &rest[at + character.len_utf8()..];
-        }
-    }
-    out.extend_from_slice(rest.as_bytes());
-    out.push(b'"');
 }
 
 fn iso_date(days: i64) -> String {

@@ -54,7 +54,7 @@ impl Response {
 
     pub(super) fn json(mut self) -> Result<(u16, Json), String> {
         while self.receive()? {}
-        let json = Json::parse(&String::from_utf8_lossy(&self.received));
+        let json = crate::json::parse(&String::from_utf8_lossy(&self.received));
         Ok((self.status, json.map_err(|reason| format!("a response {} is not JSON ({reason}): {}", self.status, self.excerpt()))?))
     }
 

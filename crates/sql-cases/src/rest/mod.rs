@@ -20,7 +20,7 @@ use self::http::Http;
 use self::server::Server;
 use crate::case::Case;
 use crate::compare::{Checks, check_topic, difference};
-use crate::json::Json;
+use crate::json::{Getters, Json};
 use crate::records::{Codec, Observed, layout_of};
 use crate::schedule::TIME_LIMIT;
 use crate::world::{Preset, World};

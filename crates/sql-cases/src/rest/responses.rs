@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::proto_text;
 use crate::compare::is_same;
-use crate::json::Json;
+use crate::json::{Getters, Json};
 
 pub(super) fn check_error(expected: &Json, status: u16, entity: &Json, statements: &[String]) -> Result<(), String> {
     let message = entity["message"].as_str().unwrap_or_default();
@@ -46,7 +46,7 @@ pub(super) fn check_query(expected: &Json, entries: &[Json], is_protobuf: bool, 
     let mut rows: Vec<&Json> = entries.iter().filter(|entry| is_row(entry)).collect();
     // An expected row with more fields fits fewer rows, so it chooses first.
     let mut pairs: Vec<(&Json, &Json)> = wanted.iter().zip(&entries).collect();
-    pairs.sort_by_key(|(wanted, _)| std::cmp::Reverse(wanted["row"].members().count()));
+    pairs.sort_by_key(|(wanted, _)| std::cmp::Reverse(wanted["row"].members().map_or(0, |members| members.len())));
     for (wanted, entry) in pairs {
         let is_found = match is_row(wanted) && is_row(entry) {
             true => rows.iter().position(|row| has(wanted, row, statement)).map(|index| rows.swap_remove(index)).is_some(),
@@ -65,7 +65,7 @@ fn with_rows_as_text(entries: &[Json]) -> Result<Vec<Json>, String> {
     let convert = |entry: &Json| match entry["row"].text("protobufBytes")? {
         Some(text) => {
             let bytes = STANDARD.decode(text).map_err(|_| format!("a row is not Base64: {entry}"))?;
-            Ok(Json::Object([("row".to_owned(), Json::Text(proto_text::print(schema, &bytes)?))].into()))
+            Ok(Json::Object(vec![("row".into(), Json::String(proto_text::print(schema, &bytes)?.into()))].into()))
         }
         None => Ok(entry.clone()),
     };
@@ -79,7 +79,7 @@ fn has(expected: &Json, actual: &Json, statement: &str) -> bool {
             Some(name) => actual[name].as_str().zip(expected.as_str()).is_some_and(|(text, prefix)| text.starts_with(prefix)),
             None => actual.get(name).is_some_and(|actual| has(expected, actual, statement)),
         }),
-        (Json::Text(expected), Json::Text(actual)) => expected.replace("{STATEMENT}", statement) == *actual,
+        (Json::String(expected), Json::String(actual)) => expected.replace("{STATEMENT}", statement) == *actual,
         _ => equals(expected, actual),
     }
 }
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     fn json(text: &str) -> Json {
-        Json::parse(&text.replace('\'', "\"")).unwrap()
+        crate::json::parse(&text.replace('\'', "\"")).unwrap()
     }
 
     #[test]

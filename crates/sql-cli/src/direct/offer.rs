@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use ottla_client::ConsumerRecord;
-use ottla_data::json::syntax::{Node, Parser};
+use ottla_data::json::DIALECT;
+use ottla_java::json::{Json, Parser};
 use ottla_sql::Source;
 use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, guess, infer};
 use ottla_sql_language::ast::SourceKind;
@@ -98,7 +99,7 @@ impl Offer {
             }
             None => {
                 let objects =
-                    self.values.iter().filter_map(|value| if let Some(Node::Object(members)) = json(value) { Some(members) } else { None });
+                    self.values.iter().filter_map(|value| if let Some(Json::Object(members)) = json(value) { Some(members) } else { None });
                 objects.flatten().map(|(name, _)| name.into_owned()).collect()
             }
         };
@@ -109,8 +110,8 @@ impl Offer {
     }
 }
 
-fn json(bytes: &[u8]) -> Option<Node<'_>> {
-    Parser::new(str::from_utf8(bytes).ok()?).value(0).ok()
+fn json(bytes: &[u8]) -> Option<Json<'_>> {
+    Parser::new(str::from_utf8(bytes).ok()?, DIALECT).value().ok()
 }
 
 /// Finds the members of JSON records that the guessed columns leave out. A JSON Schema allows
@@ -160,11 +161,11 @@ fn is_choice(field: &Field) -> bool {
         .any(|start| field.name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start)))
 }
 
-fn missed(node: &Node<'_>, sql_type: &SqlType) -> Option<String> {
+fn missed(node: &Json<'_>, sql_type: &SqlType) -> Option<String> {
     match (node, sql_type) {
-        (Node::Array(items), SqlType::Array(item)) => items.iter().find_map(|node| missed(node, item)),
-        (Node::Object(members), SqlType::Map(_, value)) => members.iter().find_map(|(_, node)| missed(node, value)),
-        (Node::Object(members), SqlType::Struct(fields)) if !fields.first().is_some_and(is_choice) => {
+        (Json::Array(items), SqlType::Array(item)) => items.iter().find_map(|node| missed(node, item)),
+        (Json::Object(members), SqlType::Map(_, value)) => members.iter().find_map(|(_, node)| missed(node, value)),
+        (Json::Object(members), SqlType::Struct(fields)) if !fields.first().is_some_and(is_choice) => {
             let mut taken = HashSet::new();
             members.iter().find_map(|(name, node)| match sql_type.field(name).or_else(|| sql_type.field(&name.to_uppercase())) {
                 Some((index, field)) if taken.insert(index) => missed(node, field),

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::offer::{Coverage, Offer, declaration};
 use super::reader::{Cluster, Spans};
-use crate::cell::Cell;
+use crate::cell;
 use crate::screen::Screen;
 
 /// The first rows are held back until one of these is reached, so that a query can start again unseen.
@@ -339,7 +339,7 @@ impl Attempt<'_, '_> {
     }
 
     fn print(&mut self, row: &OutputRow) -> anyhow::Result<()> {
-        let cells = row.columns.iter().zip(&self.query.schema.columns).map(|(value, column)| Cell::of_value(value, &column.sql_type));
+        let cells = row.columns.iter().zip(&self.query.schema.columns).map(|(value, column)| cell::of_value(value, &column.sql_type));
         self.screen.row(cells.collect(), row.tombstone)?;
         Ok(())
     }

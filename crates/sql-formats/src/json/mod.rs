@@ -5,7 +5,8 @@ mod write;
 
 use std::sync::Arc;
 
-use ottla_data::json::syntax::{Node, Parser, text_of};
+use ottla_data::json::{DIALECT, text_of};
+use ottla_java::json::{self, Parser};
 use ottla_sql_language::{Column, Field, Row, Value};
 
 use self::read::Reader;
@@ -30,23 +31,29 @@ impl Json {
     }
 }
 
+/// Reads the first value of a text. If `is_strict`, nothing may follow it.
+pub(crate) fn document(text: &str, is_strict: bool) -> Result<json::Json<'_>, RecordError> {
+    let mut parser = Parser::new(text, DIALECT);
+    if parser.peek().is_none() {
+        return Err(RecordError::record("It is empty"));
+    }
+    let document = parser.first().map_err(RecordError::record)?;
+    if is_strict {
+        parser.end().map_err(RecordError::record)?;
+    }
+    Ok(document)
+}
+
 impl Layout for Json {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
         if input.bytes.starts_with(&[0, 0]) {
             return Err(RecordError::record("It begins as a Schema Registry's records do; use the format JSON_SR, AVRO or PROTOBUF"));
         }
         let text = text_of(input.bytes).map_err(RecordError::record)?;
-        let mut parser = Parser::new(&text);
-        if parser.peek().is_none() {
-            return Err(RecordError::record("It is empty"));
-        }
-        let document = parser.document().map_err(RecordError::record)?;
-        if self.reader.is_strict && parser.peek().is_some() {
-            return Err(RecordError::record(parser.expected("the end")));
-        }
+        let document = document(&text, self.reader.is_strict)?;
         let row = match (&*self.fields, &document) {
             ([field], _) if self.is_unwrapped => self.reader.value(&document, &field.sql_type, input.uses(0)).map(|value| vec![value]),
-            (fields, Node::Object(members)) => self.reader.fields(members, fields, &|index| input.uses(index)),
+            (fields, json::Json::Object(members)) => self.reader.fields(members, fields, &|index| input.uses(index)),
             _ => Err(read::mismatch(&document, &"STRUCT")),
         };
         row.map_err(RecordError::record)

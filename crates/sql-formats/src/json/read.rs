@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::fmt::{self, Display, Write};
+use std::fmt::{self, Display};
 
-use indexmap::IndexMap;
-use ottla_data::json::syntax::Node;
 use ottla_java::decimal::long_value;
+use ottla_java::json::{Json, Members, is_integer};
 use ottla_sql_language::{Entries, Field, SqlType, Value};
 use ottla_wire::internal::java::number::parse_double;
 
@@ -15,8 +14,6 @@ use crate::layout::{from_base64, java_map, time};
 
 /// Up to so many pairs of a field and a member, comparing each pair is quicker than hashing.
 const FEW_PAIRS: usize = 1_024;
-
-type Members<'a> = [(Cow<'a, str>, Node<'a>)];
 
 /// Why a value does not fit, and where it is.
 pub(super) struct Unfit {
@@ -45,17 +42,18 @@ impl Display for Unfit {
 }
 
 #[cold]
-pub(super) fn mismatch(node: &Node<'_>, required: &dyn Display) -> Unfit {
+pub(super) fn mismatch(node: &Json<'_>, required: &dyn Display) -> Unfit {
     let class = match node {
-        Node::Null => "NullNode",
-        Node::Boolean(_) => "BooleanNode",
-        Node::Integer(text) if text.parse::<i32>().is_ok() => "IntNode",
-        Node::Integer(text) if text.parse::<i64>().is_ok() => "LongNode",
-        Node::Integer(_) => "BigIntegerNode",
-        Node::Real(_) => "DecimalNode",
-        Node::Text(_) => "TextNode",
-        Node::Array(_) => "ArrayNode",
-        Node::Object(_) => "ObjectNode",
+        Json::Null => "NullNode",
+        Json::Bool(_) => "BooleanNode",
+        Json::Number(text) if text.parse::<i32>().is_ok() => "IntNode",
+        Json::Number(text) if text.parse::<i64>().is_ok() => "LongNode",
+        Json::Number(text) if is_integer(text) => "BigIntegerNode",
+        Json::Number(_) => "DecimalNode",
+        Json::Double(_) => "DoubleNode",
+        Json::String(_) => "TextNode",
+        Json::Array(_) => "ArrayNode",
+        Json::Object(_) => "ObjectNode",
     };
     format!("Can't convert type. sourceType: {class}, requiredType: {required}").into()
 }
@@ -71,12 +69,12 @@ fn inexact(text: &str, sql_type: &SqlType) -> Unfit {
 }
 
 /// Returns the double for a number, unless it is out of range, or an integer that would lose a digit.
-pub(crate) fn exact_double(node: &Node<'_>) -> Option<f64> {
-    let (Node::Integer(text) | Node::Real(text)) = node else { return None };
+pub(crate) fn exact_double(node: &Json<'_>) -> Option<f64> {
+    let Json::Number(text) = node else { return None };
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite())?;
-    let is_exact = match node {
-        Node::Integer(_) => text.len() < 16 || format!("{number:.0}") == *text,
-        _ => number != 0.0 || !text.split(['e', 'E']).next()?.contains(|digit| ('1'..='9').contains(&digit)),
+    let is_exact = match is_integer(text) {
+        true => text.len() < 16 || format!("{number:.0}") == *text,
+        false => number != 0.0 || !text.split(['e', 'E']).next()?.contains(|digit| ('1'..='9').contains(&digit)),
     };
     is_exact.then_some(number)
 }
@@ -88,29 +86,26 @@ pub(super) struct Reader {
 
 impl Reader {
     /// A value that `is_used` denies is checked, but not made.
-    pub(super) fn value(self, node: &Node<'_>, sql_type: &SqlType, is_used: bool) -> Result<Value, Unfit> {
+    pub(super) fn value(self, node: &Json<'_>, sql_type: &SqlType, is_used: bool) -> Result<Value, Unfit> {
         Ok(match (sql_type, node) {
-            (_, Node::Null) => Value::Null,
+            (_, Json::Null) => Value::Null,
             (SqlType::String, _) if !is_used => Value::Null,
-            (SqlType::String, Node::Text(text)) => Value::from(&**text),
+            (SqlType::String, Json::String(text)) => Value::from(&**text),
+            (SqlType::String, _) if self.is_strict => as_json(node).into(),
             (SqlType::String, _) => {
                 let mut text = String::new();
-                if self.is_strict {
-                    as_json(node, &mut text)
-                } else {
-                    as_text(node, &mut text)
-                };
+                as_text(node, &mut text);
                 text.into()
             }
             // As a number, a code such as "00501" would lose its zeros.
-            (SqlType::Integer | SqlType::BigInt | SqlType::Double | SqlType::Decimal { .. }, Node::Text(_)) if self.is_strict => {
+            (SqlType::Integer | SqlType::BigInt | SqlType::Double | SqlType::Decimal { .. }, Json::String(_)) if self.is_strict => {
                 return Err(inexact("A text", sql_type));
             }
-            (SqlType::Boolean, Node::Boolean(value)) => Value::Boolean(*value),
+            (SqlType::Boolean, Json::Bool(value)) => Value::Boolean(*value),
             (SqlType::Integer, _) => {
                 let number = self.integer(node, sql_type)?;
                 match i32::try_from(number) {
-                    Err(_) if matches!(node, Node::Text(_)) => return Err(not_coerced(sql_type)),
+                    Err(_) if matches!(node, Json::String(_)) => return Err(not_coerced(sql_type)),
                     Err(_) if self.is_strict => return Err(inexact(&number.to_string(), sql_type)),
                     _ => Value::Integer(number as i32),
                 }
@@ -119,20 +114,24 @@ impl Reader {
             (SqlType::Timestamp, _) => Value::Timestamp(self.integer(node, sql_type)?),
             (SqlType::Time, _) => time(self.integer(node, sql_type)?)?,
             (SqlType::Date, _) => Value::Date(self.integer(node, sql_type)?.try_into().map_err(|_| "The date is out of range".to_owned())?),
-            (SqlType::Double, Node::Integer(text) | Node::Real(text)) => {
+            (SqlType::Double, Json::Number(text)) => {
                 let number = if self.is_strict { exact_double(node) } else { text.parse().ok() };
                 let number: f64 = number.ok_or_else(|| inexact(text, sql_type))?;
                 // Jackson reads a decimal first, which has no negative zero.
                 Value::Double(if number == 0.0 { 0.0 } else { number })
             }
-            (SqlType::Double, Node::Text(text)) => Value::Double(parse_double(text).ok_or_else(|| not_coerced(sql_type))?),
-            (SqlType::Decimal { precision, scale }, Node::Integer(text) | Node::Real(text)) => {
+            (SqlType::Double, Json::String(text)) => Value::Double(parse_double(text).ok_or_else(|| not_coerced(sql_type))?),
+            (SqlType::Decimal { precision, scale }, Json::Number(text)) => {
                 decimals::fit(decimals::parse(text)?, *precision, *scale)?.into()
             }
-            (SqlType::Decimal { precision, scale }, Node::Text(text)) => decimals::fit(decimals::parse(text)?, *precision, *scale)?.into(),
-            (SqlType::Bytes, Node::Text(text)) if text.contains(|letter| letter <= ' ') => from_base64(&text.replace(|it| it <= ' ', ""))?,
-            (SqlType::Bytes, Node::Text(text)) => from_base64(text)?,
-            (SqlType::Array(item), Node::Array(items)) => {
+            (SqlType::Decimal { precision, scale }, Json::String(text)) => {
+                decimals::fit(decimals::parse(text)?, *precision, *scale)?.into()
+            }
+            (SqlType::Bytes, Json::String(text)) if text.contains(|letter| letter <= ' ') => {
+                from_base64(&text.replace(|it| it <= ' ', ""))?
+            }
+            (SqlType::Bytes, Json::String(text)) => from_base64(text)?,
+            (SqlType::Array(item), Json::Array(items)) => {
                 let mut values = Vec::with_capacity(if is_used { items.len() } else { 0 });
                 for (index, node) in items.iter().enumerate() {
                     let value = self.value(node, item, is_used).map_err(|unfit| unfit.inside(format_args!("[{index}]")))?;
@@ -140,7 +139,7 @@ impl Reader {
                 }
                 if is_used { Value::Array(values.into()) } else { Value::Null }
             }
-            (SqlType::Map(_, of_values), Node::Object(members)) => {
+            (SqlType::Map(_, of_values), Json::Object(members)) => {
                 let mut entries = Entries::with_capacity(if is_used { members.len() } else { 0 });
                 for (key, node) in members {
                     let value = self.value(node, of_values, is_used).map_err(|unfit| unfit.inside(format_args!(".{key}.value")))?;
@@ -148,7 +147,7 @@ impl Reader {
                 }
                 if is_used { java_map(entries, true) } else { Value::Null }
             }
-            (SqlType::Struct(fields), Node::Object(members)) => {
+            (SqlType::Struct(fields), Json::Object(members)) => {
                 let values = self.fields(members, fields, &|_| is_used)?;
                 if is_used { Value::Struct(values.into()) } else { Value::Null }
             }
@@ -157,10 +156,10 @@ impl Reader {
     }
 
     /// Java cuts off a fraction, and keeps the lowest 64 bits.
-    fn integer(self, node: &Node<'_>, sql_type: &SqlType) -> Result<i64, Unfit> {
+    fn integer(self, node: &Json<'_>, sql_type: &SqlType) -> Result<i64, Unfit> {
         let text = match node {
-            Node::Integer(text) | Node::Real(text) => text,
-            Node::Text(text) => return text.parse().map_err(|_| not_coerced(sql_type)),
+            Json::Number(text) => text,
+            Json::String(text) => return text.parse().map_err(|_| not_coerced(sql_type)),
             _ => return Err(mismatch(node, sql_type)),
         };
         if let Ok(number) = text.parse() {
@@ -207,10 +206,10 @@ fn upper(name: &str) -> Cow<'_, str> {
 }
 
 /// Prints what a STRING column makes of a value. An array is printed as Java prints a list.
-fn as_text(node: &Node<'_>, out: &mut String) {
+fn as_text(node: &Json<'_>, out: &mut String) {
     match node {
-        Node::Text(text) => out.push_str(text),
-        Node::Array(items) => {
+        Json::String(text) => out.push_str(text),
+        Json::Array(items) => {
             out.push('[');
             for (index, item) in items.iter().enumerate() {
                 out.push_str(if index == 0 { "" } else { ", " });
@@ -218,51 +217,22 @@ fn as_text(node: &Node<'_>, out: &mut String) {
             }
             out.push(']');
         }
-        _ => as_json(node, out),
+        _ => out.push_str(&as_json(node)),
     }
 }
 
-fn as_json(node: &Node<'_>, out: &mut String) {
-    match node {
-        Node::Null => out.push_str("null"),
-        Node::Boolean(value) => out.push_str(if *value { "true" } else { "false" }),
-        Node::Integer(text) if text.starts_with(|first| ('1'..='9').contains(&first)) => out.push_str(text),
-        Node::Integer(text) | Node::Real(text) => match decimals::parse(text) {
-            Ok(number) => out.push_str(&decimals::text(&number)),
-            Err(_) => out.push_str(text),
-        },
-        Node::Text(text) => quote(text, out),
-        Node::Array(items) => {
-            out.push('[');
-            for (index, item) in items.iter().enumerate() {
-                out.push_str(if index == 0 { "" } else { "," });
-                as_json(item, out);
+/// Prints Jackson's tree, which has each name once and its numbers as decimals.
+fn as_json(node: &Json<'_>) -> String {
+    let mut tree = node.clone();
+    tree.edit(&mut |json| match json {
+        Json::Number(text) if is_integer(text) && text.starts_with(|first| ('1'..='9').contains(&first)) => {}
+        Json::Number(text) => {
+            if let Ok(number) = decimals::parse(text) {
+                *text = decimals::text(&number).into();
             }
-            out.push(']');
         }
-        Node::Object(members) => {
-            let distinct: IndexMap<&str, &Node<'_>> = members.iter().map(|(name, node)| (&**name, node)).collect();
-            out.push('{');
-            for (index, (name, member)) in distinct.into_iter().enumerate() {
-                out.push_str(if index == 0 { "" } else { "," });
-                quote(name, out);
-                out.push(':');
-                as_json(member, out);
-            }
-            out.push('}');
-        }
-    }
-}
-
-/// Into a string, unlike into bytes, Jackson writes a character above U+FFFF as it is.
-fn quote(text: &str, out: &mut String) {
-    out.push('"');
-    for letter in text.chars() {
-        match "\"\\\u{8}\u{c}\n\r\t".find(letter) {
-            Some(index) => out.extend(['\\', b"\"\\bfnrt"[index].into()]),
-            None if letter < ' ' => drop(write!(out, "\\u{:04X}", u32::from(letter))),
-            None => out.push(letter),
-        }
-    }
-    out.push('"');
+        Json::Object(members) => members.merge_repeated(),
+        _ => {}
+    });
+    tree.to_string()
 }

@@ -1,6 +1,6 @@
 //! Writes values as Connect's `JsonConverter` does with numeric decimals.
 
-use ottla_data::json::{base64, close, integer, string};
+use ottla_java::json::{base64, close, integer, stream_string as string};
 use ottla_sql_language::{Field, SqlType, Value, double_text};
 
 use crate::decimals;

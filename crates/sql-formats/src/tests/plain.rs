@@ -1,5 +1,7 @@
 //! JSON, DELIMITED, KAFKA and NONE.
 
+use ottla_java::json::{self, Dialect, Json};
+
 use super::*;
 use crate::{Wrapping, avro_key_schema_name, property, validate};
 
@@ -32,6 +34,17 @@ fn json_is_coerced_as_jackson_does() {
 }
 
 #[test]
+fn json_is_read_and_printed_as_jackson_does() {
+    for line in include_str!("../../../../tests/golden/json/cases.jsonl").lines() {
+        let Ok(Json::Array(case)) = json::read(line, Dialect::STANDARD) else { panic!("{line}") };
+        let [text, needs, exact] = [0, 1, 2].map(|column| case[column].as_str().unwrap());
+        assert_eq!(one("STRING", false, text).is_ok(), ["", "zeros", "surrogate", "bom", "rest"].contains(&needs), "{line}");
+        let expected = ["", "zeros", "surrogate"].contains(&needs).then(|| format!("[{exact}]").into());
+        assert!(expected.is_none() || one("STRING", true, &format!("[{text}]")).ok() == expected, "{line}");
+    }
+}
+
+#[test]
 fn json_that_does_not_fit_is_refused_with_its_path() {
     let cases = [
         ("BOOLEAN", "\"true\"", "sourceType: TextNode, requiredType: BOOLEAN, path: $"),
@@ -44,7 +57,7 @@ fn json_that_does_not_fit_is_refused_with_its_path() {
         ("DECIMAL(4,2)", "1e999999999", "Not a decimal"),
         ("TIME", "-1", "Time values must use"),
         ("STRING", "", "It is empty"),
-        ("STRING", &"[".repeat(100_000), "levels of nesting"),
+        ("STRING", &"[".repeat(100_000), "limit of 200 levels"),
     ];
     for (sql_type, json, part) in cases {
         assert_refused(one(sql_type, false, json), part);

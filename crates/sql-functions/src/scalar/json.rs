@@ -1,9 +1,9 @@
 //! The functions on strings that hold JSON.
 
-use indexmap::IndexMap;
+use ottla_java::json::{Json, Members, is_integer};
 use ottla_sql_language::{SqlType, Value};
 
-use super::json_tree::{Json, parse, quoted, write_list};
+use super::json_text::{parse, printed, quoted, unquoted, write_list};
 use crate::arguments::{Arguments, count};
 use crate::cache::Cache;
 use crate::failure::{Failure, Outcome, fail};
@@ -40,10 +40,10 @@ fn extract() -> Prepared {
             let Some(root) = parse(arguments.text(0)?)? else { return Ok(Value::Null) };
             let found = steps.iter().try_fold(&root, |json, step| match json {
                 Json::Array(items) => items.get(step.parse::<usize>().ok()?),
-                Json::Object(members) => members.get(step.as_str()),
+                Json::Object(members) => members.get(step),
                 _ => None,
             });
-            found.map(Json::to_text).transpose().map(Value::from)
+            found.cloned().map(unquoted).transpose().map(Value::from)
         })
     })
 }
@@ -79,10 +79,10 @@ fn steps(path: &str) -> Option<Vec<String>> {
 fn contains(arguments: Arguments) -> Outcome {
     let Ok(Some(Json::Array(items))) = parse(arguments.text(0)?) else { return Ok(false.into()) };
     let is_wanted = |item: &Json| match (item, arguments.get(1)) {
-        (Json::Word(word), Value::Null) => *word == "null",
-        (Json::Word(word), Value::Boolean(wanted)) => word.parse() == Ok(*wanted),
-        (Json::Text(text), Value::String(wanted)) => **text == **wanted,
-        (Json::Number(digits), Value::Double(wanted)) => digits.contains(['.', 'e', 'E']) && digits.parse() == Ok(*wanted),
+        (Json::Null, Value::Null) => true,
+        (Json::Bool(value), Value::Boolean(wanted)) => value == wanted,
+        (Json::String(text), Value::String(wanted)) => **text == **wanted,
+        (Json::Number(digits), Value::Double(wanted)) => !is_integer(digits) && digits.parse() == Ok(*wanted),
         (Json::Number(digits), wanted) => wanted.as_i64().is_some_and(|wanted| digits.parse() == Ok(wanted)),
         _ => false,
     };
@@ -96,18 +96,18 @@ fn concat(arguments: Arguments) -> Outcome {
     let joined = if all.len() == 1 {
         all.remove(0)
     } else if all.iter().all(|json| matches!(json, Json::Object(_))) {
-        Json::Object(all.into_iter().flat_map(|json| if let Json::Object(members) = json { members } else { IndexMap::new() }).collect())
+        Json::Object(all.into_iter().flat_map(|json| if let Json::Object(members) = json { members } else { Members::default() }).collect())
     } else {
         Json::Array(all.into_iter().flat_map(|json| if let Json::Array(items) = json { items } else { vec![json] }).collect())
     };
-    joined.to_json(true).map(Value::from)
+    printed(joined, true).map(Value::from)
 }
 
 fn items(arguments: Arguments) -> Outcome {
     let Some(Json::Array(items)) = parse(arguments.text(0)?)? else { fail!("Invalid JSON format: not an array") };
     let mut size = 0;
-    let texts = items.iter().map(|item| {
-        let text = Value::from(item.to_json(false)?);
+    let texts = items.into_iter().map(|item| {
+        let text = Value::from(printed(item, false)?);
         weigh_element(&text, &mut size).map(|()| text)
     });
     texts.collect::<Outcome<_>>().map(Value::Array)
@@ -115,12 +115,12 @@ fn items(arguments: Arguments) -> Outcome {
 
 fn keys(arguments: Arguments) -> Outcome {
     let Some(Json::Object(members)) = parse(arguments.text(0)?)? else { return Ok(Value::Null) };
-    Ok(Value::array(members.keys().map(|name| Value::from(&**name))))
+    Ok(Value::array(members.keys().map(Value::from)))
 }
 
 fn records(arguments: Arguments) -> Outcome {
     let Some(Json::Object(members)) = parse(arguments.text(0)?)? else { return Ok(Value::Null) };
-    let entries = members.iter().map(|(name, value)| Ok((Value::from(&**name), Value::from(value.to_text()?))));
+    let entries = members.into_iter().map(|(name, value)| Ok((Value::from(&*name), Value::from(unquoted(value)?))));
     entries.collect::<Outcome<Vec<_>>>().map(Value::map)
 }
 

@@ -5,7 +5,7 @@ pub(crate) mod bytes;
 pub(crate) mod conditional;
 pub(crate) mod dates;
 pub(crate) mod json;
-mod json_tree;
+mod json_text;
 pub(crate) mod lambdas;
 pub(crate) mod maps;
 pub(crate) mod math;

@@ -107,6 +107,12 @@ fn regular_expressions_are_javas() {
 
 #[test]
 fn json_keeps_the_digits_of_numbers() {
+    for line in include_str!("../../../../tests/golden/json/cases.jsonl").lines() {
+        let [text, needs, exact, ..]: [String; 5] = serde_json::from_str(line).unwrap();
+        let text = text.replace('\'', "''");
+        assert_eq!(run(&format!("IS_JSON_STRING('{text}')")), ["", "digits", "rest"].contains(&&*needs).to_string(), "{line}");
+        assert!(!needs.is_empty() || run(&format!("EXTRACTJSONFIELD('[{text}]', '$')")) == format!("[{exact}]"), "{line}");
+    }
     check(
         r#"EXTRACTJSONFIELD('{"a":[1,{"b c":1.10}]}', '$.a[1]["b c"]') ==> 1.10
         EXTRACTJSONFIELD('{"a": {"n": 12345678901234567890123, "s": "\u001f"}}', '$.a') ==> {"n":12345678901234567890123,"s":"\u001F"}

@@ -1,0 +1,65 @@
+//! JSON as the JSON functions see it: numbers keep their digits, and text after the first value
+//! is ignored.
+
+use ottla_java::json::{Dialect, Json, Parser};
+
+use crate::decimal;
+use crate::failure::{Failure, Outcome};
+use crate::limits::{ELEMENT_BYTES, MAX_VALUE_BYTES, check_bytes, push};
+
+/// A number that is too long fails only where it is printed.
+const DIALECT: Dialect =
+    Dialect { max_depth: 200, max_digits: usize::MAX, max_values: MAX_VALUE_BYTES / ELEMENT_BYTES, ..Dialect::STANDARD };
+
+/// Returns nothing for a text of white space alone.
+pub(super) fn parse(text: &str) -> Outcome<Option<Json<'_>>> {
+    let mut parser = Parser::new(text, DIALECT);
+    let json = parser.peek().map(|_| parser.first()).transpose();
+    json.map_err(|error| Failure::new(format!("Invalid JSON format: {}", error.reason)))
+}
+
+/// Prints without white space. `is_plain` says that a number must not have an exponent.
+pub(super) fn printed(mut json: Json<'_>, is_plain: bool) -> Outcome<String> {
+    // A short exponent stands for many digits, so the numbers are weighed as they grow.
+    let mut bytes = 0;
+    let mut reprint = |json: &mut Json<'_>| {
+        if let Json::Number(digits) = json {
+            let number = decimal::parse(digits)?;
+            *digits = if is_plain { number.to_plain_string() } else { ottla_java::decimal::text(&number) }.into();
+            bytes += digits.len();
+        }
+        check_bytes(bytes)
+    };
+    let mut outcome = Ok(());
+    json.edit(&mut |json| {
+        if outcome.is_ok() {
+            outcome = reprint(json);
+        }
+    });
+    outcome?;
+    let text = json.to_string();
+    check_bytes(text.len()).map(|()| text)
+}
+
+/// Returns the characters of a string, and anything else as JSON.
+pub(super) fn unquoted(json: Json<'_>) -> Outcome<String> {
+    if let Json::String(text) = json { Ok(text.into_owned()) } else { printed(json, false) }
+}
+
+pub(super) fn write_list<T>(
+    out: &mut String,
+    [open, close]: [&str; 2],
+    items: impl IntoIterator<Item = T>,
+    write: impl Fn(T, &mut String) -> Outcome<()>,
+) -> Outcome<()> {
+    push(out, open)?;
+    for (index, item) in items.into_iter().enumerate() {
+        push(out, if index == 0 { "" } else { "," })?;
+        write(item, out)?;
+    }
+    push(out, close)
+}
+
+pub(super) fn quoted(text: &str) -> String {
+    Json::String(text.into()).to_string()
+}
