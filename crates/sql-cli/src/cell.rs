@@ -47,27 +47,37 @@ pub(crate) fn member<'a>(object: &'a Cell, name: &str) -> Option<&'a Cell> {
 pub(crate) fn text(cell: &Cell) -> String {
     match cell {
         Cell::Number(text) | Cell::String(text) => text.to_string(),
-        Cell::Array(items) => format!("[{}]", items.iter().map(text).collect::<Vec<_>>().join(", ")),
+        Cell::Array(items) => format!("[{}]", joined(items.iter().map(text), ", ")),
         Cell::Object(members) => {
-            format!("{{{}}}", members.iter().map(|(name, value)| format!("{name}={}", text(value))).collect::<Vec<_>>().join(", "))
+            format!("{{{}}}", joined(members.iter().map(|(name, value)| format!("{name}={}", text(value))), ", "))
         }
         _ => cell.to_string(),
     }
 }
 
-/// Prints JSON as Jackson's pretty printer does, inside `depth` objects.
-pub(crate) fn pretty(json: &Json<'_>, depth: usize) -> String {
-    match json {
-        Json::Array(items) => format!("[{} ]", items.iter().map(|item| format!(" {}", pretty(item, depth))).collect::<Vec<_>>().join(",")),
-        Json::Object(members) if members.is_empty() => "{ }".to_owned(),
-        Json::Object(members) => {
-            let margin = "  ".repeat(depth);
-            let lines =
-                members.iter().map(|(name, value)| format!("{margin}  {} : {}", Json::String(name.clone()), pretty(value, depth + 1)));
-            format!("{{\n{}\n{margin}}}", lines.collect::<Vec<_>>().join(",\n"))
+/// Prints JSON on one line, or as Jackson's pretty printer does inside `depth` objects. Its escapes
+/// have small letters, unlike Jackson's, because scripts get them so.
+pub(crate) fn json(cell: &Cell, depth: Option<usize>) -> String {
+    let quoted = |text: &str| serde_json::Value::from(text).to_string();
+    match (cell, depth) {
+        (Cell::String(text), _) => quoted(text),
+        (Cell::Array(items), None) => format!("[{}]", joined(items.iter().map(|item| json(item, None)), ",")),
+        (Cell::Array(items), _) => format!("[{} ]", joined(items.iter().map(|item| format!(" {}", json(item, depth))), ",")),
+        (Cell::Object(members), None) => {
+            format!("{{{}}}", joined(members.iter().map(|(name, value)| format!("{}:{}", quoted(name), json(value, None))), ","))
         }
-        _ => json.to_string(),
+        (Cell::Object(members), _) if members.is_empty() => "{ }".to_owned(),
+        (Cell::Object(members), Some(depth)) => {
+            let margin = "  ".repeat(depth);
+            let lines = members.iter().map(|(name, value)| format!("{margin}  {} : {}", quoted(name), json(value, Some(depth + 1))));
+            format!("{{\n{}\n{margin}}}", joined(lines, ",\n"))
+        }
+        _ => cell.to_string(),
     }
+}
+
+fn joined(texts: impl Iterator<Item = String>, separator: &str) -> String {
+    texts.collect::<Vec<_>>().join(separator)
 }
 
 /// Reads JSON that a server has sent.

@@ -68,7 +68,7 @@ impl<'a> Screen<'a> {
     }
 
     pub(crate) fn json(&mut self, value: &Cell) -> io::Result<()> {
-        self.line(&if self.is_ksql { cell::pretty(value, 0) } else { value.to_string() })
+        self.line(&cell::json(value, self.is_ksql.then_some(0)))
     }
 
     fn color(&self) -> bool {

@@ -36,9 +36,10 @@ fn only_the_names_of_topics_get_quotes() {
 fn a_cell_keeps_every_digit() {
     let json = r#"{"A":[9007199254740993,1.10,1.0E-7],"B":{"C":null,"D":"x\"y"}}"#;
     let cell = cell::parse(json).unwrap();
-    assert_eq!(cell.to_string(), json);
+    assert_eq!(cell::json(&cell, None), json);
+    assert_eq!(cell::json(&cell::Cell::String("\x1b".into()), None), r#""\u001b""#);
     assert_eq!(cell::text(&cell), r#"{A=[9007199254740993, 1.10, 1.0E-7], B={C=null, D=x"y}}"#);
-    assert_eq!(cell::pretty(&cell["B"], 0), "{\n  \"C\" : null,\n  \"D\" : \"x\\\"y\"\n}");
+    assert_eq!(cell::json(&cell["B"], Some(0)), "{\n  \"C\" : null,\n  \"D\" : \"x\\\"y\"\n}");
     for line in include_str!("../../../tests/golden/json/cases.jsonl").lines() {
         let [_, _, exact, ..]: [String; 5] = serde_json::from_str(line).unwrap();
         assert!(exact.is_empty() || exact.len() > 1_000 || cell::parse(&exact).unwrap().to_string() == exact, "{line}");

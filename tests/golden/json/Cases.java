@@ -37,7 +37,7 @@ public class Cases {
         // Comments.
         "/* a */ [1, // b\n 2 /**/]", "{'a'/* ' */:// \r'/* // */'}", "[1 /* open", "[1 /*/ ]", "[1 / 2]", "[1 # a\n]",
         // Around the value.
-        "\ufeff{}", "[\ufeff1]", "{} {}", "[]]", "'a'b", "1 2", "1,2", "1x", "true,false", "null]",
+        "\ufeff{}", "[\ufeff1]", "{} {}", "[]]", "'a'b", "1 2", "1,2", "1x",
     };
 
     public static void main(String[] arguments) throws IOException {

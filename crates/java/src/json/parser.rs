@@ -81,13 +81,12 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads the first value of a document and leaves what follows it, as Jackson's `readTree` does.
+    ///
+    /// Differs: Jackson reads `true,false` as `true`, and so loses the rest of a line of CSV.
     pub fn first(&mut self) -> Result<Json<'a>> {
         let json = self.value()?;
-        let is_cut = match json {
-            Json::Number(_) => !matches!(self.byte(), None | Some(b' ' | b'\t' | b'\n' | b'\r')),
-            Json::Null | Json::Bool(_) => self.rest().starts_with(|next: char| next.is_alphanumeric() || next == '_'),
-            _ => false,
-        };
+        let is_word = matches!(json, Json::Number(_) | Json::Null | Json::Bool(_));
+        let is_cut = is_word && !matches!(self.byte(), None | Some(b' ' | b'\t' | b'\n' | b'\r'));
         if is_cut { Err(self.expected("the end of the value")) } else { Ok(json) }
     }
 

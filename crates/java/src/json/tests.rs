@@ -41,6 +41,13 @@ fn each_option_reads_what_jacksons_reads() {
 }
 
 #[test]
+fn a_line_of_csv_is_not_its_first_value() {
+    for text in ["true,false", "null,1", "1,2"] {
+        assert!(Parser::new(text, Dialect::STANDARD).first().is_err(), "{text}");
+    }
+}
+
+#[test]
 fn a_refusal_names_the_cause_and_the_place() {
     let dialect = Dialect { has_comments: true, max_depth: 2, max_digits: 3, max_values: 4, ..Dialect::STANDARD };
     for (text, reason) in [

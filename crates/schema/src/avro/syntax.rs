@@ -1,8 +1,8 @@
 //! The JSON of Avro's schemas and records.
 
-use ottla_java::json::{Dialect, Parser, SyntaxError};
 pub use ottla_java::json::Json;
-pub(super) use ottla_java::json::{Members};
+pub(super) use ottla_java::json::Members;
+use ottla_java::json::{Dialect, Parser, SyntaxError};
 
 use crate::limits::{AVRO_DEPTH, AVRO_DIGITS};
 

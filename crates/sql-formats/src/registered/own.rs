@@ -18,7 +18,7 @@ pub fn options_of(spec: &FormatSpec) -> Options {
         optional_for_nullables: nulls == Some("optional"),
         wrapper_for_nullables: nulls == Some("wrapper"),
         unwraps_primitives: spec.property(property::UNWRAP_PRIMITIVES).is_some_and(|word| word.eq_ignore_ascii_case("true")),
-        keeps_nulls: spec.format.schema_type() == Some(ottla_schema::SchemaType::Json),
+        keeps_nulls: spec.format.schema_type() == Some(SchemaType::Json),
         numeric_decimals: true,
         refuses_leftovers: spec.is_strict,
         ..Options::default()

@@ -14,8 +14,8 @@ use super::json::{DIALECT, Json, Members, integer, with_double_quotes};
 use super::misfit::{Fit, Misfit, check_depth};
 use super::scalar::Scalar;
 use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WasGroup, WellKnown, check_duration, check_timestamp};
-use crate::protobuf::wire::Raw;
 use crate::excerpt::excerpt;
+use crate::protobuf::wire::Raw;
 
 pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut Vec<u8>) -> Fit {
     let quoted;
