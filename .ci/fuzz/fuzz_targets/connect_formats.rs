@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla_java::time::simple::{DateFormat};
+use ottla_java::time::SimpleDateFormat;
 use ottla_connect_api::internal::{Factory};
 use ottla_connect_api::{Bytes, Data, Properties};
 use ottla_data::json::{Style, read_plain, write_plain};
@@ -27,7 +27,7 @@ fuzz_target!(|bytes: &[u8]| {
         read_plain(&written).unwrap();
     }
     if let Some((pattern, text)) = String::from_utf8_lossy(bytes).split_once('\n')
-        && let Ok(format) = DateFormat::new(pattern)
+        && let Ok(format) = SimpleDateFormat::new(pattern)
         && let Some(ms) = format.parse(text)
     {
         format.format(ms);

@@ -12,12 +12,14 @@ use ottla_connect_api::{BigDecimal, Bytes, Data, HeaderConverter, Logical, Resul
 use ottla_data::json::MAX_DEPTH;
 use ottla_data::maps;
 use ottla_java::decimal;
-use ottla_java::time::simple::{DAY_MS, DateFormat};
+use ottla_java::time::SimpleDateFormat;
+use ottla_java::time::calendar::DAY_MS;
 use ottla_wire::internal::java::trim;
 
 /// The formats of a date, a time and a timestamp.
-static FORMATS: LazyLock<[DateFormat; 3]> = LazyLock::new(|| {
-    ["yyyy-MM-dd", "HH:mm:ss.SSS'Z'", "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'"].map(|pattern| DateFormat::new(pattern).expect("a valid pattern"))
+static FORMATS: LazyLock<[SimpleDateFormat; 3]> = LazyLock::new(|| {
+    ["yyyy-MM-dd", "HH:mm:ss.SSS'Z'", "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'"]
+        .map(|pattern| SimpleDateFormat::new(pattern).expect("a valid pattern"))
 });
 
 pub(crate) struct SimpleHeaderConverter;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Importance, Origin, Record, Result, Transformation};
-use ottla_java::time::simple::DateFormat;
+use ottla_java::time::SimpleDateFormat;
 
 use crate::regex::{self, Pattern, Replacement};
 
@@ -51,18 +51,18 @@ pub(crate) const TIMESTAMP_KEYS: &[ConfigKey] = &[
         .importance(Importance::High),
     ConfigKey::new("timestamp.format", ConfigType::String, "The SimpleDateFormat pattern of ${timestamp}, in UTC.")
         .default("yyyyMMdd")
-        .check(|pattern| DateFormat::new(pattern).map(drop))
+        .check(|pattern| SimpleDateFormat::new(pattern).map(drop))
         .importance(Importance::High),
 ];
 
 pub(crate) struct TimestampRouter {
     topic: String,
-    format: DateFormat,
+    format: SimpleDateFormat,
 }
 
 impl TimestampRouter {
     pub(crate) fn new(config: &Config) -> Result<TimestampRouter> {
-        let format = DateFormat::new(config.string("timestamp.format")).map_err(ConnectError::config)?;
+        let format = SimpleDateFormat::new(config.string("timestamp.format")).map_err(ConnectError::config)?;
         Ok(TimestampRouter { topic: config.string("topic.format").to_owned(), format })
     }
 }

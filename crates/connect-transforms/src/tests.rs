@@ -88,6 +88,45 @@ fn regular_expressions_are_those_of_java() {
     }
 }
 
+/// Returns what a transform makes of a value, unless it refuses its config or the value.
+fn converted(class: &str, config: serde_json::Value, value: impl Into<Value>) -> Option<Value> {
+    let record = Record::new("t", Data::default(), Data::schemaless(value));
+    Some(transform(class, &config).ok()?.apply(record, None).ok()??.value.value)
+}
+
+#[test]
+fn date_patterns_are_those_of_java() {
+    let in_utc = |line: &&str| line.contains(r#","UTC","#) && !line.starts_with(r#"["","#);
+    for line in include_str!("../../../tests/golden/dates/format.jsonl").lines().filter(in_utc) {
+        let (pattern, _, ms, text, _): (String, String, i64, Option<String>, Option<String>) = serde_json::from_str(line).unwrap();
+        let config = json!({"target.type": "string", "format": pattern});
+        assert_eq!(converted("TimestampConverter$Value", config, ms), text.clone().map(Value::from), "{line}");
+        let mut record = Record::new("t", Data::default(), Data::default());
+        record.timestamp = Some(ms);
+        let router = transform("TimestampRouter", &json!({"topic.format": "${timestamp}", "timestamp.format": pattern}));
+        assert_eq!(router.ok().map(|mut router| router.apply(record, None).unwrap().unwrap().topic.to_string()), text, "{line}");
+    }
+    for line in include_str!("../../../tests/golden/dates/parse.jsonl").lines() {
+        let (pattern, text, ms, _): (String, String, Option<i64>, Option<i64>) = serde_json::from_str(line).unwrap();
+        let config = json!({"target.type": "unix", "format": pattern});
+        assert_eq!(converted("TimestampConverter$Value", config, text), ms.map(Value::Int64), "{line}");
+    }
+}
+
+#[test]
+fn decimals_are_cast_as_by_java() {
+    for line in include_str!("../../../tests/golden/decimals/cases.jsonl").lines() {
+        let java: serde_json::Value = serde_json::from_str(line).unwrap();
+        let Some(number) = java["text"].as_str().and_then(ottla_java::decimal::parse) else { continue };
+        let cast = |ty: &str| converted("Cast$Value", json!({"spec": ty}), number.clone()).unwrap();
+        let bits = |key: &str| u64::from_str_radix(java[key].as_str().unwrap(), 16).unwrap();
+        assert_eq!(cast("string"), Value::from(java["text"].as_str().unwrap()), "{line}");
+        assert_eq!(cast("int64"), Value::Int64(java["long"].as_i64().unwrap()), "{line}");
+        assert_eq!(cast("float64"), Value::Float64(f64::from_bits(bits("double"))), "{line}");
+        assert_eq!(cast("float32"), Value::Float32(f32::from_bits(bits("float") as u32)), "{line}");
+    }
+}
+
 #[test]
 fn a_router_follows_a_change_of_topic() {
     let mut router = transform("RegexRouter", &json!({"regex": "a(.)", "replacement": "$1"})).unwrap();

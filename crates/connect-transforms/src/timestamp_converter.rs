@@ -5,7 +5,8 @@ use ottla_connect_api::{Logical, Schema, SchemaRef, Struct, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_converters::values::epoch_ms;
 use ottla_data::fit::java_class;
-use ottla_java::time::simple::{DAY_MS, DateFormat};
+use ottla_java::time::SimpleDateFormat;
+use ottla_java::time::calendar::DAY_MS;
 
 use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
 
@@ -30,7 +31,7 @@ struct Conversion {
     /// The required schema of the result.
     target: Schema,
     pattern: String,
-    format: DateFormat,
+    format: SimpleDateFormat,
     /// This many Unix units take this many milliseconds.
     unix: (i64, i64),
 }
@@ -121,7 +122,7 @@ impl TimestampConverter {
             "Time" => Schema::time(),
             _ => Schema::timestamp(),
         };
-        let format = DateFormat::new(&pattern).map_err(|reason| {
+        let format = SimpleDateFormat::new(&pattern).map_err(|reason| {
             ConnectError::config(format!(
                 "TimestampConverter requires a SimpleDateFormat-compatible pattern for string timestamps: {pattern} ({reason})"
             ))

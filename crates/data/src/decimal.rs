@@ -2,8 +2,7 @@
 //!
 //! Source: `Decimal`.
 
-use bigdecimal::num_bigint::BigInt;
-use ottla_java::decimal::MAX_SCALE;
+use ottla_java::decimal::{self, MAX_SCALE};
 
 use crate::{BigDecimal, ConnectError, Result, Schema};
 
@@ -23,13 +22,13 @@ fn scale_of(schema: &Schema) -> Result<i64> {
 /// Differs: Java refuses a value whose scale is not the schema's. Here it is refused only if the
 /// schema's scale would lose a digit.
 pub(crate) fn to_bytes(schema: &Schema, number: &BigDecimal) -> Result<Vec<u8>> {
-    let ((unscaled, scale), wanted) = (number.as_bigint_and_scale(), scale_of(schema)?);
+    let (scale, wanted) = (number.fractional_digit_count(), scale_of(schema)?);
     if scale == wanted {
-        return Ok(unscaled.to_signed_bytes_be());
+        return Ok(decimal::to_bytes(number));
     }
-    match (scale.unsigned_abs() <= MAX_SCALE).then(|| number.with_scale(wanted)) {
-        Some(scaled) if scaled == *number => Ok(scaled.as_bigint_and_scale().0.to_signed_bytes_be()),
-        _ => Err(ConnectError::data(format!(
+    match (scale.unsigned_abs() <= MAX_SCALE).then(|| decimal::set_scale(number, wanted)).flatten() {
+        Some(scaled) => Ok(decimal::to_bytes(&scaled)),
+        None => Err(ConnectError::data(format!(
             "Decimal value has mismatching scale for given Decimal schema. Schema has scale {wanted}, value has scale {scale}."
         ))),
     }
@@ -39,5 +38,5 @@ pub(crate) fn from_bytes(schema: &Schema, bytes: &[u8]) -> Result<BigDecimal> {
     if bytes.is_empty() || bytes.len() > MAX_BYTES {
         return Err(ConnectError::data(format!("it has {} bytes, and must have 1 to {MAX_BYTES}", bytes.len())));
     }
-    Ok(BigDecimal::new(BigInt::from_signed_bytes_be(bytes), scale_of(schema)?))
+    Ok(decimal::from_bytes(bytes, scale_of(schema)?))
 }

@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_java::time::simple::{DAY_MS, DateFormat};
+use ottla_java::time::SimpleDateFormat;
+use ottla_java::time::calendar::DAY_MS;
 use ottla_wire::internal::java::number::{double, float};
 
 use crate::value::Value;
@@ -74,7 +75,9 @@ impl Display for Text<'_> {
 }
 
 fn date(f: &mut fmt::Formatter<'_>, ms: i64, has_milliseconds: bool) -> fmt::Result {
-    static FORMAT: LazyLock<DateFormat> = LazyLock::new(|| DateFormat::new("EEE MMM dd HH:mm:ss zzz y").expect("a valid pattern"));
-    static EXACT: LazyLock<DateFormat> = LazyLock::new(|| DateFormat::new("EEE MMM dd HH:mm:ss.SSS zzz y").expect("a valid pattern"));
+    static FORMAT: LazyLock<SimpleDateFormat> =
+        LazyLock::new(|| SimpleDateFormat::new("EEE MMM dd HH:mm:ss zzz y").expect("a valid pattern"));
+    static EXACT: LazyLock<SimpleDateFormat> =
+        LazyLock::new(|| SimpleDateFormat::new("EEE MMM dd HH:mm:ss.SSS zzz y").expect("a valid pattern"));
     f.write_str(&if has_milliseconds && ms % 1000 != 0 { EXACT.format(ms) } else { FORMAT.format(ms) })
 }

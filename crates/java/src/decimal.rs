@@ -1,9 +1,13 @@
 //! Decimals as Java's `BigDecimal` has them, within limits that keep arithmetic on them quick.
 //!
-//! Source: `BigDecimal`.
+//! The type's own `digits` and `with_scale_round` equal `precision` and `setScale`. Its `parse` and
+//! its texts do not equal Java's, so use those of this module.
 
-use bigdecimal::BigDecimal;
+pub use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::{BigInt, Sign};
+use bigdecimal::{ToPrimitive, Zero};
+
+use crate::string::digit;
 
 /// The most digits that PostgreSQL has after the point.
 pub const MAX_SCALE: u64 = 16_383;
@@ -12,16 +16,54 @@ pub const MAX_TEXT: usize = 1000;
 
 /// Parses as `new BigDecimal(text)` does. A number beyond the limits is `None`.
 pub fn parse(text: &str) -> Option<BigDecimal> {
+    parse_within(text, MAX_TEXT, MAX_SCALE)
+}
+
+/// Parses a number of at most `max_digits` digits, whose scale is at most `max_scale` away from 0.
+pub fn parse_within(text: &str, max_digits: usize, max_scale: u64) -> Option<BigDecimal> {
+    if !text.is_ascii() {
+        let to_ascii = |other: char| if other.is_ascii() { Some(other) } else { digit(other).map(|value| char::from(b'0' + value)) };
+        return parse_within(&text.chars().map(to_ascii).collect::<Option<String>>()?, max_digits, max_scale);
+    }
     let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let unsigned = number.strip_prefix(['+', '-']).unwrap_or(number);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     let scale = fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?);
-    let digits = [whole, fraction].concat();
-    if digits.len() > MAX_TEXT || scale.unsigned_abs() > MAX_SCALE || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+    let (count, digits) = (whole.len() + fraction.len(), || whole.bytes().chain(fraction.bytes()));
+    if !(1..=max_digits).contains(&count) || scale.unsigned_abs() > max_scale || !digits().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let unscaled: BigInt = digits.parse().ok()?;
+    let unscaled: BigInt = match count {
+        ..=18 => digits().fold(0, |sum, byte| sum * 10 + i64::from(byte - b'0')).into(),
+        _ => [whole, fraction].concat().parse().ok()?,
+    };
     Some(BigDecimal::new(if number.starts_with('-') { -unscaled } else { unscaled }, scale))
+}
+
+/// Reads the unscaled value in two's complement.
+pub fn from_bytes(bytes: &[u8], scale: i64) -> BigDecimal {
+    BigDecimal::new(BigInt::from_signed_bytes_be(bytes), scale)
+}
+
+/// Returns the unscaled value in two's complement, as `unscaledValue().toByteArray()` does.
+pub fn to_bytes(number: &BigDecimal) -> Vec<u8> {
+    number.as_bigint_and_scale().0.to_signed_bytes_be()
+}
+
+/// Returns the digits before the point, which are 0 or fewer for a number below 1.
+pub fn whole_digits(number: &BigDecimal) -> i64 {
+    if number.is_zero() { 0 } else { (number.digits() as i64).saturating_sub(number.fractional_digit_count()) }
+}
+
+/// Returns the same number with another scale, unless that would round it, as `setScale` does
+/// without a mode. The cost is that of the result's digits, so check [`whole_digits`] of a
+/// stranger's number.
+pub fn set_scale(number: &BigDecimal, scale: i64) -> Option<BigDecimal> {
+    if scale >= number.fractional_digit_count() || number.is_zero() {
+        return Some(number.with_scale(scale));
+    }
+    // A number whose digits would all be cut off needs no arithmetic to be refused.
+    (whole_digits(number).saturating_add(scale) > 0).then(|| number.with_scale(scale)).filter(|scaled| scaled == number)
 }
 
 /// Returns the lowest 64 bits of the whole part, as `longValue` does.
@@ -34,6 +76,16 @@ pub fn long_value(number: &BigDecimal) -> i64 {
     let (whole, _) = number.with_scale(0).into_bigint_and_scale();
     let low = whole.iter_u64_digits().next().unwrap_or(0) as i64;
     if whole.sign() == Sign::Minus { low.wrapping_neg() } else { low }
+}
+
+/// Returns the nearest double, as `doubleValue` does.
+pub fn double_value(number: &BigDecimal) -> f64 {
+    let (unscaled, scale) = number.as_bigint_and_scale();
+    match unscaled.to_i64() {
+        // Both sides of the division are exact, so it rounds once.
+        Some(small) if small.unsigned_abs() < 1 << 53 && (0..=18).contains(&scale) => small as f64 / 10_i64.pow(scale as u32) as f64,
+        _ => float_text(number).parse().unwrap_or(f64::NAN),
+    }
 }
 
 /// Returns a text from which `f32` and `f64` parse their nearest value.
@@ -61,3 +113,12 @@ pub fn text(number: &BigDecimal) -> String {
         format!("{sign}{whole}.{fraction}")
     }
 }
+
+/// Prints without an exponent, as `toPlainString` does.
+pub fn plain_text(number: &BigDecimal) -> String {
+    // The type's own method prints `0E+3` as `0000`.
+    if number.is_zero() && number.fractional_digit_count() < 0 { "0".to_owned() } else { number.to_plain_string() }
+}
+
+#[cfg(test)]
+mod tests;

@@ -7,5 +7,7 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
 pub mod decimal;
+pub mod double;
 pub mod json;
+pub mod string;
 pub mod time;

@@ -17,7 +17,7 @@ pub(crate) fn of_value(value: &Value, sql_type: &SqlType) -> Cell {
         (Value::BigInt(number), _) => Cell::Number(number.to_string().into()),
         (Value::Double(number), _) if number.is_finite() => Cell::Number(double_text(*number).into()),
         (Value::Double(number), _) => Cell::String(double_text(*number).into()),
-        (Value::Decimal(number), _) => Cell::Number(number.to_plain_string().into()),
+        (Value::Decimal(number), _) => Cell::Number(ottla_java::decimal::plain_text(number).into()),
         (Value::String(text), _) => Cell::String(text.to_string().into()),
         (Value::Bytes(bytes), _) => Cell::String(STANDARD.encode(bytes).into()),
         (Value::Date(days), _) => Cell::String(date_text((*days).into()).into()),

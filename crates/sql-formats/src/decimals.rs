@@ -1,40 +1,44 @@
 //! Fits a decimal to a column, at a cost that its exponent cannot raise.
 
-use bigdecimal::{BigDecimal, Zero};
-use ottla_java::decimal;
+pub(crate) use ottla_java::decimal::text;
+use ottla_java::decimal::{self, BigDecimal};
 
 /// Returns the number with the column's scale, unless that would round it or it is too large.
 pub fn fit(number: BigDecimal, precision: u32, scale: u32) -> Result<BigDecimal, String> {
-    if number.is_zero() {
-        return Ok(BigDecimal::new(0.into(), scale.into()));
-    }
-    let (digits, own) = (i128::from(number.digits()), i128::from(number.fractional_digit_count()));
+    let own = number.fractional_digit_count();
     let whole = precision.saturating_sub(scale);
-    let shown = || if own.abs() <= 100 { number.to_plain_string() } else { text(&number) };
-    if digits - own > whole.into() {
+    let shown = || if own.unsigned_abs() <= 100 { decimal::plain_text(&number) } else { text(&number) };
+    if decimal::whole_digits(&number) > i64::from(whole) {
         return Err(format!(
             "Numeric field overflow: A field with precision {precision} and scale {scale} must round to an absolute value less than \
              10^{whole}. Got {}",
             shown()
         ));
     }
-    if own == scale.into() {
+    if own == i64::from(scale) {
         return Ok(number);
     }
-    // A number whose digits would all be cut off needs no arithmetic to be refused.
-    match (own - i128::from(scale) < digits).then(|| number.with_scale(scale.into())) {
-        Some(scaled) if scaled == number => Ok(scaled),
-        _ => {
-            Err(format!("Cannot fit decimal '{}' into DECIMAL({precision}, {scale}) without rounding. (Requires {digits},{own})", shown()))
-        }
-    }
+    decimal::set_scale(&number, scale.into()).ok_or_else(|| {
+        let digits = number.digits();
+        format!("Cannot fit decimal '{}' into DECIMAL({precision}, {scale}) without rounding. (Requires {digits},{own})", shown())
+    })
 }
 
 pub(crate) fn parse(text: &str) -> Result<BigDecimal, String> {
     decimal::parse(text).ok_or_else(|| format!("Not a decimal of at most 1000 digits and a scale within 16383: {text}"))
 }
 
-/// Prints as `BigDecimal.toString` does.
-pub(crate) fn text(number: &BigDecimal) -> String {
-    ottla_data::Value::from(number.clone()).to_string()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_column_takes_what_java_scales_without_rounding() {
+        for line in include_str!("../../../tests/golden/decimals/cases.jsonl").lines() {
+            let java = ottla_data::json::read_plain(line.as_bytes()).unwrap();
+            let column = |name| java.get(name).and_then(ottla_data::Value::as_str);
+            let fitted = parse(column("input").unwrap()).and_then(|number| fit(number, 400, 2));
+            assert_eq!(fitted.ok().as_ref().map(text).as_deref(), column("exact"), "{line}");
+        }
+    }
 }

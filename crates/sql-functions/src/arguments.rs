@@ -65,7 +65,7 @@ pub(crate) fn double(value: &Value) -> Outcome<f64> {
         Value::Integer(number) => Ok((*number).into()),
         Value::BigInt(number) => Ok(*number as f64),
         Value::Double(number) => Ok(*number),
-        Value::Decimal(number) => Ok(decimal::to_double(number)),
+        Value::Decimal(number) => Ok(decimal::double_value(number)),
         _ => Err(Failure::wrong_type()),
     }
 }

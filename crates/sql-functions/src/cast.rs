@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bigdecimal::{BigDecimal, RoundingMode};
+use ottla_java::time::calendar::{DAY_MS, date_text};
 use ottla_sql_language::{Field, SqlError, SqlResult, SqlType, Value};
 use ottla_wire::internal::java::{number, trim};
 
 use crate::arguments::{double, items};
 use crate::failure::{Failure, Outcome, fail};
 use crate::limits::{weigh, weigh_element};
-use crate::time::calendar::DAY_MS;
-use crate::time::iso::{date_text, parse_date, parse_partial_timestamp, parse_time, time_text, timestamp_text};
+use crate::time::{parse_date, parse_partial_timestamp, parse_time, time_text, timestamp_text};
 use crate::{decimal, java};
 
 #[derive(Clone, Copy, PartialEq)]
@@ -86,7 +86,7 @@ pub(crate) fn convert(value: &Value, from: &SqlType, to: &SqlType, mode: Mode) -
 
 fn to_text(value: &Value, from: &SqlType) -> Outcome<String> {
     Ok(match value {
-        Value::Decimal(number) => number.to_plain_string(),
+        Value::Decimal(number) => decimal::plain_text(number),
         Value::Date(days) => date_text((*days).into()),
         Value::Time(ms) => time_text((*ms).into()),
         Value::Timestamp(ms) => timestamp_text(*ms),
@@ -130,7 +130,7 @@ fn to_number(value: &Value, to: &SqlType, mode: Mode) -> Outcome {
         (_, SqlType::Decimal { .. }) => to_decimal(&decimal::of(value)?, to, mode)?,
         (_, SqlType::Integer | SqlType::BigInt) => {
             let long = if let Value::Decimal(number) = value {
-                decimal::to_long(number)
+                decimal::long_value(number)
             } else {
                 value.as_i64().ok_or_else(Failure::wrong_type)?
             };
@@ -143,7 +143,7 @@ fn to_number(value: &Value, to: &SqlType, mode: Mode) -> Outcome {
 fn to_decimal(number: &BigDecimal, to: &SqlType, mode: Mode) -> Outcome {
     let fitted = decimal::fit(number, to)?;
     if mode == Mode::Exact && fitted != *number {
-        fail!("Cannot fit decimal '{}' into {to} without rounding.", number.to_plain_string());
+        fail!("Cannot fit decimal '{}' into {to} without rounding.", decimal::plain_text(number));
     }
     Ok(fitted.into())
 }

@@ -1,13 +1,14 @@
-//! Decimals: their types, and the arithmetic and roundings of Java's `BigDecimal`.
+//! Decimals: their types, their arithmetic, and how they are fitted to a type.
 
-use bigdecimal::num_bigint::{BigInt, Sign};
-use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive, Zero};
+use bigdecimal::{BigDecimal, RoundingMode, Zero};
+pub(crate) use ottla_java::decimal::{double_value, long_value, plain_text, text};
+use ottla_java::decimal::{parse_within, set_scale, whole_digits};
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::{MAX_PRECISION, SqlResult, SqlType, Value};
 
 use crate::failure::{Failure, Outcome, fail};
 
-/// The most digits and the largest exponent of a text. More could not fit any type.
+/// The most digits and the largest scale of a text. More could not fit any type.
 const MAX_DIGITS: usize = 2 * MAX_PRECISION as usize;
 
 /// Returns the digits before and after the point that hold every value of an exact type.
@@ -62,11 +63,6 @@ pub(crate) fn compute(operator: ArithmeticOperator, left: &BigDecimal, right: &B
     })
 }
 
-/// The digits before the point, which are 0 or fewer for a number below 1.
-fn whole_digits(number: &BigDecimal) -> i64 {
-    if number.is_zero() { 0 } else { number.digits() as i64 - number.fractional_digit_count() }
-}
-
 /// Rounds half up to the scale of the type `to`, and fails if the digits before the point do not fit.
 pub(crate) fn fit(number: &BigDecimal, to: &SqlType) -> Outcome<BigDecimal> {
     let (whole, scale) = digits(to);
@@ -75,7 +71,7 @@ pub(crate) fn fit(number: &BigDecimal, to: &SqlType) -> Outcome<BigDecimal> {
         fail!(
             "Numeric field overflow: A field with precision {} and scale {scale} must round to an absolute value less than 10^{whole}. Got {}",
             whole + scale,
-            number.to_plain_string()
+            plain_text(number)
         );
     }
     Ok(rounded)
@@ -112,25 +108,12 @@ pub fn at_scale(value: &Value, sql_type: &SqlType) -> Value {
 fn rescaled(number: &BigDecimal, to: &SqlType) -> Option<BigDecimal> {
     let ((whole, scale), own) = (digits(to), number.fractional_digit_count());
     // A record's exponent must not raise the cost. Rounding up adds one digit to what a type holds.
-    let is_near = number.is_zero() || (whole_digits(number) <= whole + 1 && whole_digits(number) + scale > 0);
-    (own != scale && is_near).then(|| number.with_scale(scale)).filter(|scaled| scaled == number)
+    if own != scale && whole_digits(number) <= whole + 1 { set_scale(number, scale) } else { None }
 }
 
 /// Reads what `new BigDecimal(text)` reads.
 pub(crate) fn parse(text: &str) -> Outcome<BigDecimal> {
-    let read = || {
-        let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-        let exponent: i32 = exponent.parse().ok()?;
-        let unsigned = mantissa.strip_prefix(['+', '-']).unwrap_or(mantissa);
-        let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-        let digits = [whole, fraction].concat();
-        if digits.len().max(exponent.unsigned_abs() as usize) > MAX_DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-            return None;
-        }
-        let unscaled: BigInt = digits.parse().ok()?;
-        Some(BigDecimal::new(if mantissa.starts_with('-') { -unscaled } else { unscaled }, fraction.len() as i64 - i64::from(exponent)))
-    };
-    read().ok_or_else(|| Failure::new(format!("Not a decimal number: \"{text}\"")))
+    parse_within(text, MAX_DIGITS, MAX_DIGITS as u64).ok_or_else(|| Failure::new(format!("Not a decimal number: \"{text}\"")))
 }
 
 /// Returns a number as a decimal. A double has the digits with which it is printed.
@@ -142,26 +125,4 @@ pub(crate) fn of(value: &Value) -> Outcome<BigDecimal> {
         Value::Decimal(number) => Ok((**number).clone()),
         _ => Err(Failure::wrong_type()),
     }
-}
-
-/// Returns the nearest double.
-pub(crate) fn to_double(number: &BigDecimal) -> f64 {
-    let (unscaled, scale) = number.as_bigint_and_scale();
-    match unscaled.to_i64() {
-        // Both sides of the division are exact, so it rounds once.
-        Some(small) if small.unsigned_abs() < 1 << 53 && (0..=18).contains(&scale) => small as f64 / 10_i64.pow(scale as u32) as f64,
-        _ => format!("{unscaled}e{}", -scale).parse().unwrap_or(f64::NAN),
-    }
-}
-
-/// Drops the fraction, and keeps the lowest 64 bits of the rest.
-pub(crate) fn to_long(number: &BigDecimal) -> i64 {
-    let whole = number.with_scale(0).into_bigint_and_scale().0;
-    let low = whole.iter_u64_digits().next().unwrap_or(0) as i64;
-    if whole.sign() == Sign::Minus { low.wrapping_neg() } else { low }
-}
-
-/// Prints as `BigDecimal.toString` does, which uses an exponent for very small and for rounded numbers.
-pub(crate) fn java_text(number: &BigDecimal) -> String {
-    ottla_java::decimal::text(number)
 }

@@ -39,6 +39,13 @@ impl Failure {
     }
 }
 
+/// Java's patterns and zones give their causes as texts.
+impl From<String> for Failure {
+    fn from(message: String) -> Failure {
+        Failure::new(message)
+    }
+}
+
 impl From<Failure> for SqlError {
     fn from(failure: Failure) -> SqlError {
         SqlError::new(failure.message)

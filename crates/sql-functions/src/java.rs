@@ -1,46 +1,19 @@
-//! What values inherit from Java: their texts, their order, the order of a map's entries, and the
-//! UTF-16 units in which strings are counted.
+//! What values inherit from Java: their texts, their order, and the order of a map's entries.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
+pub(crate) use ottla_java::string::{compare_text, from_units, length, substring};
 use ottla_sql_language::{Entries, SqlType, Value};
 use ottla_wire::internal::java::hash;
 
 use crate::decimal;
 use crate::failure::{Failure, Outcome, fail};
 use crate::limits::push;
-use crate::time::iso::{clock_text, date_text, timestamp_text};
-
-/// Returns the length in UTF-16 units.
-pub(crate) fn length(text: &str) -> usize {
-    if text.is_ascii() { text.len() } else { text.chars().map(char::len_utf16).sum() }
-}
-
-/// Returns the units from `start` to `end`. Half of a character becomes `?`, as it does when Java writes it.
-pub(crate) fn substring(text: &str, start: usize, end: usize) -> Cow<'_, str> {
-    if text.is_ascii() {
-        return text.get(start..end.min(text.len())).unwrap_or("").into();
-    }
-    from_units(text.encode_utf16().take(end).skip(start)).into()
-}
-
-pub(crate) fn from_units(units: impl IntoIterator<Item = u16>) -> String {
-    char::decode_utf16(units).map(|character| character.unwrap_or('?')).collect()
-}
-
-/// Orders by UTF-16 units, which differs from the order of UTF-8 only from U+E000 on.
-pub(crate) fn compare_text(left: &str, right: &str) -> Ordering {
-    match left.bytes().zip(right.bytes()).find(|(left, right)| left != right) {
-        Some((0xEE.., 0xEE..)) => left.encode_utf16().cmp(right.encode_utf16()),
-        Some((left, right)) => left.cmp(&right),
-        None => left.len().cmp(&right.len()),
-    }
-}
+use crate::time::{clock_text, date_text, timestamp_text};
 
 /// Orders two values of one type as `compareTo` does: NaN is the largest double, and bytes have a sign.
 pub(crate) fn compare(left: &Value, right: &Value) -> Outcome<Ordering> {
@@ -103,7 +76,7 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
         (Value::Integer(number), _) => push(out, &number.to_string()),
         (Value::BigInt(number), _) => push(out, &number.to_string()),
         (Value::Double(value), _) => push(out, &ottla_sql_language::double_text(*value)),
-        (Value::Decimal(number), _) => push(out, &decimal::java_text(number)),
+        (Value::Decimal(number), _) => push(out, &decimal::text(number)),
         (Value::String(text), _) => push(out, text),
         (Value::Bytes(bytes), _) => push(out, &base64(bytes)),
         (Value::Date(days), _) => push(out, &date_text((*days).into())),

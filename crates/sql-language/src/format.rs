@@ -20,7 +20,7 @@ pub fn format_expression(expression: &Expr, quoting: Quoting) -> String {
 pub fn literal_text(value: &Value) -> String {
     match value {
         Value::String(text) => text.to_string(),
-        Value::Double(number) => crate::double_text::double_text(*number),
+        Value::Double(number) => crate::double_text(*number),
         other => Literal(other, Quoting::Never).to_string(),
     }
 }

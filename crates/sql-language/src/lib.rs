@@ -4,7 +4,6 @@
 //! makes a tree of [`ast`] from one statement. The nodes print as ksqlDB formats them.
 
 pub mod ast;
-mod double_text;
 mod error;
 mod format;
 pub mod lexer;
@@ -19,11 +18,11 @@ mod types;
 mod value;
 
 pub use bigdecimal::BigDecimal;
-pub use double_text::double_text;
 pub use error::{Place, SqlError, SqlResult};
 pub use format::{format_expression, literal_text};
 pub use mask::{mask_secrets, names_a_secret};
 pub use name::{Name, Quoting, quoted, quoted_if_needed};
+pub use ottla_java::double::double_text;
 pub use parser::{
     Grammar, MAX_DEPTH, MAX_STATEMENT_BYTES, NoTypes, TypeRegistry, parse_expression, parse_schema, parse_statement, parse_type,
 };

@@ -3,12 +3,12 @@
 //! Source: `JdbcValueConverters`, `TemporalPrecisionMode`, `io.debezium.data`, `io.debezium.time`.
 
 use std::fmt::Write;
-use std::str::FromStr;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
-use bigdecimal::num_bigint::BigInt;
 use ottla_connect_api::{BigDecimal, Bytes, Config, Field, Logical, Schema, SchemaRef, Struct, Type, Value};
+use ottla_java::decimal::{parse_within, to_bytes};
+use ottla_java::time::calendar::{date_text, epoch_day};
 
 pub const DAY_MICROS: i64 = 86_400_000_000;
 
@@ -71,8 +71,9 @@ pub fn variable_decimal() -> Schema {
 
 pub fn variable_decimal_value(schema: &SchemaRef, text: &str) -> Converted {
     let shortest = if text.contains('.') { text.trim_end_matches('0') } else { text };
-    let (unscaled, scale) = decimal(shortest)?.into_bigint_and_exponent();
-    Ok(Struct::new(schema.clone(), vec![Value::Int32(scale as i32), Value::Bytes(unscaled.to_signed_bytes_be().into())]).into())
+    let number = decimal(shortest)?;
+    Ok(Struct::new(schema.clone(), vec![Value::Int32(number.fractional_digit_count() as i32), Value::Bytes(to_bytes(&number).into())])
+        .into())
 }
 
 /// Returns the schema of a shape. Its fields are `wkb` and `srid`.
@@ -128,17 +129,9 @@ impl DecimalMode {
 
 /// Reads digits with a sign and a point. An exponent is refused, because it could be any size.
 pub fn decimal(text: &str) -> Result<BigDecimal, &'static str> {
-    let digits = text.strip_prefix('-').unwrap_or(text);
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let all = || whole.bytes().chain(fraction.bytes());
-    if whole.len() + fraction.len() == 0 || !all().all(|digit| digit.is_ascii_digit()) {
-        return Err("is not a finite number, which needs decimal.handling.mode=string or double");
-    }
-    if digits.len() > 18 {
-        return BigDecimal::from_str(text.trim_end_matches('.')).map_err(|_| "is not a number");
-    }
-    let unscaled = all().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0'));
-    Ok(BigDecimal::new(BigInt::from(if digits.len() < text.len() { -unscaled } else { unscaled }), fraction.len() as i64))
+    let is_plain = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.'));
+    let number = if is_plain { parse_within(text, usize::MAX, u64::MAX) } else { None };
+    number.ok_or("is not a finite number, which needs decimal.handling.mode=string or double")
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,7 +184,7 @@ impl TimeMode {
     pub fn date(self, days: i32) -> Value {
         match self {
             TimeMode::Connect => Value::Date(days),
-            TimeMode::IsoString => Value::String(iso_date(days.into()) + "Z"),
+            TimeMode::IsoString => Value::String(date_text(days.into()) + "Z"),
             _ => Value::Int32(days),
         }
     }
@@ -241,41 +234,17 @@ impl TimeMode {
     }
 }
 
-/// Returns the days since the epoch. The year 0 is 1 BC. jiff's years end at 9999, and a database's
-/// do not.
+/// Returns the days since the epoch. The year 0 is 1 BC.
 pub fn epoch_days(year: i32, month: u8, day: u8) -> i64 {
-    let (year, month) = (i64::from(year) - i64::from(month <= 2), (i64::from(month) + 9) % 12);
-    let year_of_era = year.rem_euclid(400);
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + (153 * month + 2) / 5 + i64::from(day) - 1;
-    year.div_euclid(400) * 146_097 + day_of_era - 719_468
-}
-
-fn iso_date(days: i64) -> String {
-    let (era, day_of_era) = ((days + 719_468).div_euclid(146_097), (days + 719_468).rem_euclid(146_097));
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let (month, day) = ((month_from_march + 2) % 12 + 1, day_of_year - (153 * month_from_march + 2) / 5 + 1);
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    let mut text = String::with_capacity(32);
-    if !(0..=9999).contains(&year) {
-        text.push(if year < 0 { '-' } else { '+' });
-    }
-    let _ = write!(text, "{:04}", year.abs());
-    push_pairs(&mut text, &[('-', month), ('-', day)]);
-    text
-}
-
-fn push_pairs(text: &mut String, pairs: &[(char, i64)]) {
-    for &(before, number) in pairs {
-        text.extend([before, char::from(b'0' + (number / 10) as u8), char::from(b'0' + (number % 10) as u8)]);
-    }
+    epoch_day(year.into(), month.into(), day.into())
 }
 
 /// Appends `T`, the time of day and `Z`.
 fn push_time(text: &mut String, micros: i64, precision: u8) {
     let (seconds, fraction) = (micros.rem_euclid(DAY_MICROS) / 1_000_000, micros.rem_euclid(1_000_000));
-    push_pairs(text, &[('T', seconds / 3600), (':', seconds / 60 % 60), (':', seconds % 60)]);
+    for (before, number) in [('T', seconds / 3600), (':', seconds / 60 % 60), (':', seconds % 60)] {
+        text.extend([before, char::from(b'0' + (number / 10) as u8), char::from(b'0' + (number % 10) as u8)]);
+    }
     let start = text.len();
     let _ = write!(text, ".{fraction:06}");
     let kept = if precision == 0 { text[start..].trim_end_matches(['0', '.']).len() } else { usize::from(precision) + 1 };
@@ -285,7 +254,7 @@ fn push_time(text: &mut String, micros: i64, precision: u8) {
 
 /// Returns a `time.ZonedTimestamp` in UTC. With a `precision` of 0 it has as many digits as it needs.
 pub fn zoned_timestamp(micros: i64, precision: u8) -> String {
-    let mut text = iso_date(micros.div_euclid(DAY_MICROS));
+    let mut text = date_text(micros.div_euclid(DAY_MICROS));
     push_time(&mut text, micros, precision);
     text
 }
@@ -351,12 +320,12 @@ mod tests {
         fn dates_agree_with_jiff(year in 0i16..=9999, month in 1i8..=12, day in 1i8..=28) {
             let (date, days) = (jiff::civil::date(year, month, day), epoch_days(year.into(), month as u8, day as u8));
             prop_assert_eq!(days * 24, date.duration_since(jiff::civil::date(1970, 1, 1)).as_hours());
-            prop_assert_eq!(iso_date(days), date.to_string());
+            prop_assert_eq!(date_text(days), date.to_string());
         }
 
         #[test]
         fn short_decimals_are_read_as_long_ones(text in r"-?[0-9]{1,12}(\.[0-9]{1,12})?") {
-            prop_assert_eq!(decimal(&text).unwrap().into_bigint_and_exponent(), BigDecimal::from_str(&text).unwrap().into_bigint_and_exponent());
+            prop_assert_eq!(decimal(&text).unwrap().into_bigint_and_exponent(), text.parse::<BigDecimal>().unwrap().into_bigint_and_exponent());
         }
     }
 }

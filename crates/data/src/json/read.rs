@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_java::json::{self, Dialect, Json, Members, is_integer};
-use ottla_java::time::simple::DAY_MS;
+use ottla_java::time::calendar::DAY_MS;
 
 use super::write::in_field;
 use crate::fit::check_fit;

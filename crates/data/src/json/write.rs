@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use ottla_java::json::{base64, close, integer, stream_string as string};
-use ottla_java::time::simple::{DAY_MS, civil};
+use ottla_java::time::calendar::{DAY_MS, date_text};
 
 use crate::decimal;
 use crate::fit::{has_type, java_class};
@@ -115,10 +115,10 @@ impl Style {
             Value::Time(ms) if !(0..=DAY_MS).contains(&ms.into()) => {
                 return Err(ConnectError::data("Kafka Connect Time type should not have any date fields set to non-zero values."));
             }
-            Value::Date(days) if self.times == Times::Iso => string(out, &iso_date(days.into())),
+            Value::Date(days) if self.times == Times::Iso => string(out, &date_text(days.into())),
             Value::Time(ms) if self.times == Times::Iso => string(out, &iso_time(ms.into())),
             Value::Timestamp(ms) if self.times == Times::Iso => {
-                string(out, &format!("{}T{}Z", iso_date(ms.div_euclid(DAY_MS)), iso_time(ms.rem_euclid(DAY_MS))));
+                string(out, &format!("{}T{}Z", date_text(ms.div_euclid(DAY_MS)), iso_time(ms.rem_euclid(DAY_MS))));
             }
             Value::Date(number) | Value::Time(number) => integer(out, number.into()),
             Value::Timestamp(ms) => integer(out, ms),
@@ -171,13 +171,6 @@ impl Style {
 #[cold]
 pub(super) fn in_field(error: &ConnectError, name: &str) -> ConnectError {
     ConnectError::data(format!("{error} (in field {name:?})"))
-}
-
-fn iso_date(days: i64) -> String {
-    match civil(days, false) {
-        (year @ 0..=9999, month, day) => format!("{year:04}-{month:02}-{day:02}"),
-        (year, month, day) => format!("{year:+05}-{month:02}-{day:02}"),
-    }
 }
 
 fn iso_time(ms: i64) -> String {

@@ -220,7 +220,7 @@ fn conclude(session: &mut Session, request: &Request, all: Stretch, started_at: 
         }
         if !request.detailed {
             let ended_at = started_at.checked_add(all.elapsed)?;
-            let [from, to] = [started_at, &ended_at].map(|moment| request.date_format.format(moment));
+            let [from, to] = [started_at, &ended_at].map(|moment| request.date_format.format_zoned(moment));
             writeln!(session.out, "{from}, {to}, {}", all.columns(all.count))?;
         }
         if request.print_metrics {
@@ -315,7 +315,7 @@ impl Reading<'_> {
         if session.format() == Format::Json {
             print_json(session, &window.to_json("window"))?;
         } else {
-            let moment = self.request.date_format.format(&Zoned::now());
+            let moment = self.request.date_format.format_zoned(&Zoned::now());
             writeln!(session.out, "{moment}, 0, {}", window.columns(self.count))?;
         }
         Ok(session.out.flush()?)

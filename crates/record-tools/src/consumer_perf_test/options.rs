@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use clap::Command;
-use ottla_java::time::zoned::DateFormat;
+use ottla_java::time::SimpleDateFormat;
 
 use crate::args::{self, Options, connection_args, file, flag, optional_value, value};
 use crate::client::{ClientConfig, ClientKind};
@@ -70,7 +70,7 @@ pub(super) struct Request {
     pub(super) reporting_interval: Duration,
     pub(super) detailed: bool,
     pub(super) header: bool,
-    pub(super) date_format: DateFormat,
+    pub(super) date_format: SimpleDateFormat,
     pub(super) print_metrics: bool,
     pub(super) config: ClientConfig,
 }
@@ -119,7 +119,7 @@ impl Request {
             return Err(options.mistake("Reporting interval must be greater than 0.", ours).into());
         }
         let pattern = options.value("date-format")?.unwrap_or(DATE_FORMAT);
-        let date_format = DateFormat::parse(pattern).map_err(|error| Failure::new(format!("--date-format '{pattern}': {error}")))?;
+        let date_format = SimpleDateFormat::new(pattern).map_err(|error| Failure::new(format!("--date-format '{pattern}': {error}")))?;
         let topics = match (options.value("topic")?, options.value("include")?) {
             (Some(topic), _) => Topics::One(topic.to_owned()),
             (None, pattern) => Topics::Matching(pattern.unwrap_or_default().to_owned()),
@@ -203,6 +203,19 @@ mod tests {
         assert!(refused(&format!("{servers} --topic t --messages 1 --date-format b")).ends_with("Illegal pattern character 'b'"));
         let request = read(&format!("{servers} --include t.* --messages 7 --timeout")).unwrap();
         assert_eq!((request.topics, request.records, request.timeout), (Topics::Matching("t.*".into()), 7, Duration::from_secs(10)));
+    }
+
+    #[test]
+    fn times_are_printed_as_by_java() {
+        let with_pattern = |line: &&str| !line.starts_with(r#"["","#);
+        for line in include_str!("../../../../tests/golden/dates/format.jsonl").lines().filter(with_pattern) {
+            let (pattern, zone, ms, text, _): (String, String, i64, Option<String>, Option<String>) = serde_json::from_str(line).unwrap();
+            // The tools print the current time, which has a region and a year that jiff knows.
+            let Ok(moment) = jiff::Timestamp::from_millisecond(ms).and_then(|time| time.in_tz(&zone)) else { continue };
+            let words = ["--bootstrap-server", "h:1", "--topic", "t", "--num-records", "1", "--date-format", &pattern].map(str::to_owned);
+            let request = Request::read(&mut Session::unheard(BTreeMap::new()), &Options::parse(command(), &words, false).unwrap());
+            assert_eq!(request.ok().map(|request| request.date_format.format_zoned(&moment)), text, "{line}");
+        }
     }
 
     #[test]

@@ -81,7 +81,7 @@ impl Stretch {
     /// Formats Kafka's columns. The amounts are those of `all`.
     fn columns(&self, request: &Request, all: Count) -> anyhow::Result<String> {
         let to = self.from.checked_add(self.elapsed)?;
-        let [from, to] = [&self.from, &to].map(|moment| request.date_format.format(moment));
+        let [from, to] = [&self.from, &to].map(|moment| request.date_format.format_zoned(moment));
         let (mib, records) = self.rates();
         let amount = fixed(all.bytes as f64 / MIB, 4);
         let millis = self.elapsed.as_millis();

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use clap::Command;
-use ottla_java::time::zoned::DateFormat;
+use ottla_java::time::SimpleDateFormat;
 
 use crate::args::{self, Options, connection_args, file, flag, optional_value, value};
 use crate::client::{ClientConfig, ClientKind};
@@ -66,7 +66,7 @@ pub(super) struct Request {
     pub(super) detailed: bool,
     pub(super) by_consumer: bool,
     pub(super) header: bool,
-    pub(super) date_format: DateFormat,
+    pub(super) date_format: SimpleDateFormat,
     pub(super) print_metrics: bool,
     /// One configuration for each consumer.
     pub(super) configs: Vec<ClientConfig>,
@@ -103,7 +103,7 @@ impl Request {
             return Err(Usage(format!("--threads takes 1 to {MAX_CONSUMERS}, not {consumers}")).into());
         }
         let pattern = options.value("date-format")?.unwrap_or(DATE_FORMAT);
-        let date_format = DateFormat::parse(pattern).map_err(|error| Failure::new(format!("--date-format '{pattern}': {error}")))?;
+        let date_format = SimpleDateFormat::new(pattern).map_err(|error| Failure::new(format!("--date-format '{pattern}': {error}")))?;
         Ok(Request {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             records: records.max(0).unsigned_abs(),

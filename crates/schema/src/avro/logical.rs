@@ -7,6 +7,7 @@ use jiff::SignedDuration;
 use jiff::civil::{DateTime, Time};
 use jiff::fmt::temporal::Pieces;
 use num_bigint::BigInt;
+use ottla_java::decimal;
 
 use super::syntax::Json;
 use crate::limits::AVRO_DIGITS;
@@ -205,17 +206,12 @@ fn scaled(out: &mut Vec<u8>, integer: &str, scale: usize) {
 /// Returns a JSON number times ten to the power of `scale`, if that is an integer of at most
 /// `precision` digits.
 pub(super) fn unscaled(number: &str, precision: usize, scale: usize) -> Option<BigInt> {
-    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let all = [whole.trim_start_matches('-'), fraction].concat();
-    let significant = all.trim_matches('0');
-    if significant.is_empty() {
-        return Some(BigInt::ZERO);
+    let number = decimal::parse_within(number, number.len(), u64::MAX)?;
+    let is_zero = number.sign() == num_bigint::Sign::NoSign;
+    if !is_zero && decimal::whole_digits(&number) + scale as i64 > precision as i64 {
+        return None;
     }
-    let trailing = all.len() - all.trim_end_matches('0').len();
-    let zeros = usize::try_from(i64::from(exponent.parse::<i32>().ok()?) + (scale + trailing) as i64 - fraction.len() as i64).ok()?;
-    let sign = if whole.starts_with('-') { "-" } else { "" };
-    if significant.len() + zeros <= precision { [sign, significant, &"0".repeat(zeros)].concat().parse().ok() } else { None }
+    Some(decimal::set_scale(&number, scale as i64)?.into_bigint_and_scale().0)
 }
 
 pub(super) fn read_uuid(text: &str) -> Option<[u8; 16]> {

@@ -129,8 +129,9 @@ impl Codec for JsonCodec {
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
         let text = json.strip_prefix('\u{feff}').unwrap_or(json);
-        let record =
-            json::read(text, dialect(self.max_depth)).and_then(with_java_numbers).map_err(|error| CodecError(error.to_string()))?;
+        let record = json::read(text, dialect(self.max_depth))
+            .and_then(|record| with_java_numbers(record, true))
+            .map_err(|error| CodecError(error.to_string()))?;
         if let Some(validator) = &self.validator {
             self.validate(validator, &record.to_value(), text).map_err(CodecError)?;
         }

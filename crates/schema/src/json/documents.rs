@@ -57,7 +57,7 @@ fn meta_schema(url: &str) -> Option<String> {
 pub(super) fn read(text: &str) -> Result<Json, SchemaError> {
     // A subschema is up to two levels of JSON below its parent.
     let root = Parser::new(text, dialect(2 * limits::DEPTH + 2)).first()?;
-    Ok(with_java_numbers(root)?.into_owned())
+    Ok(with_java_numbers(root, false)?.into_owned())
 }
 
 /// Reads the dependencies, each with its name.

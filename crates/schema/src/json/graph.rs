@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 
-use super::decimal::Decimal;
+use super::decimal::Factor;
 
 /// An index into [`Graph::nodes`].
 pub(super) type NodeId = usize;
@@ -100,7 +100,7 @@ pub(super) struct Rules {
     /// The values of `minimum`, `maxLength` and the like.
     pub(super) bounds: Vec<(&'static str, f64)>,
     pub(super) is_integer: bool,
-    pub(super) multiple_of: Option<Decimal>,
+    pub(super) multiple_of: Option<Factor>,
     pub(super) pattern: Option<u64>,
     pub(super) has_unique_items: bool,
     /// The schema of all items.

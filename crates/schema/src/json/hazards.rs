@@ -9,7 +9,7 @@ use std::any::Any;
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::JsonSchema;
-use super::decimal::Decimal;
+use super::decimal::Factor;
 use super::documents::{self, Documents, Draft, SCHEMA_MAPS};
 use super::graph::Type;
 use super::load::typed_keyword;
@@ -387,7 +387,7 @@ impl<'a> Search<'a, '_> {
 fn implies(keyword: &str, theirs: &Json, ours: &Json) -> bool {
     match (theirs, ours) {
         (Json::Number(theirs), Json::Number(ours)) if keyword == "multipleOf" => {
-            theirs == ours || Decimal::parse(theirs).zip(Decimal::parse(ours)).is_some_and(|(theirs, ours)| theirs.is_multiple_of(&ours))
+            theirs == ours || Factor::parse(theirs).zip(Factor::parse(ours)).is_some_and(|(theirs, ours)| theirs.is_multiple_of(&ours))
         }
         (Json::Number(theirs), Json::Number(ours)) => {
             let [theirs, ours] = [theirs, ours].map(|number| number.parse::<f64>().unwrap_or_default());

@@ -3,9 +3,10 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use num_bigint::Sign;
 use ottla_java::json::{self, Dialect, SyntaxError};
 
-use super::decimal::Decimal;
+use super::decimal;
 use crate::excerpt::excerpt;
 
 pub(super) type Json = json::Json<'static>;
@@ -17,14 +18,17 @@ pub(super) fn dialect(max_depth: usize) -> Dialect {
 
 /// Gives each number the text that Java's `BigDecimal` prints. Only an exponent, a negative zero or
 /// many zeros after the point can make that another one.
-pub(super) fn with_java_numbers(mut root: json::Json<'_>) -> Result<json::Json<'_>, SyntaxError> {
+///
+/// With `keeps_signs`, -0.0 stays, because a reader of doubles tells it from 0.0.
+pub(super) fn with_java_numbers(mut root: json::Json<'_>, keeps_signs: bool) -> Result<json::Json<'_>, SyntaxError> {
     let mut refused = None;
     root.edit(&mut |value| {
         if let json::Json::Number(text) = value
             && (text.contains(['e', 'E']) || text.starts_with("-0") || text.starts_with("0.000000"))
         {
-            match Decimal::parse(text) {
-                Some(number) => *text = number.to_string().into(),
+            match decimal::parse(text) {
+                Some(number) if keeps_signs && text.starts_with("-0.") && number.sign() == Sign::NoSign => {}
+                Some(number) => *text = ottla_java::decimal::text(&number).into(),
                 None => refused = Some(format!("the exponent of {} is out of range", excerpt(text))),
             }
         }

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::HashSet;
 
+use ottla_java::time::calendar::DAY_MS;
 use ottla_sql_language::ast::{ComparisonOperator, Expr};
 use ottla_sql_language::{SqlError, SqlResult, SqlType, Value};
 use regex::Regex;
@@ -14,7 +15,6 @@ use crate::cache::Cache;
 use crate::cast::{self, Mode};
 use crate::context::{Code, Context};
 use crate::failure::{Failure, Outcome, fail};
-use crate::time::calendar::DAY_MS;
 use crate::{decimal, java};
 
 /// An operator with its right side.

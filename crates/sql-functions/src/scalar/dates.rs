@@ -1,16 +1,13 @@
 //! The functions on dates and times. Where a call names no zone it works in UTC, on every server.
 
-use ottla_java::time::simple::DateFormat;
+use ottla_java::time::calendar::DAY_MS;
+use ottla_java::time::{DateTimeFormatter, SimpleDateFormat, Temporal, ZoneId};
 use ottla_sql_language::Value;
 
 use crate::arguments::Arguments;
 use crate::cache::Cache;
 use crate::failure::{Failure, Outcome, fail};
 use crate::function::{Function, Prepared, functions};
-use crate::time::calendar::DAY_MS;
-use crate::time::pattern::Pattern;
-use crate::time::print::Moment;
-use crate::time::zone::Zone;
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "DATE / TIME":
     "CONVERT_TZ" ["TIMESTAMP timestamp, VARCHAR fromTimeZone, VARCHAR toTimeZone -> TIMESTAMP"]
@@ -21,7 +18,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "DATE / TIME":
         Prepared(|_| with_pattern(print_date));
     "FORMAT_DATE" ["DATE date, VARCHAR formatPattern -> VARCHAR"] "Formats a date by a pattern." Prepared(|_| with_pattern(print_date));
     "FORMAT_TIME" ["TIME time, VARCHAR formatPattern -> VARCHAR"] "Formats a time of day by a pattern."
-        Prepared(|_| with_pattern(|a, pattern, _| pattern.print(Moment::time(a.integer(0)?)).map(Value::from)));
+        Prepared(|_| with_pattern(|a, pattern, _| Ok(pattern.format(Temporal::time(a.integer(0)?))?.into())));
     "FORMAT_TIMESTAMP" ["TIMESTAMP timestamp, VARCHAR formatPattern -> VARCHAR", "TIMESTAMP timestamp, VARCHAR formatPattern, VARCHAR timeZone -> VARCHAR"]
         "Formats a timestamp by a pattern, in a time zone or in GMT." Prepared(|_| with_pattern(print_instant));
     "FROM_DAYS" ["INT! days -> DATE"] "Converts days since 1970 to a date." Plain(|a| date(a.integer(0)?));
@@ -35,14 +32,14 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "DATE / TIME":
         "VARCHAR formattedTimestamp, VARCHAR formatPattern -> TIMESTAMP",
         "VARCHAR formattedTimestamp, VARCHAR formatPattern, VARCHAR timeZone -> TIMESTAMP"
     ] "Reads a timestamp by a pattern. A zone in the text goes before the given one, and that before GMT."
-        Prepared(|_| with_pattern(|a, pattern, zone| pattern.parse(a.text(0)?)?.instant(zone).map(Value::Timestamp)));
+        Prepared(|_| with_pattern(|a, pattern, zone| Ok(Value::Timestamp(pattern.parse(a.text(0)?)?.instant(zone)?))));
     "STRINGTODATE" ["VARCHAR! formattedDate, VARCHAR! formatPattern -> INT"] "Reads a date as days since 1970. PARSE_DATE is its successor."
         Prepared(|_| with_pattern(parse_days));
     "STRINGTOTIMESTAMP" [
         "VARCHAR! formattedTimestamp, VARCHAR! formatPattern -> BIGINT",
         "VARCHAR! formattedTimestamp, VARCHAR! formatPattern, VARCHAR! timeZone -> BIGINT"
     ] "Reads a timestamp as milliseconds since 1970. PARSE_TIMESTAMP is its successor."
-        Prepared(|_| with_pattern(|a, pattern, zone| pattern.parse(a.text(0)?)?.instant(zone).map(Value::BigInt)));
+        Prepared(|_| with_pattern(|a, pattern, zone| Ok(Value::BigInt(pattern.parse(a.text(0)?)?.instant(zone)?))));
     "TIMEADD" ["UNIT unit, INT interval, TIME time -> TIME"] "Adds an interval to a time of day, around midnight too." Plain(|a| shift(a, 1));
     "TIMESUB" ["UNIT unit, INT interval, TIME time -> TIME"] "Subtracts an interval from a time of day, around midnight too."
         Plain(|a| shift(a, -1));
@@ -74,18 +71,22 @@ fn shift(arguments: Arguments, sign: i64) -> Outcome {
     }
 }
 
+fn zone_cache() -> Cache<ZoneId> {
+    Cache::new(|id| Ok(ZoneId::of(id)?))
+}
+
 fn convert_zone() -> Prepared {
-    let (sources, targets) = (Cache::new(Zone::of), Cache::new(Zone::of));
+    let (sources, targets) = (zone_cache(), zone_cache());
     Box::new(move |arguments| {
         let ms = arguments.integer(0)?;
-        let offset = |zones: &Cache<Zone>, index| zones.with(arguments.text(index)?, |zone| Ok(zone.offset_at(ms)));
+        let offset = |zones: &Cache<ZoneId>, index| zones.with(arguments.text(index)?, |zone| Ok(zone.offset_at(ms)));
         Ok(Value::Timestamp(ms.wrapping_add((offset(&targets, 2)? - offset(&sources, 1)?) * 1000)))
     })
 }
 
 /// The pattern is the second argument and the zone the third.
-fn with_pattern(body: fn(Arguments, &Pattern, &Zone) -> Outcome) -> Prepared {
-    let (patterns, zones) = (Cache::new(Pattern::new), Cache::new(Zone::of));
+fn with_pattern(body: fn(Arguments, &DateTimeFormatter, &ZoneId) -> Outcome) -> Prepared {
+    let (patterns, zones) = (Cache::new(|pattern| Ok(DateTimeFormatter::of_pattern(pattern)?)), zone_cache());
     Box::new(move |arguments| {
         let (pattern, zone) = (arguments.text(1)?, arguments.text_or(2, "GMT"));
         let outcome = patterns.with(pattern, |pattern| zones.with(zone, |zone| body(arguments, pattern, zone)));
@@ -93,15 +94,15 @@ fn with_pattern(body: fn(Arguments, &Pattern, &Zone) -> Outcome) -> Prepared {
     })
 }
 
-fn print_date(arguments: Arguments, pattern: &Pattern, _: &Zone) -> Outcome {
-    pattern.print(Moment::date(arguments.integer(0)?)).map(Value::from)
+fn print_date(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> Outcome {
+    Ok(pattern.format(Temporal::date(arguments.integer(0)?))?.into())
 }
 
-fn print_instant(arguments: Arguments, pattern: &Pattern, zone: &Zone) -> Outcome {
-    pattern.print(Moment::instant(arguments.integer(0)?, zone)).map(Value::from)
+fn print_instant(arguments: Arguments, pattern: &DateTimeFormatter, zone: &ZoneId) -> Outcome {
+    Ok(pattern.format(Temporal::instant(arguments.integer(0)?, zone))?.into())
 }
 
-fn parse_time(arguments: Arguments, pattern: &Pattern, _: &Zone) -> Outcome {
+fn parse_time(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> Outcome {
     let parsed = pattern.parse(arguments.text(0)?)?;
     if parsed.has_date_field() {
         fail!("Time format contains date field.");
@@ -112,13 +113,13 @@ fn parse_time(arguments: Arguments, pattern: &Pattern, _: &Zone) -> Outcome {
     Ok(Value::Time((parsed.time()? % DAY_MS) as i32))
 }
 
-fn parse_days(arguments: Arguments, pattern: &Pattern, _: &Zone) -> Outcome {
+fn parse_days(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> Outcome {
     let Some(days) = pattern.parse(arguments.text(0)?)?.date()? else { fail!("The pattern does not tell a whole date") };
     Ok(Value::Integer(days as i32))
 }
 
 fn parse_date() -> Prepared {
-    let formats = Cache::new(|pattern| DateFormat::new(pattern).map_err(Failure::new));
+    let formats = Cache::new(|pattern| SimpleDateFormat::new(pattern).map_err(Failure::new));
     Box::new(move |arguments| {
         let (text, pattern) = (arguments.text(0)?, arguments.text(1)?);
         match formats.with(pattern, |format| Ok(format.parse(text)))? {

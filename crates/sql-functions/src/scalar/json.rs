@@ -10,7 +10,7 @@ use crate::failure::{Failure, Outcome, fail};
 use crate::function::{Function, Prepared, functions};
 use crate::java;
 use crate::limits::{check_bytes, push, weigh_element};
-use crate::time::iso::{date_text, time_text, timestamp_text};
+use crate::time::{date_text, time_text, timestamp_text};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "JSON":
     "EXTRACTJSONFIELD" ["VARCHAR input, VARCHAR path -> VARCHAR"]

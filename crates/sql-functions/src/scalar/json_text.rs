@@ -25,7 +25,7 @@ pub(super) fn printed(mut json: Json<'_>, is_plain: bool) -> Outcome<String> {
     let mut reprint = |json: &mut Json<'_>| {
         if let Json::Number(digits) = json {
             let number = decimal::parse(digits)?;
-            *digits = if is_plain { number.to_plain_string() } else { ottla_java::decimal::text(&number) }.into();
+            *digits = if is_plain { decimal::plain_text(&number) } else { ottla_java::decimal::text(&number) }.into();
             bytes += digits.len();
         }
         check_bytes(bytes)

@@ -96,7 +96,7 @@ fn round(arguments: Arguments, of_double: fn(f64) -> f64, mode: fn(&BigDecimal) 
         (Value::Decimal(number), None) => to_places(number, 0).into(),
         (Value::Decimal(number), Some(places)) => to_places(number, places).with_scale(number.fractional_digit_count()).into(),
         (Value::Double(number), None) => (of_double(*number) as i64).into(),
-        (number, Some(places)) => decimal::to_double(&to_places(&decimal::of(number)?, places)).into(),
+        (number, Some(places)) => decimal::double_value(&to_places(&decimal::of(number)?, places)).into(),
         (_, None) => arguments.integer(0)?.into(),
     })
 }

@@ -2,7 +2,7 @@
 
 use ottla_sql_language::{NoTypes, SqlType, Value, parse_expression, parse_schema, parse_type};
 
-use super::{check, compiler, run_with, text};
+use super::{check, compiler, run, run_with, text};
 use crate::{Compiler, Meter, Settings, resolve_constant};
 
 #[test]
@@ -223,4 +223,23 @@ fn decimals_of_one_value_are_equal_at_any_scale_and_depth() {
         assert_eq!(["S->X", "A[1]"].map(|sql| run(sql, "Select", given)), [given; 2]);
     }
     assert_eq!(["1.505", "0.001", "0.000"].map(|given| run("N", "Group By", given)), ["1.505", "0.001", "0.00"]);
+}
+
+#[test]
+fn decimals_agree_with_the_table_of_java() {
+    for line in include_str!("../../../../tests/golden/decimals/cases.jsonl").lines() {
+        let java: serde_json::Value = serde_json::from_str(line).unwrap();
+        let input = java["input"].as_str().unwrap();
+        let rounded = run(&format!("CAST('{input}' AS DECIMAL(400, 2))"));
+        let Some(scale) = java["scale"].as_i64() else {
+            assert!(rounded.contains("Not a decimal number"), "{line}");
+            continue;
+        };
+        let exact = format!("CAST('{input}' AS DECIMAL(400, {}))", scale.max(0));
+        assert_eq!(rounded, java["rounded"][0], "{line}");
+        assert_eq!(run(&exact), java["plain"], "{line}");
+        assert_eq!(run(&format!("CAST({exact} AS BIGINT)")), java["long"].to_string(), "{line}");
+        let double: f64 = run(&format!("CAST({exact} AS DOUBLE)")).parse().unwrap();
+        assert_eq!(format!("{:x}", double.to_bits()), java["double"], "{line}");
+    }
 }

@@ -1,11 +1,8 @@
 //! Dates, times, zones and patterns.
 
-use proptest::prelude::*;
+use ottla_java::time::calendar::DAY_MS;
 
-use super::check;
-use crate::time::pattern::Pattern;
-use crate::time::print::Moment;
-use crate::time::zone::Zone;
+use super::{check, run};
 
 #[test]
 fn casts_read_partial_times() {
@@ -78,21 +75,22 @@ fn a_change_of_the_clocks_takes_the_offset_before_it() {
     );
 }
 
-proptest! {
-    #[test]
-    fn a_printed_instant_is_read_back(ms in -(1_i64 << 55)..1 << 55, zone in "Z|\\+05:45|America/St_Johns") {
-        let (pattern, zone) = (Pattern::new("EEEE uuuu-MMM-dd hh:mm:ss.SSS a XXXXX").unwrap(), Zone::of(&zone).unwrap());
-        let text = pattern.print(Moment::instant(ms, &zone)).unwrap();
-        prop_assert_eq!(pattern.parse(&text).and_then(|parsed| parsed.instant(&Zone::utc())), Ok(ms));
-    }
+/// Returns what a call gives, or nothing if it fails. `{}` stands for each of the texts.
+fn call(sql: &str, texts: &[&str]) -> Option<String> {
+    let sql = texts.iter().fold(sql.to_owned(), |sql, text| sql.replacen("{}", &format!("'{}'", text.replace('\'', "''")), 1));
+    Some(run(&sql)).filter(|result| !result.starts_with("null !"))
+}
 
-    #[test]
-    fn no_pattern_or_text_panics(pattern in "[GuyYQMwWFgDdEeaHkKhmsSnANVzOXxZp' \\[\\]-]{0,6}", text in "[0-9 :+éZGMT-]{0,24}", ms: i64) {
-        if let Ok(pattern) = Pattern::new(&pattern) {
-            let zone = Zone::utc();
-            for text in pattern.print(Moment::instant(ms, &zone)).into_iter().chain([text]) {
-                drop(pattern.parse(&text).and_then(|parsed| parsed.instant(&zone)));
-            }
-        }
+#[test]
+fn patterns_agree_with_the_tables_of_java() {
+    for line in include_str!("../../../../tests/golden/dates/format.jsonl").lines() {
+        let (pattern, zone, ms, _, text): (String, String, i64, Option<String>, Option<String>) = serde_json::from_str(line).unwrap();
+        assert_eq!(call(&format!("FORMAT_TIMESTAMP(FROM_UNIXTIME({ms}), {{}}, {{}})"), &[&pattern, &zone]), text, "{line}");
+    }
+    for line in include_str!("../../../../tests/golden/dates/parse.jsonl").lines() {
+        let (pattern, text, simple_ms, ms): (String, String, Option<i64>, Option<i64>) = serde_json::from_str(line).unwrap();
+        assert_eq!(call("UNIX_TIMESTAMP(PARSE_TIMESTAMP({}, {}))", &[&text, &pattern]), ms.map(|ms| ms.to_string()), "{line}");
+        let days = simple_ms.filter(|ms| ms % DAY_MS == 0).map(|ms| (ms / DAY_MS).to_string());
+        assert_eq!(call("UNIX_DATE(PARSE_DATE({}, {}))", &[&text, &pattern]), days, "{line}");
     }
 }

@@ -1,7 +1,6 @@
 //! Types, and the literals that they share with expressions.
 
-use bigdecimal::BigDecimal;
-use bigdecimal::num_bigint::BigInt;
+use ottla_java::decimal::parse_within;
 
 use super::cursor::{MAX_DEPTH, Parser, too_deep};
 use crate::error::{Place, SqlError, SqlResult};
@@ -152,8 +151,7 @@ fn decimal(text: &str) -> Option<Value> {
     if whole.trim_start_matches(['-', '0']).len() + fraction.len() > MAX_PRECISION as usize {
         return None;
     }
-    let digits: BigInt = format!("{whole}{fraction}").parse().ok()?;
-    Some(BigDecimal::new(digits, fraction.len() as i64).into())
+    parse_within(text, text.len(), MAX_PRECISION.into()).map(Value::from)
 }
 
 /// A whole number for the clause `purpose`.

@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use ottla_connect_api::{Config, ConnectError, Data, Result, SinkRecord, TopicPartition, Value};
 use ottla_connector_kit::bad_records::{misshapen, missing_field};
 use ottla_connector_kit::keys::{Checked, problem};
-use ottla_java::time::zoned::DateFormat;
+use ottla_java::time::{DateTimeFormatter, Temporal, ZoneId};
 
 /// What file systems allow.
 const MAX_SEGMENT_BYTES: usize = 255;
@@ -21,7 +21,7 @@ const HOUR_MS: i64 = 3_600_000;
 enum Partitioner {
     Default,
     Fields(Vec<String>),
-    Time { duration_ms: i64, format: DateFormat },
+    Time { duration_ms: i64, format: DateTimeFormatter },
 }
 
 enum Extractor {
@@ -49,7 +49,7 @@ impl Layout {
     pub(super) fn new(config: &Config, extension: String) -> Checked<Layout> {
         let by_time = |duration_ms: i64, pattern: &str| {
             let format = joda_format(pattern, config.string("locale")).map_err(|reason| problem("path.format", &reason))?;
-            clean(&format.format(&Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC))).map_err(|reason| problem("path.format", reason))?;
+            path(&format, 0, &ZoneId::UTC).map_err(|reason| problem("path.format", &reason))?;
             Ok(Partitioner::Time { duration_ms, format })
         };
         let (fields, duration_ms) = (config.list("partition.field.name"), config.integer("partition.duration.ms"));
@@ -148,7 +148,7 @@ impl Layout {
                 let start =
                     self.period(time_ms, *duration_ms).ok_or_else(|| ConnectError::data(format!("the time {time_ms} is out of range")))?;
                 folder += "/";
-                folder += &clean(&format.format(&start)).map_err(ConnectError::data)?;
+                folder += &path(format, start.timestamp().as_millisecond(), &self.zone.clone().into()).map_err(ConnectError::data)?;
             }
         }
         if folder.len() > MAX_FOLDER_BYTES || folder.split('/').any(|segment| segment.len() > MAX_SEGMENT_BYTES) {
@@ -209,15 +209,16 @@ fn clean(path: &str) -> Result<String, &'static str> {
     if segments.iter().any(|segment| matches!(*segment, "." | "..")) { Err("a path must not have . or ..") } else { Ok(segments.join("/")) }
 }
 
-/// Joda's `Y` is the year. Its other letters that Java shares mean the same.
-fn joda_format(pattern: &str, locale: &str) -> Result<DateFormat, String> {
-    let pieces: Vec<&str> = pattern.split('\'').collect();
-    let has_words = pieces.iter().step_by(2).any(|letters| letters.contains("MMM") || letters.contains(['E', 'a', 'G']));
-    if has_words && !locale.is_empty() && !locale.starts_with("en") && locale != "US" {
+fn path(format: &DateTimeFormatter, time_ms: i64, zone: &ZoneId) -> Result<String, String> {
+    Ok(clean(&format.format(Temporal::instant(time_ms, zone))?)?)
+}
+
+fn joda_format(pattern: &str, locale: &str) -> Result<DateTimeFormatter, String> {
+    let format = DateTimeFormatter::of_joda_pattern(pattern)?;
+    if format.has_names() && !locale.is_empty() && !locale.starts_with("en") && locale != "US" {
         return Err("months and days only have English names: use numbers, or locale=en".to_owned());
     }
-    let java = |(place, piece): (usize, &&str)| if place % 2 == 0 { piece.replace('Y', "y") } else { (*piece).to_owned() };
-    DateFormat::parse(&pieces.iter().enumerate().map(java).collect::<Vec<_>>().join("'"))
+    Ok(format)
 }
 
 #[cfg(test)]
@@ -259,6 +260,18 @@ mod tests {
         let hourly = layout(&pairs).unwrap();
         assert_eq!(hourly.folder(&record, hourly.time_of(&record, 0).unwrap()).unwrap(), "t/year=2026/month=12/day=31/hour=22");
         assert!(hourly.folder(&record, i64::MAX).is_err() && layout(&[("topics.dir", "a/../..")]).is_err());
+    }
+
+    #[test]
+    fn folders_are_those_of_joda_time() {
+        let by_time = [("partitioner.class", "TimeBasedPartitioner"), ("partition.duration.ms", "1")];
+        for line in include_str!("../../../../../tests/golden/dates/joda.jsonl").lines() {
+            let (pattern, zone, time_ms, text): (String, String, i64, String) = serde_json::from_str(line).unwrap();
+            let layout = layout(&[&by_time[..], &[("path.format", &pattern), ("timezone", &zone)]].concat()).unwrap();
+            assert_eq!(layout.folder(&record("t", ""), time_ms).unwrap(), format!("topics/t/{text}"), "{line}");
+        }
+        assert_eq!(joda_format("YYYY/ww", "").unwrap_err(), "Illegal pattern character 'w'");
+        assert!(joda_format("MMM", "de").is_err() && joda_format("'MMM'=MM", "de").is_ok());
     }
 
     #[test]

@@ -4,7 +4,7 @@ use fancy_regex::{Error, Expr, ParseError};
 
 use super::{Loader, Typed};
 use crate::excerpt::excerpt;
-use crate::json::decimal::Decimal;
+use crate::json::decimal::Factor;
 use crate::json::documents::Draft;
 use crate::json::graph::{Additional, Rules, Shape};
 use crate::json::pattern::calls_group;
@@ -94,8 +94,8 @@ impl<'a> Loader<'a> {
                 }
             }
             "multipleOf" => {
-                rules.multiple_of = Decimal::parse(self.number(value)?);
-                if draft != Draft::Modern && rules.multiple_of.as_ref().is_some_and(Decimal::is_zero) {
+                rules.multiple_of = Factor::parse(self.number(value)?);
+                if draft != Draft::Modern && rules.multiple_of.as_ref().is_some_and(Factor::is_zero) {
                     return Err(self.expected("a number other than zero", value));
                 }
             }

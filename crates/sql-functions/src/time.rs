@@ -2,39 +2,40 @@
 
 use std::sync::{Arc, LazyLock};
 
-use super::calendar::{DAY_MS, civil, epoch_day, month_length};
-use super::pattern::Pattern;
-use super::zone::Zone;
+pub use ottla_java::time::calendar::date_text;
+use ottla_java::time::calendar::{DAY_MS, epoch_day, month_length};
+use ottla_java::time::{DateTimeFormatter, ZoneId};
+
 use crate::failure::{Failure, Outcome};
 
 /// Reads a timestamp as `TIMESTAMP_FORMAT` does: by a pattern of Java's `DateTimeFormatter`, and in UTC
 /// unless the text has a zone.
 #[derive(Clone, Debug)]
-pub struct TimestampFormat(Arc<(Pattern, Zone)>);
+pub struct TimestampFormat(Arc<DateTimeFormatter>);
 
 impl TimestampFormat {
     pub fn new(pattern: &str) -> Result<TimestampFormat, Failure> {
-        Ok(TimestampFormat(Arc::new((Pattern::new(pattern)?, Zone::utc()))))
+        Ok(TimestampFormat(Arc::new(DateTimeFormatter::of_pattern(pattern)?)))
     }
 
     /// Returns the milliseconds since 1970.
     pub fn parse(&self, text: &str) -> Result<i64, Failure> {
-        self.0.0.parse(text)?.instant(&self.0.1)
+        Ok(self.0.parse(text)?.instant(&ZoneId::UTC)?)
     }
 }
 
 /// Reads milliseconds since 1970 from a text such as `2020-01` or `2020-01-02T03:04:05.678+0100`.
 pub fn parse_partial_timestamp(text: &str) -> Result<i64, Failure> {
     const FORMAT: &str = "yyyy-MM-dd'T'HH:mm:ss.SSS";
-    static PATTERN: LazyLock<Outcome<Pattern>> = LazyLock::new(|| Pattern::new(FORMAT));
+    static PATTERN: LazyLock<DateTimeFormatter> = LazyLock::new(|| DateTimeFormatter::of_pattern(FORMAT).expect("a valid pattern"));
     let (date, time) = text.split_once('T').map_or_else(|| (complete_date(text), ""), |(date, time)| (date.to_owned(), time));
     let (time, offset) = time.split_at(time.find('+').or(time.find('-')).unwrap_or(time.len()));
     let time = time.strip_suffix('Z').unwrap_or(time);
     let read = || {
-        let zone = Zone::of(if offset.is_empty() { "Z" } else { offset });
-        let zone = zone.map_err(|failure| failure.within(format_args!("Failed to parse timezone '{offset}'")))?;
+        let zone = ZoneId::of(if offset.is_empty() { "Z" } else { offset });
+        let zone = zone.map_err(|cause| format!("Failed to parse timezone '{offset}': {cause}"))?;
         let whole = format!("{date}T{time}{}", "00:00:00.000".get(time.len()..).unwrap_or(""));
-        PATTERN.as_ref().map_err(Clone::clone)?.parse(&whole)?.instant(&zone)
+        PATTERN.parse(&whole)?.instant(&zone)
     };
     read().map_err(|failure| {
         Failure::new(format!(
@@ -82,13 +83,6 @@ pub(crate) fn parse_time(text: &str) -> Outcome<i32> {
     read().ok_or_else(|| {
         Failure::new(format!("Failed to parse time '{text}'\nRequired format is: \"HH:mm:ss.SSS\". The seconds may be left out"))
     })
-}
-
-/// Prints days since 1970 as `2026-03-07`.
-pub fn date_text(days: i64) -> String {
-    let (year, month, day) = civil(days);
-    let sign = if year > 9999 { "+" } else { &"-"[..usize::from(year < 0)] };
-    format!("{sign}{:04}-{month:02}-{day:02}", year.abs())
 }
 
 /// Prints the time of day as `14:30:00.000`.

@@ -1,5 +1,5 @@
-//! Prints a DOUBLE with the digits of Java 17, on which ksqlDB runs. The digits are part of a key's
-//! bytes, so they decide its partition and what it joins.
+//! Prints a double with the digits of Java 17, on which ksqlDB runs. In SQL the digits are part of
+//! a key's bytes, so they decide its partition and what it joins.
 
 use std::cmp::Ordering;
 
@@ -51,8 +51,8 @@ fn digits(value: f64) -> (String, i32) {
     let leading = mantissa as f64 / (1u64 << mantissa.ilog2()) as f64;
     #[allow(clippy::approx_constant, reason = "the digits must be Java's, so its rounded constants are too")]
     let estimate = ((leading - 1.5) * 0.289_529_654 + 0.176_091_259 + f64::from(top) * 0.301_029_995_663_981).floor() as i32;
-    // All three count in quarters of a step: what is left of the number, a unit of the next digit, and
-    // how far a text may be off. At a power of two Java takes the narrower side for both.
+    // All three count in quarters of a step: what is left of the number, a unit of the next digit,
+    // and how far a text may be off. At a power of two Java takes the narrower side for both.
     let power = |base: u8, exponent: i32| BigUint::from(base).pow(exponent.max(0) as u32);
     let quarter = power(2, step - 2) * power(10, -estimate);
     let (mut rest, unit) = (&quarter * mantissa * 4u8, power(2, 2 - step) * power(10, estimate));

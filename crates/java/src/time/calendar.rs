@@ -1,0 +1,84 @@
+//! Days since 1970, and their years, months and weeks. The year before 1 is 0.
+//!
+//! jiff's years end at 9999, and those of records and databases do not.
+
+use super::text::push_number;
+
+pub const DAY_MS: i64 = 86_400_000;
+/// 15 October 1582, the first day of the Gregorian calendar.
+pub(super) const CUTOVER: i64 = -141_427;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Calendar {
+    /// Gregorian for all years, as in `java.time`.
+    Iso,
+    Julian,
+    /// Julian before the cutover, as in `GregorianCalendar`.
+    Historical,
+}
+
+impl Calendar {
+    pub(super) fn civil(self, days: i64) -> (i64, i64, i64) {
+        let (centuries, days) = if self.is_gregorian(days) {
+            let quarters = 4 * (days + 719_468) + 3;
+            (quarters.div_euclid(146_097), quarters.rem_euclid(146_097) / 4)
+        } else {
+            (0, days + 719_470)
+        };
+        let (year, day) = (centuries * 100 + (4 * days + 3).div_euclid(1461), (4 * days + 3).rem_euclid(1461) / 4);
+        let month = (5 * day + 2) / 153;
+        (year + i64::from(month >= 10), (month + 2) % 12 + 1, day - (153 * month + 2) / 5 + 1)
+    }
+
+    /// The sums count years from March, so that a leap day is last.
+    pub(super) fn epoch_day(self, year: i64, month: i64, day: i64) -> i64 {
+        let (year, month) = (year + (month - 3).div_euclid(12), (month - 3).rem_euclid(12));
+        let common = year * 365 + year.div_euclid(4) + (153 * month + 2) / 5 + day - 1;
+        let gregorian = common - year.div_euclid(100) + year.div_euclid(400) - 719_468;
+        if self.is_gregorian(gregorian) { gregorian } else { common - 719_470 }
+    }
+
+    /// Returns the Sunday that begins the week of 1 January, which is the first week in America.
+    pub(super) fn first_week(self, year: i64) -> i64 {
+        last_sunday(self.epoch_day(year, 1, 1))
+    }
+
+    fn is_gregorian(self, days: i64) -> bool {
+        self == Calendar::Iso || self == Calendar::Historical && days >= CUTOVER
+    }
+}
+
+/// Returns the year, month and day.
+pub fn civil(days: i64) -> (i64, i64, i64) {
+    Calendar::Iso.civil(days)
+}
+
+/// Returns the days since 1970. A month or a day that is out of range carries over.
+pub fn epoch_day(year: i64, month: i64, day: i64) -> i64 {
+    Calendar::Iso.epoch_day(year, month, day)
+}
+
+pub fn month_length(year: i64, month: i64) -> i64 {
+    epoch_day(year, month + 1, 1) - epoch_day(year, month, 1)
+}
+
+/// Returns the Sunday that begins the week of a day.
+pub(super) fn last_sunday(days: i64) -> i64 {
+    days - (days + 4).rem_euclid(7)
+}
+
+/// Prints days since 1970 as `LocalDate.toString` does: `2026-03-07`, or `+12026-03-07`.
+pub fn date_text(days: i64) -> String {
+    let (year, month, day) = civil(days);
+    // Most callers append a time.
+    let mut text = String::with_capacity(32);
+    if year > 9999 {
+        text.push('+');
+    }
+    push_number(&mut text, year, 4);
+    for number in [month, day] {
+        text.push('-');
+        push_number(&mut text, number, 2);
+    }
+    text
+}

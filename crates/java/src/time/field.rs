@@ -1,0 +1,192 @@
+//! The fields that the letters of a pattern stand for: their ranges, their names, and their values
+//! at a date or a time.
+
+use std::ops::RangeInclusive;
+
+use super::calendar::{Calendar, last_sunday};
+use super::text::take;
+
+const MAX_YEAR: i64 = 999_999_999;
+pub(super) const DAY_NANOS: i64 = 86_400_000_000_000;
+pub(super) const JULIAN_DAY_OF_EPOCH: i64 = 40_587;
+
+/// The fields of a date come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Field {
+    Era,
+    Year,
+    YearOfEra,
+    WeekYear,
+    Quarter,
+    Month,
+    WeekOfYear,
+    WeekOfMonth,
+    /// The week and the day within it, if weeks begin on the first of the month.
+    AlignedWeek,
+    AlignedDay,
+    JulianDay,
+    DayOfYear,
+    Day,
+    /// Monday is 1.
+    IsoWeekday,
+    /// Sunday is 1.
+    Weekday,
+    HalfDay,
+    Hour,
+    ClockHour,
+    HourOfHalfDay,
+    ClockHourOfHalfDay,
+    Minute,
+    Second,
+    Milli,
+    Nano,
+    MilliOfDay,
+    NanoOfDay,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Style {
+    Short,
+    Long,
+    Narrow,
+}
+
+impl Field {
+    pub(super) const COUNT: usize = Field::NanoOfDay as usize + 1;
+
+    /// Returns the field of a letter that means the same in both kinds of pattern.
+    pub(super) fn of_letter(letter: char) -> Option<Field> {
+        Some(match letter {
+            'G' => Field::Era,
+            'y' => Field::YearOfEra,
+            'Y' => Field::WeekYear,
+            'M' | 'L' => Field::Month,
+            'w' => Field::WeekOfYear,
+            'W' => Field::WeekOfMonth,
+            'D' => Field::DayOfYear,
+            'd' => Field::Day,
+            'E' => Field::Weekday,
+            'a' => Field::HalfDay,
+            'H' => Field::Hour,
+            'k' => Field::ClockHour,
+            'K' => Field::HourOfHalfDay,
+            'h' => Field::ClockHourOfHalfDay,
+            'm' => Field::Minute,
+            's' => Field::Second,
+            _ => return None,
+        })
+    }
+
+    pub(super) fn is_of_date(self) -> bool {
+        self <= Field::Weekday
+    }
+
+    pub(super) fn range(self) -> RangeInclusive<i64> {
+        match self {
+            Field::Era | Field::HalfDay => 0..=1,
+            Field::Year | Field::WeekYear | Field::JulianDay => -MAX_YEAR..=MAX_YEAR,
+            Field::YearOfEra => 1..=MAX_YEAR,
+            Field::Quarter => 1..=4,
+            Field::Month => 1..=12,
+            Field::WeekOfYear => 1..=53,
+            Field::WeekOfMonth => 1..=6,
+            Field::AlignedWeek => 1..=5,
+            Field::DayOfYear => 1..=366,
+            Field::Day => 1..=31,
+            Field::AlignedDay | Field::IsoWeekday | Field::Weekday => 1..=7,
+            Field::Hour | Field::ClockHour => 0..=24,
+            Field::HourOfHalfDay => 0..=11,
+            Field::ClockHourOfHalfDay => 0..=12,
+            Field::Minute | Field::Second => 0..=59,
+            Field::Milli => 0..=999,
+            Field::Nano => 0..=999_999_999,
+            Field::MilliOfDay => 0..=86_399_999,
+            Field::NanoOfDay => 0..=DAY_NANOS - 1,
+        }
+    }
+
+    /// Returns the name of a value, or nothing if the value is out of range.
+    pub(super) fn name(self, value: i64, style: Style) -> Option<&'static str> {
+        let names: &[&str] = match (self, style) {
+            (Field::Era, Style::Short) => &["BC", "AD"],
+            (Field::Era, _) => &["Before Christ", "Anno Domini"],
+            (Field::Quarter, Style::Short) => &["Q1", "Q2", "Q3", "Q4"],
+            (Field::Quarter, _) => &["1st quarter", "2nd quarter", "3rd quarter", "4th quarter"],
+            (Field::Month, _) => {
+                &["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"]
+            }
+            (Field::Weekday, _) => &["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"],
+            _ => &["AM", "PM"],
+        };
+        let name = names.get(usize::try_from(value - self.range().start()).ok()?)?;
+        Some(match style {
+            Style::Short => name.get(..3).unwrap_or(name),
+            Style::Long => name,
+            Style::Narrow => &name[..1],
+        })
+    }
+
+    /// Reads a name in any letter case, and returns its value. A short name may stand for a long
+    /// one.
+    pub(super) fn read_name(self, rest: &mut &str, style: Style) -> Option<i64> {
+        let mut named = |style| self.range().find(|value| self.name(*value, style).and_then(|name| take(rest, name)).is_some());
+        named(style).or_else(|| if style == Style::Long { named(Style::Short) } else { None })
+    }
+
+    /// Returns the value of a field of the time, so many nanoseconds after midnight.
+    pub(super) fn of_time(self, nanos: i64) -> i64 {
+        let seconds = nanos / 1_000_000_000;
+        let hour = seconds / 3600;
+        match self {
+            Field::HalfDay => hour / 12,
+            Field::Hour => hour,
+            Field::ClockHour => (hour + 23) % 24 + 1,
+            Field::HourOfHalfDay => hour % 12,
+            Field::ClockHourOfHalfDay => (hour + 11) % 12 + 1,
+            Field::Minute => seconds / 60 % 60,
+            Field::Second => seconds % 60,
+            Field::Milli => nanos / 1_000_000 % 1000,
+            Field::Nano => nanos % 1_000_000_000,
+            Field::MilliOfDay => nanos / 1_000_000,
+            _ => nanos,
+        }
+    }
+}
+
+/// A day since 1970 in a calendar.
+#[derive(Clone, Copy)]
+pub(super) struct Date {
+    calendar: Calendar,
+    days: i64,
+    civil: (i64, i64, i64),
+}
+
+impl Date {
+    pub(super) fn new(calendar: Calendar, days: i64) -> Date {
+        Date { calendar, days, civil: calendar.civil(days) }
+    }
+
+    pub(super) fn get(&self, field: Field) -> i64 {
+        let Date { calendar, days, civil: (year, month, day) } = *self;
+        let week_year = || calendar.civil(last_sunday(days) + 6).0;
+        // Ten days are missing from October 1582, so the day does not tell how far away this is.
+        let first_of_month = || calendar.epoch_day(year, month, 1);
+        match field {
+            Field::Era => i64::from(year > 0),
+            Field::YearOfEra if year < 1 => 1 - year,
+            Field::Year | Field::YearOfEra => year,
+            Field::WeekYear => week_year(),
+            Field::Quarter => (month + 2) / 3,
+            Field::Month => month,
+            Field::WeekOfYear => (days - calendar.first_week(week_year())) / 7 + 1,
+            Field::WeekOfMonth => (days - last_sunday(first_of_month())) / 7 + 1,
+            Field::AlignedWeek => (days - first_of_month()) / 7 + 1,
+            Field::AlignedDay => (days - first_of_month()) % 7 + 1,
+            Field::JulianDay => days + JULIAN_DAY_OF_EPOCH,
+            Field::DayOfYear => days - calendar.epoch_day(year, 1, 1) + 1,
+            Field::IsoWeekday => days - last_sunday(days - 1),
+            Field::Weekday => days - last_sunday(days) + 1,
+            _ => day,
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Compiles the patterns of Java's `DateTimeFormatter`. The letters `B` and `v` are refused.
+
+mod joda;
+mod parse;
+
+pub use parse::Parsed;
+
+use super::field::{Field, Style};
+use super::part::{Form, Number, Part};
+use super::print::Temporal;
+use super::text::{OffsetForm, Token, tokens};
+
+const MAX_NESTING: usize = 50;
+const MAX_PATTERN_BYTES: usize = 10_000;
+
+#[derive(Clone, Debug)]
+pub struct DateTimeFormatter(Vec<Part>);
+
+impl DateTimeFormatter {
+    pub fn of_pattern(pattern: &str) -> Result<DateTimeFormatter, String> {
+        if pattern.len() > MAX_PATTERN_BYTES {
+            return Err(format!("The pattern is longer than {MAX_PATTERN_BYTES} bytes"));
+        }
+        section(&mut tokens(pattern), 0).map(DateTimeFormatter)
+    }
+
+    pub fn format(&self, temporal: Temporal) -> Result<String, String> {
+        temporal.print(&self.0)
+    }
+}
+
+fn section(tokens: &mut dyn Iterator<Item = Token>, depth: usize) -> Result<Vec<Part>, String> {
+    let mut parts = Vec::new();
+    while let Some(token) = tokens.next() {
+        match token {
+            Token::Quoted(text) => {
+                // Unlike `SimpleDateFormat`, this makes one quote of four.
+                let is_enclosed = text.len() > 1 && text.bytes().all(|byte| byte == b'\'');
+                parts.extend(text.chars().skip(is_enclosed.into()).map(Part::Literal));
+            }
+            Token::Unterminated => return Err("Pattern ends with an incomplete string literal".to_owned()),
+            Token::Other('[') if depth == MAX_NESTING => return Err(format!("Optional sections are nested more than {MAX_NESTING} deep")),
+            Token::Other('[') => parts.push(Part::Optional(section(tokens, depth + 1)?)),
+            Token::Other(']') if depth == 0 => return Err("Pattern invalid as it contains ] without previous [".to_owned()),
+            Token::Other(']') => break,
+            Token::Other(reserved @ ('{' | '}' | '#')) => return Err(format!("Pattern includes reserved character: '{reserved}'")),
+            Token::Other(character) => parts.push(Part::Literal(character)),
+            Token::Letter('p', width) => {
+                let Some(Token::Letter(letter, count)) = tokens.next() else {
+                    return Err("Pad letter 'p' must be followed by valid pad pattern".to_owned());
+                };
+                parts.push(Part::Padded(width, Box::new(part(letter, count)?)));
+            }
+            Token::Letter(letter, count) => parts.push(part(letter, count)?),
+        }
+    }
+    Ok(parts)
+}
+
+fn part(letter: char, count: usize) -> Result<Part, String> {
+    let field = match letter {
+        'u' => Field::Year,
+        'Q' | 'q' => Field::Quarter,
+        // This is the meaning in Java 17. From 19 on it is the week.
+        'F' => Field::AlignedDay,
+        'g' => Field::JulianDay,
+        'e' | 'c' => Field::Weekday,
+        'S' | 'n' => Field::Nano,
+        'A' => Field::MilliOfDay,
+        'N' => Field::NanoOfDay,
+        'V' | 'z' | 'O' | 'X' | 'x' | 'Z' => return zone_part(letter, count),
+        _ => Field::of_letter(letter).ok_or_else(|| format!("Unknown pattern letter: {letter}"))?,
+    };
+    let number = |least, most, form| Part::Number(Number { field, least, most, form });
+    let name = Part::Name(field, [Style::Short, Style::Long, Style::Narrow][count.clamp(3, 5) - 3]);
+    Ok(match (letter, count) {
+        ('u' | 'y' | 'Y', 2) => number(2, 2, Form::ShortYear),
+        ('u' | 'y' | 'Y', 1 | 3) | ('g', ..=19) => number(count, 19, Form::Signed),
+        ('u' | 'y' | 'Y', ..=19) => number(count, 19, Form::Year),
+        ('G' | 'E', ..=5) | ('a', 1) | ('Q' | 'q' | 'M' | 'L' | 'e' | 'c', 3..=5) => name,
+        ('S', ..=9) => number(count, count, Form::Fraction),
+        ('n' | 'A' | 'N', ..=19) => number(count, 19, Form::Unsigned),
+        ('W' | 'e' | 'c', 1) => number(1, 1, Form::Unsigned),
+        ('w', 1) => number(1, 2, Form::Unsigned),
+        ('D', 2 | 3) => number(count, 3, Form::Unsigned),
+        (_, 1) => number(1, 19, Form::Signed),
+        (_, 2) if !"aFWc".contains(letter) => number(2, 2, Form::Unsigned),
+        _ => return Err(format!("Too many pattern letters: {letter}")),
+    })
+}
+
+fn zone_part(letter: char, count: usize) -> Result<Part, String> {
+    Ok(match (letter, count) {
+        ('V', 2) => Part::ZoneId,
+        ('z', ..=4) => Part::ZoneName { is_long: count == 4 },
+        ('O', 1) => Part::GmtOffset(OffsetForm::new(":", 1, 3).unpadded()),
+        ('O' | 'Z', 4) => Part::GmtOffset(OffsetForm::ID),
+        ('Z', ..=3) => zone_part('x', 2)?,
+        ('Z', 5) => zone_part('X', 5)?,
+        ('X' | 'x', ..=5) => {
+            let (separator, zero) = [("", "+00"), ("", "+0000"), (":", "+00:00"), ("", "+0000"), (":", "+00:00")][count - 1];
+            let form = OffsetForm::new(separator, count.min(2), if count > 3 { 3 } else { 2 });
+            Part::Offset { form, zero: if letter == 'X' { "Z" } else { zero } }
+        }
+        _ => return Err(format!("Wrong number of pattern letters: {letter}")),
+    })
+}

@@ -1,0 +1,240 @@
+//! Reads a text by a pattern, in any letter case, and resolves the fields as Java's style `SMART`
+//! does.
+//!
+//! Differs: a short name, such as `Mar`, is also read where the pattern asks for a long one.
+
+use std::collections::BTreeMap;
+
+use super::DateTimeFormatter;
+use crate::time::calendar::{Calendar, DAY_MS, epoch_day, last_sunday, month_length};
+use crate::time::field::{DAY_NANOS, Date, Field, JULIAN_DAY_OF_EPOCH};
+use crate::time::part::{Form, Number, Part};
+use crate::time::text::{OffsetForm, leading_digits, take};
+use crate::time::zone::{MAX_OFFSET, ZoneId};
+
+/// What a text has said.
+#[derive(Clone, Default)]
+pub struct Parsed {
+    fields: BTreeMap<Field, i64>,
+    offset: Option<i64>,
+    zone: Option<ZoneId>,
+}
+
+impl DateTimeFormatter {
+    pub fn parse(&self, text: &str) -> Result<Parsed, String> {
+        let (mut parsed, mut rest) = (Parsed::default(), text);
+        let is_read = parsed.read_all(&self.0, &mut rest).is_some();
+        if !is_read || !rest.is_empty() {
+            let index = text[..text.len() - rest.len()].encode_utf16().count();
+            let detail = if is_read { ", unparsed text found" } else { "" };
+            return Err(format!("Text '{text}' could not be parsed{detail} at index {index}"));
+        }
+        match parsed.fields.iter().find(|(field, value)| !field.range().contains(value)) {
+            Some((field, value)) => Err(format!("Text '{text}' could not be parsed: Invalid value for {field:?}: {value}")),
+            None => Ok(parsed),
+        }
+    }
+}
+
+impl Parsed {
+    fn read_all(&mut self, parts: &[Part], rest: &mut &str) -> Option<()> {
+        for (index, part) in parts.iter().enumerate() {
+            let mut after = *rest;
+            self.read(part, &parts[index + 1..], &mut after)?;
+            *rest = after;
+        }
+        Some(())
+    }
+
+    fn read(&mut self, part: &Part, following: &[Part], rest: &mut &str) -> Option<()> {
+        match part {
+            Part::Literal(character) => take(rest, character.encode_utf8(&mut [0; 4]))?,
+            Part::Number(number) => self.set(number.field, read_number(number, following, rest)?)?,
+            Part::Name(field, style) => self.set(*field, field.read_name(rest, *style)?)?,
+            Part::Offset { form, zero } => self.set_offset(read_offset(rest, *form).or_else(|| take(rest, zero).map(|()| 0))?)?,
+            Part::GmtOffset(form) => {
+                take(rest, "GMT")?;
+                self.set_offset(read_offset(rest, *form).unwrap_or(0))?;
+            }
+            Part::ZoneId | Part::ZoneName { .. } => self.zone = Some(read_zone(rest, matches!(part, Part::ZoneName { .. }))?),
+            Part::Padded(width, inner) => {
+                let (room, after) = rest.split_at_checked(*width)?;
+                let mut room = room.trim_start_matches(' ');
+                self.read(inner, &[], &mut room).filter(|()| room.is_empty())?;
+                *rest = after;
+            }
+            Part::Optional(parts) => {
+                let (mut attempt, mut after) = (self.clone(), *rest);
+                if attempt.read_all(parts, &mut after).is_some() {
+                    (*self, *rest) = (attempt, after);
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// A field that stands twice in a text must have one value.
+    fn set(&mut self, field: Field, value: i64) -> Option<()> {
+        (*self.fields.entry(field).or_insert(value) == value).then_some(())
+    }
+
+    fn set_offset(&mut self, seconds: i64) -> Option<()> {
+        (*self.offset.get_or_insert(seconds) == seconds).then_some(())
+    }
+
+    fn get(&self, field: Field) -> Option<i64> {
+        self.fields.get(&field).copied()
+    }
+
+    /// Differs: Java ignores the year of `YYYY-MM-dd`, and so ksqlDB reads every such date as one
+    /// of 1970.
+    fn year(&self) -> Option<i64> {
+        let of_era = self.get(Field::YearOfEra).map(|year| if self.get(Field::Era) == Some(0) { 1 - year } else { year });
+        self.get(Field::Year).or(of_era).or(self.get(Field::WeekYear))
+    }
+
+    pub fn has_date_field(&self) -> bool {
+        self.fields.keys().any(|field| field.is_of_date())
+    }
+
+    /// Returns the days since 1970 if the fields make a whole date.
+    pub fn date(&self) -> Result<Option<i64>, String> {
+        let Some(days) = self.whole_date() else { return Ok(None) };
+        let date = Date::new(Calendar::Iso, days);
+        let has_own_year = self.get(Field::Year).or(self.get(Field::YearOfEra)).is_some();
+        self.cross_check(|field, value| match field {
+            // A day past the end of its month has become the last day.
+            Field::Day => date.get(field) == value.min(month_length(date.get(Field::Year), date.get(Field::Month))),
+            Field::WeekYear if !has_own_year => true,
+            _ => !field.is_of_date() || date.get(field) == value,
+        })?;
+        Ok(Some(days))
+    }
+
+    fn cross_check(&self, agrees: impl Fn(Field, i64) -> bool) -> Result<(), String> {
+        match self.fields.iter().find(|(field, value)| !agrees(**field, **value)) {
+            Some((field, value)) => Err(format!("Conflict found: {field:?} {value} differs from what the other fields tell")),
+            None => Ok(()),
+        }
+    }
+
+    fn whole_date(&self) -> Option<i64> {
+        let get = |field| self.get(field);
+        let in_week = |first_sunday: i64, week| Some(first_sunday + (get(week)? - 1) * 7 + get(Field::Weekday)? - 1);
+        let in_year = |year| match (get(Field::Month), get(Field::Day), get(Field::DayOfYear)) {
+            (Some(month), Some(day), _) => Some(epoch_day(year, month, day.min(month_length(year, month)))),
+            (.., Some(day)) => Some(epoch_day(year, 1, day)),
+            (Some(month), ..) => in_week(last_sunday(epoch_day(year, month, 1)), Field::WeekOfMonth),
+            _ => None,
+        };
+        let by_julian_day = || Some(get(Field::JulianDay)? - JULIAN_DAY_OF_EPOCH);
+        let by_week_year = || in_week(Calendar::Iso.first_week(get(Field::WeekYear)?), Field::WeekOfYear);
+        self.year().and_then(in_year).or_else(by_julian_day).or_else(by_week_year)
+    }
+
+    /// Returns whether the fields tell the hour of the day.
+    pub fn has_hour(&self) -> bool {
+        let has = |field| self.fields.contains_key(&field);
+        [Field::Hour, Field::ClockHour, Field::MilliOfDay, Field::NanoOfDay].into_iter().any(has)
+            || has(Field::HalfDay) && (has(Field::HourOfHalfDay) || has(Field::ClockHourOfHalfDay))
+    }
+
+    /// Returns the milliseconds since midnight, where a missing field is 0. 24:00 is a whole day.
+    pub fn time(&self) -> Result<i64, String> {
+        let get = |field| self.get(field);
+        let or_zero = |field| get(field).unwrap_or(0);
+        // AM or PM alone stands for the middle of its half.
+        let is_half_day_alone = self.fields.keys().filter(|field| !field.is_of_date()).eq(&[Field::HalfDay]);
+        let in_half_day = if is_half_day_alone { 6 } else { get(Field::HourOfHalfDay).unwrap_or(or_zero(Field::ClockHourOfHalfDay) % 12) };
+        let hour = get(Field::Hour).or(get(Field::ClockHour).map(|hour| hour % 24)).unwrap_or(or_zero(Field::HalfDay) * 12 + in_half_day);
+        let by_clock = ((hour * 60 + or_zero(Field::Minute)) * 60 + or_zero(Field::Second)) * 1_000_000_000 + or_zero(Field::Nano);
+        let nanos = get(Field::NanoOfDay).or(get(Field::MilliOfDay).map(|ms| ms * 1_000_000)).unwrap_or(by_clock);
+        if nanos > DAY_NANOS {
+            return Err("Invalid value for Hour: 24".to_owned());
+        }
+        self.cross_check(|field, value| match field {
+            Field::Hour | Field::ClockHour => (field.of_time(nanos) - value) % 24 == 0,
+            Field::ClockHourOfHalfDay => (field.of_time(nanos) - value) % 12 == 0,
+            _ => field.is_of_date() || field.of_time(nanos % DAY_NANOS) == value,
+        })?;
+        Ok(nanos / 1_000_000)
+    }
+
+    /// Returns the milliseconds since 1970. As in ksqlDB, what the text leaves out is that of
+    /// 1970-01-01T00:00 in `zone`.
+    pub fn instant(&self, zone: &ZoneId) -> Result<i64, String> {
+        let (days, time) = match self.date()? {
+            Some(days) => (days, self.time()?),
+            None => (self.partial_date()?, self.time()? % DAY_MS),
+        };
+        let too_far = || "The time is too far from 1970".to_owned();
+        let local = days.checked_mul(DAY_MS).and_then(|ms| ms.checked_add(time)).ok_or_else(too_far)?;
+        let offset = self.offset.unwrap_or_else(|| self.zone.as_ref().unwrap_or(zone).offset_of_local(local));
+        local.checked_sub(offset * 1000).ok_or_else(too_far)
+    }
+
+    /// Differs: ksqlDB applies a weekday to the first week of 1970, and then replaces the day, the
+    /// month and the year. Here a day overrules a weekday, and a weekday with only a month or a
+    /// year is refused.
+    fn partial_date(&self) -> Result<i64, String> {
+        let (year, month, day) = (self.year().unwrap_or(1970), self.get(Field::Month).unwrap_or(1), self.get(Field::Day).unwrap_or(1));
+        let days = match self.get(Field::DayOfYear) {
+            Some(366) => return Err("Leap day cannot be parsed without supplying the year field".to_owned()),
+            Some(day) => epoch_day(year, 1, day),
+            None if day > month_length(year, month) => return Err(format!("Invalid date: month {month} of {year} has no day {day}")),
+            None => epoch_day(year, month, day),
+        };
+        let date = Date::new(Calendar::Iso, days);
+        let checked = [Field::Era, Field::YearOfEra, Field::Month, Field::Day];
+        self.cross_check(|field, value| !checked.contains(&field) || date.get(field) == value)?;
+        let has_any = |fields: &[Field]| fields.iter().any(|field| self.fields.contains_key(field));
+        if has_any(&[Field::Day, Field::DayOfYear]) || !has_any(&[Field::Weekday, Field::AlignedDay]) {
+            return Ok(days);
+        }
+        match self.get(Field::Weekday).filter(|_| self.fields.keys().filter(|field| field.is_of_date()).count() == 1) {
+            // A weekday alone moves the date within its week, which begins on Monday.
+            Some(weekday) => Ok(last_sunday(days - 1) + 1 + (weekday + 5) % 7),
+            None => Err("The pattern has a weekday, but does not tell which day it is: add d".to_owned()),
+        }
+    }
+}
+
+fn read_number(number: &Number, following: &[Part], rest: &mut &str) -> Option<i64> {
+    let is_negative = matches!(number.form, Form::Signed | Form::Year) && take(rest, "-").is_some();
+    let has_plus = !is_negative && number.form == Form::Year && take(rest, "+").is_some();
+    // Numbers of a fixed width that follow directly keep their digits, as in `yyyyMMdd`.
+    let fixed = |part: &Part| if let Part::Number(next) = part { (next.least == next.most).then_some(next.least) } else { None };
+    let reserved: usize = following.iter().map_while(fixed).sum();
+    let available = leading_digits(rest);
+    let width = available.saturating_sub(reserved).clamp(number.least, number.most);
+    if available < width || number.form == Form::Year && !is_negative && has_plus != (width > number.least) {
+        return None;
+    }
+    let value: i64 = rest[..width].parse().ok()?;
+    *rest = &rest[width..];
+    Some(match number.form {
+        Form::ShortYear => 2000 + value,
+        Form::Fraction => value * 10_i64.pow(9 - width as u32),
+        _ if is_negative => -value,
+        _ => value,
+    })
+}
+
+fn read_offset(rest: &mut &str, form: OffsetForm) -> Option<i64> {
+    let mut after = *rest;
+    form.read(&mut after).filter(|seconds| seconds.abs() <= MAX_OFFSET).inspect(|_| *rest = after)
+}
+
+fn read_zone(rest: &mut &str, by_name: bool) -> Option<ZoneId> {
+    let prefix = ["UTC", "GMT", "UT"].into_iter().find(|prefix| take(rest, prefix).is_some());
+    if let Some(seconds) = read_offset(rest, OffsetForm::ID).or(prefix.map(|_| 0)) {
+        return ZoneId::fixed(prefix.unwrap_or(""), seconds);
+    }
+    let word = rest.bytes().take(40).take_while(|byte| byte.is_ascii_alphanumeric() || b"/_+-".contains(byte)).count();
+    let region = (1..=word).rev().find_map(|length| Some((ZoneId::of(&rest[..length]).ok()?, length)));
+    let named = if by_name { ZoneId::named(rest) } else { None };
+    // Of two of one length the name wins.
+    let (zone, length) = region.into_iter().chain(named).max_by_key(|(_, length)| *length)?;
+    *rest = &rest[length..];
+    Some(zone)
+}

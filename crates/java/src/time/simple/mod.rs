@@ -1,0 +1,57 @@
+//! Compiles the patterns of Java's `SimpleDateFormat`, and prints by them. Its calendar is Julian
+//! before 15 October 1582.
+//!
+//! Differs: before Christ, Java's week year can be one less than ours in a year's last days.
+
+mod parse;
+
+use jiff::Zoned;
+
+use super::calendar::Calendar;
+use super::field::Field;
+use super::part::{Form, Part, compile_flat};
+use super::print::Temporal;
+use super::text::OffsetForm;
+use super::zone::ZoneId;
+
+const RFC_822: OffsetForm = OffsetForm::new("", 2, 2);
+/// The forms of `X`, `XX` and `XXX`.
+pub(super) const ISO_8601: [OffsetForm; 3] = [OffsetForm::new("", 1, 1), RFC_822, OffsetForm::new(":", 2, 2)];
+
+#[derive(Clone, Debug)]
+pub struct SimpleDateFormat(Vec<Part>);
+
+impl SimpleDateFormat {
+    /// Compiles a pattern. The error is Java's message.
+    pub fn new(pattern: &str) -> Result<SimpleDateFormat, String> {
+        compile_flat(pattern, part).map(SimpleDateFormat)
+    }
+
+    /// Formats milliseconds since 1970 in UTC.
+    pub fn format(&self, ms: i64) -> String {
+        self.format_in(ms, &ZoneId::UTC)
+    }
+
+    pub fn format_zoned(&self, moment: &Zoned) -> String {
+        self.format_in(moment.timestamp().as_millisecond(), &moment.time_zone().clone().into())
+    }
+
+    pub(super) fn format_in(&self, ms: i64, zone: &ZoneId) -> String {
+        Temporal::in_calendar(Calendar::Historical, ms, zone).print(&self.0).expect("an instant has every field, and no part is padded")
+    }
+}
+
+fn part(letter: char, count: usize) -> Result<Part, String> {
+    let field = match letter {
+        'z' => return Ok(Part::ZoneName { is_long: count > 3 }),
+        'Z' => return Ok(Part::Offset { form: RFC_822, zero: "+0000" }),
+        'X' if count > 3 => return Err(format!("invalid ISO 8601 format: length={count}")),
+        'X' => return Ok(Part::Offset { form: ISO_8601[count - 1], zero: "Z" }),
+        'F' => Field::AlignedWeek,
+        'u' => Field::IsoWeekday,
+        'S' => Field::Milli,
+        _ => Field::of_letter(letter).ok_or_else(|| format!("Illegal pattern character '{letter}'"))?,
+    };
+    let is_short_year = matches!((letter, count), ('y' | 'Y', 2));
+    Ok(Part::of_field(field, count, if is_short_year { Form::SignedShortYear } else { Form::Signed }))
+}

@@ -1,0 +1,192 @@
+//! Reads a text by a pattern of `SimpleDateFormat`, and resolves its fields as a lenient
+//! `GregorianCalendar` does.
+
+use super::{ISO_8601, RFC_822, SimpleDateFormat};
+use crate::string::digit;
+use crate::time::calendar::{CUTOVER, Calendar, DAY_MS, civil, epoch_day, last_sunday};
+use crate::time::field::{Field, Style};
+use crate::time::part::{Number, Part};
+use crate::time::text::{OffsetForm, take};
+use crate::time::zone::read_named_offset;
+
+impl SimpleDateFormat {
+    /// Returns the time with which the text begins, in UTC unless it has a zone. As in Java, the
+    /// rest of the text is ignored, and a field that is out of range carries over: month 13 is
+    /// January of the next year.
+    pub fn parse(&self, text: &str) -> Option<i64> {
+        let (mut rest, mut fields) = (text, Fields::default());
+        // A year of two digits lies in the century that began 80 years ago. Its first year may also
+        // be its last.
+        let mut not_before = None;
+        for (index, part) in self.0.iter().enumerate() {
+            match *part {
+                Part::Literal(character) => rest = rest.strip_prefix(character)?,
+                Part::Name(field, _) => fields.set(field, field.read_name(&mut rest, Style::Long)?),
+                Part::Offset { form, zero: "Z" } => fields.offset = read_iso_zone(&mut rest, form)?,
+                Part::Number(Number { field, least: width, .. }) => {
+                    // Only its width can end a number that another number follows directly.
+                    let is_adjacent = matches!(self.0.get(index + 1), Some(Part::Number(..)));
+                    let (mut value, length) = read_number(&mut rest, is_adjacent.then_some(width))?;
+                    if matches!(field, Field::YearOfEra | Field::WeekYear) && width <= 2 && length == Some(2) {
+                        let (first_year, start) = century_start();
+                        value = first_year + (value - first_year).rem_euclid(100);
+                        not_before = (value == first_year).then_some(start);
+                    }
+                    fields.set(field, value);
+                }
+                // Only `z` and `Z` are left, which read the same texts.
+                _ => fields.offset = read_zone(&mut rest)?,
+            }
+        }
+        let time = fields.time(0)?;
+        if not_before.is_some_and(|start| time < start) { fields.time(100) } else { Some(time) }
+    }
+}
+
+/// Returns the year and the time of 80 years ago.
+fn century_start() -> (i64, i64) {
+    let now = jiff::Timestamp::now().as_millisecond();
+    let (year, month, day) = civil(now / DAY_MS);
+    (year - 80, epoch_day(year - 80, month, day) * DAY_MS + now % DAY_MS)
+}
+
+/// What a text has said. Where its fields disagree, the later ones count.
+#[derive(Default)]
+struct Fields {
+    values: [i64; Field::COUNT],
+    /// The place of each field in the text. It is 0 for a missing one.
+    places: [usize; Field::COUNT],
+    count: usize,
+    /// In seconds.
+    offset: i64,
+}
+
+impl Fields {
+    fn set(&mut self, field: Field, value: i64) {
+        let (field, value) = match (field, value) {
+            (Field::ClockHour, 24) => (Field::Hour, 0),
+            (Field::ClockHour, _) => (Field::Hour, value),
+            (Field::ClockHourOfHalfDay, 12) => (Field::HourOfHalfDay, 0),
+            (Field::ClockHourOfHalfDay, _) => (Field::HourOfHalfDay, value),
+            (Field::IsoWeekday, 1..=7) => (Field::Weekday, value % 7 + 1),
+            (Field::IsoWeekday, _) => (Field::Weekday, value),
+            other => other,
+        };
+        self.count += 1;
+        (self.values[field as usize], self.places[field as usize]) = (value, self.count);
+    }
+
+    fn place(&self, field: Field) -> usize {
+        self.places[field as usize]
+    }
+
+    /// Returns the place of two fields that count only together.
+    fn place_of_both(&self, one: Field, other: Field) -> usize {
+        let (one, other) = (self.place(one), self.place(other));
+        if one.min(other) == 0 { 0 } else { one.max(other) }
+    }
+
+    fn or(&self, field: Field, absent: i64) -> i64 {
+        if self.place(field) == 0 { absent } else { self.values[field as usize] }
+    }
+
+    fn time(&self, added_years: i64) -> Option<i64> {
+        let is_of_day = self.place(Field::Hour) > self.place_of_both(Field::HourOfHalfDay, Field::HalfDay);
+        let hour = if is_of_day { self.or(Field::Hour, 0) } else { self.or(Field::HourOfHalfDay, 0) + 12 * self.or(Field::HalfDay, 0) };
+        let time = ((hour * 60 + self.or(Field::Minute, 0)) * 60 + self.or(Field::Second, 0)) * 1000 + self.or(Field::Milli, 0);
+        let days = if self.place(Field::WeekYear) > self.place(Field::YearOfEra) {
+            self.week_date(added_years)?
+        } else {
+            self.date(added_years, time.div_euclid(DAY_MS))
+        };
+        days.checked_mul(DAY_MS)?.checked_add(time - self.offset * 1000)
+    }
+
+    /// Differs: a week year before Christ, of which Java loses the era, is refused. So is a weekday
+    /// that is out of range.
+    fn week_date(&self, added_years: i64) -> Option<i64> {
+        let calendar = Calendar::Historical;
+        let days = self.in_week(calendar.first_week(self.or(Field::WeekYear, 0) + added_years), Field::WeekOfYear);
+        let is_before_christ = self.or(Field::Era, 1) == 0 || calendar.civil(days).0 < 1;
+        (!is_before_christ && Field::Weekday.range().contains(&self.or(Field::Weekday, 1))).then_some(days)
+    }
+
+    /// `carried` are the days by which the time of day goes beyond its range.
+    fn date(&self, added_years: i64, carried: i64) -> i64 {
+        let year = self.or(Field::YearOfEra, 1970) + added_years;
+        let year = if self.or(Field::Era, 1) == 0 { 1 - year } else { year };
+        let (month, deciding) = (self.or(Field::Month, 1), self.deciding());
+        let days_in = |calendar: Calendar| match deciding {
+            Field::Day => calendar.epoch_day(year, month, self.or(Field::Day, 1)),
+            Field::DayOfYear => calendar.epoch_day(year, 1, self.or(Field::DayOfYear, 1)),
+            Field::WeekOfYear => self.in_week(calendar.first_week(year), deciding),
+            Field::WeekOfMonth => self.in_week(last_sunday(calendar.epoch_day(year, month, 1)), deciding),
+            _ => {
+                // The week -1 is the last of the month.
+                let week = self.or(Field::AlignedWeek, 1);
+                let (month, weeks) = if week < 0 { (month + 1, week) } else { (month, week - 1) };
+                let first = calendar.epoch_day(year, month, 1) + 7 * weeks;
+                first + (last_sunday(first) + self.or(Field::Weekday, 1) - 1 - first).rem_euclid(7)
+            }
+        };
+        // What is counted from the start of 1582 is counted from a Julian day.
+        let first_gregorian_year = if matches!(deciding, Field::DayOfYear | Field::WeekOfYear) { 1583 } else { 1582 };
+        let gregorian = days_in(Calendar::Iso);
+        if year >= first_gregorian_year && gregorian + carried >= CUTOVER { gregorian } else { days_in(Calendar::Julian) }
+    }
+
+    fn in_week(&self, first_sunday: i64, week: Field) -> i64 {
+        first_sunday + (self.or(week, 1) - 1) * 7 + (self.or(Field::Weekday, 1) - 1).rem_euclid(7)
+    }
+
+    /// Returns the field that tells the day. A week without its weekday counts only if nothing else
+    /// does.
+    fn deciding(&self) -> Field {
+        let weeks = [Field::AlignedWeek, Field::WeekOfMonth, Field::WeekOfYear];
+        let week = weeks.into_iter().filter(|week| self.place(*week) > 0).max_by_key(|week| self.place(*week));
+        let day = if self.place(Field::DayOfYear) > self.place(Field::Day) { Field::DayOfYear } else { Field::Day };
+        match week {
+            Some(week) if self.place(day) == 0 || self.place_of_both(week, Field::Weekday) > self.place(day) => week,
+            None if self.place(day) == 0 && self.place(Field::Weekday) > 0 => Field::AlignedWeek,
+            _ => day,
+        }
+    }
+}
+
+/// Reads blanks and a number from at most `width` characters. Returns its value as an `int`, and
+/// the count of its digits unless it has a sign.
+fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usize>)> {
+    let end = width.map_or(Some(rest.len()), |width| rest.char_indices().nth(width).map(|(end, _)| end))?;
+    let signed = rest[..end].trim_start_matches([' ', '\t']);
+    let unsigned = signed.strip_prefix('-').unwrap_or(signed);
+    let (mut value, mut length, mut after) = (0_i64, 0, unsigned);
+    for character in unsigned.chars() {
+        let Some(digit) = digit(character) else { break };
+        value = value.checked_mul(10)?.checked_add(digit.into())?;
+        length += 1;
+        after = &after[character.len_utf8()..];
+    }
+    // Differs: Java reads the day `1E1` as the tenth. Here an exponent is refused.
+    let exponent = after.strip_prefix('E').map(|exponent| exponent.strip_prefix('-').unwrap_or(exponent));
+    if length == 0 || exponent.and_then(|exponent| exponent.chars().next()).and_then(digit).is_some() {
+        return None;
+    }
+    *rest = &rest[end - after.len()..];
+    Some(if unsigned.len() < signed.len() { ((-value as i32).into(), None) } else { ((value as i32).into(), Some(length)) })
+}
+
+/// Reads `GMT`, `GMT+1:00`, `+0100` or a name, and returns the seconds east of Greenwich.
+fn read_zone(rest: &mut &str) -> Option<i64> {
+    if take(rest, "GMT").is_some() {
+        return if rest.starts_with(['+', '-']) { ISO_8601[2].unpadded().read(rest) } else { Some(0) };
+    }
+    *rest = rest.trim_start_matches([' ', '\t']);
+    RFC_822.read(rest).or_else(|| read_named_offset(rest))
+}
+
+fn read_iso_zone(rest: &mut &str, form: OffsetForm) -> Option<i64> {
+    *rest = rest.trim_start_matches([' ', '\t']);
+    let Some(after) = rest.strip_prefix('Z') else { return form.read(rest) };
+    *rest = after;
+    Some(0)
+}

@@ -1,0 +1,119 @@
+//! The tokens of a pattern, and the pieces of a date's text that both kinds of pattern read and
+//! print.
+
+pub(super) enum Token {
+    /// A letter and how often it stands there.
+    Letter(char, usize),
+    /// What stands in quotes, where two quotes mean one.
+    Quoted(String),
+    /// A quote that nothing closes.
+    Unterminated,
+    Other(char),
+}
+
+pub(super) fn tokens(pattern: &str) -> impl Iterator<Item = Token> {
+    let mut rest = pattern.chars().peekable();
+    std::iter::from_fn(move || {
+        let first = rest.next()?;
+        if first.is_ascii_alphabetic() {
+            return Some(Token::Letter(first, 1 + std::iter::from_fn(|| rest.next_if_eq(&first)).count()));
+        }
+        if first != '\'' {
+            return Some(Token::Other(first));
+        }
+        let mut text = String::new();
+        loop {
+            match rest.next() {
+                None => return Some(Token::Unterminated),
+                Some('\'') if rest.next_if_eq(&'\'').is_none() => break,
+                Some(character) => text.push(character),
+            }
+        }
+        // With nothing but quotes between them, the outer two are a pair as well.
+        if text.bytes().all(|byte| byte == b'\'') {
+            text.push('\'');
+        }
+        Some(Token::Quoted(text))
+    })
+}
+
+/// Prints a number with at least `width` digits, which do not count its sign.
+pub(super) fn push_number(out: &mut String, number: i64, width: usize) {
+    let mut buffer = itoa::Buffer::new();
+    let digits = buffer.format(number.unsigned_abs());
+    if number < 0 {
+        out.push('-');
+    }
+    (digits.len()..width).for_each(|_| out.push('0'));
+    out.push_str(digits);
+}
+
+/// Removes a word in any letter case from the front of a text, if it is there.
+pub(super) fn take(rest: &mut &str, word: &str) -> Option<()> {
+    *rest = rest.split_at_checked(word.len()).filter(|(front, _)| front.eq_ignore_ascii_case(word))?.1;
+    Some(())
+}
+
+pub(super) fn leading_digits(text: &str) -> usize {
+    text.bytes().take_while(u8::is_ascii_digit).count()
+}
+
+/// How an offset from Greenwich is written.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OffsetForm {
+    separator: &'static str,
+    /// Of hours, minutes and seconds, so many are always there, and so many if they are not 0.
+    least: usize,
+    most: usize,
+    hour_digits: usize,
+}
+
+impl OffsetForm {
+    /// `+01:00` or `+01:00:30`, as in the id of a zone.
+    pub(super) const ID: OffsetForm = OffsetForm::new(":", 2, 3);
+
+    pub(super) const fn new(separator: &'static str, least: usize, most: usize) -> OffsetForm {
+        OffsetForm { separator, least, most, hour_digits: 2 }
+    }
+
+    /// Returns the form in which the hours need no leading zero.
+    pub(super) const fn unpadded(self) -> OffsetForm {
+        OffsetForm { hour_digits: 1, ..self }
+    }
+
+    /// Returns whether an offset counts as none, which one of mere seconds does unless they are
+    /// shown.
+    pub(super) fn is_zero(self, seconds: i64) -> bool {
+        seconds == 0 || self.most < 3 && seconds.abs() < 60
+    }
+
+    pub(super) fn print(self, seconds: i64, out: &mut String) {
+        let parts = [seconds.abs() / 3600, seconds.abs() / 60 % 60, seconds.abs() % 60];
+        let count = parts[..self.most].iter().rposition(|part| *part != 0).map_or(0, |last| last + 1).max(self.least);
+        out.push(if seconds < 0 { '-' } else { '+' });
+        push_number(out, parts[0], self.hour_digits);
+        for part in &parts[1..count] {
+            out.push_str(self.separator);
+            push_number(out, *part, 2);
+        }
+    }
+
+    /// Reads an offset of less than a day, and returns its seconds. Reads nothing if it fails.
+    pub(super) fn read(self, text: &mut &str) -> Option<i64> {
+        let mut rest = text.strip_prefix(['+', '-'])?;
+        let mut seconds = 0;
+        for (index, (unit, limit)) in [(3600, 24), (60, 60), (1, 60)].into_iter().enumerate().take(self.most) {
+            let digits = if index == 0 { rest } else { rest.strip_prefix(self.separator).unwrap_or("") };
+            let width = leading_digits(digits).min(2);
+            match digits[..width].parse::<i64>() {
+                Ok(number) if number < limit && width >= if index == 0 { self.hour_digits } else { 2 } => seconds += number * unit,
+                _ if index < self.least => return None,
+                _ => break,
+            }
+            rest = &digits[width..];
+        }
+        let seconds = if text.starts_with('-') { -seconds } else { seconds };
+        *text = rest;
+        Some(seconds)
+    }
+}
