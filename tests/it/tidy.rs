@@ -307,6 +307,7 @@ const CIRCLES: &[(&str, &[&str], &str)] = &[
     ),
     ("log", &["raft/election", "raft/engine", "raft/fetching"], "the methods of one engine are in files by their subject"),
     ("data", &["schema", "value"], "a schema has a default value, and a struct has a schema"),
+    ("java", &["json/members", "json/tree"], "an object has values, and a value may be an object"),
     ("node", &["broker/dispatch", "broker/handlers/envelope"], "an Envelope carries a request of another API"),
     ("coordinator", &["group"], "one state machine: each kind of group can become another"),
     ("record-tools", &["console_consumer"], "formatters name each other's errors"),

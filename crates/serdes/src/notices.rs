@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex};
 use crate::cache::lock;
 use crate::error::excerpt;
 
+/// A service passes it on as it is, so users can set a level for this name.
+const LOGGER: &str = "ottla::serdes";
 /// Further notices are dropped, because a topic may have any number of schemas.
 const MOST: usize = 20;
 /// A service meets more schemas in its life than a tool does, and its log has room for them.
@@ -66,7 +68,7 @@ impl Notices {
             notice.text = format!("there are more than {most} notices about schemas and records; the others are not shown");
         }
         if self.0.is_logged {
-            tracing::warn!(target: "ottla::serdes", "{}", notice.text);
+            tracing::warn!(target: LOGGER, "{}", notice.text);
         } else {
             new.push(notice);
             self.0.has_new.store(true, Ordering::Relaxed);

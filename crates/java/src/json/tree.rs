@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::fmt::{self, Display};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Index;
 
@@ -10,7 +9,6 @@ use ottla_wire::internal::java::number::double;
 use serde_json::Value;
 
 use super::members::Members;
-use super::write;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Json<'a> {
@@ -153,14 +151,5 @@ impl<'a> Index<&str> for Json<'a> {
     fn index(&self, name: &str) -> &Json<'a> {
         static NULL: Json<'static> = Json::Null;
         self.get(name).unwrap_or(&NULL)
-    }
-}
-
-/// Prints on one line without blanks, as Jackson's `JsonNode.toString` does.
-impl Display for Json<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut out = Vec::new();
-        write::value(&mut out, self);
-        f.write_str(str::from_utf8(&out).expect("the writer cuts texts only between characters"))
     }
 }

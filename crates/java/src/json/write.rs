@@ -1,6 +1,6 @@
 //! Writes JSON with the escapes and numbers of Jackson.
 
-use std::fmt::{self, Debug, UpperExp};
+use std::fmt::{self, Debug, Display, UpperExp};
 use std::io::Write;
 use std::str::FromStr;
 
@@ -156,6 +156,15 @@ pub fn value(out: &mut Vec<u8>, json: &Json<'_>) {
             }
             close(out, b'}');
         }
+    }
+}
+
+/// Prints on one line without blanks, as Jackson's `JsonNode.toString` does.
+impl Display for Json<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = Vec::new();
+        value(&mut out, self);
+        f.write_str(str::from_utf8(&out).expect("the writer cuts texts only between characters"))
     }
 }
 

@@ -84,7 +84,7 @@ impl Resolver {
         reader.root == writer.root && self.read_units == self.written_units && reader.nodes.iter().zip(&writer.nodes).all(is_alike)
     }
 
-    /// Checks that a reader's type, which is no union, gives a writer's values their meaning.
+    /// Checks that a reader's type, which is not a union, gives a writer's values their meaning.
     fn check(&self, written: Id, read: Id) -> Result<(), Fault> {
         let (theirs, ours) = (&self.writer[written], &self.reader[read]);
         Err(Fault::new(match (self.written_units[written], self.read_units[read]) {

@@ -5,55 +5,15 @@ use ottla_schema::avro::binary::{Input, end_block, write_bytes, write_long};
 use ottla_schema::limits;
 
 use super::ANYTHING_FIELDS;
-use super::types::{self, Node, Shape};
-use crate::registry::model::{
-    Plan, Registered, aligned, deeper, from_bytes, from_integer, map_of, misfit, to_bytes, to_integer, to_real, union_member,
-};
+use super::node::{Node, Shape};
+use crate::registry::model::{aligned, deeper, from_bytes, from_integer, map_of, misfit, to_bytes, to_integer, to_real, union_member};
 use crate::registry::options::Options;
-use crate::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
-
-pub(super) fn plan(schema: &Registered<'_>, options: Options) -> Result<Box<dyn Plan>> {
-    let types = types::of(schema.parsed)?;
-    Ok(Box::new(AvroPlan { root: types::read(types, options)?, is_bare: types.is_bare(), options }))
-}
-
-struct AvroPlan {
-    root: Option<Node>,
-    is_bare: bool,
-    options: Options,
-}
-
-impl Plan for AvroPlan {
-    fn schema(&self) -> Option<&SchemaRef> {
-        self.root.as_ref().map(|root| &root.schema)
-    }
-
-    fn read(&self, bytes: Bytes) -> Result<Data> {
-        let mut reader = Reader::new(&bytes);
-        let data = match &self.root {
-            Some(root) if self.is_bare => return Ok(Data::new(root.schema.clone(), from_bytes(bytes, &root.schema)?)),
-            Some(root) => Data::new(root.schema.clone(), reader.value(root)?),
-            None => Data::schemaless(reader.anything(0)?),
-        };
-        if self.options.refuses_leftovers {
-            reader.input.finish().map_err(bad)?;
-        }
-        Ok(data)
-    }
-
-    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
-        match &self.root {
-            Some(root) if self.is_bare => to_bytes(value, &root.schema).map(|bytes| out.extend_from_slice(&bytes)),
-            Some(root) => write(root, value, self.options, out),
-            None => write_anything(value, 0, out),
-        }
-    }
-}
+use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Type, Value};
 
 pub(super) struct Reader<'a> {
     /// Values of bytes share the memory of their record.
     record: &'a Bytes,
-    input: Input<'a>,
+    pub(super) input: Input<'a>,
 }
 
 fn bad(fault: Fault) -> ConnectError {
@@ -122,7 +82,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn anything(&mut self, depth: usize) -> Result<Value> {
+    pub(super) fn anything(&mut self, depth: usize) -> Result<Value> {
         let (depth, mut found) = (deeper(depth)?, Value::Null);
         for field in ANYTHING_FIELDS {
             if self.input.branch(2).map_err(bad)? == 0 {

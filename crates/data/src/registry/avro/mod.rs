@@ -4,6 +4,8 @@
 //! Source: `AvroData`, for the names and properties that others expect in a schema.
 
 mod binary;
+mod node;
+mod plan;
 pub(crate) mod standalone;
 mod text;
 mod types;
@@ -12,7 +14,7 @@ use ottla_schema::SchemaType;
 
 use super::model::Format;
 
-pub(super) static FORMAT: Format = Format { schema_type: SchemaType::Avro, text: text::text, plan: binary::plan };
+pub(super) static FORMAT: Format = Format { schema_type: SchemaType::Avro, text: text::text, plan: plan::plan };
 
 const NAMESPACE: &str = "io.confluent.connect.avro";
 const ANYTHING: &str = "io.confluent.connect.avro.Anything";

@@ -2,8 +2,8 @@
 
 use ottla_schema::{SchemaType, Strictness};
 
-use super::types::{self, Node};
-use super::{binary, text};
+use super::node::Node;
+use super::{binary, text, types};
 use crate::registry::options::Options;
 use crate::{ConnectError, Result, Schema, Value};
 

@@ -7,38 +7,13 @@ use ottla_schema::avro::types::{Id, Kind, Node as AvroType, Record, Types};
 use ottla_schema::avro::{Json, types_of, write_default};
 
 use super::binary::Reader;
+use super::node::{Node, Shape};
 use super::{
     ANYTHING, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC, UNION,
 };
 use crate::registry::model::{Budget, deeper};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
-
-#[derive(Clone)]
-pub(super) struct Node {
-    pub(super) schema: SchemaRef,
-    pub(super) shape: Shape,
-}
-
-#[derive(Clone)]
-pub(super) enum Shape {
-    /// Connect's type tells which one.
-    Primitive,
-    /// A time in microseconds or nanoseconds, which is a plain integer in Connect.
-    FineTime,
-    Fixed(usize),
-    Enum(Vec<String>),
-    Array(Box<Node>),
-    Map(Box<Node>),
-    /// A map as an array of keys and values.
-    Entries(Box<[Node; 2]>),
-    /// Each field has the default for a value that lacks it.
-    Record(IndexMap<String, (Node, Option<Value>)>),
-    /// A union of one type, and perhaps null. Connect has that type's value.
-    Nullable(Vec<Option<Node>>),
-    /// A union of several types. Connect has a struct with a field for each.
-    Union(Vec<Option<Node>>),
-}
 
 pub(super) fn of(schema: &dyn ottla_schema::Schema) -> Result<&Types> {
     types_of(schema).map(|types| &**types).ok_or_else(|| ConnectError::data("it is not an Avro schema"))

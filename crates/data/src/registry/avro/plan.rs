@@ -1,0 +1,46 @@
+//! The reader and writer of one schema's records.
+
+use super::binary::{Reader, write, write_anything};
+use super::node::Node;
+use super::types;
+use crate::registry::model::{Plan, Registered, from_bytes, to_bytes};
+use crate::registry::options::Options;
+use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
+
+pub(super) fn plan(schema: &Registered<'_>, options: Options) -> Result<Box<dyn Plan>> {
+    let types = types::of(schema.parsed)?;
+    Ok(Box::new(AvroPlan { root: types::read(types, options)?, is_bare: types.is_bare(), options }))
+}
+
+struct AvroPlan {
+    root: Option<Node>,
+    is_bare: bool,
+    options: Options,
+}
+
+impl Plan for AvroPlan {
+    fn schema(&self) -> Option<&SchemaRef> {
+        self.root.as_ref().map(|root| &root.schema)
+    }
+
+    fn read(&self, bytes: Bytes) -> Result<Data> {
+        let mut reader = Reader::new(&bytes);
+        let data = match &self.root {
+            Some(root) if self.is_bare => return Ok(Data::new(root.schema.clone(), from_bytes(bytes, &root.schema)?)),
+            Some(root) => Data::new(root.schema.clone(), reader.value(root)?),
+            None => Data::schemaless(reader.anything(0)?),
+        };
+        if self.options.refuses_leftovers {
+            reader.input.finish().map_err(ConnectError::data)?;
+        }
+        Ok(data)
+    }
+
+    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+        match &self.root {
+            Some(root) if self.is_bare => to_bytes(value, &root.schema).map(|bytes| out.extend_from_slice(&bytes)),
+            Some(root) => write(root, value, self.options, out),
+            None => write_anything(value, 0, out),
+        }
+    }
+}
