@@ -134,7 +134,12 @@ impl SchemaRegistry for HttpRegistry {
 
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
         let (registry, subject, schema) = (self.registry.clone(), subject.to_owned(), schema.clone());
-        self.call(Box::pin(async move { Ok(registry.register(&subject, &schema, false).await?.id.unwrap_or_default()) })).map_err(refusal)
+        let request = async move {
+            // The new version would inherit the subject's rules, but not the tags that they look for.
+            Permit::ask(&registry, Some(&subject), DISABLE_RULES).await?;
+            Ok(registry.register(&subject, &schema, false).await?.id.unwrap_or_default())
+        };
+        self.call(Box::pin(request)).map_err(refusal)
     }
 
     fn check_rules(&self, subject: &str, id: i32) -> Result<(), RegistryError> {

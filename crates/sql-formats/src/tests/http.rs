@@ -42,8 +42,9 @@ fn a_rule_of_writers_stops_a_query_and_skips_no_row() {
     let plain = (200, r#"{"id": 1, "version": 1, "schema": "\"int\""}"#);
     let ruled = (200, r#"{"id": 1, "version": 1, "schema": "\"int\"", "ruleSet": {"domainRules": [{"name": "hide"}]}}"#);
     let (config, overriding) = ((200, "{}"), (200, r#"{"overrideRuleSet": {"domainRules": [{"name": "hide"}]}}"#));
-    // The requests are for the registration, the config, the latest version and the id.
-    for answers in [&[plain, overriding, plain][..], &[plain, config, ruled], &[plain, config, plain, ruled]] {
+    // The requests are for the config and the latest version, so a subject with a rule gets no new
+    // version. After the registration they come again, and then one for the id.
+    for answers in [&[overriding, plain][..], &[config, ruled], &[config, plain, plain, config, plain, ruled]] {
         let registry = std::sync::Arc::new(answering(answers));
         let serde = Serde::new(&FormatSpec::new(Format::Avro), Part::Value, &super::columns("A INT"), Some(registry)).unwrap();
         let refusal = serde.to_bytes("t", &[1.into()]).unwrap_err();
