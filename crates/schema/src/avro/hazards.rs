@@ -102,20 +102,21 @@ impl Search<'_> {
             }
         }
         self.report.spend(theirs.fields.len())?;
-        let mut lost: HashMap<_, BTreeMap<_, _>> = HashMap::new();
-        for (position, (name, field)) in theirs.fields.iter().enumerate().filter(|(position, _)| !read.contains(position)) {
-            lost.entry(branch_names(self.writer, field.id, self.report)?).or_default().insert(position, name);
-        }
         // A new field with the type of one that is gone is most likely that field, above all if it
-        // takes its place.
+        // takes its place. Elsewhere the type is the only sign, so its details must agree too.
         for may_have_moved in [false, true] {
+            let mut lost: HashMap<_, BTreeMap<_, _>> = HashMap::new();
+            for (position, (name, field)) in theirs.fields.iter().enumerate().filter(|(position, _)| !read.contains(position)) {
+                lost.entry(type_names(self.writer, field.id, may_have_moved, self.report)?).or_default().insert(position, name);
+            }
             for (position, id, place) in std::mem::take(&mut unwritten) {
-                let alike = lost.get_mut(&branch_names(self.reader, id, self.report)?);
-                let found = alike.and_then(|alike| if may_have_moved { Some(alike.pop_first()?.1) } else { alike.remove(&position) });
-                let Some(name) = found else {
+                let alike = lost.get_mut(&type_names(self.reader, id, may_have_moved, self.report)?);
+                let found = alike.and_then(|alike| if may_have_moved { alike.pop_first() } else { alike.remove_entry(&position) });
+                let Some((source, name)) = found else {
                     unwritten.push((position, id, place));
                     continue;
                 };
+                read.insert(source);
                 let how = if may_have_moved { "of the same type" } else { "in its place" };
                 let reason = format!("the writer has {name} {how}, and the reader has no alias for that, so it takes the default");
                 self.report.add("FIELD_RENAMED", &place, reason);
@@ -137,14 +138,24 @@ impl Search<'_> {
     }
 }
 
-/// Returns the names of the types that a field can hold besides null.
-fn branch_names<'a>(types: &'a Types, id: Id, report: &mut Report) -> Result<Vec<&'a str>, SchemaError> {
-    let branches = match &types[id].kind {
-        Kind::Union(branches) => branches.as_slice(),
-        _ => std::slice::from_ref(&id),
-    };
-    report.spend(branches.len())?;
-    Ok(branches.iter().map(|&id| types[id].simple_name()).filter(|name| *name != "null").collect())
+/// Returns the names of the types that a field can hold besides null. The details are their logical
+/// types, and the types in arrays and maps.
+fn type_names<'a>(types: &'a Types, id: Id, with_details: bool, report: &mut Report) -> Result<Vec<&'a str>, SchemaError> {
+    let (mut names, mut left) = (Vec::new(), vec![id]);
+    while let Some(id) = left.pop() {
+        report.spend(1)?;
+        let node = &types[id];
+        match &node.kind {
+            Kind::Null => {}
+            Kind::Union(branches) => left.extend(branches),
+            Kind::Array(inner) | Kind::Map(inner) if with_details => {
+                names.push(node.simple_name());
+                left.push(*inner);
+            }
+            _ => names.push(meaning(node).filter(|_| with_details).unwrap_or(node.simple_name())),
+        }
+    }
+    Ok(names)
 }
 
 fn lossy_promotion(read: &Kind, written: &Kind) -> Option<String> {

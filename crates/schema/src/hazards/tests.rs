@@ -95,6 +95,22 @@ fn an_avro_field_that_is_renamed_and_moved_is_found() {
 }
 
 #[test]
+fn an_avro_field_of_another_meaning_is_not_taken_for_one_that_has_moved() {
+    let array = |of: &str| json!({"type": "array", "items": of});
+    let millis = json!({"type": "long", "logicalType": "timestamp-millis"});
+    for (gone, added, expected) in [
+        (millis.clone(), json!("long"), ""),
+        (millis.clone(), millis, "FIELD_RENAMED R.added"),
+        (array("string"), array("int"), ""),
+        (array("string"), array("string"), "FIELD_RENAMED R.added"),
+    ] {
+        let old = record(json!([{"name": "gone", "type": gone}, {"name": "id", "type": "int"}]));
+        let new = record(json!([{"name": "id", "type": "int"}, {"name": "added", "type": ["null", added], "default": null}]));
+        assert_eq!(found(&*old, &*new), expected, "{}", new.canonical());
+    }
+}
+
+#[test]
 fn an_older_reader_may_meet_newer_symbols() {
     let suits =
         |symbols: &[&str]| record(json!([{"name": "a", "type": {"type": "enum", "name": "E", "symbols": symbols, "default": "A"}}]));
@@ -186,6 +202,7 @@ fn a_number_that_a_compiler_would_refuse_is_found_without_an_earlier_version() {
 fn a_stricter_json_schema_is_found_where_the_registry_does_not_look() {
     let nullable = |of: &str| json!({"oneOf": [{"type": "null"}, {"type": of}]});
     let closed = |names: Value| json!({"properties": names, "additionalProperties": false});
+    let titled = |values: &[u8]| json!({"oneOf": values.iter().map(|value| json!({"const": value, "title": "t"})).collect::<Vec<_>>()});
     let changes = [
         (json!({"type": "string"}), json!({"type": "integer"}), "TYPE_CHANGED a"),
         (json!({"type": "integer"}), json!({"type": ["number", "null"]}), ""),
@@ -198,6 +215,12 @@ fn a_stricter_json_schema_is_found_where_the_registry_does_not_look() {
         (nullable("integer"), json!({"type": ["number", "null"]}), ""),
         (json!({"required": ["x"]}), json!({"required": ["x", "y"]}), "REQUIRED_ADDED a.y"),
         (json!({"enum": [1, 2]}), json!({"const": 1}), "ENUM_NARROWED a"),
+        (titled(&[1, 2, 3]), titled(&[1, 2]), "ENUM_NARROWED a"),
+        (json!({"enum": [1, 2, 3]}), titled(&[1, 2]), "ENUM_NARROWED a"),
+        (titled(&[1, 2, 3]), json!({"enum": [1, 2]}), "ENUM_NARROWED a"),
+        (titled(&[1, 2]), titled(&[3, 2, 1]), ""),
+        (json!({"enum": [1, 2]}), titled(&[1, 2]), ""),
+        (titled(&[1, 2]), json!({"enum": [1, 2]}), ""),
         (json!({"maxLength": 5}), json!({"maxLength": 3}), "CONSTRAINT_CHANGED a"),
         (json!({"maxLength": 3, "minLength": 2}), json!({"maxLength": 5}), ""),
         (json!({}), json!({"minLength": 0, "minItems": 0, "minProperties": 0, "pattern": ".*"}), ""),

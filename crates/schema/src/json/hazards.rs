@@ -138,6 +138,7 @@ impl<'a> Search<'a, '_> {
         }
         let has = |keywords: [&str; 2]| keywords.iter().any(|keyword| values(&written, keyword).next().is_some());
         let (has_alternatives, has_constants) = (has(["anyOf", "oneOf"]), has(["enum", "const"]));
+        let lists_all = !has_alternatives || constant_lists(&written).next().is_some();
         let written_types = self.types(&read, &written, place)?;
         for schema in read {
             if matches!(schema, Json::Bool(false)) {
@@ -152,11 +153,14 @@ impl<'a> Search<'a, '_> {
                 if constrained.is_some_and(|of| !can_be(&written, of)) {
                     continue;
                 }
+                if let Some(allowed) = constants(keyword, value).filter(|_| lists_all) {
+                    self.constants(&allowed, &written, place)?;
+                    continue;
+                }
                 // What the writer does not say here may follow from its alternatives or its constants.
                 self.descend(schema, (keyword, value), &written, !has_alternatives && !has_constants, place)?;
                 let is_stated = values(&written, keyword).next().is_some();
                 match &**keyword {
-                    "enum" | "const" if has_constants || !has_alternatives => self.constants(keyword, value, &written, place)?,
                     _ if has_constants || (has_alternatives && !is_stated) => {}
                     "not" => self.negation(value, &written, written_types, place)?,
                     "required" => self.required(schema, &written, place)?,
@@ -316,10 +320,9 @@ impl<'a> Search<'a, '_> {
         Ok(theirs)
     }
 
-    fn constants(&mut self, keyword: &str, ours: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
-        let ours = if keyword == "enum" { items(Some(ours)) } else { std::slice::from_ref(ours) };
+    fn constants(&mut self, ours: &[&Json], written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
         let allowed: HashSet<u64> = ours.iter().map(|value| value.fingerprint(&mut self.fingerprints)).collect();
-        for theirs in values(written, "enum").map(|list| items(Some(list))).chain(values(written, "const").map(std::slice::from_ref)) {
+        for theirs in constant_lists(written) {
             self.report.spend((ours.len() + theirs.len()) / 4)?;
             if theirs.iter().all(|value| allowed.contains(&value.fingerprint(&mut self.fingerprints))) {
                 return Ok(());
@@ -381,6 +384,24 @@ impl<'a> Search<'a, '_> {
         };
         self.add(kind, place, format!("{keyword} is {} for the reader and {theirs} for the writer", shown(ours)));
     }
+}
+
+/// Returns the values that a keyword allows, if it lists them all. An enum whose values have titles
+/// is written as alternatives.
+fn constants<'a>(keyword: &str, value: &'a Json) -> Option<Vec<&'a Json>> {
+    let of_alternative = |alternative: &'a Json| ["const", "enum"].into_iter().find_map(|name| constants(name, alternative.get(name)?));
+    match keyword {
+        "const" => Some(vec![value]),
+        "enum" => Some(items(Some(value)).iter().collect()),
+        "anyOf" | "oneOf" => items(Some(value)).iter().map(of_alternative).collect::<Option<Vec<_>>>().map(|lists| lists.concat()),
+        _ => None,
+    }
+}
+
+/// Returns each list of all the values that one of the subschemas allows.
+fn constant_lists<'a>(schemas: &[&'a Json]) -> impl Iterator<Item = Vec<&'a Json>> {
+    let keywords = ["enum", "const", "anyOf", "oneOf"].into_iter();
+    keywords.flat_map(move |keyword| values(schemas, keyword).filter_map(move |value| constants(keyword, value)))
 }
 
 /// Returns whether every value that meets the writer's value of a keyword meets the reader's.
