@@ -135,9 +135,16 @@ impl SchemaRegistry for HttpRegistry {
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
         let (registry, subject, schema) = (self.registry.clone(), subject.to_owned(), schema.clone());
         let request = async move {
-            // The new version would inherit the subject's rules, but not the tags that they look for.
-            Permit::ask(&registry, Some(&subject), DISABLE_RULES).await?;
-            Ok(registry.register(&subject, &schema, false).await?.id.unwrap_or_default())
+            // A new version would inherit the subject's rules, but not the tags that they look for.
+            // One that exists does no harm, and a stream may only want to read with it.
+            let registered = match Permit::ask(&registry, Some(&subject), DISABLE_RULES).await {
+                Ok(_) => registry.register(&subject, &schema, false).await?,
+                Err(refusal) => {
+                    let found = registry.look_up(&subject, &schema, false).await;
+                    found.map_err(|error| if error.is_not_found() { refusal } else { error })?
+                }
+            };
+            Ok(registered.id.unwrap_or_default())
         };
         self.call(Box::pin(request)).map_err(refusal)
     }

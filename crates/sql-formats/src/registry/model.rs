@@ -44,8 +44,8 @@ pub trait SchemaRegistry: Send + Sync {
         false
     }
 
-    /// Adds the schema to the subject unless it is there, and returns its id. It refuses a subject
-    /// with a rule that runs on a write.
+    /// Adds the schema to the subject unless it is there, and returns its id. It adds none to a
+    /// subject with a rule that runs on a write.
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError>;
 
     /// Refuses to write with a schema if it, or the subject, has a rule that runs on a write. A

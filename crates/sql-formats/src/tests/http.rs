@@ -42,14 +42,22 @@ fn a_rule_of_writers_stops_a_query_and_skips_no_row() {
     let plain = (200, r#"{"id": 1, "version": 1, "schema": "\"int\""}"#);
     let ruled = (200, r#"{"id": 1, "version": 1, "schema": "\"int\"", "ruleSet": {"domainRules": [{"name": "hide"}]}}"#);
     let (config, overriding) = ((200, "{}"), (200, r#"{"overrideRuleSet": {"domainRules": [{"name": "hide"}]}}"#));
-    // The requests are for the config and the latest version, so a subject with a rule gets no new
-    // version. After the registration they come again, and then one for the id.
-    for answers in [&[overriding, plain][..], &[config, ruled], &[config, plain, plain, config, plain, ruled]] {
+    let unknown = (404, r#"{"error_code": 40403, "message": "Schema not found"}"#);
+    // The requests are for the config and the latest version, so a subject with a rule gets a look-up
+    // and no new version. After a registration they come again, and then one for the id.
+    for answers in [&[overriding, plain, unknown][..], &[config, ruled, unknown], &[config, plain, plain, config, plain, ruled]] {
         let registry = std::sync::Arc::new(answering(answers));
         let serde = Serde::new(&FormatSpec::new(Format::Avro), Part::Value, &super::columns("A INT"), Some(registry)).unwrap();
         let refusal = serde.to_bytes("t", &[1.into()]).unwrap_err();
         assert!(refusal.fault == Fault::Setup && refusal.message.contains("the rule 'hide'"), "{refusal:?}");
     }
+}
+
+#[test]
+fn a_stream_may_name_a_version_that_has_a_rule_of_writers() {
+    let ruled = (200, r#"{"id": 7, "version": 1, "schema": "\"int\"", "ruleSet": {"domainRules": [{"name": "hide"}]}}"#);
+    let schema = SchemaText { schema_type: SchemaType::Avro, text: r#""int""#.into(), references: Vec::new() };
+    assert_eq!(answering(&[(200, "{}"), ruled, ruled]).register("t-value", &schema), Ok(7));
 }
 
 #[test]
