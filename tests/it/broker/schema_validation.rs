@@ -259,6 +259,21 @@ fn while_the_registry_is_away_known_ids_pass_and_the_others_keep_their_order() {
 }
 
 #[test]
+fn a_deferred_batch_keeps_its_place_when_validation_is_turned_off() {
+    let mut cluster = Cluster::start(&[]);
+    cluster.client.create_topic_with("t", 1, &[VALUES]);
+    let value = [framed(cluster.registry.register("t-value", "AVRO", ORDER), b"")];
+    let [first, second] = [0, 1].map(|sequence| build(BatchBuilder::new(Compression::None).producer(7_000, 0, sequence), &value));
+    cluster.registry.signal(Signal::STOP);
+    assert_eq!(code(&cluster.client.produce("t", 0, first.clone(), -1)), ErrorCode::NotEnoughReplicas);
+
+    assert_eq!(alter(&mut cluster.client, (TOPIC, "t"), VALUES.0, DELETE, None).0, ErrorCode::None);
+    assert_eq!(code(&cluster.client.produce("t", 0, second.clone(), -1)), ErrorCode::NotEnoughReplicas);
+    assert_eq!([first, second].map(|records| cluster.client.produce("t", 0, records, -1).base_offset), [0, 1]);
+    cluster.registry.signal(Signal::CONT);
+}
+
+#[test]
 fn a_request_does_not_overtake_one_that_waits_for_the_registry() {
     let mut cluster = Cluster::start(&[]);
     cluster.client.create_topic_with("t", 1, &[VALUES]);

@@ -295,7 +295,7 @@ fn changes_anything(resource: &ConfigResource, current: Option<&String>, new: Op
     resource.type_ == ConfigResourceType::Broker || current != new
 }
 
-fn config_record(resource: &ConfigResource, name: &str, value: Option<String>) -> VersionedRecord {
+pub(super) fn config_record(resource: &ConfigResource, name: &str, value: Option<String>) -> VersionedRecord {
     let record = ConfigRecord {
         resource_type: resource.type_.code(),
         resource_name: resource.name.clone(),

@@ -55,6 +55,10 @@ impl Deferred {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.places().is_empty()
+    }
+
     fn places(&self) -> MutexGuard<'_, HashMap<(i32, i64), Place>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

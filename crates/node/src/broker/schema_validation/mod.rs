@@ -53,21 +53,34 @@ impl SchemaValidation {
         let rules = configs.map_or(Ok(Rules::default()), |configs| Rules::of(configs));
         let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
         if rules.as_ref().is_ok_and(Rules::is_empty) {
-            if topics.remove(topic).is_some() && image.topics.topic(topic).is_some() {
-                info!("the topic {topic} no longer validates schemas");
+            // It stays until it is idle, or a batch could overtake one that is deferred.
+            if let Some(known) = topics.remove(topic).filter(|_| image.topics.topic(topic).is_some()) {
+                if !known.is_off() {
+                    info!("the topic {topic} no longer validates schemas");
+                }
+                topics.insert(topic.to_owned(), Arc::new(ValidatedTopic::new(rules, Some(&known))));
             }
         } else if topics.get(topic).is_none_or(|known| known.rules != rules) {
             if let Err(problem) = &rules {
                 error!("the topic {topic} takes no records until its configs are corrected: {problem}");
             }
-            topics.insert(topic.to_owned(), Arc::new(ValidatedTopic::new(rules)));
+            let validated = ValidatedTopic::new(rules, topics.get(topic).map(Arc::as_ref));
+            topics.insert(topic.to_owned(), Arc::new(validated));
         }
         self.is_used.store(!topics.is_empty(), Ordering::Release);
     }
 
+    fn forget_idle_topics(&self) {
+        if self.topics().values().any(|topic| topic.is_off()) {
+            let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+            topics.retain(|_, topic| !(topic.is_off() && topic.is_idle()));
+            self.is_used.store(!topics.is_empty(), Ordering::Release);
+        }
+    }
+
     /// Names the nodes among `is_news` that have registered without a registry.
     fn warn_of_unable_nodes(&self, image: &MetadataImage, is_news: impl Fn(i32) -> bool) {
-        let Some(topic) = self.topics().keys().next().cloned() else { return };
+        let Some(topic) = self.topics().iter().find(|(_, topic)| !topic.is_off()).map(|(name, _)| name.clone()) else { return };
         for id in unable_brokers(image).filter(|&id| is_news(id)) {
             error!(
                 "broker {id} cannot validate schemas for topics such as {topic}, so it refuses their records, or appends them unchecked \
@@ -82,7 +95,8 @@ impl SchemaValidation {
 
     /// Adds nothing unless a topic validates schemas.
     pub(crate) fn metrics(&self, out: &mut Exposition, image: &MetadataImage) {
-        let topics = self.topics().clone();
+        let mut topics = self.topics().clone();
+        topics.retain(|_, topic| !topic.is_off());
         if topics.is_empty() {
             return;
         }
@@ -113,11 +127,12 @@ impl Publisher for SchemaValidation {
     }
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        let was_used = self.is_used.load(Ordering::Acquire);
+        let was_used = self.topics().values().any(|topic| !topic.is_off());
         let configured = delta.changed_configs().iter().filter(|resource| resource.type_ == ConfigResourceType::Topic);
         for topic in configured.map(|resource| &resource.name).chain(delta.deleted_topics().map(|topic| &topic.name)) {
             self.update(image, topic);
         }
+        self.forget_idle_topics();
         if !was_used {
             self.warn_of_unable_nodes(image, |_| true);
         } else if !(delta.changed_brokers().is_empty() && delta.changed_controllers().is_empty()) {

@@ -3,8 +3,8 @@
 //! Invariant: the request waits here, so the next one of its connection has not begun.
 //! Invariant: a batch that the log inflates in one piece is inflated once for both.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_log::internal::validation::{MAX_RECORD_ERRORS, decompression_limits, invalid_records};
@@ -58,25 +58,35 @@ pub(crate) struct Produced<'a> {
     pub(crate) batch: &'a BatchView<'a>,
 }
 
-/// A topic that validates schemas.
+/// A topic that validates schemas, or that did so and still has to keep an order.
 pub(crate) struct ValidatedTopic {
     /// An error if another program has stored configs that this one cannot obey.
     pub(super) rules: Result<Rules, String>,
     validator: OnceLock<Box<dyn TopicValidator>>,
-    deferred: Deferred,
+    /// It outlasts a change of the rules.
+    deferred: Arc<Deferred>,
     pub(super) invalid_records: AtomicU64,
     pub(super) deferred_batches: AtomicU64,
 }
 
 impl ValidatedTopic {
-    pub(super) fn new(rules: Result<Rules, String>) -> ValidatedTopic {
+    pub(super) fn new(rules: Result<Rules, String>, previous: Option<&ValidatedTopic>) -> ValidatedTopic {
         ValidatedTopic {
             rules,
             validator: OnceLock::new(),
-            deferred: Deferred::default(),
+            deferred: previous.map(|previous| Arc::clone(&previous.deferred)).unwrap_or_default(),
             invalid_records: AtomicU64::new(0),
             deferred_batches: AtomicU64::new(0),
         }
+    }
+
+    pub(super) fn is_off(&self) -> bool {
+        self.rules.as_ref().is_ok_and(Rules::is_empty)
+    }
+
+    /// Returns whether no batch is being checked, under these rules or earlier ones, and none is deferred.
+    pub(super) fn is_idle(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) == 1 && Arc::strong_count(&self.deferred) == 1 && self.deferred.is_empty()
     }
 
     /// Returns what the check has learnt about the content of a valid batch.
@@ -102,7 +112,7 @@ impl ValidatedTopic {
         }
         let limits = decompression_limits(&config);
         let attempt = Attempt { arrived: Instant::now(), limits, max_errors: MAX_RECORD_ERRORS, is_brief: true, may_wait: true };
-        let outcome = self.judge(&produced, attempt).await;
+        let outcome = if self.is_off() { Ok(Content::Unknown) } else { self.judge(&produced, attempt).await };
         if let Some(place) = place {
             self.deferred.note(place, matches!(outcome, Err(Rejection::Batch(TRY_AGAIN, _))));
         }
