@@ -16,6 +16,8 @@ use crate::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struc
 pub(super) const MAX_DEPTH: usize = 64;
 /// The types of a schema, where a named one counts at each use.
 const MAX_TYPES: usize = 200_000;
+/// The same for Protobuf: as many as a registry lets a schema declare.
+const MAX_PROTOBUF_TYPES: usize = 500_000;
 
 pub(super) struct Format {
     pub(super) schema_type: SchemaType,
@@ -61,6 +63,10 @@ pub(super) struct Budget(usize);
 impl Budget {
     pub(super) fn of_schema() -> Budget {
         Budget(MAX_TYPES)
+    }
+
+    pub(super) fn of_protobuf_schema() -> Budget {
+        Budget(MAX_PROTOBUF_TYPES)
     }
 
     pub(super) fn of_record(bytes: usize) -> Budget {

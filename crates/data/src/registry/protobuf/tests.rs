@@ -44,6 +44,20 @@ fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
 }
 
 #[test]
+fn a_schema_may_stand_for_half_a_million_types() {
+    // A long name counts as 16, which keeps the test quick.
+    let constants: String = (0..100).map(|number| format!("C{number:0999} = {number};")).collect();
+    let plan = |uses: usize| {
+        let fields: String = (1..=uses).map(|number| format!("E f{number} = {number};")).collect();
+        let text = format!("syntax = 'proto3'; message M {{ {fields} }} enum E {{ {constants} }}");
+        let parsed = ottla_schema::parse(SchemaType::Protobuf, &text, &[], Strictness::Stored).expect("a schema");
+        crate::registry::plan(&*parsed, &[], &[0], Options::default()).map(drop).map_err(|error| error.to_string())
+    };
+    assert_eq!(plan(300), Ok(()));
+    assert!(plan(320).unwrap_err().contains("too many types"));
+}
+
+#[test]
 fn an_unsigned_value_that_changes_its_sign_is_told_once_and_comes_back() {
     let cases: [(&str, &[u8], &[u8], &str); 5] = [
         ("uint64 n = 1;", b"\x08", LARGEST, "M.n"),

@@ -70,7 +70,7 @@ pub(super) struct Mapping {
 pub(super) fn root(types: &Types, options: Options) -> Result<Node> {
     let (schema, shape) = match wrapped(&types.messages[0]) {
         Some(scalar) => (scalar_schema(scalar, None), Shape::Wrapper(scalar)),
-        None => Mapper { types, options, open: Vec::new(), budget: Budget::of_schema() }.structure(0)?,
+        None => Mapper { types, options, open: Vec::new(), budget: Budget::of_protobuf_schema() }.structure(0)?,
     };
     Ok(Node::new(schema.into(), shape, types.messages[0].name()))
 }
