@@ -56,6 +56,13 @@ fn what_is_not_done_as_in_java_is_refused() {
 }
 
 #[test]
+fn a_simple_format_reads_gmt_after_a_blank_and_by_its_long_name() {
+    for (text, hour) in [("05 GMT", 5), ("05 GMT+02:00", 3), ("05 Greenwich Mean Time", 5)] {
+        assert_eq!(simple_parse("HHz", text), Some(hour * 3_600_000), "{text}");
+    }
+}
+
+#[test]
 fn a_formatter_reads_more_than_javas() {
     assert_eq!(parse("d MMMM yyyy", "2 Jan 1970"), Ok(DAY_MS));
     assert_eq!(parse("YYYY-MM-dd", "1971-01-01"), Ok(365 * DAY_MS));

@@ -14,7 +14,7 @@ use super::text::{OffsetForm, take};
 /// with one short name the later counts.
 const READ_NAMES: [(&str, &str, &str, Option<i64>); 32] = [
     ("UTC", "Coordinated Universal Time", "UTC", Some(0)),
-    ("GMT", "Greenwich Mean Time", "GMT", None),
+    ("GMT", "Greenwich Mean Time", "GMT", Some(0)),
     ("BST", "British Summer Time", "Europe/London", None),
     ("WET", "Western European Standard Time", "Europe/Lisbon", Some(0)),
     ("WEST", "Western European Summer Time", "Europe/Lisbon", Some(1)),

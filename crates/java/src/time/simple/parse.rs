@@ -176,11 +176,13 @@ fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usi
 }
 
 /// Reads `GMT`, `GMT+1:00`, `+0100` or a name, and returns the seconds east of Greenwich.
+///
+/// Differs: after a blank that the pattern lacks, Java reads only the `GMT` of `GMT+1:00`.
 fn read_zone(rest: &mut &str) -> Option<i64> {
+    *rest = rest.trim_start_matches([' ', '\t']);
     if take(rest, "GMT").is_some() {
         return if rest.starts_with(['+', '-']) { ISO_8601[2].unpadded().read(rest) } else { Some(0) };
     }
-    *rest = rest.trim_start_matches([' ', '\t']);
     RFC_822.read(rest).or_else(|| read_named_offset(rest))
 }
 
