@@ -206,6 +206,15 @@ fn an_avro_default_may_be_of_any_branch_of_its_union() {
 }
 
 #[test]
+fn a_fixed_decimal_keeps_a_default_of_one_zero_byte() {
+    let decimal = r#"{"type":"fixed","name":"F","size":4,"logicalType":"decimal","precision":5,"scale":2}"#;
+    let text = format!(r#"{{"type":"record","name":"R","fields":[{{"name":"d","type":{decimal},"default":"\u0000"}}]}}"#);
+    let plan = plan(&avro::FORMAT, &text, Options::default()).expect("a plan");
+    let default = plan.schema().expect("a schema").fields()[0].schema.default.as_ref();
+    assert_eq!(default.map(Value::to_string).as_deref(), Some("0.00"));
+}
+
+#[test]
 fn a_name_that_avro_would_take_for_another_is_refused() {
     let named = |name: &str| Schema::structure(vec![Field::new("n", Schema::new(Type::Int32))]).with_name(name);
     let fields = [("x", "U"), ("y", "a.U"), ("z", "U")].map(|(field, name)| Field::new(field, named(name)));

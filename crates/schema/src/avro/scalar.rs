@@ -61,6 +61,11 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
         }
         (Kind::String, Json::String(text)) => Some(Scalar::String(text)),
         (Kind::Enum(enumeration), Json::String(text)) => enumeration.symbols.get_index_of(&**text).map(|index| Scalar::Long(index as i64)),
+        // A fixed decimal often has the default "\u0000". Java's reader fills it up with zeros, and
+        // Confluent's converter reads it as a number, so they agree only on a zero.
+        (Kind::Fixed(size), Json::String(text)) if notation == Notation::Default && is_short_zero(text, *size) => {
+            Some(Scalar::Decimal(BigInt::ZERO))
+        }
         (Kind::Bytes | Kind::Fixed(_), _) => match logical {
             Some(Logical::Decimal { precision, scale }) if scale <= AVRO_DIGITS => decimal(json, precision, scale).map(Scalar::Decimal),
             Some(Logical::Uuid) => logical::read_uuid(json.as_str()?).map(Scalar::Uuid),
@@ -73,6 +78,10 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
         },
         _ => None,
     }
+}
+
+fn is_short_zero(text: &str, size: usize) -> bool {
+    text.len() < size && text.bytes().all(|byte| byte == 0)
 }
 
 fn latin1<'a>(node: &Node, json: &'a Json<'_>) -> Option<&'a str> {

@@ -60,6 +60,15 @@ fn the_default_of_a_union_takes_the_first_branch_that_it_suits() {
 }
 
 #[test]
+fn a_short_default_of_a_fixed_type_is_filled_up_if_it_is_zero() {
+    let filled = |default: &str| {
+        let reader = record("R", &format!("{{'name':'v','type':{{'type':'fixed','name':'F','size':3}},'default':'{default}'}}"));
+        resolved(&record("R", ""), &reader, &[]).ok()
+    };
+    assert_eq!(["", r"\u0000", r"\u0001"].map(filled), [Some(vec![0; 3]), Some(vec![0; 3]), None]);
+}
+
+#[test]
 fn a_decimal_is_not_read_with_another_scale() {
     let [cents, mills] = [2, 3].map(|scale| format!("{{'type':'bytes','logicalType':'decimal','precision':9,'scale':{scale}}}"));
     assert_eq!(resolved(&cents, &format!("['null',{cents}]"), &[2, 7]).unwrap(), [2, 2, 7]);
