@@ -65,7 +65,7 @@ impl fmt::Display for Guid {
 /// Java sorts by UTF-16 units, which puts an emoji before U+E000.
 fn in_java_order<'a>(texts: impl Iterator<Item = &'a String>) -> Vec<&'a String> {
     let mut texts: Vec<_> = texts.collect();
-    texts.sort_by(|a, b| a.encode_utf16().cmp(b.encode_utf16()));
+    texts.sort_by(|a, b| ottla_java::string::compare_text(a, b));
     texts
 }
 

@@ -77,7 +77,7 @@ impl<'a> Members<'a> {
 
     /// Sorts by name as Java does, which compares UTF-16 units.
     pub fn sort(&mut self) {
-        self.edit(|list| list.sort_by(|(one, _), (other, _)| one.encode_utf16().cmp(other.encode_utf16())));
+        self.edit(|list| list.sort_by(|(one, _), (other, _)| crate::string::compare_text(one, other)));
     }
 }
 

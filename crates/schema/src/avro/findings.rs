@@ -3,7 +3,6 @@
 //! Findings and places are shared, not copied, and get their words only at the end. Most are never
 //! reported, because another branch of a union fits.
 
-use super::normalize::java_order;
 use super::printer::{self, Style};
 use super::text::listed;
 use super::types::{Enum, Id, Kind, Node, Types};
@@ -209,7 +208,7 @@ fn upper(node: &Node) -> String {
 
 fn missing_symbols<'a>(reader: &'a Enum, writer: &'a Enum) -> Vec<&'a str> {
     let mut symbols: Vec<&str> = writer.symbols.difference(&reader.symbols).map(String::as_str).collect();
-    symbols.sort_by(|one, other| java_order(one, other));
+    symbols.sort_by(|one, other| ottla_java::string::compare_text(one, other));
     symbols
 }
 

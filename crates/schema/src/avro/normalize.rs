@@ -1,18 +1,13 @@
 //! What `normalize=true` does to properties and defaults: it sorts keys, and converts a default to the
 //! type of its field.
 
-use std::cmp::Ordering;
+use ottla_java::string::compare_text;
 
 use super::logical::Logical;
 use super::syntax::{Json, Members};
 use super::types::{Id, Kind, Node, Properties, Types};
 
 const MISFIT: &str = "the default does not suit its type, which for a union is the first branch";
-
-/// Compares as Java compares strings.
-pub(super) fn java_order(one: &str, other: &str) -> Ordering {
-    one.encode_utf16().cmp(other.encode_utf16())
-}
 
 /// Returns the properties that come before the sorted ones.
 pub(super) fn leading_keys(node: &Node) -> &'static [&'static str] {
@@ -30,7 +25,7 @@ pub(super) fn properties(properties: &Properties, leading: &[&str]) -> Result<Pr
         result.push((key.clone(), sorted(value)?));
     }
     let rank = |key: &str| leading.iter().position(|leader| *leader == key).unwrap_or(leading.len());
-    result.sort_by(|(one, _), (other, _)| rank(one).cmp(&rank(other)).then_with(|| java_order(one, other)));
+    result.sort_by(|(one, _), (other, _)| rank(one).cmp(&rank(other)).then_with(|| compare_text(one, other)));
     Ok(result)
 }
 

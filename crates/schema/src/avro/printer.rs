@@ -141,7 +141,7 @@ impl<'a> Printer<'a> {
 
     fn aliases(&mut self, mut aliases: Vec<String>) {
         if self.style == Style::Sorted {
-            aliases.sort_by(|one, other| normalize::java_order(one, other));
+            aliases.sort_by(|one, other| ottla_java::string::compare_text(one, other));
         }
         if !aliases.is_empty() {
             self.strings("aliases", aliases.iter().map(String::as_str));
