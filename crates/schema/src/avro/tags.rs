@@ -8,7 +8,7 @@ use super::AvroSchema;
 use super::syntax::{self, Json};
 use super::types::{Field, Id, Kind, Properties};
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, Found, PROPERTY, concrete, replace};
+use crate::tags::{Edit, Entity, Found, PROPERTY, concrete, listed, replace};
 
 /// What the search has yet to visit. References can nest types too deep for the stack.
 enum Next<'a> {
@@ -44,15 +44,6 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaE
 /// Returns the tags that the properties of a record or a field have.
 pub(super) fn among(properties: &Properties) -> IndexSet<String> {
     listed(properties.iter().find(|(name, _)| name == PROPERTY).map(|(_, value)| value)).unwrap_or_default()
-}
-
-/// Returns the tags in the value of the property, or `None` if that is not a list.
-fn listed(property: Option<&Json<'_>>) -> Option<IndexSet<String>> {
-    match property {
-        None => Some(IndexSet::new()),
-        Some(Json::Array(tags)) => Some(tags.iter().map(|tag| tag.as_str().map_or_else(|| tag.to_string(), str::to_owned)).collect()),
-        Some(_) => None,
-    }
 }
 
 pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, SchemaError> {

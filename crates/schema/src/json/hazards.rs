@@ -56,7 +56,7 @@ fn collect_tags(schema: &Json, field: &str, report: &mut Report) -> Result<(), S
     }
     let Some(members) = schema.members() else { return Ok(()) };
     report.spend(1 + field.len() / 32)?;
-    report.tag(field, super::tags::listed(schema).unwrap_or_default());
+    report.tag(field, crate::tags::listed(schema.get(crate::tags::PROPERTY)).unwrap_or_default());
     for (keyword, value) in members {
         match value.members().filter(|_| SCHEMA_MAPS.contains(&&**keyword)) {
             Some(named) => {

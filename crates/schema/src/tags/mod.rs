@@ -136,6 +136,15 @@ pub(crate) fn edits<'a>(added: &'a [Tagged], removed: &'a [Tagged]) -> Vec<Edit<
     edits.into_values().collect()
 }
 
+/// Returns the tags in the value of [`PROPERTY`], or `None` if that is not a list.
+pub(crate) fn listed(property: Option<&Json<'_>>) -> Option<IndexSet<String>> {
+    match property {
+        None => Some(IndexSet::new()),
+        Some(Json::Array(tags)) => Some(tags.iter().map(|tag| tag.as_str().map_or_else(|| tag.to_string(), str::to_owned)).collect()),
+        Some(_) => None,
+    }
+}
+
 /// Gives the objects at these addresses their tags.
 pub(crate) fn replace(root: &mut Json<'_>, mut changed: HashMap<usize, IndexSet<String>>) {
     root.edit(&mut |json| {

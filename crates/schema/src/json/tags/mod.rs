@@ -16,7 +16,7 @@ use super::JsonSchema;
 use super::documents::{self, Documents};
 use super::text::Json;
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, Found, PROPERTY, concrete, replace};
+use crate::tags::{Edit, Entity, Found, PROPERTY, concrete, listed, replace};
 
 const DEFINITIONS: [&str; 2] = ["definitions", "$defs"];
 
@@ -32,7 +32,7 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Outcome {
         viewer: &Viewer::new(&documents),
         path: String::new(),
         enters: &|_, json| holders.contains(&json.address()),
-        meets: &mut |entity, path, json| found.add(entity, || path.to_owned(), listed(json).unwrap_or_default()),
+        meets: &mut |entity, path, json| found.add(entity, || path.to_owned(), listed(json.get(PROPERTY)).unwrap_or_default()),
     }
     .subschema(&root, false)
 }
@@ -45,16 +45,6 @@ fn note_holders(json: &Json, holders: &mut HashSet<usize>) -> bool {
         _ => 0,
     };
     holding > 0 && holders.insert(json.address())
-}
-
-/// Returns the tags of a subschema, or `None` if they are not a list.
-pub(super) fn listed(json: &Json) -> Option<IndexSet<String>> {
-    let text = |tag: &Json| tag.as_str().map_or_else(|| tag.to_string(), str::to_owned);
-    match json.get(PROPERTY) {
-        None => Some(IndexSet::new()),
-        Some(Json::Array(tags)) => Some(tags.iter().map(text).collect()),
-        Some(_) => None,
-    }
 }
 
 pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Outcome<String> {
@@ -90,7 +80,7 @@ fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> Outcome<Has
     for (edit, target) in edits.iter().zip(targets) {
         let target = if target.is_some() { target } else { follow_text(&viewer, documents.root, edit)? };
         let target = target.filter(|json| json.members().is_some()).ok_or_else(|| edit.unmatched("'object.lines.array.object.id'"))?;
-        let mut tags = changed.remove(&target.address()).or_else(|| listed(target)).ok_or_else(|| edit.not_a_list())?;
+        let mut tags = changed.remove(&target.address()).or_else(|| listed(target.get(PROPERTY))).ok_or_else(|| edit.not_a_list())?;
         edit.apply(&mut tags);
         changed.insert(target.address(), tags);
     }
