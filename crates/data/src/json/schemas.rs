@@ -7,7 +7,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use ottla_java::json::{Json, close, integer, is_integer, stream_string as string};
+use ottla_java::json::{Json, close, integer, is_integer, list, stream_string as string};
 
 use super::read::{Reader, long_value};
 use super::write::Style;
@@ -39,12 +39,8 @@ pub fn write(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: Sty
             write(out, values, None, style)?;
         }
         Type::Struct(fields) => {
-            out.extend_from_slice(b"\"struct\",\"fields\":[");
-            for field in fields {
-                write(out, &field.schema, Some(&field.name), style)?;
-                out.push(b',');
-            }
-            close(out, b']');
+            out.extend_from_slice(b"\"struct\",\"fields\":");
+            list(out, b"[]", fields, |out, field| write(out, &field.schema, Some(&field.name), style))?;
         }
         simple => string(out, SIMPLE.iter().find(|(_, ty)| ty == simple).map_or("", |(name, _)| name)),
     }

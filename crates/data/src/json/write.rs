@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use ottla_java::json::{base64, close, integer, stream_string as string};
+use ottla_java::json::{base64, integer, list, stream_string as string};
 use ottla_java::time::calendar::{DAY_MS, date_text};
 
 use crate::decimal;
@@ -63,13 +63,7 @@ impl Style {
         match value {
             Value::Array(items) => {
                 let of = if let Some(Type::Array(of)) = schema.map(|schema| &schema.ty) { Some(&**of) } else { None };
-                out.push(b'[');
-                for item in items {
-                    self.write(out, of, item)?;
-                    out.push(b',');
-                }
-                close(out, b']');
-                Ok(())
+                list(out, b"[]", items, |out, item| self.write(out, of, item))
             }
             Value::Map(entries) => self.write_map(out, schema, entries),
             Value::Struct(fields) => self.write_struct(out, schema, fields),
@@ -133,21 +127,21 @@ impl Style {
             Some(Type::Map(keys, values)) => (Some(&**keys), Some(&**values), matches!(keys.ty, Type::String)),
             _ => (None, None, entries.iter().all(|(key, _)| key.as_str().is_some())),
         };
-        out.push(if is_object { b'{' } else { b'[' });
-        for (key, value) in entries {
-            out.extend_from_slice(if is_object { b"" } else { b"[" });
+        if !is_object {
+            return list(out, b"[]", entries, |out, (key, value)| {
+                list(out, b"[]", [(keys, key), (values, value)], |out, (of, part)| self.write(out, of, part))
+            });
+        }
+        list(out, b"{}", entries, |out, (key, value)| {
             let start = out.len();
             self.write(out, keys, key)?;
-            if is_object && out[start] != b'"' {
+            if out[start] != b'"' {
                 out.truncate(start);
                 string(out, "null");
             }
-            out.push(if is_object { b':' } else { b',' });
-            self.write(out, values, value)?;
-            out.extend_from_slice(if is_object { b"," } else { b"]," });
-        }
-        close(out, if is_object { b'}' } else { b']' });
-        Ok(())
+            out.push(b':');
+            self.write(out, values, value)
+        })
     }
 
     fn write_struct(self, out: &mut Vec<u8>, schema: Option<&Schema>, fields: &Struct) -> Result<()> {
@@ -155,15 +149,11 @@ impl Style {
         if schema.is_some_and(|schema| !std::ptr::eq(schema, Arc::as_ptr(own)) && schema.ty != own.ty) {
             return Err(ConnectError::data("Mismatching schema."));
         }
-        out.push(b'{');
-        for (field, value) in own.fields().iter().zip(fields.values()) {
+        list(out, b"{}", own.fields().iter().zip(fields.values()), |out, (field, value)| {
             string(out, &field.name);
             out.push(b':');
-            self.write(out, Some(&field.schema), value).map_err(|error| in_field(&error, &field.name))?;
-            out.push(b',');
-        }
-        close(out, b'}');
-        Ok(())
+            self.write(out, Some(&field.schema), value).map_err(|error| in_field(&error, &field.name))
+        })
     }
 }
 

@@ -17,4 +17,6 @@ mod write;
 pub use self::members::Members;
 pub use self::parser::{Dialect, Parser, SyntaxError, read};
 pub use self::tree::{Json, is_integer};
-pub use self::write::{base64, close, formatted, indented, integer, is_verbatim, latin1, real, stream_string, string, string_with, value};
+pub use self::write::{
+    base64, close, formatted, indented, integer, is_verbatim, latin1, list, real, stream_string, string, string_with, value,
+};

@@ -168,6 +168,23 @@ impl Display for Json<'_> {
     }
 }
 
+/// Writes items between two brackets, with commas between them.
+#[inline]
+pub fn list<T, E>(
+    out: &mut Vec<u8>,
+    brackets: &[u8; 2],
+    items: impl IntoIterator<Item = T>,
+    mut write: impl FnMut(&mut Vec<u8>, T) -> Result<(), E>,
+) -> Result<(), E> {
+    out.push(brackets[0]);
+    for item in items {
+        write(out, item)?;
+        out.push(b',');
+    }
+    close(out, brackets[1]);
+    Ok(())
+}
+
 /// Ends an array or an object in which a comma follows every item.
 #[inline]
 pub fn close(out: &mut Vec<u8>, bracket: u8) {

@@ -1,6 +1,6 @@
 //! Writes values as Connect's `JsonConverter` does with numeric decimals.
 
-use ottla_java::json::{base64, close, integer, stream_string as string};
+use ottla_java::json::{base64, integer, list, stream_string as string};
 use ottla_sql_language::{Field, SqlType, Value, double_text};
 
 use crate::decimals;
@@ -8,15 +8,13 @@ use crate::error::RecordError;
 use crate::layout::misfit;
 
 pub(super) fn object(values: &[Value], fields: &[Field], out: &mut Vec<u8>) -> Result<(), RecordError> {
-    out.push(b'{');
-    for (own, field) in values.iter().zip(fields) {
-        string(out, &field.name);
-        out.push(b':');
-        value(own, &field.sql_type, out)?;
-        out.push(b',');
-    }
-    close(out, b'}');
-    Ok(())
+    list(out, b"{}", values.iter().zip(fields), |out, (own, field)| member(&field.name, own, &field.sql_type, out))
+}
+
+fn member(name: &str, own: &Value, sql_type: &SqlType, out: &mut Vec<u8>) -> Result<(), RecordError> {
+    string(out, name);
+    out.push(b':');
+    value(own, sql_type, out)
 }
 
 pub(super) fn value(own: &Value, sql_type: &SqlType, out: &mut Vec<u8>) -> Result<(), RecordError> {
@@ -30,23 +28,9 @@ pub(super) fn value(own: &Value, sql_type: &SqlType, out: &mut Vec<u8>) -> Resul
         (Value::Decimal(number), _) => out.extend_from_slice(decimals::text(number).as_bytes()),
         (Value::String(text), _) => string(out, text),
         (Value::Bytes(bytes), _) => base64(out, bytes),
-        (Value::Array(items), SqlType::Array(of_items)) => {
-            out.push(b'[');
-            for item in items.iter() {
-                value(item, of_items, out)?;
-                out.push(b',');
-            }
-            close(out, b']');
-        }
+        (Value::Array(items), SqlType::Array(of_items)) => list(out, b"[]", items.iter(), |out, item| value(item, of_items, out))?,
         (Value::Map(entries), SqlType::Map(_, of_values)) => {
-            out.push(b'{');
-            for (key, entry) in entries.iter() {
-                string(out, key.as_str().unwrap_or("null"));
-                out.push(b':');
-                value(entry, of_values, out)?;
-                out.push(b',');
-            }
-            close(out, b'}');
+            list(out, b"{}", entries.iter(), |out, (key, entry)| member(key.as_str().unwrap_or("null"), entry, of_values, out))?;
         }
         (Value::Struct(values), SqlType::Struct(fields)) if values.len() == fields.len() => object(values, fields, out)?,
         _ => return Err(misfit(sql_type)),

@@ -7,6 +7,7 @@ use std::io::Write;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use indexmap::IndexMap;
+use ottla_java::json::list;
 use serde_json::value::RawValue;
 
 use crate::registry::model::{
@@ -176,21 +177,7 @@ fn real<T: std::str::FromStr>(json: &RawValue) -> Result<T> {
     text.parse().map_err(|_| ConnectError::data("expected a number"))
 }
 
-fn write_list<T>(
-    [open, close]: [u8; 2],
-    items: impl Iterator<Item = T>,
-    out: &mut Vec<u8>,
-    mut write: impl FnMut(T, &mut Vec<u8>) -> Result<()>,
-) -> Result<()> {
-    out.push(open);
-    for (index, item) in items.enumerate() {
-        out.extend((index > 0).then_some(b','));
-        write(item, out)?;
-    }
-    out.push(close);
-    Ok(())
-}
-
+/// Unlike Jackson's, these escapes have small letters, and the bytes of a key must not change.
 fn write_text(text: &str, out: &mut Vec<u8>) -> Result<()> {
     serde_json::to_writer(out, text).map_err(ConnectError::data)
 }
@@ -207,7 +194,7 @@ pub(super) fn write(schema: Option<&Schema>, value: &Value, options: Options, de
         return write(own, member, options, depth, out);
     }
     let schema = schema.filter(|schema| !is_union(schema));
-    let named = |(name, schema, value): (&str, Option<&Schema>, &Value), out: &mut Vec<u8>| {
+    let named = |out: &mut Vec<u8>, (name, schema, value): (&str, Option<&Schema>, &Value)| {
         write_text(name, out)?;
         out.push(b':');
         write(schema, value, options, depth, out).map_err(|error| error.context(name))
@@ -224,19 +211,19 @@ pub(super) fn write(schema: Option<&Schema>, value: &Value, options: Options, de
         field.map(|field| &*field.schema).or(inner)
     };
     match value {
-        Value::Array(items) => write_list(*b"[]", items.iter(), out, |item, out| write(inner, item, options, depth, out)),
+        Value::Array(items) => list(out, b"[]", items, |out, item| write(inner, item, options, depth, out)),
         Value::Struct(own) => {
             let members = members(own, options).enumerate().map(|(index, (name, value))| (name, member(index, name), value));
-            write_list(*b"{}", members.filter(|(_, schema, value)| !value.is_null() || schema.is_none_or(|it| it.optional)), out, named)
+            list(out, b"{}", members.filter(|(_, schema, value)| !value.is_null() || schema.is_none_or(|it| it.optional)), named)
         }
         Value::Map(entries) if keys.is_none_or(is_plain_key) && entries.iter().all(|(key, _)| key.as_str().is_some()) => {
             let members =
                 entries.iter().enumerate().filter_map(|(index, (key, value))| key.as_str().map(|key| (key, member(index, key), value)));
-            write_list(*b"{}", members, out, named)
+            list(out, b"{}", members, named)
         }
-        Value::Map(entries) => write_list(*b"[]", entries.iter(), out, |(key, value), out| {
-            write_list(*b"{}", [("key", keys, key), ("value", inner, value)].into_iter(), out, named)
-        }),
+        Value::Map(entries) => {
+            list(out, b"[]", entries, |out, (key, value)| list(out, b"{}", [("key", keys, key), ("value", inner, value)], named))
+        }
         _ => write_scalar(schema, value, options, out),
     }
 }
