@@ -3,8 +3,6 @@
 
 use std::io::Write;
 
-use base64::display::Base64Display;
-use base64::engine::general_purpose::STANDARD;
 use ottla_wire::internal::java::number;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
@@ -251,8 +249,7 @@ impl<'a> Printer<'a, '_> {
             Plain::Double(value) => self.number(&number::double(value), !value.is_finite()),
             Plain::Text(text) => self.string(text),
             Plain::Bytes(bytes) if self.style.marks_bytes => self.string(&crate::model::marked(bytes)),
-            // A vector takes everything.
-            Plain::Bytes(bytes) => _ = write!(self.out, "\"{}\"", Base64Display::new(bytes, &STANDARD)),
+            Plain::Bytes(bytes) => ottla_java::json::base64(self.out, bytes),
         }
     }
 
