@@ -4,13 +4,12 @@ use std::fmt::Display;
 
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use ottla_java::time::calendar::DAY_MS;
 use ottla_sql_language::{Column, Entries, Row, SqlType, Value};
 use ottla_wire::internal::java::hash::{bucket, capacity};
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::error::RecordError;
-
-const DAY_MS: i64 = 86_400_000;
 
 /// A key or a value that is to be read.
 #[derive(Clone, Copy)]

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-pub use ottla_java::time::calendar::date_text;
-use ottla_java::time::calendar::{DAY_MS, epoch_day, month_length};
+pub use ottla_java::time::calendar::{clock_text, date_text, timestamp_text};
+use ottla_java::time::calendar::{epoch_day, month_length};
 use ottla_java::time::{DateTimeFormatter, ZoneId};
 
 use crate::failure::{Failure, Outcome};
@@ -85,18 +85,7 @@ pub(crate) fn parse_time(text: &str) -> Outcome<i32> {
     })
 }
 
-/// Prints the time of day as `14:30:00.000`.
-pub fn clock_text(ms: i64) -> String {
-    let ms = ms.rem_euclid(DAY_MS);
-    format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000)
-}
-
 /// Prints a TIME as a cast does: without milliseconds, and without seconds if they are 0.
 pub(crate) fn time_text(ms: i64) -> String {
     clock_text(ms)[..if ms / 1000 % 60 == 0 { 5 } else { 8 }].to_owned()
-}
-
-/// Prints milliseconds since 1970 as `2026-03-07T14:30:00.000`.
-pub fn timestamp_text(ms: i64) -> String {
-    format!("{}T{}", date_text(ms.div_euclid(DAY_MS)), clock_text(ms))
 }

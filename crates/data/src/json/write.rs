@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use ottla_java::json::{base64, integer, list, stream_string as string};
-use ottla_java::time::calendar::{DAY_MS, date_text};
+use ottla_java::time::calendar::{DAY_MS, clock_text, date_text, timestamp_text};
 
 use crate::decimal;
 use crate::fit::{has_type, java_class};
@@ -110,10 +110,9 @@ impl Style {
                 return Err(ConnectError::data("Kafka Connect Time type should not have any date fields set to non-zero values."));
             }
             Value::Date(days) if self.times == Times::Iso => string(out, &date_text(days.into())),
-            Value::Time(ms) if self.times == Times::Iso => string(out, &iso_time(ms.into())),
-            Value::Timestamp(ms) if self.times == Times::Iso => {
-                string(out, &format!("{}T{}Z", date_text(ms.div_euclid(DAY_MS)), iso_time(ms.rem_euclid(DAY_MS))));
-            }
+            Value::Time(ms) if self.times == Times::Iso && i64::from(ms) == DAY_MS => string(out, "24:00:00.000"),
+            Value::Time(ms) if self.times == Times::Iso => string(out, &clock_text(ms.into())),
+            Value::Timestamp(ms) if self.times == Times::Iso => string(out, &(timestamp_text(ms) + "Z")),
             Value::Date(number) | Value::Time(number) => integer(out, number.into()),
             Value::Timestamp(ms) => integer(out, ms),
             _ => out.extend_from_slice(value.to_string().as_bytes()),
@@ -161,8 +160,4 @@ impl Style {
 #[cold]
 pub(super) fn in_field(error: &ConnectError, name: &str) -> ConnectError {
     ConnectError::data(format!("{error} (in field {name:?})"))
-}
-
-fn iso_time(ms: i64) -> String {
-    format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000)
 }

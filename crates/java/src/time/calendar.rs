@@ -82,3 +82,14 @@ pub fn date_text(days: i64) -> String {
     }
     text
 }
+
+/// Prints the time of day as `14:30:00.000`.
+pub fn clock_text(ms: i64) -> String {
+    let ms = ms.rem_euclid(DAY_MS);
+    format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000)
+}
+
+/// Prints milliseconds since 1970 as `2026-03-07T14:30:00.000`.
+pub fn timestamp_text(ms: i64) -> String {
+    format!("{}T{}", date_text(ms.div_euclid(DAY_MS)), clock_text(ms))
+}
