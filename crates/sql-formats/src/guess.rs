@@ -187,7 +187,7 @@ fn from_sample(sample: &[&[u8]], part: Part) -> Guess {
     let is_json = |node: &Json<'_>| part == Part::Value || matches!(node, Json::Object(_) | Json::Array(_) | Json::String(_));
     if documents.len() == sample.len() && documents.iter().all(is_json) {
         let sql_type = type_of(&documents.iter().collect::<Vec<_>>(), 0);
-        if part == Part::Value || !crate::layout::contains(&sql_type, &|inner| matches!(inner, SqlType::Map(..))) {
+        if part == Part::Value || !sql_type.contains(&|inner| matches!(inner, SqlType::Map(..))) {
             return guess(Format::Json, Some(Wrapping::Unwrap), bare(sql_type));
         }
     }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use ottla_java::time::calendar::DAY_MS;
-use ottla_sql_language::{Column, Entries, Row, SqlType, Value};
+use ottla_sql_language::{Column, Entries, Row, Value};
 use ottla_wire::internal::java::hash::{bucket, capacity};
 use ottla_wire::protocol::batch::RecordHeader;
 
@@ -38,17 +38,6 @@ pub(crate) trait Layout: Send + Sync {
 /// Prints columns as Java prints a list.
 pub(crate) fn listed(columns: &[Column]) -> String {
     format!("[{}]", columns.iter().map(Column::to_string).collect::<Vec<_>>().join(", "))
-}
-
-/// Returns whether the type, or one inside it, passes the test.
-pub(crate) fn contains(sql_type: &SqlType, test: &dyn Fn(&SqlType) -> bool) -> bool {
-    test(sql_type)
-        || match sql_type {
-            SqlType::Array(item) => contains(item, test),
-            SqlType::Map(key, value) => contains(key, test) || contains(value, test),
-            SqlType::Struct(fields) => fields.iter().any(|field| contains(&field.sql_type, test)),
-            _ => false,
-        }
 }
 
 pub(crate) fn time(ms: i64) -> Result<Value, String> {

@@ -11,7 +11,7 @@ use crate::error::RecordError;
 use crate::format::{Format, FormatSpec};
 use crate::json::Json;
 use crate::kafka::Kafka;
-use crate::layout::{Input, Layout, contains, listed};
+use crate::layout::{Input, Layout, listed};
 use crate::registered::{Registered, Unchecked, Unregistered};
 use crate::registry::SchemaRegistry;
 use crate::schemas::spec_for_insert;
@@ -35,7 +35,7 @@ pub struct Serde {
 impl Serde {
     /// Fails as [`validate`] does. The registry is first asked when a record needs it.
     pub fn new(spec: &FormatSpec, part: Part, columns: &[Column], registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Serde> {
-        let has_map = |column: &&Column| contains(&column.sql_type, &|inner| matches!(inner, SqlType::Map(..)));
+        let has_map = |column: &&Column| column.sql_type.contains(&|inner| matches!(inner, SqlType::Map(..)));
         if let Some(column) = columns.iter().find(has_map).filter(|_| part == Part::Key) {
             return Err(SqlError::new(format!(
                 "Map keys, including types that contain maps, are not supported as they may lead to unexpected behavior due to \
@@ -137,7 +137,7 @@ fn layout(
         return Err(SqlError::new(format!("Unsupported features: [{}]", wrapping.name())));
     }
     let is_odd_map = |inner: &SqlType| matches!(inner, SqlType::Map(key, _) if **key != SqlType::String);
-    if columns.iter().any(|column| contains(&column.sql_type, &is_odd_map)) {
+    if columns.iter().any(|column| column.sql_type.contains(&is_odd_map)) {
         let refusal = match spec.format {
             Format::Json | Format::JsonSr => Some("JSON only supports MAP types with STRING keys"),
             Format::Avro => Some("Avro only supports MAPs with STRING keys"),

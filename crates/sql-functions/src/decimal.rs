@@ -79,13 +79,7 @@ pub(crate) fn fit(number: &BigDecimal, to: &SqlType) -> Outcome<BigDecimal> {
 
 /// Whether a value of the type can hold a decimal.
 pub fn has_decimals(sql_type: &SqlType) -> bool {
-    match sql_type {
-        SqlType::Decimal { .. } => true,
-        SqlType::Array(item) => has_decimals(item),
-        SqlType::Map(key, value) => has_decimals(key) || has_decimals(value),
-        SqlType::Struct(fields) => fields.iter().any(|field| has_decimals(&field.sql_type)),
-        _ => false,
-    }
+    sql_type.contains(&|inner| matches!(inner, SqlType::Decimal { .. }))
 }
 
 /// Gives each decimal in a value exactly the places of its type, unless that would round it.

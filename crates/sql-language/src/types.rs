@@ -132,6 +132,17 @@ impl SqlType {
         fields.iter().position(|field| &*field.name == name).map(|index| (index, &fields[index].sql_type))
     }
 
+    /// Whether this type, or one inside it, passes the test.
+    pub fn contains(&self, test: &dyn Fn(&SqlType) -> bool) -> bool {
+        test(self)
+            || match self {
+                Self::Array(item) => item.contains(test),
+                Self::Map(key, value) => key.contains(test) || value.contains(test),
+                Self::Struct(fields) => fields.iter().any(|field| field.sql_type.contains(test)),
+                _ => false,
+            }
+    }
+
     /// The levels of nesting: 1 for a type that holds no other.
     pub fn depth(&self) -> usize {
         1 + match self {

@@ -51,7 +51,7 @@ fn rows() -> impl Strategy<Value = (Format, Vec<Column>, Row)> {
         let is_protobuf = matches!(format, Format::Protobuf | Format::ProtobufNoSr);
         let is_too_deep = |it: &SqlType| matches!(it, SqlType::Array(item) if matches!(**item, SqlType::Array(_) | SqlType::Map(..)));
         let types = if format == Format::Delimited { scalar_type().boxed() } else { any_type() };
-        let types = types.prop_filter("Protobuf lacks it", move |it| !is_protobuf || !crate::layout::contains(it, &is_too_deep));
+        let types = types.prop_filter("Protobuf lacks it", move |it| !is_protobuf || !it.contains(&is_too_deep));
         vec(types, 2..4).prop_flat_map(move |types| {
             let row: Vec<_> = types.iter().map(|sql_type| value_of(sql_type, !is_protobuf)).collect();
             (Just(format), Just((0..).zip(types).map(|(at, it)| Column::value(format!("C{at}"), it)).collect()), row)
