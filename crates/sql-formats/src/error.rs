@@ -29,10 +29,6 @@ impl RecordError {
         self.fault == Fault::Record
     }
 
-    pub fn is_retryable(&self) -> bool {
-        self.fault == Fault::RegistryDown
-    }
-
     #[cold]
     pub(crate) fn record(message: impl Display) -> RecordError {
         let mut message = message.to_string();

@@ -30,8 +30,6 @@ mod value_types;
 use std::any::Any;
 use std::sync::Arc;
 
-use indexmap::IndexSet;
-
 use self::codec::JsonCodec;
 use self::documents::Documents;
 use self::graph::Graph;
@@ -59,13 +57,6 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
     fields.sort_unstable();
     let title = root.get("title").and_then(Json::as_str).map(str::to_owned);
     Ok(Arc::new(JsonSchema { canonical: root.to_string(), dependencies: dependencies.to_vec(), title, fields }))
-}
-
-/// Returns the other documents that a schema refers to: each once, as its `$ref` spells it, and
-/// without the fragment. A [`Dependency`] of that name satisfies the `$ref`.
-pub fn external_references(text: &str) -> Result<Vec<String>, SchemaError> {
-    let written: IndexSet<String> = links::Links::of(text)?.references.into_iter().map(|link| link.written).collect();
-    Ok(written.into_iter().collect())
 }
 
 impl JsonSchema {

@@ -80,7 +80,8 @@ fn references_reach_dependencies_ids_and_anchors() {
     let root = json!({"$schema": MODERN, "$id": "https://shop.example/v1/order.json", "properties": {
         "a": {"$ref": "../money.json#amount"}, "b": {"$ref": "item"}, "c": {"$ref": "../money.json#/$defs/n"}},
         "$defs": {"item": {"$id": "item", "type": "string"}}});
-    assert_eq!(external_references(&root.to_string()).unwrap(), ["../money.json"]);
+    let written: BTreeSet<_> = links::Links::of(&root.to_string()).unwrap().references.into_iter().map(|link| link.written).collect();
+    assert_eq!(Vec::from_iter(written), ["../money.json"]);
     let version = |of: &str| {
         with(&root, &[("https://shop.example/money.json", json!({"definitions": {"n": {"$anchor": "amount", "type": of}}}))]).unwrap()
     };

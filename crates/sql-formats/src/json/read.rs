@@ -121,10 +121,7 @@ impl Reader {
                 Value::Double(if number == 0.0 { 0.0 } else { number })
             }
             (SqlType::Double, Json::String(text)) => Value::Double(parse_double(text).ok_or_else(|| not_coerced(sql_type))?),
-            (SqlType::Decimal { precision, scale }, Json::Number(text)) => {
-                decimals::fit(decimals::parse(text)?, *precision, *scale)?.into()
-            }
-            (SqlType::Decimal { precision, scale }, Json::String(text)) => {
+            (SqlType::Decimal { precision, scale }, Json::Number(text) | Json::String(text)) => {
                 decimals::fit(decimals::parse(text)?, *precision, *scale)?.into()
             }
             (SqlType::Bytes, Json::String(text)) if text.contains(|letter| letter <= ' ') => {
