@@ -107,7 +107,9 @@ pub trait Schema: Any + fmt::Debug + Send + Sync {
     fn formatted(&self, format: &str) -> Result<String, SchemaError>;
 
     /// Returns the canonical text on several lines, for people to read and compare.
-    fn pretty(&self) -> String;
+    fn pretty(&self) -> String {
+        ottla_java::json::indented(self.canonical())
+    }
 
     /// Returns the full name of the record or the first message, or the title.
     fn name(&self) -> Option<String>;

@@ -107,10 +107,6 @@ impl Schema for AvroSchema {
         }
     }
 
-    fn pretty(&self) -> String {
-        ottla_java::json::indented(&self.canonical)
-    }
-
     fn name(&self) -> Option<String> {
         let root = &self.types[self.types.root];
         matches!(root.kind, Kind::Record(_)).then(|| root.full_name().to_owned())

@@ -88,10 +88,6 @@ impl Schema for JsonSchema {
         Ok(self.canonical.clone())
     }
 
-    fn pretty(&self) -> String {
-        ottla_java::json::indented(&self.canonical)
-    }
-
     fn name(&self) -> Option<String> {
         self.title.clone()
     }
