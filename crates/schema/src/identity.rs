@@ -101,6 +101,12 @@ impl Reference {
         })
     }
 
+    /// Reads as a client does, which wants all three fields with their own types.
+    pub fn from_exact_json(json: &Value) -> Option<Reference> {
+        let text = |field: &str| json[field].as_str().map(str::to_owned);
+        Some(Reference { name: text("name")?, subject: text("subject")?, version: json["version"].as_i64()?.try_into().ok()? })
+    }
+
     pub fn to_json(&self) -> Value {
         object(vec![("name", json!(self.name)), ("subject", json!(self.subject)), ("version", json!(self.version))])
     }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use ottla_schema::identity::Guid;
+pub use ottla_schema::identity::Reference;
 use ottla_schema::{Dependency, Schema, SchemaType, Strictness};
 use serde_json::{Value, json};
 
@@ -22,25 +23,6 @@ impl fmt::Display for Version {
             Version::Latest => f.write_str("latest"),
             Version::Number(number) => number.fmt(f),
         }
-    }
-}
-
-/// The version of a subject for which a name in a schema stands.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reference {
-    pub name: String,
-    pub subject: String,
-    pub version: i32,
-}
-
-impl Reference {
-    pub fn from_json(json: &Value) -> Option<Reference> {
-        let text = |field: &str| json[field].as_str().map(str::to_owned);
-        Some(Reference { name: text("name")?, subject: text("subject")?, version: int(&json["version"])? })
-    }
-
-    pub fn to_json(&self) -> Value {
-        json!({"name": self.name, "subject": self.subject, "version": self.version})
     }
 }
 
@@ -86,7 +68,7 @@ impl RegisteredSchema {
         let schema = SchemaText {
             schema_type: take("schemaType").as_str().map_or(Some(SchemaType::Avro), SchemaType::from_name)?,
             text: take("schema").as_str()?.into(),
-            references: take("references").as_array().into_iter().flatten().map(Reference::from_json).collect::<Option<_>>()?,
+            references: take("references").as_array().into_iter().flatten().map(Reference::from_exact_json).collect::<Option<_>>()?,
         };
         let (subject, guid) = (take("subject").as_str().map(str::to_owned), take("guid").as_str().and_then(Guid::parse));
         let (version, id) = (int(&take("version")), int(&take("id")));

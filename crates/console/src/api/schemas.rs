@@ -69,7 +69,7 @@ fn command(call: &Call, words: &str) -> Result<String> {
 fn references(call: &Call) -> Result<Vec<Reference>> {
     call.items("references")?
         .iter()
-        .map(|it| Reference::from_json(it).ok_or_else(|| wrong("references", "names with a subject and a version")))
+        .map(|it| Reference::from_exact_json(it).ok_or_else(|| wrong("references", "names with a subject and a version")))
         .collect()
 }
 

@@ -312,7 +312,7 @@ fn number(name: &str, text: &str) -> Result<i32, Usage> {
 
 fn references(part: &str, text: &str) -> Result<Vec<Reference>, Usage> {
     let list: Option<Vec<serde_json::Value>> = serde_json::from_str(text).ok();
-    list.and_then(|list| list.iter().map(Reference::from_json).collect())
+    list.and_then(|list| list.iter().map(Reference::from_exact_json).collect())
         .ok_or_else(|| Usage(format!("{part}.refs takes a list as in [{{\"name\":\"a\",\"subject\":\"a\",\"version\":1}}]")))
 }
 
