@@ -12,6 +12,7 @@
 pub mod avro;
 pub mod compatibility;
 mod excerpt;
+mod fault;
 pub mod fields;
 pub mod hazards;
 pub mod identity;

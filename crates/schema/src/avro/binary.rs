@@ -3,7 +3,7 @@
 //! Differs from Java's `BinaryDecoder`, which makes up a value for these: a boolean other than 0
 //! and 1, a number with too many bits for its type, and a string that is not UTF-8 are errors.
 
-use super::fault::Fault;
+use crate::fault::Fault;
 
 /// What is left to read of a record.
 #[derive(Clone, Copy)]

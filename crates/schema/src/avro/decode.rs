@@ -4,13 +4,13 @@
 //! errors, and a record without fields is `{}`, where Java prints nothing.
 
 use super::binary::{Input, utf8};
-use super::fault::Fault;
 use super::map_order::MapOrder;
 use super::plan::Plan;
 use super::scalar::Notation;
 use super::syntax;
 use super::types::{Id, Kind, Node, Record};
 use super::{text, union};
+use crate::fault::Fault;
 use crate::limits::{self, AVRO_DEPTH};
 
 pub(super) fn decode(plan: &Plan, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Fault> {

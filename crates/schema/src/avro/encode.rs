@@ -5,13 +5,13 @@
 //! takes its default, and `"NaN"` is a number.
 
 use super::binary::{drop_length, end_block, write_bytes, write_long};
-use super::fault::Fault;
 use super::plan::Plan;
 use super::scalar::{self, Notation};
 use super::syntax::{self, Json, Members};
 use super::text::{described, listed, quoted};
 use super::types::{Field, Id, Kind, Node, Record, Types};
 use super::{defaults, union};
+use crate::fault::Fault;
 use crate::limits::{self, AVRO_DEPTH};
 
 pub(super) fn encode(plan: &Plan, text: &str, out: &mut Vec<u8>) -> Result<(), Fault> {

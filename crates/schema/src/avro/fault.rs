@@ -1,27 +1,12 @@
-//! Why a record cannot be read or written, and where in it.
-
-use std::fmt;
+//! The faults that only records of Avro have, and the text of their place.
 
 use super::text;
 use super::types::Types;
+use crate::fault::{Fault, FaultDetail};
 use crate::limits::AVRO_DEPTH;
 use crate::model::CodecError;
 
-/// An error on its way out of a record. It collects its place as it goes, so success pays nothing.
-pub struct Fault(Box<FaultDetail>);
-
-struct FaultDetail {
-    reason: String,
-    /// From the inside out.
-    steps: Vec<String>,
-}
-
 impl Fault {
-    #[cold]
-    pub(super) fn new(reason: impl Into<String>) -> Fault {
-        Fault(Box::new(FaultDetail { reason: reason.into(), steps: Vec::new() }))
-    }
-
     #[cold]
     pub(super) fn too_deep() -> Fault {
         Fault::new(format!("the values nest deeper than the limit of {AVRO_DEPTH} levels"))
@@ -30,18 +15,6 @@ impl Fault {
     #[cold]
     pub(super) fn too_large(limit: usize) -> Fault {
         Fault::new(format!("the record would grow beyond {limit} bytes, the limit for one of its size"))
-    }
-
-    #[cold]
-    pub(super) fn in_field(mut self, name: &str) -> Fault {
-        self.0.steps.push(format!(".{name}"));
-        self
-    }
-
-    #[cold]
-    pub(super) fn in_item(mut self, index: usize) -> Fault {
-        self.0.steps.push(format!("[{index}]"));
-        self
     }
 
     #[cold]
@@ -64,12 +37,5 @@ impl Fault {
         steps.extend(root.named.as_ref().map(|_| root.simple_name().to_owned()));
         let place: String = steps.into_iter().rev().collect();
         CodecError(if place.is_empty() { reason } else { format!("{}: {reason}", place.trim_start_matches('.')) })
-    }
-}
-
-/// Shows the reason without the place.
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.reason)
     }
 }

@@ -49,7 +49,6 @@ use std::any::Any;
 use std::sync::Arc;
 
 pub use self::encode::write_default;
-pub use self::fault::Fault;
 pub use self::parser::{Outline, outline};
 use self::plan::Plan;
 use self::printer::Style;
@@ -57,6 +56,7 @@ pub use self::resolver::{Resolver, Surplus};
 pub use self::syntax::Json;
 use self::types::{Kind, Types};
 use crate::compatibility::Policy;
+pub use crate::fault::Fault;
 use crate::model::{Codec, CodecError, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
 
 pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {

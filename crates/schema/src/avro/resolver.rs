@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use super::binary::{Input, write_bytes, write_long};
 use super::encode::write_default;
-use super::fault::Fault;
 use super::matching;
 use super::types::{Enum, Field, Id, Kind, Node, Record, Types};
 use super::validate::skip;
+use crate::fault::Fault;
 use crate::limits::{AVRO_DEPTH, avro_values};
 use crate::model::CodecError;
 

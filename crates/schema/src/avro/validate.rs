@@ -5,8 +5,8 @@
 //! type counts as its underlying type.
 
 use super::binary::Input;
-use super::fault::Fault;
 use super::types::{Id, Kind, Record, Types};
+use crate::fault::Fault;
 use crate::limits::AVRO_DEPTH;
 
 /// A broker allows a short record fewer values than a consumer does, because it has many producers.

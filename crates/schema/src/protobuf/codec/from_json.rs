@@ -9,12 +9,13 @@ use ottla_java::json::{Json as Tree, read};
 use prost::encoding::encode_key;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
+use super::fault::{Fit, check_depth};
 use super::groups;
 use super::json::{DIALECT, Json, Members, integer, with_double_quotes};
-use super::misfit::{Fit, Misfit, check_depth};
 use super::scalar::Scalar;
 use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WasGroup, WellKnown, check_duration, check_timestamp};
 use crate::excerpt::excerpt;
+use crate::fault::Fault;
 use crate::protobuf::wire::Raw;
 
 pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut Vec<u8>) -> Fit {
@@ -25,7 +26,7 @@ pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut 
         Err(error) if error.is_too_deep => return check_depth(DIALECT.max_depth),
         Err(error) => {
             quoted = with_double_quotes(json);
-            read(&quoted, DIALECT).map_err(|_| Misfit::new(error.to_string()))?
+            read(&quoted, DIALECT).map_err(|_| Fault::new(error.to_string()))?
         }
     };
     Writer { types, out }.message(message, Json(&json), 1)
@@ -61,10 +62,10 @@ impl Writer<'_> {
         let given = self.given(message, members)?;
         for &(index, json) in &given {
             let member = &message.members[index];
-            self.field(member, json, depth).map_err(|misfit| misfit.in_field(&member.name))?;
+            self.field(member, json, depth).map_err(|fault| fault.in_field(&member.name))?;
         }
         match message.required.iter().find(|&index| given.binary_search_by_key(index, |given| given.0).is_err()) {
-            Some(&missing) => Err(Misfit::missing(&message.members[missing].name)),
+            Some(&missing) => Err(Fault::missing(&message.members[missing].name)),
             None => Ok(()),
         }
     }
@@ -74,7 +75,7 @@ impl Writer<'_> {
         let mut given = Vec::with_capacity(members.len());
         let mut oneofs = HashMap::new();
         for (key, json) in members {
-            let unknown = || Misfit::new(format!("{} has no field {:?}", message.full_name, excerpt(key)));
+            let unknown = || Fault::new(format!("{} has no field {:?}", message.full_name, excerpt(key)));
             let index = *message.by_key.get(key).ok_or_else(unknown)?;
             let member = &message.members[index];
             if json.0.is_null() && (member.is_list || !self.takes_null(member.kind)) {
@@ -84,13 +85,13 @@ impl Writer<'_> {
                 && let Some(other) = oneofs.insert(oneof, index).filter(|other| *other != index)
             {
                 let (other, oneof) = (&message.members[other].name, &message.oneofs[oneof]);
-                return Err(Misfit::new(format!("{other} and {} are both in the oneof {oneof}", member.name)));
+                return Err(Fault::new(format!("{other} and {} are both in the oneof {oneof}", member.name)));
             }
             given.push((index, json));
         }
         given.sort_by_key(|given| given.0);
         match given.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            Some(twice) => Err(Misfit::new("the field is given under both of its names").in_field(&message.members[twice[0].0].name)),
+            Some(twice) => Err(Fault::new("the field is given under both of its names").in_field(&message.members[twice[0].0].name)),
             None => Ok(given),
         }
     }
@@ -109,7 +110,7 @@ impl Writer<'_> {
         if let Some(entry) = types.map_entry(member) {
             for (key, json) in json.members()? {
                 let written = member.write(self.out, |out| Writer { types, out }.entry(entry, key, json, depth));
-                written.map_err(|misfit| misfit.in_field(&excerpt(key)))?;
+                written.map_err(|fault| fault.in_field(&excerpt(key)))?;
             }
             return Ok(());
         }
@@ -119,14 +120,14 @@ impl Writer<'_> {
         let items = json.items()?;
         let numbered = items.iter().map(Json).enumerate();
         member.write_list(numbered, self.out, |(index, item), out| {
-            Writer { types, out }.value(member, item, depth).map_err(|misfit| misfit.in_item(index))
+            Writer { types, out }.value(member, item, depth).map_err(|fault| fault.in_item(index))
         })
     }
 
     fn entry(&mut self, entry: &MessageType, key: &str, json: Json<'_>, depth: usize) -> Fit {
         let (key_kind, value) = (entry.standard(1)?.kind, entry.standard(2)?);
         encode_key(1, key_kind.wire_type(), self.out);
-        self.text(key_kind, key).ok_or_else(|| Misfit::new(format!("expected {} as the key", self.expected(key_kind))))?;
+        self.text(key_kind, key).ok_or_else(|| Fault::new(format!("expected {} as the key", self.expected(key_kind))))?;
         // A schema can declare an entry whose value is a list of entries again.
         let depth = depth + usize::from(value.is_list);
         check_depth(depth)?;
@@ -137,7 +138,7 @@ impl Writer<'_> {
     fn value(&mut self, member: &Member, json: Json<'_>, depth: usize) -> Fit {
         let types = self.types;
         match member.kind {
-            Kind::Message(_) if member.was_group == WasGroup::Probably => Err(Misfit::new(groups::refusal(groups::ADVICE))),
+            Kind::Message(_) if member.was_group == WasGroup::Probably => Err(Fault::new(groups::refusal(groups::ADVICE))),
             Kind::Message(index) => self.message(&types.messages[index], json, depth + 1),
             kind => self.scalar(kind, json),
         }
@@ -225,13 +226,13 @@ impl Writer<'_> {
             return Ok(());
         }
         let url = members.iter().position(|(key, _)| *key == "@type").and_then(|place| members.remove(place).1.text());
-        let url = url.ok_or_else(|| Misfit::new("an Any needs \"@type\""))?;
+        let url = url.ok_or_else(|| Fault::new("an Any needs \"@type\""))?;
         let mut content = Vec::new();
         match members.iter().find(|(key, _)| *key == ANY_BYTES) {
             Some((_, json)) if members.len() == 1 => {
                 content = json.text().and_then(base64).ok_or_else(|| json.unlike("bytes in base64"))?;
             }
-            Some(_) => return Err(Misfit::new(format!("an Any with {ANY_BYTES:?} has nothing else but \"@type\""))),
+            Some(_) => return Err(Fault::new(format!("an Any with {ANY_BYTES:?} has nothing else but \"@type\""))),
             None => Writer { types: self.types, out: &mut content }.content_of_any(url, members, depth)?,
         }
         self.part(any, 1, Scalar::String, Raw::Sized(url.as_bytes()))?;
@@ -244,7 +245,7 @@ impl Writer<'_> {
         match (message.well_known, &members[..]) {
             (None, _) => self.fields(message, members, depth),
             (Some(_), &[("value", json)]) => self.message(message, json, depth + 1),
-            (Some(_), _) => Err(Misfit::new(format!("an Any with a {} has only \"@type\" and \"value\"", message.full_name))),
+            (Some(_), _) => Err(Fault::new(format!("an Any with a {} has only \"@type\" and \"value\"", message.full_name))),
         }
     }
 }

@@ -3,8 +3,9 @@
 
 use ottla_java::json::{self, Dialect};
 
-use super::misfit::{Fit, Misfit};
+use super::fault::Fit;
 use crate::excerpt::excerpt;
+use crate::fault::Fault;
 
 /// Java reads it with Gson, which has no limit for the digits of a number.
 pub(super) const DIALECT: Dialect = Dialect { max_digits: usize::MAX, ..Dialect::STANDARD };
@@ -46,8 +47,8 @@ pub(super) struct Json<'a>(pub(super) &'a json::Json<'a>);
 pub(super) type Members<'a> = Vec<(&'a str, Json<'a>)>;
 
 impl<'a> Json<'a> {
-    pub(super) fn unlike(self, expected: &str) -> Misfit {
-        Misfit::new(format!("expected {expected} but found {}", excerpt(&self.0.to_string())))
+    pub(super) fn unlike(self, expected: &str) -> Fault {
+        Fault::new(format!("expected {expected} but found {}", excerpt(&self.0.to_string())))
     }
 
     pub(super) fn members(self) -> Fit<Members<'a>> {

@@ -11,10 +11,10 @@
 //! So all readers share `occurrences` and `scalar`, and all writers share `writing` and `groups`.
 
 mod builder;
+mod fault;
 mod from_json;
 pub mod groups;
 mod json;
-mod misfit;
 mod occurrences;
 mod scalar;
 mod to_json;
@@ -23,7 +23,6 @@ mod validate;
 mod writing;
 
 pub(super) use self::builder::reachable_types;
-pub use self::misfit::Misfit;
 pub use self::occurrences::{Occurrences, Run};
 pub use self::scalar::{Plain, Scalar};
 pub use self::types::{EnumType, Kind, Member, MessageType, Types, WasGroup};
@@ -95,21 +94,21 @@ impl Codec for ProtobufCodec {
         let missing = || CodecError(format!("the schema has no message at the indexes {:?}", &message_path[..message_path.len().min(20)]));
         let message = self.message_at(message_path).ok_or_else(missing)?;
         let unknown_fields =
-            to_json::write(&self.types, message, bytes, self.style, out).map_err(|misfit| misfit.into_error(message.name()))?;
+            to_json::write(&self.types, message, bytes, self.style, out).map_err(|fault| fault.into_error(message.name()))?;
         Ok(if self.style.as_java { 0 } else { unknown_fields })
     }
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
         let (message, start) = (&self.types.messages[self.chosen], out.len());
-        from_json::write(&self.types, message, json, out).map_err(|misfit| {
+        from_json::write(&self.types, message, json, out).map_err(|fault| {
             out.truncate(start);
-            misfit.into_error(message.name())
+            fault.into_error(message.name())
         })
     }
 
     fn validate(&self, message_path: &[i32], bytes: &[u8], _scratch: &mut Vec<u8>) -> Result<(), CodecError> {
         let message = self.message_at(message_path).ok_or_else(|| CodecError("the schema has no message at these indexes".to_owned()))?;
-        validate::validate(&self.types, message, bytes).map_err(|misfit| misfit.into_error(message.name()))
+        validate::validate(&self.types, message, bytes).map_err(|fault| fault.into_error(message.name()))
     }
 
     fn message_name(&self, message_path: &[i32]) -> Option<&str> {

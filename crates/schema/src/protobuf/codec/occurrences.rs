@@ -7,9 +7,10 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use super::misfit::{Fit, Misfit};
+use super::fault::Fit;
 use super::scalar::{Plain, Scalar, other_wire_type};
 use super::types::{Member, MessageType};
+use crate::fault::Fault;
 use crate::protobuf::wire::Raw;
 
 /// Neighbouring occurrences: those of one field, or of all fields of a message.
@@ -85,7 +86,7 @@ impl<'a> Occurrences<'a> {
     pub fn check_required(&self, message: &MessageType, fields: &Run) -> Fit {
         let mut required = message.required.iter().map(|index| &message.members[*index]);
         match required.find(|member| !member.is_hidden && self.of(message, fields, member).is_empty()) {
-            Some(missing) => Err(Misfit::missing(&missing.name)),
+            Some(missing) => Err(Fault::missing(&missing.name)),
             None => Ok(()),
         }
     }

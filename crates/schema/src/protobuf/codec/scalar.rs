@@ -2,7 +2,8 @@
 
 use prost::encoding::WireType;
 
-use super::misfit::{Fit, Misfit};
+use super::fault::Fit;
+use crate::fault::Fault;
 use crate::protobuf::number;
 use crate::protobuf::scanner::ESCAPES;
 use crate::protobuf::tree::SCALARS;
@@ -77,7 +78,7 @@ impl Scalar {
             (Scalar::Uint64, Raw::Varint(bits)) | (Scalar::Fixed64, Raw::Eight(bits)) => Plain::UnsignedLong(bits),
             (Scalar::Float, Raw::Four(bits)) => Plain::Float(f32::from_bits(bits)),
             (Scalar::Double, Raw::Eight(bits)) => Plain::Double(f64::from_bits(bits)),
-            (Scalar::String, Raw::Sized(bytes)) => Plain::Text(str::from_utf8(bytes).map_err(|_| Misfit::new("the string is not UTF-8"))?),
+            (Scalar::String, Raw::Sized(bytes)) => Plain::Text(str::from_utf8(bytes).map_err(|_| Fault::new("the string is not UTF-8"))?),
             (Scalar::Bytes, Raw::Sized(bytes)) => Plain::Bytes(bytes),
             _ => return Err(other_wire_type(raw)),
         })
@@ -116,7 +117,7 @@ impl Scalar {
     }
 }
 
-pub(super) fn other_wire_type(raw: Raw<'_>) -> Misfit {
+pub(super) fn other_wire_type(raw: Raw<'_>) -> Fault {
     let found = match raw.wire_type() {
         WireType::Varint => "a varint",
         WireType::ThirtyTwoBit => "a number of 4 bytes",
@@ -124,7 +125,7 @@ pub(super) fn other_wire_type(raw: Raw<'_>) -> Misfit {
         WireType::LengthDelimited => "bytes with a length",
         WireType::StartGroup | WireType::EndGroup => "a group",
     };
-    Misfit::new(format!("the record has {found} here, which is not the wire type of the field"))
+    Fault::new(format!("the record has {found} here, which is not the wire type of the field"))
 }
 
 /// Returns the bytes of a default, which a descriptor writes with the escapes of C.

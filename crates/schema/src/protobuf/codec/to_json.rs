@@ -6,10 +6,11 @@ use std::io::Write;
 use ottla_wire::internal::java::number;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
-use super::misfit::{Fit, Misfit, check_depth};
+use super::fault::{Fit, check_depth};
 use super::occurrences::{Occurrences, Run};
 use super::scalar::{Plain, Scalar, other_wire_type};
 use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
+use crate::fault::Fault;
 use crate::model::NAMES_MARK;
 use crate::protobuf::features::Presence;
 use crate::protobuf::tree::camel_case;
@@ -88,7 +89,7 @@ fn string(text: &str, style: Style, out: &mut Vec<u8>) {
 }
 
 fn check_length(len: usize) -> Fit {
-    if len > JSON_BYTES { Err(Misfit::new(format!("the record's JSON has more than {JSON_BYTES} bytes"))) } else { Ok(()) }
+    if len > JSON_BYTES { Err(Fault::new(format!("the record's JSON has more than {JSON_BYTES} bytes"))) } else { Ok(()) }
 }
 
 struct Printer<'a, 'o> {
@@ -159,11 +160,11 @@ impl<'a> Printer<'a, '_> {
 
     fn member(&mut self, member: &'a Member, own: Run, depth: usize) -> Fit {
         if own.is_empty() && member.presence == Presence::Required {
-            return Err(Misfit::missing(&member.name));
+            return Err(Fault::missing(&member.name));
         }
         self.separate()?;
         self.out.extend_from_slice(&member.key);
-        self.field(member, own, depth).map_err(|misfit| misfit.in_field(&member.name))
+        self.field(member, own, depth).map_err(|fault| fault.in_field(&member.name))
     }
 
     fn standard_field(&mut self, message: &'a MessageType, fields: &Run, number: u32, depth: usize) -> Fit {
@@ -189,7 +190,7 @@ impl<'a> Printer<'a, '_> {
                 Kind::Message(message) => self.separate().and_then(|()| self.message(&types.messages[message], at..at + 1, depth + 1)),
                 _ => kind.items(self.found.raw(at)).try_for_each(|item| self.separate().and_then(|()| self.scalar(kind, item?))),
             };
-            printed.map_err(|misfit| misfit.in_item(index))?;
+            printed.map_err(|fault| fault.in_item(index))?;
         }
         self.end("]")
     }
@@ -201,7 +202,7 @@ impl<'a> Printer<'a, '_> {
         self.put("{");
         for (index, at) in own.enumerate() {
             self.separate()?;
-            self.entry(entry, at, depth).map_err(|misfit| misfit.in_item(index))?;
+            self.entry(entry, at, depth).map_err(|fault| fault.in_item(index))?;
         }
         self.end("}")
     }
@@ -217,7 +218,7 @@ impl<'a> Printer<'a, '_> {
             Some(Plain::Bool(key)) => self.string(if key { "true" } else { "false" }),
             Some(Plain::Int(key) | Plain::Long(key)) => self.integer(key, true),
             Some(Plain::UnsignedLong(key)) => self.integer(key, true),
-            _ => return Err(Misfit::new("the key of a map is an integer, a bool or a string")),
+            _ => return Err(Fault::new("the key of a map is an integer, a bool or a string")),
         }
         self.put(":");
         self.standard_field(entry, &fields, 2, depth)?;
@@ -273,7 +274,7 @@ impl<'a> Printer<'a, '_> {
         if let (Kind::Scalar(Scalar::Double), Raw::Eight(bits)) = (member.kind, self.found.raw(own.end - 1))
             && !f64::from_bits(bits).is_finite()
         {
-            return Err(Misfit::new(format!("a Value cannot be {} in JSON", f64::from_bits(bits))));
+            return Err(Fault::new(format!("a Value cannot be {} in JSON", f64::from_bits(bits))));
         }
         self.field(member, own, depth)
     }

@@ -7,9 +7,10 @@ use indexmap::IndexMap;
 use prost::encoding::WireType;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
-use super::misfit::{Fit, Misfit};
+use super::fault::Fit;
 use super::scalar::Scalar;
 use crate::excerpt::excerpt;
+use crate::fault::Fault;
 use crate::protobuf::features::Presence;
 use crate::protobuf::wire::{Malformed, Raw};
 
@@ -28,7 +29,7 @@ impl Types {
     /// Returns the message that the URL in an `Any` names.
     pub(super) fn message_of_url(&self, url: &str) -> Fit<&MessageType> {
         let index = url.rsplit_once('/').and_then(|(_, name)| self.by_name.get(name));
-        let unknown = || Misfit::new(format!("neither the schema nor its references define the type {:?}", excerpt(url)));
+        let unknown = || Fault::new(format!("neither the schema nor its references define the type {:?}", excerpt(url)));
         index.map(|index| &self.messages[*index]).ok_or_else(unknown)
     }
 
@@ -76,8 +77,8 @@ impl MessageType {
         if member.kind == Kind::Scalar(scalar) && member.is_list == is_list { Ok(member) } else { Err(self.redefined()) }
     }
 
-    pub(super) fn redefined(&self) -> Misfit {
-        Misfit::new(format!("the schema does not define {} as Protobuf does", self.full_name))
+    pub(super) fn redefined(&self) -> Fault {
+        Fault::new(format!("the schema does not define {} as Protobuf does", self.full_name))
     }
 }
 
@@ -214,11 +215,11 @@ impl WellKnown {
 
 pub(super) fn check_timestamp(time: Timestamp) -> Fit<Timestamp> {
     let fits = (-62_135_596_800..=253_402_300_799).contains(&time.seconds) && (0..1_000_000_000).contains(&time.nanos);
-    if fits { Ok(time) } else { Err(Misfit::new("the timestamp is not a time in the years 1 to 9999")) }
+    if fits { Ok(time) } else { Err(Fault::new("the timestamp is not a time in the years 1 to 9999")) }
 }
 
 pub(super) fn check_duration(span: Duration) -> Fit<Duration> {
     let fits = span.seconds.unsigned_abs() <= 315_576_000_000 && span.nanos.unsigned_abs() < 1_000_000_000;
     let one_sign = span.seconds.signum() * i64::from(span.nanos.signum()) >= 0;
-    if fits && one_sign { Ok(span) } else { Err(Misfit::new("the duration is not a span of up to 10,000 years")) }
+    if fits && one_sign { Ok(span) } else { Err(Fault::new("the duration is not a span of up to 10,000 years")) }
 }

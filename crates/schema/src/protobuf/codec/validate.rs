@@ -1,7 +1,7 @@
 //! Checks that bytes are a message. It accepts unknown fields, as a generated parser does, and
 //! values that have no JSON, such as an `Any` of a foreign type.
 
-use super::misfit::{Fit, check_depth};
+use super::fault::{Fit, check_depth};
 use super::occurrences::{Occurrences, Run};
 use super::types::{Kind, Member, MessageType, Types};
 use crate::protobuf::wire::Raw;
@@ -27,7 +27,7 @@ impl Walk<'_> {
         let mut rest = fields.clone();
         while let Some((index, own)) = self.found.next_field(&mut rest) {
             let member = &message.members[index];
-            self.field(member, own, depth).map_err(|misfit| misfit.in_field(&member.name))?;
+            self.field(member, own, depth).map_err(|fault| fault.in_field(&member.name))?;
         }
         self.found.close(fields);
         Ok(())
