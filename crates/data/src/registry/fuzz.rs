@@ -1,10 +1,8 @@
 //! What the fuzz target of the three formats runs. It needs no registry.
 
-use ottla_schema::Strictness;
+use ottla_schema::{SchemaType, Strictness};
 
-use super::model::{Format, Plan, Registered};
-use super::options::Options;
-use super::{avro, json_schema, protobuf};
+use super::{Options, Plan};
 use crate::{Bytes, ErrorKind};
 
 /// Takes a byte of options, a line with a schema, and a record. Each format that knows the schema
@@ -25,9 +23,9 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
         drops_meta_data: flag(7),
         ..Options::default()
     };
-    let formats = [&avro::FORMAT, &protobuf::FORMAT, &json_schema::FORMAT];
+    let formats = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
     let mut readers = 0;
-    for own in formats.iter().filter_map(|format| plan(format, &text, options)) {
+    for own in formats.into_iter().filter_map(|format| plan(format, &text, options)) {
         let data = match own.read(Bytes::copy_from_slice(record)) {
             Ok(data) => data,
             Err(error) => {
@@ -36,7 +34,8 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
             }
         };
         readers += 1;
-        let others = formats.iter().filter_map(|format| plan(format, &(format.text)(data.schema.as_deref(), options).ok()?, options));
+        let others =
+            formats.into_iter().filter_map(|format| plan(format, &super::text(format, data.schema.as_deref(), options).ok()?, options));
         for writer in others.chain([own]) {
             let _ = writer.write(&data.value, &mut Vec::new());
         }
@@ -44,7 +43,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
     readers
 }
 
-fn plan(format: &Format, text: &str, options: Options) -> Option<Box<dyn Plan>> {
-    let parsed = ottla_schema::parse(format.schema_type, text, &[], Strictness::New).ok()?;
-    (format.plan)(&Registered { parsed: &*parsed, dependencies: &[], path: &[0] }, options).ok()
+fn plan(format: SchemaType, text: &str, options: Options) -> Option<Box<dyn Plan>> {
+    let parsed = ottla_schema::parse(format, text, &[], Strictness::New).ok()?;
+    super::plan(&*parsed, &[], &[0], options).ok()
 }

@@ -16,25 +16,24 @@ use ottla_schema::{Dependency, SchemaType};
 
 pub use self::avro::standalone::AvroWriter;
 pub use self::fuzz::fuzz_registry;
-use self::model::{Format, Registered};
 pub use self::model::{Plan, Tell};
 pub use self::options::Options;
 use crate::{Result, Schema};
 
-fn format(schema_type: SchemaType) -> &'static Format {
-    match schema_type {
-        SchemaType::Avro => &avro::FORMAT,
-        SchemaType::Json => &json_schema::FORMAT,
-        SchemaType::Protobuf => &protobuf::FORMAT,
-    }
-}
-
 /// Returns the text to register for a schema, or for values without one.
 pub fn text(schema_type: SchemaType, schema: Option<&Schema>, options: Options) -> Result<String> {
-    (format(schema_type).text)(schema, options)
+    match schema_type {
+        SchemaType::Avro => avro::text::text(schema, options),
+        SchemaType::Json => json_schema::text::text(schema, options),
+        SchemaType::Protobuf => protobuf::text::text(schema, options),
+    }
 }
 
 /// Returns the reader and writer of a schema's records. `path` holds the indexes of a Protobuf message.
 pub fn plan(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32], options: Options) -> Result<Box<dyn Plan>> {
-    (format(parsed.schema_type()).plan)(&Registered { parsed, dependencies, path }, options)
+    match parsed.schema_type() {
+        SchemaType::Avro => avro::plan::plan(parsed, options),
+        SchemaType::Json => json_schema::plan(parsed, dependencies, options),
+        SchemaType::Protobuf => protobuf::plan::plan(parsed, path, options),
+    }
 }

@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use std::fmt::Write;
 
 use indexmap::IndexMap;
-use ottla_schema::{Dependency, SchemaType};
 
 use super::options::Options;
 use crate::decimal;
@@ -18,21 +17,6 @@ pub(super) const MAX_DEPTH: usize = 64;
 const MAX_TYPES: usize = 200_000;
 /// The same for Protobuf: as many as a registry lets a schema declare.
 const MAX_PROTOBUF_TYPES: usize = 500_000;
-
-pub(super) struct Format {
-    pub(super) schema_type: SchemaType,
-    /// Returns the text to register for Connect's schema.
-    pub(super) text: fn(Option<&Schema>, Options) -> Result<String>,
-    pub(super) plan: fn(&Registered<'_>, Options) -> Result<Box<dyn Plan>>,
-}
-
-/// A schema of the registry.
-pub(super) struct Registered<'a> {
-    pub(super) parsed: &'a dyn ottla_schema::Schema,
-    pub(super) dependencies: &'a [Dependency],
-    /// The indexes of a Protobuf message.
-    pub(super) path: &'a [i32],
-}
 
 /// Takes a line for the user.
 pub type Tell<'a> = &'a dyn Fn(&str);

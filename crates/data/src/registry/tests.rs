@@ -1,22 +1,20 @@
 //! Tests of the three formats without a registry.
 
-use ottla_schema::{CodecOptions, Strictness};
+use ottla_schema::{CodecOptions, SchemaType, Strictness};
 use proptest::prelude::*;
 
-use super::model::{Format, Plan, Registered};
-use super::options::Options;
-use super::{avro, json_schema, protobuf};
+use super::{Options, Plan};
 use crate::{BigDecimal, Bytes, Data, ErrorKind, Field, Result, Schema, SchemaRef, Struct, Type, Value};
 
-static FORMATS: [&Format; 3] = [&avro::FORMAT, &protobuf::FORMAT, &json_schema::FORMAT];
+static FORMATS: [SchemaType; 3] = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
 
-fn plan(format: &Format, text: &str, options: Options) -> Result<Box<dyn Plan>> {
-    let parsed = ottla_schema::parse(format.schema_type, text, &[], Strictness::New).unwrap_or_else(|error| panic!("{error}: {text}"));
-    (format.plan)(&Registered { parsed: &*parsed, dependencies: &[], path: &[0] }, options)
+fn plan(format: SchemaType, text: &str, options: Options) -> Result<Box<dyn Plan>> {
+    let parsed = ottla_schema::parse(format, text, &[], Strictness::New).unwrap_or_else(|error| panic!("{error}: {text}"));
+    super::plan(&*parsed, &[], &[0], options)
 }
 
-fn written(format: &Format, data: &Data, options: Options) -> (String, Vec<u8>) {
-    let (text, mut bytes) = ((format.text)(data.schema.as_deref(), options).expect("a text"), Vec::new());
+fn written(format: SchemaType, data: &Data, options: Options) -> (String, Vec<u8>) {
+    let (text, mut bytes) = (super::text(format, data.schema.as_deref(), options).expect("a text"), Vec::new());
     plan(format, &text, options).expect("a plan").write(&data.value, &mut bytes).expect("written");
     (text, bytes)
 }
@@ -76,7 +74,7 @@ fn the_decoders_of_the_tools_read_the_records() {
         FORMATS.into_iter().zip([r#""price":"-12345678901234567890.10""#, r#""at":"1969-12-31T23:59:59.999Z""#, r#""day":-1"#])
     {
         let (text, bytes) = written(format, &order(), with_nulls());
-        let parsed = ottla_schema::parse(format.schema_type, &text, &[], Strictness::New).expect("valid");
+        let parsed = ottla_schema::parse(format, &text, &[], Strictness::New).expect("valid");
         let (codec, mut json) = (parsed.codec(&CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() }), Vec::new());
         codec.expect("a codec").decode(&[], &bytes, &mut json).expect("decoded");
         let json = String::from_utf8(json).expect("text");
@@ -95,7 +93,7 @@ fn an_avro_schema_has_the_properties_that_confluents_converter_reads() {
         r#"{"name":"d","type":["null",{"type":"bytes","scale":2,"precision":64,"connect.version":1,"connect.parameters":{"scale":"2"},"#,
         r#""connect.name":"org.apache.kafka.connect.data.Decimal","logicalType":"decimal"}],"default":null}],"connect.name":"a.B"}"#
     );
-    assert_eq!(written(&avro::FORMAT, &data, Options::default()), (expected.to_owned(), vec![2, 0]));
+    assert_eq!(written(SchemaType::Avro, &data, Options::default()), (expected.to_owned(), vec![2, 0]));
 }
 
 #[test]
@@ -104,13 +102,13 @@ fn avro_takes_a_row_twice_whose_column_has_the_default_nan() {
     let row = structure("a.Row", vec![("x", column, Value::Float64(0.0))]);
     let of_row = Schema::clone(row.schema.as_ref().expect("a schema"));
     let change = structure("a.Change", vec![("before", of_row.clone(), row.value.clone()), ("after", of_row, row.value)]);
-    assert_eq!(written(&avro::FORMAT, &change, Options::default()).1, [0u8; 16]);
+    assert_eq!(written(SchemaType::Avro, &change, Options::default()).1, [0u8; 16]);
 }
 
 #[test]
 fn a_value_without_a_schema_comes_back() {
     let data = Data::schemaless(Value::Map(vec![("a".into(), Value::Array(vec![Value::Int64(1), Value::Null, Value::Float64(0.5)]))]));
-    for format in [&avro::FORMAT, &json_schema::FORMAT] {
+    for format in [SchemaType::Avro, SchemaType::Json] {
         let (text, bytes) = written(format, &data, Options::default());
         assert_eq!(plan(format, &text, Options::default()).expect("a plan").read(bytes.into()), Ok(data.clone()));
     }
@@ -118,22 +116,22 @@ fn a_value_without_a_schema_comes_back() {
 
 #[test]
 fn unions_and_enums_of_other_writers_are_read_and_written_again() {
-    let cases: [(&Format, &str, &[u8], &str); 3] = [
+    let cases: [(SchemaType, &str, &[u8], &str); 3] = [
         (
-            &avro::FORMAT,
+            SchemaType::Avro,
             r#"{"type":"record","name":"R","fields":[{"name":"u","type":["null","int","long"]},
                 {"name":"e","type":{"type":"enum","name":"E","symbols":["A","B"]}}]}"#,
             &[4, 2, 2],
             "Struct{u=Struct{long=1},e=B}",
         ),
         (
-            &protobuf::FORMAT,
+            SchemaType::Protobuf,
             r#"syntax = "proto3"; message R { enum E { A = 0; B = 1; } E e = 1; oneof u { sint32 i = 2; string s = 3; } map<string, E> m = 4; }"#,
             &[8, 1, 16, 3, 34, 5, 10, 1, b'k', 16, 7],
             "Struct{u_0=Struct{i=-2},e=B,m={k=UNKNOWN_ENUM_VALUE_E_7}}",
         ),
         (
-            &json_schema::FORMAT,
+            SchemaType::Json,
             r##"{"properties":{"u":{"type":["integer","string"]},"e":{"$ref":"#/definitions/e"}},"definitions":{"e":{"enum":["A","B"]}}}"##,
             br#"{"u":"x","e":"B"}"#,
             "Struct{u=Struct{io.confluent.connect.json.OneOf.field.1=x},e=B}",
@@ -150,7 +148,7 @@ fn unions_and_enums_of_other_writers_are_read_and_written_again() {
 fn the_members_of_a_union_are_told_apart_by_their_namespaces() {
     let union = |names: [&str; 2]| {
         let [first, second] = names.map(|name| format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"n","type":"int"}}]}}"#));
-        plan(&avro::FORMAT, &format!("[{first},{second}]"), Options::default()).expect("a plan")
+        plan(SchemaType::Avro, &format!("[{first},{second}]"), Options::default()).expect("a plan")
     };
     for [first, second] in [["a.U", "U"], ["U", "a.U"], ["a.U", "b.U"]] {
         for branch in [0, 2] {
@@ -171,7 +169,7 @@ fn a_name_keeps_the_type_that_it_had_where_it_was_written() {
     let dependencies = [("U", with("U", r#""int""#)), ("a.V", with("a.V", r#""U""#))];
     let dependencies = dependencies.map(|(name, text)| ottla_schema::Dependency { name: name.to_owned(), text: text.into() });
     let text = format!(r#"["U",{},"a.V"]"#, with("a.U", r#""boolean""#));
-    let parsed = ottla_schema::parse(avro::FORMAT.schema_type, &text, &dependencies, Strictness::New).expect("valid");
+    let parsed = ottla_schema::parse(SchemaType::Avro, &text, &dependencies, Strictness::New).expect("valid");
     let read = super::plan(&*parsed, &dependencies, &[], Options::default()).expect("a plan").read(vec![4, 8].into());
     assert_eq!(read.expect("read").value.to_string(), "Struct{V=Struct{n=Struct{n=4}}}");
 }
@@ -189,9 +187,9 @@ fn connect_and_the_tools_agree_on_odd_avro_records() {
         (ints, &[1, 2, 6, 0], Some("[3]")),
     ];
     for (text, bytes, expected) in cases {
-        let connect = plan(&avro::FORMAT, text, Options { refuses_leftovers: true, ..Options::default() }).expect("a plan");
+        let connect = plan(SchemaType::Avro, text, Options { refuses_leftovers: true, ..Options::default() }).expect("a plan");
         assert_eq!(connect.read(Bytes::copy_from_slice(bytes)).ok().map(|data| data.value.to_string()).as_deref(), expected, "{bytes:?}");
-        let parsed = ottla_schema::parse(avro::FORMAT.schema_type, text, &[], Strictness::New).expect("valid");
+        let parsed = ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::New).expect("valid");
         let (codec, mut json) = (parsed.codec(&CodecOptions::default()).expect("a codec"), Vec::new());
         assert_eq!(codec.decode(&[], bytes, &mut json).ok().map(|()| &json[..]), expected.map(str::as_bytes), "{bytes:?}");
     }
@@ -201,7 +199,7 @@ fn connect_and_the_tools_agree_on_odd_avro_records() {
 fn an_avro_default_may_be_of_any_branch_of_its_union() {
     let text = r#"{"type":"record","name":"R","fields":[{"name":"u","type":["null","int","string"],"default":"x"}]}"#;
     let mut out = Vec::new();
-    plan(&avro::FORMAT, text, Options::default()).expect("a plan").write(&Value::Map(Vec::new()), &mut out).expect("written");
+    plan(SchemaType::Avro, text, Options::default()).expect("a plan").write(&Value::Map(Vec::new()), &mut out).expect("written");
     assert_eq!(out, [4, 2, b'x']);
 }
 
@@ -218,24 +216,24 @@ fn a_fixed_decimal_keeps_a_default_of_one_zero_byte() {
 fn a_name_that_avro_would_take_for_another_is_refused() {
     let named = |name: &str| Schema::structure(vec![Field::new("n", Schema::new(Type::Int32))]).with_name(name);
     let fields = [("x", "U"), ("y", "a.U"), ("z", "U")].map(|(field, name)| Field::new(field, named(name)));
-    let text = |name: &str| (avro::FORMAT.text)(Some(&Schema::structure(fields.to_vec()).with_name(name)), Options::default());
+    let text = |name: &str| super::text(SchemaType::Avro, Some(&Schema::structure(fields.to_vec()).with_name(name)), Options::default());
     assert!(text("b.R").is_ok());
     assert!(text("a.R").expect_err("refused").to_string().contains("the schema U beside a.U"));
 }
 
 #[test]
 fn an_avro_file_keeps_the_member_of_any_union() {
-    let cases: [(&Format, &str, &[u8], &str); 5] = [
-        (&protobuf::FORMAT, r#"syntax = "proto3"; message R { oneof u { int32 a = 1; int64 b = 2; } }"#, &[16, 5], "{b=5}"),
-        (&protobuf::FORMAT, r#"syntax = "proto3"; message R { oneof u { string a = 1; string b = 2; } }"#, &[18, 1, b'x'], "{b=x}"),
-        (&json_schema::FORMAT, r#"{"oneOf":[{"type":"string"},{"properties":{"a":{"type":"integer"}}}]}"#, br#"{"a":1}"#, "{a=1}"),
+    let cases: [(SchemaType, &str, &[u8], &str); 5] = [
+        (SchemaType::Protobuf, r#"syntax = "proto3"; message R { oneof u { int32 a = 1; int64 b = 2; } }"#, &[16, 5], "{b=5}"),
+        (SchemaType::Protobuf, r#"syntax = "proto3"; message R { oneof u { string a = 1; string b = 2; } }"#, &[18, 1, b'x'], "{b=x}"),
+        (SchemaType::Json, r#"{"oneOf":[{"type":"string"},{"properties":{"a":{"type":"integer"}}}]}"#, br#"{"a":1}"#, "{a=1}"),
         (
-            &json_schema::FORMAT,
+            SchemaType::Json,
             r#"{"oneOf":[{"type":"array","items":{"type":"string"}},{"type":"array","items":{"type":"integer"}}]}"#,
             b"[7]",
             "field_1=[7]",
         ),
-        (&avro::FORMAT, r#"["string",{"type":"enum","name":"a.E","symbols":["A"]}]"#, &[2, 0], "E=A}"),
+        (SchemaType::Avro, r#"["string",{"type":"enum","name":"a.E","symbols":["A"]}]"#, &[2, 0], "E=A}"),
     ];
     for (format, text, bytes, expected) in cases {
         let data = plan(format, text, Options::default()).expect("a plan").read(Bytes::from_static(bytes)).expect("read");
@@ -243,7 +241,7 @@ fn an_avro_file_keeps_the_member_of_any_union() {
             let (writer, mut out) =
                 (super::AvroWriter::new(data.schema.as_deref(), is_enhanced, keeps_meta_data).expect("a writer"), Vec::new());
             writer.write(&data.value, &mut out).expect("written");
-            let read = plan(&avro::FORMAT, writer.text(), Options::default()).expect("a plan").read(out.into()).expect("read");
+            let read = plan(SchemaType::Avro, writer.text(), Options::default()).expect("a plan").read(out.into()).expect("read");
             assert!(read.value.to_string().contains(expected), "{} of {}", read.value, writer.text());
         }
     }
@@ -253,7 +251,7 @@ fn an_avro_file_keeps_the_member_of_any_union() {
 fn a_json_union_takes_the_branch_that_keeps_the_nested_members() {
     let branch = |name: &str| format!(r#"{{"properties":{{"data":{{"properties":{{"{name}":{{"type":"integer"}}}}}}}}}}"#);
     let text = format!(r#"{{"oneOf":[{},{}]}}"#, branch("paid"), branch("refunded"));
-    let plan = plan(&json_schema::FORMAT, &text, Options::default()).expect("a plan");
+    let plan = plan(SchemaType::Json, &text, Options::default()).expect("a plan");
     for (record, expected) in
         [(r#"{"data":{"refunded":5},"more":1}"#, "field.1=Struct{data=Struct{refunded=5}}"), (r#"{"data":{}}"#, "field.0=")]
     {
@@ -271,7 +269,7 @@ fn a_json_object_keeps_the_members_of_every_part_of_an_all_of() {
         (array(id), array(r#"{"type":"object","required":["id"]}"#), r#"{"data":[{"id":1}]}"#, "Struct{data=[Struct{id=1}]}"),
     ] {
         let text = format!(r#"{{"allOf":[{{"properties":{{"data":{base}}}}},{{"properties":{{"data":{own}}}}}]}}"#);
-        let read = plan(&json_schema::FORMAT, &text, Options::default()).expect("a plan").read(record.into()).expect("read");
+        let read = plan(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into()).expect("read");
         assert_eq!(read.value.to_string(), expected);
     }
 }
@@ -292,7 +290,7 @@ fn json_maps_arrays_and_integers_keep_what_any_part_of_an_all_of_says() {
         let of_member = format!(r#"{{"properties":{{"data":{{"allOf":[{base},{own}]}}}}}}"#);
         for text in [of_objects, of_member] {
             let record = format!(r#"{{"data":{value}}}"#);
-            let read = plan(&json_schema::FORMAT, &text, Options::default()).expect("a plan").read(record.into()).expect("read");
+            let read = plan(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into()).expect("read");
             assert_eq!(read.value.to_string(), format!("Struct{{data={expected}}}"), "{text}");
         }
     }
@@ -300,7 +298,7 @@ fn json_maps_arrays_and_integers_keep_what_any_part_of_an_all_of_says() {
 
 #[test]
 fn a_json_union_takes_the_branch_that_keeps_the_digits() {
-    let plan = plan(&json_schema::FORMAT, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
+    let plan = plan(SchemaType::Json, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
     let read = plan.read("9007199254740993".into()).expect("read").value.to_string();
     assert!(read.contains("field.1=9007199254740993"), "{read}");
 }
@@ -310,7 +308,7 @@ fn what_the_latest_version_cannot_hold_is_refused() {
     let latest = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"string","default":"x"}]}"#;
     let write = |entries: &[(&str, i64)]| {
         let (value, mut out) = (Value::Map(entries.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()), Vec::new());
-        plan(&avro::FORMAT, latest, Options::default())?.write(&value, &mut out).map(|()| out)
+        plan(SchemaType::Avro, latest, Options::default())?.write(&value, &mut out).map(|()| out)
     };
     assert_eq!(write(&[("a", 1)]), Ok(vec![2, 2, b'x']));
     for entries in [&[("a", 1 << 31)][..], &[("a", 1), ("c", 1)], &[]] {
@@ -321,7 +319,7 @@ fn what_the_latest_version_cannot_hold_is_refused() {
 #[test]
 fn a_message_without_a_required_field_is_not_written() {
     let text = r#"syntax = "proto2"; message R { required int32 a = 1; optional int32 b = 2; }"#;
-    let latest = plan(&protobuf::FORMAT, text, Options::default()).expect("a plan");
+    let latest = plan(SchemaType::Protobuf, text, Options::default()).expect("a plan");
     let write = |name: &str| latest.write(&Value::Map(vec![(name.into(), Value::Int32(1))]), &mut Vec::new()).map_err(|error| error.kind());
     assert_eq!((write("a"), write("b")), (Ok(()), Err(ErrorKind::Data)));
 }
@@ -341,7 +339,7 @@ fn groups_and_the_features_of_editions_are_obeyed() {
         ),
         (edition, &[], "Struct{b=0,m={},r=[]}"),
     ] {
-        let (plan, mut again) = (plan(&protobuf::FORMAT, text, Options::default()).expect("a plan"), Vec::new());
+        let (plan, mut again) = (plan(SchemaType::Protobuf, text, Options::default()).expect("a plan"), Vec::new());
         let unknown_group = [0x7b, 8, 1, 0x7c];
         let read = plan.read([bytes, &unknown_group].concat().into()).expect("read");
         assert_eq!(read.value.to_string(), expected);
@@ -352,7 +350,7 @@ fn groups_and_the_features_of_editions_are_obeyed() {
 
 #[test]
 fn milliseconds_are_not_written_as_microseconds() {
-    let micros = plan(&avro::FORMAT, r#"{"type":"long","logicalType":"timestamp-micros"}"#, Options::default()).expect("a plan");
+    let micros = plan(SchemaType::Avro, r#"{"type":"long","logicalType":"timestamp-micros"}"#, Options::default()).expect("a plan");
     assert!(micros.write(&Value::Timestamp(1), &mut Vec::new()).is_err());
     assert!(micros.write(&Value::Int64(1), &mut Vec::new()).is_ok());
 }
@@ -360,9 +358,12 @@ fn milliseconds_are_not_written_as_microseconds() {
 #[test]
 fn a_name_is_refused_or_scrubbed_and_never_spliced() {
     let data = structure("R", vec![("1 a;}", Schema::new(Type::Int32), Value::Int32(1))]);
-    for format in [&avro::FORMAT, &protobuf::FORMAT] {
+    for format in [SchemaType::Avro, SchemaType::Protobuf] {
         assert!(
-            (format.text)(data.schema.as_deref(), Options::default()).expect_err("refused").to_string().contains("scrub.invalid.names")
+            super::text(format, data.schema.as_deref(), Options::default())
+                .expect_err("refused")
+                .to_string()
+                .contains("scrub.invalid.names")
         );
         assert!(written(format, &data, Options { scrubs_names: true, ..Options::default() }).0.contains("x1_a_3B_7D"));
     }
@@ -378,7 +379,7 @@ fn a_recursive_type_and_an_endless_array_are_refused() {
     for (format, text) in FORMATS.into_iter().zip(texts) {
         assert!(plan(format, text, Options::default()).err().is_some_and(|error| error.to_string().contains("itself")), "{text}");
     }
-    let empty = plan(&avro::FORMAT, r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#, Options::default());
+    let empty = plan(SchemaType::Avro, r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#, Options::default());
     assert!(empty.expect("a plan").read(Bytes::from_static(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f])).is_err());
 }
 
@@ -386,13 +387,13 @@ fn a_recursive_type_and_an_endless_array_are_refused() {
 fn defaults_cannot_multiply_a_small_record() {
     let long = "A".repeat(50_000);
     let of_json = format!(r#"{{"type":"array","items":{{"properties":{{"a":{{"type":"string","default":"{long}"}}}}}}}}"#);
-    let cases: [(&Format, &str, Vec<u8>); 2] = [
-        (&json_schema::FORMAT, &of_json, format!("[{}{{}}]", "{},".repeat(2000)).into()),
-        (&json_schema::FORMAT, &of_json, format!("[{}{{}}]", r#"{"a":null},"#.repeat(2000)).into()),
+    let cases: [(SchemaType, &str, Vec<u8>); 2] = [
+        (SchemaType::Json, &of_json, format!("[{}{{}}]", "{},".repeat(2000)).into()),
+        (SchemaType::Json, &of_json, format!("[{}{{}}]", r#"{"a":null},"#.repeat(2000)).into()),
     ];
     for (format, text, bytes) in cases {
         let error = plan(format, text, Options::default()).expect("a plan").read(bytes.into()).err();
-        assert!(error.is_some_and(|error| error.to_string().contains("too many")), "{}", format.schema_type);
+        assert!(error.is_some_and(|error| error.to_string().contains("too many")), "{format}");
     }
 }
 

@@ -5,16 +5,10 @@
 
 mod binary;
 mod node;
-mod plan;
+pub(super) mod plan;
 pub(crate) mod standalone;
-mod text;
+pub(super) mod text;
 mod types;
-
-use ottla_schema::SchemaType;
-
-use super::model::Format;
-
-pub(super) static FORMAT: Format = Format { schema_type: SchemaType::Avro, text: text::text, plan: plan::plan };
 
 const NAMESPACE: &str = "io.confluent.connect.avro";
 const ANYTHING: &str = "io.confluent.connect.avro.Anything";

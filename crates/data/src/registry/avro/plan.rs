@@ -3,12 +3,12 @@
 use super::binary::{Reader, write, write_anything};
 use super::node::Node;
 use super::types;
-use crate::registry::model::{Plan, Registered, from_bytes, to_bytes};
+use crate::registry::model::{Plan, from_bytes, to_bytes};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
-pub(super) fn plan(schema: &Registered<'_>, options: Options) -> Result<Box<dyn Plan>> {
-    let types = types::of(schema.parsed)?;
+pub(crate) fn plan(parsed: &dyn ottla_schema::Schema, options: Options) -> Result<Box<dyn Plan>> {
+    let types = types::of(parsed)?;
     Ok(Box::new(AvroPlan { root: types::read(types, options)?, is_bare: types.is_bare(), options }))
 }
 

@@ -14,7 +14,7 @@ use crate::registry::model::{
 use crate::registry::options::Options;
 use crate::{ConnectError, JsonMap, Logical, Result, Schema, Type, Value};
 
-pub(super) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
+pub(crate) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
     let Some(schema) = schema else { return Ok(anything().to_string()) };
     Ok(Writer { options, defined: HashMap::new(), nameless: Vec::new(), namespace: String::new() }.nullable(schema, 0)?.to_string())
 }

@@ -1,17 +1,15 @@
 //! JSON Schema. `text` makes a schema from Connect's, `types` reads one, and `values` converts the
 //! records.
 
-mod text;
+pub(super) mod text;
 mod types;
 mod values;
 
-use ottla_schema::{Codec, CodecOptions, SchemaType};
+use ottla_schema::{Codec, CodecOptions, Dependency};
 
-use super::model::{Budget, Format, Plan, Registered};
+use super::model::{Budget, Plan};
 use super::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
-
-pub(super) static FORMAT: Format = Format { schema_type: SchemaType::Json, text: text::text, plan };
 
 /// The beginning of the parameters that only this converter reads.
 const NAMESPACE: &str = "io.confluent.connect.json";
@@ -20,10 +18,10 @@ const ONE_OF: &str = "io.confluent.connect.json.OneOf";
 /// Stands for null among the symbols of an enum.
 const NULL_SYMBOL: &str = "<NULL>";
 
-fn plan(schema: &Registered<'_>, options: Options) -> Result<Box<dyn Plan>> {
-    let validator = options.validates.then(|| schema.parsed.codec(&CodecOptions { validate: true, ..CodecOptions::default() }));
+pub(super) fn plan(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], options: Options) -> Result<Box<dyn Plan>> {
+    let validator = options.validates.then(|| parsed.codec(&CodecOptions { validate: true, ..CodecOptions::default() }));
     let validator = validator.transpose().map_err(ConnectError::data)?;
-    Ok(Box::new(JsonPlan { schema: types::read(schema.parsed.canonical(), schema.dependencies, options)?, validator, options }))
+    Ok(Box::new(JsonPlan { schema: types::read(parsed.canonical(), dependencies, options)?, validator, options }))
 }
 
 struct JsonPlan {

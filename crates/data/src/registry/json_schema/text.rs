@@ -7,7 +7,7 @@ use crate::registry::model::{deeper, is_plain_key, is_union, symbols};
 use crate::registry::options::Options;
 use crate::{ConnectError, JsonMap, Logical, Result, Schema, Type};
 
-pub(super) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
+pub(crate) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
     schema.map_or(Ok(json!({})), |schema| nullable(schema, None, options, 0)).map(|json| json.to_string())
 }
 

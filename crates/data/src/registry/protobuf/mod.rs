@@ -1,20 +1,15 @@
 //! Protobuf. `text` makes a schema from Connect's, and `types` does the reverse. `reading` and
 //! `writing` convert the values of records, whose bytes are the business of `ottla_schema`.
 
-mod plan;
+pub(super) mod plan;
 mod reading;
 #[cfg(test)]
 mod tests;
-mod text;
+pub(super) mod text;
 mod types;
 mod writing;
 
 use jiff::civil::{Date, date};
-use ottla_schema::SchemaType;
-
-use super::model::Format;
-
-pub(super) static FORMAT: Format = Format { schema_type: SchemaType::Protobuf, text: text::text, plan: plan::plan };
 
 const EPOCH: Date = date(1970, 1, 1);
 

@@ -8,12 +8,12 @@ use ottla_schema::protobuf::outline::types_at;
 use super::reading;
 use super::types::{self, Node};
 use super::writing::Writer;
-use crate::registry::model::{Plan, Registered, Tell};
+use crate::registry::model::{Plan, Tell};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
-pub(super) fn plan(schema: &Registered<'_>, options: Options) -> Result<Box<dyn Plan>> {
-    let types = types_at(schema.parsed, schema.path).map_err(ConnectError::data)?;
+pub(crate) fn plan(parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<Box<dyn Plan>> {
+    let types = types_at(parsed, path).map_err(ConnectError::data)?;
     Ok(Box::new(ProtobufPlan { root: types::root(&types, options)?, types, options, unknown_notice: Once::new() }))
 }
 

@@ -12,7 +12,7 @@ use crate::registry::model::{deeper, identifier, is_oneof, symbols};
 use crate::registry::options::Options;
 use crate::{ConnectError, Field, Logical, Result, Schema, Type};
 
-pub(super) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
+pub(crate) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
     let schema = schema.ok_or_else(|| ConnectError::data("Protobuf needs records with a schema, or use.latest.version"))?;
     let mut file = File { options, imports: IndexSet::new(), nameless: 0 };
     let (package, body) = match &schema.ty {
