@@ -213,7 +213,7 @@ impl Converter for RegistryConverter {
         let target = self.target(topic, data.schema.as_ref()).await?;
         let mut bytes = Vec::with_capacity(128);
         bytes.extend_from_slice(&target.frame.prefix);
-        target.plan.write_telling(&data.value, &mut bytes, &|text| self.warn(topic, text))?;
+        target.plan.write(&data.value, &mut bytes, &|text| self.warn(topic, text))?;
         headers.extend(target.frame.header.clone());
         Ok(Some(bytes.into()))
     }
@@ -228,7 +228,7 @@ impl Converter for RegistryConverter {
             SchemaType::Protobuf => framed.certain_message(&mut buffer, |path| writer.has_message(path)).map_err(ConnectError::data)?,
             _ => (&[][..], framed.data()),
         };
-        let read = self.reader(&writer, path).and_then(|plan| plan.read_telling(bytes.slice_ref(data), &|text| self.warn(topic, text)));
+        let read = self.reader(&writer, path).and_then(|plan| plan.read(bytes.slice_ref(data), &|text| self.warn(topic, text)));
         read.map_err(|error| error.context(format_args!("schema {}", framed.id)))
     }
 

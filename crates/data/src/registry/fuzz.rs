@@ -26,7 +26,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
     let formats = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
     let mut readers = 0;
     for own in formats.into_iter().filter_map(|format| plan(format, &text, options)) {
-        let data = match own.read(Bytes::copy_from_slice(record)) {
+        let data = match own.read(Bytes::copy_from_slice(record), &|_| ()) {
             Ok(data) => data,
             Err(error) => {
                 assert_eq!(error.kind(), ErrorKind::Data, "a bad record must be one that a worker can skip: {error}");
@@ -37,7 +37,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
         let others =
             formats.into_iter().filter_map(|format| plan(format, &super::text(format, data.schema.as_deref(), options).ok()?, options));
         for writer in others.chain([own]) {
-            let _ = writer.write(&data.value, &mut Vec::new());
+            let _ = writer.write(&data.value, &mut Vec::new(), &|_| ());
         }
     }
     readers

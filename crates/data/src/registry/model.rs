@@ -26,19 +26,11 @@ pub trait Plan: Send + Sync {
     /// Returns `None` if the schema allows every value.
     fn schema(&self) -> Option<&SchemaRef>;
 
-    fn read(&self, bytes: Bytes) -> Result<Data>;
-
-    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()>;
-
     /// Reads a record, and tells of what its value cannot keep. A plan tells each thing only once.
-    fn read_telling(&self, bytes: Bytes, _tell: Tell<'_>) -> Result<Data> {
-        self.read(bytes)
-    }
+    fn read(&self, bytes: Bytes, tell: Tell<'_>) -> Result<Data>;
 
     /// Writes a record, and tells of what readers may get differently.
-    fn write_telling(&self, value: &Value, out: &mut Vec<u8>, _tell: Tell<'_>) -> Result<()> {
-        self.write(value, out)
-    }
+    fn write(&self, value: &Value, out: &mut Vec<u8>, tell: Tell<'_>) -> Result<()>;
 }
 
 /// Counts what is made of an input, because a few bytes can stand for many types or values.

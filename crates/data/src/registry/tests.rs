@@ -15,7 +15,7 @@ fn plan(format: SchemaType, text: &str, options: Options) -> Result<Box<dyn Plan
 
 fn written(format: SchemaType, data: &Data, options: Options) -> (String, Vec<u8>) {
     let (text, mut bytes) = (super::text(format, data.schema.as_deref(), options).expect("a text"), Vec::new());
-    plan(format, &text, options).expect("a plan").write(&data.value, &mut bytes).expect("written");
+    plan(format, &text, options).expect("a plan").write(&data.value, &mut bytes, &|_| ()).expect("written");
     (text, bytes)
 }
 
@@ -61,7 +61,7 @@ fn a_record_comes_back_from_each_format() {
     for (format, options) in FORMATS.into_iter().flat_map(|format| [(format, with_nulls()), (format, wrappers)]) {
         for data in [order(), Data::new(Schema::new(Type::String), "key"), Data::new(Schema::new(Type::Bytes), Bytes::from_static(b"k"))] {
             let (text, bytes) = written(format, &data, options);
-            let read = plan(format, &text, options).expect("a plan").read(bytes.clone().into()).expect("read");
+            let read = plan(format, &text, options).expect("a plan").read(bytes.clone().into(), &|_| ()).expect("read");
             assert_eq!(read.value.to_string(), data.value.to_string(), "{text}");
             assert_eq!(written(format, &read, options).1, bytes, "what was read is written alike: {text}");
         }
@@ -110,7 +110,7 @@ fn a_value_without_a_schema_comes_back() {
     let data = Data::schemaless(Value::Map(vec![("a".into(), Value::Array(vec![Value::Int64(1), Value::Null, Value::Float64(0.5)]))]));
     for format in [SchemaType::Avro, SchemaType::Json] {
         let (text, bytes) = written(format, &data, Options::default());
-        assert_eq!(plan(format, &text, Options::default()).expect("a plan").read(bytes.into()), Ok(data.clone()));
+        assert_eq!(plan(format, &text, Options::default()).expect("a plan").read(bytes.into(), &|_| ()), Ok(data.clone()));
     }
 }
 
@@ -139,7 +139,7 @@ fn unions_and_enums_of_other_writers_are_read_and_written_again() {
     ];
     for (format, text, bytes, expected) in cases {
         let options = Options { is_enhanced: true, ..Options::default() };
-        let read = plan(format, text, options).expect("a plan").read(Bytes::from_static(bytes)).expect("read");
+        let read = plan(format, text, options).expect("a plan").read(Bytes::from_static(bytes), &|_| ()).expect("read");
         assert_eq!((read.value.to_string().as_str(), &written(format, &read, options).1[..]), (expected, bytes));
     }
 }
@@ -152,10 +152,10 @@ fn the_members_of_a_union_are_told_apart_by_their_namespaces() {
     };
     for [first, second] in [["a.U", "U"], ["U", "a.U"], ["a.U", "b.U"]] {
         for branch in [0, 2] {
-            let data = union([first, second]).read(vec![branch, 8].into()).expect("read");
+            let data = union([first, second]).read(vec![branch, 8].into(), &|_| ()).expect("read");
             for (target, expected) in [([first, second], branch), ([second, first], 2 - branch)] {
                 let mut out = Vec::new();
-                union(target).write(&data.value, &mut out).expect("written");
+                union(target).write(&data.value, &mut out, &|_| ()).expect("written");
                 assert_eq!(out, [expected, 8], "{first} and {second} as {target:?}");
             }
         }
@@ -170,7 +170,7 @@ fn a_name_keeps_the_type_that_it_had_where_it_was_written() {
     let dependencies = dependencies.map(|(name, text)| ottla_schema::Dependency { name: name.to_owned(), text: text.into() });
     let text = format!(r#"["U",{},"a.V"]"#, with("a.U", r#""boolean""#));
     let parsed = ottla_schema::parse(SchemaType::Avro, &text, &dependencies, Strictness::New).expect("valid");
-    let read = super::plan(&*parsed, &dependencies, &[], Options::default()).expect("a plan").read(vec![4, 8].into());
+    let read = super::plan(&*parsed, &dependencies, &[], Options::default()).expect("a plan").read(vec![4, 8].into(), &|_| ());
     assert_eq!(read.expect("read").value.to_string(), "Struct{V=Struct{n=Struct{n=4}}}");
 }
 
@@ -188,7 +188,11 @@ fn connect_and_the_tools_agree_on_odd_avro_records() {
     ];
     for (text, bytes, expected) in cases {
         let connect = plan(SchemaType::Avro, text, Options { refuses_leftovers: true, ..Options::default() }).expect("a plan");
-        assert_eq!(connect.read(Bytes::copy_from_slice(bytes)).ok().map(|data| data.value.to_string()).as_deref(), expected, "{bytes:?}");
+        assert_eq!(
+            connect.read(Bytes::copy_from_slice(bytes), &|_| ()).ok().map(|data| data.value.to_string()).as_deref(),
+            expected,
+            "{bytes:?}"
+        );
         let parsed = ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::New).expect("valid");
         let (codec, mut json) = (parsed.codec(&CodecOptions::default()).expect("a codec"), Vec::new());
         assert_eq!(codec.decode(&[], bytes, &mut json).ok().map(|()| &json[..]), expected.map(str::as_bytes), "{bytes:?}");
@@ -199,7 +203,7 @@ fn connect_and_the_tools_agree_on_odd_avro_records() {
 fn an_avro_default_may_be_of_any_branch_of_its_union() {
     let text = r#"{"type":"record","name":"R","fields":[{"name":"u","type":["null","int","string"],"default":"x"}]}"#;
     let mut out = Vec::new();
-    plan(SchemaType::Avro, text, Options::default()).expect("a plan").write(&Value::Map(Vec::new()), &mut out).expect("written");
+    plan(SchemaType::Avro, text, Options::default()).expect("a plan").write(&Value::Map(Vec::new()), &mut out, &|_| ()).expect("written");
     assert_eq!(out, [4, 2, b'x']);
 }
 
@@ -236,12 +240,12 @@ fn an_avro_file_keeps_the_member_of_any_union() {
         (SchemaType::Avro, r#"["string",{"type":"enum","name":"a.E","symbols":["A"]}]"#, &[2, 0], "E=A}"),
     ];
     for (format, text, bytes, expected) in cases {
-        let data = plan(format, text, Options::default()).expect("a plan").read(Bytes::from_static(bytes)).expect("read");
+        let data = plan(format, text, Options::default()).expect("a plan").read(Bytes::from_static(bytes), &|_| ()).expect("read");
         for (is_enhanced, keeps_meta_data) in [(true, true), (false, false)] {
             let (writer, mut out) =
                 (super::AvroWriter::new(data.schema.as_deref(), is_enhanced, keeps_meta_data).expect("a writer"), Vec::new());
             writer.write(&data.value, &mut out).expect("written");
-            let read = plan(SchemaType::Avro, writer.text(), Options::default()).expect("a plan").read(out.into()).expect("read");
+            let read = plan(SchemaType::Avro, writer.text(), Options::default()).expect("a plan").read(out.into(), &|_| ()).expect("read");
             assert!(read.value.to_string().contains(expected), "{} of {}", read.value, writer.text());
         }
     }
@@ -255,7 +259,7 @@ fn a_json_union_takes_the_branch_that_keeps_the_nested_members() {
     for (record, expected) in
         [(r#"{"data":{"refunded":5},"more":1}"#, "field.1=Struct{data=Struct{refunded=5}}"), (r#"{"data":{}}"#, "field.0=")]
     {
-        let read = plan.read(record.into()).expect("read").value.to_string();
+        let read = plan.read(record.into(), &|_| ()).expect("read").value.to_string();
         assert!(read.contains(expected), "{read}");
     }
 }
@@ -269,7 +273,7 @@ fn a_json_object_keeps_the_members_of_every_part_of_an_all_of() {
         (array(id), array(r#"{"type":"object","required":["id"]}"#), r#"{"data":[{"id":1}]}"#, "Struct{data=[Struct{id=1}]}"),
     ] {
         let text = format!(r#"{{"allOf":[{{"properties":{{"data":{base}}}}},{{"properties":{{"data":{own}}}}}]}}"#);
-        let read = plan(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into()).expect("read");
+        let read = plan(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into(), &|_| ()).expect("read");
         assert_eq!(read.value.to_string(), expected);
     }
 }
@@ -290,7 +294,7 @@ fn json_maps_arrays_and_integers_keep_what_any_part_of_an_all_of_says() {
         let of_member = format!(r#"{{"properties":{{"data":{{"allOf":[{base},{own}]}}}}}}"#);
         for text in [of_objects, of_member] {
             let record = format!(r#"{{"data":{value}}}"#);
-            let read = plan(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into()).expect("read");
+            let read = plan(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into(), &|_| ()).expect("read");
             assert_eq!(read.value.to_string(), format!("Struct{{data={expected}}}"), "{text}");
         }
     }
@@ -299,7 +303,7 @@ fn json_maps_arrays_and_integers_keep_what_any_part_of_an_all_of_says() {
 #[test]
 fn a_json_union_takes_the_branch_that_keeps_the_digits() {
     let plan = plan(SchemaType::Json, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
-    let read = plan.read("9007199254740993".into()).expect("read").value.to_string();
+    let read = plan.read("9007199254740993".into(), &|_| ()).expect("read").value.to_string();
     assert!(read.contains("field.1=9007199254740993"), "{read}");
 }
 
@@ -308,7 +312,7 @@ fn what_the_latest_version_cannot_hold_is_refused() {
     let latest = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"string","default":"x"}]}"#;
     let write = |entries: &[(&str, i64)]| {
         let (value, mut out) = (Value::Map(entries.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()), Vec::new());
-        plan(SchemaType::Avro, latest, Options::default())?.write(&value, &mut out).map(|()| out)
+        plan(SchemaType::Avro, latest, Options::default())?.write(&value, &mut out, &|_| ()).map(|()| out)
     };
     assert_eq!(write(&[("a", 1)]), Ok(vec![2, 2, b'x']));
     for entries in [&[("a", 1 << 31)][..], &[("a", 1), ("c", 1)], &[]] {
@@ -320,7 +324,9 @@ fn what_the_latest_version_cannot_hold_is_refused() {
 fn a_message_without_a_required_field_is_not_written() {
     let text = r#"syntax = "proto2"; message R { required int32 a = 1; optional int32 b = 2; }"#;
     let latest = plan(SchemaType::Protobuf, text, Options::default()).expect("a plan");
-    let write = |name: &str| latest.write(&Value::Map(vec![(name.into(), Value::Int32(1))]), &mut Vec::new()).map_err(|error| error.kind());
+    let write = |name: &str| {
+        latest.write(&Value::Map(vec![(name.into(), Value::Int32(1))]), &mut Vec::new(), &|_| ()).map_err(|error| error.kind())
+    };
     assert_eq!((write("a"), write("b")), (Ok(()), Err(ErrorKind::Data)));
 }
 
@@ -341,9 +347,9 @@ fn groups_and_the_features_of_editions_are_obeyed() {
     ] {
         let (plan, mut again) = (plan(SchemaType::Protobuf, text, Options::default()).expect("a plan"), Vec::new());
         let unknown_group = [0x7b, 8, 1, 0x7c];
-        let read = plan.read([bytes, &unknown_group].concat().into()).expect("read");
+        let read = plan.read([bytes, &unknown_group].concat().into(), &|_| ()).expect("read");
         assert_eq!(read.value.to_string(), expected);
-        plan.write(&read.value, &mut again).expect("written");
+        plan.write(&read.value, &mut again, &|_| ()).expect("written");
         assert_eq!(again, bytes);
     }
 }
@@ -351,8 +357,8 @@ fn groups_and_the_features_of_editions_are_obeyed() {
 #[test]
 fn milliseconds_are_not_written_as_microseconds() {
     let micros = plan(SchemaType::Avro, r#"{"type":"long","logicalType":"timestamp-micros"}"#, Options::default()).expect("a plan");
-    assert!(micros.write(&Value::Timestamp(1), &mut Vec::new()).is_err());
-    assert!(micros.write(&Value::Int64(1), &mut Vec::new()).is_ok());
+    assert!(micros.write(&Value::Timestamp(1), &mut Vec::new(), &|_| ()).is_err());
+    assert!(micros.write(&Value::Int64(1), &mut Vec::new(), &|_| ()).is_ok());
 }
 
 #[test]
@@ -380,7 +386,7 @@ fn a_recursive_type_and_an_endless_array_are_refused() {
         assert!(plan(format, text, Options::default()).err().is_some_and(|error| error.to_string().contains("itself")), "{text}");
     }
     let empty = plan(SchemaType::Avro, r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#, Options::default());
-    assert!(empty.expect("a plan").read(Bytes::from_static(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f])).is_err());
+    assert!(empty.expect("a plan").read(Bytes::from_static(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f]), &|_| ()).is_err());
 }
 
 #[test]
@@ -392,7 +398,7 @@ fn defaults_cannot_multiply_a_small_record() {
         (SchemaType::Json, &of_json, format!("[{}{{}}]", r#"{"a":null},"#.repeat(2000)).into()),
     ];
     for (format, text, bytes) in cases {
-        let error = plan(format, text, Options::default()).expect("a plan").read(bytes.into()).err();
+        let error = plan(format, text, Options::default()).expect("a plan").read(bytes.into(), &|_| ()).err();
         assert!(error.is_some_and(|error| error.to_string().contains("too many")), "{format}");
     }
 }
@@ -405,7 +411,7 @@ fn no_damage_makes_a_reader_panic() {
         proptest!(|(changes in prop::collection::vec((0..bytes.len(), any::<u8>()), 1..4))| {
             let mut damaged = bytes.clone();
             changes.into_iter().for_each(|(at, byte)| damaged[at] = byte);
-            prop_assert!(plan.read(damaged.into()).err().is_none_or(|error| error.kind() == ErrorKind::Data));
+            prop_assert!(plan.read(damaged.into(), &|_| ()).err().is_none_or(|error| error.kind() == ErrorKind::Data));
         });
     }
 }

@@ -80,11 +80,11 @@ impl Physical {
 
     /// Reads the data behind the prefix.
     pub fn read(&self, data: &[u8]) -> Result<Value, RecordError> {
-        self.plan.read_telling(Bytes::copy_from_slice(data), &|text| self.tell(text)).map(|data| data.value).map_err(RecordError::record)
+        self.plan.read(Bytes::copy_from_slice(data), &|text| self.tell(text)).map(|data| data.value).map_err(RecordError::record)
     }
 
     /// Appends the data, without the prefix.
     pub fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), RecordError> {
-        self.plan.write_telling(value, out, &|text| self.tell(text)).map_err(RecordError::record)
+        self.plan.write(value, out, &|text| self.tell(text)).map_err(RecordError::record)
     }
 }

@@ -3,7 +3,7 @@
 use super::binary::{Reader, write, write_anything};
 use super::node::Node;
 use super::types;
-use crate::registry::model::{Plan, from_bytes, to_bytes};
+use crate::registry::model::{Plan, Tell, from_bytes, to_bytes};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
@@ -23,7 +23,7 @@ impl Plan for AvroPlan {
         self.root.as_ref().map(|root| &root.schema)
     }
 
-    fn read(&self, bytes: Bytes) -> Result<Data> {
+    fn read(&self, bytes: Bytes, _: Tell<'_>) -> Result<Data> {
         let mut reader = Reader::new(&bytes);
         let data = match &self.root {
             Some(root) if self.is_bare => return Ok(Data::new(root.schema.clone(), from_bytes(bytes, &root.schema)?)),
@@ -36,7 +36,7 @@ impl Plan for AvroPlan {
         Ok(data)
     }
 
-    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+    fn write(&self, value: &Value, out: &mut Vec<u8>, _: Tell<'_>) -> Result<()> {
         match &self.root {
             Some(root) if self.is_bare => to_bytes(value, &root.schema).map(|bytes| out.extend_from_slice(&bytes)),
             Some(root) => write(root, value, self.options, out),

@@ -7,7 +7,7 @@ mod values;
 
 use ottla_schema::{Codec, CodecOptions, Dependency};
 
-use super::model::{Budget, Plan};
+use super::model::{Budget, Plan, Tell};
 use super::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
@@ -42,14 +42,14 @@ impl Plan for JsonPlan {
         self.schema.as_ref()
     }
 
-    fn read(&self, bytes: Bytes) -> Result<Data> {
+    fn read(&self, bytes: Bytes, _tell: Tell<'_>) -> Result<Data> {
         self.validate(&bytes)?;
         let json = serde_json::from_slice(&bytes).map_err(|error| ConnectError::data(format!("it is not JSON: {error}")))?;
         let mut reader = values::Reader::new(self.options, Budget::of_record(bytes.len()));
         Ok(Data { value: reader.value(self.schema.as_ref(), json, 0)?, schema: self.schema.clone() })
     }
 
-    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+    fn write(&self, value: &Value, out: &mut Vec<u8>, _tell: Tell<'_>) -> Result<()> {
         let start = out.len();
         values::write(self.schema.as_deref(), value, self.options, 0, out)?;
         self.validate(&out[start..])

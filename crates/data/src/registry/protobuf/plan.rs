@@ -29,15 +29,7 @@ impl Plan for ProtobufPlan {
         Some(&self.root.schema)
     }
 
-    fn read(&self, bytes: Bytes) -> Result<Data> {
-        self.read_telling(bytes, &|_| ())
-    }
-
-    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
-        self.write_telling(value, out, &|_| ())
-    }
-
-    fn read_telling(&self, bytes: Bytes, tell: Tell<'_>) -> Result<Data> {
+    fn read(&self, bytes: Bytes, tell: Tell<'_>) -> Result<Data> {
         let (value, lacks_fields) = reading::read(&self.types, &self.root, &bytes, tell)?;
         if lacks_fields {
             let text =
@@ -47,7 +39,7 @@ impl Plan for ProtobufPlan {
         Ok(Data::new(self.root.schema.clone(), value))
     }
 
-    fn write_telling(&self, value: &Value, out: &mut Vec<u8>, tell: Tell<'_>) -> Result<()> {
+    fn write(&self, value: &Value, out: &mut Vec<u8>, tell: Tell<'_>) -> Result<()> {
         let (writer, start) = (Writer { types: &self.types, options: self.options, tell }, out.len());
         writer.content(&self.root, Kind::Message(0), value, out).inspect_err(|_| out.truncate(start))
     }

@@ -24,12 +24,12 @@ impl Rig {
     }
 
     fn read(&self, bytes: &[u8]) -> Result<Value> {
-        self.plan.read_telling(Bytes::copy_from_slice(bytes), &|text| self.told.borrow_mut().push(text.to_owned())).map(|data| data.value)
+        self.plan.read(Bytes::copy_from_slice(bytes), &|text| self.told.borrow_mut().push(text.to_owned())).map(|data| data.value)
     }
 
     fn write(&self, value: &Value) -> Result<Vec<u8>> {
         let mut out = Vec::new();
-        self.plan.write_telling(value, &mut out, &|text| self.told.borrow_mut().push(text.to_owned())).map(|()| out)
+        self.plan.write(value, &mut out, &|text| self.told.borrow_mut().push(text.to_owned())).map(|()| out)
     }
 
     #[track_caller]

@@ -43,14 +43,14 @@ impl Connect {
 impl Writer for Connect {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
         let mut bytes = Vec::new();
-        self.plan.write(&self.value(case, datum).ok_or(Miss::CannotState)?, &mut bytes).map_err(Miss::refused)?;
+        self.plan.write(&self.value(case, datum).ok_or(Miss::CannotState)?, &mut bytes, &|_| ()).map_err(Miss::refused)?;
         Ok(bytes)
     }
 }
 
 impl Reader for Connect {
     fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss> {
-        let found = self.plan.read_telling(Bytes::copy_from_slice(bytes), &|text| self.warnings.borrow_mut().push_str(text));
+        let found = self.plan.read(Bytes::copy_from_slice(bytes), &|text| self.warnings.borrow_mut().push_str(text));
         compare(sql_value(&found.map_err(Miss::refused)?.value), self.row(case, expected), &self.warnings.borrow())
     }
 }
