@@ -124,6 +124,13 @@ pub trait Schema: Any + fmt::Debug + Send + Sync {
     fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError>;
 }
 
+impl dyn Schema {
+    /// Returns the schema as the type of one format, unless it has another.
+    pub(crate) fn downcast<T: Schema>(&self) -> Option<&T> {
+        (self as &dyn Any).downcast_ref()
+    }
+}
+
 /// With [`CodecOptions::marks_bytes`], the start of a string that stands for bytes. It is a
 /// noncharacter, which no text should have.
 pub const BYTES_MARK: char = '\u{fdd0}';

@@ -45,7 +45,6 @@ pub mod types;
 mod union;
 mod validate;
 
-use std::any::Any;
 use std::sync::Arc;
 
 pub use self::encode::write_default;
@@ -67,7 +66,7 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
 
 /// Returns the types of a schema and of its dependencies, unless it has another format.
 pub fn types_of(schema: &dyn Schema) -> Option<&Arc<Types>> {
-    (schema as &dyn Any).downcast_ref::<AvroSchema>().map(|schema| &schema.types)
+    schema.downcast::<AvroSchema>().map(|schema| &schema.types)
 }
 
 /// Returns a schema's text as standard JSON, or `None` if it is not JSON even with comments allowed.

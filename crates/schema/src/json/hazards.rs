@@ -5,7 +5,6 @@
 //! value. One of them must be at least as strict. Under `not` the two change places, because there
 //! the wider subschema refuses more.
 
-use std::any::Any;
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::JsonSchema;
@@ -23,12 +22,8 @@ use crate::model::{Schema, SchemaError};
 /// The keywords that demand something of an object if it has a certain property.
 const DEPENDENCIES: [&str; 3] = ["dependencies", "dependentRequired", "dependentSchemas"];
 
-fn json(schema: &dyn Schema) -> Option<&JsonSchema> {
-    (schema as &dyn Any).downcast_ref()
-}
-
 pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, policy: Policy, report: &mut Report) -> Result<(), SchemaError> {
-    let (Some(reader), Some(writer)) = (json(reader), json(writer)) else { return Ok(()) };
+    let (Some(reader), Some(writer)) = (reader.downcast::<JsonSchema>(), writer.downcast::<JsonSchema>()) else { return Ok(()) };
     let (our_root, our_dependencies) = (documents::read(&reader.canonical)?, documents::read_all(&reader.dependencies)?);
     let (their_root, their_dependencies) = (documents::read(&writer.canonical)?, documents::read_all(&writer.dependencies)?);
     let (ours, theirs) = (Documents::new(&our_root, &our_dependencies)?, Documents::new(&their_root, &their_dependencies)?);
@@ -45,7 +40,7 @@ pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, policy: Policy, 
 }
 
 pub(crate) fn tags(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
-    let Some(schema) = json(schema) else { return Ok(()) };
+    let Some(schema) = schema.downcast::<JsonSchema>() else { return Ok(()) };
     collect_tags(&documents::read(&schema.canonical)?, "", report)?;
     documents::read_all(&schema.dependencies)?.iter().try_for_each(|(name, document)| collect_tags(document, name, report))
 }

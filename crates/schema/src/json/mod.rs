@@ -27,7 +27,6 @@ mod text;
 mod tolls;
 mod value_types;
 
-use std::any::Any;
 use std::sync::Arc;
 
 use self::codec::JsonCodec;
@@ -97,7 +96,7 @@ impl Schema for JsonSchema {
     }
 
     fn incompatibilities(&self, writer: &dyn Schema, policy: Policy) -> Result<Vec<Incompatibility>, SchemaError> {
-        let Some(writer) = (writer as &dyn Any).downcast_ref::<JsonSchema>() else {
+        let Some(writer) = writer.downcast::<JsonSchema>() else {
             return Err(SchemaError::Invalid(format!("cannot compare a JSON schema with one of type {}", writer.schema_type())));
         };
         let (old, new) = (writer.graph()?, self.graph()?);

@@ -1,7 +1,6 @@
 //! Finds what a Protobuf reader reads as another value than was written. A record has only numbers,
 //! so a registry checks neither which name a number has nor whether a value fits its new type.
 
-use std::any::Any;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use super::ProtobufSchema;
@@ -12,12 +11,8 @@ use crate::hazards::{Direction, Report};
 use crate::model::{Schema, SchemaError};
 use crate::tags::Entity;
 
-fn protobuf(schema: &dyn Schema) -> Option<&ProtobufSchema> {
-    (schema as &dyn Any).downcast_ref()
-}
-
 pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, report: &mut Report) -> Result<(), SchemaError> {
-    let (Some(reader), Some(writer)) = (protobuf(reader), protobuf(writer)) else { return Ok(()) };
+    let (Some(reader), Some(writer)) = (reader.downcast::<ProtobufSchema>(), writer.downcast::<ProtobufSchema>()) else { return Ok(()) };
     let (ours, theirs) = (reader.names(), writer.names());
     let mut search = Search { reader: &ours, writer: &theirs, direction, report, seen: HashSet::new(), waiting: VecDeque::new() };
     let file = reader.record_file();
@@ -74,7 +69,8 @@ fn collect_tags(messages: &[Message], outer: &str, report: &mut Report) -> Resul
 }
 
 fn files(schema: &dyn Schema) -> impl Iterator<Item = &File> {
-    protobuf(schema).into_iter().flat_map(|schema| [&schema.file].into_iter().chain(schema.dependencies.iter().map(|(_, file)| file)))
+    let own = schema.downcast::<ProtobufSchema>();
+    own.into_iter().flat_map(|own| [&own.file].into_iter().chain(own.dependencies.iter().map(|(_, file)| file)))
 }
 
 fn all_messages(file: &File) -> impl Iterator<Item = &Message> {

@@ -23,7 +23,6 @@ mod tests;
 mod tree;
 mod wire;
 
-use std::any::Any;
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
@@ -170,7 +169,7 @@ impl Schema for ProtobufSchema {
     fn incompatibilities(&self, writer: &dyn Schema, _: Policy) -> Result<Vec<Incompatibility>, SchemaError> {
         let other_format =
             || SchemaError::Invalid(format!("a Protobuf schema cannot be compared with one of type {}", writer.schema_type()));
-        let writer: &ProtobufSchema = (writer as &dyn Any).downcast_ref().ok_or_else(other_format)?;
+        let writer: &ProtobufSchema = writer.downcast().ok_or_else(other_format)?;
         Ok(compare::compare(Side { file: &self.file, names: &self.names() }, Side { file: &writer.file, names: &writer.names() }))
     }
 

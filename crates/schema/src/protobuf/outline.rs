@@ -1,7 +1,5 @@
 //! What callers ask about the messages of a schema, beyond what all formats answer.
 
-use std::any::Any;
-
 use super::ProtobufSchema;
 use super::codec::{Types, reachable_types};
 use super::names::Scope;
@@ -20,7 +18,7 @@ fn name_at(schema: &ProtobufSchema, path: &[i32]) -> Option<String> {
 }
 
 pub fn message_name(schema: &dyn Schema, path: &[i32]) -> Option<String> {
-    (schema as &dyn Any).downcast_ref().and_then(|schema| name_at(schema, path))
+    schema.downcast().and_then(|schema| name_at(schema, path))
 }
 
 pub fn has_message(schema: &dyn Schema, path: &[i32]) -> bool {
@@ -29,7 +27,7 @@ pub fn has_message(schema: &dyn Schema, path: &[i32]) -> bool {
 
 /// Returns the full names of the messages and enums that lie in no message.
 pub fn top_level_names(schema: &dyn Schema) -> Vec<String> {
-    let Some(file) = (schema as &dyn Any).downcast_ref().map(ProtobufSchema::record_file) else { return Vec::new() };
+    let Some(file) = schema.downcast().map(ProtobufSchema::record_file) else { return Vec::new() };
     let names = file.messages.iter().map(|message| &message.name).chain(file.enums.iter().map(|enumeration| &enumeration.name));
     names.map(|name| file.qualify(name)).collect()
 }
@@ -38,7 +36,7 @@ pub fn top_level_names(schema: &dyn Schema) -> Vec<String> {
 /// comes first. Extensions are left out.
 pub fn types_at(schema: &dyn Schema, path: &[i32]) -> Result<Types, SchemaError> {
     let invalid = |reason: &str| SchemaError::Invalid(reason.to_owned());
-    let schema: &ProtobufSchema = (schema as &dyn Any).downcast_ref().ok_or_else(|| invalid("it is not a Protobuf schema"))?;
+    let schema: &ProtobufSchema = schema.downcast().ok_or_else(|| invalid("it is not a Protobuf schema"))?;
     let names = schema.names();
     let root = name_at(schema, path).and_then(|name| names.below(Scope::ROOT, &name)).filter(|root| names.message(*root).is_some());
     reachable_types(&names, root.ok_or_else(|| invalid("it has no such message"))?)

@@ -4,7 +4,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::any::Any;
 use std::collections::HashMap;
 
 use indexmap::{IndexMap, IndexSet};
@@ -158,5 +157,5 @@ pub(crate) fn replace(root: &mut Json<'_>, mut changed: HashMap<usize, IndexSet<
 
 /// Returns a schema as the type of its format.
 pub(crate) fn concrete<T: Schema>(schema: &dyn Schema) -> Result<&T, SchemaError> {
-    (schema as &dyn Any).downcast_ref().ok_or_else(|| SchemaError::Invalid(format!("this {} schema has no tags", schema.schema_type())))
+    schema.downcast().ok_or_else(|| SchemaError::Invalid(format!("this {} schema has no tags", schema.schema_type())))
 }
