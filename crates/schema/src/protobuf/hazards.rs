@@ -37,11 +37,7 @@ pub(crate) fn within(schema: &dyn Schema, report: &mut Report) -> Result<(), Sch
             for (Field { name, number, .. }, _) in message.all_fields() {
                 let place = report.name(&message.name, name)?;
                 if let Some(other) = names.insert(number, name) {
-                    report.add(
-                        "NUMBER_USED_TWICE",
-                        &place,
-                        format!("{other} has the number {number} too, so no record can tell them apart"),
-                    );
+                    used_twice(&place, other, *number, report);
                 } else if is_reserved(message, *number, report)? {
                     report.add("RESERVED_NUMBER_USED", &place, format!("its message reserves the number {number}"));
                 }
@@ -85,15 +81,14 @@ fn doubled_constants(enumeration: &Enum, report: &mut Report) -> Result<(), Sche
     let mut names = HashMap::new();
     for constant in &enumeration.constants {
         if let Some(other) = names.insert(constant.number, &constant.name) {
-            let place = report.name(&enumeration.name, &constant.name)?;
-            report.add(
-                "NUMBER_USED_TWICE",
-                &place,
-                format!("{other} has the number {} too, so no record can tell them apart", constant.number),
-            );
+            used_twice(&report.name(&enumeration.name, &constant.name)?, other, constant.number, report);
         }
     }
     Ok(())
+}
+
+fn used_twice(place: &str, other: &str, number: i32, report: &mut Report) {
+    report.add("NUMBER_USED_TWICE", place, format!("{other} has the number {number} too, so no record can tell them apart"));
 }
 
 fn is_reserved(message: &Message, number: i32, report: &mut Report) -> Result<bool, SchemaError> {
