@@ -12,7 +12,7 @@ use ottla_wire::internal::java::hash;
 
 use crate::decimal;
 use crate::failure::{Failure, Outcome, fail};
-use crate::limits::push;
+use crate::limits::{push, push_list};
 use crate::time::{clock_text, date_text, timestamp_text};
 
 /// Orders two values of one type as `compareTo` does: NaN is the largest double, and bytes have a sign.
@@ -69,7 +69,6 @@ pub(crate) fn text(value: &Value, sql_type: &SqlType) -> Outcome<String> {
 }
 
 fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
-    let separator = |index: usize, separator| if index == 0 { "" } else { separator };
     match (value, sql_type) {
         (Value::Null, _) => push(out, "null"),
         (Value::Boolean(value), _) => push(out, &value.to_string()),
@@ -85,31 +84,20 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
             let text = timestamp_text(*ms).replace('T', " ");
             push(out, text.strip_suffix("00").or(text.strip_suffix('0')).unwrap_or(&text))
         }
-        (Value::Array(items), SqlType::Array(item_type)) => {
-            push(out, "[")?;
-            for (index, item) in items.iter().enumerate() {
-                push(out, separator(index, ", "))?;
-                write(item, item_type, out)?;
-            }
-            push(out, "]")
-        }
+        (Value::Array(items), SqlType::Array(of)) => push_list(out, ["[", ", ", "]"], items.iter(), |item, out| write(item, of, out)),
         (Value::Map(entries), SqlType::Map(key_type, value_type)) => {
-            push(out, "{")?;
-            for (index, (key, value)) in in_map_order(entries).into_iter().enumerate() {
-                push(out, separator(index, ", "))?;
+            push_list(out, ["{", ", ", "}"], in_map_order(entries), |(key, value), out| {
                 write(key, key_type, out)?;
                 push(out, "=")?;
-                write(value, value_type, out)?;
-            }
-            push(out, "}")
+                write(value, value_type, out)
+            })
         }
         (Value::Struct(values), SqlType::Struct(fields)) => {
-            push(out, "Struct{")?;
-            for (index, (field, value)) in fields.iter().zip(values.iter()).filter(|(_, value)| !value.is_null()).enumerate() {
-                push(out, &format!("{}{}=", separator(index, ","), field.name))?;
-                write(value, &field.sql_type, out)?;
-            }
-            push(out, "}")
+            let present = fields.iter().zip(values.iter()).filter(|(_, value)| !value.is_null());
+            push_list(out, ["Struct{", ",", "}"], present, |(field, value), out| {
+                push(out, &format!("{}=", field.name))?;
+                write(value, &field.sql_type, out)
+            })
         }
         _ => Err(Failure::wrong_type()),
     }

@@ -56,6 +56,21 @@ pub(crate) fn push(text: &mut String, more: &str) -> Outcome<()> {
     Ok(())
 }
 
+/// Appends items in brackets, with a separator between them.
+pub(crate) fn push_list<T>(
+    out: &mut String,
+    [open, separator, close]: [&str; 3],
+    items: impl IntoIterator<Item = T>,
+    write: impl Fn(T, &mut String) -> Outcome<()>,
+) -> Outcome<()> {
+    push(out, open)?;
+    for (index, item) in items.into_iter().enumerate() {
+        push(out, if index == 0 { "" } else { separator })?;
+        write(item, out)?;
+    }
+    push(out, close)
+}
+
 /// Collects elements, and stops when there are too many.
 pub(crate) fn array(items: impl IntoIterator<Item = Value>) -> Outcome {
     let items: Vec<Value> = items.into_iter().take(MAX_VALUE_BYTES / ELEMENT_BYTES + 1).collect();

@@ -3,13 +3,13 @@
 use ottla_java::json::{Json, Members, is_integer};
 use ottla_sql_language::{SqlType, Value};
 
-use super::json_text::{parse, printed, quoted, unquoted, write_list};
+use super::json_text::{parse, printed, quoted, unquoted};
 use crate::arguments::{Arguments, count};
 use crate::cache::Cache;
 use crate::failure::{Failure, Outcome, fail};
 use crate::function::{Function, Prepared, functions};
 use crate::java;
-use crate::limits::{check_bytes, push, weigh_element};
+use crate::limits::{check_bytes, push, push_list, weigh_element};
 use crate::time::{date_text, time_text, timestamp_text};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "JSON":
@@ -137,7 +137,7 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
     let mut members = Vec::new();
     match (value, sql_type) {
         (Value::Array(items), SqlType::Array(item_type)) => {
-            return write_list(out, ["[", "]"], items.iter(), |item, out| write(item, item_type, out));
+            return push_list(out, ["[", ",", "]"], items.iter(), |item, out| write(item, item_type, out));
         }
         (Value::Map(entries), SqlType::Map(key_type, value_type)) => {
             for (key, value) in entries.iter() {
@@ -150,7 +150,7 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
         _ => return push(out, &scalar(value, sql_type)?),
     }
     members.sort_by(|left, right| java::compare_text(&left.0, &right.0));
-    write_list(out, ["{", "}"], members, |(name, value, sql_type), out| {
+    push_list(out, ["{", ",", "}"], members, |(name, value, sql_type), out| {
         push(out, &(quoted(&name) + ":"))?;
         write(value, sql_type, out)
     })

@@ -5,7 +5,7 @@ use ottla_java::json::{Dialect, Json, Parser};
 
 use crate::decimal;
 use crate::failure::{Failure, Outcome};
-use crate::limits::{ELEMENT_BYTES, MAX_VALUE_BYTES, check_bytes, push};
+use crate::limits::{ELEMENT_BYTES, MAX_VALUE_BYTES, check_bytes};
 
 /// A number that is too long fails only where it is printed.
 const DIALECT: Dialect =
@@ -44,20 +44,6 @@ pub(super) fn printed(mut json: Json<'_>, is_plain: bool) -> Outcome<String> {
 /// Returns the characters of a string, and anything else as JSON.
 pub(super) fn unquoted(json: Json<'_>) -> Outcome<String> {
     if let Json::String(text) = json { Ok(text.into_owned()) } else { printed(json, false) }
-}
-
-pub(super) fn write_list<T>(
-    out: &mut String,
-    [open, close]: [&str; 2],
-    items: impl IntoIterator<Item = T>,
-    write: impl Fn(T, &mut String) -> Outcome<()>,
-) -> Outcome<()> {
-    push(out, open)?;
-    for (index, item) in items.into_iter().enumerate() {
-        push(out, if index == 0 { "" } else { "," })?;
-        write(item, out)?;
-    }
-    push(out, close)
 }
 
 pub(super) fn quoted(text: &str) -> String {
