@@ -42,4 +42,4 @@ pub use failure::{Failure, Report};
 pub use function::{Function, FunctionKind, Parameter, Variant};
 pub use limits::MAX_VALUE_BYTES;
 pub use settings::Settings;
-pub use time::{TimestampFormat, clock_text, date_text, parse_partial_timestamp, timestamp_text};
+pub use time::{TimestampFormat, clock_text, date_text, parse_partial_timestamp, time_text, timestamp_text};

@@ -86,6 +86,6 @@ pub(crate) fn parse_time(text: &str) -> Outcome<i32> {
 }
 
 /// Prints a TIME as a cast does: without milliseconds, and without seconds if they are 0.
-pub(crate) fn time_text(ms: i64) -> String {
+pub fn time_text(ms: i64) -> String {
     clock_text(ms)[..if ms / 1000 % 60 == 0 { 5 } else { 8 }].to_owned()
 }

@@ -5,7 +5,7 @@ use std::io::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_sql_functions::{clock_text, coerce, date_text, timestamp_text};
+use ottla_sql_functions::{coerce, date_text, time_text, timestamp_text};
 use ottla_sql_language::{BigDecimal, Column, Namespace, Row, SqlType, Value, parse_expression};
 use ottla_wire::internal::java::number;
 use serde_json::json;
@@ -40,8 +40,7 @@ fn write_value(out: &mut Vec<u8>, value: &Value, sql_type: &SqlType) {
         (Value::String(text), _) => write_string(out, text),
         (Value::Bytes(bytes), _) => write_string(out, &STANDARD.encode(bytes)),
         (Value::Date(days), _) => write_string(out, &date_text(i64::from(*days))),
-        // As in Java, without milliseconds, and without seconds if they are 0.
-        (Value::Time(ms), _) => write_string(out, &clock_text(i64::from(*ms))[..if ms / 1000 % 60 == 0 { 5 } else { 8 }]),
+        (Value::Time(ms), _) => write_string(out, &time_text(i64::from(*ms))),
         (Value::Timestamp(ms), _) => write_string(out, &timestamp_text(*ms)),
         (Value::Array(items), SqlType::Array(item)) => write_list(out, b"[]", items.iter(), |out, value| write_value(out, value, item)),
         (Value::Map(entries), SqlType::Map(keys, values)) => write_list(out, b"{}", entries.iter(), |out, (key, value)| {
@@ -120,11 +119,8 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: Sender) ->
                 let as_json = |json: String| read_value(&RawValue::from_string(json).ok()?, keys, sender);
                 as_json(json!(key).to_string()).or_else(|| as_json(key.to_owned()))
             };
-            let entries = serde_json::from_str::<InOrder<'_>>(text).ok()?.0.into_iter();
-            entries
-                .map(|(key, value)| Some((read_key(&key)?, read_value(value, values, sender)?)))
-                .collect::<Option<Vec<_>>>()
-                .map(Value::map)
+            let entries = in_order(text)?.into_iter().map(|(key, value)| Some((read_key(&key)?, read_value(value, values, sender)?)));
+            entries.collect::<Option<Vec<_>>>().map(Value::map)
         }
         SqlType::Struct(fields) => {
             let name_of: fn(&str) -> String = if sender == Sender::Server { str::to_owned } else { sql_name };
@@ -136,14 +132,10 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: Sender) ->
 }
 
 /// The entries of an object in the order of its text.
-struct InOrder<'a>(Vec<(String, &'a RawValue)>);
-
-impl<'a> serde::Deserialize<'a> for InOrder<'a> {
-    fn deserialize<D: serde::Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut entries: Vec<_> = BTreeMap::<String, &RawValue>::deserialize(deserializer)?.into_iter().collect();
-        entries.sort_by_key(|(_, value)| value.get().as_ptr());
-        Ok(InOrder(entries))
-    }
+fn in_order(text: &str) -> Option<Vec<(String, &RawValue)>> {
+    let mut entries = Vec::from_iter(serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok()?);
+    entries.sort_by_key(|(_, value)| value.get().as_ptr());
+    Some(entries)
 }
 
 /// The members of an object by their names. A key that is spelled as a known name, and stands for
@@ -156,16 +148,12 @@ pub(crate) fn read_object<'a>(
     is_known: &dyn Fn(&str) -> bool,
 ) -> Option<BTreeMap<String, &'a RawValue>> {
     let name = |key: String| Some(name_of(&key)).filter(|name| is_known(name) || !is_known(&key)).unwrap_or(key);
-    Some(serde_json::from_str::<InOrder<'_>>(text).ok()?.0.into_iter().map(|(key, value)| (name(key), value)).collect())
+    Some(in_order(text)?.into_iter().map(|(key, value)| (name(key), value)).collect())
 }
 
 fn read_decimal(text: &str, precision: u32, scale: u32) -> Option<Value> {
     let number: BigDecimal = Some(text).filter(|text| text.len() <= precision as usize + 32)?.parse().ok()?;
-    // The checks come first, because 1e999999999 would take long to scale.
-    let number = number.normalized();
-    let whole_digits = i128::from(number.digits()) - i128::from(number.fractional_digit_count());
-    let fits = number.fractional_digit_count() <= i64::from(scale) && (whole_digits <= i128::from(precision - scale) || number == 0);
-    fits.then(|| number.with_scale(i64::from(scale)).into())
+    ottla_sql_formats::internal::fit(number, precision, scale).ok().map(Value::from)
 }
 
 /// A row from another server.
