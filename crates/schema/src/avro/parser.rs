@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
+use ottla_wire::internal::java::number::parse_double;
 
 use super::defaults::DefaultCheck;
 use super::logical::{Logical, Underlying};
@@ -267,7 +268,7 @@ impl Parser {
         };
         let default = match (json.get("default"), &self.types[id].kind) {
             (None, _) => None,
-            (Some(Json::String(text)), Kind::Float | Kind::Double) => match java_double(text) {
+            (Some(Json::String(text)), Kind::Float | Kind::Double) => match parse_double(text) {
                 Some(number) => Some(Json::Double(number)),
                 None => return invalid(format!("the default {} is not a number", quoted(text))),
             },
@@ -364,16 +365,6 @@ fn fixed(json: &Json<'_>) -> Result<Kind, SchemaError> {
         Some(Ok(size)) => Ok(Kind::Fixed(size)),
         _ => invalid(format!("the size is a number of bytes, not {}", described(size))),
     }
-}
-
-/// Reads the decimal forms that `Double.parseDouble` takes.
-fn java_double(text: &str) -> Option<f64> {
-    let text = text.trim_matches(|c| c <= ' ');
-    if matches!(text.strip_prefix(['+', '-']).unwrap_or(text), "NaN" | "Infinity") {
-        return text.parse().ok();
-    }
-    let digits = text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text);
-    digits.parse().ok().filter(|_| !digits.contains(['n', 'N']))
 }
 
 fn properties(json: &Json<'_>, is_reserved: &dyn Fn(&str) -> bool) -> Result<Properties, SchemaError> {
