@@ -68,6 +68,14 @@ pub enum SchemaError {
     TooLarge(String),
 }
 
+impl SchemaError {
+    pub(crate) fn within(mut self, place: &str) -> SchemaError {
+        let (SchemaError::Invalid(reason) | SchemaError::TooLarge(reason)) = &mut self;
+        *reason = format!("{place}: {reason}");
+        self
+    }
+}
+
 impl From<SyntaxError> for SchemaError {
     fn from(error: SyntaxError) -> SchemaError {
         if error.is_too_deep { SchemaError::TooLarge(error.to_string()) } else { SchemaError::Invalid(error.to_string()) }

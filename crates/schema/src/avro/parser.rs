@@ -23,8 +23,7 @@ const FIELD_KEYS: [&str; 6] = ["name", "type", "doc", "default", "order", "alias
 pub(super) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Types, SchemaError> {
     let mut parser = Parser { is_new: strictness == Strictness::New, ..Parser::default() };
     for dependency in dependencies {
-        let id =
-            parser.document(&dependency.text).map_err(|error| within(&format!("the reference {}", quoted(&dependency.name)), error))?;
+        let id = parser.document(&dependency.text).map_err(|error| error.within(&format!("the reference {}", quoted(&dependency.name))))?;
         parser.types.referenced.push(id);
     }
     parser.types.root = parser.document(text)?;
@@ -49,13 +48,6 @@ pub fn outline(text: &str) -> Outline {
     let mut seen: HashSet<String> = defined.iter().cloned().collect();
     let pending = parser.types.nodes.into_iter().filter_map(|node| if let Kind::Pending(name) = node.kind { Some(name) } else { None });
     Outline { defined, foreign: pending.filter(|name| seen.insert(name.clone())).collect() }
-}
-
-fn within(place: &str, error: SchemaError) -> SchemaError {
-    match error {
-        SchemaError::Invalid(reason) => SchemaError::Invalid(format!("{place}: {reason}")),
-        SchemaError::TooLarge(reason) => SchemaError::TooLarge(format!("{place}: {reason}")),
-    }
 }
 
 fn invalid<T>(reason: String) -> Result<T, SchemaError> {
@@ -86,7 +78,7 @@ impl Parser {
         let first = self.types.nodes.len();
         let root = self
             .any_type(&json, None, 0)
-            .map_err(|error| if self.place.is_empty() { error } else { within(&quoted(&self.place.join(".")), error) })?;
+            .map_err(|error| if self.place.is_empty() { error } else { error.within(&quoted(&self.place.join("."))) })?;
         self.link(first)?;
         let root = self.target(root)?;
         // A second definition of a name gives way to the first.
@@ -331,7 +323,7 @@ impl Parser {
                 Kind::Record(record) if self.is_new => {
                     for (name, field) in &record.fields {
                         let checked = self.defaults.check(&self.types, field, Some(id));
-                        checked.map_err(|error| within(&quoted(&format!("{}.{name}", self.types[id].simple_name())), error))?;
+                        checked.map_err(|error| error.within(&quoted(&format!("{}.{name}", self.types[id].simple_name()))))?;
                     }
                 }
                 _ => {}
@@ -348,7 +340,7 @@ impl Parser {
                 Kind::Union(branches) if branches.contains(&id) => id = position,
                 Kind::Record(record) => {
                     if let Some((name, _)) = record.fields.iter().find(|(_, field)| field.id == id) {
-                        return within(&quoted(&format!("{}.{name}", node.simple_name())), error);
+                        return error.within(&quoted(&format!("{}.{name}", node.simple_name())));
                     }
                 }
                 _ => {}

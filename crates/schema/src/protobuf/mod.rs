@@ -44,13 +44,13 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
     let file = read(text, &mut budget)?;
     let mut imported = Vec::new();
     for Dependency { name, text } in dependencies {
-        imported.push((name.clone(), read(text, &mut budget).map_err(|error| within(&format!("the reference {name:?}"), error))?));
+        imported.push((name.clone(), read(text, &mut budget).map_err(|error| error.within(&format!("in the reference {name:?}")))?));
     }
     let schema = ProtobufSchema { canonical: printer::print(&file, Show::Everything)?, file, dependencies: imported };
     if strictness == Strictness::New {
         schema.normalized()?;
         // A registry stores this text and must be able to read it again.
-        parser::parse(&schema.canonical, &mut Budget::default()).map_err(|error| within("the canonical text", error))?;
+        parser::parse(&schema.canonical, &mut Budget::default()).map_err(|error| error.within("in the canonical text"))?;
     }
     Ok(Arc::new(schema))
 }
@@ -81,13 +81,6 @@ fn read(text: &str, budget: &mut Budget) -> Result<File, SchemaError> {
         features::check(&file)?;
     }
     names::check(&file, budget).map(|()| file)
-}
-
-fn within(what: &str, error: SchemaError) -> SchemaError {
-    match error {
-        SchemaError::Invalid(reason) => SchemaError::Invalid(format!("in {what}: {reason}")),
-        SchemaError::TooLarge(reason) => SchemaError::TooLarge(format!("in {what}: {reason}")),
-    }
 }
 
 struct ProtobufSchema {
@@ -137,7 +130,7 @@ impl Schema for ProtobufSchema {
 
     fn normalized(&self) -> Result<String, SchemaError> {
         let text = printer::print(&normalize::normalize(&self.file, &self.names())?, Show::Everything)?;
-        parser::parse(&text, &mut Budget::default()).map_err(|error| within("the normalized text", error))?;
+        parser::parse(&text, &mut Budget::default()).map_err(|error| error.within("in the normalized text"))?;
         Ok(text)
     }
 
