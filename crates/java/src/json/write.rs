@@ -18,7 +18,8 @@ pub(super) fn needs_escape(byte: u8) -> bool {
     (byte < b' ') | (byte == b'"') | (byte == b'\\')
 }
 
-fn escape(out: &mut Vec<u8>, unit: u16) {
+/// Writes the shortest escape of a UTF-16 unit.
+pub fn escape(out: &mut Vec<u8>, unit: u16) {
     match b"\"\\\x08\x0c\n\r\t".iter().position(|&byte| u16::from(byte) == unit) {
         Some(position) => out.extend_from_slice(&[b'\\', b"\"\\bfnrt"[position]]),
         None => {

@@ -1,8 +1,6 @@
 //! Prints a record as one line of JSON, straight from its bytes. Fields come in the order of their
 //! numbers.
 
-use std::io::Write;
-
 use ottla_wire::internal::java::number;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
@@ -73,16 +71,10 @@ fn string(text: &str, style: Style, out: &mut Vec<u8>) {
     for (at, found) in text.match_indices(is_escaped) {
         out.extend_from_slice(&text.as_bytes()[done..at]);
         done = at + found.len();
-        match found {
-            "\"" => out.extend(b"\\\""),
-            "\\" => out.extend(b"\\\\"),
-            "\n" => out.extend(b"\\n"),
-            "\r" => out.extend(b"\\r"),
-            "\t" => out.extend(b"\\t"),
-            "\x08" => out.extend(b"\\b"),
-            "\x0c" => out.extend(b"\\f"),
-            _ => found.encode_utf16().for_each(|unit| _ = write!(out, "\\u{unit:04x}")),
-        }
+        let start = out.len();
+        found.encode_utf16().for_each(|unit| ottla_java::json::escape(out, unit));
+        // Unlike Jackson's, Gson's hexadecimal digits are small letters.
+        out[start..].make_ascii_lowercase();
     }
     out.extend_from_slice(&text.as_bytes()[done..]);
     out.push(b'"');
