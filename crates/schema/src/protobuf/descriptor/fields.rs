@@ -98,4 +98,10 @@ impl Encoded {
     pub(super) fn child(&mut self, number: u32, child: &Encoded) {
         Raw::Sized(&child.0).write_field(number, &mut self.0);
     }
+
+    pub(super) fn child_unless_empty(&mut self, number: u32, child: &Encoded) {
+        if !child.0.is_empty() {
+            self.child(number, child);
+        }
+    }
 }

@@ -254,12 +254,7 @@ fn write_field(out: &mut Encoded, number: u32, kind: &Kind, values: Vec<Value>) 
         Kind::Enum(constants) => out.integer(number, constants.iter().find(|constant| constant.1 == last).unwrap_or(&constants[0]).0),
         Kind::Message(table) => out.child(number, &write_message(by_key(values), table)),
         Repeated(item) => values.into_iter().for_each(|value| write_field(out, number, item, vec![value])),
-        Meta => {
-            let meta = write_meta(by_key(values));
-            if !meta.0.is_empty() {
-                out.child(number, &meta);
-            }
-        }
+        Meta => out.child_unless_empty(number, &write_meta(by_key(values))),
     }
 }
 
@@ -289,9 +284,7 @@ fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> Encoded {
         let mut rule = Encoded::default();
         let texts = (1..).zip(RULE.map(|key| text(&item, key)));
         texts.filter(|(_, text)| !text.is_empty()).for_each(|(number, text)| rule.text(number, text));
-        if !rule.0.is_empty() {
-            meta.child(4, &rule);
-        }
+        meta.child_unless_empty(4, &rule);
     }
     meta
 }

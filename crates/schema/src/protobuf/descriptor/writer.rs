@@ -184,10 +184,7 @@ fn named(name: &str) -> Encoded {
 }
 
 fn add_options(out: &mut Encoded, number: u32, settings: &[Setting], table: &[Known]) {
-    let options = options::write(settings, table);
-    if !options.0.is_empty() {
-        out.child(number, &options);
-    }
+    out.child_unless_empty(number, &options::write(settings, table));
 }
 
 /// Adds the reserved ranges, and the reserved names, which have the next number.
