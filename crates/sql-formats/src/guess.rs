@@ -31,8 +31,6 @@ pub struct Guess {
     /// A key is one column, ROWKEY, or none if no record has a key. A bare value is ROWVAL. Other
     /// names are in upper case, unless two would then be the same.
     pub columns: Vec<Column>,
-    /// Whether the columns are those of a registered schema, and so hold for every record of it.
-    pub is_registered: bool,
 }
 
 /// Guesses from the keys or the values of some records, oldest first and without those that are
@@ -151,7 +149,7 @@ fn from_schema(stored: &StoredSchema, message: Option<String>, part: Part) -> Sq
         match columns_of(stored, part, spec, keeps_case) {
             Ok(mut columns) => {
                 columns.retain(|column| !is_system_column(&column.name));
-                return Ok(Guess { spec: spec.clone(), columns, is_registered: true });
+                return Ok(Guess { spec: spec.clone(), columns });
             }
             Err(error) => failure = failure.or(Some(error)),
         }
@@ -164,11 +162,7 @@ fn from_sample(sample: &[&[u8]], part: Part) -> Guess {
     let guess = |format, wrapping, fields: Vec<Field>| {
         let namespace = if part == Part::Key { Namespace::Key } else { Namespace::Value };
         let columns = fields.into_iter().map(|field| Column { name: field.name, sql_type: field.sql_type, namespace: namespace.clone() });
-        Guess {
-            spec: FormatSpec { is_strict: true, wrapping, ..FormatSpec::new(format) },
-            columns: columns.collect(),
-            is_registered: false,
-        }
+        Guess { spec: FormatSpec { is_strict: true, wrapping, ..FormatSpec::new(format) }, columns: columns.collect() }
     };
     let bare = |sql_type| vec![Field::new(if part == Part::Key { "ROWKEY" } else { "ROWVAL" }, sql_type)];
     if sample.is_empty() {

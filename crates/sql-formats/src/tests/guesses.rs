@@ -48,7 +48,7 @@ fn a_record_that_names_a_schema_gives_its_message() {
     registry.import("other", &registered::text(SchemaType::Protobuf, file), 9).unwrap();
     let sample: [&[u8]; 1] = [&[0, 0, 0, 0, 9, 2, 2, 10, 1, b'x']];
     let found = guess("t", Part::Value, &sample, Some(&registry)).unwrap();
-    assert_eq!((found.spec.format, found.columns, found.is_registered), (Format::Protobuf, columns("B STRING"), true));
+    assert_eq!((found.spec.format, found.columns), (Format::Protobuf, columns("B STRING")));
     assert_refused(guess("t", Part::Value, &sample, None), "give the URL of the registry");
 }
 
