@@ -1,6 +1,7 @@
 //! The JSON of a record, as Protobuf's mapping sees it. Numbers stay text, so that all 64 bits
 //! are exact.
 
+use ottla_java::decimal;
 use ottla_java::json::{self, Dialect};
 
 use super::fault::Fit;
@@ -75,11 +76,5 @@ pub(super) fn integer(text: &str) -> Option<i128> {
     if let Ok(plain) = text.parse() {
         return Some(plain);
     }
-    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let fraction = fraction.trim_end_matches('0');
-    let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
-    let shift = exponent.parse::<i32>().ok()?.checked_sub(fraction.len().try_into().ok()?)?;
-    let factor = 10_i128.checked_pow(shift.unsigned_abs())?;
-    if shift >= 0 { digits.checked_mul(factor) } else { (digits % factor == 0).then(|| digits / factor) }
+    decimal::set_scale(&decimal::parse(text)?, 0)?.into_bigint_and_scale().0.try_into().ok()
 }
