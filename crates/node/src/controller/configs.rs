@@ -9,6 +9,7 @@ use ottla_wire::internal::Collect;
 
 use super::api_error::{ApiError, error_of};
 use super::brokers::MIN_ISR;
+use super::schema_validation::config_names;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
@@ -286,6 +287,20 @@ impl Controller {
             _ => String::new(),
         });
         clearing.map(|topic_name| VersionedRecord::new(ClearElrRecord { topic_name, ..Default::default() }, 0)).collect()
+    }
+
+    /// Returns records that set all configs of validation again, for a node that registers with
+    /// its feature and did not have it. It may have been Apache Kafka, whose snapshots lack them.
+    pub(super) fn restated_validation(&self, was_able: bool, is_able: bool) -> Vec<VersionedRecord> {
+        if was_able || !is_able {
+            return Vec::new();
+        }
+        let names = [config_names("key"), config_names("value")].concat();
+        let mut records = Vec::new();
+        for (topic, configs) in self.image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Topic) {
+            records.extend(names.iter().filter_map(|name| Some(config_record(topic, name, Some(configs.get(name)?.clone())))));
+        }
+        records
     }
 }
 

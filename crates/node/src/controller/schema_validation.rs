@@ -8,10 +8,7 @@ use std::collections::BTreeMap;
 
 use super::Controller;
 use super::api_error::ApiError;
-use super::configs::config_record;
 use crate::common::topic_name;
-use crate::metadata::image::ConfigResourceType;
-use crate::metadata::record::VersionedRecord;
 use crate::protocol::error_code::ErrorCode;
 
 /// The feature with which a node registers if it has a registry. It is never finalized, because a node
@@ -59,7 +56,7 @@ impl Rules {
 }
 
 /// Returns the names of the switch, the strategy and the mode of keys or of values.
-fn config_names(part: &str) -> [String; 3] {
+pub(super) fn config_names(part: &str) -> [String; 3] {
     [
         format!("confluent.{part}.schema.validation"),
         format!("confluent.{part}.subject.name.strategy"),
@@ -129,20 +126,6 @@ impl Controller {
             Some(node) => Err(refuse(format!("{node} cannot validate schemas: {ADVICE}."))),
             None => Ok(()),
         }
-    }
-
-    /// Returns records that set all configs of validation again, for a node that registers with
-    /// [`FEATURE`] and did not have it. It may have been Apache Kafka, whose snapshots lack them.
-    pub(super) fn restated_validation(&self, was_able: bool, is_able: bool) -> Vec<VersionedRecord> {
-        if was_able || !is_able {
-            return Vec::new();
-        }
-        let names = [config_names("key"), config_names("value")].concat();
-        let mut records = Vec::new();
-        for (topic, configs) in self.image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Topic) {
-            records.extend(names.iter().filter_map(|name| Some(config_record(topic, name, Some(configs.get(name)?.clone())))));
-        }
-        records
     }
 
     fn node_without_validation(&self) -> Option<String> {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::registry::model::{Budget, deeper};
 use crate::registry::options::Options;
-use crate::{Bytes, ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
+use crate::{Bytes, ConnectError, Field, Result, Schema, Type, Value};
 
 pub(super) fn of(schema: &dyn ottla_schema::Schema) -> Result<&Types> {
     types_of(schema).map(|types| &**types).ok_or_else(|| ConnectError::data("it is not an Avro schema"))
