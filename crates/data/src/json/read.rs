@@ -60,9 +60,9 @@ fn schemaless(node: &Json<'_>, is_exact: bool) -> Result<Value> {
         Json::Null => Value::Null,
         Json::Bool(value) => Value::Boolean(*value),
         Json::String(text) => Value::String(text.as_ref().to_owned()),
-        Json::Number(text) if is_exact && !fits_64_bits(text) => exact(text)?.into(),
         Json::Number(text) => match text.parse() {
             Ok(number) => Value::Int64(number),
+            Err(_) if is_exact && !fits_64_bits(text) => exact(text)?.into(),
             Err(_) if is_integer(text) => Value::Int64(long_value(node)?),
             Err(_) => Value::Float64(float_text(node).parse().unwrap_or_default()),
         },

@@ -17,6 +17,4 @@ mod write;
 pub use self::members::Members;
 pub use self::parser::{Dialect, Parser, SyntaxError, read};
 pub use self::tree::{Json, is_integer};
-pub use self::write::{
-    base64, close, escape, formatted, indented, integer, is_verbatim, latin1, list, real, stream_string, string, string_with, value,
-};
+pub use self::write::{base64, close, escape, formatted, indented, integer, is_verbatim, latin1, list, real, stream_string, string, value};

@@ -104,7 +104,8 @@ proptest! {
     #[test]
     fn a_written_string_is_read_back(text in "(?s).*", escapes_surrogates: bool) {
         let mut out = Vec::new();
-        string_with(&mut out, &text, escapes_surrogates);
+        let write = if escapes_surrogates { stream_string } else { string };
+write(&mut out, &text);
         prop_assert_eq!(read(str::from_utf8(&out).unwrap(), Dialect::STANDARD), Ok(Json::String(text.into())));
     }
 

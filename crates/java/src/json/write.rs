@@ -37,19 +37,19 @@ pub fn is_verbatim(bytes: &[u8]) -> bool {
 }
 
 /// Writes a string as Jackson does into a Java string, such as a schema's text.
-#[inline]
 pub fn string(out: &mut Vec<u8>, text: &str) {
     string_with(out, text, false);
 }
 
 /// Writes a string as Jackson does into bytes, such as a record. There it also escapes both halves
 /// of a character above U+FFFF.
-#[inline]
 pub fn stream_string(out: &mut Vec<u8>, text: &str) {
     string_with(out, text, true);
 }
 
-pub fn string_with(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
+/// It is inlined, so that each kind of string compares with a constant.
+#[inline(always)]
+fn string_with(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
     // UTF-8 begins a character above U+FFFF with 0xf0 or more, and never has 0xff.
     let first_escaped = if escapes_surrogates { 0xf0 } else { 0xff };
     let is_escaped = |byte: u8| needs_escape(byte) | (byte >= first_escaped);

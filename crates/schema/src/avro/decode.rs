@@ -193,7 +193,8 @@ impl<'a> Decoder<'a> {
             self.out.extend_from_slice(bytes);
             self.out.push(b'"');
         } else {
-            text::string_with(self.out, utf8(bytes)?, !self.plan.is_plain);
+            let write = if self.plan.is_plain { text::string } else { text::stream_string };
+            write(self.out, utf8(bytes)?);
         }
         Ok(bytes)
     }

@@ -1,6 +1,6 @@
 //! Quotes users' text in messages.
 
-pub(super) use ottla_java::json::{close, formatted, integer, is_verbatim, latin1, real, string, string_with, value};
+pub(super) use ottla_java::json::{close, formatted, integer, is_verbatim, latin1, real, stream_string, string, value};
 
 use super::syntax::Json;
 
