@@ -203,6 +203,7 @@ fn a_stricter_json_schema_is_found_where_the_registry_does_not_look() {
     let nullable = |of: &str| json!({"oneOf": [{"type": "null"}, {"type": of}]});
     let closed = |names: Value| json!({"properties": names, "additionalProperties": false});
     let titled = |values: &[u8]| json!({"oneOf": values.iter().map(|value| json!({"const": value, "title": "t"})).collect::<Vec<_>>()});
+    let or_null = |one: u8, other: u8| json!({"oneOf": [{"type": "null"}, {"const": one}, {"const": other}]});
     let changes = [
         (json!({"type": "string"}), json!({"type": "integer"}), "TYPE_CHANGED a"),
         (json!({"type": "integer"}), json!({"type": ["number", "null"]}), ""),
@@ -218,6 +219,10 @@ fn a_stricter_json_schema_is_found_where_the_registry_does_not_look() {
         (titled(&[1, 2, 3]), titled(&[1, 2]), "ENUM_NARROWED a"),
         (json!({"enum": [1, 2, 3]}), titled(&[1, 2]), "ENUM_NARROWED a"),
         (titled(&[1, 2, 3]), json!({"enum": [1, 2]}), "ENUM_NARROWED a"),
+        (or_null(1, 2), or_null(1, 3), "ENUM_NARROWED a"),
+        (or_null(1, 2), titled(&[1, 2]), "ENUM_NARROWED a"),
+        (titled(&[1, 2]), or_null(2, 1), ""),
+        (json!({"type": "null"}), or_null(1, 2), ""),
         (titled(&[1, 2]), titled(&[3, 2, 1]), ""),
         (json!({"enum": [1, 2]}), titled(&[1, 2]), ""),
         (titled(&[1, 2]), json!({"enum": [1, 2]}), ""),

@@ -148,7 +148,7 @@ impl<'a> Search<'a, '_> {
                 if constrained.is_some_and(|of| !can_be(&written, of)) {
                     continue;
                 }
-                if let Some(allowed) = constants(keyword, value).filter(|_| lists_all) {
+                if let Some(allowed) = constants(keyword, value).filter(|_| lists_all && keyword != "type") {
                     self.constants(&allowed, &written, place)?;
                     continue;
                 }
@@ -384,9 +384,11 @@ impl<'a> Search<'a, '_> {
 /// Returns the values that a keyword allows, if it lists them all. An enum whose values have titles
 /// is written as alternatives.
 fn constants<'a>(keyword: &str, value: &'a Json) -> Option<Vec<&'a Json>> {
-    let of_alternative = |alternative: &'a Json| ["const", "enum"].into_iter().find_map(|name| constants(name, alternative.get(name)?));
+    let of_alternative =
+        |alternative: &'a Json| ["const", "enum", "type"].into_iter().find_map(|name| constants(name, alternative.get(name)?));
     match keyword {
         "const" => Some(vec![value]),
+        "type" if value.as_str() == Some("null") => Some(vec![&Json::Null]),
         "enum" => Some(items(Some(value)).iter().collect()),
         "anyOf" | "oneOf" => items(Some(value)).iter().map(of_alternative).collect::<Option<Vec<_>>>().map(|lists| lists.concat()),
         _ => None,
@@ -395,7 +397,7 @@ fn constants<'a>(keyword: &str, value: &'a Json) -> Option<Vec<&'a Json>> {
 
 /// Returns each list of all the values that one of the subschemas allows.
 fn constant_lists<'a>(schemas: &[&'a Json]) -> impl Iterator<Item = Vec<&'a Json>> {
-    let keywords = ["enum", "const", "anyOf", "oneOf"].into_iter();
+    let keywords = ["enum", "const", "type", "anyOf", "oneOf"].into_iter();
     keywords.flat_map(move |keyword| values(schemas, keyword).filter_map(move |value| constants(keyword, value)))
 }
 
