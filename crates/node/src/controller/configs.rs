@@ -9,7 +9,7 @@ use ottla_wire::internal::Collect;
 
 use super::api_error::{ApiError, error_of};
 use super::brokers::MIN_ISR;
-use super::schema_validation::config_names;
+use super::schema_validation::all_config_names;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
@@ -190,7 +190,7 @@ impl Controller {
                     Some(change_list(base.as_deref().unwrap_or_default(), operation, value.unwrap_or_default()))
                 }
             };
-            if changes_anything(resource, current_value, new_value.as_ref()) {
+            if changes_anything(resource, name, current_value, new_value.as_ref()) {
                 records.push(config_record(resource, name, new_value));
             }
         }
@@ -204,7 +204,7 @@ impl Controller {
         wanted: &BTreeMap<String, Option<String>>,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
         let current = self.configs_of(resource);
-        let set = wanted.iter().filter(|(name, value)| changes_anything(resource, current.get(*name), value.as_ref()));
+        let set = wanted.iter().filter(|(name, value)| changes_anything(resource, name, current.get(*name), value.as_ref()));
         let mut records: Vec<VersionedRecord> = set.map(|(name, value)| config_record(resource, name, value.clone())).collect();
         let unset = current.keys().filter(|name| !wanted.contains_key(*name));
         records.extend(unset.map(|name| config_record(resource, name, None)));
@@ -295,7 +295,7 @@ impl Controller {
         if was_able || !is_able {
             return Vec::new();
         }
-        let names = [config_names("key"), config_names("value")].concat();
+        let names = all_config_names();
         let mut records = Vec::new();
         for (topic, configs) in self.image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Topic) {
             records.extend(names.iter().filter_map(|name| Some(config_record(topic, name, Some(configs.get(name)?.clone())))));
@@ -305,9 +305,10 @@ impl Controller {
 }
 
 /// Returns whether a new value requires a record. For brokers even the same value does, because
-/// they then reload files and keystores (KAFKA-14136).
-fn changes_anything(resource: &ConfigResource, current: Option<&String>, new: Option<&String>) -> bool {
-    resource.type_ == ConfigResourceType::Broker || current != new
+/// they then reload files and keystores (KAFKA-14136). So does that of schema validation, because
+/// nodes that were Apache Kafka may have another one than this controller.
+fn changes_anything(resource: &ConfigResource, name: &str, current: Option<&String>, new: Option<&String>) -> bool {
+    resource.type_ == ConfigResourceType::Broker || current != new || all_config_names().iter().any(|known| known == name)
 }
 
 pub(super) fn config_record(resource: &ConfigResource, name: &str, value: Option<String>) -> VersionedRecord {

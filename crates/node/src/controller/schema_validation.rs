@@ -5,6 +5,7 @@
 //! registers, and validation begins only if all nodes have.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use super::Controller;
 use super::api_error::ApiError;
@@ -56,12 +57,17 @@ impl Rules {
 }
 
 /// Returns the names of the switch, the strategy and the mode of keys or of values.
-pub(super) fn config_names(part: &str) -> [String; 3] {
+fn config_names(part: &str) -> [String; 3] {
     [
         format!("confluent.{part}.schema.validation"),
         format!("confluent.{part}.subject.name.strategy"),
         format!("{part}.schema.validation.mode"),
     ]
+}
+
+pub(super) fn all_config_names() -> &'static [String] {
+    static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| [config_names("key"), config_names("value")].concat());
+    &NAMES
 }
 
 fn rule(part: &str, configs: &BTreeMap<String, String>) -> Result<Option<Rule>, String> {

@@ -470,6 +470,9 @@ fn a_node_that_may_have_been_apache_kafka_gets_the_configs_of_validation_again()
         assert_eq!((records[0] == switch, records.contains(&other)), (is_restated, false));
         cluster.apply(&records);
     }
+    // Other nodes may still have a config that this controller lacks.
+    let deletions = alter(2, "a", &[("confluent.key.schema.validation", 1, None), ("retention.ms", 1, None)]);
+    assert_eq!(cluster.controller.incremental_alter_configs(&deletions).records.len(), 1);
 }
 
 #[test]

@@ -78,9 +78,30 @@ impl SchemaValidation {
         }
     }
 
+    fn any_topic(&self) -> Option<String> {
+        self.topics().iter().find(|(_, topic)| !topic.is_off()).map(|(name, _)| name.clone())
+    }
+
+    /// The active controller sets the configs again when a controller returns from Apache Kafka. If it
+    /// does not, it has dropped them itself, and only brokers such as this one can tell.
+    fn warn_of_lost_configs(&self, delta: &MetadataDelta) {
+        let is_able =
+            |image: &MetadataImage, id: &i32| image.cluster.controllers.get(id).map(|it| it.supported_features.contains_key(FEATURE));
+        let has_returned = |id: &i32| is_able(delta.image(), id) == Some(false) && is_able(delta.next(), id) == Some(true);
+        if delta.changed_configs().is_empty()
+            && delta.changed_controllers().iter().any(has_returned)
+            && let Some(topic) = self.any_topic()
+        {
+            error!(
+                "the active controller seems to have lost the schema validation of topics such as {topic} while it was Apache Kafka, \
+                 so some brokers may append their records unchecked: set those configs again on each such topic"
+            );
+        }
+    }
+
     /// Names the nodes among `is_news` that have registered without a registry.
     fn warn_of_unable_nodes(&self, image: &MetadataImage, is_news: impl Fn(i32) -> bool) {
-        let Some(topic) = self.topics().iter().find(|(_, topic)| !topic.is_off()).map(|(name, _)| name.clone()) else { return };
+        let Some(topic) = self.any_topic() else { return };
         for id in unable_brokers(image).filter(|&id| is_news(id)) {
             error!(
                 "broker {id} cannot validate schemas for topics such as {topic}, so it refuses their records, or appends them unchecked \
@@ -127,12 +148,13 @@ impl Publisher for SchemaValidation {
     }
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        let was_used = self.topics().values().any(|topic| !topic.is_off());
+        let was_used = self.any_topic().is_some();
         let configured = delta.changed_configs().iter().filter(|resource| resource.type_ == ConfigResourceType::Topic);
         for topic in configured.map(|resource| &resource.name).chain(delta.deleted_topics().map(|topic| &topic.name)) {
             self.update(image, topic);
         }
         self.forget_idle_topics();
+        self.warn_of_lost_configs(delta);
         if !was_used {
             self.warn_of_unable_nodes(image, |_| true);
         } else if !(delta.changed_brokers().is_empty() && delta.changed_controllers().is_empty()) {
