@@ -3,10 +3,10 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla_java::time::SimpleDateFormat;
-use ottla_connect_api::internal::{Factory};
+use ottla_connect_api::internal::Factory;
 use ottla_connect_api::{Bytes, Data, Properties};
 use ottla_data::json::{Style, read_plain, write_plain};
+use ottla_java::time::SimpleDateFormat;
 
 fuzz_target!(|bytes: &[u8]| {
     let mut converters = Vec::new();

@@ -211,7 +211,7 @@ fn an_avro_default_may_be_of_any_branch_of_its_union() {
 fn a_fixed_decimal_keeps_a_default_of_one_zero_byte() {
     let decimal = r#"{"type":"fixed","name":"F","size":4,"logicalType":"decimal","precision":5,"scale":2}"#;
     let text = format!(r#"{{"type":"record","name":"R","fields":[{{"name":"d","type":{decimal},"default":"\u0000"}}]}}"#);
-    let plan = plan(&avro::FORMAT, &text, Options::default()).expect("a plan");
+    let plan = plan(SchemaType::Avro, &text, Options::default()).expect("a plan");
     let default = plan.schema().expect("a schema").fields()[0].schema.default.as_ref();
     assert_eq!(default.map(Value::to_string).as_deref(), Some("0.00"));
 }

@@ -458,13 +458,13 @@ fn a_node_that_may_have_been_apache_kafka_gets_the_configs_of_validation_again()
     const SWITCH: &str = "confluent.value.schema.validation";
     let mut cluster = Cluster::new(&[1]);
     cluster.create_one(topic("a", 1, 1));
-    let resource = crate::metadata::image::ConfigResource::topic("a");
-    let [switch, other] = [SWITCH, "preallocate"].map(|name| super::configs::config_record(&resource, name, Some("true".to_owned())));
+    let resource = ConfigResource::topic("a");
+    let [switch, other] = [SWITCH, "preallocate"].map(|name| configs::config_record(&resource, name, Some("true".to_owned())));
     cluster.apply(&[switch.clone(), other.clone()]);
 
     let unable = registration(2, 1, -1);
     let mut able = unable.clone();
-    able.features.push(broker_registration_request::Feature { name: super::schema_validation::FEATURE.to_owned(), ..Default::default() });
+    able.features.push(broker_registration_request::Feature { name: schema_validation::FEATURE.to_owned(), ..Default::default() });
     for (request, is_restated) in [(&unable, false), (&able, true), (&able, false)] {
         let records = cluster.controller.register_broker(request).records;
         assert_eq!((records[0] == switch, records.contains(&other)), (is_restated, false));
