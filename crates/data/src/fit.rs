@@ -31,7 +31,7 @@ pub fn java_class(value: &Value) -> &'static str {
 }
 
 /// Returns whether the value is of the variant that the schema asks for. It does not look inside.
-#[inline]
+#[inline(always)]
 pub fn has_type(schema: &Schema, value: &Value) -> bool {
     match (value, &schema.ty) {
         (Value::Int32(_), Type::Int32) | (Value::Int64(_), Type::Int64) | (Value::Bytes(_), Type::Bytes) => schema.logical().is_none(),

@@ -52,7 +52,7 @@ pub fn stream_string(out: &mut Vec<u8>, text: &str) {
 fn string_with(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
     // UTF-8 begins a character above U+FFFF with 0xf0 or more, and never has 0xff.
     let first_escaped = if escapes_surrogates { 0xf0 } else { 0xff };
-    let is_escaped = |byte: u8| needs_escape(byte) | (byte >= first_escaped);
+    let is_escaped = |byte: u8| !(b' '..first_escaped).contains(&byte) | (byte == b'"') | (byte == b'\\');
     out.reserve(text.len() + 2);
     out.push(b'"');
     let mut rest = text;
