@@ -33,6 +33,11 @@ pub mod service_report {
     pub use crate::protocol::service_report::*;
 }
 
+/// The topic configs of schema validation.
+pub mod validation_configs {
+    pub use crate::common::validation_configs::*;
+}
+
 /// Lets [`JavaOptions::of_process`](crate::common::java_options::JavaOptions::of_process) also have
 /// the options of a service's own variable, such as `KSQL_OPTS`. Only the first call counts.
 pub fn adopt_java_options(variable: &'static str) {

@@ -37,3 +37,4 @@ pub mod text;
 pub mod topic_name;
 pub mod topic_partition;
 pub mod uuid;
+pub(crate) mod validation_configs;
