@@ -37,7 +37,7 @@ const KEPT_APART: &[(&str, &[&str])] = &[
     ("cli", &["service", "log"]),
     ("console", &["connect", "registry", "sql-server"]),
     ("sql*", &["connect", "connect-converters"]),
-    ("streams", &["cli", "service"]),
+    ("streams", &["cli", "log"]),
     ("connector-*", &["connector-http"]),
 ];
 

@@ -1,0 +1,1 @@
+//! Answers ad-hoc queries with topics as their tables.
