@@ -12,6 +12,7 @@ mod name;
 mod parser;
 mod schema;
 mod script;
+pub mod standard;
 #[cfg(test)]
 mod tests;
 mod types;

@@ -1,0 +1,319 @@
+//! The tree of a query in standard SQL.
+
+use crate::ast::{ArithmeticOperator, ComparisonOperator, Emit, Identifier, LogicalOperator, Window, Within};
+use crate::error::Place;
+use crate::types::SqlType;
+use crate::value::Value;
+
+#[derive(Clone, Debug)]
+pub struct Query {
+    pub with: Vec<CommonTable>,
+    pub is_recursive: bool,
+    pub body: Body,
+    pub order_by: Vec<OrderItem>,
+    pub limit: Option<u64>,
+    pub offset: u64,
+    /// Only the outermost query can have it.
+    pub emit: Option<Emit>,
+}
+
+/// `name [(columns)] AS (query)` after `WITH`.
+#[derive(Clone, Debug)]
+pub struct CommonTable {
+    pub name: Identifier,
+    pub columns: Vec<Identifier>,
+    pub query: Query,
+}
+
+#[derive(Clone, Debug)]
+pub enum Body {
+    Select(Box<Select>),
+    /// There is a row, and every row has a value.
+    Values(Vec<Vec<Expr>>),
+    /// A query in parentheses.
+    Nested(Box<Query>),
+    Set {
+        operator: SetOperator,
+        is_all: bool,
+        left: Box<Body>,
+        right: Box<Body>,
+        place: Place,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SetOperator {
+    Union,
+    Intersect,
+    Except,
+}
+
+#[derive(Clone, Debug)]
+pub struct Select {
+    pub distinct: Distinct,
+    pub items: Vec<SelectItem>,
+    /// Tables with commas between them are a cross join.
+    pub from: Option<Relation>,
+    /// ksqlDB's `WINDOW TUMBLING`, `HOPPING` or `SESSION`.
+    pub window: Option<Window>,
+    pub filter: Option<Expr>,
+    pub group_by: GroupBy,
+    /// ksqlDB's `PARTITION BY`.
+    pub partition_by: Vec<Expr>,
+    pub having: Option<Expr>,
+    pub qualify: Option<Expr>,
+    pub place: Place,
+}
+
+#[derive(Clone, Debug)]
+pub enum Distinct {
+    No,
+    Rows,
+    On(Vec<Expr>),
+}
+
+#[derive(Clone, Debug)]
+pub enum GroupBy {
+    None,
+    /// `GROUP BY ALL`: each selected expression that calls no aggregate.
+    All,
+    /// `GROUP BY (a, b)` is `GROUP BY a, b`, and `GROUP BY ()` has no key.
+    Keys(Vec<Expr>),
+}
+
+#[derive(Clone, Debug)]
+pub enum SelectItem {
+    /// `*` or `name.*`, and the names after `EXCLUDE`.
+    All {
+        source: Option<Identifier>,
+        except: Vec<Identifier>,
+        place: Place,
+    },
+    /// `base->*` or `(base).*`.
+    Fields(Expr),
+    Single {
+        expression: Expr,
+        alias: Option<Identifier>,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub struct Alias {
+    pub name: Identifier,
+    pub columns: Vec<Identifier>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Relation {
+    /// A topic, a declared source or a name after `WITH`. A name with a dot or a hyphen keeps its case,
+    /// as if it had quotes, and each dot in any name becomes an underscore.
+    Named {
+        name: Identifier,
+        alias: Option<Alias>,
+    },
+    Derived {
+        query: Box<Query>,
+        alias: Option<Alias>,
+        place: Place,
+    },
+    /// `UNNEST(list)` or `GENERATE_SERIES(1, 9)`. Its arguments may use the tables on its left.
+    Function {
+        name: Identifier,
+        arguments: Vec<Expr>,
+        has_ordinality: bool,
+        alias: Option<Alias>,
+    },
+    Join(Box<Join>),
+}
+
+#[derive(Clone, Debug)]
+pub struct Join {
+    pub kind: JoinKind,
+    pub left: Relation,
+    pub right: Relation,
+    pub within: Option<Within>,
+    pub condition: JoinCondition,
+    pub place: Place,
+}
+
+/// A cross join is an inner join without a condition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinKind {
+    Inner,
+    Left,
+    Right,
+    Full,
+}
+
+#[derive(Clone, Debug)]
+pub enum JoinCondition {
+    None,
+    On(Expr),
+    Using(Vec<Identifier>),
+    Natural,
+}
+
+#[derive(Clone, Debug)]
+pub struct OrderItem {
+    pub expression: Expr,
+    pub is_descending: bool,
+    /// `None` unless the text says where they go.
+    pub nulls_first: Option<bool>,
+}
+
+/// The place covers the whole expression.
+#[derive(Clone, Debug)]
+pub struct Expr {
+    pub kind: ExprKind,
+    pub place: Place,
+}
+
+/// `NOT IN`, `NOT BETWEEN`, `NOT LIKE` and `IS NOT NULL` are a `Not` around the predicate, and `IS TRUE`
+/// is `IS NOT DISTINCT FROM TRUE`.
+#[derive(Clone, Debug)]
+pub enum ExprKind {
+    /// NULL, BOOLEAN, INTEGER, BIGINT, DOUBLE (`1e3`), DECIMAL (`1.5`, or an integer beyond BIGINT) or
+    /// STRING. A minus before digits is part of the number.
+    Literal(Value),
+    /// `a`, `a.b` or `a.b.c`: a column, perhaps after its table and before its fields, or a lambda's parameter.
+    Path(Vec<Identifier>),
+    /// `base->field`, or `base.field` where the base is no path.
+    Field {
+        base: Box<Expr>,
+        field: Identifier,
+    },
+    Subscript {
+        base: Box<Expr>,
+        index: Box<Expr>,
+    },
+    Sign {
+        is_negative: bool,
+        value: Box<Expr>,
+    },
+    Arithmetic {
+        operator: ArithmeticOperator,
+        left: Box<Expr>,
+        right: Box<Expr>,
+    },
+    Comparison {
+        operator: ComparisonOperator,
+        left: Box<Expr>,
+        right: Box<Expr>,
+    },
+    /// A chain of one operator is flat, so that a long one needs no deep recursion.
+    Logical {
+        operator: LogicalOperator,
+        operands: Vec<Expr>,
+    },
+    Not(Box<Expr>),
+    IsNull(Box<Expr>),
+    Between {
+        value: Box<Expr>,
+        min: Box<Expr>,
+        max: Box<Expr>,
+    },
+    In {
+        value: Box<Expr>,
+        list: Vec<Expr>,
+    },
+    /// `value operator ANY (query)`, or `ALL`. `IN (query)` is `= ANY`.
+    Quantified {
+        operator: ComparisonOperator,
+        is_all: bool,
+        value: Box<Expr>,
+        query: Box<Query>,
+    },
+    Exists(Box<Query>),
+    Subquery(Box<Query>),
+    Case {
+        operand: Option<Box<Expr>>,
+        whens: Vec<(Expr, Expr)>,
+        default: Option<Box<Expr>>,
+    },
+    /// Also `value::type` and `DATE '2024-01-31'`.
+    Cast {
+        value: Box<Expr>,
+        to: CastType,
+        is_try: bool,
+    },
+    Call(Box<Call>),
+    /// Occurs only as an argument of a call.
+    Lambda {
+        parameters: Vec<Identifier>,
+        body: Box<Expr>,
+    },
+    Array(Vec<Expr>),
+    Map(Vec<(Expr, Expr)>),
+    Struct(Vec<(Identifier, Expr)>),
+    /// `(a, b)`, with at least two values.
+    Row(Vec<Expr>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CastType {
+    Sql(SqlType),
+    /// `DECIMAL` or `NUMERIC` without a precision, which keeps every digit.
+    AnyDecimal,
+    Interval,
+}
+
+/// A call by name, or syntax that stands for one:
+///
+/// | Text | Name and arguments |
+/// |---|---|
+/// | `a \|\| b`, `a ^ b` | `\|\|`, `POWER` |
+/// | `a LIKE b [ESCAPE c]`, `ILIKE` | `LIKE(a, b[, c])`, `ILIKE` |
+/// | `a ~ b`, `a ~* b`, and `!~` with a `Not` | `REGEXP_LIKE(a, b[, 'i'])` |
+/// | `a = ANY(array)` | `= ANY(a, array)`; `<> ALL` has a `Not` |
+/// | `EXTRACT(YEAR FROM a)` | `DATE_PART('YEAR', a)` |
+/// | `SUBSTRING(a FROM b FOR c)` | `SUBSTR(a, b, c)` |
+/// | `POSITION(a IN b)` | `STRPOS(b, a)` |
+/// | `TRIM(BOTH a FROM b)`, `LEADING`, `TRAILING` | `BTRIM(b, a)`, `LTRIM`, `RTRIM` |
+/// | `INTERVAL '1 day'`, `INTERVAL '3' MONTH`, `INTERVAL (n) DAY` | `INTERVAL(text)`, `INTERVAL(amount, 'MONTH')` |
+/// | `a AT TIME ZONE b` | `TIMEZONE(b, a)` |
+/// | `CURRENT_DATE`, `CURRENT_TIMESTAMP` | the same names, without arguments |
+/// | `DATEADD(DAYS, …)`, with a unit as a bare word | the unit as a text |
+#[derive(Clone, Debug)]
+pub struct Call {
+    /// In upper case.
+    pub name: Identifier,
+    /// `COUNT(*)` has none.
+    pub arguments: Vec<Expr>,
+    pub is_distinct: bool,
+    /// `ORDER BY` after the arguments.
+    pub order_by: Vec<OrderItem>,
+    pub within_group: Vec<OrderItem>,
+    pub filter: Option<Expr>,
+    /// The parser replaces the name of a window by its definition.
+    pub over: Option<Over>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Over {
+    pub partition_by: Vec<Expr>,
+    pub order_by: Vec<OrderItem>,
+    pub frame: Option<Frame>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Frame {
+    pub unit: FrameUnit,
+    pub start: FrameBound<Expr>,
+    pub end: FrameBound<Expr>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FrameUnit {
+    Rows,
+    Range,
+    Groups,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum FrameBound<T> {
+    UnboundedPreceding,
+    Preceding(T),
+    CurrentRow,
+    Following(T),
+    UnboundedFollowing,
+}

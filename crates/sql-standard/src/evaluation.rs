@@ -1,0 +1,139 @@
+//! Computes expressions. NULL has the logic of standard SQL.
+
+use ottla_sql_language::Value;
+use ottla_sql_language::ast::ComparisonOperator;
+
+use crate::expression::{ColumnId, Expr, Iteration, Kind};
+use crate::function::Failure;
+use crate::ordering::compare;
+
+/// Why a query cannot go on.
+pub(crate) type Fatal = String;
+
+/// The present values of columns, and the failures that nobody has been told of yet.
+#[derive(Default)]
+pub(crate) struct Frame {
+    values: Vec<Value>,
+    /// The arguments of the calls that are being computed.
+    stack: Vec<Value>,
+    pub(crate) failures: Vec<String>,
+}
+
+impl Frame {
+    pub(crate) fn set(&mut self, ColumnId(id): ColumnId, value: Value) {
+        if self.values.len() <= id {
+            self.values.resize(id + 1, Value::Null);
+        }
+        self.values[id] = value;
+    }
+
+    pub(crate) fn get(&self, ColumnId(id): ColumnId) -> &Value {
+        self.values.get(id).unwrap_or(&Value::Null)
+    }
+
+    pub(crate) fn holds(&mut self, condition: &Expr) -> Result<bool, Fatal> {
+        Ok(self.evaluate(condition)?.as_bool() == Some(true))
+    }
+
+    /// Turns a failure into NULL, unless it is fatal.
+    pub(crate) fn settle(&mut self, outcome: Result<Value, Failure>) -> Result<Value, Fatal> {
+        outcome.or_else(|failure| match failure {
+            Failure::Fatal(message) => Err(message),
+            Failure::NoValue(message) => {
+                self.failures.push(message);
+                Ok(Value::Null)
+            }
+        })
+    }
+
+    pub(crate) fn evaluate(&mut self, expression: &Expr) -> Result<Value, Fatal> {
+        let arguments = &expression.arguments[..];
+        match (&expression.kind, arguments) {
+            (Kind::Column(id), _) => Ok(self.get(*id).clone()),
+            (Kind::Constant(value), _) => Ok(value.clone()),
+            (Kind::Call(function), _) => {
+                let start = self.stack.len();
+                for argument in arguments {
+                    let value = self.evaluate(argument)?;
+                    self.stack.push(value);
+                }
+                let values = &self.stack[start..];
+                let outcome =
+                    if !function.sees_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(values) };
+                self.stack.truncate(start);
+                self.settle(outcome)
+            }
+            (Kind::And, _) => self.connect(arguments, false),
+            (Kind::Or, _) => self.connect(arguments, true),
+            (Kind::Not, [value]) => Ok(self.evaluate(value)?.as_bool().map(|value| !value).into()),
+            (Kind::IsNull, [value]) => Ok(self.evaluate(value)?.is_null().into()),
+            (Kind::Compare(operator), [left, right]) => Ok(compared(*operator, &self.evaluate(left)?, &self.evaluate(right)?).into()),
+            (Kind::Case, [whens @ .., default]) => {
+                for pair in whens.chunks_exact(2) {
+                    if self.holds(&pair[0])? {
+                        return self.evaluate(&pair[1]);
+                    }
+                }
+                self.evaluate(default)
+            }
+            (Kind::Coalesce, _) => {
+                let mut values = arguments.iter().map(|argument| self.evaluate(argument));
+                values.find(|value| !matches!(value, Ok(Value::Null))).unwrap_or(Ok(Value::Null))
+            }
+            (Kind::Lambda(iteration), [array, rest @ .., body]) => self.iterate(*iteration, array, rest.first(), body),
+            _ => Err("A subquery cannot stand in a lambda. Select its result in a WITH, and use that column.".to_owned()),
+        }
+    }
+
+    /// `AND` and `OR` end at the first operand that has the `deciding` value.
+    fn connect(&mut self, operands: &[Expr], deciding: bool) -> Result<Value, Fatal> {
+        let mut result = Value::Boolean(!deciding);
+        for operand in operands {
+            match self.evaluate(operand)?.as_bool() {
+                Some(value) if value == deciding => return Ok(deciding.into()),
+                Some(_) => {}
+                None => result = Value::Null,
+            }
+        }
+        Ok(result)
+    }
+
+    fn iterate(&mut self, iteration: Iteration, array: &Expr, start: Option<&Expr>, body: &Expr) -> Result<Value, Fatal> {
+        let mut state = start.map_or(Ok(Value::Null), |start| self.evaluate(start))?;
+        let Value::Array(items) = self.evaluate(array)? else { return Ok(state) };
+        let mut results = Vec::new();
+        for value in items.iter() {
+            match iteration {
+                Iteration::Transform { item } => {
+                    self.set(item, value.clone());
+                    results.push(self.evaluate(body)?);
+                }
+                Iteration::Filter { item } => {
+                    self.set(item, value.clone());
+                    results.extend(self.holds(body)?.then(|| value.clone()));
+                }
+                Iteration::Reduce { item, state: id } => {
+                    self.set(item, value.clone());
+                    self.set(id, state);
+                    state = self.evaluate(body)?;
+                }
+            }
+        }
+        Ok(if matches!(iteration, Iteration::Reduce { .. }) { state } else { Value::array(results) })
+    }
+}
+
+fn compared(operator: ComparisonOperator, left: &Value, right: &Value) -> Option<bool> {
+    let order = compare(left, right);
+    Some(match operator {
+        ComparisonOperator::IsDistinctFrom => order.is_ne(),
+        ComparisonOperator::IsNotDistinctFrom => order.is_eq(),
+        _ if left.is_null() || right.is_null() => return None,
+        ComparisonOperator::Equal => order.is_eq(),
+        ComparisonOperator::NotEqual => order.is_ne(),
+        ComparisonOperator::LessThan => order.is_lt(),
+        ComparisonOperator::LessThanOrEqual => order.is_le(),
+        ComparisonOperator::GreaterThan => order.is_gt(),
+        ComparisonOperator::GreaterThanOrEqual => order.is_ge(),
+    })
+}

@@ -1,0 +1,103 @@
+//! Expressions whose names and types have been resolved.
+
+use ottla_sql_language::Value;
+use ottla_sql_language::ast::ComparisonOperator;
+
+use crate::function::{Function, Outcome};
+use crate::types::Type;
+
+/// Names a column, or a lambda's parameter, in a whole query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct ColumnId(pub(crate) usize);
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Expr {
+    pub(crate) kind: Kind,
+    pub(crate) ty: Type,
+    pub(crate) arguments: Vec<Expr>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Kind {
+    Column(ColumnId),
+    Constant(Value),
+    Call(Function),
+    And,
+    Or,
+    Not,
+    IsNull,
+    /// Both arguments have one type, but for the precision and scale of decimals.
+    Compare(ComparisonOperator),
+    /// The arguments are pairs of a condition and a result, and then the default.
+    Case,
+    Coalesce,
+    /// The first argument is an array, and the last is the lambda's body.
+    Lambda(Iteration),
+    /// The position among the query's subqueries. The arguments are the values that it is searched for.
+    Subquery(usize),
+}
+
+/// What a lambda does with the items of an array, each of which it sees as `item`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Iteration {
+    Transform {
+        item: ColumnId,
+    },
+    Filter {
+        item: ColumnId,
+    },
+    /// The second argument is the first state.
+    Reduce {
+        item: ColumnId,
+        state: ColumnId,
+    },
+}
+
+impl Expr {
+    pub(crate) fn new(kind: Kind, ty: Type, arguments: Vec<Expr>) -> Expr {
+        Expr { kind, ty, arguments }
+    }
+
+    pub(crate) fn column(id: ColumnId, ty: Type) -> Expr {
+        Expr::new(Kind::Column(id), ty, Vec::new())
+    }
+
+    pub(crate) fn constant(value: impl Into<Value>, ty: Type) -> Expr {
+        Expr::new(Kind::Constant(value.into()), ty, Vec::new())
+    }
+
+    /// A call with constant arguments becomes a constant, unless it fails.
+    pub(crate) fn call(function: Function, ty: Type, arguments: Vec<Expr>) -> Expr {
+        let constants: Option<Vec<Value>> = arguments.iter().map(|argument| argument.as_constant().cloned()).collect();
+        let value = constants.filter(|_| !function.is_volatile).map(|values| {
+            if !function.sees_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(&values) }
+        });
+        match value {
+            Some(Ok(value)) => Expr::constant(value, ty),
+            _ => Expr::new(Kind::Call(function), ty, arguments),
+        }
+    }
+
+    /// Returns the call of a body that no NULL reaches.
+    pub(crate) fn strict(name: &str, ty: Type, arguments: Vec<Expr>, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> Expr {
+        Expr::call(Function::new(name, body), ty, arguments)
+    }
+
+    pub(crate) fn as_constant(&self) -> Option<&Value> {
+        if let Kind::Constant(value) = &self.kind { Some(value) } else { None }
+    }
+
+    pub(crate) fn as_column(&self) -> Option<ColumnId> {
+        if let Kind::Column(id) = self.kind { Some(id) } else { None }
+    }
+
+    /// This expression and all inside it, each before its arguments.
+    pub(crate) fn walk(&self) -> impl Iterator<Item = &Expr> {
+        let mut pending = vec![self];
+        std::iter::from_fn(move || {
+            let next = pending.pop()?;
+            pending.extend(next.arguments.iter().rev());
+            Some(next)
+        })
+    }
+}

@@ -1,0 +1,58 @@
+//! A scalar function whose overload has been chosen, and the ways in which it can fail.
+
+use std::fmt;
+use std::sync::Arc;
+
+use ottla_sql_language::Value;
+
+/// Why a function has no value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// The arguments have no result, as a text that is no number has none. The value is NULL, and the
+    /// user is warned.
+    NoValue(String),
+    /// There is a result, but it cannot be had, as after an overflow. The query ends, because NULL would
+    /// make it wrong. The text names the next step.
+    Fatal(String),
+}
+
+pub(crate) type Outcome<T = Value> = Result<T, Failure>;
+
+type Body = dyn Fn(&[Value]) -> Outcome + Send + Sync;
+
+/// Two calls with the same name, arguments and type give the same value, unless they are volatile. So
+/// whatever a body has captured must show in one of the three.
+#[derive(Clone)]
+pub(crate) struct Function {
+    pub(crate) name: Arc<str>,
+    /// Whether the body runs when an argument is NULL. Otherwise the result is NULL.
+    pub(crate) sees_null: bool,
+    pub(crate) is_volatile: bool,
+    pub(crate) body: Arc<Body>,
+}
+
+impl Function {
+    pub(crate) fn new(name: impl Into<Arc<str>>, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> Function {
+        Function { name: name.into(), sees_null: false, is_volatile: false, body: Arc::new(body) }
+    }
+
+    pub(crate) fn seeing_null(self) -> Function {
+        Function { sees_null: true, ..self }
+    }
+
+    pub(crate) fn volatile(self) -> Function {
+        Function { is_volatile: true, ..self }
+    }
+}
+
+impl PartialEq for Function {
+    fn eq(&self, other: &Function) -> bool {
+        self.name == other.name && !self.is_volatile
+    }
+}
+
+impl fmt::Debug for Function {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}

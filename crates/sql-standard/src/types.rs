@@ -1,0 +1,113 @@
+//! The types of expressions. They are those of the stream plan, and three more.
+
+use std::fmt;
+use std::sync::Arc;
+
+use ottla_sql_language::{Field, Name, Quoting, SqlType};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Type {
+    /// The type of `NULL`, and of a column in which no value has been seen. It fits every other type.
+    Null,
+    Boolean,
+    Integer,
+    BigInt,
+    Double,
+    /// A value is exact, and may have more places than `scale`, as a quotient does. It is printed with
+    /// at least `scale` places, and without zeros after those. The scale that a `BigDecimal` has itself
+    /// means nothing.
+    Decimal {
+        precision: u32,
+        scale: u32,
+    },
+    String,
+    /// A STRING that holds a time in ISO 8601. It is printed as it is, and compared as a time.
+    TimeText,
+    Bytes,
+    Date,
+    Time,
+    Timestamp,
+    /// The value is a struct of two BIGINTs: months and milliseconds. It is printed as a text.
+    Interval,
+    Array(Arc<Type>),
+    Map(Arc<Type>, Arc<Type>),
+    Struct(Arc<[(Name, Type)]>),
+}
+
+impl Type {
+    pub fn array(item: Type) -> Type {
+        Type::Array(Arc::new(item))
+    }
+
+    pub fn is_integer(&self) -> bool {
+        matches!(self, Type::Integer | Type::BigInt)
+    }
+
+    pub fn is_number(&self) -> bool {
+        matches!(self, Type::Integer | Type::BigInt | Type::Double | Type::Decimal { .. })
+    }
+
+    pub fn is_text(&self) -> bool {
+        matches!(self, Type::String | Type::TimeText)
+    }
+
+    /// Returns whether this type, or one inside it, passes the test.
+    pub fn contains(&self, test: &dyn Fn(&Type) -> bool) -> bool {
+        test(self)
+            || match self {
+                Type::Array(item) => item.contains(test),
+                Type::Map(key, value) => key.contains(test) || value.contains(test),
+                Type::Struct(fields) => fields.iter().any(|(_, field)| field.contains(test)),
+                _ => false,
+            }
+    }
+
+    /// Returns the type under which values are printed.
+    pub fn to_sql(&self) -> SqlType {
+        match self {
+            Type::Boolean => SqlType::Boolean,
+            Type::Integer => SqlType::Integer,
+            Type::BigInt => SqlType::BigInt,
+            Type::Double => SqlType::Double,
+            &Type::Decimal { precision, scale } => SqlType::Decimal { precision, scale },
+            Type::Null | Type::String | Type::TimeText | Type::Interval => SqlType::String,
+            Type::Bytes => SqlType::Bytes,
+            Type::Date => SqlType::Date,
+            Type::Time => SqlType::Time,
+            Type::Timestamp => SqlType::Timestamp,
+            Type::Array(item) => SqlType::array(item.to_sql()),
+            Type::Map(key, value) => SqlType::map(key.to_sql(), value.to_sql()),
+            Type::Struct(fields) => SqlType::Struct(fields.iter().map(|(name, field)| Field::new(name.clone(), field.to_sql())).collect()),
+        }
+    }
+}
+
+impl From<&SqlType> for Type {
+    fn from(sql_type: &SqlType) -> Type {
+        match sql_type {
+            SqlType::Boolean => Type::Boolean,
+            SqlType::Integer => Type::Integer,
+            SqlType::BigInt => Type::BigInt,
+            SqlType::Double => Type::Double,
+            &SqlType::Decimal { precision, scale } => Type::Decimal { precision, scale },
+            SqlType::String => Type::String,
+            SqlType::Bytes => Type::Bytes,
+            SqlType::Date => Type::Date,
+            SqlType::Time => Type::Time,
+            SqlType::Timestamp => Type::Timestamp,
+            SqlType::Array(item) => Type::array(Type::from(&**item)),
+            SqlType::Map(key, value) => Type::Map(Arc::new(Type::from(&**key)), Arc::new(Type::from(&**value))),
+            SqlType::Struct(fields) => Type::Struct(fields.iter().map(|field| (field.name.clone(), Type::from(&field.sql_type))).collect()),
+        }
+    }
+}
+
+impl fmt::Display for Type {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Type::Null => f.write_str("NULL"),
+            Type::Interval => f.write_str("INTERVAL"),
+            _ => f.write_str(&self.to_sql().to_sql(Quoting::IfNeeded)),
+        }
+    }
+}
