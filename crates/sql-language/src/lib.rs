@@ -3,6 +3,7 @@
 //! [`split`] cuts a script into statements, [`substitute`] fills in variables, and [`Piece::parse`]
 //! makes a tree of [`ast`] from one statement. The nodes print as ksqlDB formats them.
 
+pub mod aliases;
 pub mod ast;
 mod error;
 mod format;

@@ -1,5 +1,7 @@
 //! Expressions whose names and types have been resolved.
 
+use std::collections::BTreeSet;
+
 use ottla_sql_language::Value;
 use ottla_sql_language::ast::ComparisonOperator;
 
@@ -33,7 +35,8 @@ pub(crate) enum Kind {
     Coalesce,
     /// The first argument is an array, and the last is the lambda's body.
     Lambda(Iteration),
-    /// The position among the query's subqueries. The arguments are the values that it is searched for.
+    /// The position among the query's subqueries. The arguments are the values that it is searched
+    /// for, and then the columns that it takes from outside.
     Subquery(usize),
 }
 
@@ -81,6 +84,36 @@ impl Expr {
     /// Returns the call of a body that no NULL reaches.
     pub(crate) fn strict(name: &str, ty: Type, arguments: Vec<Expr>, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> Expr {
         Expr::call(Function::new(name, body), ty, arguments)
+    }
+
+    pub(crate) fn test(kind: Kind, arguments: Vec<Expr>) -> Expr {
+        Expr::new(kind, Type::Boolean, arguments)
+    }
+
+    pub(crate) fn negated(self) -> Expr {
+        Expr::test(Kind::Not, vec![self])
+    }
+
+    /// The columns that it reads. The parameters of its lambdas are not among them.
+    pub(crate) fn columns(&self) -> BTreeSet<ColumnId> {
+        let mut columns: BTreeSet<ColumnId> = self.walk().filter_map(Expr::as_column).collect();
+        for node in self.walk() {
+            match node.kind {
+                Kind::Lambda(Iteration::Transform { item } | Iteration::Filter { item }) => _ = columns.remove(&item),
+                Kind::Lambda(Iteration::Reduce { item, state }) => columns.retain(|column| ![item, state].contains(column)),
+                _ => {}
+            }
+        }
+        columns
+    }
+
+    pub(crate) fn has_subquery(&self) -> bool {
+        self.walk().any(|node| matches!(node.kind, Kind::Subquery(_)))
+    }
+
+    /// Returns whether it depends on nothing but the values of its columns.
+    pub(crate) fn is_pure(&self) -> bool {
+        !self.has_subquery() && !self.walk().any(|node| matches!(&node.kind, Kind::Call(function) if function.is_volatile))
     }
 
     pub(crate) fn as_constant(&self) -> Option<&Value> {

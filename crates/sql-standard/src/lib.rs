@@ -1,11 +1,31 @@
-//! Standard SQL.
+//! Runs a query in standard SQL over tables that the caller reads. This crate has no API: any release
+//! may change it.
+//!
+//! SQLite joins, groups and sorts, and spills to disk. It has no decimals, times or nested types, and
+//! converts between its own types in silence, so this crate checks all types and computes all values.
+//!
+//! | Modules | Job |
+//! |---|---|
+//! | `bind` | resolves names and types, and makes a `plan` of each clause |
+//! | `operators`, `functions`, `aggregates` | the types and the code of what an `expression` calls |
+//! | `rewrite` | moves conditions towards the tables, and drops what nothing needs |
+//! | `run` | reads the tables, and gives the rest of the plan to SQLite |
+//! | `encoding` | values as SQLite holds them, so that its order is that of `ordering` |
 
+mod bind;
 mod evaluation;
 mod expression;
 mod function;
 mod ordering;
+mod plan;
+mod planned;
+mod rewrite;
+mod run;
 mod tables;
+#[cfg(test)]
+mod tests;
 mod types;
 
+pub use self::planned::{Limits, Planned, plan};
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::Type;

@@ -13,7 +13,6 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
 mod admission;
-mod aliases;
 mod analysis;
 mod catalog;
 mod command;

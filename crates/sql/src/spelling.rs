@@ -1,8 +1,8 @@
 //! A query as ksqlDB's errors repeat it.
 
+use ottla_sql_language::aliases::{Aliases, joined};
 use ottla_sql_language::ast::{CreateAsSelect, Emit, Expr, ExprKind, Identifier, InsertInto, SelectItem, Statement};
 
-use crate::aliases::{Aliases, joined};
 use crate::engine::Engine;
 
 impl Engine {

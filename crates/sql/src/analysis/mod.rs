@@ -4,12 +4,12 @@ pub(crate) mod joins;
 pub(crate) mod scope;
 
 use ottla_sql_functions::{FunctionKind, function};
+use ottla_sql_language::aliases::{Aliases, joined};
 use ottla_sql_language::ast::{Emit, Expr, ExprKind, Query, SelectItem, SourceKind, Window};
 use ottla_sql_language::{Name, Place, SqlResult, is_system_column};
 
 use self::joins::JoinInfo;
 use self::scope::{Extras, Scope, column_name};
-use crate::aliases::{Aliases, joined};
 use crate::metastore::Metastore;
 use crate::wording::{commas, placed, refuse};
 

@@ -3,10 +3,10 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use ottla_sql_language::aliases::{SYNTHETIC_KEY, joined};
 use ottla_sql_language::ast::{Expr, ExprKind, Query};
 use ottla_sql_language::{Name, SqlError, SqlResult, is_pseudo_column, is_window_bound};
 
-use crate::aliases::{SYNTHETIC_KEY, joined};
 use crate::metastore::Metastore;
 use crate::source::Source;
 use crate::wording::{placed, refuse, series};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use ottla_sql_formats::{Format, FormatSpec, MemoryRegistry, Part, SchemaRegistry, Serde, property};
 use ottla_sql_functions::{Compiler, TimestampFormat, coerce, parse_partial_timestamp};
+use ottla_sql_language::aliases::{Aliases, SYNTHETIC_KEY};
 use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, SourceKind};
 use ottla_sql_language::{
     Column, LogicalSchema, Name, Namespace, Quoting, ROWTIME, SqlError, SqlResult, SqlType, Value, is_window_bound, quoted,
 };
 
-use crate::aliases::{Aliases, SYNTHETIC_KEY};
 use crate::analysis::Purpose;
 use crate::analysis::scope::column_name;
 use crate::properties::{JSON_SCHEMAS, PULL_INTERPRETER, Settings};

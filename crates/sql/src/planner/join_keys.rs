@@ -1,11 +1,11 @@
 //! Decides for each join what its key is, and which sides must get a new key or key format first.
 
 use ottla_sql_formats::{Format, FormatSpec};
+use ottla_sql_language::aliases::{Aliases, SYNTHETIC_KEY, joined};
 use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, SqlResult, SqlType};
 
 use super::context::{Context, changes_key, type_of};
-use crate::aliases::{Aliases, SYNTHETIC_KEY, joined};
 use crate::analysis::joins::JoinInfo;
 use crate::analysis::scope::{Aliased, column_name, without_sources};
 use crate::analysis::{Analysis, Item, Purpose};

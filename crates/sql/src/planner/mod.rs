@@ -117,7 +117,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Ta
 /// The analysis lets every name pass that a join's own key might get.
 fn check_synthetic_keys(selects: &[Select], schema: &LogicalSchema, analysis: &Analysis) -> SqlResult<()> {
     let mut columns = selects.iter().filter(|_| analysis.scope.is_join()).flat_map(|(_, expression)| expression.walk());
-    let is_unknown = |name: &Name| name.starts_with(crate::aliases::SYNTHETIC_KEY) && schema.find(name).is_none();
+    let is_unknown = |name: &Name| name.starts_with(ottla_sql_language::aliases::SYNTHETIC_KEY) && schema.find(name).is_none();
     columns
         .find(|node| column_name(node).is_some_and(is_unknown))
         .map_or(Ok(()), |node| Err(placed(node.place, format!("Column '{node}' cannot be resolved."))))

@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 
 use ottla_sql_functions::Compiler;
+use ottla_sql_language::aliases::joined;
 use ottla_sql_language::ast::{Expr, ExprKind};
 use ottla_sql_language::{
     Column, LogicalSchema, Name, Namespace, Place, SqlError, SqlResult, SqlType, Value, is_pseudo_column, is_window_bound, quoted,
 };
 
-use crate::aliases::joined;
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, Item};
 use crate::wording::{commas, plural, refuse, series};

@@ -2,17 +2,18 @@
 
 use std::collections::{HashMap, HashSet};
 
-use ottla_sql_language::ast::{Expr, ExprKind};
-use ottla_sql_language::{Column, Name};
+use crate::ast::{Expr, ExprKind};
+use crate::name::Name;
+use crate::schema::Column;
 
 const GENERATED: &str = "KSQL_COL";
 
 /// The stem of the name of a join's key that no source has.
-pub(crate) const SYNTHETIC_KEY: &str = "ROWKEY";
+pub const SYNTHETIC_KEY: &str = "ROWKEY";
 
 /// Hands out names that differ from those of given columns, and from each other.
 #[derive(Default)]
-pub(crate) struct Aliases {
+pub struct Aliases {
     /// The numbers that are taken, by stem. A name without a number takes 0.
     taken: HashMap<String, HashSet<u32>>,
     /// The first number that may be free, by stem.
@@ -20,24 +21,30 @@ pub(crate) struct Aliases {
 }
 
 impl Aliases {
-    pub(crate) fn avoiding<'a>(columns: impl IntoIterator<Item = &'a Column>) -> Aliases {
+    pub fn avoiding<'a>(columns: impl IntoIterator<Item = &'a Column>) -> Aliases {
+        Aliases::avoiding_names(columns.into_iter().map(|column| &*column.name))
+    }
+
+    pub fn avoiding_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Aliases {
         let mut aliases = Aliases::default();
-        for column in columns {
-            let (stem, number) = split(&column.name);
+        for name in names {
+            let (stem, number) = split(name);
             aliases.taken.entry(stem.to_owned()).or_default().insert(number);
         }
         aliases
     }
 
     /// A struct's field keeps its name if that is free, and every other expression is numbered.
-    pub(crate) fn of(&mut self, expression: &Expr) -> Name {
-        match &expression.kind {
-            ExprKind::Dereference { field, .. } => self.with_stem(split(field).0),
-            _ => self.with_stem(GENERATED),
-        }
+    pub fn of(&mut self, expression: &Expr) -> Name {
+        self.of_field(if let ExprKind::Dereference { field, .. } = &expression.kind { Some(field) } else { None })
     }
 
-    pub(crate) fn with_stem(&mut self, stem: &str) -> Name {
+    /// As [`Aliases::of`], for the name of the field, if the expression is one.
+    pub fn of_field(&mut self, field: Option<&str>) -> Name {
+        self.with_stem(field.map_or(GENERATED, |field| split(field).0))
+    }
+
+    pub fn with_stem(&mut self, stem: &str) -> Name {
         let next = self.next.entry(stem.to_owned()).or_default();
         while self.taken.get(stem).is_some_and(|taken| taken.contains(next)) {
             *next += 1;
@@ -49,7 +56,7 @@ impl Aliases {
 }
 
 /// What a source's column is called inside a join.
-pub(crate) fn joined(source: &str, column: &str) -> Name {
+pub fn joined(source: &str, column: &str) -> Name {
     format!("{source}_{column}").into()
 }
 

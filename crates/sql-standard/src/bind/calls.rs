@@ -1,0 +1,240 @@
+//! Calls by name. A call of an aggregate, a window function or a table function becomes a column, which
+//! its SELECT adds to the rows when its turn comes.
+
+use ottla_sql_language::standard::{Call, OrderItem};
+use ottla_sql_language::{Name, Place, SqlResult, Value};
+use ottla_wire::common::suggest::closest;
+
+use super::over::{POSITIONAL, PendingWindow};
+use super::rows::{Rows, then};
+use super::{Binder, refuse};
+use crate::aggregates::{self, Aggregate, is_aggregate};
+use crate::expression::{ColumnId, Expr, Kind};
+use crate::function::Function;
+use crate::functions::{self, is_table_function, table_function};
+use crate::operators::{field, sort_key};
+use crate::plan::{AggregateCall, Op};
+use crate::types::Type;
+
+/// The functions whose last argument is a time, so that ROWTIME can stand there.
+const OF_TIME: [&str; 14] = [
+    "DATE", "DATE_BIN", "DATE_PART", "DATE_TRUNC", "DAY", "DAYOFWEEK", "HOUR", "MINUTE", "MONTH", "QUARTER", "SECOND", "TIME_BUCKET", "WEEK", "YEAR",
+];
+
+#[derive(Default)]
+pub(super) struct Calls {
+    pub(super) aggregates: Vec<(ColumnId, PendingAggregate)>,
+    pub(super) windows: Vec<PendingWindow>,
+    /// The column of each table function, and the array of its values.
+    pub(super) tables: Vec<(ColumnId, Expr)>,
+}
+
+#[derive(PartialEq)]
+pub(super) struct PendingAggregate {
+    pub(super) aggregate: Aggregate,
+    pub(super) arguments: Vec<Expr>,
+    pub(super) is_distinct: bool,
+    pub(super) filter: Option<Expr>,
+    pub(super) order: Vec<Sorting>,
+}
+
+#[derive(Clone, PartialEq)]
+pub(super) struct Sorting {
+    pub(super) value: Expr,
+    pub(super) is_descending: bool,
+    pub(super) nulls_first: bool,
+    /// The position of the selected expression that it names.
+    pub(super) item: Option<usize>,
+}
+
+impl Sorting {
+    /// As in PostgreSQL, NULL is above all values.
+    pub(super) fn of(item: &OrderItem, value: Expr) -> Sorting {
+        Sorting { value, is_descending: item.is_descending, nulls_first: item.nulls_first.unwrap_or(item.is_descending), item: None }
+    }
+}
+
+/// The kinds of calls, in the order in which a SELECT computes them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Aggregate,
+    Window,
+    Table,
+}
+
+impl Calls {
+    fn stages_in(&self, value: &Expr) -> impl Iterator<Item = Stage> {
+        value.columns().into_iter().filter_map(|id| match () {
+            () if self.aggregates.iter().any(|(own, _)| *own == id) => Some(Stage::Aggregate),
+            () if self.windows.iter().any(|window| window.id == id) => Some(Stage::Window),
+            () => self.tables.iter().any(|(own, _)| *own == id).then_some(Stage::Table),
+        })
+    }
+
+    pub(super) fn first_in(&self, value: &Expr) -> Option<Stage> {
+        self.stages_in(value).min()
+    }
+
+    /// Refuses an expression that has a call of stage `first`, or of a later one.
+    pub(super) fn refuse_from(&self, first: Stage, value: &Expr, clause: &str, place: Place) -> SqlResult<()> {
+        let (what, advice) = match self.stages_in(value).filter(|stage| *stage >= first).min() {
+            None => return Ok(()),
+            Some(Stage::Aggregate) if clause == "WHERE" => ("An aggregate", "Use HAVING to choose groups."),
+            Some(Stage::Window) if clause == "WHERE" => ("A window function", "Use QUALIFY, or select it in a subquery."),
+            Some(Stage::Aggregate) => ("An aggregate", "Select it in a subquery."),
+            Some(Stage::Window) => ("A window function", "Select it in a subquery."),
+            Some(Stage::Table) => ("A table function", "Join it instead: FROM topic, UNNEST(array) AS item."),
+        };
+        refuse(place, format!("{what} cannot stand in {clause}. {advice}"))
+    }
+
+    pub(super) fn refuse_in(&self, value: &Expr, clause: &str, place: Place) -> SqlResult<()> {
+        self.refuse_from(Stage::Aggregate, value, clause, place)
+    }
+
+    pub(super) fn refuse_later_in(&self, value: &Expr, clause: &str, place: Place) -> SqlResult<()> {
+        self.refuse_from(if clause == "HAVING" { Stage::Window } else { Stage::Table }, value, clause, place)
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn call(&mut self, call: &Call, place: Place) -> SqlResult<Expr> {
+        let name = &*call.name.name;
+        if let Some(over) = &call.over {
+            return self.window_call(call, over, place);
+        }
+        if is_aggregate(name) {
+            return self.aggregate_call(call, place);
+        }
+        if POSITIONAL.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+            return refuse(place, format!("{name} needs a window, as in {name}(…) OVER (ORDER BY …)."));
+        }
+        if let Some(result) = self.with_lambda(call, place)? {
+            return Ok(result);
+        }
+        let known = functions::names();
+        if !is_table_function(name) && !known.contains(&name) && name.starts_with(|first: char| first.is_alphabetic() || first == '_') {
+            let near = closest(name, known.into_iter().chain(aggregates::names()));
+            let advice = near.map_or_else(|| "SHOW FUNCTIONS; lists them.".to_owned(), |near| format!("Did you mean {near}?"));
+            return refuse(call.name.place, format!("There is no function {name}. {advice}"));
+        }
+        refuse_clauses_of_aggregates(call, place)?;
+        let mut arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<Vec<_>>>()?;
+        if let Some((text, value)) = call.arguments.last().zip(arguments.last_mut()).filter(|_| OF_TIME.contains(&name)) {
+            *value = self.as_timestamp(text, value.clone())?;
+        }
+        if !is_table_function(name) {
+            return functions::call(name, arguments, &self.context);
+        }
+        arguments.iter().try_for_each(|value| self.level.calls.refuse_from(Stage::Table, value, "another", place))?;
+        let array = table_function(name, arguments, &self.context)?;
+        let id = self.new_column(if let Type::Array(item) = &array.ty { (**item).clone() } else { Type::Null });
+        self.level.calls.tables.push((id, array));
+        Ok(self.column(id))
+    }
+
+    /// Resolves an aggregate, whose arguments may have calls of stages before `first_refused`.
+    pub(super) fn pending(&mut self, call: &Call, first_refused: Stage, place: Place) -> SqlResult<PendingAggregate> {
+        let mut arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<Vec<_>>>()?;
+        let filter = call.filter.as_ref().map(|filter| self.condition(filter, "FILTER")).transpose()?;
+        let (order, mut within) = (self.sortings(&call.order_by)?, self.sortings(&call.within_group)?);
+        for value in arguments.iter().chain(&filter).chain(order.iter().chain(&within).map(|key| &key.value)) {
+            self.level.calls.refuse_from(first_refused, value, &call.name.name, place)?;
+        }
+        let mut name = &*call.name.name;
+        let joins_texts = matches!(name, "STRING_AGG" | "LISTAGG" | "ARRAY_AGG");
+        let order = if joins_texts && order.is_empty() { std::mem::take(&mut within) } else { order };
+        if within.len() > 1 {
+            return refuse(place, "WITHIN GROUP takes one expression.");
+        }
+        // The order of these values is that of another value.
+        match (name, &mut arguments[..]) {
+            ("MIN" | "MAX", [value]) if sort_key(value.clone()) != *value => {
+                name = if name == "MIN" { "MIN_BY" } else { "MAX_BY" };
+                arguments.push(sort_key(arguments[0].clone()));
+            }
+            ("MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [_, key]) => *key = sort_key(key.clone()),
+            _ => {}
+        }
+        let within = within.pop().map(|key| (key.value, key.is_descending));
+        let (aggregate, arguments) = aggregates::resolve(name, arguments, within, self.context.settings)?;
+        let is_distinct = (call.is_distinct || aggregate.is_distinct) && !matches!(&*call.name.name, "MIN" | "MAX");
+        if is_distinct && arguments.len() != 1 {
+            return refuse(place, "DISTINCT takes one value. Put several into a STRUCT.");
+        }
+        Ok(PendingAggregate { aggregate, arguments, is_distinct, filter, order })
+    }
+
+    pub(super) fn sortings(&mut self, order_by: &[OrderItem]) -> SqlResult<Vec<Sorting>> {
+        order_by.iter().map(|item| Ok(Sorting::of(item, self.expression(&item.expression)?))).collect()
+    }
+
+    fn aggregate_call(&mut self, call: &Call, place: Place) -> SqlResult<Expr> {
+        let grouped = self.level.grouped.take();
+        let pending = self.pending(call, Stage::Aggregate, place);
+        self.level.grouped = grouped;
+        let pending = pending?;
+        let used: Vec<ColumnId> = pending.arguments.iter().chain(&pending.filter).flat_map(Expr::columns).collect();
+        if self.level.parameters.iter().any(|(_, parameter)| parameter.columns().iter().any(|id| used.contains(id))) {
+            return refuse(place, "An aggregate cannot use the parameter of a lambda around it.");
+        }
+        // By the standard, such a call would make the query around this one an aggregation.
+        if !used.is_empty() && !self.level.columns.iter().any(|column| used.contains(&column.id)) {
+            return refuse(place, "This aggregate uses only columns of the query around it. Select it there, in a subquery of FROM.");
+        }
+        let known = self.level.calls.aggregates.iter().find(|(_, known)| *known == pending).map(|(id, _)| *id);
+        let id = known.unwrap_or_else(|| self.new_column(pending.aggregate.ty.clone()));
+        self.level.calls.aggregates.extend(known.is_none().then_some((id, pending)));
+        Ok(self.column(id))
+    }
+
+    /// Adds the arguments of all aggregates to the rows.
+    pub(super) fn aggregate_calls(
+        &mut self,
+        rows: &mut Rows,
+        pending: Vec<(ColumnId, PendingAggregate)>,
+    ) -> SqlResult<Vec<(ColumnId, AggregateCall)>> {
+        let guarded = |call: &PendingAggregate| call.arguments.iter().map(|value| only_if(call.filter.as_ref(), value)).collect::<Vec<_>>();
+        let inputs = pending.iter().flat_map(|(_, call)| guarded(call).into_iter().chain(call.filter.clone())).collect();
+        let mut columns = self.columns_for(rows, inputs).into_iter();
+        let mut calls = Vec::new();
+        for (id, PendingAggregate { aggregate, arguments, is_distinct, filter, order }) in pending {
+            let arguments = columns.by_ref().take(arguments.len()).collect();
+            let filter = filter.and_then(|_| columns.next());
+            let order = if aggregate.follows_order { then(self.sort_keys(rows, order), &rows.order) } else { Vec::new() };
+            calls.push((id, AggregateCall { aggregate, arguments, is_distinct, filter, order }));
+        }
+        Ok(calls)
+    }
+
+    /// Several table functions give their values side by side, and the shorter ones end in NULL.
+    pub(super) fn add_table_functions(&mut self, rows: &mut Rows, tables: Vec<(ColumnId, Expr)>) -> SqlResult<()> {
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let fields: Vec<(Name, Type)> = tables.iter().map(|(id, _)| (id.0.to_string().into(), self.types[id.0].clone())).collect();
+        let (ids, arrays): (Vec<ColumnId>, Vec<Expr>) = tables.into_iter().unzip();
+        let zipped = Function::new("ZIP", |arrays| {
+            let lists: Vec<&[Value]> = arrays.iter().map(|array| if let Value::Array(items) = array { &items[..] } else { &[] }).collect();
+            let length = lists.iter().map(|items| items.len()).max().unwrap_or(0);
+            Ok(Value::array((0..length).map(|index| Value::structure(lists.iter().map(|items| items.get(index).cloned().unwrap_or_default())))))
+        });
+        let (item, _) = self.add_unnest(rows, Expr::call(zipped.seeing_null(), Type::array(Type::Struct(fields.into())), arrays), false);
+        let columns = ids.into_iter().map(|id| Ok((id, field(self.column(item), &id.0.to_string())?))).collect::<SqlResult<_>>()?;
+        rows.plan.push(Op::Compute(columns));
+        Ok(())
+    }
+}
+
+/// An argument is not computed for the rows that FILTER leaves out, because it may fail for those.
+pub(super) fn only_if(filter: Option<&Expr>, value: &Expr) -> Expr {
+    let Some(filter) = filter.filter(|_| !value.arguments.is_empty()) else { return value.clone() };
+    Expr::new(Kind::Case, value.ty.clone(), vec![filter.clone(), value.clone(), Expr::constant(Value::Null, value.ty.clone())])
+}
+
+pub(super) fn refuse_clauses_of_aggregates(call: &Call, place: Place) -> SqlResult<()> {
+    if call.is_distinct || call.filter.is_some() || !call.order_by.is_empty() || !call.within_group.is_empty() {
+        return refuse(place, format!("{} is no aggregate, so it takes no DISTINCT, ORDER BY or FILTER.", call.name.name));
+    }
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! Comparisons of rows, and of the times that records have as milliseconds.
+
+use ottla_sql_functions::parse_partial_timestamp;
+use ottla_sql_language::ast::ComparisonOperator;
+use ottla_sql_language::standard::{self as syntax, CastType, ExprKind};
+use ottla_sql_language::{ROWTIME, SqlResult, SqlType, Value, is_window_bound};
+
+use super::{Binder, at, refuse};
+use crate::expression::{Expr, Kind};
+use crate::functions::call;
+use crate::operators::{cast, compare};
+use crate::types::Type;
+
+/// Returns whether the expression is ROWTIME or the bound of a window.
+fn is_record_time(text: &syntax::Expr, value: &Expr) -> bool {
+    let ExprKind::Path(path) = &text.kind else { return false };
+    value.ty == Type::BigInt && path.last().is_some_and(|last| &*last.name == ROWTIME || is_window_bound(&last.name))
+}
+
+impl Binder<'_> {
+    pub(super) fn comparison(&mut self, operator: ComparisonOperator, left: &syntax::Expr, right: &syntax::Expr) -> SqlResult<Expr> {
+        if let (ExprKind::Row(lefts), ExprKind::Row(rights)) = (&left.kind, &right.kind) {
+            if lefts.len() != rights.len() {
+                return refuse(left.place.through(right.place), "Both rows need as many values.");
+            }
+            return self.rows_compared(operator, lefts, rights);
+        }
+        let (mut first, mut second) = (self.expression(left)?, self.expression(right)?);
+        if is_record_time(left, &first) {
+            second = at(right.place, self.as_millis(second))?;
+        } else if is_record_time(right, &second) {
+            first = at(left.place, self.as_millis(first))?;
+        }
+        compare(operator, first, second)
+    }
+
+    fn rows_compared(&mut self, operator: ComparisonOperator, lefts: &[syntax::Expr], rights: &[syntax::Expr]) -> SqlResult<Expr> {
+        let mut each = || lefts.iter().zip(rights).map(|(left, right)| self.comparison(operator, left, right)).collect::<SqlResult<Vec<_>>>();
+        let strict = match operator {
+            ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom => return Ok(Expr::test(Kind::And, each()?)),
+            ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom => return Ok(Expr::test(Kind::Or, each()?)),
+            ComparisonOperator::LessThan | ComparisonOperator::LessThanOrEqual => ComparisonOperator::LessThan,
+            ComparisonOperator::GreaterThan | ComparisonOperator::GreaterThanOrEqual => ComparisonOperator::GreaterThan,
+        };
+        // The first pair that differs decides.
+        let mut ways = Vec::new();
+        for (index, (left, right)) in lefts.iter().zip(rights).enumerate() {
+            let before = lefts.iter().zip(rights).take(index);
+            let mut tests = before.map(|(left, right)| self.comparison(ComparisonOperator::Equal, left, right)).collect::<SqlResult<Vec<_>>>()?;
+            tests.push(self.comparison(if index + 1 == lefts.len() { operator } else { strict }, left, right)?);
+            ways.push(Expr::test(Kind::And, tests));
+        }
+        Ok(Expr::test(Kind::Or, ways))
+    }
+
+    /// Converts what a record's time is compared with. That time stays a column, so it can limit the fetch.
+    fn as_millis(&self, value: Expr) -> SqlResult<Expr> {
+        if let Some(Ok(ms)) = value.as_constant().and_then(Value::as_str).map(parse_partial_timestamp) {
+            return Ok(Expr::constant(ms, Type::BigInt));
+        }
+        if !matches!(value.ty, Type::String | Type::TimeText | Type::Date | Type::Timestamp) {
+            return Ok(value);
+        }
+        let is_constant = value.as_constant().is_some();
+        let time = cast(value, &CastType::Sql(SqlType::Timestamp), false)?;
+        if is_constant && time.as_constant().is_none() {
+            return refuse(Default::default(), "This is no time. Write it as '2026-01-31 12:00:00', or as a start of that.");
+        }
+        Ok(Expr::strict("MILLISECONDS", Type::BigInt, vec![time], |values| {
+            Ok(if let Value::Timestamp(ms) = values[0] { Value::BigInt(ms) } else { Value::Null })
+        }))
+    }
+
+    /// Converts a record's time where a TIMESTAMP is wanted. Another number could be in any unit.
+    pub(super) fn as_timestamp(&self, text: &syntax::Expr, value: Expr) -> SqlResult<Expr> {
+        if is_record_time(text, &value) { call("FROM_UNIXTIME", vec![value], &self.context) } else { Ok(value) }
+    }
+}

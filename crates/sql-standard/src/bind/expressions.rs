@@ -1,0 +1,133 @@
+//! Expressions, by their kinds.
+
+use ottla_sql_language::ast::{ComparisonOperator, LogicalOperator};
+use ottla_sql_language::standard::{self as syntax, CastType, ExprKind};
+use ottla_sql_language::{SqlResult, SqlType, Value};
+
+use super::{Binder, at, refuse};
+use crate::expression::{Expr, Kind};
+use crate::operators::{self, coerce, unify};
+use crate::plan::Usage;
+use crate::types::Type;
+
+/// The most parts and levels of an expression. An alias or a BETWEEN repeats parts, so a short text
+/// could stand for any number.
+const MAX_PARTS: usize = 1_000_000;
+const MAX_LEVELS: usize = 1_000;
+
+impl Binder<'_> {
+    /// Binds an expression that may call no aggregate, window function or table function.
+    pub(super) fn scalar(&mut self, expression: &syntax::Expr, clause: &str) -> SqlResult<Expr> {
+        let value = self.expression(expression)?;
+        self.level.calls.refuse_in(&value, clause, expression.place).map(|()| value)
+    }
+
+    pub(super) fn scalars(&mut self, expressions: &[syntax::Expr], clause: &str) -> SqlResult<Vec<Expr>> {
+        expressions.iter().map(|expression| self.scalar(expression, clause)).collect()
+    }
+
+    pub(super) fn scalar_condition(&mut self, expression: &syntax::Expr, clause: &str) -> SqlResult<Expr> {
+        let value = self.condition(expression, clause)?;
+        self.level.calls.refuse_in(&value, clause, expression.place).map(|()| value)
+    }
+
+    pub(super) fn condition(&mut self, expression: &syntax::Expr, clause: &str) -> SqlResult<Expr> {
+        let value = self.expression(expression)?;
+        if !matches!(value.ty, Type::Boolean | Type::Null) {
+            return refuse(expression.place, format!("{clause} needs a BOOLEAN, but this is {}. Compare it with something.", value.ty));
+        }
+        coerce(value, &Type::Boolean)
+    }
+
+    pub(super) fn expression(&mut self, expression: &syntax::Expr) -> SqlResult<Expr> {
+        let value = at(expression.place, self.by_kind(expression))?;
+        let may_repeat = matches!(expression.kind, ExprKind::Path(_) | ExprKind::Call(_) | ExprKind::Quantified { .. });
+        self.parts += if may_repeat { value.walk().count() } else { 1 };
+        if self.parts > MAX_PARTS || may_repeat && levels(&value) > MAX_LEVELS {
+            return refuse(expression.place, "The expressions of the query are too large. Compute their parts in a WITH.");
+        }
+        Ok(value)
+    }
+
+    fn all(&mut self, expressions: &[syntax::Expr]) -> SqlResult<Vec<Expr>> {
+        expressions.iter().map(|expression| self.expression(expression)).collect()
+    }
+
+    fn by_kind(&mut self, expression: &syntax::Expr) -> SqlResult<Expr> {
+        let place = expression.place;
+        match &expression.kind {
+            ExprKind::Literal(value) => Ok(operators::literal(value.clone())),
+            ExprKind::Path(path) => self.path(path),
+            ExprKind::Field { base, field } => at(field.place, operators::field(self.expression(base)?, &field.name)),
+            ExprKind::Subscript { base, index } => operators::subscript(self.expression(base)?, self.expression(index)?),
+            ExprKind::Sign { is_negative, value } => operators::sign(*is_negative, self.expression(value)?),
+            ExprKind::Arithmetic { operator, left, right } => operators::arithmetic(*operator, self.expression(left)?, self.expression(right)?),
+            ExprKind::Comparison { operator, left, right } => self.comparison(*operator, left, right),
+            ExprKind::Logical { operator, operands } => {
+                let (kind, word) = if *operator == LogicalOperator::And { (Kind::And, "AND") } else { (Kind::Or, "OR") };
+                Ok(Expr::test(kind, operands.iter().map(|operand| self.condition(operand, word)).collect::<SqlResult<_>>()?))
+            }
+            ExprKind::Not(value) => Ok(self.condition(value, "NOT")?.negated()),
+            ExprKind::IsNull(value) => Ok(Expr::test(Kind::IsNull, vec![self.expression(value)?])),
+            ExprKind::Between { value, min, max } => {
+                let above = self.comparison(ComparisonOperator::GreaterThanOrEqual, value, min)?;
+                Ok(Expr::test(Kind::And, vec![above, self.comparison(ComparisonOperator::LessThanOrEqual, value, max)?]))
+            }
+            ExprKind::In { value, list } if matches!(value.kind, ExprKind::Row(_)) => {
+                Ok(Expr::test(Kind::Or, list.iter().map(|row| self.comparison(ComparisonOperator::Equal, value, row)).collect::<SqlResult<_>>()?))
+            }
+            ExprKind::In { value, list } => {
+                let (value, list) = (self.expression(value)?, self.all(list)?);
+                if list.len() <= 8 || list.iter().any(|item| item.as_constant().is_none()) {
+                    self.parts += value.walk().count().saturating_mul(list.len());
+                }
+                if self.parts > MAX_PARTS { Ok(value) } else { operators::in_list(value, list) }
+            }
+            ExprKind::Quantified { operator, is_all, value, query } => self.quantified(*operator, *is_all, value, query),
+            ExprKind::Exists(query) => self.subquery(Usage::Exists, query),
+            ExprKind::Subquery(query) => self.subquery(Usage::Value, query),
+            ExprKind::Case { operand, whens, default } => self.case(operand.as_deref(), whens, default.as_deref()),
+            ExprKind::Cast { value: text, to, is_try } => {
+                let mut value = self.expression(text)?;
+                if matches!(to, CastType::Sql(SqlType::Timestamp | SqlType::Date | SqlType::Time)) {
+                    value = self.as_timestamp(text, value)?;
+                }
+                operators::cast(value, to, *is_try)
+            }
+            ExprKind::Call(call) => self.call(call, place),
+            ExprKind::Lambda { .. } => refuse(place, "Only TRANSFORM, FILTER and REDUCE take a lambda, after their other arguments."),
+            ExprKind::Array(items) => operators::array(self.all(items)?),
+            ExprKind::Map(entries) => {
+                operators::map(entries.iter().map(|(key, value)| Ok((self.expression(key)?, self.expression(value)?))).collect::<SqlResult<_>>()?)
+            }
+            ExprKind::Struct(fields) => {
+                operators::structure(fields.iter().map(|(name, value)| Ok((name.name.clone(), self.expression(value)?))).collect::<SqlResult<_>>()?)
+            }
+            ExprKind::Row(values) => {
+                operators::structure(self.all(values)?.into_iter().zip(1..).map(|(value, number)| (format!("F{number}").into(), value)).collect())
+            }
+        }
+    }
+
+    fn case(&mut self, operand: Option<&syntax::Expr>, whens: &[(syntax::Expr, syntax::Expr)], default: Option<&syntax::Expr>) -> SqlResult<Expr> {
+        let (mut conditions, mut results) = (Vec::new(), Vec::new());
+        for (when, then) in whens {
+            conditions.push(match operand {
+                Some(operand) => at(when.place, self.comparison(ComparisonOperator::Equal, operand, when))?,
+                None => self.condition(when, "WHEN")?,
+            });
+            results.push(self.expression(then)?);
+        }
+        results.push(default.map_or_else(|| Ok(operators::literal(Value::Null)), |default| self.expression(default))?);
+        let (ty, results) = unify(results)?;
+        let (mut conditions, mut arguments) = (conditions.into_iter(), Vec::new());
+        for result in results {
+            arguments.extend(conditions.next().into_iter().chain([result]));
+        }
+        Ok(Expr::new(Kind::Case, ty, arguments))
+    }
+}
+
+fn levels(value: &Expr) -> usize {
+    1 + value.arguments.iter().map(levels).max().unwrap_or(0)
+}

@@ -1,0 +1,133 @@
+//! What stands after SELECT, and the names that it gets.
+
+use ottla_sql_language::aliases::{Aliases, joined};
+use ottla_sql_language::ast::Identifier;
+use ottla_sql_language::standard::{self as syntax, ExprKind, SelectItem};
+use ottla_sql_language::{Name, Place, SqlResult, is_pseudo_column};
+
+use super::scope::{Reach, Visible, is_alike, of_source};
+use super::{Binder, at, refuse};
+use crate::expression::Expr;
+use crate::operators::field;
+use crate::tables::Role;
+use crate::types::Type;
+
+/// The most columns of a result. SQLite has 2,000, and the order of the rows needs some.
+const MAX_COLUMNS: usize = 1_900;
+
+pub(super) struct Item {
+    pub(super) value: Expr,
+    pub(super) name: Name,
+    pub(super) heading: Name,
+    pub(super) place: Place,
+}
+
+impl Item {
+    pub(super) fn new(value: Expr, name: Name, place: Place) -> Item {
+        Item { value, heading: name.clone(), name, place }
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn items(&mut self, select: &syntax::Select) -> SqlResult<Vec<Item>> {
+        let mut aliases = Aliases::avoiding_names(self.level.columns.iter().map(|column| &*column.name));
+        let mut items = Vec::new();
+        for item in &select.items {
+            match item {
+                SelectItem::All { source, except, place } => {
+                    let all = self.star(source.as_ref(), except, *place)?;
+                    items.extend(self.with_key_first(all, &select.partition_by)?);
+                }
+                SelectItem::Fields(base) => items.extend(fields(self.expression(base)?, base.place)?),
+                SelectItem::Single { expression, alias } => {
+                    let value = self.expression(expression)?;
+                    items.push(match alias {
+                        Some(alias) => {
+                            self.level.aliases.push((alias.name.clone(), value.clone()));
+                            Item::new(value, alias.name.clone(), expression.place)
+                        }
+                        None => self.without_alias(expression, value, &mut aliases),
+                    });
+                }
+            }
+            if items.len() > MAX_COLUMNS {
+                return refuse(select.place, format!("A query can select at most {MAX_COLUMNS} columns. Name those that you need."));
+            }
+        }
+        if items.is_empty() { refuse(select.place, "The query selects no column.") } else { Ok(items) }
+    }
+
+    fn is_join(&self) -> bool {
+        let mut sources = self.level.columns.iter().filter_map(|column| column.source.as_ref());
+        sources.next().is_some_and(|first| sources.any(|other| other != first))
+    }
+
+    fn without_alias(&self, expression: &syntax::Expr, value: Expr, aliases: &mut Aliases) -> Item {
+        let (place, columns) = (expression.place, &self.level.columns);
+        let last = match &expression.kind {
+            ExprKind::Path(path) => path.last(),
+            ExprKind::Field { field, .. } => Some(field),
+            _ => None,
+        };
+        let is_named = |column: &&Visible| Some(column.id) == value.as_column() && last.is_some_and(|last| is_alike(&last.name, &column.name));
+        if let Some(column) = columns.iter().find(is_named) {
+            let is_shared = is_pseudo_column(&column.name) || columns.iter().filter(|other| other.name == column.name).count() > 1;
+            let source = column.source.as_ref().filter(|_| is_shared && self.is_join());
+            let heading = source.map_or_else(|| column.name.clone(), |source| joined(source, &column.name));
+            return Item { value, name: column.name.clone(), heading, place };
+        }
+        let heading = aliases.of_field(last.map(|last| &*last.name));
+        let name = last.map_or_else(|| heading.clone(), |last| last.name.clone());
+        Item { value, name, heading, place }
+    }
+
+    fn star(&mut self, source: Option<&Identifier>, except: &[Identifier], place: Place) -> SqlResult<Vec<Item>> {
+        self.has_star = true;
+        let is_outermost = self.outer.len() == 1;
+        let mut columns: Vec<&Visible> = match source {
+            Some(source) => of_source(&self.level.columns, &source.name),
+            None => self.level.columns.iter().filter(|it| it.reach == Reach::Plain || it.reach == Reach::Synthetic && is_outermost).collect(),
+        };
+        if let Some(name) = source.filter(|_| columns.is_empty()) {
+            return fields(self.path(std::slice::from_ref(name))?, place);
+        }
+        columns.retain(|column| column.role != Role::Pseudo);
+        for name in except {
+            if !columns.iter().any(|column| is_alike(&column.name, &name.name)) {
+                return refuse(name.place, format!("There is no column {} to exclude.", name.name));
+            }
+            columns.retain(|column| !is_alike(&column.name, &name.name));
+        }
+        let is_join = self.is_join();
+        let item = |column: &Visible| {
+            let heading = column.source.as_ref().filter(|_| is_join).map_or_else(|| column.name.clone(), |it| joined(it, &column.name));
+            Item { value: self.column(column.id), name: column.name.clone(), heading, place }
+        };
+        Ok(columns.into_iter().map(item).collect())
+    }
+
+    /// ksqlDB's PARTITION BY changes no row, but `*` then begins with the new key and ends with the old.
+    fn with_key_first(&mut self, mut all: Vec<Item>, key: &[syntax::Expr]) -> SqlResult<Vec<Item>> {
+        if key.is_empty() {
+            return Ok(all);
+        }
+        let mut aliases = Aliases::avoiding_names(all.iter().map(|item| &*item.heading));
+        let mut first = Vec::new();
+        for expression in key.iter().filter(|key| !matches!(&key.kind, ExprKind::Literal(value) if value.is_null())) {
+            let value = self.scalar(expression, "PARTITION BY")?;
+            let known = all.iter().position(|item| item.value == value);
+            first.push(known.map_or_else(|| self.without_alias(expression, value, &mut aliases), |position| all.remove(position)));
+        }
+        let is_old_key = |item: &Item| self.level.columns.iter().any(|it| it.role == Role::Key && Some(it.id) == item.value.as_column());
+        if !self.is_join() {
+            all.sort_by_key(is_old_key);
+        }
+        first.append(&mut all);
+        Ok(first)
+    }
+}
+
+fn fields(base: Expr, place: Place) -> SqlResult<Vec<Item>> {
+    let Type::Struct(fields) = &base.ty else { return refuse(place, format!("Only a STRUCT has fields for *, but this is {}.", base.ty)) };
+    fields.iter().map(|(name, _)| Ok(Item::new(at(place, field(base.clone(), name))?, name.clone(), place))).collect()
+}

@@ -1,0 +1,156 @@
+//! JOIN, with ON, USING, NATURAL and ksqlDB's WITHIN.
+
+use ottla_sql_language::aliases::{Aliases, SYNTHETIC_KEY};
+use ottla_sql_language::ast::{ComparisonOperator, Identifier, Within};
+use ottla_sql_language::standard::{self as syntax, ExprKind, Join, JoinCondition, JoinKind};
+use ottla_sql_language::{Place, SqlResult, Value};
+
+use super::relations::Source;
+use super::rows::Rows;
+use super::scope::{Reach, Visible, unqualified};
+use super::{Binder, at, refuse};
+use crate::expression::{Expr, Kind};
+use crate::functions::call;
+use crate::operators::{compare, unify};
+use crate::plan::{Op, Plan};
+use crate::tables::Role;
+use crate::types::Type;
+
+impl Binder<'_> {
+    pub(super) fn join(&mut self, join: &Join) -> SqlResult<Source> {
+        let mut left = self.relation(&join.left)?;
+        left.columns.retain(|column| column.reach != Reach::Synthetic);
+        if matches!(join.right, syntax::Relation::Function { .. }) {
+            return self.join_function(left, join);
+        }
+        let mut right = self.relation(&join.right)?;
+        if let Some(twice) = right.columns.iter().filter_map(|column| column.source.as_ref()).find(|name| has_source(&left, name)) {
+            return refuse(join.place, format!("Two tables are called {twice}. Give each its own alias."));
+        }
+        let (mut conditions, mut merged) = (Vec::new(), Vec::new());
+        for name in shared_names(&join.condition, &left, &right, join.place) {
+            let sides = [self.merge(&mut left, &name)?, self.merge(&mut right, &name)?];
+            conditions.push(at(name.place, compare(ComparisonOperator::Equal, sides[0].clone(), sides[1].clone()))?);
+            merged.push((name, sides));
+        }
+        let mut columns = [left.columns, right.columns].concat();
+        if let JoinCondition::On(condition) = &join.condition {
+            conditions.push(self.within(&columns, |binder| binder.scalar_condition(condition, "ON"))?);
+        }
+        if let Some(within) = join.within {
+            conditions.extend(at(join.place, near_in_time(within, join.kind, &left.rows, &right.rows))?);
+        }
+        let mut rows = self.joined(join.kind, left.rows, right.rows, conditions)?;
+        let mut first = Vec::from_iter(self.synthetic_key(join, &columns, &mut rows));
+        for (name, [left, right]) in merged {
+            let value = match join.kind {
+                JoinKind::Inner | JoinKind::Left => left,
+                JoinKind::Right => right,
+                JoinKind::Full => at(name.place, either(left, right))?,
+            };
+            first.push(Visible::new(None, name.name, self.column_for(&mut rows, value), Role::Value));
+        }
+        first.append(&mut columns);
+        Ok(Source { rows, columns: first })
+    }
+
+    fn joined(&mut self, kind: JoinKind, mut left: Rows, mut right: Rows, conditions: Vec<Expr>) -> SqlResult<Rows> {
+        // SQLite makes no index for the right side of a RIGHT JOIN.
+        if kind == JoinKind::Right {
+            std::mem::swap(&mut left, &mut right);
+        }
+        let kind = if kind == JoinKind::Right { JoinKind::Left } else { kind };
+        let time = match (left.time, right.time) {
+            (Some(left), Some(right)) => Some(call("GREATEST", vec![left, right], &self.context)?),
+            (left, right) => left.or(right),
+        };
+        let plan = Plan { op: Op::Join { kind, conditions }, inputs: vec![left.plan, right.plan] };
+        Ok(Rows { plan, order: [left.order, right.order].concat(), time })
+    }
+
+    fn join_function(&mut self, left: Source, join: &Join) -> SqlResult<Source> {
+        let condition = match &join.condition {
+            JoinCondition::None | JoinCondition::On(syntax::Expr { kind: ExprKind::Literal(Value::Boolean(true)), .. })
+                if matches!(join.kind, JoinKind::Inner | JoinKind::Left) =>
+            {
+                None
+            }
+            JoinCondition::On(condition) if join.kind == JoinKind::Inner => Some(condition),
+            _ => {
+                let advice = "For another join, put the function into a subquery.";
+                return refuse(join.place, format!("A function takes CROSS JOIN, JOIN … ON, or LEFT JOIN … ON TRUE. {advice}"));
+            }
+        };
+        let mut source = self.unnest(left, &join.right, join.kind == JoinKind::Left)?;
+        if let Some(condition) = condition {
+            let condition = self.within(&source.columns, |binder| binder.scalar_condition(condition, "ON"))?;
+            source.rows.plan.filter(vec![condition]);
+        }
+        Ok(source)
+    }
+
+    /// Returns the column of one side that USING names, which that name alone then no longer reaches.
+    fn merge(&self, side: &mut Source, name: &Identifier) -> SqlResult<Expr> {
+        let Some((id, own)) = unqualified(&side.columns, name)?.map(|column| (column.id, column.name.clone())) else {
+            return refuse(name.place, format!("USING needs a column {} on both sides.", name.name));
+        };
+        side.columns.iter_mut().filter(|column| column.id == id && column.name == own).for_each(|column| column.reach = Reach::Merged);
+        Ok(self.column(id))
+    }
+
+    /// Where no column holds the key of a join that ksqlDB can run, its `*` begins with that key.
+    fn synthetic_key(&mut self, join: &Join, columns: &[Visible], rows: &mut Rows) -> Option<Visible> {
+        let JoinCondition::On(syntax::Expr { kind: ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right }, .. }) =
+            &join.condition
+        else {
+            return None;
+        };
+        let is_column = |side: &syntax::Expr| matches!(side.kind, ExprKind::Path(_));
+        if !matches!(join.right, syntax::Relation::Named { .. }) || join.kind != JoinKind::Full && (is_column(left) || is_column(right)) {
+            return None;
+        }
+        let key = self.within(columns, |binder| either(binder.expression(left)?, binder.expression(right)?)).ok()?;
+        let name = Aliases::avoiding_names(columns.iter().map(|column| &*column.name)).with_stem(SYNTHETIC_KEY);
+        let is_of_tables = key.is_pure() && key.arguments.iter().all(|side| !side.columns().is_empty());
+        is_of_tables.then(|| Visible { reach: Reach::Synthetic, ..Visible::new(None, name, self.column_for(rows, key), Role::Key) })
+    }
+}
+
+fn has_source(source: &Source, name: &str) -> bool {
+    source.columns.iter().any(|column| column.source.as_deref() == Some(name))
+}
+
+fn either(left: Expr, right: Expr) -> SqlResult<Expr> {
+    let (ty, sides) = unify(vec![left, right])?;
+    Ok(Expr::new(Kind::Coalesce, ty, sides))
+}
+
+fn shared_names(condition: &JoinCondition, left: &Source, right: &Source, place: Place) -> Vec<Identifier> {
+    let is_shown = |column: &&Visible| column.role != Role::Pseudo && column.reach == Reach::Plain;
+    match condition {
+        JoinCondition::Using(names) => names.clone(),
+        JoinCondition::Natural => (left.columns.iter().filter(is_shown))
+            .filter(|column| right.columns.iter().filter(is_shown).any(|other| other.name == column.name))
+            .map(|column| Identifier { name: column.name.clone(), place })
+            .collect(),
+        JoinCondition::None | JoinCondition::On(_) => Vec::new(),
+    }
+}
+
+/// As in ksqlDB, a RIGHT JOIN measures from the right row.
+fn near_in_time(within: Within, kind: JoinKind, left: &Rows, right: &Rows) -> SqlResult<[Expr; 2]> {
+    let (Some(left), Some(right)) = (left.time.clone(), right.time.clone()) else {
+        return refuse(Place::default(), "WITHIN needs a stream on both sides. Compare their times after ON instead.");
+    };
+    let (origin, other) = if kind == JoinKind::Right { (right, left) } else { (left, right) };
+    let shifted = |ms: i64| {
+        let arguments = vec![origin.clone(), Expr::constant(ms, Type::BigInt)];
+        Expr::strict("WITHIN", Type::BigInt, arguments, |values| {
+            Ok(values[0].as_i64().zip(values[1].as_i64()).map(|(time, ms)| time.saturating_add(ms)).into())
+        })
+    };
+    Ok([
+        compare(ComparisonOperator::GreaterThanOrEqual, other.clone(), shifted(-within.before.millis()))?,
+        compare(ComparisonOperator::LessThanOrEqual, other, shifted(within.after.millis()))?,
+    ])
+}

@@ -1,0 +1,73 @@
+//! TRANSFORM, FILTER and REDUCE. A map goes through them as the array of its entries.
+
+use ottla_sql_language::standard::{self as syntax, Call, ExprKind};
+use ottla_sql_language::{Place, SqlResult};
+
+use super::calls::refuse_clauses_of_aggregates;
+use super::{Binder, at, refuse};
+use crate::expression::{Expr, Iteration, Kind};
+use crate::functions::call;
+use crate::operators::{coerce, field, structure, unify};
+use crate::types::Type;
+
+impl Binder<'_> {
+    /// Returns `None` for any other function.
+    pub(super) fn with_lambda(&mut self, text: &Call, place: Place) -> SqlResult<Option<Expr>> {
+        let name = text.name.name.trim_start_matches("LIST_").trim_start_matches("ARRAY_");
+        let Some((collection, rest)) = text.arguments.split_first().filter(|_| matches!(name, "TRANSFORM" | "FILTER" | "REDUCE")) else {
+            return Ok(None);
+        };
+        refuse_clauses_of_aggregates(text, place)?;
+        let mut array = self.expression(collection)?;
+        let is_map = matches!(array.ty, Type::Map(..));
+        if is_map {
+            array = call("MAP_ENTRIES", vec![array], &self.context)?;
+        }
+        let item = match &array.ty {
+            Type::Array(item) => self.new_column((**item).clone()),
+            Type::Null => self.new_column(Type::Null),
+            other => return refuse(collection.place, format!("{name} needs an ARRAY or a MAP, but this is {other}.")),
+        };
+        let seen = if is_map { vec![field(self.column(item), "KEY")?, field(self.column(item), "VALUE")?] } else { vec![self.column(item)] };
+        let transformed = |array, body: Expr| Expr::new(Kind::Lambda(Iteration::Transform { item }), Type::array(body.ty.clone()), vec![array, body]);
+        let result = match (name, rest) {
+            ("TRANSFORM", [lambda]) if !is_map => transformed(array, self.lambda(lambda, &seen)?),
+            ("TRANSFORM", [of_key, of_value]) if is_map => {
+                let entry = vec![("KEY".into(), self.lambda(of_key, &seen)?), ("VALUE".into(), self.lambda(of_value, &seen)?)];
+                transformed(array, structure(entry)?)
+            }
+            ("FILTER", [lambda]) => {
+                let body = at(lambda.place, coerce(self.lambda(lambda, &seen)?, &Type::Boolean))?;
+                Expr::new(Kind::Lambda(Iteration::Filter { item }), array.ty.clone(), vec![array, body])
+            }
+            ("REDUCE", [start, lambda]) => {
+                // The lambda may give a wider type than the first state has, as in a sum that starts at 0.
+                let start = self.expression(start)?;
+                let narrow = self.new_column(start.ty.clone());
+                let trial = self.lambda(lambda, &[&[self.column(narrow)], &seen[..]].concat())?;
+                let (ty, mut both) = at(lambda.place, unify(vec![start, trial]))?;
+                let state = self.new_column(ty.clone());
+                let body = at(lambda.place, coerce(self.lambda(lambda, &[&[self.column(state)], &seen[..]].concat())?, &ty))?;
+                return Ok(Some(Expr::new(Kind::Lambda(Iteration::Reduce { item, state }), ty, vec![array, both.remove(0), body])));
+            }
+            _ => return refuse(place, format!("These arguments do not fit {name}. DESCRIBE FUNCTION {name}; shows those that do.")),
+        };
+        if is_map { call("MAP_FROM_ENTRIES", vec![result], &self.context).map(Some) } else { Ok(Some(result)) }
+    }
+
+    fn lambda(&mut self, lambda: &syntax::Expr, values: &[Expr]) -> SqlResult<Expr> {
+        match &lambda.kind {
+            ExprKind::Lambda { parameters, body } if parameters.len() == values.len() => {
+                let known = self.level.parameters.len();
+                self.level.parameters.extend(parameters.iter().map(|name| name.name.clone()).zip(values.iter().cloned()));
+                let body = self.expression(body);
+                self.level.parameters.truncate(known);
+                body
+            }
+            _ => {
+                let names = ["x", "(x, y)", "(x, y, z)"][values.len() - 1];
+                refuse(lambda.place, format!("A lambda of the form {names} => … must stand here."))
+            }
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Resolves the names and types of a query, and makes its plan.
+
+mod calls;
+mod comparisons;
+mod expressions;
+mod headings;
+mod items;
+mod joins;
+mod lambdas;
+mod over;
+mod relations;
+mod rows;
+mod scope;
+mod select;
+mod sets;
+mod subqueries;
+mod time_windows;
+mod with;
+
+use ottla_sql_functions::Settings;
+use ottla_sql_language::standard::{Body, OrderItem, Query};
+use ottla_sql_language::{Column, LogicalSchema, Name, Place, SqlError, SqlResult};
+
+use self::rows::Rows;
+use self::scope::Level;
+use self::with::CommonTable;
+use crate::expression::{ColumnId, Expr};
+use crate::functions::Context;
+use crate::operators::presented;
+use crate::plan::{Columns, Op, Plan, Program, Subquery};
+use crate::tables::Table;
+use crate::types::Type;
+
+/// The most tables that a query may read, counting each mention. Plans are walked by recursion.
+const MAX_RELATIONS: usize = 500;
+
+pub(crate) struct Bound {
+    pub(crate) program: Program,
+    pub(crate) schema: LogicalSchema,
+    pub(crate) has_star: bool,
+}
+
+/// The rows of a query, and the columns that it shows.
+struct Relation {
+    rows: Rows,
+    outputs: Vec<Output>,
+}
+
+#[derive(Clone)]
+struct Output {
+    id: ColumnId,
+    /// What a query around this one calls the column.
+    name: Name,
+    /// What the result calls it, as ksqlDB would.
+    heading: Name,
+}
+
+struct Binder<'a> {
+    tables: &'a [Table],
+    context: Context<'a>,
+    types: Vec<Type>,
+    subqueries: Vec<Subquery>,
+    shared: Vec<Plan>,
+    /// The names that `WITH` has given, the innermost last.
+    common: Vec<CommonTable>,
+    /// The SELECT that is being bound.
+    level: Level,
+    /// Those around it, the innermost last.
+    outer: Vec<Level>,
+    /// How many tables, and how many parts of expressions, have been bound.
+    relations: usize,
+    parts: usize,
+    has_star: bool,
+}
+
+pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> SqlResult<Bound> {
+    let mut binder = Binder {
+        tables,
+        context: Context { settings, now_ms: jiff::Timestamp::now().as_millisecond() },
+        types: Vec::new(),
+        subqueries: Vec::new(),
+        shared: Vec::new(),
+        common: Vec::new(),
+        level: Level::default(),
+        outer: Vec::new(),
+        relations: 0,
+        parts: 0,
+        has_star: false,
+    };
+    let Relation { mut rows, outputs } = binder.query(query)?;
+    let shown: Vec<Expr> = outputs.iter().map(|output| presented(binder.column(output.id))).collect();
+    let names = headings::distinct(outputs.into_iter().map(|output| output.heading).collect());
+    let schema = names.into_iter().zip(&shown).map(|(name, value)| Column::value(name, value.ty.to_sql())).collect();
+    let outputs = binder.columns_for(&mut rows, shown);
+    let Binder { types, subqueries, shared, has_star, .. } = binder;
+    Ok(Bound { program: Program { root: rows.plan, outputs, order: rows.order, subqueries, shared, types, needed: Columns::new() }, schema, has_star })
+}
+
+fn refuse<T>(place: Place, message: impl Into<String>) -> SqlResult<T> {
+    Err(SqlError::new(message).at(place))
+}
+
+/// Points the error of a step at `place`, unless it has a place.
+fn at<T>(place: Place, result: SqlResult<T>) -> SqlResult<T> {
+    result.map_err(|error| error.at(place))
+}
+
+impl Binder<'_> {
+    fn new_column(&mut self, ty: Type) -> ColumnId {
+        self.types.push(ty);
+        ColumnId(self.types.len() - 1)
+    }
+
+    fn column(&self, id: ColumnId) -> Expr {
+        Expr::column(id, self.types[id.0].clone())
+    }
+
+    fn query(&mut self, query: &Query) -> SqlResult<Relation> {
+        let known = self.common.len();
+        query.with.iter().try_for_each(|table| self.define(table, query.is_recursive))?;
+        let mut relation = self.body(&query.body, &query.order_by)?;
+        self.common.truncate(known);
+        if query.limit.is_some() || query.offset > 0 {
+            let Rows { plan, order, .. } = &mut relation.rows;
+            plan.push(Op::Limit { order: order.clone(), skip: query.offset, take: query.limit });
+        }
+        Ok(relation)
+    }
+
+    fn body(&mut self, body: &Body, order_by: &[OrderItem]) -> SqlResult<Relation> {
+        let relation = match body {
+            Body::Select(select) => return self.in_level(|binder| binder.select(select, order_by)),
+            Body::Values(rows) => self.in_level(|binder| binder.values(rows))?,
+            Body::Nested(query) => self.query(query)?,
+            Body::Set { operator, is_all, left, right, place } => {
+                let sides = [self.body(left, &[])?, self.body(right, &[])?];
+                at(*place, self.set(*operator, *is_all, sides))?
+            }
+        };
+        if order_by.is_empty() { Ok(relation) } else { self.in_level(|binder| binder.sorted(relation, order_by)) }
+    }
+
+    fn in_level<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+        self.outer.push(std::mem::take(&mut self.level));
+        let bound = bind(self);
+        self.level = self.outer.pop().unwrap_or_default();
+        bound
+    }
+}

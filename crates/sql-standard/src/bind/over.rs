@@ -1,0 +1,201 @@
+//! Calls with OVER.
+
+use ottla_sql_language::standard::{self as syntax, Call, Frame, FrameBound, FrameUnit, Over};
+use ottla_sql_language::{Place, SqlResult, Value};
+
+use super::calls::{Sorting, Stage, only_if, refuse_clauses_of_aggregates};
+use super::rows::{Rows, then};
+use super::{Binder, refuse};
+use crate::aggregates::is_aggregate;
+use crate::expression::{ColumnId, Expr};
+use crate::operators::{cast, coerce, sort_key, unify};
+use crate::plan::{Op, SortKey, WindowCall, WindowFrame, WindowFunction};
+use crate::types::Type;
+
+/// The window functions that are no aggregates, as SQLite names them.
+pub(super) const POSITIONAL: [&str; 11] =
+    ["cume_dist", "dense_rank", "first_value", "lag", "last_value", "lead", "nth_value", "ntile", "percent_rank", "rank", "row_number"];
+
+pub(super) struct PendingWindow {
+    pub(super) id: ColumnId,
+    function: WindowFunction,
+    arguments: Vec<Expr>,
+    filter: Option<Expr>,
+    partition: Vec<Expr>,
+    order: Vec<Sorting>,
+    frame: Option<WindowFrame>,
+}
+
+impl PendingWindow {
+    pub(super) fn inputs(&mut self) -> impl Iterator<Item = &mut Expr> {
+        let order = self.order.iter_mut().map(|key| &mut key.value);
+        self.arguments.iter_mut().chain(&mut self.filter).chain(&mut self.partition).chain(order)
+    }
+
+    fn is_like(&self, other: &PendingWindow) -> bool {
+        (&self.function, &self.arguments, &self.filter) == (&other.function, &other.arguments, &other.filter)
+            && (&self.partition, &self.order, &self.frame) == (&other.partition, &other.order, &other.frame)
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn window_call(&mut self, call: &Call, over: &Over, place: Place) -> SqlResult<Expr> {
+        let name = &*call.name.name;
+        let (function, ty, arguments, filter) = if let Some(own) = POSITIONAL.iter().find(|known| known.eq_ignore_ascii_case(name)) {
+            refuse_clauses_of_aggregates(call, place)?;
+            let arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<_>>()?;
+            let (ty, arguments) = positional(name, arguments, place)?;
+            (WindowFunction::Positional(own), ty, arguments, None)
+        } else if is_aggregate(name) {
+            let pending = self.pending(call, Stage::Window, place)?;
+            if pending.is_distinct || !pending.order.is_empty() {
+                return refuse(place, "With OVER, an aggregate takes no DISTINCT or ORDER BY of its own. Use GROUP BY in a subquery.");
+            }
+            let ty = pending.aggregate.ty.clone();
+            (WindowFunction::Aggregate(pending.aggregate), ty, pending.arguments, pending.filter)
+        } else {
+            return refuse(place, format!("{name} is neither an aggregate nor a window function, so it takes no OVER."));
+        };
+        let partition = over.partition_by.iter().map(|key| self.expression(key)).collect::<SqlResult<_>>()?;
+        let mut order = self.sortings(&over.order_by)?;
+        let frame = over.frame.as_ref().map(|frame| self.frame(frame, over, &mut order, place)).transpose()?;
+        let mut window = PendingWindow { id: self.new_column(ty), function, arguments, filter, partition, order, frame };
+        window.inputs().try_for_each(|value| self.level.calls.refuse_from(Stage::Window, value, "a window", place))?;
+        let known = self.level.calls.windows.iter().find(|known| known.is_like(&window)).map(|known| known.id);
+        let id = known.unwrap_or(window.id);
+        self.level.calls.windows.extend(known.is_none().then_some(window));
+        Ok(self.column(id))
+    }
+
+    /// The offsets of RANGE are in the unit in which SQLite holds the key, which this may convert.
+    fn frame(&mut self, frame: &Frame, over: &Over, order: &mut [Sorting], place: Place) -> SqlResult<WindowFrame> {
+        let rank = |bound: &FrameBound<syntax::Expr>| match bound {
+            FrameBound::UnboundedPreceding => 0,
+            FrameBound::Preceding(_) => 1,
+            FrameBound::CurrentRow => 2,
+            FrameBound::Following(_) => 3,
+            FrameBound::UnboundedFollowing => 4,
+        };
+        if rank(&frame.start) > rank(&frame.end) || rank(&frame.start) == 4 || rank(&frame.end) == 0 {
+            return refuse(place, "The frame of the window ends before it starts.");
+        }
+        let mut offset = |text: &syntax::Expr| {
+            let value = self.expression(text)?;
+            let number = match (frame.unit, &mut *order) {
+                (FrameUnit::Range, [key]) => {
+                    if value.ty == Type::Interval {
+                        key.value = self.as_timestamp(&over.order_by[0].expression, key.value.clone())?;
+                    }
+                    distance(&mut key.value, value)?
+                }
+                (FrameUnit::Range, _) => return refuse(text.place, "RANGE with an offset needs one expression after ORDER BY."),
+                _ => value.as_constant().and_then(Value::as_i64).map(|count| count.to_string()),
+            };
+            let rule = "a constant that is not negative. ROWS takes an integer, and RANGE a number or an INTERVAL without months, to fit ORDER BY";
+            number.filter(|number| !number.starts_with('-')).map_or_else(|| refuse(text.place, format!("An offset must be {rule}.")), Ok)
+        };
+        let mut bound = |bound: &FrameBound<syntax::Expr>| -> SqlResult<FrameBound<String>> {
+            Ok(match bound {
+                FrameBound::UnboundedPreceding => FrameBound::UnboundedPreceding,
+                FrameBound::Preceding(text) => FrameBound::Preceding(offset(text)?),
+                FrameBound::CurrentRow => FrameBound::CurrentRow,
+                FrameBound::Following(text) => FrameBound::Following(offset(text)?),
+                FrameBound::UnboundedFollowing => FrameBound::UnboundedFollowing,
+            })
+        };
+        Ok(WindowFrame { unit: frame.unit, start: bound(&frame.start)?, end: bound(&frame.end)? })
+    }
+
+    pub(super) fn add_windows(&mut self, rows: &mut Rows, mut windows: Vec<PendingWindow>) {
+        let mut inputs = Vec::new();
+        for window in &mut windows {
+            window.arguments = window.arguments.iter().map(|value| only_if(window.filter.as_ref(), value)).collect();
+            window.order.iter_mut().for_each(|key| key.value = sort_key(key.value.clone()));
+            inputs.extend(window.inputs().map(|value| value.clone()));
+        }
+        let mut columns = self.columns_for(rows, inputs).into_iter();
+        let mut calls = Vec::new();
+        for PendingWindow { id, function, arguments, filter, partition, order, frame } in windows {
+            let arguments = columns.by_ref().take(arguments.len()).collect();
+            let filter = filter.and_then(|_| columns.next());
+            let partition = columns.by_ref().take(partition.len()).collect();
+            let key = |(key, column): (Sorting, ColumnId)| SortKey { column, is_descending: key.is_descending, nulls_first: key.nulls_first };
+            let order = order.into_iter().zip(columns.by_ref()).map(key).collect();
+            let mut call = WindowCall { function, arguments, filter, partition, order, frame };
+            break_ties(&mut call, &rows.order);
+            calls.push((id, call));
+        }
+        if !calls.is_empty() {
+            rows.plan.push(Op::Window(calls));
+        }
+    }
+}
+
+/// Where the result depends on the order among equal rows, that is the order in which they come.
+fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
+    let counts_rows = call.frame.as_ref().is_some_and(|frame| frame.unit == FrameUnit::Rows);
+    let follows_order = match &call.function {
+        WindowFunction::Positional(name) => name.ends_with("_value"),
+        WindowFunction::Aggregate(aggregate) => aggregate.follows_order,
+    };
+    let sees_all = follows_order && call.order.is_empty() && call.frame.is_none();
+    if sees_all {
+        call.frame = Some(WindowFrame { unit: FrameUnit::Rows, start: FrameBound::UnboundedPreceding, end: FrameBound::UnboundedFollowing });
+    }
+    let ranks = matches!(call.function, WindowFunction::Positional("rank" | "dense_rank" | "percent_rank" | "cume_dist"));
+    let steps = matches!(call.function, WindowFunction::Positional("row_number" | "ntile" | "lag" | "lead"));
+    if steps || !ranks && (counts_rows || sees_all) {
+        call.order = then(std::mem::take(&mut call.order), arrival);
+    }
+    if ranks || steps {
+        call.frame = None;
+    }
+}
+
+/// Returns the offset of RANGE as SQLite subtracts it from the key.
+fn distance(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
+    let Some(constant) = offset.as_constant().cloned() else { return Ok(None) };
+    Ok(match (&key.ty, constant) {
+        (Type::Date | Type::TimeText | Type::Timestamp, Value::Struct(parts)) if parts[0].as_i64() == Some(0) => {
+            *key = cast(key.clone(), &syntax::CastType::Sql(Type::Timestamp.to_sql()), false)?;
+            parts[1].as_i64().map(|ms| ms.to_string())
+        }
+        (Type::Integer | Type::BigInt | Type::Null, number) => number.as_i64().map(|number| number.to_string()),
+        (Type::Double, _) => match coerce(offset, &Type::Double)?.as_constant() {
+            Some(Value::Double(number)) if number.is_finite() => Some(format!("{number:e}")),
+            _ => None,
+        },
+        _ => None,
+    })
+}
+
+/// Returns the type of the result, and the arguments as SQLite needs them.
+fn positional(name: &str, mut arguments: Vec<Expr>, place: Place) -> SqlResult<(Type, Vec<Expr>)> {
+    let is_count = |value: &Expr| value.as_constant().and_then(Value::as_i64).is_some_and(|count| count > 0);
+    let is_offset = |value: &Expr| value.ty.is_integer();
+    let ty = match (name, &arguments[..]) {
+        ("ROW_NUMBER" | "RANK" | "DENSE_RANK", []) => Type::BigInt,
+        ("PERCENT_RANK" | "CUME_DIST", []) => Type::Double,
+        ("NTILE", [count]) if is_count(count) => Type::BigInt,
+        ("FIRST_VALUE" | "LAST_VALUE" | "LAG" | "LEAD", [value]) => value.ty.clone(),
+        ("NTH_VALUE", [value, count]) if is_count(count) => value.ty.clone(),
+        ("LAG" | "LEAD", [value, offset]) if is_offset(offset) => value.ty.clone(),
+        ("LAG" | "LEAD", [value, offset, default]) if is_offset(offset) => {
+            let (ty, mut both) = unify(vec![value.clone(), default.clone()])?;
+            both.insert(1, offset.clone());
+            arguments = both;
+            ty
+        }
+        _ => {
+            let takes = match name {
+                "NTILE" => "a positive integer",
+                "FIRST_VALUE" | "LAST_VALUE" => "one value",
+                "NTH_VALUE" => "a value and a positive integer",
+                "LAG" | "LEAD" => "a value, and perhaps an integer and a default",
+                _ => "no argument",
+            };
+            return refuse(place, format!("{name} takes {takes}."));
+        }
+    };
+    Ok((ty, arguments))
+}

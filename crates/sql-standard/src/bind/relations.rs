@@ -1,0 +1,139 @@
+//! The tables after FROM. Each adds its columns to the level.
+
+use ottla_sql_language::ast::{Identifier, SourceKind};
+use ottla_sql_language::standard::{self as syntax, Alias};
+use ottla_sql_language::{Name, Place, ROWTIME, SqlResult};
+
+use super::rows::Rows;
+use super::scope::{Level, Visible, matching};
+use super::{Binder, MAX_RELATIONS, Relation, at, headings, refuse};
+use crate::expression::{ColumnId, Expr};
+use crate::functions::table_function;
+use crate::operators::field;
+use crate::plan::{Op, Plan, Read, SortKey};
+use crate::tables::{Role, Scan};
+use crate::types::Type;
+
+/// Rows, and the names that reach their columns.
+pub(super) struct Source {
+    pub(super) rows: Rows,
+    pub(super) columns: Vec<Visible>,
+}
+
+impl Binder<'_> {
+    pub(super) fn relation(&mut self, relation: &syntax::Relation) -> SqlResult<Source> {
+        match relation {
+            syntax::Relation::Named { name, alias } => {
+                self.count_relation(name.place)?;
+                let source = match self.common_table(name)? {
+                    Some(relation) => derived(relation),
+                    None => self.table(name)?,
+                };
+                named(source, Some(&name.name), alias.as_ref())
+            }
+            syntax::Relation::Derived { query, alias, place } => {
+                self.count_relation(*place)?;
+                named(derived(self.query(query)?), None, alias.as_ref())
+            }
+            syntax::Relation::Function { .. } => self.unnest(Source { rows: Rows::default(), columns: Vec::new() }, relation, false),
+            syntax::Relation::Join(join) => self.join(join),
+        }
+    }
+
+    fn count_relation(&mut self, place: Place) -> SqlResult<()> {
+        self.relations += 1;
+        if self.relations > MAX_RELATIONS {
+            return refuse(place, format!("A query can name at most {MAX_RELATIONS} tables. Split it into several."));
+        }
+        Ok(())
+    }
+
+    fn table(&mut self, name: &Identifier) -> SqlResult<Source> {
+        let tables = self.tables;
+        let Some(position) = tables.iter().position(|table| table.name == name.name) else {
+            return refuse(name.place, format!("{} does not exist.", name.name));
+        };
+        let table = &tables[position];
+        let columns: Vec<Visible> =
+            table.columns.iter().map(|column| Visible::new(None, column.name.clone(), self.new_column(column.ty.clone()), column.role)).collect();
+        let (sequence, is_tombstone) = (self.new_column(Type::BigInt), self.new_column(Type::Boolean));
+        let all = i64::MIN..=i64::MAX;
+        let scan = Scan { table: position, columns: (0..columns.len()).collect(), times: all.clone(), offsets: all, partitions: None };
+        let ids = columns.iter().map(|column| column.id).collect();
+        let read = Read { scan, columns: ids, sequence, is_tombstone, steps: Vec::new(), outputs: Vec::new() };
+        let mut rows = Rows { plan: Plan::leaf(Op::Read(Box::new(read))), order: vec![SortKey::ascending(sequence)], time: None };
+        if table.kind == SourceKind::Stream {
+            rows.time = columns.iter().find(|column| &*column.name == ROWTIME).map(|column| self.column(column.id));
+            return Ok(Source { rows, columns });
+        }
+        let keys: Vec<ColumnId> = columns.iter().filter(|column| column.role == Role::Key).map(|column| column.id).collect();
+        rows.order = vec![SortKey::ascending(self.add_total(&mut rows, "MIN", sequence, &keys)?)];
+        self.keep_first(&mut rows, &keys, vec![SortKey { is_descending: true, ..SortKey::ascending(sequence) }]);
+        rows.plan.filter(vec![self.column(is_tombstone).negated()]);
+        Ok(Source { rows, columns })
+    }
+
+    /// Binds an expression of FROM, which sees only `columns` and the queries around this one.
+    pub(super) fn within<T>(&mut self, columns: &[Visible], bind: impl FnOnce(&mut Self) -> T) -> T {
+        let own = std::mem::replace(&mut self.level, Level { columns: columns.to_vec(), ..Level::default() });
+        let bound = bind(self);
+        self.level = own;
+        bound
+    }
+
+    /// Joins each row of `left` with the values that a function gives for it.
+    pub(super) fn unnest(&mut self, mut left: Source, function: &syntax::Relation, keeps_empty: bool) -> SqlResult<Source> {
+        let syntax::Relation::Function { name, arguments, has_ordinality, alias } = function else { return Ok(left) };
+        self.count_relation(name.place)?;
+        let arguments = self.within(&left.columns, |binder| binder.scalars(arguments, "FROM"))?;
+        let array = at(name.place, table_function(&name.name, arguments, &self.context))?;
+        let (item, ordinal) = self.add_unnest(&mut left.rows, array, keeps_empty);
+        let own_name = alias.as_ref().map_or(&name.name, |alias| &alias.name.name);
+        let mut columns = vec![Visible::new(None, own_name.clone(), item, Role::Value)];
+        columns.extend(has_ordinality.then(|| Visible::new(None, "ORDINALITY".into(), ordinal, Role::Value)));
+        // The fields of an item can be named as if they were columns of its table.
+        if let Type::Struct(fields) = self.types[item.0].clone() {
+            let values = fields.iter().map(|(name, _)| field(self.column(item), name)).collect::<SqlResult<_>>()?;
+            let ids = self.columns_for(&mut left.rows, values);
+            let is_free = |name: &str| matching(left.columns.iter().chain(&columns), name, |column| &column.name).is_empty();
+            let free = fields.iter().zip(ids).filter(|((name, _), _)| is_free(name));
+            let visible: Vec<Visible> = free.map(|((name, _), id)| Visible::new(None, name.clone(), id, Role::Pseudo)).collect();
+            columns.extend(visible);
+        }
+        let mut own = named(Source { rows: left.rows, columns }, Some(&name.name), alias.as_ref())?;
+        left.columns.append(&mut own.columns);
+        Ok(Source { rows: own.rows, columns: left.columns })
+    }
+
+    /// Returns the columns of the item and of its ordinal.
+    pub(super) fn add_unnest(&mut self, rows: &mut Rows, array: Expr, keeps_empty: bool) -> (ColumnId, ColumnId) {
+        let item = self.new_column(if let Type::Array(item) = &array.ty { (**item).clone() } else { Type::Null });
+        let ordinal = self.new_column(Type::BigInt);
+        rows.plan.push(Op::Unnest { array, item, ordinal, keeps_empty });
+        rows.order.push(SortKey::ascending(ordinal));
+        (item, ordinal)
+    }
+}
+
+pub(super) fn derived(Relation { rows, outputs }: Relation) -> Source {
+    let names: Vec<Name> = outputs.iter().map(|output| output.name.clone()).collect();
+    let mut columns: Vec<Visible> = outputs.iter().map(|output| Visible::new(None, output.name.clone(), output.id, Role::Value)).collect();
+    // The columns of a join that share a name are also known by the headings that the join would print.
+    let headings = headings::distinct(outputs.iter().map(|output| output.heading.clone()).collect());
+    for (output, heading) in outputs.iter().zip(headings).filter(|(_, heading)| !names.contains(heading)) {
+        columns.push(Visible::new(None, heading, output.id, Role::Pseudo));
+    }
+    Source { rows: Rows { time: None, ..rows }, columns }
+}
+
+/// Gives the columns their table's name, and the names after its alias.
+fn named(mut source: Source, own: Option<&Name>, alias: Option<&Alias>) -> SqlResult<Source> {
+    let name = alias.map(|alias| &alias.name.name).or(own);
+    source.columns.iter_mut().for_each(|column| column.source = name.cloned());
+    let mut shown = source.columns.iter_mut().filter(|column| column.role != Role::Pseudo);
+    for new in alias.into_iter().flat_map(|alias| &alias.columns) {
+        let Some(column) = shown.next() else { return refuse(new.place, format!("The table has no column left to call {}.", new.name)) };
+        column.name = new.name.clone();
+    }
+    Ok(source)
+}

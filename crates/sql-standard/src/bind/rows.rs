@@ -1,0 +1,121 @@
+//! Adds operators to a plan, and keeps track of the order of its rows.
+
+use ottla_sql_language::ast::ComparisonOperator;
+use ottla_sql_language::{SqlResult, Value};
+
+use super::Binder;
+use crate::aggregates::{self, Aggregate};
+use crate::expression::{ColumnId, Expr, Kind};
+use crate::plan::{AggregateCall, Grouping, Op, Plan, SortKey, WindowCall, WindowFunction};
+use crate::types::Type;
+
+#[derive(Default)]
+pub(super) struct Rows {
+    pub(super) plan: Plan,
+    /// The order in which the rows come, and which breaks the ties of a later ORDER BY. It begins as
+    /// that of the records, so a result does not depend on how SQLite has computed it.
+    pub(super) order: Vec<SortKey>,
+    /// The time by which WINDOW and WITHIN place a row. Only streams and their joins have one.
+    pub(super) time: Option<Expr>,
+}
+
+impl Rows {
+    pub(super) fn sort(&mut self, keys: Vec<SortKey>) {
+        self.order = then(keys, &self.order);
+    }
+}
+
+/// Returns `first`, with `ties` to break its ties.
+pub(super) fn then(mut first: Vec<SortKey>, ties: &[SortKey]) -> Vec<SortKey> {
+    for key in ties {
+        if first.iter().all(|known| known.column != key.column) {
+            first.push(*key);
+        }
+    }
+    first
+}
+
+impl Binder<'_> {
+    /// Returns a column of `rows` for each expression, and adds those that it lacks.
+    pub(super) fn columns_for(&mut self, rows: &mut Rows, values: Vec<Expr>) -> Vec<ColumnId> {
+        let (provided, mut added) = (rows.plan.provided(), Vec::<(ColumnId, Expr)>::new());
+        let mut columns = Vec::new();
+        for value in values {
+            let own = value.as_column().filter(|id| provided.contains(id) && self.types[id.0] == value.ty);
+            let known = own.or_else(|| added.iter().find(|(_, earlier)| *earlier == value).map(|(id, _)| *id));
+            columns.push(known.unwrap_or_else(|| {
+                let id = self.new_column(value.ty.clone());
+                added.push((id, value));
+                id
+            }));
+        }
+        if !added.is_empty() {
+            rows.plan.push(Op::Compute(added));
+        }
+        columns
+    }
+
+    pub(super) fn column_for(&mut self, rows: &mut Rows, value: Expr) -> ColumnId {
+        self.columns_for(rows, vec![value])[0]
+    }
+
+    /// Returns an aggregate that the binder needs itself, and that takes one column as it is.
+    pub(super) fn aggregate_of(&self, name: &str, column: ColumnId) -> SqlResult<Aggregate> {
+        Ok(aggregates::resolve(name, vec![self.column(column)], None, self.context.settings)?.0)
+    }
+
+    pub(super) fn simple_call(&mut self, name: &str, column: ColumnId) -> SqlResult<(ColumnId, AggregateCall)> {
+        let aggregate = self.aggregate_of(name, column)?;
+        let id = self.new_column(aggregate.ty.clone());
+        Ok((id, AggregateCall { aggregate, arguments: vec![column], is_distinct: false, filter: None, order: Vec::new() }))
+    }
+
+    /// The groups come in the order of their first rows.
+    pub(super) fn group(&mut self, rows: &mut Rows, mut keys: Vec<ColumnId>, mut calls: Vec<(ColumnId, AggregateCall)>) -> SqlResult<()> {
+        let mut seen = std::collections::HashSet::new();
+        keys.retain(|key| seen.insert(*key));
+        let mut order = Vec::new();
+        if let Some(first) = rows.order.first().filter(|_| !keys.is_empty()) {
+            let (column, call) = self.simple_call(if first.is_descending { "MAX" } else { "MIN" }, first.column)?;
+            calls.push((column, call));
+            order.push(SortKey { column, ..*first });
+        }
+        if rows.order.len() != 1 {
+            order.extend(keys.iter().copied().map(SortKey::ascending));
+        }
+        rows.plan.push(Op::Aggregate(Grouping { keys, calls }));
+        (rows.order, rows.time) = (order, None);
+        Ok(())
+    }
+
+    /// Adds a window function with the default frame.
+    pub(super) fn add_window(
+        &mut self,
+        rows: &mut Rows,
+        (function, arguments): (WindowFunction, Vec<ColumnId>),
+        partition: &[ColumnId],
+        order: Vec<SortKey>,
+    ) -> ColumnId {
+        let id = self.new_column(if let WindowFunction::Aggregate(aggregate) = &function { aggregate.ty.clone() } else { Type::BigInt });
+        let call = WindowCall { function, arguments, filter: None, partition: partition.to_vec(), order, frame: None };
+        rows.plan.push(Op::Window(vec![(id, call)]));
+        id
+    }
+
+    /// Adds an aggregate over all rows that have the same values in `partition`.
+    pub(super) fn add_total(&mut self, rows: &mut Rows, name: &str, column: ColumnId, partition: &[ColumnId]) -> SqlResult<ColumnId> {
+        let function = WindowFunction::Aggregate(self.aggregate_of(name, column)?);
+        Ok(self.add_window(rows, (function, vec![column]), partition, Vec::new()))
+    }
+
+    pub(super) fn add_row_number(&mut self, rows: &mut Rows, partition: &[ColumnId], order: Vec<SortKey>) -> ColumnId {
+        self.add_window(rows, (WindowFunction::Positional("row_number"), Vec::new()), partition, order)
+    }
+
+    /// Keeps the first of all rows that have the same values in `partition`.
+    pub(super) fn keep_first(&mut self, rows: &mut Rows, partition: &[ColumnId], order: Vec<SortKey>) {
+        let number = self.add_row_number(rows, partition, order);
+        let sides = vec![self.column(number), Expr::constant(Value::BigInt(1), Type::BigInt)];
+        rows.plan.filter(vec![Expr::test(Kind::Compare(ComparisonOperator::Equal), sides)]);
+    }
+}

@@ -1,0 +1,138 @@
+//! Finds what a name stands for. A name matches exactly, or else in any case.
+
+use ottla_sql_language::ast::Identifier;
+use ottla_sql_language::{Name, SqlError, SqlResult, quoted_if_needed};
+use ottla_wire::common::suggest::closest;
+
+use super::calls::Calls;
+use super::{Binder, at, refuse};
+use crate::expression::{ColumnId, Expr};
+use crate::operators::field;
+use crate::plan::Columns;
+use crate::tables::Role;
+
+/// A column of a table after FROM.
+#[derive(Clone)]
+pub(super) struct Visible {
+    pub(super) source: Option<Name>,
+    pub(super) name: Name,
+    pub(super) id: ColumnId,
+    pub(super) role: Role,
+    pub(super) reach: Reach,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    Plain,
+    /// USING has merged it with another, so only its table's name reaches it.
+    Merged,
+    /// It is the key that ksqlDB makes up for some joins, and only the outermost `*` shows it.
+    Synthetic,
+}
+
+impl Visible {
+    pub(super) fn new(source: Option<&Name>, name: Name, id: ColumnId, role: Role) -> Visible {
+        Visible { source: source.cloned(), name, id, role, reach: Reach::Plain }
+    }
+}
+
+/// The names of one SELECT, and the calls that its expressions have made.
+#[derive(Default)]
+pub(super) struct Level {
+    pub(super) columns: Vec<Visible>,
+    /// The names after AS, which later clauses may use.
+    pub(super) aliases: Vec<(Name, Expr)>,
+    /// After GROUP BY only these columns exist, so an alias goes before any other.
+    pub(super) grouped: Option<Columns>,
+    /// The parameters of the lambdas around the present expression.
+    pub(super) parameters: Vec<(Name, Expr)>,
+    pub(super) calls: Calls,
+}
+
+pub(super) fn is_alike(left: &str, right: &str) -> bool {
+    if left.is_ascii() && right.is_ascii() { left.eq_ignore_ascii_case(right) } else { left.to_uppercase() == right.to_uppercase() }
+}
+
+/// Returns the items with this name, or if there is none, those that have it in another case.
+pub(super) fn matching<'a, T>(items: impl Iterator<Item = &'a T>, name: &str, name_of: impl Fn(&T) -> &str) -> Vec<&'a T> {
+    let mut alike: Vec<&T> = items.filter(|item| is_alike(name_of(item), name)).collect();
+    if alike.iter().any(|item| name_of(item) == name) {
+        alike.retain(|item| name_of(item) == name);
+    }
+    alike
+}
+
+/// Returns the one column that a name without a table stands for.
+pub(super) fn unqualified<'a>(columns: &'a [Visible], name: &Identifier) -> SqlResult<Option<&'a Visible>> {
+    only(matching(columns.iter().filter(|column| column.reach != Reach::Merged), &name.name, |column| &column.name), name)
+}
+
+pub(super) fn of_source<'a>(columns: &'a [Visible], source: &str) -> Vec<&'a Visible> {
+    matching(columns.iter().filter(|column| column.source.is_some()), source, |column| column.source.as_deref().unwrap_or_default())
+}
+
+fn only<'a>(found: Vec<&'a Visible>, name: &Identifier) -> SqlResult<Option<&'a Visible>> {
+    if found.iter().all(|column| column.id == found[0].id) {
+        return Ok(found.first().copied());
+    }
+    let text = |column: &&Visible| column.source.iter().chain([&column.name]).map(|name| quoted_if_needed(name)).collect::<Vec<_>>().join(".");
+    let mut choices: Vec<String> = found.iter().map(text).collect();
+    choices.sort();
+    choices.dedup();
+    let advice = if choices.len() > 1 { format!("Could be {}.", choices.join(" or ")) } else { "Give each column its own alias.".to_owned() };
+    refuse(name.place, format!("Column '{}' is ambiguous. {advice}", name.name))
+}
+
+impl Binder<'_> {
+    /// Resolves `a.b.c`.
+    pub(super) fn path(&self, path: &[Identifier]) -> SqlResult<Expr> {
+        for (depth, level) in self.levels().enumerate() {
+            if let Some((base, fields)) = self.start_of(path, level, depth == 0)? {
+                return fields.iter().try_fold(base, |base, name| at(name.place, field(base, &name.name)));
+            }
+        }
+        Err(self.unresolved(path))
+    }
+
+    fn levels(&self) -> impl Iterator<Item = &Level> {
+        std::iter::once(&self.level).chain(self.outer.iter().rev())
+    }
+
+    /// Returns what the path begins with in one level, and the names of the fields after that.
+    fn start_of<'p>(&self, path: &'p [Identifier], level: &Level, is_own: bool) -> SqlResult<Option<(Expr, &'p [Identifier])>> {
+        let [first, rest @ ..] = path else { return Ok(None) };
+        let last_called = |names: &[(Name, Expr)]| matching(names.iter(), &first.name, |(name, _)| name).pop().map(|(_, value)| value.clone());
+        if let Some(parameter) = last_called(&level.parameters) {
+            return Ok(Some((parameter, rest)));
+        }
+        if let [name, fields @ ..] = rest {
+            let columns = of_source(&level.columns, &first.name);
+            if let Some(column) = only(matching(columns.into_iter(), &name.name, |column| &column.name), name)? {
+                return Ok(Some((self.column(column.id), fields)));
+            }
+        }
+        let column = unqualified(&level.columns, first)?.map(|column| column.id);
+        let is_gone = |id: ColumnId| level.grouped.as_ref().is_some_and(|keys| !keys.contains(&id));
+        let alias = if is_own && column.is_none_or(is_gone) { last_called(&level.aliases) } else { None };
+        Ok(alias.or_else(|| column.map(|id| self.column(id))).map(|base| (base, rest)))
+    }
+
+    fn unresolved(&self, path: &[Identifier]) -> SqlError {
+        let of_first: Vec<&Visible> = self.levels().flat_map(|level| of_source(&level.columns, &path[0].name)).collect();
+        let (name, known) = match path {
+            [_, name, ..] if !of_first.is_empty() => (name, of_first.iter().map(|column| &*column.name).collect::<Vec<_>>()),
+            _ => {
+                let columns = self.levels().flat_map(|level| &level.columns);
+                let sources = columns.clone().filter_map(|column| column.source.as_deref()).filter(|_| path.len() > 1);
+                (&path[0], columns.map(|column| &*column.name).chain(sources).collect())
+            }
+        };
+        let advice = match closest(&name.name.to_uppercase(), known) {
+            Some(near) => format!(" Did you mean {}?", quoted_if_needed(near)),
+            None if path.len() == 1 && name.name.contains(char::is_lowercase) => " A text needs single quotes.".to_owned(),
+            None => String::new(),
+        };
+        let typed: Vec<&str> = path.iter().map(|part| &*part.name).collect();
+        SqlError::new(format!("Column '{}' cannot be resolved.{advice}", typed.join("."))).at(path[0].place.through(name.place))
+    }
+}

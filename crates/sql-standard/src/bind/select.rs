@@ -1,0 +1,218 @@
+//! One SELECT. It binds all clauses first, and then stacks their operators in the order of standard SQL.
+
+use ottla_sql_language::standard::{self as syntax, Distinct, ExprKind, GroupBy, OrderItem, Select};
+use ottla_sql_language::{Place, SqlResult, Value, quoted_if_needed};
+
+use super::calls::{Calls, Sorting};
+use super::items::Item;
+use super::relations::derived;
+use super::rows::{Rows, then};
+use super::scope::{matching, unqualified};
+use super::{Binder, Output, Relation, refuse};
+use crate::expression::{ColumnId, Expr, Kind};
+use crate::operators::sort_key;
+use crate::plan::{Columns, SortKey};
+use crate::tables::Role;
+
+/// The expressions that are computed after GROUP BY.
+struct Late {
+    items: Vec<Item>,
+    having: Option<Expr>,
+    qualify: Option<Expr>,
+    order: Vec<Sorting>,
+    distinct_on: Vec<Expr>,
+}
+
+/// What is left of a query's columns after GROUP BY or DISTINCT.
+struct Keys {
+    /// Each key's expression, and its column.
+    columns: Vec<(Expr, ColumnId)>,
+    gone: Columns,
+}
+
+impl Keys {
+    /// Puts the column of each key in the place of its expression. It fails with a column that is gone.
+    fn replace(&self, value: &mut Expr) -> Result<(), ColumnId> {
+        if let Some((_, id)) = self.columns.iter().find(|(key, _)| key == value && key.as_constant().is_none()) {
+            *value = Expr::column(*id, value.ty.clone());
+            return Ok(());
+        }
+        match value.kind {
+            Kind::Column(id) if self.gone.contains(&id) => Err(id),
+            _ => value.arguments.iter_mut().try_for_each(|argument| self.replace(argument)),
+        }
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn select(&mut self, select: &Select, order_by: &[OrderItem]) -> SqlResult<Relation> {
+        let mut rows = Rows::default();
+        if let Some(from) = &select.from {
+            let source = self.relation(from)?;
+            (rows, self.level.columns) = (source.rows, source.columns);
+        }
+        let bounds = select.window.as_ref().map(|_| self.declare_bounds());
+        let items = self.items(select)?;
+        let filter = select.filter.as_ref().map(|filter| self.scalar_condition(filter, "WHERE")).transpose()?;
+        let mut keys = self.group_keys(&select.group_by, &items)?;
+        let has_groups = !matches!(select.group_by, GroupBy::None) || select.having.is_some() || bounds.is_some();
+        if has_groups || !self.level.calls.aggregates.is_empty() {
+            self.level.grouped = Some(keys.iter().filter_map(Expr::as_column).chain(bounds.into_iter().flatten()).collect());
+        }
+        let mut late = self.late(select, items, order_by)?;
+        let mut calls = std::mem::take(&mut self.level.calls);
+
+        // Only a condition on a window's bounds has to wait for them.
+        let uses_bounds = |filter: &Expr| bounds.into_iter().flatten().any(|bound| filter.columns().contains(&bound));
+        let (after, before) = filter.map(crate::rewrite::conjuncts).unwrap_or_default().into_iter().partition(uses_bounds);
+        rows.plan.filter(before);
+        if let Some((window, bounds)) = select.window.as_ref().zip(bounds) {
+            self.add_bounds(&mut rows, window, &keys, bounds)?;
+            keys.extend(bounds.map(|bound| self.column(bound)));
+        }
+        rows.plan.filter(after);
+        if has_groups || !calls.aggregates.is_empty() {
+            self.aggregate(&mut rows, keys, &mut calls, &mut late, select.place)?;
+        }
+        rows.plan.filter(late.having.take().into_iter().collect());
+        self.add_windows(&mut rows, calls.windows);
+        rows.plan.filter(late.qualify.take().into_iter().collect());
+        self.add_table_functions(&mut rows, calls.tables)?;
+        self.project(rows, late, &select.distinct, select.place)
+    }
+
+    /// ORDER BY after UNION, VALUES or parentheses sees only their columns.
+    pub(super) fn sorted(&mut self, relation: Relation, order_by: &[OrderItem]) -> SqlResult<Relation> {
+        let outputs = relation.outputs.clone();
+        let item = |it: &Output| Item { value: self.column(it.id), name: it.name.clone(), heading: it.heading.clone(), place: Place::default() };
+        let items: Vec<Item> = outputs.iter().map(item).collect();
+        let mut source = derived(relation);
+        self.level.columns = source.columns;
+        let order = self.order(order_by, &items)?;
+        order.iter().zip(order_by).try_for_each(|(key, item)| self.level.calls.refuse_in(&key.value, "this ORDER BY", item.expression.place))?;
+        let keys = self.sort_keys(&mut source.rows, order);
+        source.rows.sort(keys);
+        Ok(Relation { rows: source.rows, outputs })
+    }
+
+    fn group_keys(&mut self, group_by: &GroupBy, items: &[Item]) -> SqlResult<Vec<Expr>> {
+        let key = |binder: &mut Self, key: &syntax::Expr| {
+            let is_column = matches!(&key.kind, ExprKind::Path(path) if unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
+            let value = if is_column { binder.expression(key)? } else { binder.selected_or_own(key, items, "GROUP BY")? };
+            binder.level.calls.refuse_in(&value, "GROUP BY", key.place).map(|()| value)
+        };
+        match group_by {
+            GroupBy::None => Ok(Vec::new()),
+            GroupBy::All => {
+                let is_key = |value: &&Expr| value.as_constant().is_none() && self.level.calls.first_in(value).is_none();
+                Ok(items.iter().map(|item| &item.value).filter(is_key).cloned().collect())
+            }
+            GroupBy::Keys(keys) => keys.iter().map(|each| key(self, each)).collect(),
+        }
+    }
+
+    fn late(&mut self, select: &Select, items: Vec<Item>, order_by: &[OrderItem]) -> SqlResult<Late> {
+        let mut condition = |condition: &Option<syntax::Expr>, clause| condition.as_ref().map(|it| self.condition(it, clause)).transpose();
+        let (having, qualify) = (condition(&select.having, "HAVING")?, condition(&select.qualify, "QUALIFY")?);
+        for (value, clause, text) in [(&having, "HAVING", &select.having), (&qualify, "QUALIFY", &select.qualify)] {
+            if let Some((value, text)) = value.as_ref().zip(text.as_ref()) {
+                self.level.calls.refuse_later_in(value, clause, text.place)?;
+            }
+        }
+        let on = if let Distinct::On(keys) = &select.distinct { &keys[..] } else { &[] };
+        let distinct_on = on.iter().map(|key| self.selected_or_own(key, &items, "DISTINCT ON")).collect::<SqlResult<_>>()?;
+        Ok(Late { order: self.order(order_by, &items)?, items, having, qualify, distinct_on })
+    }
+
+    fn selected_or_own(&mut self, key: &syntax::Expr, items: &[Item], clause: &str) -> SqlResult<Expr> {
+        position_among(key, items, clause)?.map_or_else(|| self.expression(key), |position| Ok(items[position].value.clone()))
+    }
+
+    fn order(&mut self, order_by: &[OrderItem], items: &[Item]) -> SqlResult<Vec<Sorting>> {
+        let mut sorting = |key: &OrderItem| {
+            let item = position_among(&key.expression, items, "ORDER BY")?;
+            Ok(Sorting { item, ..Sorting::of(key, self.selected_or_own(&key.expression, items, "ORDER BY")?) })
+        };
+        order_by.iter().map(&mut sorting).collect()
+    }
+
+    pub(super) fn sort_keys(&mut self, rows: &mut Rows, order: Vec<Sorting>) -> Vec<SortKey> {
+        let columns = self.columns_for(rows, order.iter().map(|key| sort_key(key.value.clone())).collect());
+        order.iter().zip(columns).map(|(key, column)| SortKey { column, is_descending: key.is_descending, nulls_first: key.nulls_first }).collect()
+    }
+
+    /// Adds the keys' columns to the rows.
+    fn keys(&mut self, rows: &mut Rows, values: Vec<Expr>) -> Keys {
+        let ids = self.columns_for(rows, values.clone());
+        let mut gone = rows.plan.provided();
+        ids.iter().for_each(|id| _ = gone.remove(id));
+        Keys { columns: values.into_iter().zip(ids).collect(), gone }
+    }
+
+    fn aggregate(&mut self, rows: &mut Rows, keys: Vec<Expr>, calls: &mut Calls, late: &mut Late, place: Place) -> SqlResult<()> {
+        let keys = self.keys(rows, keys);
+        let items = late.items.iter_mut().map(|item| (&mut item.value, item.place));
+        let others = (late.having.iter_mut().chain(&mut late.qualify).chain(&mut late.distinct_on))
+            .chain(late.order.iter_mut().map(|key| &mut key.value))
+            .chain(calls.windows.iter_mut().flat_map(|window| window.inputs()))
+            .chain(calls.tables.iter_mut().map(|(_, array)| array));
+        for (value, place) in items.chain(others.map(|value| (value, place))) {
+            if let Err(gone) = keys.replace(value) {
+                let name = self.name_of(gone);
+                return refuse(place, format!("{name} is not part of GROUP BY. Add it there, or use an aggregate such as MIN({name})."));
+            }
+        }
+        let aggregates = self.aggregate_calls(rows, std::mem::take(&mut calls.aggregates))?;
+        self.group(rows, keys.columns.into_iter().map(|(_, id)| id).collect(), aggregates)
+    }
+
+    fn name_of(&self, id: ColumnId) -> String {
+        let known = self.level.columns.iter().filter(|column| column.id == id).min_by_key(|column| column.role == Role::Pseudo);
+        known.map_or_else(|| "An expression".to_owned(), |column| quoted_if_needed(&column.name))
+    }
+
+    fn project(&mut self, mut rows: Rows, mut late: Late, distinct: &Distinct, place: Place) -> SqlResult<Relation> {
+        let shown = self.keys(&mut rows, late.items.iter().map(|item| item.value.clone()).collect());
+        let ids: Vec<ColumnId> = shown.columns.iter().map(|(_, id)| *id).collect();
+        let is_distinct = matches!(distinct, Distinct::Rows);
+        for key in &mut late.order {
+            if let Some(position) = key.item {
+                key.value = self.column(ids[position]);
+            } else if let Err(gone) = shown.replace(&mut key.value).or_else(|gone| if is_distinct { Err(gone) } else { Ok(()) }) {
+                return refuse(place, format!("With DISTINCT, ORDER BY can use only what is selected, and not {}.", self.name_of(gone)));
+            }
+        }
+        if is_distinct {
+            self.group(&mut rows, ids.clone(), Vec::new())?;
+        }
+        let order = self.sort_keys(&mut rows, late.order);
+        if !late.distinct_on.is_empty() {
+            let (partition, order) = (self.columns_for(&mut rows, late.distinct_on), then(order.clone(), &rows.order));
+            self.keep_first(&mut rows, &partition, order);
+        }
+        rows.sort(order);
+        let outputs = late.items.into_iter().zip(ids).map(|(item, id)| Output { id, name: item.name, heading: item.heading }).collect();
+        Ok(Relation { rows, outputs })
+    }
+}
+
+/// Returns the position of the selected expression that a number or a bare name stands for.
+fn position_among(key: &syntax::Expr, items: &[Item], clause: &str) -> SqlResult<Option<usize>> {
+    match &key.kind {
+        ExprKind::Literal(Value::Integer(number)) => match usize::try_from(*number) {
+            Ok(number) if (1..=items.len()).contains(&number) => Ok(Some(number - 1)),
+            _ => refuse(key.place, format!("{clause} {number} names no column: the query selects {}.", items.len())),
+        },
+        ExprKind::Path(path) if path.len() == 1 => {
+            let mut found = matching(items.iter(), &path[0].name, |item| &item.heading);
+            if found.is_empty() {
+                found = matching(items.iter(), &path[0].name, |item| &item.name);
+            }
+            if found.iter().skip(1).any(|item| item.value != found[0].value) {
+                return refuse(key.place, format!("{clause} {} is ambiguous. Name its table, or give its number.", path[0].name));
+            }
+            Ok(found.first().and_then(|first| items.iter().position(|item| std::ptr::eq(item, *first))))
+        }
+        _ => Ok(None),
+    }
+}

@@ -1,0 +1,90 @@
+//! Subqueries in expressions.
+
+use ottla_sql_language::ast::ComparisonOperator;
+use ottla_sql_language::standard::{self as syntax, ExprKind, Query};
+use ottla_sql_language::{SqlError, SqlResult, Value};
+
+use super::{Binder, Relation};
+use crate::expression::{ColumnId, Expr, Kind};
+use crate::operators::{comparable, compare, field, literal, structure};
+use crate::plan::{Plan, Subquery, Usage};
+use crate::types::Type;
+
+impl Binder<'_> {
+    pub(super) fn subquery(&mut self, usage: Usage, query: &Query) -> SqlResult<Expr> {
+        let had_star = self.has_star;
+        let relation = self.inner(query, (usage == Usage::Value).then_some(1))?;
+        if usage == Usage::Exists {
+            self.has_star = had_star;
+            return Ok(self.register(usage, relation.rows.plan, Vec::new(), Vec::new()));
+        }
+        Ok(self.register(usage, relation.rows.plan, vec![relation.outputs[0].id], Vec::new()))
+    }
+
+    fn inner(&mut self, query: &Query, width: Option<usize>) -> SqlResult<Relation> {
+        if !self.level.parameters.is_empty() {
+            return Err(SqlError::new("A subquery cannot stand in a lambda. Select its result in a WITH, and use that column."));
+        }
+        let relation = self.query(query)?;
+        match (width, relation.outputs.len()) {
+            (Some(wanted), found) if wanted != found => Err(SqlError::new(format!("The subquery selects {found} columns, but must select {wanted}."))),
+            _ => Ok(relation),
+        }
+    }
+
+    fn register(&mut self, usage: Usage, plan: Plan, outputs: Vec<ColumnId>, mut arguments: Vec<Expr>) -> Expr {
+        let ty = if usage == Usage::Value { self.types[outputs[0].0].clone() } else { Type::Boolean };
+        arguments.extend(plan.outer().into_iter().map(|id| self.column(id)));
+        self.subqueries.push(Subquery { usage, plan, outputs });
+        Expr::new(Kind::Subquery(self.subqueries.len() - 1), ty, arguments)
+    }
+
+    /// `ALL` is the negation of `ANY` with the opposite operator.
+    pub(super) fn quantified(&mut self, operator: ComparisonOperator, is_all: bool, value: &syntax::Expr, query: &Query) -> SqlResult<Expr> {
+        let texts = if let ExprKind::Row(values) = &value.kind { &values[..] } else { std::slice::from_ref(value) };
+        let values = texts.iter().map(|text| self.expression(text)).collect::<SqlResult<Vec<_>>>()?;
+        let mut relation = self.inner(query, Some(values.len()))?;
+        let pairs = values.into_iter().zip(&relation.outputs).map(|(value, output)| comparable(value, self.column(output.id)));
+        let (mut values, candidates): (Vec<Expr>, Vec<Expr>) = pairs.collect::<SqlResult<_>>()?;
+        let outputs = self.columns_for(&mut relation.rows, candidates);
+        let any = match (if is_all { opposite(operator) } else { operator }, &outputs[..]) {
+            (ComparisonOperator::Equal, _) => self.register(Usage::In, relation.rows.plan, outputs, values),
+            (operator, &[candidate]) => self.any_by_extremes(operator, values.remove(0), relation, candidate)?,
+            _ => return Err(SqlError::new("A row can be compared with a subquery only by IN and NOT IN.")),
+        };
+        Ok(if is_all { any.negated() } else { any })
+    }
+
+    /// The least and the greatest candidate decide, so the subquery need not run again for each value.
+    fn any_by_extremes(&mut self, operator: ComparisonOperator, value: Expr, relation: Relation, candidate: ColumnId) -> SqlResult<Expr> {
+        let mut rows = relation.rows;
+        let is_null = Expr::test(Kind::IsNull, vec![self.column(candidate)]);
+        let is_null = self.column_for(&mut rows, is_null);
+        let calls = vec![self.simple_call("MIN", candidate)?, self.simple_call("MAX", candidate)?, self.simple_call("MAX", is_null)?];
+        let fields = ["LEAST", "GREATEST", "HAS_NULL"].into_iter().zip(&calls).map(|(name, (id, _))| (name.into(), self.column(*id))).collect();
+        self.group(&mut rows, Vec::new(), calls)?;
+        let summary = self.column_for(&mut rows, structure(fields)?);
+        let summary = self.register(Usage::Value, rows.plan, vec![summary], Vec::new());
+        let has_null = field(summary.clone(), "HAS_NULL")?;
+        let unknown = Expr::test(Kind::And, vec![has_null.clone(), Expr::constant(Value::Null, Type::Boolean)]);
+        let mut ways = vec![unknown];
+        for extreme in ["LEAST", "GREATEST"] {
+            ways.push(compare(operator, value.clone(), field(summary.clone(), extreme)?)?);
+        }
+        // Without a candidate, even HAS_NULL is NULL.
+        Ok(Expr::test(Kind::Case, vec![Expr::test(Kind::IsNull, vec![has_null]), literal(false.into()), Expr::test(Kind::Or, ways)]))
+    }
+}
+
+fn opposite(operator: ComparisonOperator) -> ComparisonOperator {
+    match operator {
+        ComparisonOperator::Equal => ComparisonOperator::NotEqual,
+        ComparisonOperator::NotEqual => ComparisonOperator::Equal,
+        ComparisonOperator::LessThan => ComparisonOperator::GreaterThanOrEqual,
+        ComparisonOperator::LessThanOrEqual => ComparisonOperator::GreaterThan,
+        ComparisonOperator::GreaterThan => ComparisonOperator::LessThanOrEqual,
+        ComparisonOperator::GreaterThanOrEqual => ComparisonOperator::LessThan,
+        ComparisonOperator::IsDistinctFrom => ComparisonOperator::IsNotDistinctFrom,
+        ComparisonOperator::IsNotDistinctFrom => ComparisonOperator::IsDistinctFrom,
+    }
+}

@@ -1,0 +1,94 @@
+//! ksqlDB's WINDOW clause. It gives each row the bounds of its windows, and GROUP BY takes those as keys.
+
+use ottla_sql_language::ast::{Window, WindowKind};
+use ottla_sql_language::{SqlResult, Value, WINDOWEND, WINDOWSTART, is_window_bound};
+
+use super::rows::{Rows, then};
+use super::scope::{Reach, Visible};
+use super::{Binder, refuse};
+use crate::expression::{ColumnId, Expr};
+use crate::function::Function;
+use crate::plan::{Op, SortKey, WindowFunction};
+use crate::tables::Role;
+use crate::types::Type;
+
+/// The most hopping windows that one row may fall into.
+const MAX_WINDOWS_PER_ROW: i64 = 100_000;
+
+impl Binder<'_> {
+    /// Makes WINDOWSTART and WINDOWEND known, also after the name of each table, as they are in ksqlDB.
+    pub(super) fn declare_bounds(&mut self) -> [ColumnId; 2] {
+        self.level.columns.retain(|column| !is_window_bound(&column.name));
+        let mut sources: Vec<_> = self.level.columns.iter().filter_map(|column| column.source.clone()).collect();
+        sources.dedup();
+        [WINDOWSTART, WINDOWEND].map(|name| {
+            let bound = Visible::new(None, name.into(), self.new_column(Type::BigInt), Role::Pseudo);
+            let of_sources = sources.iter().map(|source| Visible { source: Some(source.clone()), reach: Reach::Merged, ..bound.clone() });
+            self.level.columns.extend(std::iter::once(bound.clone()).chain(of_sources));
+            bound.id
+        })
+    }
+
+    pub(super) fn add_bounds(&mut self, rows: &mut Rows, window: &Window, keys: &[Expr], [start, end]: [ColumnId; 2]) -> SqlResult<()> {
+        let place = window.at.0;
+        let Some(time) = rows.time.clone() else {
+            return refuse(place, "WINDOW needs a stream after FROM. Group by DATE_TRUNC or DATE_BIN of a time instead.");
+        };
+        let (size, advance) = match window.kind {
+            WindowKind::Tumbling { size } => (size.millis(), size.millis()),
+            WindowKind::Hopping { size, advance } => (size.millis(), advance.millis()),
+            WindowKind::Session { gap } if gap.millis() > 0 => {
+                let [first, last] = self.sessions(rows, time, keys, gap.millis())?;
+                rows.plan.push(Op::Compute(vec![(start, self.column(first)), (end, self.column(last))]));
+                return Ok(());
+            }
+            WindowKind::Session { .. } => return refuse(place, "The gap of a session must be more than zero."),
+        };
+        if advance <= 0 || advance > size {
+            return refuse(place, "A window must last more than zero, and advance by more than zero and at most by its size.");
+        }
+        if size / advance > MAX_WINDOWS_PER_ROW {
+            let count = size / advance;
+            return refuse(place, format!("Each row would fall into {count} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Advance by more."));
+        }
+        let first = if size == advance {
+            of_time("TUMBLING", time, size, |time, size| time.saturating_sub(time.rem_euclid(size)))
+        } else {
+            let starts = Expr::strict(&format!("HOPPING {size} {advance}"), Type::array(Type::BigInt), vec![time], move |values| {
+                Ok(Value::array(hopping_starts(values[0].as_i64().unwrap_or(0), size, advance).map(Value::BigInt)))
+            });
+            let (item, _) = self.add_unnest(rows, starts, false);
+            self.column(item)
+        };
+        rows.plan.push(Op::Compute(vec![(end, of_time("WINDOWEND", first.clone(), size, i64::saturating_add)), (start, first)]));
+        Ok(())
+    }
+
+    /// Returns the columns with the first and the last time of each row's session.
+    fn sessions(&mut self, rows: &mut Rows, time: Expr, keys: &[Expr], gap: i64) -> SqlResult<[ColumnId; 2]> {
+        let (mut partition, time) = (self.columns_for(rows, keys.to_vec()), self.column_for(rows, time));
+        let order = then(vec![SortKey::ascending(time)], &rows.order);
+        let previous = self.add_window(rows, (WindowFunction::Positional("lag"), vec![time]), &partition, order.clone());
+        let begins = Function::new(format!("SESSION {gap}"), move |times| {
+            let continues = times[0].as_i64().zip(times[1].as_i64()).is_some_and(|(time, previous)| time.saturating_sub(previous) <= gap);
+            Ok(if continues { Value::Null } else { times[0].clone() })
+        });
+        let begin = self.column_for(rows, Expr::call(begins.seeing_null(), Type::BigInt, vec![self.column(time), self.column(previous)]));
+        let latest = WindowFunction::Aggregate(self.aggregate_of("MAX", begin)?);
+        let first = self.add_window(rows, (latest, vec![begin]), &partition, order);
+        partition.push(first);
+        Ok([first, self.add_total(rows, "MAX", time, &partition)?])
+    }
+}
+
+fn of_time(name: &str, time: Expr, length: i64, compute: fn(i64, i64) -> i64) -> Expr {
+    Expr::strict(&format!("{name} {length}"), Type::BigInt, vec![time], move |values| Ok(values[0].as_i64().map(|time| compute(time, length)).into()))
+}
+
+/// As in Kafka Streams, no window starts before 1970 unless its row does.
+fn hopping_starts(time: i64, size: i64, advance: i64) -> impl Iterator<Item = i64> {
+    let earliest = time.saturating_sub(size).saturating_add(advance);
+    let earliest = if time >= 0 { earliest.max(0) } else { earliest };
+    std::iter::successors(Some(earliest.saturating_sub(earliest.rem_euclid(advance))), move |start| start.checked_add(advance))
+        .take_while(move |start| *start <= time)
+}

@@ -1,0 +1,117 @@
+//! WITH, and its recursion.
+
+use ottla_sql_language::ast::Identifier;
+use ottla_sql_language::standard::{self as syntax, Body, SetOperator};
+use ottla_sql_language::{Name, SqlResult};
+
+use super::rows::Rows;
+use super::{Binder, Output, Relation, at, refuse};
+use crate::expression::ColumnId;
+use crate::operators::coerce;
+use crate::plan::{Op, Plan, Set, SortKey};
+use crate::types::Type;
+
+pub(super) struct CommonTable {
+    name: Name,
+    outputs: Vec<Output>,
+    order: Vec<SortKey>,
+    /// The position among the shared plans. A recursion has none while its step is being bound.
+    index: Option<usize>,
+    is_used: bool,
+}
+
+impl Binder<'_> {
+    pub(super) fn define(&mut self, table: &syntax::CommonTable, is_recursive: bool) -> SqlResult<()> {
+        let names_itself = is_recursive && table.query.tables().iter().any(|name| name.name == table.name.name);
+        let mut relation = if names_itself { self.recursion(table)? } else { self.query(&table.query)? };
+        rename(&mut relation.outputs, table)?;
+        self.shared.push(relation.rows.plan);
+        let (name, index) = (table.name.name.clone(), Some(self.shared.len() - 1));
+        self.common.push(CommonTable { name, outputs: relation.outputs, order: relation.rows.order, index, is_used: false });
+        Ok(())
+    }
+
+    fn recursion(&mut self, table: &syntax::CommonTable) -> SqlResult<Relation> {
+        let syntax::Query { body: Body::Set { operator: SetOperator::Union, is_all, left, right, place }, limit: None, offset: 0, .. } =
+            &table.query
+        else {
+            return refuse(table.name.place, "A recursion must be its first rows, UNION or UNION ALL, and its step, without LIMIT.");
+        };
+        if !(table.query.with.is_empty() && table.query.order_by.is_empty()) {
+            return refuse(table.name.place, "A recursion cannot have its own WITH or ORDER BY. Move that to the query that uses it.");
+        }
+        let mut first = self.body(left, &[])?;
+        rename(&mut first.outputs, table)?;
+        // The step is bound with the types of the first rows, and a literal there should not limit it.
+        let wide = |ty: &Type| if *ty == Type::Integer { Type::BigInt } else { ty.clone() };
+        let types: Vec<Type> = first.outputs.iter().map(|output| wide(&self.types[output.id.0])).collect();
+        let working = self.outputs_like(&first.outputs, &types);
+        let ids = |outputs: &[Output]| outputs.iter().map(|output| output.id).collect::<Vec<_>>();
+        self.common.push(CommonTable { name: table.name.name.clone(), outputs: working.clone(), order: Vec::new(), index: None, is_used: false });
+        let mut step = self.body(right, &[])?;
+        self.common.pop();
+        at(*place, super::sets::check_widths(&first, &step))?;
+        let parts = [at(*place, self.converted(&mut first, &types))?, at(*place, self.converted(&mut step, &types))?];
+        let outputs = self.outputs_like(&first.outputs, &types);
+        let set = Set { operator: SetOperator::Union, is_all: *is_all, columns: ids(&outputs), parts, working: Some(ids(&working)) };
+        let plan = Plan { op: Op::Set(set), inputs: vec![first.rows.plan, step.rows.plan] };
+        if !(plan.outer().is_empty() && plan.inputs[1].is_working()) {
+            let rule = "name itself after FROM or JOIN of its step, and use no column of a query around it";
+            return refuse(table.name.place, format!("A recursion must {rule}."));
+        }
+        Ok(Relation { rows: Rows { plan, ..Rows::default() }, outputs })
+    }
+
+    pub(super) fn outputs_like(&mut self, outputs: &[Output], types: &[Type]) -> Vec<Output> {
+        outputs.iter().zip(types).map(|(output, ty)| Output { id: self.new_column(ty.clone()), ..output.clone() }).collect()
+    }
+
+    /// Converts in the operator that computes the columns, since SQLite wants a step to be one SELECT.
+    fn converted(&mut self, relation: &mut Relation, types: &[Type]) -> SqlResult<Vec<ColumnId>> {
+        let mut computed = Vec::new();
+        if let Op::Compute(columns) = &mut relation.rows.plan.op {
+            computed = std::mem::take(columns);
+            relation.rows.plan.pop();
+        }
+        let value = |id: ColumnId| computed.iter().find(|(own, _)| *own == id).map_or_else(|| self.column(id), |(_, value)| value.clone());
+        let values = relation.outputs.iter().zip(types).map(|(output, ty)| coerce(value(output.id), ty)).collect::<SqlResult<_>>()?;
+        Ok(self.columns_for(&mut relation.rows, values))
+    }
+
+    /// Returns the rows of a name that WITH has given.
+    pub(super) fn common_table(&mut self, name: &Identifier) -> SqlResult<Option<Relation>> {
+        let Some(table) = self.common.iter_mut().rfind(|table| table.name == name.name) else { return Ok(None) };
+        let is_first = !std::mem::replace(&mut table.is_used, true);
+        let (mut outputs, mut order) = (table.outputs.clone(), table.order.clone());
+        let Some(index) = table.index else {
+            if !is_first {
+                return refuse(name.place, "The step of a recursion can name it only once.");
+            }
+            let plan = Plan::leaf(Op::Working(outputs.iter().map(|output| output.id).collect()));
+            return Ok(Some(Relation { rows: Rows { plan, ..Rows::default() }, outputs }));
+        };
+        let outer = Vec::from_iter(self.shared[index].outer());
+        if !is_first && !outer.is_empty() {
+            return refuse(name.place, format!("{} uses a column of a query around it, so it can be named only once.", name.name));
+        }
+        // The first use keeps the ids, so that the plan can take its place if there is no other.
+        let mut columns: Vec<(ColumnId, ColumnId)> = Vec::new();
+        for id in outputs.iter_mut().map(|output| &mut output.id).chain(order.iter_mut().map(|key| &mut key.column)) {
+            if columns.iter().all(|(_, shared)| shared != id) {
+                columns.push((if is_first { *id } else { self.new_column(self.types[id.0].clone()) }, *id));
+            }
+            *id = columns.iter().find(|(_, shared)| shared == id).map_or(*id, |(own, _)| *own);
+        }
+        Ok(Some(Relation { rows: Rows { plan: Plan::leaf(Op::Shared { index, columns, outer }), order, time: None }, outputs }))
+    }
+}
+
+fn rename(outputs: &mut [Output], table: &syntax::CommonTable) -> SqlResult<()> {
+    if let Some(extra) = table.columns.get(outputs.len()) {
+        return refuse(extra.place, format!("{} has no column left to call {}.", table.name.name, extra.name));
+    }
+    for (output, name) in outputs.iter_mut().zip(&table.columns) {
+        (output.name, output.heading) = (name.name.clone(), name.name.clone());
+    }
+    Ok(())
+}

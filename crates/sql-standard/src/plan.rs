@@ -1,0 +1,285 @@
+//! The operators that a query becomes.
+//!
+//! Invariant: one operator produces each column, and every operator above it, also in a subquery,
+//! knows the column by the same id.
+
+use std::collections::BTreeSet;
+
+use ottla_sql_language::standard::{FrameBound, FrameUnit, JoinKind, SetOperator};
+
+use crate::aggregates::Aggregate;
+use crate::expression::{ColumnId, Expr};
+use crate::tables::Scan;
+use crate::types::Type;
+
+pub(crate) type Columns = BTreeSet<ColumnId>;
+
+/// A whole query.
+#[derive(Debug)]
+pub(crate) struct Program {
+    pub(crate) root: Plan,
+    pub(crate) outputs: Vec<ColumnId>,
+    pub(crate) order: Vec<SortKey>,
+    pub(crate) subqueries: Vec<Subquery>,
+    /// What `WITH` has named. Each may use those before it.
+    pub(crate) shared: Vec<Plan>,
+    /// The type of each column, by its id.
+    pub(crate) types: Vec<Type>,
+    /// The columns that some operator needs. Pruning finds them.
+    pub(crate) needed: Columns,
+}
+
+#[derive(Debug)]
+pub(crate) struct Subquery {
+    pub(crate) usage: Usage,
+    pub(crate) plan: Plan,
+    pub(crate) outputs: Vec<ColumnId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Usage {
+    Exists,
+    Value,
+    In,
+}
+
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) op: Op,
+    pub(crate) inputs: Vec<Plan>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Op {
+    Read(Box<Read>),
+    Values { columns: Vec<ColumnId>, rows: Vec<Vec<Expr>> },
+    Filter(Vec<Expr>),
+    /// Adds columns, none of which uses another.
+    Compute(Vec<(ColumnId, Expr)>),
+    /// The kind is never `Right`.
+    Join { kind: JoinKind, conditions: Vec<Expr> },
+    /// Repeats each row for every item of an array. The ordinal counts from 1.
+    Unnest { array: Expr, item: ColumnId, ordinal: ColumnId, keeps_empty: bool },
+    Aggregate(Grouping),
+    Window(Vec<(ColumnId, WindowCall)>),
+    Limit { order: Vec<SortKey>, skip: u64, take: Option<u64> },
+    Set(Set),
+    /// The rows that the last round of a recursion has added.
+    Working(Vec<ColumnId>),
+    /// Each pair is a column here, and that of the shared plan. `outer` has what that plan needs from outside.
+    Shared { index: usize, columns: Vec<(ColumnId, ColumnId)>, outer: Vec<ColumnId> },
+}
+
+/// Reads a table, and does what can be done to one record at a time.
+#[derive(Debug)]
+pub(crate) struct Read {
+    pub(crate) scan: Scan,
+    /// The ids of the scan's columns.
+    pub(crate) columns: Vec<ColumnId>,
+    /// Counts the records.
+    pub(crate) sequence: ColumnId,
+    pub(crate) is_tombstone: ColumnId,
+    pub(crate) steps: Vec<Step>,
+    /// The columns that the operators above need.
+    pub(crate) outputs: Vec<ColumnId>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Step {
+    Filter(Expr),
+    Compute(ColumnId, Expr),
+    Limit { skip: u64, take: Option<u64> },
+}
+
+#[derive(Debug)]
+pub(crate) struct Grouping {
+    pub(crate) keys: Vec<ColumnId>,
+    pub(crate) calls: Vec<(ColumnId, AggregateCall)>,
+}
+
+#[derive(Debug)]
+pub(crate) struct AggregateCall {
+    pub(crate) aggregate: Aggregate,
+    pub(crate) arguments: Vec<ColumnId>,
+    pub(crate) is_distinct: bool,
+    pub(crate) filter: Option<ColumnId>,
+    pub(crate) order: Vec<SortKey>,
+}
+
+#[derive(Debug)]
+pub(crate) struct WindowCall {
+    pub(crate) function: WindowFunction,
+    pub(crate) arguments: Vec<ColumnId>,
+    pub(crate) filter: Option<ColumnId>,
+    pub(crate) partition: Vec<ColumnId>,
+    pub(crate) order: Vec<SortKey>,
+    pub(crate) frame: Option<WindowFrame>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum WindowFunction {
+    /// One that only counts or picks rows, by its name in SQLite.
+    Positional(&'static str),
+    Aggregate(Aggregate),
+}
+
+/// An offset is a number as SQLite reads it.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct WindowFrame {
+    pub(crate) unit: FrameUnit,
+    pub(crate) start: FrameBound<String>,
+    pub(crate) end: FrameBound<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Set {
+    pub(crate) operator: SetOperator,
+    pub(crate) is_all: bool,
+    pub(crate) columns: Vec<ColumnId>,
+    /// The columns that each input gives.
+    pub(crate) parts: [Vec<ColumnId>; 2],
+    /// The columns of the `Working` in the second input, if this is a recursion.
+    pub(crate) working: Option<Vec<ColumnId>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SortKey {
+    pub(crate) column: ColumnId,
+    pub(crate) is_descending: bool,
+    pub(crate) nulls_first: bool,
+}
+
+impl SortKey {
+    pub(crate) fn ascending(column: ColumnId) -> SortKey {
+        SortKey { column, is_descending: false, nulls_first: false }
+    }
+}
+
+pub(crate) fn columns_of_order(order: &[SortKey]) -> impl Iterator<Item = ColumnId> {
+    order.iter().map(|key| key.column)
+}
+
+impl Read {
+    pub(crate) fn produced(&self) -> Vec<ColumnId> {
+        let computed = self.steps.iter().filter_map(|step| if let Step::Compute(id, _) = step { Some(*id) } else { None });
+        self.columns.iter().copied().chain([self.sequence, self.is_tombstone]).chain(computed).collect()
+    }
+
+    /// Returns whether the records come in this order by themselves.
+    pub(crate) fn is_in(&self, order: &[SortKey]) -> bool {
+        order.first().is_none_or(|first| *first == SortKey::ascending(self.sequence))
+    }
+}
+
+impl Default for Plan {
+    /// One row without columns.
+    fn default() -> Plan {
+        Plan::leaf(Op::Values { columns: Vec::new(), rows: vec![Vec::new()] })
+    }
+}
+
+impl Plan {
+    pub(crate) fn leaf(op: Op) -> Plan {
+        Plan { op, inputs: Vec::new() }
+    }
+
+    /// Puts an operator on top of this plan.
+    pub(crate) fn push(&mut self, op: Op) {
+        *self = Plan { op, inputs: vec![std::mem::take(self)] };
+    }
+
+    pub(crate) fn filter(&mut self, conditions: Vec<Expr>) {
+        if !conditions.is_empty() {
+            self.push(Op::Filter(conditions));
+        }
+    }
+
+    /// Takes the top operator away, which must have one input.
+    pub(crate) fn pop(&mut self) {
+        *self = self.inputs.pop().unwrap_or_default();
+    }
+
+    pub(crate) fn walk(&self) -> impl Iterator<Item = &Plan> {
+        let mut pending = vec![self];
+        std::iter::from_fn(move || {
+            let next = pending.pop()?;
+            pending.extend(next.inputs.iter().rev());
+            Some(next)
+        })
+    }
+
+    /// The columns of its rows.
+    pub(crate) fn provided(&self) -> Columns {
+        let mut columns: Columns = self.op.produced().into_iter().collect();
+        match &self.op {
+            Op::Aggregate(grouping) => columns.extend(&grouping.keys),
+            Op::Set(_) => {}
+            _ => self.inputs.iter().for_each(|input| columns.extend(input.provided())),
+        }
+        columns
+    }
+
+    /// The columns that it takes from a query around it.
+    pub(crate) fn outer(&self) -> Columns {
+        let produced: Columns = self.walk().flat_map(|plan| plan.op.produced()).collect();
+        self.walk().flat_map(|plan| plan.op.used()).filter(|column| !produced.contains(column)).collect()
+    }
+
+    /// Returns whether it reads the last round of a recursion that goes on around it.
+    pub(crate) fn is_working(&self) -> bool {
+        match &self.op {
+            Op::Working(_) => true,
+            Op::Set(Set { working: Some(_), .. }) => false,
+            _ => self.inputs.iter().any(Plan::is_working),
+        }
+    }
+}
+
+impl Op {
+    pub(crate) fn produced(&self) -> Vec<ColumnId> {
+        match self {
+            Op::Read(read) => read.produced(),
+            Op::Values { columns, .. } | Op::Set(Set { columns, .. }) | Op::Working(columns) => columns.clone(),
+            Op::Compute(columns) => columns.iter().map(|(id, _)| *id).collect(),
+            Op::Unnest { item, ordinal, .. } => vec![*item, *ordinal],
+            Op::Aggregate(grouping) => grouping.calls.iter().map(|(id, _)| *id).collect(),
+            Op::Window(calls) => calls.iter().map(|(id, _)| *id).collect(),
+            Op::Shared { columns, .. } => columns.iter().map(|(id, _)| *id).collect(),
+            Op::Filter(_) | Op::Join { .. } | Op::Limit { .. } => Vec::new(),
+        }
+    }
+
+    /// Its expressions, but for those of a `Read`, which use nothing from elsewhere.
+    pub(crate) fn expressions(&self) -> Vec<&Expr> {
+        match self {
+            Op::Values { rows, .. } => rows.iter().flatten().collect(),
+            Op::Filter(conditions) | Op::Join { conditions, .. } => conditions.iter().collect(),
+            Op::Compute(columns) => columns.iter().map(|(_, expression)| expression).collect(),
+            Op::Unnest { array, .. } => vec![array],
+            _ => Vec::new(),
+        }
+    }
+
+    /// The columns that it needs from its inputs, or from a query around it.
+    pub(crate) fn used(&self) -> Columns {
+        let mut used: Columns = self.expressions().into_iter().flat_map(Expr::columns).collect();
+        match self {
+            Op::Aggregate(Grouping { keys, calls }) => {
+                used.extend(keys);
+                for (_, call) in calls {
+                    used.extend(call.arguments.iter().copied().chain(call.filter).chain(columns_of_order(&call.order)));
+                }
+            }
+            Op::Window(calls) => {
+                for (_, call) in calls {
+                    used.extend(call.arguments.iter().chain(&call.partition).copied().chain(call.filter).chain(columns_of_order(&call.order)));
+                }
+            }
+            Op::Limit { order, .. } => used.extend(columns_of_order(order)),
+            Op::Set(set) => used.extend(set.parts.iter().flatten()),
+            Op::Shared { outer, .. } => used.extend(outer),
+            _ => {}
+        }
+        used
+    }
+}

@@ -1,0 +1,49 @@
+//! A query that is ready to run.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use ottla_sql_functions::Settings;
+use ottla_sql_language::standard::Query;
+use ottla_sql_language::{LogicalSchema, SqlResult};
+
+use crate::bind::{Bound, bind};
+use crate::plan::Program;
+use crate::rewrite::rewrite;
+use crate::run::run;
+use crate::tables::{Host, Scan, Table};
+
+pub struct Planned {
+    /// The columns of the result, whose names differ.
+    pub schema: LogicalSchema,
+    /// Whether the query has a `*`, and so would see a column that its tables lack.
+    pub has_star: bool,
+    program: Program,
+    scans: Vec<Scan>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Limits {
+    /// What exceeds a share of this goes to disk. The state of one aggregate cannot, and must fit.
+    pub max_bytes: usize,
+    pub is_cancelled: Arc<AtomicBool>,
+}
+
+/// Checks a query against the tables that it names.
+pub fn plan(query: &Query, tables: &[Table], settings: &Settings) -> SqlResult<Planned> {
+    let Bound { mut program, schema, has_star } = bind(query, tables, settings)?;
+    let scans = rewrite(&mut program, tables);
+    Ok(Planned { schema, has_star, program, scans })
+}
+
+impl Planned {
+    /// The readings that a run begins.
+    pub fn scans(&self) -> Vec<Scan> {
+        self.scans.clone()
+    }
+
+    /// Blocks until the host has all rows, or wants no more.
+    pub fn run(&self, host: &mut dyn Host, limits: &Limits) -> anyhow::Result<()> {
+        run(&self.program, host, limits)
+    }
+}

@@ -1,0 +1,90 @@
+//! Finds the times, offsets and partitions that can pass a condition, so that no others are fetched.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use ottla_sql_language::ast::ComparisonOperator;
+use ottla_sql_language::{ROWOFFSET, ROWPARTITION, ROWTIME, Value};
+
+use crate::expression::{ColumnId, Expr, Kind};
+use crate::plan::{Read, Step};
+use crate::tables::Table;
+
+const ALL: RangeInclusive<i64> = i64::MIN..=i64::MAX;
+/// A range of more partitions is not listed.
+const MAX_PARTITIONS: i64 = 100_000;
+
+/// Narrows the scan by a condition that is about to become its next step.
+pub(super) fn narrow(read: &mut Read, table: &Table, condition: &Expr) {
+    // A LIMIT counts the records before the condition sees them.
+    if read.steps.iter().any(|step| matches!(step, Step::Limit { .. })) {
+        return;
+    }
+    let scan = &mut read.scan;
+    for (position, id) in scan.columns.iter().zip(&read.columns) {
+        match &*table.columns[*position].name {
+            ROWTIME => scan.times = overlap(&scan.times, &range(condition, *id)),
+            ROWOFFSET => scan.offsets = overlap(&scan.offsets, &range(condition, *id)),
+            ROWPARTITION => scan.partitions = common(scan.partitions.take(), partitions(condition, *id)),
+            _ => {}
+        }
+    }
+}
+
+fn overlap(one: &RangeInclusive<i64>, other: &RangeInclusive<i64>) -> RangeInclusive<i64> {
+    *one.start().max(other.start())..=*one.end().min(other.end())
+}
+
+fn common(one: Option<BTreeSet<i32>>, other: Option<BTreeSet<i32>>) -> Option<BTreeSet<i32>> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(&one & &other),
+        (one, other) => one.or(other),
+    }
+}
+
+fn range(condition: &Expr, id: ColumnId) -> RangeInclusive<i64> {
+    let parts = condition.arguments.iter().map(|part| range(part, id));
+    match (&condition.kind, &condition.arguments[..]) {
+        (Kind::And, _) => parts.fold(ALL, |all, part| overlap(&all, &part)),
+        (Kind::Or, _) => parts.reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end())).unwrap_or(ALL),
+        (Kind::Compare(operator), [left, right]) => {
+            let (is_left, number) = match (number_of(left), number_of(right)) {
+                (_, Some(number)) if stands_for(left, id) => (true, number),
+                (Some(number), _) if stands_for(right, id) => (false, number),
+                _ => return ALL,
+            };
+            match (operator, is_left) {
+                (ComparisonOperator::Equal, _) => number..=number,
+                (ComparisonOperator::LessThan, true) | (ComparisonOperator::GreaterThan, false) => i64::MIN..=number.saturating_sub(1),
+                (ComparisonOperator::LessThanOrEqual, true) | (ComparisonOperator::GreaterThanOrEqual, false) => i64::MIN..=number,
+                (ComparisonOperator::GreaterThan, true) | (ComparisonOperator::LessThan, false) => number.saturating_add(1)..=i64::MAX,
+                (ComparisonOperator::GreaterThanOrEqual, true) | (ComparisonOperator::LessThanOrEqual, false) => number..=i64::MAX,
+                _ => ALL,
+            }
+        }
+        _ => ALL,
+    }
+}
+
+fn number_of(side: &Expr) -> Option<i64> {
+    side.as_constant().and_then(|value| if let Value::Timestamp(ms) = value { Some(*ms) } else { value.as_i64() })
+}
+
+fn stands_for(side: &Expr, id: ColumnId) -> bool {
+    match (&side.kind, &side.arguments[..]) {
+        (Kind::Call(function), [only]) => &*function.name == "FROM_UNIXTIME" && only.as_column() == Some(id),
+        _ => side.as_column() == Some(id),
+    }
+}
+
+fn partitions(condition: &Expr, id: ColumnId) -> Option<BTreeSet<i32>> {
+    let parts = condition.arguments.iter().map(|part| partitions(part, id));
+    match condition.kind {
+        Kind::And => parts.fold(None, common),
+        Kind::Or => parts.collect::<Option<Vec<_>>>().map(|sets| sets.into_iter().flatten().collect()),
+        _ => {
+            let numbers = overlap(&range(condition, id), &(0..=i64::MAX));
+            (*numbers.end() < MAX_PARTITIONS).then(|| numbers.filter_map(|number| number.try_into().ok()).collect())
+        }
+    }
+}

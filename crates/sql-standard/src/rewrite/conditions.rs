@@ -1,0 +1,69 @@
+//! Moves each condition as close to its tables as its meaning allows.
+
+use ottla_sql_language::standard::JoinKind;
+
+use crate::expression::{Expr, Kind};
+use crate::plan::{Columns, Op, Plan};
+
+/// Splits a condition into parts that must all hold. What every branch of an OR demands is such a part too.
+pub(crate) fn conjuncts(condition: Expr) -> Vec<Expr> {
+    match condition.kind {
+        Kind::And => condition.arguments.into_iter().flat_map(conjuncts).collect(),
+        Kind::Or => {
+            let mut common = condition.arguments.first().cloned().map(conjuncts).unwrap_or_default();
+            common.retain(Expr::is_pure);
+            for branch in condition.arguments.iter().skip(1) {
+                common.retain(|part| demands(branch, part));
+            }
+            common.push(condition);
+            common
+        }
+        _ => vec![condition],
+    }
+}
+
+fn demands(branch: &Expr, part: &Expr) -> bool {
+    branch == part || branch.kind == Kind::And && branch.arguments.iter().any(|operand| demands(operand, part))
+}
+
+/// Takes out the conditions that can be checked where only `columns` are known.
+fn within(conditions: &mut Vec<Expr>, columns: &Columns) -> Vec<Expr> {
+    conditions.extract_if(.., |condition| condition.is_pure() && condition.columns().is_subset(columns)).collect()
+}
+
+/// Filters the rows of `plan` by `conditions`.
+pub(super) fn push_down(plan: &mut Plan, mut conditions: Vec<Expr>) {
+    let Plan { op, inputs } = plan;
+    match (op, &mut inputs[..]) {
+        (Op::Filter(own), _) => {
+            let all = std::mem::take(own).into_iter().flat_map(conjuncts).chain(conditions).collect();
+            plan.pop();
+            return push_down(plan, all);
+        }
+        (Op::Join { kind, conditions: own }, [left, right]) => {
+            *own = std::mem::take(own).into_iter().flat_map(conjuncts).collect();
+            let (of_left, of_right) = (left.provided(), right.provided());
+            let (to_left, to_right) = match kind {
+                JoinKind::Inner => {
+                    own.extend(within(&mut conditions, &(&of_left | &of_right)));
+                    (within(own, &of_left), within(own, &of_right))
+                }
+                JoinKind::Left => (within(&mut conditions, &of_left), within(own, &of_right)),
+                JoinKind::Right | JoinKind::Full => (Vec::new(), Vec::new()),
+            };
+            push_down(left, to_left);
+            push_down(right, to_right);
+        }
+        (Op::Compute(_) | Op::Unnest { .. }, [input]) => push_down(input, within(&mut conditions, &input.provided())),
+        // Without keys there is a row even if no row passes.
+        (Op::Aggregate(grouping), [input]) if !grouping.keys.is_empty() => {
+            push_down(input, within(&mut conditions, &grouping.keys.iter().copied().collect()));
+        }
+        (Op::Window(calls), [input]) => {
+            let is_key = |column: &_| calls.iter().all(|(_, call)| call.partition.contains(column));
+            push_down(input, within(&mut conditions, &input.provided().into_iter().filter(is_key).collect()));
+        }
+        (_, inputs) => inputs.iter_mut().for_each(|input| push_down(input, Vec::new())),
+    }
+    plan.filter(conditions);
+}

@@ -1,0 +1,48 @@
+//! Makes a column of each expression by which rows are looked up, because SQLite indexes only columns.
+
+use ottla_sql_language::ast::ComparisonOperator;
+use ottla_sql_language::standard::JoinKind;
+
+use crate::expression::{ColumnId, Expr, Kind};
+use crate::plan::{Op, Plan};
+use crate::types::Type;
+
+pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
+    plan.inputs.iter_mut().for_each(|input| compute_keys(input, types));
+    let Plan { op: Op::Join { conditions, .. } | Op::Filter(conditions), inputs } = plan else { return };
+    for condition in conditions {
+        if !matches!(condition.kind, Kind::Compare(ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom)) {
+            continue;
+        }
+        let owner = |side: &Expr| {
+            let columns = side.columns();
+            inputs.iter().position(|input| !columns.is_empty() && columns.is_subset(&input.provided()))
+        };
+        let owners: Vec<Option<usize>> = condition.arguments.iter().map(owner).collect();
+        if owners[0] == owners[1] || condition.arguments.iter().any(|side| side.columns().is_empty()) {
+            continue;
+        }
+        for (side, owner) in condition.arguments.iter_mut().zip(owners) {
+            let Some(input) = owner.map(|owner| &mut inputs[owner]) else { continue };
+            if side.as_column().is_none() && side.is_pure() && !input.is_working() {
+                let id = ColumnId(types.len());
+                types.push(side.ty.clone());
+                compute_low(input, id, std::mem::replace(side, Expr::column(id, types[id.0].clone())));
+            }
+        }
+    }
+}
+
+/// Computes the column at its table, unless an outer join could put NULL in its place.
+fn compute_low(plan: &mut Plan, id: ColumnId, value: Expr) {
+    let whole_sides = match plan.op {
+        Op::Join { kind: JoinKind::Inner, .. } => 2,
+        Op::Join { kind: JoinKind::Left, .. } => 1,
+        _ => 0,
+    };
+    let columns = value.columns();
+    match plan.inputs.iter_mut().take(whole_sides).find(|input| columns.is_subset(&input.provided())) {
+        Some(input) => compute_low(input, id, value),
+        None => plan.push(Op::Compute(vec![(id, value)])),
+    }
+}

@@ -1,0 +1,78 @@
+//! Rewrites a plan so that it reads and stores less. SQLite chooses the order of joins itself.
+
+mod bounds;
+mod conditions;
+mod join_keys;
+mod pruning;
+
+pub(crate) use self::conditions::conjuncts;
+use crate::expression::Expr;
+use crate::plan::{Op, Plan, Program, Step};
+use crate::tables::{Scan, Table};
+
+/// Returns the scans that are left.
+pub(crate) fn rewrite(program: &mut Program, tables: &[Table]) -> Vec<Scan> {
+    inline_shared(program);
+    let Program { root, subqueries, shared, types, .. } = program;
+    for plan in std::iter::once(root).chain(subqueries.iter_mut().map(|subquery| &mut subquery.plan)).chain(shared) {
+        conditions::push_down(plan, Vec::new());
+        join_keys::compute_keys(plan, types);
+        absorb(plan, tables);
+    }
+    pruning::prune(program)
+}
+
+/// A plan that is used once takes the place of its name, so that conditions reach its tables.
+fn inline_shared(program: &mut Program) {
+    let Program { root, subqueries, shared, .. } = program;
+    let mut uses = vec![0_usize; shared.len()];
+    for plan in std::iter::once(&*root).chain(subqueries.iter().map(|subquery| &subquery.plan)).chain(&*shared).flat_map(Plan::walk) {
+        if let Op::Shared { index, .. } = plan.op {
+            uses[index] += 1;
+        }
+    }
+    for index in 0..shared.len() {
+        let (earlier, later) = shared.split_at_mut(index);
+        inline(&mut later[0], earlier, &uses);
+    }
+    std::iter::once(root).chain(subqueries.iter_mut().map(|subquery| &mut subquery.plan)).for_each(|plan| inline(plan, shared, &uses));
+}
+
+fn inline(plan: &mut Plan, shared: &mut [Plan], uses: &[usize]) {
+    match &plan.op {
+        Op::Shared { index, columns, .. } if uses[*index] == 1 && columns.iter().all(|(own, shared)| own == shared) => {
+            *plan = std::mem::take(&mut shared[*index]);
+        }
+        _ => plan.inputs.iter_mut().for_each(|input| inline(input, shared, uses)),
+    }
+}
+
+/// Moves into each `Read` what stands directly above it and needs only one record at a time.
+fn absorb(plan: &mut Plan, tables: &[Table]) {
+    plan.inputs.iter_mut().for_each(|input| absorb(input, tables));
+    let [input] = &mut plan.inputs[..] else { return };
+    let provided = if matches!(input.op, Op::Read(_)) { input.provided() } else { return };
+    let Op::Read(read) = &mut input.op else { return };
+    let is_own = |value: &Expr| !value.has_subquery() && value.columns().is_subset(&provided);
+    let is_absorbed = match &mut plan.op {
+        Op::Filter(conditions) => {
+            for condition in conditions.extract_if(.., |condition| is_own(condition)) {
+                bounds::narrow(read, &tables[read.scan.table], &condition);
+                read.steps.push(Step::Filter(condition));
+            }
+            conditions.is_empty()
+        }
+        Op::Compute(columns) => {
+            read.steps.extend(columns.extract_if(.., |(_, value)| is_own(value)).map(|(id, value)| Step::Compute(id, value)));
+            columns.is_empty()
+        }
+        Op::Limit { order, skip, take } if read.is_in(order) => {
+            read.steps.push(Step::Limit { skip: *skip, take: *take });
+            true
+        }
+        _ => false,
+    };
+    if is_absorbed {
+        plan.pop();
+    }
+}

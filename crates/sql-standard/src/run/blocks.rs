@@ -1,0 +1,114 @@
+//! One SELECT for SQLite, to which operators are added for as long as its clauses can take them.
+//!
+//! Invariant: no text of the user's gets into a statement. A column is called by its id, and any other
+//! constant than an integer is the call of a function.
+
+use crate::expression::ColumnId;
+use crate::plan::{Columns, SortKey};
+
+pub(super) fn name(ColumnId(id): ColumnId) -> String {
+    format!("c{id}")
+}
+
+pub(super) fn names(ids: &[ColumnId]) -> String {
+    ids.iter().map(|id| name(*id)).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the clause with a space before it, or nothing for an empty list.
+pub(super) fn clause(words: &str, list: &str) -> String {
+    if list.is_empty() { String::new() } else { format!(" {words} {list}") }
+}
+
+pub(super) fn order_by(order: &[SortKey]) -> String {
+    let key = |key: &SortKey| {
+        format!("{} {} NULLS {}", name(key.column), if key.is_descending { "DESC" } else { "ASC" }, if key.nulls_first { "FIRST" } else { "LAST" })
+    };
+    clause("ORDER BY", &order.iter().map(key).collect::<Vec<_>>().join(", "))
+}
+
+/// Joins conditions as a balanced tree, because SQLite limits the depth of an expression.
+pub(super) fn all_of(conditions: &[String]) -> String {
+    match conditions {
+        [] => "1".to_owned(),
+        [only] => only.clone(),
+        _ => {
+            let (first, last) = conditions.split_at(conditions.len() / 2);
+            format!("({} AND {})", all_of(first), all_of(last))
+        }
+    }
+}
+
+/// A table of the database.
+#[derive(Clone)]
+pub(super) struct Stored {
+    pub(super) name: String,
+    pub(super) columns: Vec<ColumnId>,
+    pub(super) rows: u64,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Block {
+    pub(super) from: String,
+    pub(super) is_join: bool,
+    /// The tables that stand directly after FROM.
+    pub(super) tables: Vec<Stored>,
+    /// The columns that FROM has.
+    pub(super) columns: Vec<ColumnId>,
+    pub(super) conditions: Vec<String>,
+    pub(super) computed: Vec<(ColumnId, String)>,
+    /// GROUP BY, or ORDER BY and LIMIT.
+    pub(super) ending: String,
+    /// Whether a further clause would change what the block's aggregates, windows or LIMIT see.
+    pub(super) is_closed: bool,
+    pub(super) has_limit: bool,
+}
+
+impl Block {
+    pub(super) fn of(table: Stored) -> Block {
+        Block { from: table.name.clone(), columns: table.columns.clone(), tables: vec![table], ..Block::default() }
+    }
+
+    pub(super) fn of_query(query: &str, columns: Vec<ColumnId>) -> Block {
+        Block { from: format!("({query})"), columns, ..Block::default() }
+    }
+
+    /// Returns whether it is nothing but FROM and WHERE.
+    pub(super) fn is_plain(&self) -> bool {
+        !self.is_closed && self.computed.is_empty()
+    }
+
+    pub(super) fn is_table(&self) -> bool {
+        self.is_plain() && self.conditions.is_empty() && !self.is_join && !self.tables.is_empty()
+    }
+
+    pub(super) fn among(&self, needed: &Columns) -> Vec<ColumnId> {
+        self.columns.iter().copied().chain(self.computed.iter().map(|(id, _)| *id)).filter(|id| needed.contains(id)).collect()
+    }
+
+    pub(super) fn select(&self, outputs: &[ColumnId]) -> String {
+        let item = |id: &ColumnId| match self.computed.iter().find(|(own, _)| own == id) {
+            Some((_, value)) => format!("{value} AS {}", name(*id)),
+            None => name(*id),
+        };
+        let items = if outputs.is_empty() { "NULL".to_owned() } else { outputs.iter().map(item).collect::<Vec<_>>().join(", ") };
+        let filter = if self.conditions.is_empty() { String::new() } else { clause("WHERE", &all_of(&self.conditions)) };
+        format!("SELECT {items} FROM {}{filter}{}", self.from, self.ending)
+    }
+
+    /// Makes the block the subquery of a new one.
+    pub(super) fn nested(self, needed: &Columns) -> Block {
+        // Without an OFFSET, SQLite would put each expression in every place that uses its column, and compute it there.
+        let barrier = if self.has_limit || self.computed.is_empty() { "" } else { " LIMIT -1 OFFSET 0" };
+        let columns = self.among(needed);
+        Block::of_query(&format!("{}{barrier}", self.select(&columns)), columns)
+    }
+
+    /// Returns a block that takes another clause with these columns.
+    pub(super) fn open_to(self, used: &Columns, needed: &Columns) -> Block {
+        if self.is_closed || self.computed.iter().any(|(id, _)| used.contains(id)) { self.nested(needed) } else { self }
+    }
+
+    pub(super) fn plain(self, needed: &Columns) -> Block {
+        if self.is_plain() { self } else { self.nested(needed) }
+    }
+}

@@ -1,0 +1,227 @@
+//! The temporary database of one query, and the functions through which SQLite has values computed.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use anyhow::anyhow;
+use ottla_sql_language::Value;
+use rusqlite::functions::{self, Context, FunctionFlags, WindowAggregate};
+use rusqlite::types::Value as Stored;
+use rusqlite::{Connection, ErrorCode};
+
+use super::reading::{CANCELLED, Store};
+use crate::aggregates::{Accumulator, Aggregate};
+use crate::encoding::{from_sqlite, to_sqlite};
+use crate::evaluation::Frame;
+use crate::function::{Failure, Outcome};
+use crate::planned::Limits;
+use crate::tables::Host;
+use crate::types::Type;
+
+/// The most memory for SQLite's pages, and for each of its sorts.
+const MAX_CACHE_BYTES: usize = 16 << 20;
+/// After so many instructions SQLite asks whether to go on.
+const CHECK_EVERY: i32 = 10_000;
+/// So many messages wait for the host. Further failures are only counted.
+const KEPT_FAILURES: usize = 16;
+
+/// What the functions share.
+#[derive(Default)]
+struct Shared {
+    frame: Frame,
+    further_failures: u64,
+    /// Why a function has ended the query.
+    fatal: Option<String>,
+}
+
+#[derive(Clone, Default)]
+struct Calling(Arc<Mutex<Shared>>);
+
+impl Calling {
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn compute(&self, compute: impl FnOnce(&mut Frame) -> Result<Stored, String>) -> rusqlite::Result<Stored> {
+        let shared = &mut *self.lock();
+        let computed = compute(&mut shared.frame);
+        shared.further_failures += shared.frame.failures.len().saturating_sub(KEPT_FAILURES) as u64;
+        shared.frame.failures.truncate(KEPT_FAILURES);
+        computed.map_err(|fatal| rusqlite::Error::UserFunctionError(shared.fatal.get_or_insert(fatal).clone().into()))
+    }
+
+    fn settle(&self, outcome: Outcome) -> rusqlite::Result<Stored> {
+        self.compute(|frame| frame.settle(outcome).map(|value| to_sqlite(&value)))
+    }
+}
+
+pub(super) struct Database {
+    connection: Connection,
+    calling: Calling,
+    max_bytes: usize,
+}
+
+impl Database {
+    /// The database has no name, so SQLite writes a file only when its cache is full, and unlinks it at once.
+    pub(super) fn open(limits: &Limits) -> anyhow::Result<Database> {
+        let mut connection = Connection::open("")?;
+        let is_cancelled = limits.is_cancelled.clone();
+        connection.progress_handler(CHECK_EVERY, Some(move || is_cancelled.load(Relaxed)))?;
+        let database = Database { connection, calling: Calling::default(), max_bytes: limits.max_bytes };
+        let kib = (limits.max_bytes / 16).min(MAX_CACHE_BYTES) >> 10;
+        database.execute(&format!("PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -{kib}; BEGIN"))?;
+        let only = Only(database.calling.clone());
+        database.checked(database.connection.create_aggregate_function("only", 1, FunctionFlags::default(), only))?;
+        Ok(database)
+    }
+
+    fn checked<T>(&self, result: rusqlite::Result<T>) -> anyhow::Result<T> {
+        result.map_err(|error| match (self.calling.lock().fatal.take(), error.sqlite_error_code()) {
+            (Some(fatal), _) => anyhow!(fatal),
+            (_, Some(ErrorCode::OperationInterrupted)) => anyhow!(CANCELLED),
+            (_, Some(ErrorCode::DiskFull | ErrorCode::CannotOpen | ErrorCode::SystemIoFailure)) => {
+                anyhow!("The query cannot write its temporary files: {error}. Set TMPDIR to a directory with more room.")
+            }
+            _ => {
+                // The statement that SQLite would add is not the user's.
+                let cause = if let rusqlite::Error::SqlInputError { msg, .. } = error { msg } else { error.to_string() };
+                anyhow!("SQLite cannot run a query of this shape or size: {cause}. Split it into simpler steps with WITH.")
+            }
+        })
+    }
+
+    pub(super) fn execute(&self, statements: &str) -> anyhow::Result<()> {
+        self.checked(self.connection.execute_batch(statements))
+    }
+
+    /// Runs an INSERT, and returns how many rows it has added.
+    pub(super) fn insert(&self, statement: &str) -> anyhow::Result<u64> {
+        self.execute(statement).map(|()| self.connection.changes())
+    }
+
+    /// Lets `fill` insert rows of so many values into a table, and returns their number too.
+    pub(super) fn fill<T>(&self, table: &str, width: usize, fill: impl FnOnce(Store<'_>) -> anyhow::Result<T>) -> anyhow::Result<(T, u64)> {
+        let places = if width == 0 { "NULL".to_owned() } else { vec!["?"; width].join(", ") };
+        let (mut statement, mut count) = (self.checked(self.connection.prepare(&format!("INSERT INTO {table} VALUES ({places})")))?, 0);
+        let filled = fill(&mut |values| {
+            for (value, place) in values.zip(1_usize..) {
+                self.checked(statement.raw_bind_parameter(place, to_sqlite(value)))?;
+            }
+            count += 1;
+            self.checked(statement.raw_execute()).map(drop)
+        })?;
+        Ok((filled, count))
+    }
+
+    pub(super) fn each_row(&self, statement: &str, types: &[&Type], host: &mut dyn Host) -> anyhow::Result<()> {
+        let mut statement = self.checked(self.connection.prepare(statement))?;
+        let mut rows = statement.raw_query();
+        while let Some(row) = self.checked(rows.next())? {
+            let values = types.iter().enumerate().map(|(index, ty)| Ok(from_sqlite(self.checked(row.get_ref(index))?, ty)));
+            let values = values.collect::<anyhow::Result<_>>()?;
+            self.report_failures(host);
+            if !host.emit(values)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn report_failures(&self, host: &mut dyn Host) {
+        let shared = &mut *self.calling.lock();
+        let further = std::mem::take(&mut shared.further_failures) as usize;
+        let repeated = shared.frame.failures.last().into_iter().flat_map(|last| std::iter::repeat_n(last, further));
+        shared.frame.failures.iter().chain(repeated).for_each(|message| host.report(message, false));
+        shared.frame.failures.clear();
+    }
+
+    /// SQLite calls a deterministic function without arguments only once.
+    pub(super) fn define_scalar(
+        &self,
+        name: &str,
+        is_deterministic: bool,
+        body: impl Fn(&Context<'_>, &mut Frame) -> Result<Stored, String> + Send + 'static,
+    ) -> anyhow::Result<()> {
+        let flags = FunctionFlags::default() | if is_deterministic { FunctionFlags::SQLITE_DETERMINISTIC } else { FunctionFlags::empty() };
+        let calling = self.calling.clone();
+        self.checked(self.connection.create_scalar_function(name, -1, flags, move |context| calling.compute(|frame| body(context, frame))))
+    }
+
+    pub(super) fn define_aggregate(&self, name: &str, aggregate: &Aggregate, types: Vec<Type>, is_sliding: bool) -> anyhow::Result<()> {
+        let folding = Folding { aggregate: aggregate.clone(), types, is_sliding, max_bytes: self.max_bytes, calling: self.calling.clone() };
+        self.checked(self.connection.create_window_function(name, -1, FunctionFlags::default(), folding))
+    }
+}
+
+struct Folding {
+    aggregate: Aggregate,
+    types: Vec<Type>,
+    is_sliding: bool,
+    max_bytes: usize,
+    calling: Calling,
+}
+
+/// A panic ends the query, so nothing looks at the state afterwards.
+type State = AssertUnwindSafe<Box<dyn Accumulator>>;
+
+impl Folding {
+    fn start(&self) -> State {
+        AssertUnwindSafe(if self.is_sliding { self.aggregate.start_sliding() } else { self.aggregate.start() })
+    }
+
+    fn after(&self, step: Outcome<()>) -> rusqlite::Result<()> {
+        step.or_else(|failure| self.calling.settle(Err(failure)).map(drop))
+    }
+}
+
+impl functions::Aggregate<State, Stored> for Folding {
+    fn init(&self, _: &mut Context<'_>) -> rusqlite::Result<State> {
+        Ok(self.start())
+    }
+
+    fn step(&self, context: &mut Context<'_>, state: &mut State) -> rusqlite::Result<()> {
+        let arguments: Vec<Value> = self.types.iter().enumerate().map(|(index, ty)| from_sqlite(context.get_raw(index), ty)).collect();
+        self.after(state.add(&arguments))?;
+        if state.bytes() <= self.max_bytes {
+            return Ok(());
+        }
+        let (name, megabytes) = (&self.aggregate.name, self.max_bytes >> 20);
+        self.after(Err(Failure::Fatal(format!("{name} needs more than {megabytes} MB for one group. Raise --max-memory, or choose fewer rows."))))
+    }
+
+    fn finalize(&self, _: &mut Context<'_>, mut state: Option<State>) -> rusqlite::Result<Stored> {
+        self.value(state.as_mut())
+    }
+}
+
+impl WindowAggregate<State, Stored> for Folding {
+    fn value(&self, state: Option<&mut State>) -> rusqlite::Result<Stored> {
+        self.calling.settle(state.map_or_else(|| self.start().result(), |state| state.result()))
+    }
+
+    fn inverse(&self, _: &mut Context<'_>, state: &mut State) -> rusqlite::Result<()> {
+        self.after(state.remove_oldest())
+    }
+}
+
+/// The value of a subquery. SQLite would take its first row in silence.
+struct Only(Calling);
+
+impl functions::Aggregate<Option<Stored>, Stored> for Only {
+    fn init(&self, _: &mut Context<'_>) -> rusqlite::Result<Option<Stored>> {
+        Ok(None)
+    }
+
+    fn step(&self, context: &mut Context<'_>, state: &mut Option<Stored>) -> rusqlite::Result<()> {
+        if state.replace(context.get(0)?).is_none() {
+            return Ok(());
+        }
+        let message = "A subquery that stands for a value has given several rows. Use an aggregate, LIMIT 1 or IN.";
+        self.0.settle(Err(Failure::Fatal(message.to_owned()))).map(drop)
+    }
+
+    fn finalize(&self, _: &mut Context<'_>, state: Option<Option<Stored>>) -> rusqlite::Result<Stored> {
+        Ok(state.flatten().unwrap_or(Stored::Null))
+    }
+}

@@ -1,0 +1,138 @@
+//! Stores the rows that SQLite reads, and those that it would otherwise compute more than once.
+
+use anyhow::bail;
+use ottla_sql_language::ast::ComparisonOperator;
+
+use super::blocks::{Block, Stored, names};
+use super::reading::{Reader, Store};
+use super::statements::Writer;
+use crate::expression::{ColumnId, Expr, Kind};
+use crate::plan::{Grouping, Op, Plan, Read, SortKey};
+
+/// A recursion that has made so many rows is taken to be endless.
+const MAX_RECURSION_ROWS: u64 = 10_000_000;
+/// A larger side of a join gets an index only from SQLite, which makes one if it looks rows up there.
+const MAX_INDEXED_ROWS: u64 = 200_000;
+
+impl Writer<'_> {
+    fn create(&mut self, columns: &[ColumnId]) -> anyhow::Result<String> {
+        let table = self.new_name();
+        let columns = if columns.is_empty() { format!("{table}_") } else { names(columns) };
+        self.database.execute(&format!("CREATE TABLE {table} ({columns})")).map(|()| table)
+    }
+
+    pub(super) fn table<T>(
+        &mut self,
+        columns: Vec<ColumnId>,
+        fill: impl FnOnce(&mut Reader<'_>, Store<'_>) -> anyhow::Result<T>,
+    ) -> anyhow::Result<(T, Stored)> {
+        let name = self.create(&columns)?;
+        let (filled, rows) = self.database.fill(&name, columns.len(), |store| fill(&mut self.reader, store))?;
+        Ok((filled, Stored { name, columns, rows }))
+    }
+
+    pub(super) fn read(&mut self, read: &Read, first: Option<(&[SortKey], usize)>) -> anyhow::Result<Stored> {
+        let fill = |reader: &mut Reader<'_>, store: Store<'_>| match first {
+            Some(first) => reader.store_first(read, first, store),
+            None => reader.store_all(read, store),
+        };
+        self.table(read.outputs.clone(), fill).map(|((), table)| table)
+    }
+
+    /// Returns `None` if SQLite has to group.
+    pub(super) fn grouped_in_memory(&mut self, grouping: &Grouping, input: &Plan) -> anyhow::Result<Option<Stored>> {
+        let Op::Read(read) = &input.op else { return Ok(None) };
+        if !grouping.calls.iter().all(|(_, call)| read.is_in(&call.order)) {
+            return Ok(None);
+        }
+        let columns = grouping.keys.iter().copied().chain(grouping.calls.iter().map(|(id, _)| *id)).collect();
+        self.table(columns, |reader, store| reader.store_groups(read, grouping, store)).map(|(fits, table)| fits.then_some(table))
+    }
+
+    fn stored(&mut self, block: &Block) -> anyhow::Result<Stored> {
+        if block.is_table() {
+            return Ok(block.tables[0].clone());
+        }
+        let columns = block.among(&self.program.needed);
+        let name = self.create(&columns)?;
+        let rows = self.database.insert(&format!("INSERT INTO {name} {}", block.select(&columns)))?;
+        Ok(Stored { name, columns, rows })
+    }
+
+    pub(super) fn shared_table(&mut self, index: usize) -> anyhow::Result<Stored> {
+        if let Some(table) = self.shared.get(&index) {
+            return Ok(table.clone());
+        }
+        let program = self.program;
+        let block = self.block(&program.shared[index])?;
+        let table = self.stored(&block)?;
+        Ok(self.shared.entry(index).or_insert(table).clone())
+    }
+
+    /// A subquery runs for each row around it, but those of its inputs that do not change are computed once.
+    pub(super) fn input_of(&mut self, plan: &Plan, input: &Plan) -> anyhow::Result<Block> {
+        if let (Op::Limit { order, skip, take: Some(take) }, Op::Read(read)) = (&plan.op, &input.op) {
+            return self.read(read, Some((order, skip.saturating_add(*take).try_into().unwrap_or(usize::MAX)))).map(Block::of);
+        }
+        let block = self.block(input)?;
+        if is_fixed(input) && !is_fixed(plan) { self.stored(&block).map(Block::of) } else { Ok(block) }
+    }
+
+    /// Returns a side of a join. SQLite knows the size of a table, and can index it.
+    pub(super) fn side(&mut self, plan: &Plan, fits: impl Fn(&Block) -> bool) -> anyhow::Result<Block> {
+        let block = self.block(plan)?;
+        match (fits(&block), is_fixed(plan)) {
+            (true, _) if block.is_join || block.is_table() => Ok(block),
+            (_, true) => self.stored(&block).map(Block::of),
+            (true, false) => Ok(block),
+            (false, false) => Ok(block.nested(&self.program.needed)),
+        }
+    }
+
+    /// Indexes the columns that the conditions compare with other tables', and tells SQLite how their
+    /// values repeat. It makes no index itself for a FULL JOIN or a range, and seldom in a subquery.
+    pub(super) fn index_keys(&mut self, block: &Block, conditions: &[Expr], is_looked_up: bool) -> anyhow::Result<()> {
+        for table in &block.tables {
+            let (mut keys, mut ranges) = (Vec::new(), Vec::new());
+            for (operator, column) in conditions.iter().filter_map(|condition| key_of(condition, table)) {
+                match operator {
+                    ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom => keys.push(column),
+                    ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom => {}
+                    _ => ranges.push(column),
+                }
+            }
+            keys.extend(ranges.first());
+            if !keys.is_empty() && (is_looked_up || !ranges.is_empty() || table.rows <= MAX_INDEXED_ROWS) {
+                let index = self.new_name();
+                self.database.execute(&format!("CREATE INDEX {index} ON {} ({})", table.name, names(&keys)))?;
+            }
+            if !keys.is_empty() {
+                self.database.execute(&format!("ANALYZE {}", table.name))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn recursion(&mut self, compound: &str, working: &[ColumnId], columns: &[ColumnId]) -> anyhow::Result<Stored> {
+        let name = self.create(columns)?;
+        let with = format!("WITH RECURSIVE working({}) AS ({compound} LIMIT {MAX_RECURSION_ROWS} + 1)", names(working));
+        let rows = self.database.insert(&format!("{with} INSERT INTO {name} SELECT * FROM working"))?;
+        if rows > MAX_RECURSION_ROWS {
+            bail!("A recursion has made more than {MAX_RECURSION_ROWS} rows. Give its step a WHERE that ends it.");
+        }
+        Ok(Stored { name, columns: columns.to_vec(), rows })
+    }
+}
+
+/// Returns whether the plan gives the same rows whenever the statement needs them.
+fn is_fixed(plan: &Plan) -> bool {
+    plan.outer().is_empty() && !plan.is_working()
+}
+
+/// Returns the table's column in a comparison with something from elsewhere.
+fn key_of(condition: &Expr, table: &Stored) -> Option<(ComparisonOperator, ColumnId)> {
+    let (Kind::Compare(operator), [left, right]) = (&condition.kind, &condition.arguments[..]) else { return None };
+    let is_foreign = |side: &Expr| !side.columns().is_empty() && side.columns().iter().all(|id| !table.columns.contains(id));
+    let key = |own: &Expr, other| own.as_column().filter(|id| table.columns.contains(id) && is_foreign(other));
+    key(left, right).or_else(|| key(right, left)).map(|column| (*operator, column))
+}

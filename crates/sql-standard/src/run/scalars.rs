@@ -1,0 +1,116 @@
+//! Writes expressions for SQLite. It compares and has NULL's logic, and calls back for everything else.
+
+use ottla_sql_language::Value;
+use rusqlite::types::{Value as Stored, ValueRef};
+
+use super::blocks::name;
+use super::statements::Writer;
+use crate::encoding::{from_sqlite, to_sqlite};
+use crate::expression::{ColumnId, Expr, Kind};
+use crate::plan::{Subquery, Usage};
+use crate::types::Type;
+
+/// SQLite limits the depth of an expression, and to it a list of operands is as deep as it is long.
+const MAX_OPERANDS: usize = 8;
+
+impl Writer<'_> {
+    pub(super) fn scalars(&mut self, values: &[Expr]) -> anyhow::Result<Vec<String>> {
+        values.iter().map(|value| self.scalar(value)).collect()
+    }
+
+    pub(super) fn scalar(&mut self, value: &Expr) -> anyhow::Result<String> {
+        match &value.kind {
+            Kind::Column(id) => return Ok(name(*id)),
+            Kind::Constant(constant) => match to_sqlite(constant) {
+                Stored::Null => return Ok("NULL".to_owned()),
+                Stored::Integer(number) => return Ok(format!("({number})")),
+                _ => return self.callback(value, |value| to_sqlite(&value)),
+            },
+            Kind::Subquery(index) => return self.subquery(*index, &value.arguments),
+            Kind::Call(_) | Kind::Lambda(_) => return self.callback(value, |value| to_sqlite(&value)),
+            _ if value.arguments.len() > MAX_OPERANDS && !value.has_subquery() => return self.callback(value, |value| to_sqlite(&value)),
+            _ => {}
+        }
+        let parts = self.scalars(&value.arguments)?;
+        Ok(match (&value.kind, &parts[..]) {
+            (Kind::Not, [only]) => format!("(NOT {only})"),
+            (Kind::IsNull, [only]) => format!("({only} IS NULL)"),
+            (Kind::Compare(operator), [left, right]) => format!("({left} {} {right})", operator.symbol()),
+            (Kind::Case, [whens @ .., default]) => {
+                let whens: String = whens.chunks_exact(2).map(|pair| format!("WHEN {} THEN {} ", pair[0], pair[1])).collect();
+                if whens.is_empty() { default.clone() } else { format!("(CASE {whens}ELSE {default} END)") }
+            }
+            (Kind::And, _) => format!("({})", parts.join(" AND ")),
+            (Kind::Or, _) => format!("({})", parts.join(" OR ")),
+            _ => format!("coalesce({}, NULL)", parts.join(", ")),
+        })
+    }
+
+    /// Returns the call of a new function that computes the expression from its columns and subqueries.
+    fn callback(&mut self, value: &Expr, encode: fn(Value) -> Stored) -> anyhow::Result<String> {
+        let (mut value, mut inputs, mut texts) = (value.clone(), Vec::<(ColumnId, Type)>::new(), Vec::new());
+        if matches!(value.kind, Kind::Call(_) | Kind::Lambda(_)) {
+            for argument in value.arguments.iter_mut().filter(|argument| argument.has_subquery()) {
+                let id = ColumnId(self.program.types.len() + inputs.len());
+                texts.push(self.scalar(argument)?);
+                inputs.push((id, argument.ty.clone()));
+                *argument = Expr::column(id, argument.ty.clone());
+            }
+        } else if value.has_subquery() {
+            texts.push(self.scalar(&value)?);
+            value = Expr::column(ColumnId(self.program.types.len()), value.ty);
+            inputs.extend(value.as_column().map(|id| (id, value.ty.clone())));
+        }
+        for (id, ty) in value.columns().into_iter().filter_map(|id| Some((id, self.program.types.get(id.0)?))) {
+            texts.push(name(id));
+            inputs.push((id, ty.clone()));
+        }
+        let function = self.new_name();
+        self.database.define_scalar(&function, value.is_pure(), move |context, frame| {
+            inputs.iter().enumerate().for_each(|(index, (id, ty))| frame.set(*id, from_sqlite(context.get_raw(index), ty)));
+            frame.evaluate(&value).map(encode)
+        })?;
+        Ok(format!("{function}({})", texts.join(", ")))
+    }
+
+    fn subquery(&mut self, index: usize, arguments: &[Expr]) -> anyhow::Result<String> {
+        let program = self.program;
+        let Subquery { usage, plan, outputs } = &program.subqueries[index];
+        if !self.subqueries.contains_key(&index) {
+            let block = self.block(plan)?;
+            // A SELECT of no column would no longer be an aggregation.
+            let select = if block.is_closed { block.nested(&program.needed) } else { block }.select(outputs);
+            self.subqueries.insert(index, select);
+        }
+        let select = self.subqueries[&index].clone();
+        Ok(match usage {
+            Usage::Exists => format!("(EXISTS ({select}))"),
+            Usage::Value => format!("(SELECT only({}) FROM ({select} LIMIT 2))", name(outputs[0])),
+            Usage::In => format!("(({}) IN ({select}))", self.scalars(&arguments[..outputs.len()])?.join(", ")),
+        })
+    }
+
+    /// `json_each` is the only function of SQLite's that gives rows for each row. Returns the call that
+    /// lists an array's items for it, and the function that takes an item back.
+    pub(super) fn unnesting(&mut self, array: &Expr, item: ColumnId) -> anyhow::Result<(String, String)> {
+        let list = self.callback(array, |array| match array {
+            Value::Array(items) => Stored::Text(format!("[{}]", items.iter().map(as_json_string).collect::<Vec<_>>().join(","))),
+            _ => Stored::Null,
+        })?;
+        let (decode, holder) = (self.new_name(), Type::array(self.program.types[item.0].clone()));
+        self.database.define_scalar(&decode, true, move |context, _| {
+            let ValueRef::Text(digits) = context.get_raw(0) else { return Ok(Stored::Null) };
+            let bytes: Vec<u8> = digits.chunks_exact(2).map(|pair| (pair[0] & 15) << 4 | pair[1] & 15).collect();
+            let Value::Array(only) = from_sqlite(ValueRef::Blob(&bytes), &holder) else { return Ok(Stored::Null) };
+            Ok(only.first().map_or(Stored::Null, to_sqlite))
+        })?;
+        Ok((list, decode))
+    }
+}
+
+/// Encodes an item as an array of one, which is a BLOB for any type, with a letter for each half of a byte.
+fn as_json_string(item: &Value) -> String {
+    let bytes = if let Stored::Blob(bytes) = to_sqlite(&Value::array([item.clone()])) { bytes } else { Vec::new() };
+    let letters = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|half| char::from(b'@' | half));
+    std::iter::once('"').chain(letters).chain(['"']).collect()
+}

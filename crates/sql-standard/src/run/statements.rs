@@ -1,0 +1,194 @@
+//! Writes the SELECT for each operator. On the way it fills the tables that the statement reads.
+
+use std::collections::HashMap;
+
+use ottla_sql_language::standard::{FrameBound, FrameUnit, JoinKind, SetOperator};
+
+use super::blocks::{Block, Stored, all_of, clause, name, names, order_by};
+use super::database::Database;
+use super::reading::Reader;
+use crate::aggregates::Aggregate;
+use crate::expression::{ColumnId, Expr};
+use crate::plan::{AggregateCall, Grouping, Op, Plan, Program, Set, WindowCall, WindowFrame, WindowFunction, columns_of_order};
+
+pub(super) struct Writer<'a> {
+    pub(super) program: &'a Program,
+    pub(super) database: &'a Database,
+    pub(super) reader: Reader<'a>,
+    /// The shared plans that have been stored, and the subqueries that have been written, by their positions.
+    pub(super) shared: HashMap<usize, Stored>,
+    pub(super) subqueries: HashMap<usize, String>,
+    pub(super) names: usize,
+}
+
+impl Writer<'_> {
+    /// Returns a name that no table, index or function has yet.
+    pub(super) fn new_name(&mut self) -> String {
+        self.names += 1;
+        format!("n{}", self.names)
+    }
+
+    pub(super) fn result(&mut self) -> anyhow::Result<String> {
+        let Program { root, outputs, order, needed, .. } = self.program;
+        let block = self.block(root)?.open_to(&columns_of_order(order).collect(), needed);
+        Ok(block.select(outputs) + &order_by(order))
+    }
+
+    pub(super) fn block(&mut self, plan: &Plan) -> anyhow::Result<Block> {
+        match (&plan.op, &plan.inputs[..]) {
+            (Op::Read(read), _) => self.read(read, None).map(Block::of),
+            (Op::Values { columns, rows }, _) => self.values(columns, rows),
+            (Op::Working(columns), _) => Ok(Block { from: "working".to_owned(), columns: columns.clone(), ..Block::default() }),
+            (Op::Shared { index, columns, .. }, _) => {
+                let computed = columns.iter().map(|(own, shared)| (*own, name(*shared))).collect();
+                Ok(Block { from: self.shared_table(*index)?.name, computed, is_closed: true, ..Block::default() })
+            }
+            (Op::Join { kind, conditions }, [left, right]) => self.join(*kind, conditions, left, right),
+            (Op::Set(set), [left, right]) => self.set(set, left, right),
+            (Op::Aggregate(grouping), [input]) => match self.grouped_in_memory(grouping, input)? {
+                Some(table) => Ok(Block::of(table)),
+                None => self.unary(plan, input),
+            },
+            (_, [input]) => self.unary(plan, input),
+            _ => anyhow::bail!("The plan of the query has an operator without its input."),
+        }
+    }
+
+    fn unary(&mut self, plan: &Plan, input: &Plan) -> anyhow::Result<Block> {
+        let needed = &self.program.needed;
+        let mut block = self.input_of(plan, input)?.open_to(&plan.op.used(), needed);
+        match &plan.op {
+            Op::Filter(conditions) => {
+                self.index_keys(&block, conditions, true)?;
+                block.conditions.extend(self.scalars(conditions)?);
+            }
+            Op::Compute(columns) => {
+                for (id, value) in columns {
+                    block.computed.push((*id, self.scalar(value)?));
+                }
+            }
+            Op::Unnest { array, item, ordinal, keeps_empty } => {
+                block = block.plain(needed);
+                let (alias, (list, decode)) = (self.new_name(), self.unnesting(array, *item)?);
+                block.from += &format!(" {} JOIN json_each({list}) AS {alias}", if *keeps_empty { "LEFT" } else { "CROSS" });
+                block.computed = vec![(*item, format!("{decode}({alias}.value)")), (*ordinal, format!("({alias}.key + 1)"))];
+                block.is_join = true;
+            }
+            Op::Aggregate(Grouping { keys, calls }) => {
+                block.computed = calls.iter().map(|(id, call)| Ok((*id, self.aggregate_call(call)?))).collect::<anyhow::Result<_>>()?;
+                (block.columns, block.ending, block.is_closed) = (keys.clone(), clause("GROUP BY", &names(keys)), true);
+            }
+            Op::Window(calls) => {
+                block = block.plain(needed);
+                block.computed = calls.iter().map(|(id, call)| Ok((*id, self.window_call(call)?))).collect::<anyhow::Result<_>>()?;
+                block.is_closed = true;
+            }
+            Op::Limit { order, skip, take } => {
+                let [skip, take] = [*skip, take.unwrap_or(u64::MAX)].map(|count| i64::try_from(count).unwrap_or(i64::MAX));
+                block.ending = format!("{} LIMIT {take} OFFSET {skip}", order_by(order));
+                (block.is_closed, block.has_limit) = (true, true);
+            }
+            _ => {}
+        }
+        Ok(block)
+    }
+
+    fn values(&mut self, columns: &[ColumnId], rows: &[Vec<Expr>]) -> anyhow::Result<Block> {
+        if columns.is_empty() {
+            return Ok(Block::of_query("SELECT NULL", Vec::new()));
+        }
+        if rows.iter().flatten().all(|value| value.as_constant().is_some()) {
+            let mut rows = rows.iter().map(|row| row.iter().filter_map(Expr::as_constant));
+            return self.table(columns.to_vec(), |_, store| rows.try_for_each(|mut row| store(&mut row))).map(|((), table)| Block::of(table));
+        }
+        let rows = rows.iter().map(|row| Ok(format!("({})", self.scalars(row)?.join(", ")))).collect::<anyhow::Result<Vec<_>>>()?;
+        let computed = columns.iter().zip(1..).map(|(id, number)| (*id, format!("column{number}"))).collect();
+        Ok(Block { computed, is_closed: true, ..Block::of_query(&format!("VALUES {}", rows.join(", ")), Vec::new()) })
+    }
+
+    fn join(&mut self, kind: JoinKind, conditions: &[Expr], left: &Plan, right: &Plan) -> anyhow::Result<Block> {
+        // The conditions of a side can wait until after the join, unless it keeps the rows without a match.
+        let is_flat = |block: &Block| block.is_plain() && (kind != JoinKind::Full || block.conditions.is_empty());
+        let mut left = self.side(left, is_flat)?;
+        let right = self.side(right, |block| is_flat(block) && !block.is_join)?;
+        self.index_keys(&left, conditions, false)?;
+        self.index_keys(&right, conditions, kind == JoinKind::Full)?;
+        let words = match kind {
+            JoinKind::Inner => "JOIN",
+            JoinKind::Left => "LEFT JOIN",
+            JoinKind::Right => "RIGHT JOIN",
+            JoinKind::Full => "FULL JOIN",
+        };
+        left.from += &format!(" {words} {} ON {}", right.from, all_of(&[right.conditions, self.scalars(conditions)?].concat()));
+        left.columns.extend(right.columns);
+        left.tables.extend(right.tables);
+        Ok(Block { is_join: true, ..left })
+    }
+
+    fn set(&mut self, set: &Set, left: &Plan, right: &Plan) -> anyhow::Result<Block> {
+        let needed = &self.program.needed;
+        let mut members = Vec::new();
+        for (plan, part) in [left, right].into_iter().zip(&set.parts) {
+            let block = self.block(plan)?;
+            members.push(if block.is_closed { block.nested(needed) } else { block }.select(part));
+        }
+        let word = match set.operator {
+            SetOperator::Union => "UNION",
+            SetOperator::Intersect => "INTERSECT",
+            SetOperator::Except => "EXCEPT",
+        };
+        let compound = members.join(&format!(" {word} {}", if set.is_all { "ALL " } else { "" }));
+        if let Some(working) = &set.working {
+            return self.recursion(&compound, working, &set.columns).map(Block::of);
+        }
+        let own = self.new_name();
+        let columns = if set.columns.is_empty() { String::new() } else { format!("({})", names(&set.columns)) };
+        // Without an OFFSET, SQLite would repeat what stands above for each member.
+        Ok(Block::of_query(&format!("WITH {own}{columns} AS ({compound} LIMIT -1 OFFSET 0) SELECT * FROM {own}"), set.columns.clone()))
+    }
+
+    fn aggregate_name(&mut self, aggregate: &Aggregate, arguments: &[ColumnId], is_sliding: bool) -> anyhow::Result<String> {
+        // These need nothing but NULL and the order of values, which the encoding keeps.
+        if ["COUNT", "MIN", "MAX"].contains(&&*aggregate.name) {
+            return Ok(aggregate.name.to_string());
+        }
+        let (own, types) = (self.new_name(), arguments.iter().map(|id| self.program.types[id.0].clone()).collect());
+        self.database.define_aggregate(&own, aggregate, types, is_sliding).map(|()| own)
+    }
+
+    fn aggregate_call(&mut self, call: &AggregateCall) -> anyhow::Result<String> {
+        let function = self.aggregate_name(&call.aggregate, &call.arguments, false)?;
+        let distinct = if call.is_distinct { "DISTINCT " } else { "" };
+        Ok(format!("{function}({distinct}{}{}){}", names(&call.arguments), order_by(&call.order), filter(call.filter)))
+    }
+
+    fn window_call(&mut self, call: &WindowCall) -> anyhow::Result<String> {
+        let is_sliding = call.frame.as_ref().is_some_and(|frame| frame.start != FrameBound::UnboundedPreceding);
+        let function = match &call.function {
+            WindowFunction::Positional(name) => (*name).to_owned(),
+            WindowFunction::Aggregate(aggregate) => self.aggregate_name(aggregate, &call.arguments, is_sliding)?,
+        };
+        let (partition, frame) = (clause("PARTITION BY", &names(&call.partition)), call.frame.as_ref().map(frame).unwrap_or_default());
+        Ok(format!("{function}({}){} OVER ({partition}{}{frame})", names(&call.arguments), filter(call.filter), order_by(&call.order)))
+    }
+}
+
+fn filter(column: Option<ColumnId>) -> String {
+    column.map(|id| format!(" FILTER (WHERE {})", name(id))).unwrap_or_default()
+}
+
+fn frame(frame: &WindowFrame) -> String {
+    let bound = |bound: &FrameBound<String>| match bound {
+        FrameBound::UnboundedPreceding => "UNBOUNDED PRECEDING".to_owned(),
+        FrameBound::Preceding(offset) => format!("{offset} PRECEDING"),
+        FrameBound::CurrentRow => "CURRENT ROW".to_owned(),
+        FrameBound::Following(offset) => format!("{offset} FOLLOWING"),
+        FrameBound::UnboundedFollowing => "UNBOUNDED FOLLOWING".to_owned(),
+    };
+    let unit = match frame.unit {
+        FrameUnit::Rows => "ROWS",
+        FrameUnit::Range => "RANGE",
+        FrameUnit::Groups => "GROUPS",
+    };
+    format!(" {unit} BETWEEN {} AND {}", bound(&frame.start), bound(&frame.end))
+}
