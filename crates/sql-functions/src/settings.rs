@@ -13,8 +13,10 @@ pub struct Settings {
     pub(crate) nested_errors_are_null: bool,
     /// `ksql.cast.strings.preserve.nulls`
     pub(crate) casts_preserve_nulls: bool,
-    pub(crate) collect_list_limit: usize,
-    pub(crate) collect_set_limit: usize,
+    /// `ksql.functions.collect_list.limit`
+    pub collect_list_limit: usize,
+    /// `ksql.functions.collect_set.limit`
+    pub collect_set_limit: usize,
     /// It comes from the server, and never from a statement.
     pub budget: Arc<Budget>,
 }

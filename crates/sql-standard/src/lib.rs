@@ -13,6 +13,7 @@
 //! | `encoding` | values as SQLite holds them, so that its order is that of `ordering` |
 
 mod bind;
+mod aggregates;
 mod encoding;
 mod evaluation;
 mod expression;

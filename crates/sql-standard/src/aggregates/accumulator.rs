@@ -1,0 +1,179 @@
+//! An aggregate function whose arguments have been checked, and its state for one group or frame.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+
+use ottla_sql_language::Value;
+
+use crate::encoding::{bytes_of, key_of};
+use crate::function::{Failure, Outcome};
+use crate::types::Type;
+
+/// The most that one aggregate holds for one group or frame.
+const MAX_STATE_BYTES: usize = 256 << 20;
+
+pub(crate) trait Accumulator {
+    /// Takes the arguments for one row, also if they are NULL.
+    fn add(&mut self, arguments: &[Value]) -> Outcome<()>;
+
+    /// Takes out the oldest row. Only what `Aggregate::start_sliding` returns can do that.
+    fn remove_oldest(&mut self) -> Outcome<()> {
+        Err(Failure::Fatal("This aggregate cannot take a row out of its frame. Start the frame at UNBOUNDED PRECEDING.".to_owned()))
+    }
+
+    /// Returns the result so far. More rows may follow.
+    fn result(&mut self) -> Outcome;
+
+    /// Returns about how much memory is held, in constant time.
+    fn bytes(&self) -> usize;
+}
+
+pub(super) type Start = Arc<dyn Fn() -> Box<dyn Accumulator> + Send + Sync>;
+
+#[derive(Clone)]
+pub(crate) struct Aggregate {
+    /// The function's name, and the constants that it has captured.
+    pub(crate) name: Arc<str>,
+    pub(crate) ty: Type,
+    /// Whether the result depends on the order of the rows.
+    pub(crate) follows_order: bool,
+    /// Whether the caller must add each distinct value only once.
+    pub(crate) is_distinct: bool,
+    start: Start,
+    /// Without it, the result of each frame is computed from all its rows.
+    start_sliding: Option<Start>,
+}
+
+impl Aggregate {
+    /// `resolve` fills in the name.
+    pub(super) fn new<A: Accumulator + 'static>(ty: Type, start: impl Fn() -> A + Send + Sync + 'static) -> Aggregate {
+        Aggregate { name: "".into(), ty, follows_order: false, is_distinct: false, start: boxed(start), start_sliding: None }
+    }
+
+    pub(super) fn sliding<A: Accumulator + 'static>(self, start: impl Fn() -> A + Send + Sync + 'static) -> Aggregate {
+        Aggregate { start_sliding: Some(boxed(start)), ..self }
+    }
+
+    pub(super) fn following_order(self, follows_order: bool) -> Aggregate {
+        Aggregate { follows_order, ..self }
+    }
+
+    /// Returns an aggregate that takes one more argument, and gives this one the rows in its order.
+    pub(super) fn sorted(self, is_descending: bool) -> Aggregate {
+        let start = self.start;
+        Aggregate::new(self.ty, move || Replay::new(&start, Some(is_descending))).following_order(true)
+    }
+
+    pub(crate) fn start(&self) -> Box<dyn Accumulator> {
+        (self.start)()
+    }
+
+    /// Starts the state for a frame whose start moves.
+    pub(crate) fn start_sliding(&self) -> Box<dyn Accumulator> {
+        match &self.start_sliding {
+            Some(start) => start(),
+            None => Box::new(Replay::new(&self.start, None)),
+        }
+    }
+}
+
+impl PartialEq for Aggregate {
+    fn eq(&self, other: &Aggregate) -> bool {
+        self.name == other.name && self.ty == other.ty
+    }
+}
+
+impl fmt::Debug for Aggregate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+fn boxed<A: Accumulator + 'static>(start: impl Fn() -> A + Send + Sync + 'static) -> Start {
+    Arc::new(move || -> Box<dyn Accumulator> { Box::new(start()) })
+}
+
+pub(super) fn argument(arguments: &[Value], index: usize) -> &Value {
+    arguments.get(index).unwrap_or(&Value::Null)
+}
+
+pub(super) fn check_size(bytes: usize) -> Outcome<()> {
+    if bytes <= MAX_STATE_BYTES {
+        return Ok(());
+    }
+    let limit = MAX_STATE_BYTES >> 20;
+    Err(Failure::Fatal(format!(
+        "An aggregate would hold more than {limit} MiB for one group or frame. Give it fewer rows, with WHERE, GROUP BY or a shorter frame."
+    )))
+}
+
+/// Keeps the rows, and gives them to another accumulator when the result is wanted.
+struct Replay {
+    start: Start,
+    /// If this is set, the last argument orders the rows, in descending order if it is true.
+    sorting: Option<bool>,
+    rows: VecDeque<Box<[Value]>>,
+    row_bytes: usize,
+    /// It has had the first `replayed` rows.
+    inner: Box<dyn Accumulator>,
+    replayed: usize,
+}
+
+impl Replay {
+    fn new(start: &Start, sorting: Option<bool>) -> Replay {
+        Replay { start: start.clone(), sorting, rows: VecDeque::new(), row_bytes: 0, inner: start(), replayed: 0 }
+    }
+
+    fn restart(&mut self) {
+        if self.replayed > 0 {
+            self.inner = (self.start)();
+            self.replayed = 0;
+        }
+    }
+
+    fn bytes_of_row(row: &[Value]) -> usize {
+        size_of::<Box<[Value]>>() + row.iter().map(bytes_of).sum::<usize>()
+    }
+
+    /// The sort is stable, so equal rows stay in the order of their arrival.
+    fn sort(&mut self, is_descending: bool) {
+        // No key starts with another, so inverted bytes have the reverse order.
+        let mask = if is_descending { u8::MAX } else { 0 };
+        self.rows.make_contiguous().sort_by_cached_key(|row| {
+            let mut key = row.last().map(key_of).unwrap_or_default();
+            key.iter_mut().for_each(|byte| *byte ^= mask);
+            key
+        });
+    }
+}
+
+impl Accumulator for Replay {
+    fn add(&mut self, arguments: &[Value]) -> Outcome<()> {
+        self.row_bytes += Replay::bytes_of_row(arguments);
+        self.rows.push_back(arguments.into());
+        check_size(self.row_bytes)
+    }
+
+    fn remove_oldest(&mut self) -> Outcome<()> {
+        self.row_bytes -= self.rows.pop_front().map_or(0, |row| Replay::bytes_of_row(&row));
+        self.restart();
+        Ok(())
+    }
+
+    fn result(&mut self) -> Outcome {
+        if let Some(is_descending) = self.sorting.filter(|_| self.replayed < self.rows.len()) {
+            self.sort(is_descending);
+            self.restart();
+        }
+        while let Some(row) = self.rows.get(self.replayed) {
+            self.inner.add(&row[..row.len() - usize::from(self.sorting.is_some())])?;
+            self.replayed += 1;
+        }
+        self.inner.result()
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.row_bytes + self.inner.bytes()
+    }
+}

@@ -1,0 +1,66 @@
+//! The arguments of a call while they are checked.
+
+use ottla_sql_functions::Settings;
+use ottla_sql_language::{SqlError, SqlResult, Value};
+
+use crate::expression::Expr;
+use crate::types::Type;
+
+pub(super) struct Call<'a> {
+    pub(super) name: &'static str,
+    /// How the function is called, from the bracket on.
+    pub(super) usage: &'static str,
+    /// What is left here in the end is computed for each row.
+    pub(super) arguments: Vec<Expr>,
+    pub(super) within_group: Option<(Expr, bool)>,
+    /// The texts of the constants that the result depends on.
+    pub(super) captured: Vec<String>,
+    pub(super) settings: &'a Settings,
+}
+
+impl Call<'_> {
+    /// Returns the types of the arguments, of which there must be `N`.
+    pub(super) fn types<const N: usize>(&self) -> SqlResult<[Type; N]> {
+        let types: Vec<Type> = self.arguments.iter().map(|argument| argument.ty.clone()).collect();
+        types.try_into().map_err(|_| self.misuse("has the wrong number of arguments"))
+    }
+
+    /// Refuses a type that does not pass the test, unless it is that of NULL.
+    pub(super) fn require(&self, ty: &Type, test: impl Fn(&Type) -> bool, wanted: &str) -> SqlResult<()> {
+        if *ty == Type::Null || test(ty) {
+            return Ok(());
+        }
+        Err(SqlError::new(format!("{} takes {wanted}, not {ty}. Convert the value with CAST.", self.name)))
+    }
+
+    /// Takes away the last argument if it is a constant that `read` accepts, and not the only one.
+    pub(super) fn capture<T>(&mut self, read: impl FnOnce(&Value) -> Option<T>) -> Option<T> {
+        let [_, .., last] = &self.arguments[..] else { return None };
+        let value = last.as_constant()?;
+        let captured = read(value)?;
+        self.captured.push(format!("{value:?}"));
+        self.arguments.pop();
+        Some(captured)
+    }
+
+    /// Takes away a last argument that says how many values to keep.
+    pub(super) fn capture_count(&mut self) -> SqlResult<Option<usize>> {
+        match self.capture(Value::as_i64) {
+            Some(..1) => Err(self.misuse("needs a count of 1 or greater")),
+            count => Ok(count.map(|count| usize::try_from(count).unwrap_or(usize::MAX))),
+        }
+    }
+
+    /// Makes the value of `WITHIN GROUP` the first argument, and returns whether its order is
+    /// descending.
+    pub(super) fn take_within_group(&mut self) -> bool {
+        let Some((value, is_descending)) = self.within_group.take() else { return false };
+        self.arguments.insert(0, value);
+        self.captured.extend(is_descending.then(|| "DESC".to_owned()));
+        is_descending
+    }
+
+    pub(super) fn misuse(&self, problem: &str) -> SqlError {
+        SqlError::new(format!("{0} {problem}. Write {0}{1}.", self.name, self.usage))
+    }
+}

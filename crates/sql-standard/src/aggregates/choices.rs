@@ -1,0 +1,70 @@
+//! Aggregates that return the value of one row: the smallest, the largest, the first or the last.
+
+use std::cmp::Ordering;
+
+use ottla_sql_language::{SqlResult, Value};
+
+use super::accumulator::{Aggregate, argument};
+use super::call::Call;
+use super::fold::Fold;
+use crate::encoding::bytes_of;
+use crate::function::Outcome;
+use crate::ordering::compare;
+
+#[derive(Clone, Copy)]
+pub(super) enum Choice {
+    Extreme(Ordering),
+    /// The second argument is compared. The first row wins a tie.
+    ExtremeBy(Ordering),
+    First {
+        skips_null: bool,
+    },
+    Last {
+        skips_null: bool,
+    },
+    /// The value that all rows have, or else NULL.
+    Shared,
+}
+
+pub(super) fn choose(call: &mut Call, choice: Choice) -> SqlResult<Aggregate> {
+    let ty = if let Choice::ExtremeBy(_) = choice { call.types().map(|[ty, _]| ty)? } else { call.types().map(|[ty]| ty)? };
+    Ok(choice.aggregate(ty).following_order(!matches!(choice, Choice::Extreme(_) | Choice::Shared)))
+}
+
+#[derive(Clone)]
+pub(super) struct Chosen {
+    value: Value,
+    key: Value,
+    held_bytes: usize,
+}
+
+impl Fold for Choice {
+    type State = Chosen;
+
+    fn single(self, arguments: &[Value]) -> Option<Chosen> {
+        let keeps_null = matches!(self, Choice::Shared | Choice::First { skips_null: false } | Choice::Last { skips_null: false });
+        if !keeps_null && arguments.iter().any(Value::is_null) {
+            return None;
+        }
+        let held_bytes = arguments.iter().map(|value| bytes_of(value) - size_of::<Value>()).sum();
+        Some(Chosen { value: argument(arguments, 0).clone(), key: argument(arguments, 1).clone(), held_bytes })
+    }
+
+    fn merge(self, chosen: &mut Chosen, later: &Chosen) {
+        match self {
+            Choice::Extreme(wanted) if compare(&later.value, &chosen.value) == wanted => *chosen = later.clone(),
+            Choice::ExtremeBy(wanted) if compare(&later.key, &chosen.key) == wanted => *chosen = later.clone(),
+            Choice::Last { .. } => *chosen = later.clone(),
+            Choice::Shared if compare(&later.value, &chosen.value).is_ne() => chosen.value = Value::Null,
+            _ => {}
+        }
+    }
+
+    fn result(self, chosen: &Chosen) -> Outcome {
+        Ok(chosen.value.clone())
+    }
+
+    fn held_bytes(chosen: &Chosen) -> usize {
+        chosen.held_bytes
+    }
+}

@@ -1,0 +1,143 @@
+//! Aggregates that keep values in the order of their rows, in an array or a text.
+
+use std::collections::{HashSet, VecDeque};
+use std::fmt::Write;
+use std::sync::Arc;
+
+use ottla_sql_language::{SqlResult, Value};
+
+use super::accumulator::{Accumulator, Aggregate, argument, check_size};
+use super::call::Call;
+use super::choices::{Choice, choose};
+use crate::encoding::{bytes_of, key_of};
+use crate::function::Outcome;
+use crate::types::Type;
+
+pub(super) fn array(call: &mut Call) -> SqlResult<Aggregate> {
+    list(call, Keep::ALL)
+}
+
+pub(super) fn collect_list(call: &mut Call) -> SqlResult<Aggregate> {
+    list(call, Keep { limit: call.settings.collect_list_limit, ..Keep::ALL })
+}
+
+pub(super) fn collect_set(call: &mut Call) -> SqlResult<Aggregate> {
+    list(call, Keep { limit: call.settings.collect_set_limit, skips_repeats: true, ..Keep::ALL })
+}
+
+pub(super) fn by_offset(call: &mut Call, is_latest: bool) -> SqlResult<Aggregate> {
+    let skips_null = call.capture(Value::as_bool).unwrap_or(true);
+    let count = call.capture_count()?;
+    if call.arguments.len() > 1 {
+        return Err(call.misuse("takes only a constant count and a constant BOOLEAN after the value"));
+    }
+    match count {
+        Some(limit) => list(call, Keep { limit, is_latest, skips_null, skips_repeats: false }),
+        None => choose(call, if is_latest { Choice::Last { skips_null } } else { Choice::First { skips_null } }),
+    }
+}
+
+pub(super) fn text(call: &mut Call) -> SqlResult<Aggregate> {
+    let separator = call.capture(|value| value.as_str().map(Arc::<str>::from));
+    let ty = if separator.is_some() || call.arguments.len() < 2 {
+        call.types().map(|[ty]| ty)?
+    } else {
+        let [ty, of_separator] = call.types()?;
+        call.require(&of_separator, Type::is_text, "a STRING as its separator")?;
+        ty
+    };
+    call.require(&ty, |ty| ty.is_text() || ty.is_integer(), "a STRING or an integer")?;
+    let separator = separator.unwrap_or_else(|| ",".into());
+    Ok(Aggregate::new(Type::String, move || Text { separator: separator.clone(), text: None }).following_order(true))
+}
+
+fn list(call: &Call, keep: Keep) -> SqlResult<Aggregate> {
+    let [ty] = call.types()?;
+    let start = move || List { keep, items: None, seen: HashSet::new(), held_bytes: 0 };
+    Ok(Aggregate::new(Type::array(ty), start).following_order(true))
+}
+
+#[derive(Clone, Copy)]
+struct Keep {
+    limit: usize,
+    /// Whether a value beyond the limit pushes out the oldest.
+    is_latest: bool,
+    skips_null: bool,
+    skips_repeats: bool,
+}
+
+impl Keep {
+    const ALL: Keep = Keep { limit: usize::MAX, is_latest: false, skips_null: false, skips_repeats: false };
+}
+
+struct List {
+    keep: Keep,
+    /// This is `None` before the first row.
+    items: Option<VecDeque<Value>>,
+    seen: HashSet<Vec<u8>>,
+    held_bytes: usize,
+}
+
+impl Accumulator for List {
+    fn add(&mut self, arguments: &[Value]) -> Outcome<()> {
+        let (value, items) = (argument(arguments, 0), self.items.get_or_insert_default());
+        let is_full = items.len() >= self.keep.limit;
+        if (self.keep.skips_null && value.is_null()) || (is_full && !self.keep.is_latest) {
+            return Ok(());
+        }
+        if self.keep.skips_repeats {
+            let key = key_of(value);
+            let key_bytes = size_of::<Vec<u8>>() + key.capacity();
+            if !self.seen.insert(key) {
+                return Ok(());
+            }
+            self.held_bytes += key_bytes;
+        }
+        if is_full {
+            self.held_bytes -= items.pop_front().as_ref().map_or(0, bytes_of);
+        }
+        items.push_back(value.clone());
+        self.held_bytes += bytes_of(value);
+        check_size(self.held_bytes)
+    }
+
+    fn result(&mut self) -> Outcome {
+        Ok(self.items.as_ref().map(|items| Value::array(items.iter().cloned())).into())
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.held_bytes
+    }
+}
+
+struct Text {
+    /// It serves unless each row brings its own.
+    separator: Arc<str>,
+    text: Option<String>,
+}
+
+impl Accumulator for Text {
+    fn add(&mut self, arguments: &[Value]) -> Outcome<()> {
+        let value = argument(arguments, 0);
+        if value.is_null() {
+            return Ok(());
+        }
+        if let Some(text) = &mut self.text {
+            text.push_str(arguments.get(1).map_or(&*self.separator, |separator| separator.as_str().unwrap_or_default()));
+        }
+        let text = self.text.get_or_insert_default();
+        match value.as_i64() {
+            Some(number) => write!(text, "{number}").expect("a string takes any text"),
+            None => text.push_str(value.as_str().unwrap_or_default()),
+        }
+        check_size(text.len())
+    }
+
+    fn result(&mut self) -> Outcome {
+        Ok(self.text.as_deref().into())
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.text.as_ref().map_or(0, String::len)
+    }
+}

@@ -1,0 +1,146 @@
+//! Variances, covariances and regressions.
+//!
+//! The sums are merged by the formula of Chan, Golub and LeVeque. They are sums of distances from the
+//! first value, so that a large offset costs no precision, and equal values have no variance at all.
+
+use ottla_sql_language::{SqlResult, Value};
+
+use super::accumulator::{Aggregate, argument};
+use super::call::Call;
+use super::fold::Fold;
+use super::numbers::{difference, double_of, finite};
+use crate::function::Outcome;
+use crate::types::Type;
+
+#[derive(Clone, Copy)]
+pub(super) enum Statistic {
+    Variance(Basis),
+    Deviation(Basis),
+    Covariance(Basis),
+    Correlation,
+    Slope,
+    Intercept,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Basis {
+    Sample,
+    Population,
+}
+
+pub(super) fn statistic(call: &mut Call, statistic: Statistic) -> SqlResult<Aggregate> {
+    let types = match statistic {
+        Statistic::Variance(_) | Statistic::Deviation(_) => call.types::<1>()?.to_vec(),
+        _ => call.types::<2>()?.to_vec(),
+    };
+    types.iter().try_for_each(|ty| call.require(ty, Type::is_number, "numbers"))?;
+    Ok(statistic.aggregate(Type::Double))
+}
+
+/// With one argument, `x` is NULL throughout, and counts as 0.
+#[derive(Clone)]
+pub(super) struct Moments {
+    count: f64,
+    y: Axis,
+    x: Axis,
+    /// The sum of the products of both distances from the means.
+    products: f64,
+}
+
+#[derive(Clone)]
+struct Axis {
+    origin: Value,
+    /// The sum of the distances from the origin.
+    sum: f64,
+    /// The sum of the squared distances from the mean.
+    squares: f64,
+    /// Whether no value was an infinity or NaN.
+    is_finite: bool,
+}
+
+impl Axis {
+    fn of(value: &Value) -> Axis {
+        let is_finite = !matches!(value, Value::Double(number) if !number.is_finite());
+        Axis { origin: value.clone(), sum: 0.0, squares: 0.0, is_finite }
+    }
+
+    /// Returns the distance between the two means, times both counts.
+    fn merge(&mut self, count: f64, later: &Axis, later_count: f64) -> f64 {
+        let later_sum = later.sum + later_count * difference(&later.origin, &self.origin);
+        let distance = count * later_sum - later_count * self.sum;
+        self.sum += later_sum;
+        self.squares += later.squares + distance * distance / weight(count, later_count);
+        self.is_finite &= later.is_finite;
+        distance
+    }
+
+    fn mean(&self, count: f64) -> f64 {
+        double_of(&self.origin) + self.sum / count
+    }
+
+    fn is_constant(&self) -> bool {
+        self.is_finite && self.squares == 0.0
+    }
+}
+
+fn weight(count: f64, later_count: f64) -> f64 {
+    count * later_count * (count + later_count)
+}
+
+impl Moments {
+    /// Returns `None` for a sample of one.
+    fn per_row(&self, sum: f64, basis: Basis) -> Option<f64> {
+        match basis {
+            Basis::Sample => (self.count > 1.0).then(|| sum / (self.count - 1.0)),
+            Basis::Population => Some(sum / self.count),
+        }
+    }
+
+    fn correlation(&self) -> f64 {
+        let product = self.x.squares * self.y.squares;
+        // One root rounds less than two, but the product may be out of range.
+        let spread = if product.is_normal() { product.sqrt() } else { self.x.squares.sqrt() * self.y.squares.sqrt() };
+        // An overflow must show in the result, which a division by infinity would hide.
+        if spread.is_finite() { (self.products / spread).clamp(-1.0, 1.0) } else { spread }
+    }
+
+    fn slope(&self) -> Option<f64> {
+        let squares = self.x.squares;
+        (!self.x.is_constant()).then(|| if squares.is_finite() { self.products / squares } else { squares })
+    }
+}
+
+impl Fold for Statistic {
+    type State = Moments;
+
+    fn single(self, arguments: &[Value]) -> Option<Moments> {
+        if arguments.iter().any(Value::is_null) {
+            return None;
+        }
+        Some(Moments { count: 1.0, y: Axis::of(argument(arguments, 0)), x: Axis::of(argument(arguments, 1)), products: 0.0 })
+    }
+
+    fn merge(self, moments: &mut Moments, later: &Moments) {
+        let y_distance = moments.y.merge(moments.count, &later.y, later.count);
+        let x_distance = moments.x.merge(moments.count, &later.x, later.count);
+        moments.products += later.products + x_distance * y_distance / weight(moments.count, later.count);
+        moments.count += later.count;
+    }
+
+    fn result(self, moments: &Moments) -> Outcome {
+        let Moments { count, y, x, products } = moments;
+        let result = match self {
+            Statistic::Variance(basis) => moments.per_row(y.squares, basis),
+            Statistic::Deviation(basis) => moments.per_row(y.squares, basis).map(f64::sqrt),
+            Statistic::Covariance(basis) => moments.per_row(*products, basis),
+            Statistic::Correlation => (!x.is_constant() && !y.is_constant()).then(|| moments.correlation()),
+            Statistic::Slope => moments.slope(),
+            Statistic::Intercept => moments.slope().map(|slope| y.mean(*count) - slope * x.mean(*count)),
+        };
+        match result {
+            None => Ok(Value::Null),
+            Some(result) if x.is_finite && y.is_finite => finite(result).map(Value::Double),
+            Some(_) => Ok(Value::Double(f64::NAN)),
+        }
+    }
+}
