@@ -98,6 +98,19 @@ impl Token<'_> {
     }
 }
 
+/// Returns what a character is and what to write instead, if it only looks like one of SQL's. Such
+/// characters come with text that is copied from a web page or a chat.
+pub(crate) fn lookalike(token: &Token<'_>) -> Option<(&'static str, &'static str)> {
+    Some(match token.text.chars().next().filter(|_| token.kind == TokenKind::Unknown)? {
+        '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "Replace it with an ordinary space."),
+        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' => ("invisible", "Delete it."),
+        '\u{2018}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{b4}' => ("a typographic quote", "Write ' around a text, and \" around a name."),
+        '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", "Write - instead."),
+        other if other.is_whitespace() => ("an unusual space", "Replace it with an ordinary space."),
+        _ => return None,
+    })
+}
+
 /// All tokens of `text`, with whitespace and comments.
 pub fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
     tokens_from(text, Place { start: 0, end: 0, line: 1, column: 1 })

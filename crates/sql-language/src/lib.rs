@@ -2,6 +2,7 @@
 //!
 //! [`split`] cuts a script into statements, [`substitute`] fills in variables, and [`Piece::parse`]
 //! makes a tree of [`ast`] from one statement. The nodes print as ksqlDB formats them.
+//! [`standard`] has the grammar of ad-hoc queries.
 
 pub mod aliases;
 pub mod ast;

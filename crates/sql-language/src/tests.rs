@@ -111,6 +111,8 @@ fn an_error_points_at_the_word() {
         ("SELECT a FROM s LIMIT 1 WHERE a;", "WHERE", "in this order"),
         ("SELECT a FROM s EMIT CHANGE;", "CHANGE", "'CHANGES'"),
         ("SELECT 'a FROM s;", "'a FROM s;", "no partner"),
+        ("SELECT a\u{a0}FROM s;", "\u{a0}", "is a no-break space"),
+        ("SET \u{2018}a\u{2019}='b';", "\u{2018}", "is a typographic quote"),
         ("SELECT ${a} FROM s;", "${a}", "not defined"),
         ("SELECT 99999999999999999999 FROM s t u;", "u", "Syntax Error"),
         ("SELECT a FROM s WINDOW SESSION (9223372036854775807 DAYS);", "9223372036854775807 DAYS", "must fit"),

@@ -5,9 +5,10 @@ use std::fmt::Display;
 
 use crate::ast::Identifier;
 use crate::error::{Place, SqlError, SqlResult};
-use crate::lexer::{Token, TokenKind, is_reserved, tokens_from};
+use crate::lexer::{Token, TokenKind, is_reserved, lookalike, tokens_from};
 use crate::mask::{MASK, mask_secrets, secrets};
 use crate::name::{Name, quoted};
+use crate::standard::parser::{State, unexpected};
 use crate::types::SqlType;
 
 /// The most levels of an expression or a type, so that a recursive pass over one needs little stack.
@@ -20,7 +21,7 @@ pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
 
 /// How often the parser may call itself for what makes a level, and again for parentheses, of which
 /// a formatted expression has a pair at each level.
-pub(super) const MAX_NESTING: usize = MAX_DEPTH + 2;
+pub(crate) const MAX_NESTING: usize = MAX_DEPTH + 2;
 
 /// The most characters of the statement that an error repeats.
 const MAX_SHOWN: usize = 1_000;
@@ -49,18 +50,18 @@ pub enum Grammar {
     Script,
 }
 
-pub(super) struct Parser<'a> {
-    text: &'a str,
+pub(crate) struct Parser<'a> {
+    pub(crate) text: &'a str,
     origin: Place,
-    tokens: Vec<Token<'a>>,
+    pub(crate) tokens: Vec<Token<'a>>,
     /// Stands for everything after the last token.
     end: Token<'a>,
-    pub(super) position: usize,
+    pub(crate) position: usize,
     nesting: usize,
-    pub(super) parentheses: usize,
+    pub(crate) parentheses: usize,
     /// The first fault that is not one of syntax. It waits, because a fault of syntax takes precedence.
     refusal: Option<SqlError>,
-    pub(super) types: &'a dyn TypeRegistry,
+    pub(crate) types: &'a dyn TypeRegistry,
     /// The parts of all types so far, with named types written out.
     pub(super) type_parts: usize,
     /// The depths of the expressions that have no parent yet.
@@ -69,10 +70,13 @@ pub(super) struct Parser<'a> {
     pub(super) lambda_parameters: HashMap<Name, usize>,
     /// The names before a dot, which FROM must bring.
     pub(super) qualifiers: Vec<Identifier>,
+    /// Whether the text is an ad-hoc query, which has more names and types, and errors of one line.
+    pub(crate) is_standard: bool,
+    pub(crate) standard: State,
 }
 
 impl<'a> Parser<'a> {
-    pub(super) fn new(text: &'a str, origin: Place, types: &'a dyn TypeRegistry) -> SqlResult<Self> {
+    pub(crate) fn new(text: &'a str, origin: Place, types: &'a dyn TypeRegistry) -> SqlResult<Self> {
         if text.len() > MAX_STATEMENT_BYTES {
             return Err(too_long(text.len()));
         }
@@ -95,29 +99,31 @@ impl<'a> Parser<'a> {
             depths: Vec::new(),
             lambda_parameters: HashMap::new(),
             qualifiers: Vec::new(),
+            is_standard: false,
+            standard: State::default(),
         })
     }
 
-    pub(super) fn peek(&self) -> &Token<'a> {
+    pub(crate) fn peek(&self) -> &Token<'a> {
         self.ahead(0)
     }
 
-    pub(super) fn ahead(&self, distance: usize) -> &Token<'a> {
+    pub(crate) fn ahead(&self, distance: usize) -> &Token<'a> {
         self.tokens.get(self.position + distance).unwrap_or(&self.end)
     }
 
-    pub(super) fn advance(&mut self) -> Token<'a> {
+    pub(crate) fn advance(&mut self) -> Token<'a> {
         let token = *self.peek();
         self.position = self.tokens.len().min(self.position + 1);
         token
     }
 
-    pub(super) fn is_at_end(&self) -> bool {
+    pub(crate) fn is_at_end(&self) -> bool {
         self.position == self.tokens.len()
     }
 
     /// The stretch from `start` through the last token taken.
-    pub(super) fn since(&self, start: Place) -> Place {
+    pub(crate) fn since(&self, start: Place) -> Place {
         self.tokens[..self.position].last().map_or(start, |last| start.through(last.place))
     }
 
@@ -127,12 +133,12 @@ impl<'a> Parser<'a> {
     }
 
     /// Takes the next token if it is this keyword or symbol.
-    pub(super) fn eat(&mut self, text: &str) -> bool {
+    pub(crate) fn eat(&mut self, text: &str) -> bool {
         self.eat_all(&[text])
     }
 
     /// Takes the next tokens if they are all of these, in order.
-    pub(super) fn eat_all(&mut self, texts: &[&str]) -> bool {
+    pub(crate) fn eat_all(&mut self, texts: &[&str]) -> bool {
         let matches = texts.iter().enumerate().all(|(distance, text)| self.ahead(distance).is(text));
         if matches {
             self.position += texts.len();
@@ -140,17 +146,25 @@ impl<'a> Parser<'a> {
         matches
     }
 
-    pub(super) fn expect(&mut self, text: &str) -> SqlResult<()> {
-        if self.eat(text) { Ok(()) } else { Err(self.syntax_error(format!("Expecting '{text}'"))) }
+    pub(crate) fn expect(&mut self, text: &str) -> SqlResult<()> {
+        match self.eat(text) {
+            true => Ok(()),
+            false if self.is_standard => Err(self.expected(&format!("'{text}'"))),
+            false => Err(self.syntax_error(format!("Expecting '{text}'"))),
+        }
     }
 
     /// Takes the bracket that ends a list.
-    pub(super) fn close_list(&mut self, bracket: &str) -> SqlResult<()> {
-        if self.eat(bracket) { Ok(()) } else { Err(self.syntax_error(format!("Expecting {{',', '{bracket}'}}"))) }
+    pub(crate) fn close_list(&mut self, bracket: &str) -> SqlResult<()> {
+        match self.eat(bracket) {
+            true => Ok(()),
+            false if self.is_standard => Err(self.expected(&format!("',' or '{bracket}'"))),
+            false => Err(self.syntax_error(format!("Expecting {{',', '{bracket}'}}"))),
+        }
     }
 
     /// One or more items between commas.
-    pub(super) fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+    pub(crate) fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
         let mut items = Vec::new();
         loop {
             items.push(item(self)?);
@@ -161,26 +175,31 @@ impl<'a> Parser<'a> {
     }
 
     /// Any number of items between commas, and then `bracket`.
-    pub(super) fn list_until<T>(&mut self, bracket: &str, item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+    pub(crate) fn list_until<T>(&mut self, bracket: &str, item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
         let items = if self.peek().is(bracket) { Vec::new() } else { self.list(item)? };
         self.close_list(bracket)?;
         Ok(items)
     }
 
     /// One or more items in parentheses.
-    pub(super) fn parenthesized<T>(&mut self, item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+    pub(crate) fn parenthesized<T>(&mut self, item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
         self.expect("(")?;
         let items = self.list(item)?;
         self.close_list(")")?;
         Ok(items)
     }
 
-    pub(super) fn is_identifier(&self, distance: usize) -> bool {
+    /// Whether `identifier` takes the token. An ad-hoc query calls it only where any word is a name.
+    pub(crate) fn is_identifier(&self, distance: usize) -> bool {
         let token = self.ahead(distance);
-        matches!(token.kind, TokenKind::QuotedName | TokenKind::Variable) || (token.kind == TokenKind::Word && !is_reserved(token.text))
+        match token.kind {
+            TokenKind::QuotedName | TokenKind::Variable => true,
+            TokenKind::Word => self.is_standard || !is_reserved(token.text),
+            _ => false,
+        }
     }
 
-    pub(super) fn identifier(&mut self) -> SqlResult<Identifier> {
+    pub(crate) fn identifier(&mut self) -> SqlResult<Identifier> {
         if !self.is_identifier(0) {
             return Err(self.expected_name("a name"));
         }
@@ -215,18 +234,22 @@ impl<'a> Parser<'a> {
     }
 
     /// Notes that the parser goes one level down. It must call `leave` when it is back.
-    pub(super) fn enter(&mut self) -> SqlResult<()> {
+    pub(crate) fn enter(&mut self) -> SqlResult<()> {
         self.nesting += 1;
         if self.nesting > MAX_NESTING { Err(too_deep(self.peek().place)) } else { Ok(()) }
     }
 
-    pub(super) fn leave(&mut self) {
+    pub(crate) fn leave(&mut self) {
         self.nesting -= 1;
     }
 
     /// Notes a fault that is not one of syntax, and lets the parser go on.
-    pub(super) fn refuse(&mut self, place: Place, message: impl Display) {
-        self.refusal.get_or_insert_with(|| SqlError::new(format!("Failed to prepare statement: {message}")).at(place));
+    pub(crate) fn refuse(&mut self, place: Place, message: impl Display) {
+        let worded = || match self.is_standard {
+            true => message.to_string().replace(char::is_control, " "),
+            false => format!("Failed to prepare statement: {message}"),
+        };
+        self.refusal.get_or_insert_with(|| SqlError::new(worded()).at(place));
     }
 
     pub(super) fn refuse_variable(&mut self, token: Token<'_>) {
@@ -238,13 +261,13 @@ impl<'a> Parser<'a> {
     }
 
     /// The result, if the whole text was read and has no fault.
-    pub(super) fn finish<T>(self, result: T) -> SqlResult<T> {
+    pub(crate) fn finish<T>(self, result: T) -> SqlResult<T> {
         self.expect_end()?;
         self.refusal.map_or(Ok(result), Err)
     }
 
     /// The next token as an error shows it.
-    pub(super) fn shown_token(&self) -> String {
+    pub(crate) fn shown_token(&self) -> String {
         let is_secret = secrets(&self.tokens.iter().collect::<Vec<_>>()).get(self.position) == Some(&true);
         if is_secret { MASK.to_owned() } else { format!("'{}'", shortened(self.peek().text, 100)) }
     }
@@ -254,7 +277,10 @@ impl<'a> Parser<'a> {
         format!("Syntax error at or near {} at line {line}:{column}", self.shown_token())
     }
 
-    pub(super) fn expected(&self, what: &str) -> SqlError {
+    pub(crate) fn expected(&self, what: &str) -> SqlError {
+        if self.is_standard {
+            return unexpected(self, what);
+        }
         self.syntax_error(format!("{}: expected {what}.", self.near()))
     }
 
@@ -275,7 +301,10 @@ impl<'a> Parser<'a> {
         let detail = match kind {
             TokenKind::Unterminated if text.starts_with("/*") => "The comment that begins here has no closing */.".to_owned(),
             TokenKind::Unterminated => format!("The {} here has no partner that closes it.", &text[..1]),
-            _ => detail.to_string(),
+            _ => match lookalike(self.peek()) {
+                Some((what, cure)) => format!("The character here is {what}. {cure}"),
+                None => detail.to_string(),
+            },
         };
         let masked = mask_secrets(self.text);
         let line = masked.lines().nth((place.line - self.origin.line) as usize).unwrap_or_default();

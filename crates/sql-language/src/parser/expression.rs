@@ -361,7 +361,7 @@ fn structure(parser: &mut Parser<'_>, start: Place) -> Parsed {
     node_since(parser, ExprKind::Struct(fields), start)
 }
 
-pub(super) fn first_repeated<'a, T: Eq + std::hash::Hash + ?Sized>(mut items: impl Iterator<Item = &'a T>) -> Option<&'a T> {
+pub(crate) fn first_repeated<'a, T: Eq + std::hash::Hash + ?Sized>(mut items: impl Iterator<Item = &'a T>) -> Option<&'a T> {
     let mut seen = HashSet::new();
     items.find(|item| !seen.insert(*item))
 }
@@ -401,7 +401,7 @@ fn argument(parser: &mut Parser<'_>) -> Parsed {
     }
 }
 
-fn is_at_lambda(parser: &Parser<'_>) -> bool {
+pub(crate) fn is_at_lambda(parser: &Parser<'_>) -> bool {
     if !parser.peek().is("(") {
         return parser.ahead(1).is("=>");
     }

@@ -7,15 +7,18 @@ mod sql_type;
 mod statement;
 
 pub use cursor::{Grammar, MAX_DEPTH, MAX_STATEMENT_BYTES, NoTypes, TypeRegistry};
-pub(crate) use cursor::{too_long, undefined_variable};
+pub(crate) use cursor::{MAX_NESTING, Parser, too_long, undefined_variable};
+pub(crate) use expression::{first_repeated, is_at_lambda};
+pub(crate) use query::{window, within};
+pub(crate) use sql_type::{integer, is_at_number, optional_literal, sql_type};
+pub(crate) use statement::distance;
 
 use crate::ast::{Expr, Statement};
 use crate::error::{Place, SqlResult};
 use crate::schema::LogicalSchema;
 use crate::types::SqlType;
-use cursor::Parser;
 
-const BEGINNING: Place = Place { start: 0, end: 0, line: 1, column: 1 };
+pub(crate) const BEGINNING: Place = Place { start: 0, end: 0, line: 1, column: 1 };
 
 /// One statement of any kind, also of those that only a shell or a test file may hold. The
 /// semicolon is optional.
@@ -45,7 +48,7 @@ pub fn parse_expression(text: &str) -> SqlResult<Expr> {
 
 pub fn parse_type(text: &str, types: &dyn TypeRegistry) -> SqlResult<SqlType> {
     let mut parser = Parser::new(text, BEGINNING, types)?;
-    let sql_type = sql_type::sql_type(&mut parser)?;
+    let sql_type = sql_type(&mut parser)?;
     parser.finish(sql_type)
 }
 

@@ -113,7 +113,7 @@ fn join(parser: &mut Parser<'_>) -> SqlResult<Option<Join>> {
     Ok(Some(Join { kind, relation, within, on, at: At(parser.since(start)) }))
 }
 
-fn within(parser: &mut Parser<'_>) -> SqlResult<Within> {
+pub(crate) fn within(parser: &mut Parser<'_>) -> SqlResult<Within> {
     let is_pair = parser.eat("(");
     let before = interval(parser)?;
     let mut after = before;
@@ -139,7 +139,7 @@ pub(super) fn interval(parser: &mut Parser<'_>) -> SqlResult<Interval> {
     Ok(Interval { amount, unit })
 }
 
-fn window(parser: &mut Parser<'_>) -> SqlResult<Window> {
+pub(crate) fn window(parser: &mut Parser<'_>) -> SqlResult<Window> {
     let name = (parser.is_identifier(0) && parser.ahead(2).is("(")).then(|| parser.identifier()).transpose()?;
     let start = parser.peek().place;
     let sized =

@@ -5,6 +5,7 @@ use ottla_java::decimal::parse_within;
 use super::cursor::{MAX_DEPTH, Parser, too_deep};
 use crate::error::{Place, SqlError, SqlResult};
 use crate::lexer::TokenKind;
+use crate::standard::parser::named_type;
 use crate::types::{Field, MAX_PRECISION, SqlType};
 use crate::value::Value;
 
@@ -15,7 +16,7 @@ const MAX_TYPE_PARTS: usize = 100_000;
 /// A type, and its depth.
 type Measured = (SqlType, usize);
 
-pub(super) fn sql_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
+pub(crate) fn sql_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
     Ok(nested_type(parser)?.0)
 }
 
@@ -38,8 +39,8 @@ fn nested_type(parser: &mut Parser<'_>) -> SqlResult<Measured> {
         let depth = simple.depth();
         (simple, depth)
     };
-    // `INT ARRAY` is another way to write `ARRAY<INT>`.
-    while depth <= MAX_DEPTH && parser.eat("ARRAY") {
+    // `INT ARRAY` is another way to write `ARRAY<INT>`, and so is `INT[]` in an ad-hoc query.
+    while depth <= MAX_DEPTH && (parser.eat("ARRAY") || (parser.is_standard && parser.eat_all(&["[", "]"]))) {
         (result, depth) = (SqlType::array(result), depth + 1);
     }
     parser.leave();
@@ -85,6 +86,9 @@ fn structure(parser: &mut Parser<'_>, start: Place) -> SqlResult<Measured> {
 }
 
 fn simple_type(parser: &mut Parser<'_>, start: Place) -> SqlResult<SqlType> {
+    if parser.is_standard {
+        return named_type(parser);
+    }
     if parser.eat("DECIMAL") {
         parser.expect("(")?;
         let precision = integer(parser, "DECIMAL(PRECISION)")?;
@@ -118,7 +122,7 @@ fn or_refuse(parser: &mut Parser<'_>, start: Place, sql_type: SqlResult<SqlType>
     })
 }
 
-pub(super) fn is_at_number(parser: &Parser<'_>) -> bool {
+pub(crate) fn is_at_number(parser: &Parser<'_>) -> bool {
     let distance = usize::from(parser.peek().is("-"));
     matches!(parser.ahead(distance).kind, TokenKind::Integer | TokenKind::Decimal | TokenKind::Float)
 }
@@ -134,7 +138,8 @@ fn number(parser: &mut Parser<'_>) -> SqlResult<Value> {
     let (value, problem) = match token.kind {
         TokenKind::Integer => {
             let narrowest = |value: i64| i32::try_from(value).map_or(Value::BigInt(value), Value::Integer);
-            (text.parse().ok().map(narrowest), "Invalid numeric literal")
+            let wide = || decimal(&format!("{text}.")).filter(|_| parser.is_standard);
+            (text.parse().ok().map(narrowest).or_else(wide), "Invalid numeric literal")
         }
         TokenKind::Float => (text.parse().ok().filter(|value: &f64| value.is_finite()).map(Value::Double), "Number overflows DOUBLE"),
         _ => (decimal(&text), "Number has more digits than a DECIMAL"),
@@ -155,7 +160,7 @@ fn decimal(text: &str) -> Option<Value> {
 }
 
 /// A whole number for the clause `purpose`.
-pub(super) fn integer(parser: &mut Parser<'_>, purpose: &str) -> SqlResult<i64> {
+pub(crate) fn integer(parser: &mut Parser<'_>, purpose: &str) -> SqlResult<i64> {
     let start = parser.peek().place;
     Ok(number(parser)?.as_i64().unwrap_or_else(|| {
         parser.refuse(parser.since(start), format!("Value must be integer for command: {purpose}"));
@@ -164,7 +169,7 @@ pub(super) fn integer(parser: &mut Parser<'_>, purpose: &str) -> SqlResult<i64> 
 }
 
 /// The literal that comes next, if one does.
-pub(super) fn optional_literal(parser: &mut Parser<'_>) -> SqlResult<Option<Value>> {
+pub(crate) fn optional_literal(parser: &mut Parser<'_>) -> SqlResult<Option<Value>> {
     if is_at_number(parser) {
         return number(parser).map(Some);
     }

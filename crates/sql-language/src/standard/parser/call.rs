@@ -1,0 +1,163 @@
+//! Calls of functions, and the standard's functions that have keywords between their arguments.
+
+use super::errors::{invalid, unsupported};
+use super::expression::{Level, Parsed, boxed_expression, call_node, expression, implied, node, operand, plain_call};
+use super::over::over;
+use super::query::order_by;
+use super::words::unit;
+use crate::ast::Identifier;
+use crate::error::{Place, SqlResult};
+use crate::lexer::TokenKind;
+use crate::parser::{Parser, first_repeated, is_at_lambda};
+use crate::standard::ast::{Call, Expr, ExprKind};
+
+/// The functions whose first argument may be a unit without quotes, with the number of their arguments.
+/// In any other call, `days` is a column.
+const TAKE_A_UNIT: [(&str, usize); 13] = [
+    ("DATEADD", 3),
+    ("DATESUB", 3),
+    ("DATEDIFF", 3),
+    ("DATE_ADD", 3),
+    ("DATE_DIFF", 3),
+    ("TIMEADD", 3),
+    ("TIMESUB", 3),
+    ("TIMESTAMPADD", 3),
+    ("TIMESTAMPSUB", 3),
+    ("TIMESTAMPDIFF", 3),
+    ("DATEPART", 2),
+    ("DATE_PART", 2),
+    ("DATE_TRUNC", 2),
+];
+
+pub(super) fn call(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let name = parser.identifier()?.name.to_ascii_uppercase();
+    if name == "ARRAY" && parser.is_at_subquery() {
+        return Err(unsupported(start, "ARRAY before a subquery", "Write (SELECT ARRAY_AGG(value) FROM ...)."));
+    }
+    parser.advance();
+    let with_keywords = match name.as_str() {
+        "EXTRACT" if parser.ahead(1).is("FROM") => extract,
+        "SUBSTRING" | "SUBSTR" if has_keyword(parser, &["FROM", "FOR"]) => substring,
+        "POSITION" if has_keyword(parser, &["IN"]) => position,
+        "TRIM" if has_keyword(parser, &["FROM"]) => trim,
+        _ => return ordinary_call(parser, plain_call(&name, start, Vec::new()), start),
+    };
+    let (name, arguments) = with_keywords(parser)?;
+    parser.expect(")")?;
+    call_node(parser, name, start, arguments, start)
+}
+
+/// Returns whether one of the keywords separates the arguments, and no comma does.
+fn has_keyword(parser: &Parser<'_>, keywords: &[&str]) -> bool {
+    let is_keyword =
+        |distance: usize| parser.is_any(distance, keywords) && (distance == 0 || !parser.is_any(distance - 1, &[".", "->", "DISTINCT"]));
+    parser.outside_brackets(0).any(is_keyword) && !parser.outside_brackets(0).any(|distance| parser.ahead(distance).is(","))
+}
+
+/// The name and the arguments of the call that a syntax stands for.
+type Rewritten = SqlResult<(&'static str, Vec<Expr>)>;
+
+fn extract(parser: &mut Parser<'_>) -> Rewritten {
+    if !matches!(parser.peek().kind, TokenKind::Word | TokenKind::String | TokenKind::QuotedName) {
+        return Err(parser.expected("a part of a time, such as YEAR"));
+    }
+    let part = parser.advance();
+    parser.advance();
+    Ok(("DATE_PART", vec![implied(part.unquoted().to_ascii_uppercase(), part.place), expression(parser)?]))
+}
+
+fn substring(parser: &mut Parser<'_>) -> Rewritten {
+    let mut arguments = vec![expression(parser)?];
+    let after = |parser: &mut Parser<'_>, keyword| parser.eat(keyword).then(|| boxed_expression(parser)).transpose();
+    let place = parser.peek().place;
+    let (mut first, length) = (after(parser, "FROM")?, after(parser, "FOR")?);
+    if first.is_none() {
+        first = after(parser, "FROM")?;
+    }
+    arguments.push(first.map_or_else(|| implied(1, place), |first| *first));
+    arguments.extend(length.map(|length| *length));
+    Ok(("SUBSTR", arguments))
+}
+
+fn position(parser: &mut Parser<'_>) -> Rewritten {
+    let sought = operand(parser, Level::Text)?;
+    parser.expect("IN")?;
+    Ok(("STRPOS", vec![expression(parser)?, *sought]))
+}
+
+fn trim(parser: &mut Parser<'_>) -> Rewritten {
+    let sides = [("LEADING", "LTRIM"), ("TRAILING", "RTRIM"), ("BOTH", "BTRIM")];
+    let name = sides.into_iter().find(|(side, _)| parser.eat(side)).map_or("BTRIM", |(_, name)| name);
+    let characters = (!parser.peek().is("FROM")).then(|| boxed_expression(parser)).transpose()?;
+    parser.expect("FROM")?;
+    let mut arguments = vec![expression(parser)?];
+    arguments.extend(characters.map(|characters| *characters));
+    Ok((name, arguments))
+}
+
+fn ordinary_call(parser: &mut Parser<'_>, mut call: Box<Call>, start: Place) -> Parsed {
+    if !parser.eat_all(&["*", ")"]) && !parser.eat(")") {
+        arguments(parser, &mut call)?;
+    }
+    clauses(parser, &mut call)?;
+    node(parser, ExprKind::Call(call), start)
+}
+
+fn arguments(parser: &mut Parser<'_>, call: &mut Call) -> SqlResult<()> {
+    call.is_distinct = parser.eat("DISTINCT");
+    if !call.is_distinct {
+        parser.eat_quantifier_all();
+    }
+    let bare_unit = Some(*parser.peek()).filter(|first| unit(first).is_some() && parser.ahead(1).is(","));
+    call.arguments = parser.list(argument)?;
+    if let Some(unit) = bare_unit.filter(|_| TAKE_A_UNIT.contains(&(&call.name.name, call.arguments.len()))) {
+        call.arguments[0] = implied(unit.text.to_ascii_uppercase(), unit.place);
+    }
+    call.order_by = order_by(parser)?;
+    parser.close_list(")")
+}
+
+fn argument(parser: &mut Parser<'_>) -> SqlResult<Expr> {
+    if is_at_lambda(parser) { lambda(parser).map(|boxed| *boxed) } else { expression(parser) }
+}
+
+fn lambda(parser: &mut Parser<'_>) -> Parsed {
+    let (siblings, start) = (parser.begin_subtree(), parser.peek().place);
+    let parameters = lambda_parameters(parser)?;
+    parser.descend()?;
+    let body = boxed_expression(parser)?;
+    parser.leave();
+    let lambda = node(parser, ExprKind::Lambda { parameters, body }, start);
+    parser.end_subtree(siblings);
+    lambda
+}
+
+fn lambda_parameters(parser: &mut Parser<'_>) -> SqlResult<Vec<Identifier>> {
+    let start = parser.peek().place;
+    let parameters = if parser.peek().is("(") { parser.parenthesized(Parser::identifier)? } else { vec![parser.identifier()?] };
+    if let Some(name) = first_repeated(parameters.iter().map(|parameter| &parameter.name)) {
+        return Err(invalid(parser.since(start), &format!("The lambda has the parameter {name} twice. Give each a name of its own.")));
+    }
+    parser.expect("=>").map(|()| parameters)
+}
+
+/// Parses `WITHIN GROUP`, `FILTER` and `OVER`. The last two words can also be aliases.
+fn clauses(parser: &mut Parser<'_>, call: &mut Call) -> SqlResult<()> {
+    if parser.eat_all(&["WITHIN", "GROUP", "("]) {
+        if !parser.peek().is("ORDER") {
+            return Err(parser.expected("ORDER BY"));
+        }
+        call.within_group = order_by(parser)?;
+        parser.close_list(")")?;
+    }
+    if parser.eat_all(&["FILTER", "("]) {
+        // DuckDB does without the keyword.
+        parser.eat("WHERE");
+        call.filter = Some(expression(parser)?);
+        parser.expect(")")?;
+    }
+    if (parser.ahead(1).is("(") || parser.is_name(1)) && parser.eat("OVER") {
+        call.over = Some(*over(parser)?);
+    }
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! Words the errors of an ad-hoc query: what was expected, what was found, and the likely cause.
+
+use crate::error::{Place, SqlError};
+use crate::lexer::{Token, TokenKind, lookalike};
+use crate::name::quoted;
+use crate::parser::{MAX_DEPTH, Parser, distance};
+
+pub(super) const GROUP_EACH_LEVEL: &str = "Write a query for each level of grouping, with UNION ALL between them.";
+pub(super) const TEXT_IN_SINGLE_QUOTES: &str = "Double quotes enclose a name. Write a text in single quotes.";
+const RANK_INSTEAD: &str = "Write QUALIFY RANK() OVER (ORDER BY ...) <= n.";
+const SAMPLE_INSTEAD: &str = "Write WHERE RANDOM() < 0.1, or LIMIT.";
+const PATTERN_INSTEAD: &str = "Write LIKE, or ~ with a regular expression.";
+const LEAVE_OUT: &str = "Leave it out.";
+const EXCLUDE_INSTEAD: &str = "Use two frames, one before the row and one after it.";
+
+/// The syntax of other databases: its tokens, its name, and what to write instead.
+///
+/// The parser looks here only after it has failed, so these words remain names.
+const UNSUPPORTED: &[(&[&str], &str, &str)] = &[
+    (&["GROUPING", "SETS"], "GROUPING SETS", GROUP_EACH_LEVEL),
+    (&["WITH", "ROLLUP"], "WITH ROLLUP", GROUP_EACH_LEVEL),
+    (&["WITH", "CUBE"], "WITH CUBE", GROUP_EACH_LEVEL),
+    (&["WITH", "TIES"], "WITH TIES", RANK_INSTEAD),
+    (&["IGNORE", "NULLS"], "IGNORE NULLS", "Remove the rows with NULL in a subquery first."),
+    (&["RESPECT", "NULLS"], "RESPECT NULLS", "Leave it out, because it is the default."),
+    (&["EXCLUDE", "CURRENT"], "EXCLUDE in a frame", EXCLUDE_INSTEAD),
+    (&["EXCLUDE", "GROUP"], "EXCLUDE in a frame", EXCLUDE_INSTEAD),
+    (&["EXCLUDE", "TIES"], "EXCLUDE in a frame", EXCLUDE_INSTEAD),
+    (&["EXCLUDE", "NO"], "EXCLUDE in a frame", LEAVE_OUT),
+    (&["SIMILAR", "TO"], "SIMILAR TO", PATTERN_INSTEAD),
+    (&["NOT", "SIMILAR"], "SIMILAR TO", PATTERN_INSTEAD),
+    (&["REGEXP"], "REGEXP", PATTERN_INSTEAD),
+    (&["NOT", "REGEXP"], "REGEXP", PATTERN_INSTEAD),
+    (&["RLIKE"], "RLIKE", PATTERN_INSTEAD),
+    (&["GLOB"], "GLOB", PATTERN_INSTEAD),
+    (&["->>"], "The operator ->>", "Write column.field, or EXTRACTJSONFIELD(text, '$.field') for JSON in a text."),
+    (&["COLLATE"], "COLLATE", "To ignore case, compare or sort by LOWER(text)."),
+    (&["FOR", "UPDATE"], "FOR UPDATE", "Leave it out, because a query locks nothing."),
+    (&["FOR", "SHARE"], "FOR SHARE", "Leave it out, because a query locks nothing."),
+    (&["INTO"], "SELECT INTO", "To store a result, write CREATE STREAM name AS SELECT."),
+    (&["TABLESAMPLE"], "TABLESAMPLE", SAMPLE_INSTEAD),
+    (&["USING", "SAMPLE"], "USING SAMPLE", SAMPLE_INSTEAD),
+    (&["PIVOT", "("], "PIVOT", "Write an aggregate with FILTER (WHERE ...) for each column."),
+    (&["UNPIVOT", "("], "UNPIVOT", "Write a query for each column, with UNION ALL between them."),
+    (&["UNION", "BY"], "UNION BY NAME", "Select the columns in the same order on both sides."),
+    (&["UNION", "ALL", "BY"], "UNION BY NAME", "Select the columns in the same order on both sides."),
+    (&["MINUS", "SELECT"], "MINUS", "Write EXCEPT."),
+    (&["CROSS", "APPLY"], "CROSS APPLY", "Write CROSS JOIN UNNEST(list)."),
+    (&["LATERAL", "VIEW"], "LATERAL VIEW", "Write CROSS JOIN UNNEST(list)."),
+    (&["BETWEEN", "SYMMETRIC"], "BETWEEN SYMMETRIC", "Write BETWEEN LEAST(a, b) AND GREATEST(a, b)."),
+    (&["*", "REPLACE"], "* REPLACE", "Write * EXCLUDE (column), and then the new value."),
+    (&["*", "RENAME"], "* RENAME", "Write * EXCLUDE (column), and then column AS name."),
+    (&["ISNULL"], "ISNULL", "Write IS NULL."),
+    (&["NOTNULL"], "NOTNULL", "Write IS NOT NULL."),
+    (&["SEPARATOR"], "SEPARATOR", "Write STRING_AGG(text, ', ')."),
+    (&["<=", ">"], "The operator <=>", "Write IS NOT DISTINCT FROM."),
+    (&["&", "&"], "The operator &&", "Write AND."),
+    (&["*", "*"], "The operator **", "Write POWER(a, b)."),
+    (&["/", "/"], "The operator //", "Write FLOOR(a / b), or -- before a comment."),
+    (&["{"], "A value in braces", "Write STRUCT(name := value) or MAP(key := value)."),
+    (&["?"], "A parameter", "Write the value itself."),
+];
+
+/// The keywords that an error suggests for a word that resembles them.
+#[rustfmt::skip]
+const SUGGESTED: &[&str] = &[
+    "SELECT", "FROM", "WHERE", "GROUP", "ORDER", "HAVING", "LIMIT", "OFFSET", "JOIN", "INNER", "OUTER", "LEFT", "RIGHT", "FULL", "CROSS",
+    "NATURAL", "USING", "UNION", "INTERSECT", "EXCEPT", "DISTINCT", "BETWEEN", "LIKE", "ILIKE", "AND", "NOT", "NULL", "NULLS", "WHEN", "THEN",
+    "ELSE", "END", "DESC", "ASC", "OVER", "PARTITION", "FILTER", "WINDOW", "QUALIFY", "WITH", "WITHIN", "VALUES", "EMIT", "CHANGES",
+    "TUMBLING", "HOPPING", "SESSION", "PRECEDING", "FOLLOWING", "EXCLUDE", "FETCH", "FIRST", "LAST",
+];
+
+/// Returns the error for a next token that is not `what` the grammar needs.
+pub(crate) fn unexpected(parser: &Parser<'_>, what: &str) -> SqlError {
+    let cause = odd_character(parser).or_else(|| unclosed_quote(parser));
+    if cause.is_none()
+        && let Some(error) = foreign_syntax(parser)
+    {
+        return error;
+    }
+    let cause = cause.or_else(|| misspelling(parser)).or_else(|| unpaired_bracket(parser)).or_else(|| misplaced_token(parser, what));
+    unexpected_because(parser, what, &cause.unwrap_or_default())
+}
+
+/// As `unexpected`, where the caller knows the cause.
+pub(super) fn unexpected_because(parser: &Parser<'_>, what: &str, cause: &str) -> SqlError {
+    let token = parser.peek();
+    let found = match token.kind {
+        _ if parser.is_at_end() => "the end of the query".to_owned(),
+        TokenKind::Unterminated => "text that does not end".to_owned(),
+        TokenKind::Unknown if !token.text.starts_with(|only: char| only.is_ascii_graphic() || only.is_alphanumeric()) => {
+            token.text.chars().map(|only| format!("U+{:04X}", u32::from(only))).collect()
+        }
+        TokenKind::String => format!("the text {}", parser.shown_token().replace("''", "'")),
+        _ => parser.shown_token(),
+    };
+    let found = found.replace(char::is_control, " ");
+    let message = format!("Syntax error at {}: expected {what}, found {found}. {cause}", line_and_column(token.place));
+    SqlError::new(message.trim_end()).at(token.place)
+}
+
+pub(super) fn unsupported(place: Place, name: &str, cure: &str) -> SqlError {
+    invalid(place, &format!("{name} is not supported. {cure}"))
+}
+
+/// Returns the error for a part that has the right tokens and is wrong as a whole.
+pub(super) fn invalid(place: Place, problem: &str) -> SqlError {
+    SqlError::new(format!("{}: {}", line_and_column(place), problem.replace(char::is_control, " "))).at(place)
+}
+
+pub(super) fn too_deep(place: Place) -> SqlError {
+    let levels = "each operator of a chain such as a + b + c, each join and each UNION is one";
+    invalid(place, &format!("Statement is too large to parse. A query may have {MAX_DEPTH} levels, and {levels}."))
+}
+
+fn line_and_column(place: Place) -> String {
+    format!("line {}:{}", place.line, place.column)
+}
+
+fn odd_character(parser: &Parser<'_>) -> Option<String> {
+    // The character can make a keyword before it unrecognizable, as in GROUP BY.
+    parser.tokens[parser.position..].iter().take(3).find_map(|token| {
+        let (what, cure) = lookalike(token)?;
+        Some(format!("The character at {} is {what}. {cure}", line_and_column(token.place)))
+    })
+}
+
+fn unclosed_quote(parser: &Parser<'_>) -> Option<String> {
+    let last = parser.tokens.last().filter(|last| last.kind == TokenKind::Unterminated)?;
+    let place = line_and_column(last.place);
+    Some(match &last.text[..1] {
+        "/" => format!("The comment at {place} has no closing */."),
+        quote => format!("The quote {quote} at {place} is not closed, or one before it is missing."),
+    })
+}
+
+fn foreign_syntax(parser: &Parser<'_>) -> Option<SqlError> {
+    UNSUPPORTED.iter().find_map(|(texts, name, cure)| {
+        // The parser may have taken the first words for names.
+        let first = parser.position.saturating_sub(texts.len());
+        let mut candidates = parser.tokens[first..].windows(texts.len()).take(parser.position - first + 1);
+        let found = candidates.find(|tokens| tokens.iter().zip(*texts).all(|(token, text)| token.text.eq_ignore_ascii_case(text)))?;
+        Some(unsupported(found[0].place.through(found[found.len() - 1].place), name, cure))
+    })
+}
+
+fn misspelling(parser: &Parser<'_>) -> Option<String> {
+    let alias = parser.standard.bare_alias.filter(|alias| alias + 1 == parser.position).map(|alias| &parser.tokens[alias]);
+    if let Some(word) = alias.filter(|alias| alias.is("ORDER") || alias.is("PARTITION")) {
+        return Some(format!("Did you mean {} BY?", word.text.to_ascii_uppercase()));
+    }
+    alias
+        .into_iter()
+        .chain([parser.peek()])
+        .find_map(|token| Some(format!("Did you mean {} instead of '{}'?", resembled(token)?, token.text)))
+}
+
+/// Returns the keyword that differs from the word by one letter, or by two that are swapped.
+fn resembled(token: &Token<'_>) -> Option<&'static str> {
+    if token.kind != TokenKind::Word || !(3..=12).contains(&token.text.len()) || SUGGESTED.iter().any(|keyword| token.is(keyword)) {
+        return None;
+    }
+    let word = token.text.to_ascii_uppercase();
+    let is_swapped = |keyword: &str| {
+        (1..word.len()).any(|index| {
+            let mut letters = word.clone().into_bytes();
+            letters.swap(index - 1, index);
+            letters == keyword.as_bytes()
+        })
+    };
+    let without_space = [("GROUPBY", "GROUP BY"), ("ORDERBY", "ORDER BY")].into_iter().find(|(joined, _)| *joined == word);
+    without_space
+        .map(|(_, words)| words)
+        .or_else(|| SUGGESTED.iter().copied().find(|known| distance(known, &word) == 1 || is_swapped(known)))
+}
+
+fn unpaired_bracket(parser: &Parser<'_>) -> Option<String> {
+    let is_unpaired = |position: usize| parser.standard.partners[position].is_none();
+    let opening = (0..parser.position).rev().find(|position| matches!(parser.tokens[*position].text, "(" | "[") && is_unpaired(*position));
+    match opening.map(|position| &parser.tokens[position]) {
+        Some(bracket) => Some(format!("The '{}' at {} is not closed.", bracket.text, line_and_column(bracket.place))),
+        None => (parser.is_any(0, &[")", "]"]) && is_unpaired(parser.position)).then(|| "No bracket is open here.".to_owned()),
+    }
+}
+
+fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
+    let (token, previous) = (parser.peek(), parser.tokens[..parser.position].last()?);
+    let follows = |texts: &[&str]| texts.iter().any(|text| previous.is(text));
+    let is_clause = parser.is_clause(0) || parser.is_any(0, &["FROM", "JOIN", "WHERE", "HAVING", "WINDOW", "QUALIFY", "LIMIT"]);
+    let cause = match token.kind {
+        _ if follows(&[";"]) => "Give one query at a time.",
+        TokenKind::QuotedName if token.text.starts_with('"') && follows(&["DATE", "TIME", "TIMESTAMP", "INTERVAL"]) => {
+            TEXT_IN_SINGLE_QUOTES
+        }
+        TokenKind::String if follows(&["AS", ".", "->"]) => "Single quotes enclose a text. Write a name without quotes, or in backquotes.",
+        TokenKind::Unknown if token.text.starts_with(char::is_alphabetic) => "Write a name with such letters in backquotes.",
+        TokenKind::Word if token.is("SELECT") && what.contains("expression") => "A subquery needs parentheses of its own.",
+        TokenKind::Word if token.is("EMIT") => "Only the outermost query can have EMIT, before its LIMIT.",
+        TokenKind::Word if is_clause && what.contains("clause") => {
+            "The order is SELECT, FROM, JOIN, WHERE, GROUP BY, HAVING, WINDOW, QUALIFY, ORDER BY, LIMIT. WINDOW TUMBLING, HOPPING \
+             or SESSION comes before WHERE."
+        }
+        TokenKind::Word if is_meant_as_name(parser, what) => {
+            return Some(format!("To use the word as a name, write {}.", quoted(&token.text.to_ascii_uppercase())));
+        }
+        _ => return None,
+    };
+    Some(cause.to_owned())
+}
+
+/// Returns whether the next word is reserved, and what follows it could follow a name.
+fn is_meant_as_name(parser: &Parser<'_>, what: &str) -> bool {
+    let is_name_expected = what.starts_with("an expression") || what.starts_with("a topic");
+    let is_operator = parser.ahead(1).kind == TokenKind::Symbol && !parser.ahead(1).is("(");
+    is_name_expected && !parser.is_name(0) && (is_operator || parser.is_end_of_item(1) || parser.is_any(1, &["AS", "IS", "IN", "LIKE"]))
+}

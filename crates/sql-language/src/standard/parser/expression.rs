@@ -1,0 +1,305 @@
+//! Operators, with PostgreSQL's precedence.
+#![expect(clippy::boxed_local, reason = "all rules have one signature, and most keep their operand in its box")]
+
+use super::errors::{TEXT_IN_SINGLE_QUOTES, unexpected_because, unsupported};
+use super::primary::primary;
+use super::query::subquery;
+use super::types::cast_type;
+use crate::ast::{ArithmeticOperator, ComparisonOperator, Identifier, LogicalOperator};
+use crate::error::{Place, SqlResult};
+use crate::lexer::{Token, TokenKind};
+use crate::parser::{Parser, is_at_number};
+use crate::standard::ast::{Call, Expr, ExprKind};
+use crate::value::Value;
+
+pub(super) type Parsed = SqlResult<Box<Expr>>;
+
+/// Parses an operator and what follows it, given its left operand and where that begins.
+type Rule = fn(&mut Parser<'_>, Box<Expr>, Place) -> Parsed;
+
+/// How tightly an operator binds, from the loosest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Level {
+    Or,
+    And,
+    Not,
+    Is,
+    Comparison,
+    /// `BETWEEN`, `IN` and `LIKE`.
+    Predicate,
+    /// `||` and `~`.
+    Text,
+    Sum,
+    Product,
+    Power,
+    TimeZone,
+    Sign,
+    /// `::`, a subscript and a field.
+    Suffix,
+}
+
+pub(super) fn expression(parser: &mut Parser<'_>) -> SqlResult<Expr> {
+    operand(parser, Level::Or).map(|boxed| *boxed)
+}
+
+pub(super) fn boxed_expression(parser: &mut Parser<'_>) -> Parsed {
+    operand(parser, Level::Or)
+}
+
+/// Parses an expression up to the first operator that binds more loosely than `lowest`.
+pub(super) fn operand(parser: &mut Parser<'_>, lowest: Level) -> Parsed {
+    parser.descend()?;
+    let (siblings, start) = (parser.begin_subtree(), parser.peek().place);
+    let has_prefix = parser.is_any(0, &["NOT", "+", "-"]) && !is_at_number(parser);
+    let mut left = if has_prefix { prefixed(parser, start) } else { primary(parser, start) }?;
+    while let Some((_, rule)) = next_operator(parser).filter(|(level, _)| *level >= lowest) {
+        left = rule(parser, left, start)?;
+    }
+    parser.end_subtree(siblings);
+    parser.leave();
+    Ok(left)
+}
+
+/// Makes the node for the text since `start`, above all that the current operand has so far.
+pub(super) fn node(parser: &mut Parser<'_>, kind: ExprKind, start: Place) -> Parsed {
+    let place = parser.since(start);
+    parser.grow(place).map(|()| Box::new(Expr { kind, place }))
+}
+
+/// Returns a value that the syntax stands for.
+pub(super) fn implied(value: impl Into<Value>, place: Place) -> Expr {
+    Expr { kind: ExprKind::Literal(value.into()), place }
+}
+
+pub(super) fn plain_call(name: &str, place: Place, arguments: Vec<Expr>) -> Box<Call> {
+    let name = Identifier { name: name.into(), place };
+    Box::new(Call { name, arguments, is_distinct: false, order_by: Vec::new(), within_group: Vec::new(), filter: None, over: None })
+}
+
+/// Makes the node for syntax that stands for a call, and whose keyword or operator is at `place`.
+pub(super) fn call_node(parser: &mut Parser<'_>, name: &str, place: Place, arguments: Vec<Expr>, start: Place) -> Parsed {
+    node(parser, ExprKind::Call(plain_call(name, place, arguments)), start)
+}
+
+fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Place) -> Parsed {
+    if is_negated { node(parser, ExprKind::Not(inner), start) } else { Ok(inner) }
+}
+
+fn prefixed(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let operator = parser.advance();
+    let value = operand(parser, if operator.is("NOT") { Level::Not } else { Level::Sign })?;
+    let kind = if operator.is("NOT") { ExprKind::Not(value) } else { ExprKind::Sign { is_negative: operator.is("-"), value } };
+    node(parser, kind, start)
+}
+
+fn next_operator(parser: &Parser<'_>) -> Option<(Level, Rule)> {
+    let token = parser.peek();
+    let after_not = usize::from(token.is("NOT"));
+    // ILIKE can also be an alias.
+    let is_ilike = parser.ahead(after_not).is("ILIKE") && !parser.is_end_of_item(after_not + 1);
+    Some(match token.text {
+        "+" | "-" => (Level::Sum, arithmetic),
+        "*" | "/" | "%" => (Level::Product, arithmetic),
+        "^" => (Level::Power, power),
+        "||" => (Level::Text, concatenation),
+        "~" | "~*" | "!~" | "!~*" => (Level::Text, regular_expression),
+        "::" => (Level::Suffix, cast),
+        "[" => (Level::Suffix, subscript),
+        "." | "->" if !parser.ahead(1).is("*") => (Level::Suffix, field),
+        _ if comparison_operator(token).is_some() => (Level::Comparison, comparison),
+        _ if token.is("OR") => (Level::Or, logical),
+        _ if token.is("AND") => (Level::And, logical),
+        _ if token.is("IS") => (Level::Is, is_test),
+        _ if is_ilike || parser.is_any(after_not, &["BETWEEN", "IN", "LIKE"]) => (Level::Predicate, predicate),
+        _ if parser.is_at(0, &["AT", "TIME", "ZONE"]) => (Level::TimeZone, time_zone),
+        _ => return None,
+    })
+}
+
+fn logical(parser: &mut Parser<'_>, first: Box<Expr>, start: Place) -> Parsed {
+    let (word, operator, tighter) =
+        if parser.peek().is("OR") { ("OR", LogicalOperator::Or, Level::And) } else { ("AND", LogicalOperator::And, Level::Not) };
+    let mut operands = vec![*first];
+    while parser.eat(word) {
+        operands.push(*operand(parser, tighter)?);
+    }
+    node(parser, ExprKind::Logical { operator, operands }, start)
+}
+
+fn arithmetic(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+    let (operator, tighter) = match parser.advance().text {
+        "+" => (ArithmeticOperator::Add, Level::Product),
+        "-" => (ArithmeticOperator::Subtract, Level::Product),
+        "*" => (ArithmeticOperator::Multiply, Level::Power),
+        "/" => (ArithmeticOperator::Divide, Level::Power),
+        _ => (ArithmeticOperator::Modulus, Level::Power),
+    };
+    let right = operand(parser, tighter)?;
+    node(parser, ExprKind::Arithmetic { operator, left, right }, start)
+}
+
+fn power(parser: &mut Parser<'_>, base: Box<Expr>, start: Place) -> Parsed {
+    let place = parser.advance().place;
+    let exponent = operand(parser, Level::TimeZone)?;
+    call_node(parser, "POWER", place, vec![*base, *exponent], start)
+}
+
+fn concatenation(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+    let place = parser.advance().place;
+    let right = operand(parser, Level::Sum)?;
+    call_node(parser, "||", place, vec![*left, *right], start)
+}
+
+fn regular_expression(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+    let Token { text, place, .. } = parser.advance();
+    let mut arguments = vec![*value, *operand(parser, Level::Sum)?];
+    arguments.extend(text.ends_with('*').then(|| implied("i", place)));
+    let test = call_node(parser, "REGEXP_LIKE", place, arguments, start)?;
+    negated_if(parser, text.starts_with('!'), test, start)
+}
+
+fn time_zone(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+    let place = parser.peek().place.through(parser.ahead(2).place);
+    parser.eat_all(&["AT", "TIME", "ZONE"]);
+    let zone = operand(parser, Level::Sign)?;
+    call_node(parser, "TIMEZONE", place, vec![*zone, *value], start)
+}
+
+fn cast(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+    parser.advance();
+    let to = cast_type(parser)?;
+    node(parser, ExprKind::Cast { value, to, is_try: false }, start)
+}
+
+fn subscript(parser: &mut Parser<'_>, base: Box<Expr>, start: Place) -> Parsed {
+    parser.advance();
+    let index = (parser.peek().text != ":").then(|| boxed_expression(parser)).transpose()?;
+    let Some(index) = index.filter(|_| parser.peek().text != ":") else {
+        return Err(unsupported(parser.peek().place, "A slice in brackets", "Write SLICE(array, from, to) or SUBSTR(text, from, length)."));
+    };
+    parser.expect("]")?;
+    node(parser, ExprKind::Subscript { base, index }, start)
+}
+
+fn field(parser: &mut Parser<'_>, base: Box<Expr>, start: Place) -> Parsed {
+    parser.advance();
+    let field = parser.identifier()?;
+    node(parser, ExprKind::Field { base, field }, start)
+}
+
+fn comparison_operator(token: &Token<'_>) -> Option<ComparisonOperator> {
+    Some(match token.text {
+        "=" | "==" => ComparisonOperator::Equal,
+        "<>" | "!=" => ComparisonOperator::NotEqual,
+        "<" => ComparisonOperator::LessThan,
+        "<=" => ComparisonOperator::LessThanOrEqual,
+        ">" => ComparisonOperator::GreaterThan,
+        ">=" => ComparisonOperator::GreaterThanOrEqual,
+        _ => return None,
+    })
+}
+
+fn is_at_quantifier(parser: &Parser<'_>) -> bool {
+    parser.is_any(0, &["ANY", "SOME", "ALL"]) && parser.ahead(1).is("(")
+}
+
+fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+    let operator = comparison_operator(&parser.advance()).expect("the rule is chosen for such a token");
+    if is_at_quantifier(parser) {
+        return quantified(parser, operator, left, start);
+    }
+    let right = operand(parser, Level::Predicate)?;
+    if comparison_operator(parser.peek()).is_some() {
+        return Err(unexpected_because(
+            parser,
+            "the end of the comparison",
+            "Put AND between two comparisons, or the first in parentheses.",
+        ));
+    }
+    node(parser, ExprKind::Comparison { operator, left, right }, start)
+}
+
+fn quantified(parser: &mut Parser<'_>, operator: ComparisonOperator, value: Box<Expr>, start: Place) -> Parsed {
+    let quantifier = parser.advance();
+    let is_all = quantifier.is("ALL");
+    if parser.is_at_subquery() {
+        let query = subquery(parser)?;
+        return node(parser, ExprKind::Quantified { operator, is_all, value, query }, start);
+    }
+    if operator != if is_all { ComparisonOperator::NotEqual } else { ComparisonOperator::Equal } {
+        let name = "ANY or ALL of an array with this operator";
+        return Err(unsupported(quantifier.place, name, "Write = ANY or <> ALL, or a subquery: (SELECT * FROM UNNEST(array))."));
+    }
+    parser.advance();
+    let array = boxed_expression(parser)?;
+    parser.expect(")")?;
+    let test = call_node(parser, "= ANY", quantifier.place, vec![*value, *array], start)?;
+    negated_if(parser, is_all, test, start)
+}
+
+fn is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+    parser.advance();
+    let is_negated = parser.eat("NOT");
+    if parser.eat("NULL") || parser.eat("UNKNOWN") {
+        let test = node(parser, ExprKind::IsNull(left), start)?;
+        return negated_if(parser, is_negated, test, start);
+    }
+    let (right, is_distinct) = if parser.is_any(0, &["TRUE", "FALSE"]) {
+        let truth = parser.advance();
+        (Box::new(implied(truth.is("TRUE"), truth.place)), is_negated)
+    } else if parser.eat_all(&["DISTINCT", "FROM"]) {
+        (operand(parser, Level::Comparison)?, !is_negated)
+    } else {
+        return Err(parser.expected("NULL, TRUE, FALSE or DISTINCT FROM"));
+    };
+    let operator = if is_distinct { ComparisonOperator::IsDistinctFrom } else { ComparisonOperator::IsNotDistinctFrom };
+    node(parser, ExprKind::Comparison { operator, left, right }, start)
+}
+
+fn predicate(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+    let is_negated = parser.eat("NOT");
+    let rule = match () {
+        () if parser.eat("BETWEEN") => between,
+        () if parser.eat("IN") => membership,
+        () => like,
+    };
+    let test = rule(parser, value, start)?;
+    negated_if(parser, is_negated, test, start)
+}
+
+fn between(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+    let min = operand(parser, Level::Text)?;
+    parser.expect("AND")?;
+    let max = operand(parser, Level::Text)?;
+    node(parser, ExprKind::Between { value, min, max }, start)
+}
+
+fn membership(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+    let kind = if parser.is_at_subquery() {
+        ExprKind::Quantified { operator: ComparisonOperator::Equal, is_all: false, value, query: subquery(parser)? }
+    } else {
+        ExprKind::In { value, list: parser.parenthesized(expression)? }
+    };
+    node(parser, kind, start)
+}
+
+fn like(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+    let keyword = parser.advance();
+    check_pattern(parser)?;
+    let mut arguments = vec![*value, *operand(parser, Level::Text)?];
+    if !parser.is_end_of_item(1) && parser.eat("ESCAPE") {
+        arguments.push(*operand(parser, Level::Text)?);
+    }
+    call_node(parser, if keyword.is("LIKE") { "LIKE" } else { "ILIKE" }, keyword.place, arguments, start)
+}
+
+fn check_pattern(parser: &Parser<'_>) -> SqlResult<()> {
+    let token = parser.peek();
+    if token.kind == TokenKind::QuotedName && token.text.starts_with('"') && token.text.contains('%') {
+        return Err(unexpected_because(parser, "a pattern", TEXT_IN_SINGLE_QUOTES));
+    }
+    if is_at_quantifier(parser) {
+        return Err(unsupported(token.place, "LIKE with ANY or ALL", "Write a LIKE for each pattern, with OR or AND between them."));
+    }
+    Ok(())
+}

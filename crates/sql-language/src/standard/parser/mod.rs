@@ -1,0 +1,44 @@
+//! The parser of ad-hoc queries, by recursive descent on the tokens and the cursor of ksqlDB's grammar.
+//!
+//! It never backtracks: where two readings are possible, a look at the next tokens or behind the
+//! closing bracket decides. Its functions are small because a debug build gives every local its own
+//! stack, and they call each other deeply.
+
+mod call;
+mod errors;
+mod expression;
+mod over;
+mod primary;
+mod query;
+mod relation;
+mod select;
+mod state;
+mod types;
+mod words;
+
+pub(crate) use self::errors::unexpected;
+pub(crate) use self::state::State;
+pub(crate) use self::types::named_type;
+use super::ast::Query;
+use crate::error::SqlResult;
+use crate::lexer::tokens;
+use crate::parser::{Parser, TypeRegistry};
+
+/// Returns whether the statement begins as a query does.
+pub fn is_query(text: &str) -> bool {
+    tokens(text).find(|token| !token.is_trivia()).is_some_and(|first| ["SELECT", "WITH", "VALUES", "("].iter().any(|word| first.is(word)))
+}
+
+/// Parses one query, with or without its semicolon.
+///
+/// No path through the tree has more than [`MAX_DEPTH`](crate::MAX_DEPTH) expressions, joins and set
+/// operations, where a query in parentheses counts as two.
+pub fn parse_query(text: &str, types: &dyn TypeRegistry) -> SqlResult<Query> {
+    let mut parser = Parser::for_query(text, types)?;
+    let query = query::query(&mut parser, true)?;
+    let what = if parser.eat(";") { "nothing after ';'" } else { "the next clause or the end of the query" };
+    if !parser.is_at_end() {
+        return Err(parser.expected(what));
+    }
+    parser.finish(*query)
+}

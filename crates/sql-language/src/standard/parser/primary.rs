@@ -1,0 +1,212 @@
+//! The operands of operators: literals, paths, parentheses, `CASE`, `CAST` and constructors.
+
+use bytes::Bytes;
+
+use super::call::call;
+use super::errors::{TEXT_IN_SINGLE_QUOTES, invalid, unexpected_because, unsupported};
+use super::expression::{Level, Parsed, boxed_expression, call_node, expression, implied, node, operand};
+use super::query::subquery;
+use super::types::{cast_type, is_at_typed_literal};
+use super::words::unit;
+use crate::error::{Place, SqlResult};
+use crate::lexer::TokenKind;
+use crate::parser::{Parser, optional_literal};
+use crate::standard::ast::{Expr, ExprKind};
+
+type Rule = fn(&mut Parser<'_>, Place) -> Parsed;
+
+pub(super) fn primary(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    rule(parser)(parser, start)
+}
+
+/// Chooses the rule for what comes next, and takes the tokens that tell it nothing.
+fn rule(parser: &mut Parser<'_>) -> Rule {
+    let has_parentheses = parser.ahead(1).is("(");
+    let has_prefix = parser.ahead(1).kind == TokenKind::String && parser.ahead(1).place.start == parser.peek().place.end;
+    match () {
+        () if parser.is_at_subquery() => scalar_subquery,
+        () if parser.eat("(") => parenthesized,
+        () if parser.eat("[") || parser.eat_all(&["ARRAY", "["]) => array,
+        () if !parser.is_end_of_item(1) && parser.eat("CASE") => case,
+        () if !parser.is_name(0) => literal,
+        () if has_parentheses && parser.is_any(0, &["CAST", "TRY_CAST"]) => cast,
+        () if has_parentheses && parser.eat("EXISTS") => exists,
+        () if parser.eat_all(&["MAP", "("]) => map,
+        () if parser.eat_all(&["STRUCT", "("]) => structure,
+        () if is_at_interval(parser) => interval,
+        () if has_parentheses => call,
+        () if has_prefix && parser.is_any(0, &["X", "E"]) => prefixed_text,
+        () if is_at_typed_literal(parser) => typed_literal,
+        () if parser.is_any(0, &["CURRENT_DATE", "CURRENT_TIMESTAMP"]) && !parser.is_any(1, &[".", "->"]) => current_time,
+        () => path,
+    }
+}
+
+fn literal(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    match optional_literal(parser)? {
+        Some(value) => node(parser, ExprKind::Literal(value), start),
+        None => Err(parser.expected("an expression")),
+    }
+}
+
+fn path(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    // No name is empty or has spaces at its ends.
+    if let Some(inner) = parser.peek().text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
+        && (inner.is_empty() || inner.trim_matches(' ') != inner)
+    {
+        return Err(unexpected_because(parser, "an expression", TEXT_IN_SINGLE_QUOTES));
+    }
+    let mut parts = vec![parser.identifier()?];
+    while !parser.ahead(1).is("*") && parser.eat(".") {
+        parts.push(parser.identifier()?);
+        // A later pass makes a node of each field.
+        if parts.len() > 2 {
+            parser.grow(parser.since(start))?;
+        }
+    }
+    node(parser, ExprKind::Path(parts), start)
+}
+
+fn current_time(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let name = parser.identifier()?.name;
+    call_node(parser, &name, start, Vec::new(), start)
+}
+
+fn typed_literal(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let to = cast_type(parser)?;
+    let value = literal(parser, parser.peek().place)?;
+    node(parser, ExprKind::Cast { value, to, is_try: false }, start)
+}
+
+/// Parses `X'CAFE'`, and refuses `E'\n'`.
+fn prefixed_text(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let (prefix, text) = (parser.advance(), parser.advance().unquoted());
+    if prefix.is("E") {
+        return Err(unsupported(
+            parser.since(start),
+            "A text with escapes",
+            "Write the character itself, or || CHR(10) || for a line break.",
+        ));
+    }
+    let digit = |byte: u8| char::from(byte).to_digit(16);
+    let byte = |pair: &[u8]| u8::try_from(digit(pair[0])? * 16 + digit(*pair.get(1)?)?).ok();
+    let bytes: Option<Vec<u8>> = text.as_bytes().chunks(2).map(byte).collect();
+    let bytes = bytes.ok_or_else(|| invalid(parser.since(start), "X'...' needs two hexadecimal digits for each byte."))?;
+    node(parser, ExprKind::Literal(Bytes::from(bytes).into()), start)
+}
+
+/// Returns whether `INTERVAL` comes next, and is not the name of a column.
+fn is_at_interval(parser: &Parser<'_>) -> bool {
+    if !parser.peek().is("INTERVAL") {
+        return false;
+    }
+    let (amount, has_unit) = (parser.ahead(1), |distance| unit(parser.ahead(distance)).is_some());
+    match amount.kind {
+        TokenKind::String | TokenKind::Integer | TokenKind::Decimal | TokenKind::Float => true,
+        // `interval - 1 day` is a difference with an alias, and `INTERVAL -1 DAY` is not.
+        _ if amount.is("-") => {
+            amount.place.start != parser.peek().place.end && amount.place.end == parser.ahead(2).place.start && has_unit(3)
+        }
+        _ => (amount.is("(") || (parser.is_name(1) && !amount.is("ILIKE"))) && has_unit(parser.after(1)),
+    }
+}
+
+fn interval(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    parser.advance();
+    let is_text = parser.peek().kind == TokenKind::String;
+    let amount = if is_text { literal(parser, parser.peek().place) } else { operand(parser, Level::Suffix) }?;
+    let mut arguments = vec![*amount];
+    match unit(parser.peek()) {
+        Some(unit) => {
+            arguments.push(implied(unit, parser.advance().place));
+            interval_qualifier(parser, start)?;
+        }
+        None if is_text => {}
+        None => return Err(parser.expected("a unit such as DAY")),
+    }
+    call_node(parser, "INTERVAL", start, arguments, start)
+}
+
+/// Parses what the standard allows after the unit of an interval.
+fn interval_qualifier(parser: &mut Parser<'_>, start: Place) -> SqlResult<()> {
+    // The most digits of the amount, as in `DAY (3)`, do not change its value.
+    if parser.peek().is("(") && parser.ahead(1).kind == TokenKind::Integer && parser.ahead(2).is(")") {
+        parser.position += 3;
+    }
+    if unit(parser.ahead(1)).is_some() && parser.eat("TO") {
+        return Err(unsupported(parser.since(start), "An interval with a range of units", "Write INTERVAL '1 year 2 months'."));
+    }
+    Ok(())
+}
+
+fn scalar_subquery(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let query = subquery(parser)?;
+    node(parser, ExprKind::Subquery(query), start)
+}
+
+fn exists(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let query = subquery(parser)?;
+    node(parser, ExprKind::Exists(query), start)
+}
+
+fn parenthesized(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let first = parser.grouped(boxed_expression)?;
+    if parser.eat(",") { row(parser, *first, start) } else { parser.expect(")").map(|()| first) }
+}
+
+fn row(parser: &mut Parser<'_>, first: Expr, start: Place) -> Parsed {
+    let mut values = parser.list(expression)?;
+    values.insert(0, first);
+    parser.close_list(")")?;
+    node(parser, ExprKind::Row(values), start)
+}
+
+fn case(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let operand = (!parser.peek().is("WHEN")).then(|| boxed_expression(parser)).transpose()?;
+    let mut whens = Vec::new();
+    while whens.is_empty() || parser.peek().is("WHEN") {
+        parser.expect("WHEN")?;
+        whens.push(pair(parser, "THEN")?);
+    }
+    let default = parser.eat("ELSE").then(|| boxed_expression(parser)).transpose()?;
+    if !parser.eat("END") {
+        return Err(parser.expected(if default.is_some() { "the END of CASE" } else { "WHEN, ELSE or the END of CASE" }));
+    }
+    node(parser, ExprKind::Case { operand, whens, default }, start)
+}
+
+/// Parses two expressions with `separator` between them.
+fn pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
+    let first = boxed_expression(parser)?;
+    parser.expect(separator)?;
+    boxed_expression(parser).map(|second| (*first, *second))
+}
+
+fn cast(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let is_try = parser.advance().is("TRY_CAST");
+    parser.advance();
+    let value = boxed_expression(parser)?;
+    parser.expect("AS")?;
+    let to = cast_type(parser)?;
+    parser.expect(")")?;
+    node(parser, ExprKind::Cast { value, to, is_try }, start)
+}
+
+fn array(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let items = parser.list_until("]", expression)?;
+    node(parser, ExprKind::Array(items), start)
+}
+
+fn map(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let entries = parser.list_until(")", |parser| pair(parser, ":="))?;
+    node(parser, ExprKind::Map(entries), start)
+}
+
+fn structure(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let fields = parser.list_until(")", |parser| {
+        let name = parser.identifier()?;
+        parser.expect(":=")?;
+        boxed_expression(parser).map(|value| (name, *value))
+    })?;
+    node(parser, ExprKind::Struct(fields), start)
+}

@@ -1,0 +1,211 @@
+//! `FROM`: topics, subqueries, functions and joins.
+
+use super::errors::{invalid, unsupported};
+use super::expression::expression;
+use super::query::subquery;
+use super::words::{JOIN_WORDS, OTHER_JOINS};
+use crate::ast::Identifier;
+use crate::error::{Place, SqlResult};
+use crate::lexer::TokenKind;
+use crate::parser::{Parser, within};
+use crate::standard::ast::{Alias, Join, JoinCondition, JoinKind, Relation};
+
+pub(super) fn from_clause(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+    let siblings = parser.begin_subtree();
+    let mut left = joined_tables(parser)?;
+    while parser.peek().is(",") {
+        let start = parser.advance().place;
+        let right = joined_tables(parser)?;
+        left = finished(parser, unconditional_join(JoinKind::Inner, left, right, start))?;
+    }
+    parser.end_subtree(siblings);
+    Ok(left)
+}
+
+fn unconditional_join(kind: JoinKind, left: Relation, right: Relation, start: Place) -> Box<Join> {
+    Box::new(Join { kind, left, right, within: None, condition: JoinCondition::None, place: start })
+}
+
+/// Parses a table and the joins after it.
+fn joined_tables(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+    joins(parser, false)
+}
+
+/// As `joined_tables`, which may be the right side of a join whose condition is still to come.
+fn joins(parser: &mut Parser<'_>, awaits_condition: bool) -> SqlResult<Relation> {
+    parser.descend()?;
+    let siblings = parser.begin_subtree();
+    let mut left = table(parser)?;
+    while is_at_join(parser) {
+        left = join(parser, left, awaits_condition)?;
+    }
+    parser.end_subtree(siblings);
+    parser.leave();
+    Ok(left)
+}
+
+fn is_at_join(parser: &Parser<'_>) -> bool {
+    parser.is_any(0, &JOIN_WORDS) || parser.is_any(0, &["CROSS", "NATURAL"]) || parser.is_any(0, &OTHER_JOINS)
+}
+
+fn join(parser: &mut Parser<'_>, left: Relation, awaits_condition: bool) -> SqlResult<Relation> {
+    let start = parser.peek().place;
+    let (is_natural, is_cross) = (parser.peek().is("NATURAL"), parser.peek().is("CROSS"));
+    let kind = join_kind(parser)?;
+    // A join that needs a condition ends only there: `a JOIN b JOIN c ON x ON y` joins b and c first.
+    let right = if is_natural || is_cross { single_table(parser) } else { joins(parser, true) }?;
+    let mut join = unconditional_join(kind, left, right, start);
+    // ksqlDB and MySQL take a CROSS JOIN with a condition for an inner join.
+    let has_condition = !is_cross || (!awaits_condition && parser.is_any(0, &["ON", "WITHIN"]));
+    if is_natural {
+        join.condition = JoinCondition::Natural;
+    } else if has_condition {
+        condition(parser, &mut join)?;
+    }
+    finished(parser, join)
+}
+
+fn finished(parser: &mut Parser<'_>, mut join: Box<Join>) -> SqlResult<Relation> {
+    join.place = parser.since(join.place);
+    parser.grow(join.place).map(|()| Relation::Join(join))
+}
+
+fn single_table(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+    parser.descend()?;
+    let table = table(parser);
+    parser.leave();
+    table
+}
+
+fn join_kind(parser: &mut Parser<'_>) -> SqlResult<JoinKind> {
+    if parser.eat("CROSS") {
+        return parser.expect("JOIN").map(|()| JoinKind::Inner);
+    }
+    parser.eat("NATURAL");
+    let kind = match () {
+        () if parser.eat("LEFT") => JoinKind::Left,
+        () if parser.eat("RIGHT") => JoinKind::Right,
+        () if parser.eat("FULL") || parser.peek().is("OUTER") => JoinKind::Full,
+        () => JoinKind::Inner,
+    };
+    parser.eat(if kind == JoinKind::Inner { "INNER" } else { "OUTER" });
+    if let Some(name) = OTHER_JOINS.into_iter().find(|name| parser.peek().is(name)) {
+        let cure = match name {
+            "SEMI" => "Write WHERE EXISTS (SELECT ...).",
+            "ANTI" => "Write WHERE NOT EXISTS (SELECT ...).",
+            _ => "Write an ordinary join, and choose the rows with ROW_NUMBER() OVER (...).",
+        };
+        return Err(unsupported(parser.peek().place, &format!("{name} JOIN"), cure));
+    }
+    parser.expect("JOIN").map(|()| kind)
+}
+
+fn condition(parser: &mut Parser<'_>, join: &mut Join) -> SqlResult<()> {
+    if parser.eat("WITHIN") {
+        join.within = Some(within(parser)?);
+    }
+    join.condition = match () {
+        () if parser.eat("ON") => JoinCondition::On(expression(parser)?),
+        () if parser.eat("USING") => JoinCondition::Using(parser.parenthesized(Parser::identifier)?),
+        () => return Err(parser.expected("ON or USING, which every join but CROSS JOIN and NATURAL JOIN needs")),
+    };
+    Ok(())
+}
+
+fn table(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+    let rest = match () {
+        () if parser.is_at_subquery() => derived,
+        () if parser.peek().is("(") => parenthesized,
+        () if parser.is_name(0) && parser.ahead(1).is("(") => function,
+        () if parser.is_name(1) && parser.ahead(2).is("(") && parser.eat("LATERAL") => function,
+        () => named,
+    };
+    rest(parser)
+}
+
+fn derived(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+    let start = parser.peek().place;
+    let query = subquery(parser)?;
+    let place = parser.since(start);
+    Ok(Relation::Derived { query, alias: alias(parser)?, place })
+}
+
+fn parenthesized(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+    parser.advance();
+    let inner = parser.grouped(joined_tables)?;
+    if !parser.eat(")") {
+        return Err(parser.expected("a join or ')'"));
+    }
+    match parser.alias()? {
+        Some(alias) => Err(unsupported(alias.place, "An alias of tables in parentheses", "Write (SELECT ... FROM ...) AS name.")),
+        None => Ok(inner),
+    }
+}
+
+fn function(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+    if parser.peek().is("LATERAL") {
+        return Err(unsupported(
+            parser.peek().place,
+            "LATERAL before a subquery",
+            "Write a join, or a subquery among the selected columns.",
+        ));
+    }
+    let Identifier { name, place } = parser.identifier()?;
+    parser.advance();
+    let arguments = parser.list_until(")", expression)?;
+    let has_ordinality = parser.eat_all(&["WITH", "ORDINALITY"]);
+    let name = Identifier { name: name.to_ascii_uppercase().into(), place };
+    Ok(Relation::Function { name, arguments, has_ordinality, alias: alias(parser)? })
+}
+
+fn named(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+    Ok(Relation::Named { name: without_dots(topic(parser)?), alias: alias(parser)? })
+}
+
+/// Parses the name of a topic, which the lexer may have cut into words, numbers and operators.
+fn topic(parser: &mut Parser<'_>) -> SqlResult<Identifier> {
+    let first = *parser.peek();
+    match first.kind {
+        TokenKind::QuotedName | TokenKind::Variable => return parser.identifier(),
+        TokenKind::String if first.text.len() > 2 => {
+            return Ok(Identifier { name: first.unquoted().into(), place: parser.advance().place });
+        }
+        _ => {}
+    }
+    let text = parser.text;
+    let rest = &text[first.place.start as usize..];
+    let is_in_name =
+        |(index, byte): &(usize, u8)| (byte.is_ascii_alphanumeric() || b"._-".contains(byte)) && !rest[*index..].starts_with("--");
+    let typed = &rest[..rest.bytes().enumerate().take_while(is_in_name).count()];
+    let end = first.place.start as usize + typed.len();
+    let count = parser.tokens[parser.position..].iter().take_while(|token| token.place.end as usize <= end).count();
+    let keeps_case = typed.contains(['.', '-']);
+    let is_keyword = first.kind == TokenKind::Word && !keeps_case && !parser.is_name(0);
+    if count == 0 || is_keyword || parser.ahead(count - 1).place.end as usize != end {
+        return Err(parser.expected("a topic or a query in parentheses"));
+    }
+    parser.position += count;
+    let place = parser.since(first.place);
+    if typed.ends_with('.') && parser.peek().kind == TokenKind::QuotedName && parser.peek().place.start == place.end {
+        return Err(invalid(place.through(parser.peek().place), "Put the quotes around the whole name of the topic."));
+    }
+    Ok(Identifier { name: if keeps_case { typed.into() } else { typed.to_ascii_uppercase().into() }, place })
+}
+
+/// A source cannot have a dot in its name, so it gets an underscore, which Kafka does not tell apart
+/// from a dot either.
+pub(super) fn without_dots(Identifier { name, place }: Identifier) -> Identifier {
+    Identifier { name: name.replace('.', "_").into(), place }
+}
+
+fn alias(parser: &mut Parser<'_>) -> SqlResult<Option<Alias>> {
+    if parser.is_any(0, &["PIVOT", "UNPIVOT"]) && parser.ahead(1).is("(") {
+        return Ok(None);
+    }
+    parser.alias()?.map(|name| Ok(Alias { name, columns: column_names(parser)? })).transpose()
+}
+
+/// Parses the names in parentheses after the name of a table, if there are any.
+pub(super) fn column_names(parser: &mut Parser<'_>) -> SqlResult<Vec<Identifier>> {
+    if parser.peek().is("(") { parser.parenthesized(Parser::identifier) } else { Ok(Vec::new()) }
+}

@@ -1,0 +1,134 @@
+//! What the cursor knows about an ad-hoc query: its operators, its brackets and the height of its tree.
+
+use std::collections::{HashMap, HashSet};
+
+use super::errors::too_deep;
+use crate::error::{Place, SqlResult};
+use crate::lexer::{Token, TokenKind};
+use crate::name::Name;
+use crate::parser::{BEGINNING, MAX_DEPTH, MAX_NESTING, Parser, TypeRegistry};
+
+/// The operators that ksqlDB's lexer takes for several tokens or for none, with the longest first.
+const OPERATORS: [&str; 8] = ["!~*", "->>", "!~", "~*", "::", "==", "~", "^"];
+
+#[derive(Default)]
+pub(crate) struct State {
+    /// For each bracket, the position of its partner.
+    pub(super) partners: Vec<Option<usize>>,
+    /// The words that begin a path, in upper case.
+    pub(super) qualifiers: HashSet<String>,
+    /// The height of the highest part of the current subtree.
+    height: usize,
+    /// The named windows of the current `SELECT`, with the positions of their definitions.
+    pub(super) windows: HashMap<Name, usize>,
+    /// The size of all definitions that took the place of a window's name.
+    pub(super) copied_bytes: usize,
+    /// The position of the last alias without `AS`, which may be a misspelt keyword.
+    pub(super) bare_alias: Option<usize>,
+}
+
+impl<'a> Parser<'a> {
+    pub(super) fn for_query(text: &'a str, types: &'a dyn TypeRegistry) -> SqlResult<Self> {
+        let mut parser = Self::new(text, BEGINNING, types)?;
+        parser.is_standard = true;
+        parser.tokens = with_operators(text, &parser.tokens);
+        parser.standard.partners = partners(&parser.tokens);
+        let qualifiers = parser.tokens.windows(3).filter(|tokens| !tokens[0].is(".") && tokens[2].is("."));
+        parser.standard.qualifiers = qualifiers.map(|tokens| tokens[1].unquoted().to_ascii_uppercase()).collect();
+        Ok(parser)
+    }
+
+    /// Returns whether these keywords or symbols begin at `distance`.
+    pub(super) fn is_at(&self, distance: usize, texts: &[&str]) -> bool {
+        texts.iter().enumerate().all(|(index, text)| self.ahead(distance + index).is(text))
+    }
+
+    /// Returns whether the token at `distance` is one of these keywords or symbols.
+    pub(super) fn is_any(&self, distance: usize, texts: &[&str]) -> bool {
+        texts.iter().any(|text| self.ahead(distance).is(text))
+    }
+
+    pub(super) fn is_past_end(&self, distance: usize) -> bool {
+        self.position + distance >= self.tokens.len()
+    }
+
+    /// Returns the distance of what follows a token, or the pair of brackets that it opens.
+    pub(super) fn after(&self, distance: usize) -> usize {
+        if !self.is_any(distance, &["(", "["]) {
+            return distance + 1;
+        }
+        self.standard.partners[self.position + distance].unwrap_or(self.tokens.len()) + 1 - self.position
+    }
+
+    /// Returns the distances from `first` to the next unpaired bracket, without those inside brackets.
+    pub(super) fn outside_brackets(&self, first: usize) -> impl Iterator<Item = usize> {
+        std::iter::successors(Some(first), |distance| Some(self.after(*distance)))
+            .take_while(|distance| !self.is_past_end(*distance) && !self.is_any(*distance, &[")", "]"]))
+    }
+
+    /// Notes that the parser calls itself. It must call `leave` when it is back.
+    pub(super) fn descend(&mut self) -> SqlResult<()> {
+        self.enter().map_err(|_| too_deep(self.peek().place))
+    }
+
+    /// Parses what stands in parentheses that only group. They add no level to the tree, so they have
+    /// a limit of their own, and give back the level that the caller took with `descend`.
+    pub(super) fn grouped<T>(&mut self, inner: fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
+        self.parentheses += 1;
+        if self.parentheses > MAX_NESTING {
+            return Err(too_deep(self.peek().place));
+        }
+        self.leave();
+        let result = inner(self)?;
+        self.parentheses -= 1;
+        self.descend().map(|()| result)
+    }
+
+    /// Begins a subtree, and returns the height of its siblings for `end_subtree`.
+    pub(super) fn begin_subtree(&mut self) -> usize {
+        std::mem::take(&mut self.standard.height)
+    }
+
+    pub(super) fn end_subtree(&mut self, siblings: usize) {
+        self.standard.height = self.standard.height.max(siblings);
+    }
+
+    /// Notes a node above all that was parsed since the subtree began.
+    pub(super) fn grow(&mut self, place: Place) -> SqlResult<()> {
+        self.standard.height += 1;
+        if self.standard.height > MAX_DEPTH { Err(too_deep(place)) } else { Ok(()) }
+    }
+}
+
+fn with_operators<'a>(text: &'a str, tokens: &[Token<'a>]) -> Vec<Token<'a>> {
+    let (mut joined, mut index) = (Vec::with_capacity(tokens.len()), 0);
+    while let Some(first) = tokens.get(index) {
+        let start = first.place.start as usize;
+        let operator = OPERATORS.iter().filter(|operator| text[start..].starts_with(**operator)).find_map(|operator| {
+            let count =
+                1 + tokens[index..].iter().take(operator.len()).position(|last| last.place.end as usize == start + operator.len())?;
+            let place = first.place.through(tokens[index + count - 1].place);
+            Some((Token { kind: TokenKind::Symbol, text: operator, place }, count))
+        });
+        let (token, count) = operator.unwrap_or((*first, 1));
+        joined.push(token);
+        index += count;
+    }
+    joined
+}
+
+fn partners(tokens: &[Token<'_>]) -> Vec<Option<usize>> {
+    let (mut partners, mut open) = (vec![None; tokens.len()], Vec::new());
+    for (position, token) in tokens.iter().enumerate() {
+        match token.text {
+            "(" => open.push((position, ")")),
+            "[" => open.push((position, "]")),
+            text => {
+                if let Some((opening, _)) = open.pop_if(|(_, closing)| *closing == text) {
+                    (partners[opening], partners[position]) = (Some(position), Some(opening));
+                }
+            }
+        }
+    }
+    partners
+}

@@ -1,0 +1,128 @@
+//! The names that other databases have for our types. ksqlDB's parser reads arrays, maps and structs.
+
+use super::errors::{invalid, unsupported};
+use crate::error::{Place, SqlError, SqlResult};
+use crate::lexer::TokenKind;
+use crate::parser::{Parser, integer, sql_type};
+use crate::standard::ast::CastType;
+use crate::types::SqlType;
+
+const DECIMALS: [&str; 3] = ["DECIMAL", "NUMERIC", "DEC"];
+
+/// The digits of the largest integer of 128 bits.
+const HUGEINT_DIGITS: u32 = 39;
+
+/// Times have milliseconds.
+const FRACTION_DIGITS: i64 = 3;
+
+fn built_in(name: &str) -> Option<SqlType> {
+    SqlType::primitive(name).or(match name {
+        "BOOL" => Some(SqlType::Boolean),
+        "TINYINT" | "SMALLINT" | "INT2" | "INT4" => Some(SqlType::Integer),
+        "INT8" | "LONG" | "SIGNED" => Some(SqlType::BigInt),
+        "HUGEINT" => Some(SqlType::Decimal { precision: HUGEINT_DIGITS, scale: 0 }),
+        "REAL" | "FLOAT" | "FLOAT4" | "FLOAT8" => Some(SqlType::Double),
+        "TEXT" => Some(SqlType::String),
+        "BYTEA" | "BLOB" | "VARBINARY" => Some(SqlType::Bytes),
+        "DATETIME" | "TIMESTAMPTZ" => Some(SqlType::Timestamp),
+        _ => None,
+    })
+}
+
+/// Returns the type that `CREATE TYPE` gave this name. It hides a name that ksqlDB does not have.
+fn registered(parser: &Parser<'_>, name: &str) -> Option<SqlType> {
+    parser.types.resolve(name).filter(|_| name != "DECIMAL" && SqlType::primitive(name).is_none())
+}
+
+/// Returns whether a type and a text come next, as in `DATE '2024-01-31'`.
+pub(super) fn is_at_typed_literal(parser: &Parser<'_>) -> bool {
+    let words = match () {
+        () if parser.is_any(1, &["WITH", "WITHOUT"]) && parser.is_at(2, &["TIME", "ZONE"]) => 4,
+        () if parser.is_at(0, &["DOUBLE", "PRECISION"]) => 2,
+        () => 1,
+    };
+    parser.ahead(words).kind == TokenKind::String
+        && (parser.is_any(0, &DECIMALS) || built_in(&parser.peek().text.to_ascii_uppercase()).is_some())
+}
+
+pub(super) fn cast_type(parser: &mut Parser<'_>) -> SqlResult<CastType> {
+    let to = match () {
+        () if parser.is_any(1, &["(", "ARRAY"]) || parser.is_at(1, &["[", "]"]) => None,
+        () if parser.is_any(0, &DECIMALS) => Some(CastType::AnyDecimal),
+        () if parser.peek().is("INTERVAL") => Some(CastType::Interval),
+        () => None,
+    };
+    match to.filter(|_| registered(parser, &parser.peek().text.to_ascii_uppercase()).is_none()) {
+        Some(to) => {
+            parser.advance();
+            Ok(to)
+        }
+        None => sql_type(parser).map(CastType::Sql),
+    }
+}
+
+/// Parses a type that has no other type in its text.
+pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
+    let start = parser.peek().place;
+    if !parser.is_name(0) {
+        return Err(parser.expected("a type"));
+    }
+    let name = if parser.eat_all(&["CHARACTER", "VARYING"]) { "VARCHAR".into() } else { parser.identifier()?.name };
+    if &*name == "DOUBLE" {
+        parser.eat("PRECISION");
+    }
+    let parameters = parameters(parser)?;
+    if let Some(registered) = registered(parser, &name) {
+        return Ok(registered);
+    }
+    let place = parser.since(start);
+    if DECIMALS.contains(&&*name) {
+        return decimal(&parameters, place);
+    }
+    match (built_in(&name), parameters.first()) {
+        (None, None) if matches!(&*name, "CHAR" | "CHARACTER") => Err(unsupported(place, &name, "Write TEXT.")),
+        (Some(SqlType::String), Some(length)) => Err(text_with_length(place, *length)),
+        (None, Some(length)) if matches!(&*name, "CHAR" | "CHARACTER") => Err(text_with_length(place, *length)),
+        (None, _) => {
+            let types =
+                "TEXT, BOOLEAN, INTEGER, BIGINT, DOUBLE, DECIMAL, DATE, TIME, TIMESTAMP, BYTES, ARRAY<...>, MAP<...> and STRUCT<...>";
+            Err(invalid(place, &format!("Cannot resolve unknown type: {name}. The types are {types}.")))
+        }
+        (Some(SqlType::Time | SqlType::Timestamp), Some(..FRACTION_DIGITS)) => Err(unsupported(
+            place,
+            "A time with fewer digits than milliseconds",
+            "Leave out the number, and use DATE_TRUNC('second', time).",
+        )),
+        (Some(time @ (SqlType::Time | SqlType::Timestamp)), _) => with_zone(parser, time, start),
+        (Some(other), _) => Ok(other),
+    }
+}
+
+fn text_with_length(place: Place, length: i64) -> SqlError {
+    unsupported(place, "A text type with a length", &format!("Write TEXT, and LEFT(text, {length}) to cut it."))
+}
+
+fn parameters(parser: &mut Parser<'_>) -> SqlResult<Vec<i64>> {
+    // ksqlDB describes its text type as VARCHAR(STRING).
+    if parser.eat_all(&["(", "STRING", ")"]) || !parser.peek().is("(") {
+        return Ok(Vec::new());
+    }
+    parser.parenthesized(|parser| integer(parser, "the size of a type"))
+}
+
+fn decimal(parameters: &[i64], place: Place) -> SqlResult<SqlType> {
+    let decimal = match *parameters {
+        [precision] => SqlType::decimal(precision, 0),
+        [precision, scale] => SqlType::decimal(precision, scale),
+        _ => return Err(invalid(place, "DECIMAL needs a precision and a scale here, as in DECIMAL(18, 2).")),
+    };
+    decimal.map_err(|error| invalid(place, &error.message))
+}
+
+fn with_zone(parser: &mut Parser<'_>, time: SqlType, start: Place) -> SqlResult<SqlType> {
+    let has_zone = !parser.eat_all(&["WITHOUT", "TIME", "ZONE"]) && parser.eat_all(&["WITH", "TIME", "ZONE"]);
+    if has_zone && time == SqlType::Time {
+        return Err(unsupported(parser.since(start), "TIME WITH TIME ZONE", "Write TIME or TIMESTAMP."));
+    }
+    Ok(time)
+}
