@@ -1,0 +1,111 @@
+//! `+`, `-`, `*`, `/`, `%` and the signs.
+
+use bigdecimal::{BigDecimal, Zero};
+use ottla_sql_language::ast::ArithmeticOperator;
+use ottla_sql_language::{SqlError, SqlResult, Value};
+
+use super::decimals::{self, exact};
+use super::interval::Interval;
+use super::time_arithmetic;
+use super::values::{check_bytes, double, fitted, integer, no_value, null_of, spelled_number, text};
+use crate::expression::{Expr, Kind};
+use crate::function::Outcome;
+use crate::types::Type;
+
+/// The name of the call that divides decimals.
+const EXACT_DIVISION: &str = "DECIMAL /";
+
+pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
+    if left.ty == Type::Null || right.ty == Type::Null {
+        return Ok(null_of(vec![left, right]));
+    }
+    if operator == ArithmeticOperator::Add && left.ty.is_text() && right.ty.is_text() {
+        return Ok(Expr::strict("STRING +", Type::String, vec![left, right], |values| {
+            let parts = [text(&values[0]), text(&values[1])];
+            check_bytes(parts[0].len() + parts[1].len()).map(|()| parts.concat().into())
+        }));
+    }
+    let is_temporal = |ty: &Type| matches!(ty, Type::Date | Type::Time | Type::Timestamp | Type::TimeText | Type::Interval);
+    if is_temporal(&left.ty) || is_temporal(&right.ty) {
+        return time_arithmetic::arithmetic(operator, left, right);
+    }
+    let (left, right) = (spelled_number(left), spelled_number(right));
+    if !left.ty.is_number() || !right.ty.is_number() {
+        return Err(unsupported(operator, &left.ty, &right.ty, "Cast both sides to numbers or times."));
+    }
+    Ok(numbers(operator, left, right))
+}
+
+pub(super) fn unsupported(operator: ArithmeticOperator, left: &Type, right: &Type, advice: &str) -> SqlError {
+    SqlError::new(format!("Cannot compute {left} {} {right}. {advice}", operator.symbol()))
+}
+
+/// The name of a call has the kind of its arithmetic, because a coercion may change the call's type.
+fn numbers(operator: ArithmeticOperator, left: Expr, right: Expr) -> Expr {
+    let name = |kind: &str| format!("{kind} {}", operator.symbol());
+    if left.ty == Type::Double || right.ty == Type::Double {
+        let body = move |values: &[Value]| Ok(doubles(operator, double(&values[0]), double(&values[1])).into());
+        return Expr::strict(&name("DOUBLE"), Type::Double, vec![left, right], body);
+    }
+    if left.ty.is_integer() && right.ty.is_integer() {
+        let is_int = left.ty == Type::Integer && right.ty == Type::Integer;
+        let body = move |values: &[Value]| fitted(integers(operator, integer(&values[0]), integer(&values[1]))?, is_int);
+        return Expr::strict(&name("INTEGER"), if is_int { Type::Integer } else { Type::BigInt }, vec![left, right], body);
+    }
+    let ty = decimals::result_type(operator, &left.ty, &right.ty);
+    let body = move |values: &[Value]| decimals::compute(operator, &*exact(&values[0])?, &*exact(&values[1])?).map(Value::from);
+    Expr::strict(&name("DECIMAL"), ty, vec![left, right], body)
+}
+
+/// Returns `None` after an overflow.
+fn integers(operator: ArithmeticOperator, left: i64, right: i64) -> Outcome<Option<i64>> {
+    Ok(match operator {
+        ArithmeticOperator::Add => left.checked_add(right),
+        ArithmeticOperator::Subtract => left.checked_sub(right),
+        ArithmeticOperator::Multiply => left.checked_mul(right),
+        _ if right == 0 => return no_value("Division by zero"),
+        ArithmeticOperator::Divide => left.checked_div(right),
+        ArithmeticOperator::Modulus => Some(left.wrapping_rem(right)),
+    })
+}
+
+fn doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 {
+    match operator {
+        ArithmeticOperator::Add => left + right,
+        ArithmeticOperator::Subtract => left - right,
+        ArithmeticOperator::Multiply => left * right,
+        ArithmeticOperator::Divide => left / right,
+        ArithmeticOperator::Modulus => left % right,
+    }
+}
+
+/// Returns whether an expression divides decimals by something that can leave an endless fraction.
+pub(crate) fn may_be_inexact(expression: &Expr) -> bool {
+    let always_ends = |divisor: &Value| {
+        exact(divisor).is_ok_and(|divisor| {
+            let inverse = decimals::compute(ArithmeticOperator::Divide, &BigDecimal::from(1), &divisor);
+            inverse.is_ok_and(|inverse| (&inverse * &*divisor - BigDecimal::from(1)).is_zero())
+        })
+    };
+    expression.walk().any(|part| match (&part.kind, &part.arguments[..]) {
+        (Kind::Call(function), [_, divisor]) if &*function.name == EXACT_DIVISION => !divisor.as_constant().is_some_and(always_ends),
+        _ => false,
+    })
+}
+
+pub(crate) fn sign(is_negative: bool, value: Expr) -> SqlResult<Expr> {
+    let ty = value.ty.clone();
+    if !ty.is_number() && !matches!(ty, Type::Null | Type::Interval) {
+        return Err(SqlError::new(format!("A sign needs a number or an INTERVAL, not {ty}. Cast the value to a number.")));
+    }
+    Ok(if is_negative { Expr::strict("NEGATE", ty, vec![value], |values| negated(&values[0])) } else { value })
+}
+
+fn negated(value: &Value) -> Outcome {
+    match value {
+        Value::Double(number) => Ok((-number).into()),
+        Value::Decimal(number) => Ok((-&**number).into()),
+        Value::Struct(_) => Ok(Interval::of(value).negated().into()),
+        _ => fitted(integer(value).checked_neg(), matches!(value, Value::Integer(_))),
+    }
+}

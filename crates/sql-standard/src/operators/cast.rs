@@ -1,0 +1,285 @@
+//! `CAST`, and the conversions of values behind it and behind coercions.
+
+use std::sync::Arc;
+
+use bigdecimal::RoundingMode;
+use ottla_java::decimal::{plain_text, whole_digits};
+use ottla_java::time::calendar::DAY_MS;
+use ottla_sql_functions::{Settings, date_text, time_text, timestamp_text};
+use ottla_sql_language::ast::ExprKind;
+use ottla_sql_language::standard::CastType;
+use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value, double_text};
+use ottla_wire::internal::java::{number, trim};
+
+use super::decimals::{self, ANY_DECIMAL, exact, nearest_integer};
+use super::interval::{Interval, out_of_range};
+use super::nested::position_of;
+use super::presentation::{present, presented_type};
+use super::stream_plan;
+use super::time_text::{instant, time_of_day};
+use super::values::{collected, double, excerpt, integer, items, no_value, text, weighed};
+use crate::expression::Expr;
+use crate::function::{Failure, Outcome};
+use crate::types::Type;
+
+/// Converts a value that is not NULL.
+pub(super) type Conversion = Arc<dyn Fn(&Value) -> Outcome + Send + Sync>;
+
+/// What the precision and scale of a DECIMAL do to a number that is converted to it.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Digits {
+    Rounded,
+    Kept,
+}
+
+pub(crate) fn cast(value: Expr, to: &CastType, is_try: bool) -> SqlResult<Expr> {
+    let (to, digits) = match to {
+        CastType::Sql(to) => (Type::from(to), Digits::Rounded),
+        CastType::AnyDecimal if matches!(value.ty, Type::Decimal { .. }) => return Ok(value),
+        CastType::AnyDecimal => (ANY_DECIMAL, Digits::Kept),
+        CastType::Interval => (Type::Interval, Digits::Kept),
+    };
+    // Every value has a text, so the only failure is the limit of its size, which must stay loud.
+    let is_try = is_try && to != Type::String;
+    converted(value, to, digits, is_try)
+}
+
+/// Casts without rounding to the scale of a DECIMAL.
+pub(crate) fn cast_to(value: Expr, to: &Type) -> SqlResult<Expr> {
+    converted(value, to.clone(), Digits::Kept, false)
+}
+
+fn converted(value: Expr, to: Type, digits: Digits, is_try: bool) -> SqlResult<Expr> {
+    if keeps_values(&value.ty, &to, digits) {
+        return Ok(Expr { ty: to, ..value });
+    }
+    let convert = conversion(&value.ty, &to, digits).ok_or_else(|| unsupported(&value.ty, &to))?;
+    // The name has the type, because a coercion may change the type of the call.
+    let name = format!("{}{} {to}", if is_try { "TRY_" } else { "" }, if digits == Digits::Rounded { "CAST" } else { "CONVERT" });
+    Ok(Expr::strict(&name, to, vec![value], move |values| match convert(&values[0]) {
+        Err(_) if is_try => Ok(Value::Null),
+        outcome => outcome,
+    }))
+}
+
+fn unsupported(from: &Type, to: &Type) -> SqlError {
+    let advice = match (from, to) {
+        (Type::Integer | Type::BigInt, Type::Timestamp | Type::Date | Type::Time) => "Convert milliseconds since 1970 with FROM_UNIXTIME.",
+        (Type::Timestamp | Type::Date | Type::Interval, _) if to.is_number() => "EPOCH gives the seconds, and EPOCH_MS the milliseconds.",
+        (Type::Bytes, _) => "Decode the bytes with FROM_BYTES.",
+        (Type::String, Type::Array(_) | Type::Map(..) | Type::Struct(_)) => "Read JSON with JSON_ITEMS, JSON_RECORDS or EXTRACTJSONFIELD.",
+        _ => "Cast the value to STRING first, or take it apart.",
+    };
+    SqlError::new(format!("Cast of {from} to {to} is not supported. {advice}"))
+}
+
+/// Converts the operand of a function or an operator that needs a time.
+pub(crate) fn to_timestamp(value: Expr, user: &str) -> SqlResult<Expr> {
+    to_moment(value, &Type::Timestamp, user)
+}
+
+pub(crate) fn to_date(value: Expr, user: &str) -> SqlResult<Expr> {
+    to_moment(value, &Type::Date, user)
+}
+
+fn to_moment(value: Expr, to: &Type, user: &str) -> SqlResult<Expr> {
+    let advice = match value.ty {
+        Type::Null | Type::String | Type::TimeText | Type::Date | Type::Timestamp => return cast_to(value, to),
+        ref ty if ty.is_number() => "Convert milliseconds since 1970 with FROM_UNIXTIME, and seconds with TO_TIMESTAMP.",
+        _ => "Give it a DATE, a TIMESTAMP or the text of one.",
+    };
+    Err(SqlError::new(format!("{user} needs a time, not {}. {advice}", value.ty)))
+}
+
+/// Narrows a whole number, such as a count or a sum, to INT or BIGINT. It never rounds.
+pub(crate) fn to_integer(value: Expr, to: &Type) -> SqlResult<Expr> {
+    match value.ty {
+        Type::Null | Type::Integer | Type::BigInt => cast_to(value, to),
+        Type::Decimal { scale: 0, .. } => {
+            let is_int = *to == Type::Integer;
+            Ok(Expr::strict("NARROW", to.clone(), vec![value], move |values| match &values[0] {
+                Value::Decimal(number) if !number.is_integer() => {
+                    no_value(format!("{} is not a whole number", excerpt(&plain_text(number))))
+                }
+                whole => rounded_to_integer(whole, is_int),
+            }))
+        }
+        _ => Err(SqlError::new(format!("Expected an integer, not {}. Cast the value to {to}.", value.ty))),
+    }
+}
+
+/// Returns whether every value of `from` is a value of `to` as it is.
+pub(super) fn keeps_values(from: &Type, to: &Type, digits: Digits) -> bool {
+    match (from, to) {
+        (Type::Null, _) | (Type::TimeText, Type::String) => true,
+        (Type::Decimal { .. }, Type::Decimal { .. }) => digits == Digits::Kept,
+        (Type::Array(from), Type::Array(to)) => keeps_values(from, to, digits),
+        (Type::Map(from_key, from), Type::Map(to_key, to)) => keeps_values(from_key, to_key, digits) && keeps_values(from, to, digits),
+        (Type::Struct(from), Type::Struct(to)) => {
+            from.len() == to.len() && from.iter().zip(to.iter()).all(|(from, to)| from.0 == to.0 && keeps_values(&from.1, &to.1, digits))
+        }
+        _ => from == to,
+    }
+}
+
+fn by(convert: impl Fn(&Value) -> Outcome + Send + Sync + 'static) -> Option<Conversion> {
+    Some(Arc::new(convert))
+}
+
+fn apply(convert: &Conversion, value: &Value) -> Outcome {
+    if value.is_null() { Ok(Value::Null) } else { convert(value) }
+}
+
+/// Returns `None` if no value could be converted.
+pub(super) fn conversion(from: &Type, to: &Type, digits: Digits) -> Option<Conversion> {
+    match (from, to) {
+        _ if keeps_values(from, to, digits) => by(|value| Ok(value.clone())),
+        (Type::Array(from), Type::Array(to)) => {
+            let convert = conversion(from, to, digits)?;
+            by(move |array| collected(&mut items(array).iter().map(|item| apply(&convert, item))))
+        }
+        (Type::Map(from_key, from), Type::Map(to_key, to)) => {
+            let (of_key, of_value) = (conversion(from_key, to_key, digits)?, conversion(from, to, digits)?);
+            by(move |map| {
+                let Value::Map(entries) = map else { return Ok(Value::Null) };
+                let entries = entries.iter().map(|(key, value)| Ok((apply(&of_key, key)?, apply(&of_value, value)?)));
+                weighed(Value::Map(Arc::new(entries.collect::<Outcome<_>>()?)))
+            })
+        }
+        (Type::Struct(from), Type::Struct(to)) => between_structs(from, to, digits),
+        (Type::Bytes, _) => None,
+        (_, Type::String) => to_text(from),
+        (Type::String | Type::TimeText, Type::Array(_) | Type::Map(..) | Type::Struct(_) | Type::Null) => None,
+        (Type::String | Type::TimeText, _) => {
+            let to = to.clone();
+            by(move |value| {
+                let unreadable = || Failure::NoValue(format!("Cannot read {} as {to}", excerpt(text(value))));
+                from_text(trim(text(value)), &to, digits).ok_or_else(unreadable)
+            })
+        }
+        (Type::Timestamp, Type::Date) => {
+            by(|value| i32::try_from(integer(value).div_euclid(DAY_MS)).map(Value::Date).map_err(|_| out_of_range()))
+        }
+        (Type::Timestamp, Type::Time) => by(|value| Ok(Value::Time(integer(value).rem_euclid(DAY_MS) as i32))),
+        (Type::Date, Type::Timestamp) => by(|value| Ok(Value::Timestamp(integer(value) * DAY_MS))),
+        (Type::Time, Type::Interval) => by(|value| Ok(Interval::from_ms(integer(value)).into())),
+        (Type::Boolean, _) if to.is_number() => {
+            let convert = conversion(&Type::Integer, to, digits)?;
+            by(move |value| convert(&Value::Integer(i32::from(value.as_bool() == Some(true)))))
+        }
+        _ if !from.is_number() => None,
+        (_, Type::Boolean) => by(|value| Ok((double(value) != 0.0).into())),
+        (_, Type::Double) => by(|value| Ok(double(value).into())),
+        (_, Type::Integer) => by(|value| rounded_to_integer(value, true)),
+        (_, Type::BigInt) => by(|value| rounded_to_integer(value, false)),
+        (_, Type::Decimal { .. }) => {
+            let to = to.clone();
+            by(move |value| to_decimal(value, &to, digits))
+        }
+        _ => None,
+    }
+}
+
+/// Fields are matched by name, and one that the source lacks is NULL.
+fn between_structs(from: &[(Name, Type)], to: &[(Name, Type)], digits: Digits) -> Option<Conversion> {
+    let mut sources = Vec::new();
+    for (name, field) in to {
+        let is_free = |position: &usize| from[*position].0 == *name || !to.iter().any(|(other, _)| *other == from[*position].0);
+        sources.push(match position_of(from, name).filter(is_free) {
+            Some(position) => Some((position, conversion(&from[position].1, field, digits)?)),
+            None => None,
+        });
+    }
+    by(move |value| {
+        let field = |source: &Option<(usize, Conversion)>| match source {
+            Some((position, convert)) => items(value).get(*position).map_or(Ok(Value::Null), |field| apply(convert, field)),
+            None => Ok(Value::Null),
+        };
+        weighed(Value::Struct(sources.iter().map(field).collect::<Outcome<_>>()?))
+    })
+}
+
+/// The texts are those of a cast in a stream.
+fn to_text(from: &Type) -> Option<Conversion> {
+    let from = from.clone();
+    if matches!(from, Type::Array(_) | Type::Map(..) | Type::Struct(_)) {
+        let cast = ExprKind::Cast { value: Box::new(stream_plan::operand(0)), to: SqlType::String };
+        let compiled = stream_plan::compile(&cast.into(), &[presented_type(&from)], &Settings::default()).ok()?;
+        return by(move |value| stream_plan::evaluate(&compiled, &[present(value, &from)?]));
+    }
+    by(move |value| {
+        Ok(match present(value, &from)? {
+            Value::Boolean(truth) => truth.to_string().into(),
+            Value::Integer(number) => number.to_string().into(),
+            Value::BigInt(number) => number.to_string().into(),
+            Value::Double(number) => double_text(number).into(),
+            Value::Decimal(number) => plain_text(&number).into(),
+            Value::Date(days) => date_text(days.into()).into(),
+            Value::Time(ms) => time_text(ms.into()).into(),
+            Value::Timestamp(ms) => timestamp_text(ms).into(),
+            text => text,
+        })
+    })
+}
+
+fn from_text(text: &str, to: &Type, digits: Digits) -> Option<Value> {
+    // The stream plan also reads Base64, and times whose end is left out.
+    let as_in_streams = |to: SqlType| ottla_sql_functions::coerce(&text.into(), &SqlType::String, &to);
+    let ms = || instant(text).map(|micros| micros.div_euclid(1000));
+    match to {
+        Type::Boolean => truth(text).map(Value::Boolean),
+        Type::Integer => text.parse().ok().map(Value::Integer),
+        Type::BigInt => text.parse().ok().map(Value::BigInt),
+        Type::Double => number::parse_double(text).filter(|number| number.is_finite()).or_else(|| not_finite(text)).map(Value::Double),
+        Type::Decimal { .. } => to_decimal(&decimals::parse(text)?.into(), to, digits).ok(),
+        Type::Bytes => as_in_streams(SqlType::Bytes),
+        Type::TimeText => instant(text).map(|_| text.into()),
+        Type::Timestamp => ms().map(Value::Timestamp).or_else(|| as_in_streams(SqlType::Timestamp)),
+        Type::Date => ms().map(|ms| Value::Date(ms.div_euclid(DAY_MS) as i32)).or_else(|| as_in_streams(SqlType::Date)),
+        Type::Time => time_of_day(text).map(|micros| micros / 1000).or_else(ms).map(|ms| Value::Time(ms.rem_euclid(DAY_MS) as i32)),
+        Type::Interval => Interval::parse(text).map(Value::from),
+        _ => None,
+    }
+}
+
+/// Reads PostgreSQL's words, of which a beginning is enough if it is not ambiguous.
+fn truth(text: &str) -> Option<bool> {
+    let begins = |words: [&str; 4]| words.iter().any(|word| word.get(..text.len()).is_some_and(|front| front.eq_ignore_ascii_case(text)));
+    let is_true = begins(["true", "yes", "on", "1"]);
+    (is_true != begins(["false", "no", "off", "0"])).then_some(is_true)
+}
+
+/// Reads `NaN` and `Infinity`, but not digits that are too large for a double.
+fn not_finite(text: &str) -> Option<f64> {
+    text.parse().ok().filter(|_| !text.contains(|character: char| character.is_ascii_digit()))
+}
+
+/// As in PostgreSQL, half of a DOUBLE goes to the even neighbour, and half of a DECIMAL away from zero.
+fn rounded_to_integer(value: &Value, is_int: bool) -> Outcome {
+    let number = match value {
+        Value::Double(number) if !number.is_finite() => return no_value(format!("{} is not an exact number", double_text(*number))),
+        Value::Double(number) => i64::try_from(number.round_ties_even() as i128).ok(),
+        Value::Decimal(number) => nearest_integer(number),
+        _ => Some(integer(value)),
+    };
+    let (fitted, name, wider) = if is_int {
+        (number.and_then(|number| i32::try_from(number).ok()).map(Value::Integer), "INT", "BIGINT")
+    } else {
+        (number.map(Value::BigInt), "BIGINT", "DECIMAL")
+    };
+    fitted.ok_or_else(|| Failure::Fatal(format!("A number is out of the range of {name}. Use {wider}, or TRY_CAST to get NULL.")))
+}
+
+fn to_decimal(value: &Value, to: &Type, digits: Digits) -> Outcome {
+    let number = exact(value)?;
+    if digits == Digits::Kept {
+        return Ok(number.into_owned().into());
+    }
+    let (whole, scale) = decimals::digits(to);
+    let rounded = number.with_scale_round(scale, RoundingMode::HalfUp);
+    if whole_digits(&rounded) > whole {
+        let number = excerpt(&plain_text(&rounded));
+        return Err(Failure::Fatal(format!("{number} does not fit {to}. Raise the precision, or use TRY_CAST to get NULL.")));
+    }
+    Ok(rounded.into())
+}

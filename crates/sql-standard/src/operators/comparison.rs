@@ -1,0 +1,193 @@
+//! Comparisons, `IN`, and the keys by which values are ordered.
+
+use ottla_sql_language::ast::ComparisonOperator;
+use ottla_sql_language::{SqlError, SqlResult, Value};
+
+use super::cast::{Digits, cast_to, conversion};
+use super::common_type::{advice, coerce, common_type, unify};
+use super::decimals::ANY_DECIMAL;
+use super::interval::Interval;
+use super::nested::{self, with_leaf_types, with_leaves};
+use super::time_text::instant;
+use super::values::{constant_text, excerpt, integer, items, spelled_number, text};
+use crate::expression::{Expr, Kind};
+use crate::function::{Failure, Function, Outcome};
+use crate::ordering;
+use crate::types::Type;
+
+/// The longest list of constants that is searched item by item.
+const SHORT_LIST: usize = 8;
+/// The most parts of an expression that is computed again for each item of a short list.
+const SMALL_EXPRESSION: usize = 16;
+
+pub(crate) fn compare(operator: ComparisonOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
+    let (left, right) = comparable(left, right)?;
+    Ok(Expr::new(Kind::Compare(operator), Type::Boolean, vec![left, right]))
+}
+
+/// Converts two values so that [`ordering::compare`] orders them rightly. A constant gives way to
+/// the other side where it can, so that conditions on a column can limit a scan.
+pub(crate) fn comparable(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
+    let left = fitted_to(left, &right);
+    let right = fitted_to(right, &left);
+    if is_instant(&left) && is_instant(&right) && (left.ty == Type::TimeText || right.ty == Type::TimeText) {
+        return Ok((microseconds(left)?, microseconds(right)?));
+    }
+    let Some(common) = common_type((&left.ty, left.as_constant().is_some()), (&right.ty, right.as_constant().is_some())) else {
+        return Err(SqlError::new(format!("Cannot compare {} to {}. {}", left.ty, right.ty, advice(&left.ty, &right.ty))));
+    };
+    let converted = |side: Expr| match (&side.ty, &common) {
+        (Type::Decimal { .. }, Type::Decimal { .. }) => Ok(side),
+        // Its type must not depend on the other side, so that the items of a list share it.
+        (Type::Integer | Type::BigInt, Type::Decimal { .. }) => coerce(side, &ANY_DECIMAL),
+        _ => coerce(side, &common).map(key),
+    };
+    Ok((converted(left)?, converted(right)?))
+}
+
+/// Gives a constant the type of the other side, unless that would change its value.
+fn fitted_to(constant: Expr, other: &Expr) -> Expr {
+    let constant = if other.ty.is_number() { spelled_number(constant) } else { constant };
+    let Some(value) = constant.as_constant() else { return constant };
+    if let Some(micros) = constant_text(&constant).and_then(instant) {
+        // A TIMESTAMP would lose the microseconds.
+        let is_time = other.ty == Type::TimeText || other.ty == Type::Timestamp && micros % 1000 != 0;
+        return if is_time { Expr { ty: Type::TimeText, ..constant } } else { constant };
+    }
+    let can_narrow = match (&constant.ty, &other.ty) {
+        _ if other.as_constant().is_some() || value.is_null() => false,
+        (Type::BigInt | Type::Decimal { .. }, Type::Integer | Type::BigInt)
+        | (Type::Double, Type::Decimal { .. })
+        | (Type::Timestamp, Type::Date) => true,
+        // Beyond this bound, several integers equal one double.
+        (Type::Double, Type::Integer | Type::BigInt) => matches!(value, Value::Double(number) if number.abs() < 9e15),
+        _ => false,
+    };
+    let narrow = || {
+        let narrowed = conversion(&constant.ty, &other.ty, Digits::Kept)?(value).ok()?;
+        let restored = conversion(&other.ty, &constant.ty, Digits::Kept)?(&narrowed).ok()?;
+        ordering::compare(&restored, value).is_eq().then(|| Expr::constant(narrowed, other.ty.clone()))
+    };
+    can_narrow.then(narrow).flatten().unwrap_or(constant)
+}
+
+fn is_instant(side: &Expr) -> bool {
+    matches!(side.ty, Type::TimeText | Type::Date | Type::Timestamp)
+}
+
+fn microseconds(side: Expr) -> SqlResult<Expr> {
+    if side.ty == Type::TimeText {
+        return Ok(key(side));
+    }
+    let body = |values: &[Value]| Ok(integer(&values[0]).saturating_mul(1000).into());
+    Ok(Expr::strict("MICROSECONDS", Type::BigInt, vec![cast_to(side, &Type::Timestamp)?], body))
+}
+
+/// Returns what a value is sorted by: the instant of a time's text, or the length of an interval.
+pub(crate) fn sort_key(value: Expr) -> Expr {
+    if matches!(value.ty, Type::TimeText | Type::Interval) { key(value) } else { value }
+}
+
+fn needs_key(ty: &Type) -> bool {
+    ty.contains(&|inner| matches!(inner, Type::TimeText | Type::Interval | Type::Map(..)))
+}
+
+fn key(value: Expr) -> Expr {
+    if !needs_key(&value.ty) {
+        return value;
+    }
+    let from = value.ty.clone();
+    let ty = with_leaf_types(&from, &|leaf| if needs_key(leaf) { Type::BigInt } else { leaf.clone() });
+    Expr::strict("KEY", ty, vec![value], move |values| key_of(&values[0], &from))
+}
+
+/// Returns what [`ordering::compare`] must get in the place of a value. It also sorts the entries of
+/// maps, because their order plays no part in equality.
+pub(crate) fn key_of(value: &Value, ty: &Type) -> Outcome {
+    with_leaves(value, ty, true, &|leaf, ty| match ty {
+        Type::Interval => Ok(Interval::of(leaf).length().into()),
+        Type::TimeText => {
+            let unreadable = || Failure::NoValue(format!("Cannot read {} as TIMESTAMP", excerpt(text(leaf))));
+            instant(text(leaf)).map(Value::BigInt).ok_or_else(unreadable)
+        }
+        _ => Ok(leaf.clone()),
+    })
+}
+
+pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
+    let is_volatile = |part: &Expr| matches!(&part.kind, Kind::Call(function) if function.is_volatile);
+    let can_repeat = value.walk().nth(SMALL_EXPRESSION).is_none() && !value.walk().any(is_volatile);
+    let uses_sets = list.len() > SHORT_LIST || !can_repeat;
+    // Items may convert the value in different ways, and each way has its own set.
+    let (mut tests, mut sets) = (Vec::new(), Vec::<(Expr, Type, Vec<Value>)>::new());
+    for item in &list {
+        let (wanted, item) = comparable_item(&value, item)?;
+        match item.as_constant().filter(|_| uses_sets) {
+            None => tests.push(Expr::new(Kind::Compare(ComparisonOperator::Equal), Type::Boolean, vec![wanted, item])),
+            Some(member) => match sets.iter_mut().find(|(known, ..)| *known == wanted) {
+                Some((.., members)) => members.push(member.clone()),
+                None => sets.push((wanted, item.ty.clone(), vec![member.clone()])),
+            },
+        }
+        // Copies of the value would differ if it is volatile, and would multiply in nested lists.
+        if !can_repeat && tests.len() + sets.len() > 1 {
+            let (_, mut all) = unify([value].into_iter().chain(list).collect())?;
+            return search(all.remove(0), nested::array(all)?);
+        }
+    }
+    tests.extend(sets.into_iter().map(|(wanted, ty, members)| in_set(wanted, ty, members)));
+    Ok(match tests.len() {
+        0 => Expr::call(Function::new("IN NOTHING", |_| Ok(false.into())).seeing_null(), Type::Boolean, vec![value]),
+        1 => tests.remove(0),
+        _ => Expr::new(Kind::Or, Type::Boolean, tests),
+    })
+}
+
+/// As in ksqlDB, a text can be searched for among constant numbers, which become texts.
+fn comparable_item(value: &Expr, item: &Expr) -> SqlResult<(Expr, Expr)> {
+    let can_be_text = value.ty == Type::String && item.as_constant().is_some() && (item.ty.is_number() || item.ty == Type::Boolean);
+    match comparable(value.clone(), item.clone()) {
+        Err(_) if can_be_text => comparable(value.clone(), cast_to(item.clone(), &Type::String)?),
+        sides => sides,
+    }
+}
+
+fn in_set(wanted: Expr, ty: Type, mut members: Vec<Value>) -> Expr {
+    members.sort_by(ordering::compare);
+    Expr::strict("IN", Type::Boolean, vec![wanted, Expr::constant(Value::array(members), Type::array(ty))], |values| {
+        let members = items(&values[1]);
+        let is_found = members.binary_search_by(|member| ordering::compare(member, &values[0])).is_ok();
+        // NULL is sorted last.
+        Ok(if !is_found && members.last().is_some_and(Value::is_null) { Value::Null } else { is_found.into() })
+    })
+}
+
+/// `value = ANY(array)`. It is NULL if no element equals the value and a comparison is NULL.
+pub(crate) fn in_array(value: Expr, array: Expr) -> SqlResult<Expr> {
+    match (array.as_constant(), &array.ty) {
+        (Some(Value::Array(elements)), Type::Array(item)) => {
+            in_list(value, elements.iter().map(|element| Expr::constant(element.clone(), Type::clone(item))).collect())
+        }
+        _ => search(value, array),
+    }
+}
+
+fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
+    let item = match &array.ty {
+        Type::Array(item) => Type::clone(item),
+        Type::Null => Type::Null,
+        other => return Err(SqlError::new(format!("ANY and ALL need an ARRAY or a subquery, not {other}. Use IN for a list of values."))),
+    };
+    let value = if item == Type::TimeText { fitted_to(value, &Expr::constant(Value::Null, Type::TimeText)) } else { value };
+    let Some(common) = common_type((&value.ty, value.as_constant().is_some()), (&item, false)) else {
+        return Err(SqlError::new(format!("Cannot compare {} to {item}. {}", value.ty, advice(&value.ty, &item))));
+    };
+    let operands = vec![key(coerce(value, &common)?), key(coerce(array, &Type::array(common))?)];
+    let function = Function::new("= ANY", |values| {
+        let (wanted, Value::Array(elements)) = (&values[0], &values[1]) else { return Ok(Value::Null) };
+        let is_found = !wanted.is_null() && elements.iter().any(|element| ordering::compare(element, wanted).is_eq());
+        let is_unknown = !is_found && elements.iter().any(|element| element.is_null() || wanted.is_null());
+        Ok(if is_unknown { Value::Null } else { is_found.into() })
+    });
+    Ok(Expr::call(function.seeing_null(), Type::Boolean, operands))
+}

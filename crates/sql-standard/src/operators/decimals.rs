@@ -1,0 +1,135 @@
+//! Exact numbers: the types of results, and the arithmetic. Types are ksqlDB's, so that a value is
+//! printed as in a stream, but they limit nothing.
+
+use std::borrow::Cow;
+
+use bigdecimal::num_bigint::BigInt;
+use bigdecimal::{BigDecimal, RoundingMode, Signed, ToPrimitive, Zero};
+use ottla_java::decimal::{MAX_SCALE, parse_within, whole_digits};
+use ottla_sql_language::ast::ArithmeticOperator;
+use ottla_sql_language::{MAX_PRECISION, Value, double_text};
+
+use super::values::{integer, no_value};
+use crate::function::{Failure, Outcome};
+use crate::types::Type;
+
+/// The type of a number that is printed with just the places that it has.
+pub(crate) const ANY_DECIMAL: Type = Type::Decimal { precision: 38, scale: 0 };
+
+pub(crate) const MAX_DIGITS: i64 = MAX_PRECISION as i64;
+
+/// The most significant digits that PostgreSQL gives to a quotient of short operands.
+const QUOTIENT_DIGITS: i64 = 21;
+
+/// Returns the digits before and after the point of an exact type.
+pub(crate) fn digits(ty: &Type) -> (i64, i64) {
+    match *ty {
+        Type::Decimal { precision, scale } => (i64::from(precision) - i64::from(scale), scale.into()),
+        Type::Integer => (10, 0),
+        _ => (19, 0),
+    }
+}
+
+pub(crate) fn type_with(whole: i64, scale: i64) -> Type {
+    let scale = scale.clamp(0, MAX_DIGITS);
+    Type::Decimal { precision: (whole.max(0) + scale).clamp(1, MAX_DIGITS) as u32, scale: scale as u32 }
+}
+
+/// Returns the smallest DECIMAL that holds two exact types.
+pub(super) fn widened(left: &Type, right: &Type) -> Type {
+    let (left, right) = (digits(left), digits(right));
+    type_with(left.0.max(right.0), left.1.max(right.1))
+}
+
+pub(super) fn result_type(operator: ArithmeticOperator, left: &Type, right: &Type) -> Type {
+    let ((left_whole, left_scale), (right_whole, right_scale)) = (digits(left), digits(right));
+    let scale = left_scale.max(right_scale);
+    match operator {
+        ArithmeticOperator::Add | ArithmeticOperator::Subtract => type_with(left_whole.max(right_whole) + 1, scale),
+        ArithmeticOperator::Multiply => type_with(left_whole + right_whole + 1, left_scale + right_scale),
+        // Such an operand stands for a large integer, as a sum does, whose quotient needs no padding.
+        ArithmeticOperator::Divide if scale == 0 && left_whole.max(right_whole) >= 38 => type_with(left_whole.max(right_whole), 0),
+        ArithmeticOperator::Divide => type_with(left_whole + right_scale, 6.max(left_scale + right_whole + right_scale + 1)),
+        ArithmeticOperator::Modulus => type_with(left_whole.min(right_whole), scale),
+    }
+}
+
+pub(super) fn parse(text: &str) -> Option<BigDecimal> {
+    parse_within(text, 2 * MAX_PRECISION as usize, MAX_SCALE)
+}
+
+/// Returns any number as a decimal. A double has the digits with which it is printed.
+pub(crate) fn exact(value: &Value) -> Outcome<Cow<'_, BigDecimal>> {
+    match value {
+        Value::Decimal(number) => Ok(Cow::Borrowed(&**number)),
+        Value::Double(number) => {
+            let text = double_text(*number);
+            parse(&text).map(Cow::Owned).ok_or_else(|| Failure::NoValue(format!("{text} is not an exact number")))
+        }
+        _ => Ok(Cow::Owned(integer(value).into())),
+    }
+}
+
+/// Rounds a half away from zero. `None` is beyond BIGINT.
+pub(crate) fn nearest_integer(number: &BigDecimal) -> Option<i64> {
+    (whole_digits(number) <= 19).then(|| number.with_scale_round(0, RoundingMode::HalfUp).to_i64())?
+}
+
+pub(super) fn compute(operator: ArithmeticOperator, left: &BigDecimal, right: &BigDecimal) -> Outcome<BigDecimal> {
+    bounded(match operator {
+        ArithmeticOperator::Add => left + right,
+        ArithmeticOperator::Subtract => left - right,
+        ArithmeticOperator::Multiply => left * right,
+        _ if right.is_zero() => return no_value("Division by zero"),
+        ArithmeticOperator::Divide => quotient(left, right),
+        ArithmeticOperator::Modulus => {
+            let scale = left.fractional_digit_count().max(right.fractional_digit_count());
+            BigDecimal::new(unscaled(left, scale) % unscaled(right, scale), scale)
+        }
+    })
+}
+
+fn unscaled(number: &BigDecimal, scale: i64) -> BigInt {
+    number.with_scale(scale).into_bigint_and_scale().0
+}
+
+/// Divides exactly if the quotient ends. Otherwise it has [`QUOTIENT_DIGITS`] significant digits, and
+/// no fewer places than an operand. Zeros at the end of an operand change nothing.
+fn quotient(left: &BigDecimal, right: &BigDecimal) -> BigDecimal {
+    let ((dividend, left_scale), (divisor, right_scale)) = (left.as_bigint_and_scale(), right.as_bigint_and_scale());
+    // A quotient that ends has at most one more place for each factor 2 or 5 of the divisor.
+    let more = divisor.bits() as i64;
+    let shifted = unscaled(left, left_scale + more);
+    if (&shifted % &*divisor).is_zero() {
+        return BigDecimal::new(shifted / &*divisor, left_scale + more - right_scale).normalized();
+    }
+    let magnitude = whole_digits(left) - whole_digits(right);
+    let begins_higher = BigDecimal::new(dividend.abs(), left_scale) >= BigDecimal::new(divisor.abs(), right_scale - magnitude);
+    let mut scale = (QUOTIENT_DIGITS - magnitude - i64::from(begins_higher)).max(0);
+    for operand in [left, right] {
+        if operand.fractional_digit_count() > scale {
+            scale = scale.max(operand.normalized().fractional_digit_count());
+        }
+    }
+    // One further digit decides the rounding.
+    let longer = unscaled(left, scale + 1 + right_scale) / &*divisor;
+    BigDecimal::new(longer, scale + 1).with_scale_round(scale, RoundingMode::HalfUp)
+}
+
+/// Keeps repeated multiplication from growing a number without end.
+fn bounded(number: BigDecimal) -> Outcome<BigDecimal> {
+    let (bits, scale) = (number.as_bigint_and_scale().0.bits(), number.fractional_digit_count());
+    if bits < 1000 && scale.abs() < 1000 {
+        return Ok(number);
+    }
+    if whole_digits(&number) > MAX_DIGITS {
+        return Err(Failure::Fatal(format!("A DECIMAL would have more than {MAX_DIGITS} digits. Cast an operand to DOUBLE.")));
+    }
+    Ok(number.with_scale_round(scale.clamp(0, MAX_SCALE as i64), RoundingMode::HalfUp))
+}
+
+/// Returns the same number with at least `places` places, and no zeros after those.
+pub(super) fn padded(number: &BigDecimal, places: i64) -> BigDecimal {
+    let needed = if number.fractional_digit_count() > places { number.normalized().fractional_digit_count() } else { places };
+    number.with_scale(needed.max(places))
+}

@@ -1,0 +1,29 @@
+//! The operators, casts and constructors. Each checks the types of its operands and returns the
+//! expression that computes it.
+//!
+//! Invariant: an operand is never dropped, even if its type says that it is NULL. Its column must
+//! still be read, because a record may show that the column has another type.
+
+mod arithmetic;
+mod cast;
+mod common_type;
+mod comparison;
+pub(crate) mod decimals;
+pub(crate) mod interval;
+mod nested;
+mod presentation;
+pub(crate) mod stream_plan;
+#[cfg(test)]
+pub(crate) mod tests;
+mod time_arithmetic;
+mod time_text;
+pub(crate) mod values;
+
+pub(crate) use self::arithmetic::{arithmetic, may_be_inexact, sign};
+pub(crate) use self::cast::{cast, cast_to, to_date, to_integer, to_timestamp};
+pub(crate) use self::common_type::{coerce, unify};
+pub(crate) use self::comparison::{comparable, compare, in_array, in_list, key_of, sort_key};
+pub(crate) use self::nested::{array, field, map, structure, subscript};
+pub(crate) use self::presentation::presented;
+pub use self::time_text::is_time_text;
+pub(crate) use self::values::literal;

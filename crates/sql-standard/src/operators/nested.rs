@@ -1,0 +1,200 @@
+//! Makes arrays, maps and structs, and takes their parts.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use ottla_sql_language::{Name, SqlError, SqlResult, Value, quoted};
+use ottla_wire::common::suggest::closest;
+
+use super::cast::{cast_to, to_integer};
+use super::common_type::{coerce, common_type, unify};
+use super::decimals::padded;
+use super::values::{constant_text, integer, items, null_of, spelled_number, text, weighed};
+use crate::expression::Expr;
+use crate::function::{Function, Outcome};
+use crate::ordering::compare;
+use crate::types::Type;
+
+/// Each step of a short query can double a type, or nest it deeper.
+const MAX_TYPE_PARTS: usize = 100_000;
+const MAX_TYPE_DEPTH: usize = 200;
+
+pub(crate) fn array(elements: Vec<Expr>) -> SqlResult<Expr> {
+    let (item, elements) = unify_elements(elements)?;
+    constructed("ARRAY", Type::array(item), elements, |values| Value::Array(values.into()))
+}
+
+/// Of two entries with one key the last counts.
+pub(crate) fn map(entries: Vec<(Expr, Expr)>) -> SqlResult<Expr> {
+    let (keys, values) = entries.into_iter().unzip();
+    let ((key, mut parts), (value, values)) = (unify_elements(keys)?, unify_elements(values)?);
+    parts.extend(values);
+    let places = if let Type::Decimal { scale, .. } = key { i64::from(scale) } else { 0 };
+    constructed("MAP", Type::Map(Arc::new(key), Arc::new(value)), parts, move |parts| {
+        let (keys, values) = parts.split_at(parts.len() / 2);
+        // To a map, 1.5 and 1.50 would be two keys.
+        let keys = keys.iter().map(|key| if let Value::Decimal(number) = key { padded(number, places).into() } else { key.clone() });
+        Value::map(keys.zip(values.iter().cloned()))
+    })
+}
+
+pub(crate) fn structure(fields: Vec<(Name, Expr)>) -> SqlResult<Expr> {
+    let mut seen = HashSet::new();
+    if let Some((name, _)) = fields.iter().find(|(name, _)| !seen.insert(name.clone())) {
+        return Err(SqlError::new(format!("The STRUCT has two fields named {}. Rename one.", quoted(name))));
+    }
+    let ty = Type::Struct(fields.iter().map(|(name, value)| (name.clone(), value.ty.clone())).collect());
+    constructed("STRUCT", ty, fields.into_iter().map(|(_, value)| value).collect(), |values| Value::Struct(values.into()))
+}
+
+/// As in ksqlDB, constants become texts if the other elements are texts that cannot take their type.
+fn unify_elements(elements: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
+    let is_nested = |ty: &Type| matches!(ty, Type::Array(_) | Type::Map(..) | Type::Struct(_));
+    let can_be_text =
+        |element: &Expr| element.ty.is_text() || element.ty == Type::Null || element.as_constant().is_some() && !is_nested(&element.ty);
+    if !elements.iter().any(|element| element.ty.is_text()) || !elements.iter().all(can_be_text) {
+        return unify(elements);
+    }
+    unify(elements.clone())
+        .or_else(|_| unify(elements.into_iter().map(|element| cast_to(element, &Type::String)).collect::<SqlResult<_>>()?))
+}
+
+fn constructed(name: &str, ty: Type, parts: Vec<Expr>, make: impl Fn(&[Value]) -> Value + Send + Sync + 'static) -> SqlResult<Expr> {
+    if !is_small(&ty, 0, &mut 0) {
+        let limits = format!("{MAX_TYPE_PARTS} parts or {MAX_TYPE_DEPTH} levels");
+        return Err(SqlError::new(format!("The type of this {name} has more than {limits}. Nest fewer values.")));
+    }
+    Ok(Expr::call(Function::new(name, move |values| weighed(make(values))).seeing_null(), ty, parts))
+}
+
+fn is_small(ty: &Type, depth: usize, parts: &mut usize) -> bool {
+    *parts += 1;
+    *parts <= MAX_TYPE_PARTS
+        && depth <= MAX_TYPE_DEPTH
+        && match ty {
+            Type::Array(item) => is_small(item, depth + 1, parts),
+            Type::Map(key, value) => is_small(key, depth + 1, parts) && is_small(value, depth + 1, parts),
+            Type::Struct(fields) => fields.iter().all(|(_, field)| is_small(field, depth + 1, parts)),
+            _ => true,
+        }
+}
+
+/// Returns a field of a struct, or the entry of a map that has the name as its key.
+pub(crate) fn field(base: Expr, name: &str) -> SqlResult<Expr> {
+    match base.ty.clone() {
+        Type::Null => Ok(null_of(vec![base])),
+        Type::Struct(fields) => {
+            let position = position_of(&fields, name).ok_or_else(|| unknown_field(&fields, name))?;
+            let body = move |values: &[Value]| Ok(items(&values[0]).get(position).cloned().unwrap_or_default());
+            Ok(Expr::strict(&format!("FIELD {position}"), fields[position].1.clone(), vec![base], body))
+        }
+        Type::Map(key, value) if key.is_text() || *key == Type::Null => {
+            Ok(Expr::strict("ENTRY BY NAME", Type::clone(&value), vec![base, Expr::constant(name, Type::String)], |values| {
+                let Value::Map(entries) = &values[0] else { return Ok(Value::Null) };
+                let similar =
+                    || only(entries.iter().filter(|(key, _)| same_but_for_case(text(key), text(&values[1])))).map(|(_, value)| value);
+                Ok(entries.get(&values[1]).or_else(similar).cloned().unwrap_or_default())
+            }))
+        }
+        other => {
+            let advice = match other {
+                Type::String => "Read a field of a text in JSON with EXTRACTJSONFIELD.",
+                Type::Array(_) | Type::Map(..) => "Take an element first, as in list[1].",
+                _ => "Only a STRUCT has fields.",
+            };
+            Err(SqlError::new(format!("A value of the type {other} has no field {}. {advice}", quoted(name))))
+        }
+    }
+}
+
+/// Finds the field with exactly this name, or else the only one that has it in another case.
+pub(super) fn position_of(fields: &[(Name, Type)], name: &str) -> Option<usize> {
+    let similar = || only((0..fields.len()).filter(|position| same_but_for_case(&fields[*position].0, name)));
+    fields.iter().position(|(own, _)| &**own == name).or_else(similar)
+}
+
+fn same_but_for_case(left: &str, right: &str) -> bool {
+    left.chars().flat_map(char::to_uppercase).eq(right.chars().flat_map(char::to_uppercase))
+}
+
+fn only<T>(mut candidates: impl Iterator<Item = T>) -> Option<T> {
+    candidates.next().filter(|_| candidates.next().is_none())
+}
+
+fn unknown_field(fields: &[(Name, Type)], name: &str) -> SqlError {
+    let names = || fields.iter().map(|(own, _)| &**own);
+    let advice = match names().find(|own| same_but_for_case(own, name)).or_else(|| closest(name, names())) {
+        Some(similar) => format!("Did you mean {}?", quoted(similar)),
+        None => "DESCRIBE lists the fields.".to_owned(),
+    };
+    SqlError::new(format!("Could not find field {}. {advice}", quoted(name)))
+}
+
+/// Positions count from 1, and negative ones from the end. A missing element is NULL.
+pub(crate) fn subscript(base: Expr, index: Expr) -> SqlResult<Expr> {
+    match (base.ty.clone(), constant_text(&index)) {
+        (Type::Null, _) => Ok(null_of(vec![base, index])),
+        (Type::Struct(_), Some(name)) => field(base, name),
+        (Type::Array(item), _) => {
+            let index = to_integer(spelled_number(index), &Type::BigInt).map_err(|error| error.prefixed("The index of an ARRAY: "))?;
+            Ok(Expr::strict("ELEMENT", Type::clone(&item), vec![base, index], |values| {
+                let (elements, position) = (items(&values[0]), integer(&values[1]));
+                let index = if position < 0 { elements.len() as i64 + position } else { position - 1 };
+                Ok(usize::try_from(index).ok().and_then(|index| elements.get(index)).cloned().unwrap_or_default())
+            }))
+        }
+        (Type::Map(key, value), _) => entry(base, &key, value, index),
+        (other, _) => Err(SqlError::new(format!(
+            "A subscript needs an ARRAY or a MAP, not {other}. Take a field with a dot, and a part of a text with SUBSTR."
+        ))),
+    }
+}
+
+fn entry(map: Expr, key_type: &Type, value_type: Arc<Type>, key: Expr) -> SqlResult<Expr> {
+    let key = if key_type.is_text() && key.as_constant().is_some() { cast_to(key, &Type::String)? } else { key };
+    let Some(common) = common_type((key_type, false), (&key.ty, key.as_constant().is_some())) else {
+        return Err(SqlError::new(format!("The keys of the MAP are {key_type}, not {}. Cast the key.", key.ty)));
+    };
+    // A hash tells 1.5 from 1.50, and 0.0 from -0.0.
+    let has_one_form = !common.contains(&|ty| matches!(ty, Type::Decimal { .. } | Type::Double));
+    let (key, ty) = (coerce(key, &common)?, Type::clone(&value_type));
+    let map = coerce(map, &Type::Map(Arc::new(common), value_type))?;
+    Ok(Expr::strict("ENTRY", ty, vec![map, key], move |values| {
+        let Value::Map(entries) = &values[0] else { return Ok(Value::Null) };
+        let search = || entries.iter().find(|(key, _)| compare(key, &values[1]).is_eq()).map(|(_, value)| value);
+        Ok(if has_one_form { entries.get(&values[1]) } else { search() }.cloned().unwrap_or_default())
+    }))
+}
+
+/// Replaces each type that holds no other.
+pub(super) fn with_leaf_types(ty: &Type, replace: &dyn Fn(&Type) -> Type) -> Type {
+    match ty {
+        Type::Array(item) => Type::array(with_leaf_types(item, replace)),
+        Type::Map(key, value) => Type::Map(Arc::new(with_leaf_types(key, replace)), Arc::new(with_leaf_types(value, replace))),
+        Type::Struct(fields) => Type::Struct(fields.iter().map(|(name, field)| (name.clone(), with_leaf_types(field, replace))).collect()),
+        leaf => replace(leaf),
+    }
+}
+
+/// Replaces each value that holds no other and is not NULL.
+pub(super) fn with_leaves(value: &Value, ty: &Type, sorts_maps: bool, replace: &dyn Fn(&Value, &Type) -> Outcome) -> Outcome {
+    let inner = |value: &Value, ty: &Type| with_leaves(value, ty, sorts_maps, replace);
+    Ok(match (value, ty) {
+        (Value::Null, _) => Value::Null,
+        (Value::Array(elements), Type::Array(item)) => {
+            Value::Array(elements.iter().map(|element| inner(element, item)).collect::<Outcome<_>>()?)
+        }
+        (Value::Struct(values), Type::Struct(fields)) => {
+            Value::Struct(values.iter().zip(fields.iter()).map(|(value, (_, field))| inner(value, field)).collect::<Outcome<_>>()?)
+        }
+        (Value::Map(entries), Type::Map(key_type, value_type)) => {
+            let entries = entries.iter().map(|(key, value)| Ok((inner(key, key_type)?, inner(value, value_type)?)));
+            let mut entries = entries.collect::<Outcome<Vec<_>>>()?;
+            if sorts_maps {
+                entries.sort_by(|left, right| compare(&left.0, &right.0));
+            }
+            Value::map(entries)
+        }
+        _ => replace(value, ty)?,
+    })
+}

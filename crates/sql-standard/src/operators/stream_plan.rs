@@ -1,0 +1,48 @@
+//! Runs an expression of the stream plan, whose functions and texts ad-hoc queries share.
+
+use ottla_sql_functions::{Compiled, Compiler, MAX_VALUE_BYTES, Meter, OverBudget, Report, Settings};
+use ottla_sql_language::{SqlError, SqlResult, Value, ast};
+
+use super::values::too_large;
+use crate::function::{Failure, Outcome};
+use crate::types::Type;
+
+const ROLE: &str = "Select";
+
+/// Returns the column that stands for the value at a position.
+pub(crate) fn operand(position: usize) -> ast::Expr {
+    ast::Expr::column(format!("C{position}"))
+}
+
+/// Returns a compiler whose columns are the operands.
+pub(crate) fn compiler<'a>(types: &[Type], settings: &'a Settings) -> Compiler<'a> {
+    Compiler::with_columns(types.iter().enumerate().map(|(position, ty)| (format!("C{position}"), ty.to_sql())), settings)
+}
+
+pub(crate) fn compile(expression: &ast::Expr, types: &[Type], settings: &Settings) -> SqlResult<Compiled> {
+    compiler(types, settings).compile(expression, ROLE).map_err(|error| {
+        // The compiler quotes the expression, which has our columns and not the user's.
+        let message = error.message.strip_prefix(&format!("Invalid {ROLE}: ")).unwrap_or(&error.message);
+        SqlError::new(format!("{}.", message.rsplit_once(". expression: ").map_or(message, |(cause, _)| cause)))
+    })
+}
+
+pub(crate) fn evaluate(compiled: &Compiled, operands: &[Value]) -> Outcome {
+    run(operands, &|meter, report| compiled.evaluate(operands, meter, report))
+}
+
+/// Runs compiled code, and sorts its failure into our two kinds.
+pub(crate) fn run(operands: &[Value], code: &dyn Fn(&mut Meter, Report) -> Result<Value, OverBudget>) -> Outcome {
+    let mut first_failure = None;
+    let value = code(&mut Meter::default(), &mut |failure| _ = first_failure.get_or_insert(failure));
+    let value = value.map_err(|over| Failure::Fatal(over.to_string()))?;
+    let Some(message) = first_failure.map(|failure| failure.to_string()) else { return Ok(value) };
+    if message.contains(&format!("than the limit of {} MiB", MAX_VALUE_BYTES >> 20)) || message.ends_with(" MiB for one row") {
+        return Err(too_large());
+    }
+    // Some of ksqlDB's functions fail for NULL, where the standard has NULL as the result.
+    if operands.iter().any(Value::is_null) {
+        return Ok(Value::Null);
+    }
+    Err(Failure::NoValue(message.replace('\n', ". ")))
+}

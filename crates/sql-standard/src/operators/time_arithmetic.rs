@@ -1,0 +1,122 @@
+//! Arithmetic on dates, times and intervals.
+
+use ottla_java::time::calendar::DAY_MS;
+use ottla_sql_language::ast::ArithmeticOperator;
+use ottla_sql_language::ast::ArithmeticOperator::{Add, Divide, Multiply, Subtract};
+use ottla_sql_language::{SqlResult, Value};
+
+use super::arithmetic::unsupported;
+use super::cast::{to_integer, to_timestamp};
+use super::common_type::coerce;
+use super::decimals::{self, exact};
+use super::interval::{Interval, out_of_range};
+use super::time_text;
+use super::values::{constant_text, fitted, integer, spelled_number};
+use crate::expression::Expr;
+use crate::function::Outcome;
+use crate::types::Type;
+
+/// One of the operands is a time or an interval.
+pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
+    let left = typed(left, operator, &right.ty)?;
+    let right = typed(right, operator, &left.ty)?;
+    let is_moment = |ty: &Type| matches!(ty, Type::Date | Type::Timestamp | Type::TimeText | Type::String);
+    let is_count = |ty: &Type| ty.is_integer() || matches!(ty, Type::Decimal { scale: 0, .. });
+    let is_swapped = match operator {
+        Add => is_moment(&right.ty) || right.ty == Type::Time && left.ty == Type::Interval,
+        Multiply => right.ty == Type::Interval,
+        _ => false,
+    };
+    let types = (left.ty.clone(), right.ty.clone());
+    let (left, right) = if is_swapped { (right, left) } else { (left, right) };
+    let symbol = operator.symbol();
+    let call = |name: &str, ty: Type, operands: Vec<Expr>, body: fn(ArithmeticOperator, &Value, &Value) -> Outcome| {
+        Ok(Expr::strict(&format!("{name} {symbol}"), ty, operands, move |values| body(operator, &values[0], &values[1])))
+    };
+    match (operator, &left.ty, &right.ty) {
+        (Add | Subtract, Type::Interval, Type::Interval) => call("INTERVAL", Type::Interval, vec![left, right], sum_of_intervals),
+        (Multiply | Divide, Type::Interval, factor) if factor.is_number() => call("INTERVAL", Type::Interval, vec![left, right], scaled),
+        (Add | Subtract, Type::Time, Type::Interval) => call("TIME", Type::Time, vec![left, right], shifted_time),
+        (Add | Subtract, moment, Type::Interval) if is_moment(moment) => {
+            call("TIMESTAMP", Type::Timestamp, vec![to_timestamp(left, symbol)?, right], shifted_timestamp)
+        }
+        (Add | Subtract, Type::Date, days) if is_count(days) => {
+            call("DATE", Type::Date, vec![left, to_integer(right, &Type::BigInt)?], shifted_date)
+        }
+        (Add | Subtract, Type::TimeText, days) if is_count(days) => {
+            let days = arithmetic(Multiply, Expr::constant(Interval::DAY, Type::Interval), right)?;
+            arithmetic(operator, left, days)
+        }
+        (Add, Type::Date, Type::Time) => call("DATE AND TIME", Type::Timestamp, vec![left, right], |_, date, time| {
+            Ok(Value::Timestamp(integer(date) * DAY_MS + integer(time)))
+        }),
+        (Subtract, Type::Date, Type::Date) => {
+            call("DAYS", Type::Integer, vec![left, right], |_, later, earlier| fitted(Some(integer(later) - integer(earlier)), true))
+        }
+        (Subtract, Type::Time, Type::Time) => call("SPAN", Type::Interval, vec![left, right], span),
+        (Subtract, later, earlier) if is_moment(later) && is_moment(earlier) => {
+            call("SPAN", Type::Interval, vec![to_timestamp(left, symbol)?, to_timestamp(right, symbol)?], span)
+        }
+        _ => Err(unsupported(operator, &types.0, &types.1, advice(&types.0, &types.1))),
+    }
+}
+
+fn advice(left: &Type, right: &Type) -> &'static str {
+    match (left, right) {
+        (Type::BigInt, Type::Interval | Type::Timestamp | Type::TimeText) | (Type::Interval, Type::BigInt) => {
+            "Convert milliseconds since 1970 to a time with FROM_UNIXTIME."
+        }
+        (Type::Interval, Type::Interval) => "Convert an interval to seconds with EPOCH.",
+        (Type::Timestamp, Type::BigInt) => "Use an INTERVAL, or convert milliseconds since 1970 to a time with FROM_UNIXTIME.",
+        _ => "Add or subtract an interval, such as INTERVAL '1 day'.",
+    }
+}
+
+/// Reads a constant text as what it spells: a factor, a time or an interval.
+fn typed(operand: Expr, operator: ArithmeticOperator, other: &Type) -> SqlResult<Expr> {
+    let Some(text) = constant_text(&operand).filter(|_| operand.ty == Type::String) else { return Ok(operand) };
+    if matches!(operator, Multiply | Divide) {
+        return Ok(spelled_number(operand));
+    }
+    let to = match other {
+        Type::Time if operator == Subtract && time_text::time_of_day(text).is_some() => Type::Time,
+        _ if time_text::instant(text).is_none() => Type::Interval,
+        Type::Date => Type::Date,
+        _ => Type::Timestamp,
+    };
+    coerce(operand, &to)
+}
+
+fn signed(operator: ArithmeticOperator, interval: &Value) -> Interval {
+    if operator == Subtract { Interval::of(interval).negated() } else { Interval::of(interval) }
+}
+
+fn sum_of_intervals(operator: ArithmeticOperator, left: &Value, right: &Value) -> Outcome {
+    Interval::of(left).plus(signed(operator, right)).map(Value::from)
+}
+
+fn scaled(operator: ArithmeticOperator, interval: &Value, factor: &Value) -> Outcome {
+    if operator == Multiply {
+        return Interval::of(interval).times(factor).map(Value::from);
+    }
+    let divisor = exact(factor)?;
+    Interval::of(interval).scaled(&|part| decimals::compute(Divide, part, &divisor)).map(Value::from)
+}
+
+fn shifted_time(operator: ArithmeticOperator, time: &Value, interval: &Value) -> Outcome {
+    Ok(Value::Time((integer(time) + signed(operator, interval).ms % DAY_MS).rem_euclid(DAY_MS) as i32))
+}
+
+fn shifted_timestamp(operator: ArithmeticOperator, timestamp: &Value, interval: &Value) -> Outcome {
+    signed(operator, interval).added_to(integer(timestamp)).map(Value::Timestamp)
+}
+
+fn shifted_date(operator: ArithmeticOperator, date: &Value, days: &Value) -> Outcome {
+    let (date, days) = (integer(date), integer(days));
+    let shifted = if operator == Subtract { date.checked_sub(days) } else { date.checked_add(days) };
+    shifted.and_then(|days| i32::try_from(days).ok()).map(Value::Date).ok_or_else(out_of_range)
+}
+
+fn span(_: ArithmeticOperator, later: &Value, earlier: &Value) -> Outcome {
+    Interval::checked(Some(0), integer(later).checked_sub(integer(earlier))).map(Value::from)
+}

@@ -1,0 +1,105 @@
+//! Reads times in ISO 8601, to the microsecond. A time without an offset is in UTC.
+
+use ottla_java::time::calendar::{DAY_MS, epoch_day, month_length};
+
+const SECOND_US: i64 = 1_000_000;
+
+/// Returns whether a text is a date, with or without a time: `2026-03-07`, `2026-03-07 14:30` or
+/// `2026-03-07T14:30:00.123456+01:00`.
+pub fn is_time_text(text: &str) -> bool {
+    Reader { rest: text.as_bytes(), is_strict: true }.instant().is_some()
+}
+
+/// Returns the microseconds since 1970. It also reads what people type, such as `2026-3-7 9:30 UTC`.
+pub(super) fn instant(text: &str) -> Option<i64> {
+    Reader { rest: text.trim().as_bytes(), is_strict: false }.instant()
+}
+
+/// Returns the microseconds since midnight of a text such as `9:30` or `09:30:00.5`.
+pub(super) fn time_of_day(text: &str) -> Option<i64> {
+    let mut reader = Reader { rest: text.as_bytes(), is_strict: false };
+    reader.clock().filter(|_| reader.rest.is_empty())
+}
+
+struct Reader<'a> {
+    rest: &'a [u8],
+    is_strict: bool,
+}
+
+impl Reader<'_> {
+    fn instant(mut self) -> Option<i64> {
+        let midnight = self.date()? * DAY_MS * 1000;
+        if self.rest.is_empty() {
+            return Some(midnight);
+        }
+        self.one_of(b"Tt ")?;
+        let (clock, offset) = (self.clock()?, self.offset()?);
+        self.rest.is_empty().then_some(midnight + clock - offset)
+    }
+
+    fn date(&mut self) -> Option<i64> {
+        let year = self.digits(4, 4)?;
+        self.one_of(b"-")?;
+        let month = self.field().filter(|month| (1..=12).contains(month))?;
+        self.one_of(b"-")?;
+        let day = self.field().filter(|day| *day >= 1 && (*day <= 28 || *day <= month_length(year, month)))?;
+        Some(epoch_day(year, month, day))
+    }
+
+    fn clock(&mut self) -> Option<i64> {
+        let hour = self.field().filter(|hour| *hour < 24)?;
+        self.one_of(b":")?;
+        let minute = self.field().filter(|minute| *minute < 60)?;
+        let mut micros = (hour * 60 + minute) * 60 * SECOND_US;
+        if self.one_of(b":").is_some() {
+            micros += self.field().filter(|second| *second < 60)? * SECOND_US;
+            if self.one_of(b".").is_some() {
+                micros += self.fraction()?;
+            }
+        }
+        Some(micros)
+    }
+
+    /// Digits beyond the microseconds are dropped.
+    fn fraction(&mut self) -> Option<i64> {
+        let count = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let kept = count.min(6);
+        let micros = self.digits(1, kept)? * 10_i64.pow(6 - kept as u32);
+        self.rest = &self.rest[count - kept..];
+        Some(micros)
+    }
+
+    fn offset(&mut self) -> Option<i64> {
+        if !self.is_strict {
+            self.one_of(b" ");
+            if self.rest.eq_ignore_ascii_case(b"UTC") {
+                self.rest = &[];
+            }
+        }
+        if self.rest.is_empty() || self.one_of(b"Zz").is_some() {
+            return Some(0);
+        }
+        let sign = if self.one_of(b"+-")? == b'-' { -1 } else { 1 };
+        let hours = self.digits(2, 2).filter(|hours| *hours <= 18)?;
+        let has_minutes = self.one_of(b":").is_some() || !self.rest.is_empty();
+        let minutes = if has_minutes { self.digits(2, 2).filter(|minutes| *minutes < 60)? } else { 0 };
+        Some(sign * (hours * 60 + minutes) * 60 * SECOND_US)
+    }
+
+    fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
+        let (first, rest) = self.rest.split_first().filter(|(first, _)| bytes.contains(first))?;
+        self.rest = rest;
+        Some(*first)
+    }
+
+    fn field(&mut self) -> Option<i64> {
+        self.digits(if self.is_strict { 2 } else { 1 }, 2)
+    }
+
+    fn digits(&mut self, least: usize, most: usize) -> Option<i64> {
+        let count = self.rest.iter().take(most).take_while(|byte| byte.is_ascii_digit()).count();
+        let (digits, rest) = self.rest.split_at(count);
+        self.rest = rest;
+        (count >= least).then(|| digits.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')))
+    }
+}

@@ -1,0 +1,159 @@
+//! Types constants, reads the values that bodies get, and limits the size of those that they make.
+
+use std::sync::Arc;
+
+use ottla_java::decimal::{self, double_value};
+use ottla_sql_functions::MAX_VALUE_BYTES;
+use ottla_sql_language::{Name, Value};
+use ottla_wire::internal::java::trim;
+
+use super::decimals;
+use crate::expression::Expr;
+use crate::function::{Failure, Outcome};
+use crate::types::Type;
+
+/// What each element, entry or field counts beside its text.
+const ELEMENT_BYTES: usize = 16;
+/// A message quotes at most this many characters of a value.
+const QUOTED_CHARACTERS: usize = 100;
+
+pub(crate) fn literal(value: Value) -> Expr {
+    let ty = type_of(&value);
+    Expr::constant(value, ty)
+}
+
+fn type_of(value: &Value) -> Type {
+    fn first_type<'a>(mut values: impl Iterator<Item = &'a Value>) -> Arc<Type> {
+        Arc::new(values.find(|value| !value.is_null()).map_or(Type::Null, type_of))
+    }
+    match value {
+        Value::Null => Type::Null,
+        Value::Boolean(_) => Type::Boolean,
+        Value::Integer(_) => Type::Integer,
+        Value::BigInt(_) => Type::BigInt,
+        Value::Double(_) => Type::Double,
+        Value::Decimal(number) => decimals::type_with(decimal::whole_digits(number).max(1), number.fractional_digit_count()),
+        Value::String(_) => Type::String,
+        Value::Bytes(_) => Type::Bytes,
+        Value::Date(_) => Type::Date,
+        Value::Time(_) => Type::Time,
+        Value::Timestamp(_) => Type::Timestamp,
+        Value::Array(items) => Type::Array(first_type(items.iter())),
+        Value::Map(entries) => Type::Map(first_type(entries.keys()), first_type(entries.values())),
+        Value::Struct(fields) => {
+            Type::Struct((1..).zip(fields.iter()).map(|(at, field)| (Name::from(format!("F{at}")), type_of(field))).collect())
+        }
+    }
+}
+
+/// Returns the text of a constant. As in PostgreSQL, its context may give it another type.
+pub(crate) fn constant_text(expression: &Expr) -> Option<&str> {
+    expression.as_constant().filter(|_| expression.ty.is_text())?.as_str()
+}
+
+/// Reads a constant text that holds a number as that number, and leaves all else as it is.
+pub(crate) fn spelled_number(expression: Expr) -> Expr {
+    let number = constant_text(&expression).map(trim).and_then(|text| match text.parse::<i64>() {
+        Ok(number) => Some(i32::try_from(number).map_or(Value::BigInt(number), Value::Integer)),
+        Err(_) => decimals::parse(text).map(Value::from),
+    });
+    number.map_or(expression, literal)
+}
+
+/// Returns the result of an operation on a value whose type is NULL.
+pub(crate) fn null_of(operands: Vec<Expr>) -> Expr {
+    Expr::strict("NULL", Type::Null, operands, |_| Ok(Value::Null))
+}
+
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or("")
+}
+
+/// Returns an integer, or the days or milliseconds of a time.
+pub(crate) fn integer(value: &Value) -> i64 {
+    match value {
+        Value::Integer(number) | Value::Date(number) | Value::Time(number) => (*number).into(),
+        Value::BigInt(number) | Value::Timestamp(number) => *number,
+        _ => 0,
+    }
+}
+
+pub(crate) fn double(value: &Value) -> f64 {
+    match value {
+        Value::Double(number) => *number,
+        Value::Decimal(number) => double_value(number),
+        _ => integer(value) as f64,
+    }
+}
+
+/// Returns the elements of an array or the fields of a struct.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    if let Value::Array(items) | Value::Struct(items) = value { items } else { &[] }
+}
+
+/// Returns an INT or a BIGINT. `None` stands for a number that has overflowed already.
+pub(crate) fn fitted(number: Option<i64>, is_int: bool) -> Outcome {
+    let (value, name, wider) = if is_int {
+        (number.and_then(|number| i32::try_from(number).ok()).map(Value::Integer), "INT", "BIGINT")
+    } else {
+        (number.map(Value::BigInt), "BIGINT", "DECIMAL")
+    };
+    value.ok_or_else(|| Failure::Fatal(format!("A result is out of the range of {name}. Cast an operand to {wider}.")))
+}
+
+pub(crate) fn no_value<T>(message: impl Into<String>) -> Outcome<T> {
+    Err(Failure::NoValue(message.into()))
+}
+
+/// Quotes the beginning of a text for a message.
+pub(crate) fn excerpt(text: &str) -> String {
+    let shown: String = text.chars().take(QUOTED_CHARACTERS).collect();
+    format!("'{}{}'", shown.escape_debug(), if shown.len() < text.len() { "…" } else { "" })
+}
+
+pub(crate) fn too_large() -> Failure {
+    let limit = MAX_VALUE_BYTES >> 20;
+    Failure::Fatal(format!("A value would be larger than the limit of {limit} MiB. Make it from less, or leave out its row with WHERE."))
+}
+
+pub(crate) fn check_bytes(bytes: usize) -> Outcome<()> {
+    if bytes > MAX_VALUE_BYTES { Err(too_large()) } else { Ok(()) }
+}
+
+pub(crate) fn check_elements(count: usize) -> Outcome<()> {
+    check_bytes(count.saturating_mul(ELEMENT_BYTES))
+}
+
+/// Returns the value unless it is too large. Elements can share their memory, so a value that is
+/// small in memory may be huge when it is written.
+pub(crate) fn weighed(value: Value) -> Outcome {
+    weigh(&value, &mut 0).map(|()| value)
+}
+
+fn weigh(value: &Value, total: &mut usize) -> Outcome<()> {
+    match value {
+        Value::String(text) => *total += text.len(),
+        Value::Bytes(bytes) => *total += bytes.len(),
+        Value::Decimal(number) => *total += number.as_bigint_and_scale().0.bits() as usize / 3,
+        Value::Array(items) | Value::Struct(items) => items.iter().try_for_each(|item| weigh_element(item, total))?,
+        Value::Map(entries) => entries.iter().try_for_each(|(key, value)| weigh_element(key, total).and_then(|()| weigh(value, total)))?,
+        _ => {}
+    }
+    check_bytes(*total)
+}
+
+pub(crate) fn weigh_element(value: &Value, total: &mut usize) -> Outcome<()> {
+    *total += ELEMENT_BYTES;
+    weigh(value, total)
+}
+
+/// Collects an array, and stops at the first element that fails or passes the limit.
+pub(crate) fn collected(elements: &mut dyn Iterator<Item = Outcome>) -> Outcome {
+    let (mut all, mut size) = (Vec::new(), 0);
+    for element in elements {
+        let element = element?;
+        weigh_element(&element, &mut size)?;
+        all.push(element);
+    }
+    Ok(Value::Array(all.into()))
+}
