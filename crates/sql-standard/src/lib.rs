@@ -18,6 +18,8 @@ mod encoding;
 mod evaluation;
 mod expression;
 mod function;
+mod functions;
+mod operators;
 mod ordering;
 mod plan;
 mod planned;
@@ -29,5 +31,6 @@ mod tests;
 mod types;
 
 pub use self::planned::{Limits, Planned, plan};
+pub use self::operators::is_time_text;
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::Type;

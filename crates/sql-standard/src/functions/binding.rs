@@ -1,0 +1,167 @@
+//! Checks the arguments of a call against what its function takes.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
+
+use ottla_sql_language::{SqlError, SqlResult, Value};
+
+use super::Context;
+use crate::expression::Expr;
+use crate::function::{Failure, Outcome};
+use crate::operators::interval::Interval;
+use crate::operators::values::{constant_text, excerpt, spelled_number, text};
+use crate::operators::{cast_to, coerce, to_integer, to_timestamp};
+use crate::types::Type;
+
+/// The names of a function, and what makes its expression from a call.
+pub(super) type Definition = (&'static [&'static str], fn(Call) -> SqlResult<Expr>);
+
+pub(super) struct Call<'a> {
+    /// The name as it was typed.
+    pub(super) name: &'a str,
+    /// The first of the function's names, so that calls under different names are equal.
+    pub(super) identity: &'a str,
+    pub(super) arguments: Vec<Expr>,
+    pub(super) context: &'a Context<'a>,
+}
+
+/// What a parameter takes. Each also takes NULL.
+#[derive(Clone, Copy)]
+pub(super) enum Takes {
+    Any,
+    Text,
+    /// The body gets an INT or a BIGINT.
+    Whole,
+    Number,
+    /// A date, a timestamp or the text of one. The body gets a TIMESTAMP.
+    Moment,
+    /// An interval or the text of one.
+    Span,
+    List,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn takes(self, parameters: &[Takes]) -> SqlResult<Call<'a>> {
+        self.takes_at_least(parameters.len(), parameters)
+    }
+
+    /// Converts the arguments. The parameters after the `required` ones may be left out.
+    pub(super) fn takes_at_least(mut self, required: usize, parameters: &[Takes]) -> SqlResult<Call<'a>> {
+        let (most, given) = (parameters.len(), self.arguments.len());
+        if !(required..=most).contains(&given) {
+            let count = if required == most { most.to_string() } else { format!("{required} to {most}") };
+            return Err(self.refusal(&format!("takes {count} argument{}, not {given}", if count == "1" { "" } else { "s" })));
+        }
+        let arguments = std::mem::take(&mut self.arguments).into_iter().zip(parameters).enumerate();
+        self.arguments =
+            arguments.map(|(position, (argument, takes))| self.converted(position, argument, *takes)).collect::<SqlResult<_>>()?;
+        Ok(self)
+    }
+
+    /// Checks that there are `required` arguments or more.
+    pub(super) fn takes_many(self, required: usize) -> SqlResult<Call<'a>> {
+        match self.arguments.len() {
+            given if given < required => Err(self.refusal(&format!("takes {required} or more arguments, not {given}"))),
+            _ => Ok(self),
+        }
+    }
+
+    fn converted(&self, position: usize, argument: Expr, takes: Takes) -> SqlResult<Expr> {
+        let argument = if matches!(takes, Takes::Whole | Takes::Number) { spelled_number(argument) } else { argument };
+        let (ty, is_null) = (&argument.ty, argument.ty == Type::Null);
+        let wanted = match takes {
+            Takes::Any => return Ok(argument),
+            Takes::Moment => return to_timestamp(argument, self.name),
+            Takes::Text if is_null || ty.is_text() => return Ok(argument),
+            Takes::Whole if is_null || ty.is_integer() => return Ok(argument),
+            Takes::Whole if matches!(ty, Type::Decimal { scale: 0, .. }) => return to_integer(argument, &Type::BigInt),
+            Takes::Number if is_null || ty.is_number() => return Ok(argument),
+            Takes::Span if constant_text(&argument).is_some() => return constant_interval(argument),
+            Takes::Span if is_null || *ty == Type::Interval || ty.is_text() => return cast_to(argument, &Type::Interval),
+            Takes::List if is_null => return coerce(argument, &Type::array(Type::Null)),
+            Takes::List if matches!(ty, Type::Array(_)) => return Ok(argument),
+            Takes::Text => "a STRING",
+            Takes::Whole => "an integer",
+            Takes::Number => "a number",
+            Takes::Span => "an INTERVAL",
+            Takes::List => "an ARRAY",
+        };
+        Err(SqlError::new(format!("Argument {} of {} must be {wanted}, not {ty}. Convert it with CAST.", position + 1, self.name)))
+    }
+
+    pub(super) fn refusal(&self, problem: &str) -> SqlError {
+        SqlError::new(format!("{} {problem}. See the manual's page \"Functions in ad-hoc queries\".", self.name))
+    }
+
+    /// Returns the type of an argument, or NULL if the call has none there.
+    pub(super) fn ty(&self, position: usize) -> &Type {
+        self.arguments.get(position).map_or(&Type::Null, |argument| &argument.ty)
+    }
+
+    /// Returns an argument that chooses what the function does, such as a unit.
+    pub(super) fn constant(&self, position: usize, what: &str) -> SqlResult<&str> {
+        let constant = self.arguments.get(position).and_then(constant_text);
+        constant.ok_or_else(|| self.refusal(&format!("needs {what} in quotes as argument {}", position + 1)))
+    }
+
+    /// Returns the length of the unit that an argument names.
+    pub(super) fn unit(&self, position: usize) -> SqlResult<Interval> {
+        let name = self.constant(position, "a unit such as 'day'")?;
+        Interval::unit(name).ok_or_else(|| self.refusal(&format!("does not know the unit {}", excerpt(name))))
+    }
+
+    /// Returns the arguments after [`Call::takes`] has checked their number.
+    pub(super) fn into_arguments<const N: usize>(self) -> [Expr; N] {
+        let mut arguments = self.arguments.into_iter();
+        std::array::from_fn(|_| arguments.next().unwrap_or_else(|| Expr::constant(Value::Null, Type::Null)))
+    }
+
+    /// Returns the call of a body that no NULL reaches.
+    pub(super) fn gives(self, ty: Type, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> SqlResult<Expr> {
+        Ok(Expr::strict(self.identity, ty, self.arguments, body))
+    }
+}
+
+fn constant_interval(spelled: Expr) -> SqlResult<Expr> {
+    let text = constant_text(&spelled).unwrap_or("");
+    let unreadable = || SqlError::new(format!("Cannot read {} as INTERVAL. Write it like '1 day 2 hours'.", excerpt(text)));
+    Ok(Expr::constant(Interval::parse(text).ok_or_else(unreadable)?, Type::Interval))
+}
+
+type Compile<T> = Box<dyn Fn(&str) -> Result<T, String> + Send + Sync>;
+
+/// What a call makes of a text before it can use it: a pattern, a format or a zone.
+pub(super) enum Prepared<T> {
+    Constant(T),
+    /// The text differs from row to row.
+    Recent(Compile<T>, Mutex<HashMap<String, T>>),
+}
+
+/// How many texts that differ from row to row are kept.
+const RECENT_TEXTS: usize = 32;
+
+impl<T> Prepared<T> {
+    /// Refuses a constant that cannot be compiled.
+    pub(super) fn new(argument: &Expr, compile: impl Fn(&str) -> Result<T, String> + Send + Sync + 'static) -> SqlResult<Prepared<T>> {
+        match constant_text(argument) {
+            Some(text) => compile(text).map(Prepared::Constant).map_err(|problem| SqlError::new(format!("{problem}."))),
+            None => Ok(Prepared::Recent(Box::new(compile), Mutex::default())),
+        }
+    }
+
+    pub(super) fn with(&self, argument: &Value, action: impl FnOnce(&T) -> Outcome) -> Outcome {
+        let (compile, recent) = match self {
+            Prepared::Constant(compiled) => return action(compiled),
+            Prepared::Recent(compile, recent) => (compile, recent),
+        };
+        let mut recent = recent.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = recent.get(text(argument)) {
+            return action(known);
+        }
+        let compiled = compile(text(argument)).map_err(Failure::NoValue)?;
+        if recent.len() == RECENT_TEXTS {
+            recent.clear();
+        }
+        action(recent.entry(text(argument).to_owned()).or_insert(compiled))
+    }
+}

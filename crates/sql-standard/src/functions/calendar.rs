@@ -1,0 +1,215 @@
+//! The functions that take a time apart, or that cut the calendar into units.
+
+use bigdecimal::BigDecimal;
+use ottla_java::time::calendar::{DAY_MS, civil, epoch_day};
+use ottla_sql_language::{SqlResult, Value};
+
+use super::binding::Takes::{Any, Moment, Span, Text};
+use super::binding::{Call, Definition};
+use crate::expression::Expr;
+use crate::function::Outcome;
+use crate::operators::decimals::ANY_DECIMAL;
+use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, MONTH_MS, out_of_range};
+use crate::operators::values::{excerpt, integer, no_value};
+use crate::operators::{cast_to, to_timestamp};
+use crate::types::Type;
+
+pub(super) const FUNCTIONS: &[Definition] = &[
+    (&["DATE_PART", "DATEPART"], date_part),
+    (&["EPOCH"], |call| exact_part(call.takes(&[Any])?, "epoch")),
+    (&["YEAR"], |call| whole_part(call, "year")),
+    (&["QUARTER"], |call| whole_part(call, "quarter")),
+    (&["MONTH"], |call| whole_part(call, "month")),
+    (&["WEEK", "WEEKOFYEAR"], |call| whole_part(call, "week")),
+    (&["DAY", "DAYOFMONTH"], |call| whole_part(call, "day")),
+    (&["DAYOFWEEK"], |call| whole_part(call, "dow")),
+    (&["ISODOW"], |call| whole_part(call, "isodow")),
+    (&["ISOYEAR"], |call| whole_part(call, "isoyear")),
+    (&["DAYOFYEAR"], |call| whole_part(call, "doy")),
+    (&["HOUR"], |call| whole_part(call, "hour")),
+    (&["MINUTE"], |call| whole_part(call, "minute")),
+    (&["SECOND"], |call| whole_part(call, "second")),
+    (&["LAST_DAY"], last_day),
+    (&["DATE_TRUNC", "DATETRUNC"], truncate),
+    (&["DATE_DIFF", "DATEDIFF"], difference),
+    (&["DATE_BIN"], |call| bucket(call.takes_at_least(2, &[Span, Moment, Moment])?)),
+    (&["TIME_BUCKET"], |call| {
+        let is_date = *call.ty(1) == Type::Date;
+        let start = bucket(call.takes_at_least(2, &[Span, Moment, Moment])?)?;
+        if is_date { cast_to(start, &Type::Date) } else { Ok(start) }
+    }),
+];
+
+/// 3 January 2000, a Monday, from which buckets count unless they are months.
+const FIRST_MONDAY_MS: i64 = 946_857_600_000;
+
+/// A field of a time or an interval.
+struct Field {
+    /// The names beside those of its unit.
+    names: &'static [&'static str],
+    /// The readers' results have so many decimal places.
+    places: i64,
+    /// Whether a time of day has it.
+    is_of_clock: bool,
+    of_timestamp: fn(i64) -> i64,
+    of_interval: Option<fn(Interval) -> i64>,
+}
+
+const fn of_date(names: &'static [&'static str], of_timestamp: fn(i64) -> i64, of_interval: Option<fn(Interval) -> i64>) -> Field {
+    Field { names, places: 0, is_of_clock: false, of_timestamp, of_interval }
+}
+
+const fn of_clock(names: &'static [&'static str], places: i64, of_timestamp: fn(i64) -> i64, of_interval: fn(Interval) -> i64) -> Field {
+    Field { names, places, is_of_clock: true, of_timestamp, of_interval: Some(of_interval) }
+}
+
+const FIELDS: &[Field] = &[
+    of_date(&["millennium"], |ms| (year(ms) + 999).div_euclid(1000), Some(|span| span.months / 12_000)),
+    of_date(&["century"], |ms| (year(ms) + 99).div_euclid(100), Some(|span| span.months / 1200)),
+    of_date(&["decade"], |ms| year(ms).div_euclid(10), Some(|span| span.months / 120)),
+    of_date(&["year"], year, Some(|span| span.months / 12)),
+    of_date(&["isoyear"], |ms| civil(thursday(ms)).0, None),
+    of_date(&["quarter"], |ms| (civil(days(ms)).1 + 2) / 3, Some(|span| span.months % 12 / 3 + 1)),
+    of_date(&["month"], |ms| civil(days(ms)).1, Some(|span| span.months % 12)),
+    of_date(&["week", "weekofyear"], |ms| (day_of_year(thursday(ms)) + 6) / 7, None),
+    of_date(&["day", "dayofmonth"], |ms| civil(days(ms)).2, Some(|span| span.ms / DAY_MS)),
+    of_date(&["dow", "dayofweek", "weekday"], |ms| (days(ms) + 4).rem_euclid(7), None),
+    of_date(&["isodow"], |ms| (days(ms) + 3).rem_euclid(7) + 1, None),
+    of_date(&["doy", "dayofyear"], |ms| day_of_year(days(ms)), None),
+    of_date(&["timezone", "timezone_hour", "timezone_minute"], |_| 0, None),
+    of_clock(&["hour"], 0, |ms| ms.rem_euclid(DAY_MS) / HOUR_MS, |span| span.ms % DAY_MS / HOUR_MS),
+    of_clock(&["minute"], 0, |ms| ms.rem_euclid(HOUR_MS) / MINUTE_MS, |span| span.ms % HOUR_MS / MINUTE_MS),
+    of_clock(&["second"], 3, |ms| ms.rem_euclid(MINUTE_MS), |span| span.ms % MINUTE_MS),
+    of_clock(&["millisecond"], 0, |ms| ms.rem_euclid(MINUTE_MS), |span| span.ms % MINUTE_MS),
+    of_clock(&["microsecond", "microseconds", "us"], 0, |ms| ms.rem_euclid(MINUTE_MS) * 1000, |span| span.ms % MINUTE_MS * 1000),
+    of_clock(&["epoch"], 3, |ms| ms, epoch_ms),
+];
+
+fn days(ms: i64) -> i64 {
+    ms.div_euclid(DAY_MS)
+}
+
+fn year(ms: i64) -> i64 {
+    civil(days(ms)).0
+}
+
+/// Returns the months since January of the year 0.
+fn months(ms: i64) -> i64 {
+    let (year, month, _) = civil(days(ms));
+    year * 12 + month - 1
+}
+
+fn start_of_month(months: i64) -> Outcome<i64> {
+    epoch_day(0, months + 1, 1).checked_mul(DAY_MS).ok_or_else(out_of_range)
+}
+
+fn day_of_year(days: i64) -> i64 {
+    days - epoch_day(civil(days).0, 1, 1) + 1
+}
+
+/// Returns the Thursday of a time's week. In ISO 8601 the week belongs to the year of that day.
+fn thursday(ms: i64) -> i64 {
+    days(ms) - (days(ms) + 3).rem_euclid(7) + 3
+}
+
+/// Returns the length of an interval, with years of 365.25 days as in PostgreSQL.
+pub(super) fn epoch_ms(span: Interval) -> i64 {
+    (span.months / 12 * (365 * DAY_MS + DAY_MS / 4) + span.months % 12 * MONTH_MS).saturating_add(span.ms)
+}
+
+/// Returns the call that reads a field of the last argument, and hands it to `make` with its places.
+fn part(mut call: Call, name: &str, ty: Type, make: fn(i64, i64) -> Value) -> SqlResult<Expr> {
+    let is_named = |field: &&Field| {
+        let is_unit = Interval::unit(name).is_some_and(|unit| Interval::unit(field.names[0]) == Some(unit));
+        is_unit || field.names.iter().any(|own| own.eq_ignore_ascii_case(name))
+    };
+    let field = FIELDS.iter().find(is_named).ok_or_else(|| call.refusal(&format!("does not know the field {}", excerpt(name))))?;
+    let source = call.arguments.remove(call.arguments.len() - 1);
+    let (identity, places) = (format!("{} {}", call.identity, field.names[0]), field.places);
+    let source = match (&source.ty, field.of_interval) {
+        (Type::Interval, Some(read)) => {
+            return Ok(Expr::strict(&identity, ty, vec![source], move |values| Ok(make(read(Interval::of(&values[0])), places))));
+        }
+        (Type::Time, _) if field.is_of_clock => source,
+        (Type::Interval | Type::Time, _) => {
+            return Err(call.refusal(&format!("finds no {} in a value of the type {}", field.names[0], source.ty)));
+        }
+        _ => to_timestamp(source, call.name)?,
+    };
+    Ok(Expr::strict(&identity, ty, vec![source], move |values| Ok(make((field.of_timestamp)(integer(&values[0])), places))))
+}
+
+fn date_part(call: Call) -> SqlResult<Expr> {
+    let call = call.takes(&[Text, Any])?;
+    let name = call.constant(0, "a field such as 'year'")?.to_owned();
+    exact_part(call, &name)
+}
+
+/// As in PostgreSQL the result is a decimal, so that a division keeps its fraction.
+fn exact_part(call: Call, name: &str) -> SqlResult<Expr> {
+    part(call, name, ANY_DECIMAL, |number, places| BigDecimal::new(number.into(), places).into())
+}
+
+fn whole_part(call: Call, name: &str) -> SqlResult<Expr> {
+    part(call.takes(&[Any])?, name, Type::BigInt, |number, places| (number / 10_i64.pow(places as u32)).into())
+}
+
+fn last_day(call: Call) -> SqlResult<Expr> {
+    call.takes(&[Moment])?.gives(Type::Date, |values| {
+        i32::try_from(epoch_day(0, months(integer(&values[0])) + 2, 0)).map(Value::Date).map_err(|_| out_of_range())
+    })
+}
+
+/// Returns the start of the bucket that holds a time. One of the buckets starts at `origin`.
+fn bucket_start(ms: i64, width: Interval, origin: i64) -> Outcome {
+    let start = match width {
+        Interval { months: 0, ms: length @ 1.. } => {
+            let past_start = (i128::from(ms) - i128::from(origin)).rem_euclid(length.into());
+            ms.checked_sub(past_start as i64).ok_or_else(out_of_range)?
+        }
+        Interval { months: length @ 1.., ms: 0 } => start_of_month(months(ms) - (months(ms) - months(origin)).rem_euclid(length))?,
+        _ => return no_value(format!("A bucket cannot be {width} wide: it must be positive, and have either months or smaller units")),
+    };
+    Ok(Value::Timestamp(start))
+}
+
+fn bucket(call: Call) -> SqlResult<Expr> {
+    call.gives(Type::Timestamp, |values| {
+        bucket_start(integer(&values[1]), Interval::of(&values[0]), values.get(2).map_or(FIRST_MONDAY_MS, integer))
+    })
+}
+
+/// Returns the call without its first argument, which is a unit. It joins the name, so that `'day'`
+/// and `'DAY'` make equal calls.
+fn with_unit(mut call: Call, ty: Type, body: fn(Interval, &[Value]) -> Outcome) -> SqlResult<Expr> {
+    let unit = call.unit(0)?;
+    call.arguments.remove(0);
+    Ok(Expr::strict(&format!("{} {unit}", call.identity), ty, call.arguments, move |values| body(unit, values)))
+}
+
+fn truncate(call: Call) -> SqlResult<Expr> {
+    with_unit(call.takes(&[Text, Moment])?, Type::Timestamp, |unit, values| {
+        // Centuries and millennia begin with their year 1.
+        let origin = if unit.months >= 1200 { epoch_day(2001, 1, 1) * DAY_MS } else { FIRST_MONDAY_MS };
+        bucket_start(integer(&values[0]), unit, origin)
+    })
+}
+
+/// Counts the boundaries of a unit between two times, as DuckDB does. With two arguments it is MySQL's
+/// function, which subtracts the second date from the first.
+fn difference(call: Call) -> SqlResult<Expr> {
+    if call.arguments.len() == 2 {
+        return call
+            .takes(&[Moment, Moment])?
+            .gives(Type::BigInt, |values| Ok((days(integer(&values[0])) - days(integer(&values[1]))).into()));
+    }
+    with_unit(call.takes(&[Text, Moment, Moment])?, Type::BigInt, |unit, values| {
+        let (start, end) = (integer(&values[0]), integer(&values[1]));
+        let count = match unit {
+            Interval::WEEK => Some((days(end) - days(start)) / 7),
+            Interval { months: 0, ms } => end.div_euclid(ms).checked_sub(start.div_euclid(ms)),
+            Interval { months: length, .. } => Some(months(end).div_euclid(length) - months(start).div_euclid(length)),
+        };
+        count.map(Value::BigInt).ok_or_else(out_of_range)
+    })
+}

@@ -1,0 +1,206 @@
+//! The functions on arrays and maps.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use ottla_sql_language::{Entries, SqlResult, Value};
+
+use super::binding::Takes::{Any, List, Text, Whole};
+use super::binding::{Call, Definition};
+use super::conditional::extreme;
+use super::fallback;
+use super::texts::{count, joined};
+use crate::expression::{ColumnId, Expr};
+use crate::function::{Function, Outcome};
+use crate::operators::values::{collected, excerpt, items, no_value, null_of, text, weighed};
+use crate::operators::{array, cast_to, coerce, in_array, key_of, presented, unify};
+use crate::ordering::compare;
+use crate::types::Type;
+
+pub(super) const FUNCTIONS: &[Definition] = &[
+    (&["= ANY"], |call| {
+        let [value, array] = call.takes(&[Any, Any])?.into_arguments();
+        in_array(value, array)
+    }),
+    (&["CARDINALITY"], cardinality),
+    (&["ARRAY_LENGTH"], array_length),
+    (&["LIST_CONTAINS"], contains),
+    (&["ARRAY_POSITION", "LIST_POSITION"], position),
+    (&["ARRAY_TO_STRING"], to_text),
+    (&["ARRAY_APPEND"], append),
+    (&["ARRAY_MAX"], |call| extreme_element(call, Ordering::Greater)),
+    (&["ARRAY_MIN"], |call| extreme_element(call, Ordering::Less)),
+    (&["ARRAY_SORT"], sort),
+    (&["ARRAY_CONTAINS"], |call| fallback::call(with_element(call)?)),
+    (&["ARRAY_REMOVE"], |call| of_first_type(with_element(call)?)),
+    (&["ARRAY_CAT"], |call| of_one_type(Call { name: "ARRAY_CONCAT", ..call })),
+    (&["ARRAY_CONCAT", "ARRAY_EXCEPT", "ARRAY_INTERSECT", "ARRAY_UNION", "MAP_UNION"], of_one_type),
+    (&["ARRAY_DISTINCT", "SLICE"], of_first_type),
+    (&["MAP_VALUES"], map_values),
+    (&["MAP_ENTRIES"], entries),
+    (&["MAP_FROM_ENTRIES"], from_entries),
+];
+
+fn item_type(array: &Type) -> Type {
+    if let Type::Array(item) = array { Type::clone(item) } else { Type::Null }
+}
+
+/// Returns whether ksqlDB's functions hand back values of this type as they are.
+fn passes_unchanged(ty: &Type) -> bool {
+    !ty.contains(&|inner| *inner == Type::Interval)
+}
+
+/// Calls a function of ksqlDB that returns the type of its first argument, and keeps what ksqlDB's
+/// types cannot say about that.
+fn of_first_type(call: Call) -> SqlResult<Expr> {
+    let first = call.ty(0).clone();
+    let result = fallback::call(call)?;
+    Ok(if first != Type::Null && passes_unchanged(&first) { Expr { ty: first, ..result } } else { result })
+}
+
+fn of_one_type(call: Call) -> SqlResult<Expr> {
+    let call = call.takes(&[Any, Any])?;
+    of_first_type(Call { arguments: unify(call.arguments)?.1, ..call })
+}
+
+fn map_values(call: Call) -> SqlResult<Expr> {
+    let map = call.ty(0).clone();
+    let values = fallback::call(call)?;
+    Ok(match map {
+        Type::Map(_, value) if passes_unchanged(&value) => Expr { ty: Type::Array(value), ..values },
+        _ => values,
+    })
+}
+
+/// Gives an array's elements and the second argument one type.
+fn with_element(call: Call) -> SqlResult<Call> {
+    let mut call = call.takes(&[List, Any])?;
+    // A column stands for the elements, because the type of a constant would give way.
+    let elements = Expr::column(ColumnId(0), item_type(call.ty(0)));
+    let (common, mut converted) = unify([elements].into_iter().chain(call.arguments.drain(1..)).collect())?;
+    converted[0] = coerce(call.arguments.remove(0), &Type::array(common))?;
+    Ok(Call { arguments: converted, ..call })
+}
+
+pub(super) fn cardinality(call: Call) -> SqlResult<Expr> {
+    let first = if matches!(call.ty(0), Type::Map(..)) { Any } else { List };
+    call.takes(&[first])?.gives(Type::Integer, |values| {
+        Ok(count(if let Value::Map(entries) = &values[0] { entries.len() } else { items(&values[0]).len() }))
+    })
+}
+
+fn array_length(call: Call) -> SqlResult<Expr> {
+    let mut call = call.takes_at_least(1, &[List, Whole])?;
+    if call.arguments.drain(1..).any(|dimension| dimension.as_constant().and_then(Value::as_i64) != Some(1)) {
+        return Err(call.refusal("takes only the dimension 1"));
+    }
+    cardinality(call)
+}
+
+fn index_of(array: &Value, wanted: &Value, ty: &Type) -> Outcome<Option<usize>> {
+    let wanted = key_of(wanted, ty)?;
+    for (index, element) in items(array).iter().enumerate() {
+        if compare(&key_of(element, ty)?, &wanted).is_eq() {
+            return Ok(Some(index));
+        }
+    }
+    Ok(None)
+}
+
+pub(super) fn contains(call: Call) -> SqlResult<Expr> {
+    let call = with_element(call)?;
+    let ty = call.ty(1).clone();
+    call.gives(Type::Boolean, move |values| Ok(index_of(&values[0], &values[1], &ty)?.is_some().into()))
+}
+
+/// As in PostgreSQL, it also finds NULL.
+fn position(call: Call) -> SqlResult<Expr> {
+    let call = with_element(call)?;
+    let ty = call.ty(1).clone();
+    let function =
+        Function::new(call.identity, move |values| Ok(index_of(&values[0], &values[1], &ty)?.map(|index| count(index + 1)).into()));
+    Ok(Expr::call(function.seeing_null(), Type::Integer, call.arguments))
+}
+
+fn to_text(call: Call) -> SqlResult<Expr> {
+    let [list, separator] = call.takes(&[List, Text])?.into_arguments();
+    let arguments = vec![cast_to(list, &Type::array(Type::String))?, separator];
+    Ok(Expr::strict("ARRAY_TO_STRING", Type::String, arguments, |values| joined(items(&values[0]), &values[1], false)))
+}
+
+fn chained(arrays: &[Value]) -> Outcome {
+    collected(&mut arrays.iter().flat_map(items).cloned().map(Ok))
+}
+
+/// `||` of two arrays.
+pub(super) fn concatenation(call: Call) -> SqlResult<Expr> {
+    let (ty, arrays) = unify(call.takes(&[List, List])?.arguments)?;
+    Ok(Expr::strict("ARRAY ||", ty, arrays, chained))
+}
+
+fn append(call: Call) -> SqlResult<Expr> {
+    let [list, element] = with_element(call)?.into_arguments();
+    Ok(Expr::call(Function::new("ARRAY_APPEND", chained).seeing_null(), list.ty.clone(), vec![list, array(vec![element])?]))
+}
+
+fn extreme_element(call: Call, wanted: Ordering) -> SqlResult<Expr> {
+    let call = call.takes(&[List])?;
+    let item = item_type(call.ty(0));
+    call.gives(item.clone(), move |values| extreme(items(&values[0]), &item, wanted))
+}
+
+/// NULLs come last in both directions.
+fn sort(call: Call) -> SqlResult<Expr> {
+    let call = call.takes_at_least(1, &[List, Text])?;
+    let item = item_type(call.ty(0));
+    call.gives(Type::array(item.clone()), move |values| {
+        let direction = values.get(1).map_or("ASC", text);
+        let is_descending = match direction.to_ascii_uppercase().as_str() {
+            "ASC" | "ASCENDING" => false,
+            "DESC" | "DESCENDING" => true,
+            _ => return no_value(format!("The direction of ARRAY_SORT must be 'ASC' or 'DESC', not {}", excerpt(direction))),
+        };
+        let mut keyed = items(&values[0]).iter().map(|element| Ok((key_of(element, &item)?, element))).collect::<Outcome<Vec<_>>>()?;
+        keyed.sort_by(|(left, _), (right, _)| {
+            let is_reversed = is_descending && !left.is_null() && !right.is_null();
+            if is_reversed { compare(right, left) } else { compare(left, right) }
+        });
+        Ok(Value::array(keyed.into_iter().map(|(_, element)| element.clone())))
+    })
+}
+
+fn entries(call: Call) -> SqlResult<Expr> {
+    let call = call.takes(&[Any])?;
+    let (key, value) = match call.ty(0) {
+        Type::Map(key, value) => (Type::clone(key), Type::clone(value)),
+        Type::Null => (Type::Null, Type::Null),
+        other => return Err(call.refusal(&format!("takes a MAP, not {other}"))),
+    };
+    call.gives(Type::array(Type::Struct(Arc::new([("KEY".into(), key), ("VALUE".into(), value)]))), |values| {
+        let Value::Map(entries) = &values[0] else { return Ok(Value::Null) };
+        collected(&mut entries.iter().map(|(key, value)| Ok(Value::structure([key.clone(), value.clone()]))))
+    })
+}
+
+fn from_entries(call: Call) -> SqlResult<Expr> {
+    let mut call = call.takes(&[List])?;
+    if passes_unchanged(call.ty(0)) {
+        // To a map, 1.5 and 1.50 would be two keys.
+        call.arguments = call.arguments.into_iter().map(presented).collect();
+    }
+    let ty = match item_type(call.ty(0)) {
+        Type::Struct(fields) if fields.len() == 2 => Type::Map(Arc::new(fields[0].1.clone()), Arc::new(fields[1].1.clone())),
+        Type::Null => return Ok(null_of(call.arguments)),
+        other => return Err(call.refusal(&format!("takes structs of a key and a value, not {other}"))),
+    };
+    call.gives(ty, |values| {
+        let mut entries = Entries::new();
+        for entry in items(&values[0]) {
+            let [key, value] = items(entry) else { return no_value("An entry of the new map is NULL") };
+            if entries.insert(key.clone(), value.clone()).is_some() {
+                return no_value("Two entries of the new map have the same key");
+            }
+        }
+        weighed(Value::Map(Arc::new(entries)))
+    })
+}

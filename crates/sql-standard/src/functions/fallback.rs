@@ -1,0 +1,100 @@
+//! Calls ksqlDB's functions, with the types that ad-hoc queries have beyond theirs.
+
+use ottla_sql_functions::{Compiled, FunctionKind, Variant};
+use ottla_sql_language::ast::{self, ExprKind};
+use ottla_sql_language::{SqlError, SqlResult, Value};
+
+use super::binding::Call;
+use crate::expression::Expr;
+use crate::function::Function;
+use crate::operators::values::null_of;
+use crate::operators::{presented, stream_plan, to_date, to_integer, to_timestamp};
+use crate::types::Type;
+
+pub(super) fn call(call: Call) -> SqlResult<Expr> {
+    let Some(function) = ottla_sql_functions::function(call.name).filter(|function| function.kind == FunctionKind::Scalar) else {
+        return Err(call.refusal("is not a scalar function"));
+    };
+    let (name, variants) = (function.name, function.variants());
+    let mut arguments = Vec::new();
+    for (position, argument) in call.arguments.into_iter().enumerate() {
+        // Equal decimals are equal to these functions only if they have the same scale.
+        arguments.push(presented(match declared(&variants, position)[..] {
+            ["TIMESTAMP"] => to_timestamp(argument, name)?,
+            ["DATE"] => to_date(argument, name)?,
+            _ => argument,
+        }));
+    }
+    let compile = |types: &[Type]| stream_plan::compile(&syntax(name, types), types, call.context.settings);
+    let compiled: Compiled = match compile(&types_of(&arguments)) {
+        Ok(compiled) => compiled,
+        Err(refusal) => {
+            arguments = narrowed(arguments, &variants)?;
+            let types = types_of(&arguments);
+            match compile(&types) {
+                Ok(compiled) => compiled,
+                // Only a function that gives NULL for NULL needs to know the type of that NULL.
+                Err(_) if with_typed_null(&types).any(|types| compile(&types).is_ok()) => return Ok(null_of(arguments)),
+                Err(_) => return Err(in_one_line(&refusal)),
+            }
+        }
+    };
+    let ty = compiled.sql_type().map_or(Type::Null, Type::from);
+    let function = Function::new(format!("KSQL {name}"), move |values| stream_plan::evaluate(&compiled, values)).seeing_null();
+    let is_volatile = matches!(name, "RANDOM" | "UUID") && arguments.is_empty();
+    Ok(Expr::call(if is_volatile { function.volatile() } else { function }, ty, arguments))
+}
+
+fn types_of(arguments: &[Expr]) -> Vec<Type> {
+    arguments.iter().map(|argument| argument.ty.clone()).collect()
+}
+
+/// Returns the call as the stream plan has it.
+pub(super) fn syntax(name: &str, types: &[Type]) -> ast::Expr {
+    let argument =
+        |(position, ty): (usize, &Type)| if *ty == Type::Null { ast::Expr::literal(Value::Null) } else { stream_plan::operand(position) };
+    ExprKind::Call { name: name.into(), arguments: types.iter().enumerate().map(argument).collect() }.into()
+}
+
+/// Returns the names of the types that the overloads take at a position.
+fn declared(variants: &[Variant], position: usize) -> Vec<&str> {
+    let mut names: Vec<&str> = variants.iter().filter_map(|variant| Some(&*variant.parameters.get(position)?.type_name)).collect();
+    names.dedup();
+    names
+}
+
+/// Narrows counts and sums, and the integers of JSON, to what the parameters take.
+fn narrowed(arguments: Vec<Expr>, variants: &[Variant]) -> SqlResult<Vec<Expr>> {
+    let narrow = |(position, argument): (usize, Expr)| {
+        let names = declared(variants, position);
+        match argument.ty {
+            Type::Decimal { scale: 0, .. } if names.contains(&"BIGINT") => to_integer(argument, &Type::BigInt),
+            Type::Decimal { scale: 0, .. } | Type::BigInt if names.contains(&"INT") && !names.contains(&"BIGINT") => {
+                to_integer(argument, &Type::Integer)
+            }
+            _ => Ok(argument),
+        }
+    };
+    arguments.into_iter().enumerate().map(narrow).collect()
+}
+
+/// Returns the types with one NULL among them replaced, in each way that might choose an overload.
+fn with_typed_null(types: &[Type]) -> impl Iterator<Item = Vec<Type>> {
+    let nulls = (0..types.len()).filter(|position| types[*position] == Type::Null).take(2);
+    nulls.flat_map(move |position| {
+        let map = Type::Map(Type::String.into(), Type::String.into());
+        [Type::String, Type::Double, Type::BigInt, Type::array(Type::String), map].into_iter().map(move |candidate| {
+            let mut types = types.to_vec();
+            types[position] = candidate;
+            types
+        })
+    })
+}
+
+/// ksqlDB lists the overloads one below the other.
+fn in_one_line(refusal: &SqlError) -> SqlError {
+    let lines = refusal.message.lines().filter(|line| !line.starts_with("For detailed information"));
+    let (overloads, sentences): (Vec<&str>, Vec<&str>) = lines.partition(|line| line.ends_with(')'));
+    let list = if overloads.is_empty() { String::new() } else { format!(" {}.", overloads.join(", ")) };
+    SqlError::new(sentences.join(" ") + &list)
+}

@@ -1,0 +1,63 @@
+//! The scalar functions and the table functions. Those that standard SQL, PostgreSQL or DuckDB has are
+//! defined here, and every other name is ksqlDB's function.
+
+mod binding;
+mod calendar;
+mod collections;
+mod conditional;
+mod fallback;
+mod numbers;
+mod patterns;
+mod tables;
+#[cfg(test)]
+mod tests;
+mod texts;
+mod time_formats;
+mod times;
+
+use ottla_sql_functions::{FunctionKind, Settings};
+use ottla_sql_language::SqlResult;
+
+use self::binding::{Call, Definition};
+pub(crate) use self::tables::{is_table_function, table_function};
+use crate::expression::Expr;
+
+/// What all calls in a query share.
+pub(crate) struct Context<'a> {
+    pub(crate) settings: &'a Settings,
+    /// The moment at which the query began.
+    pub(crate) now_ms: i64,
+}
+
+fn definitions() -> impl Iterator<Item = &'static Definition> {
+    let groups = [
+        calendar::FUNCTIONS,
+        collections::FUNCTIONS,
+        conditional::FUNCTIONS,
+        numbers::FUNCTIONS,
+        patterns::FUNCTIONS,
+        tables::FUNCTIONS,
+        texts::FUNCTIONS,
+        time_formats::FUNCTIONS,
+        times::FUNCTIONS,
+    ];
+    groups.into_iter().flatten()
+}
+
+/// Returns the call of a scalar function, whose name is in upper case.
+pub(crate) fn call(name: &str, arguments: Vec<Expr>, context: &Context) -> SqlResult<Expr> {
+    match definitions().find(|(names, _)| names.contains(&name)) {
+        Some((names, bind)) => bind(Call { name, identity: names[0], arguments, context }),
+        None => fallback::call(Call { name, identity: name, arguments, context }),
+    }
+}
+
+/// Returns the sorted names of all scalar functions, and of the operators that the parser makes calls of.
+pub(crate) fn names() -> Vec<&'static str> {
+    let shared = ottla_sql_functions::functions().iter().filter(|function| function.kind == FunctionKind::Scalar);
+    let mut names: Vec<_> =
+        definitions().flat_map(|(names, _)| names.iter().copied()).chain(shared.map(|function| function.name)).collect();
+    names.sort_unstable();
+    names.dedup();
+    names
+}

@@ -1,0 +1,139 @@
+//! `LIKE` and regular expressions. Matching never backtracks, so its time is linear in the text.
+
+use ottla_sql_language::{SqlResult, Value};
+use regex::{Captures, Regex, RegexBuilder};
+
+use super::binding::Takes::Text;
+use super::binding::{Call, Definition, Prepared};
+use super::fallback;
+use crate::expression::Expr;
+use crate::function::Outcome;
+use crate::operators::values::{check_bytes, excerpt, text};
+use crate::types::Type;
+
+pub(super) const FUNCTIONS: &[Definition] = &[
+    (&["LIKE"], |call| like(call, false)),
+    (&["ILIKE"], |call| like(call, true)),
+    (&["REGEXP_LIKE", "REGEXP_MATCHES"], |call| search(call, Type::Boolean, |pattern, text| pattern.is_match(text).into())),
+    (&["REGEXP_SUBSTR"], |call| search(call, Type::String, |pattern, text| pattern.find(text).map(|found| found.as_str()).into())),
+    (&["REGEXP_REPLACE"], |call| if call.arguments.len() == 3 { fallback::call(call) } else { replace(call) }),
+];
+
+enum Like {
+    /// The literal parts between the `%`, of a pattern without `_`.
+    Parts(Vec<String>),
+    Regex(Regex),
+}
+
+impl Like {
+    fn new(pattern: &str, escape: Option<char>, ignores_case: bool) -> Result<Like, String> {
+        let (mut characters, mut parts, mut part) = (pattern.chars(), Vec::new(), String::new());
+        let (mut regex, mut needs_regex) = (String::from(r"\A"), ignores_case);
+        while let Some(character) = characters.next() {
+            let literal = match character {
+                _ if Some(character) == escape => {
+                    characters.next().ok_or("A pattern of LIKE ends with its escape character. Double that")?
+                }
+                '%' => {
+                    parts.push(std::mem::take(&mut part));
+                    regex += ".*";
+                    continue;
+                }
+                '_' => {
+                    needs_regex = true;
+                    regex += ".";
+                    continue;
+                }
+                _ => character,
+            };
+            part.push(literal);
+            regex += &regex::escape(literal.encode_utf8(&mut [0; 4]));
+        }
+        if !needs_regex {
+            parts.push(part);
+            return Ok(Like::Parts(parts));
+        }
+        let built = RegexBuilder::new(&(regex + r"\z")).dot_matches_new_line(true).case_insensitive(ignores_case).build();
+        built.map(Like::Regex).map_err(|_| "A pattern of LIKE is too long. Shorten it".to_owned())
+    }
+
+    fn matches(&self, text: &str) -> bool {
+        match self {
+            Like::Regex(regex) => regex.is_match(text),
+            Like::Parts(parts) => match &parts[..] {
+                [first, middle @ .., last] => {
+                    let inner = text.strip_prefix(first.as_str()).and_then(|rest| rest.strip_suffix(last.as_str()));
+                    inner.and_then(|inner| middle.iter().try_fold(inner, |rest, part| Some(rest.split_once(part.as_str())?.1))).is_some()
+                }
+                only => only.iter().all(|part| part == text),
+            },
+        }
+    }
+}
+
+/// As in the standard, there is no escape character unless the call names one.
+fn like(call: Call, ignores_case: bool) -> SqlResult<Expr> {
+    let call = call.takes_at_least(2, &[Text, Text, Text])?;
+    let mut escape = if call.arguments.len() == 3 { call.constant(2, "an escape character")? } else { "" }.chars();
+    let (escape, None) = (escape.next(), escape.next()) else { return Err(call.refusal("takes a single character after ESCAPE")) };
+    let patterns = Prepared::new(&call.arguments[1], move |pattern| Like::new(pattern, escape, ignores_case))?;
+    call.gives(Type::Boolean, move |values| patterns.with(&values[1], |pattern| Ok(pattern.matches(text(&values[0])).into())))
+}
+
+/// Compiles the second argument with PostgreSQL's flags.
+fn expression(call: &Call, flags: &str) -> SqlResult<Prepared<Regex>> {
+    if let Some(unknown) = flags.chars().find(|flag| !"cgimns".contains(*flag)) {
+        return Err(call.refusal(&format!("takes the flags c, g, i, m, n and s, not {unknown:?}")));
+    }
+    // Of two flags that contradict each other the last counts.
+    let ignores_case = flags.rfind('i') > flags.rfind('c');
+    let has_lines = flags.rfind(['m', 'n']) > flags.rfind('s');
+    Prepared::new(&call.arguments[1], move |pattern| {
+        let built =
+            RegexBuilder::new(pattern).case_insensitive(ignores_case).multi_line(has_lines).dot_matches_new_line(!has_lines).build();
+        built.map_err(|error| {
+            let explanation = error.to_string();
+            let cause = explanation.lines().last().unwrap_or("").trim_start_matches("error: ").trim_end_matches('.');
+            format!("Cannot use {} as a regular expression: {cause}", excerpt(pattern))
+        })
+    })
+}
+
+fn search(call: Call, ty: Type, body: fn(&Regex, &str) -> Value) -> SqlResult<Expr> {
+    let call = call.takes_at_least(2, &[Text, Text, Text])?;
+    let patterns = expression(&call, if call.arguments.len() == 3 { call.constant(2, "flags")? } else { "" })?;
+    call.gives(ty, move |values| patterns.with(&values[1], |pattern| Ok(body(pattern, text(&values[0])))))
+}
+
+/// With flags it is PostgreSQL's function, which replaces the first match unless one of them is `g`.
+fn replace(call: Call) -> SqlResult<Expr> {
+    let call = call.takes_at_least(3, &[Text, Text, Text, Text])?;
+    let flags = call.constant(3, "flags")?;
+    let (patterns, most) = (expression(&call, flags)?, if flags.contains('g') { usize::MAX } else { 1 });
+    call.gives(Type::String, move |values| {
+        patterns.with(&values[1], |pattern| {
+            let (whole, mut replaced, mut copied) = (text(&values[0]), String::new(), 0);
+            for groups in pattern.captures_iter(whole).take(most) {
+                let place = groups.get_match().range();
+                replaced += &whole[copied..place.start];
+                push_replacement(&mut replaced, text(&values[2]), &groups)?;
+                copied = place.end;
+            }
+            replaced += &whole[copied..];
+            check_bytes(replaced.len()).map(|()| replaced.into())
+        })
+    })
+}
+
+/// `\1` to `\9` stand for groups, `\&` and `\0` for the match, and `\\` for a backslash.
+fn push_replacement(out: &mut String, replacement: &str, groups: &Captures) -> Outcome<()> {
+    let mut characters = replacement.chars().peekable();
+    while let Some(character) = characters.next() {
+        match characters.next_if(|next| character == '\\' && matches!(next, '0'..='9' | '&' | '\\')) {
+            None | Some('\\') => out.push(character),
+            Some(group) => out.push_str(groups.get(group.to_digit(10).unwrap_or(0) as usize).map_or("", |found| found.as_str())),
+        }
+        check_bytes(out.len())?;
+    }
+    Ok(())
+}

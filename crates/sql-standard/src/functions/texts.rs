@@ -1,0 +1,250 @@
+//! The functions on texts. Positions and lengths count characters, from 1.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use ottla_sql_language::{SqlResult, Value};
+
+use super::binding::Takes::{Any, Text, Whole};
+use super::binding::{Call, Definition};
+use super::{collections, fallback};
+use crate::expression::{Expr, Kind};
+use crate::function::{Function, Outcome};
+use crate::operators::values::{check_bytes, collected, integer, no_value, null_of, text, weighed};
+use crate::operators::{cast_to, coerce};
+use crate::types::Type;
+
+pub(super) const FUNCTIONS: &[Definition] = &[
+    (&["||"], concatenation),
+    (&["CONCAT"], |call| concat(call, false)),
+    (&["CONCAT_WS"], |call| concat(call.takes_many(2)?, true)),
+    (&["LOWER", "LCASE"], |call| call.takes(&[Text])?.gives(Type::String, |values| weighed(text(&values[0]).to_lowercase().into()))),
+    (&["UPPER", "UCASE"], |call| call.takes(&[Text])?.gives(Type::String, |values| weighed(text(&values[0]).to_uppercase().into()))),
+    (&["LENGTH", "LEN", "CHAR_LENGTH", "CHARACTER_LENGTH"], length),
+    (&["OCTET_LENGTH"], |call| takes_text_or_bytes(call)?.gives(Type::Integer, |values| Ok(count(raw(&values[0]).len())))),
+    (&["SUBSTR"], |call| substring(call, false)),
+    (&["SUBSTRING"], |call| substring(call, true)),
+    (&["LEFT"], |call| call.takes(&[Text, Whole])?.gives(Type::String, |values| Ok(end_of(text(&values[0]), integer(&values[1]), true)))),
+    (&["RIGHT"], |call| call.takes(&[Text, Whole])?.gives(Type::String, |values| Ok(end_of(text(&values[0]), integer(&values[1]), false)))),
+    (&["STRPOS"], position),
+    (&["INSTR"], |call| if call.arguments.len() <= 2 { position(call) } else { nth_position(call) }),
+    (&["BTRIM", "TRIM"], |call| trim(call, true, true)),
+    (&["LTRIM"], |call| trim(call, true, false)),
+    (&["RTRIM"], |call| trim(call, false, true)),
+    (&["LPAD"], |call| pad(call, true)),
+    (&["RPAD"], |call| pad(call, false)),
+    (&["REPLACE"], |call| call.takes(&[Text, Text, Text])?.gives(Type::String, replace)),
+    (&["TRANSLATE"], |call| call.takes(&[Text, Text, Text])?.gives(Type::String, translate)),
+    (&["REVERSE"], |call| call.takes(&[Text])?.gives(Type::String, |values| Ok(text(&values[0]).chars().rev().collect::<String>().into()))),
+    (&["REPEAT"], |call| call.takes(&[Text, Whole])?.gives(Type::String, repeat)),
+    (&["ASCII", "UNICODE"], |call| {
+        call.takes(&[Text])?.gives(Type::Integer, |values| Ok(text(&values[0]).chars().next().map_or(0, |first| first as i32).into()))
+    }),
+    (&["SPLIT_PART"], |call| call.takes(&[Text, Text, Whole])?.gives(Type::String, split_part)),
+    (&["STRING_SPLIT", "STR_SPLIT"], |call| fallback::call(Call { name: "SPLIT", ..call.takes(&[Text, Text])? })),
+    (&["STRING_TO_ARRAY"], string_to_array),
+    (&["STARTS_WITH"], |call| test(call, |text, part| text.starts_with(part))),
+    (&["ENDS_WITH"], |call| test(call, |text, part| text.ends_with(part))),
+    (&["CONTAINS"], |call| if call.ty(0).is_text() { test(call, |text, part| text.contains(part)) } else { collections::contains(call) }),
+];
+
+pub(super) fn count(number: usize) -> Value {
+    Value::Integer(i32::try_from(number).unwrap_or(i32::MAX))
+}
+
+/// Returns the bytes of BYTES or of a text.
+fn raw(value: &Value) -> &[u8] {
+    if let Value::Bytes(bytes) = value { bytes } else { text(value).as_bytes() }
+}
+
+fn takes_text_or_bytes(call: Call) -> SqlResult<Call> {
+    let first = if *call.ty(0) == Type::Bytes { Any } else { Text };
+    call.takes(&[first])
+}
+
+/// Converts all arguments to BYTES if one is, and to texts otherwise.
+fn joinable(arguments: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
+    let ty = if arguments.iter().any(|argument| argument.ty == Type::Bytes) { Type::Bytes } else { Type::String };
+    let convert = |argument| if ty == Type::Bytes { coerce(argument, &ty) } else { cast_to(argument, &ty) };
+    let converted = arguments.into_iter().map(convert).collect::<SqlResult<_>>()?;
+    Ok((ty, converted))
+}
+
+/// Joins the parts that are not NULL.
+pub(super) fn joined(parts: &[Value], separator: &Value, is_binary: bool) -> Outcome {
+    let present = || parts.iter().filter(|part| !part.is_null());
+    let separator_bytes = raw(separator).len();
+    check_bytes(present().map(|part| raw(part).len() + separator_bytes).sum::<usize>().saturating_sub(separator_bytes))?;
+    if is_binary {
+        return Ok(Bytes::from(present().map(raw).collect::<Vec<_>>().join(raw(separator))).into());
+    }
+    Ok(present().map(text).collect::<Vec<_>>().join(text(separator)).into())
+}
+
+fn concatenation(call: Call) -> SqlResult<Expr> {
+    let call = call.takes(&[Any, Any])?;
+    match (call.ty(0), call.ty(1)) {
+        (Type::Array(_), _) | (_, Type::Array(_)) => return collections::concatenation(call),
+        (Type::Null, Type::Null) => return Ok(null_of(call.arguments)),
+        _ => {}
+    }
+    let (ty, parts) = joinable(call.arguments)?;
+    let is_binary = ty == Type::Bytes;
+    Ok(Expr::strict("||", ty, parts, move |parts| joined(parts, &Value::Null, is_binary)))
+}
+
+fn concat(call: Call, has_separator: bool) -> SqlResult<Expr> {
+    let (ty, parts) = joinable(call.arguments)?;
+    let is_binary = ty == Type::Bytes;
+    let function = Function::new(call.identity, move |values| match values {
+        [Value::Null, ..] if has_separator => Ok(Value::Null),
+        [separator, parts @ ..] if has_separator => joined(parts, separator, is_binary),
+        parts => joined(parts, &Value::Null, is_binary),
+    });
+    Ok(Expr::call(function.seeing_null(), ty, parts))
+}
+
+fn length(call: Call) -> SqlResult<Expr> {
+    if matches!(call.ty(0), Type::Array(_)) {
+        return collections::cardinality(call);
+    }
+    takes_text_or_bytes(call)?.gives(Type::Integer, |values| Ok(count(length_of(&values[0]))))
+}
+
+fn length_of(value: &Value) -> usize {
+    value.as_str().map_or_else(|| raw(value).len(), |text| text.chars().count())
+}
+
+/// Splits a text after a number of characters, or at its end.
+fn split_after(text: &str, characters: i64) -> (&str, &str) {
+    let characters = usize::try_from(characters.max(0)).unwrap_or(usize::MAX);
+    text.split_at(text.char_indices().nth(characters).map_or(text.len(), |(at, _)| at))
+}
+
+/// A position before the first character uses up length. But `counts_back` makes a negative one count
+/// from the end, as in ksqlDB and MySQL.
+fn substring(call: Call, counts_back: bool) -> SqlResult<Expr> {
+    let (ty, first) = if *call.ty(0) == Type::Bytes { (Type::Bytes, Any) } else { (Type::String, Text) };
+    call.takes_at_least(2, &[first, Whole, Whole])?.gives(ty, move |values| {
+        let start = match integer(&values[1]) {
+            position @ ..0 if counts_back => (length_of(&values[0]) as i64 + position).max(0),
+            position => position.saturating_sub(1),
+        };
+        let end = match values.get(2).map(integer) {
+            Some(..0) => return no_value("The length of a substring must not be negative"),
+            Some(length) => start.saturating_add(length),
+            None => i64::MAX,
+        };
+        Ok(match &values[0] {
+            Value::Bytes(bytes) => {
+                let index = |position: i64| position.clamp(0, bytes.len() as i64) as usize;
+                bytes.slice(index(start)..index(end)).into()
+            }
+            whole => split_after(split_after(text(whole), end).0, start).1.into(),
+        })
+    })
+}
+
+/// Returns so many characters of one end. A negative number leaves out so many of the other end.
+fn end_of(text: &str, characters: i64, is_left: bool) -> Value {
+    let all = text.chars().count() as i64;
+    let kept = if characters < 0 { all + characters } else { characters }.clamp(0, all);
+    if is_left { split_after(text, kept).0 } else { split_after(text, all - kept).1 }.into()
+}
+
+fn position(call: Call) -> SqlResult<Expr> {
+    call.takes(&[Text, Text])?.gives(Type::Integer, |values| {
+        let whole = text(&values[0]);
+        Ok(count(whole.find(text(&values[1])).map_or(0, |at| whole[..at].chars().count() + 1)))
+    })
+}
+
+/// ksqlDB's INSTR finds the position, but it gives 0 for NULL.
+fn nth_position(call: Call) -> SqlResult<Expr> {
+    let has_null = call.arguments.iter().any(|argument| argument.as_constant().is_some_and(Value::is_null));
+    let mut found = fallback::call(call)?;
+    match &mut found.kind {
+        Kind::Call(function) => function.sees_null = false,
+        Kind::Constant(position) if has_null => *position = Value::Null,
+        _ => {}
+    }
+    Ok(found)
+}
+
+fn trim(call: Call, at_start: bool, at_end: bool) -> SqlResult<Expr> {
+    call.takes_at_least(1, &[Text, Text])?.gives(Type::String, move |values| {
+        let mut unwanted: Vec<char> = values.get(1).map_or(" ", text).chars().collect();
+        unwanted.sort_unstable();
+        let is_unwanted = |character: char| unwanted.binary_search(&character).is_ok();
+        let rest = if at_start { text(&values[0]).trim_start_matches(is_unwanted) } else { text(&values[0]) };
+        Ok(if at_end { rest.trim_end_matches(is_unwanted) } else { rest }.into())
+    })
+}
+
+fn pad(call: Call, on_left: bool) -> SqlResult<Expr> {
+    if *call.ty(0) == Type::Bytes || *call.ty(2) == Type::Bytes {
+        return fallback::call(call);
+    }
+    call.takes_at_least(2, &[Text, Whole, Text])?.gives(Type::String, move |values| {
+        let (target, padding) = (integer(&values[1]).max(0), values.get(2).map_or(" ", text));
+        let kept = split_after(text(&values[0]), target).0;
+        let missing = if padding.is_empty() { 0 } else { usize::try_from(target).unwrap_or(usize::MAX) - kept.chars().count() };
+        check_bytes(missing)?;
+        let fill: String = padding.chars().cycle().take(missing).collect();
+        weighed(if on_left { [fill.as_str(), kept] } else { [kept, fill.as_str()] }.concat().into())
+    })
+}
+
+fn replace(values: &[Value]) -> Outcome {
+    let (whole, old, new) = (text(&values[0]), text(&values[1]), text(&values[2]));
+    if old.is_empty() {
+        return Ok(values[0].clone());
+    }
+    if new.len() > old.len() {
+        check_bytes(whole.matches(old).count().saturating_mul(new.len() - old.len()).saturating_add(whole.len()))?;
+    }
+    Ok(whole.replace(old, new).into())
+}
+
+/// A character that has no counterpart is removed.
+fn translate(values: &[Value]) -> Outcome {
+    let (mut counterparts, mut replacements) = (HashMap::new(), text(&values[2]).chars());
+    for character in text(&values[1]).chars() {
+        counterparts.entry(character).or_insert(replacements.next());
+    }
+    let translated = text(&values[0]).chars().filter_map(|character| counterparts.get(&character).copied().unwrap_or(Some(character)));
+    weighed(translated.collect::<String>().into())
+}
+
+fn repeat(values: &[Value]) -> Outcome {
+    let (part, times) = (text(&values[0]), usize::try_from(integer(&values[1]).max(0)).unwrap_or(usize::MAX));
+    check_bytes(part.len().saturating_mul(times))?;
+    Ok(part.repeat(if part.is_empty() { 0 } else { times }).into())
+}
+
+fn split_part(values: &[Value]) -> Outcome {
+    let (whole, delimiter, position) = (text(&values[0]), text(&values[1]), integer(&values[2]));
+    let index = match position {
+        0 => return no_value("The position of SPLIT_PART must not be 0"),
+        _ if delimiter.is_empty() => return Ok(if position.unsigned_abs() == 1 { whole } else { "" }.into()),
+        ..0 => whole.split(delimiter).count() as i64 + position,
+        _ => position - 1,
+    };
+    Ok(usize::try_from(index).ok().and_then(|index| whole.split(delimiter).nth(index)).unwrap_or("").into())
+}
+
+/// As in PostgreSQL, a NULL delimiter gives single characters, and an empty one does not split.
+fn string_to_array(call: Call) -> SqlResult<Expr> {
+    let function = Function::new("STRING_TO_ARRAY", |values| match (values[0].as_str(), values[1].as_str()) {
+        (None, _) => Ok(Value::Null),
+        (Some(""), _) => Ok(Value::array([])),
+        (Some(whole), Some("")) => Ok(Value::array([whole.into()])),
+        (Some(whole), Some(delimiter)) => collected(&mut whole.split(delimiter).map(|part| Ok(part.into()))),
+        (Some(whole), None) => collected(&mut whole.chars().map(|character| Ok(character.to_string().into()))),
+    });
+    Ok(Expr::call(function.seeing_null(), Type::array(Type::String), call.takes(&[Text, Text])?.arguments))
+}
+
+fn test(call: Call, holds: fn(&str, &str) -> bool) -> SqlResult<Expr> {
+    call.takes(&[Text, Text])?.gives(Type::Boolean, move |values| Ok(holds(text(&values[0]), text(&values[1])).into()))
+}

@@ -1,0 +1,203 @@
+//! Prints and reads times by the formats of `strftime` and by PostgreSQL's templates.
+
+use jiff::Timestamp;
+use jiff::fmt::strtime::{self, BrokenDownTime};
+use jiff::tz::{Offset, TimeZone};
+use ottla_sql_language::{SqlResult, Value};
+
+use super::binding::Takes::{Moment, Text};
+use super::binding::{Call, Definition, Prepared};
+use crate::expression::Expr;
+use crate::function::{Failure, Outcome};
+use crate::operators::cast_to;
+use crate::operators::values::{check_bytes, constant_text, excerpt, integer, text};
+use crate::types::Type;
+
+pub(super) const FUNCTIONS: &[Definition] = &[
+    (&["STRFTIME"], strftime),
+    (&["STRPTIME"], |call| read(call, |format| Ok(from_strftime(format)))),
+    (&["TO_CHAR"], |call| print(call, from_template)),
+    (&["TO_DATE"], |call| cast_to(read_by_template(call)?, &Type::Date)),
+    (&["DAYNAME"], |call| name(call, "%A")),
+    (&["MONTHNAME"], |call| name(call, "%B")),
+];
+
+/// A part of a format, in jiff's notation.
+struct Piece {
+    format: String,
+    /// PostgreSQL pads the names of months and days with blanks.
+    width: usize,
+    is_lower_case: bool,
+}
+
+type Translate = fn(&str) -> Result<Vec<Piece>, String>;
+
+/// The patterns of a template, each before those that it begins with. Their case plays no part.
+const NUMBERS: &[(&str, &str)] = &[
+    ("YYYY", "%Y"),
+    ("IYYY", "%G"),
+    ("YY", "%y"),
+    ("MM", "%m"),
+    ("DDD", "%j"),
+    ("DD", "%d"),
+    ("IW", "%V"),
+    ("ID", "%u"),
+    ("Q", "%q"),
+    ("HH24", "%H"),
+    ("HH12", "%I"),
+    ("HH", "%I"),
+    ("MI", "%M"),
+    ("SS", "%S"),
+    ("MS", "%3f"),
+    ("US", "%6f"),
+    ("TZH:TZM", "%:z"),
+    ("OF", "%:::z"),
+];
+
+/// The patterns that print words in their own case, with jiff's letters and the widths.
+const WORDS: &[(&str, char, usize)] =
+    &[("MONTH", 'B', 9), ("MON", 'b', 0), ("DAY", 'A', 9), ("DY", 'a', 0), ("AM", 'p', 0), ("PM", 'p', 0), ("TZ", 'Z', 0)];
+
+fn piece(format: impl Into<String>) -> Piece {
+    Piece { format: format.into(), width: 0, is_lower_case: false }
+}
+
+/// Translates the letters that mean something else to DuckDB than to jiff.
+fn from_strftime(format: &str) -> Vec<Piece> {
+    let (mut characters, mut translated) = (format.chars(), String::new());
+    while let Some(character) = characters.next() {
+        translated.push(character);
+        match (character == '%').then(|| characters.next()).flatten() {
+            Some('f') => translated += "6f",
+            Some('g') => translated += "3f",
+            Some('n') => translated += "9f",
+            Some('c') => translated += "F %T",
+            Some('x') => translated += "F",
+            Some('X') => translated += "T",
+            other => translated.extend(other),
+        }
+    }
+    vec![piece(translated)]
+}
+
+fn from_template(template: &str) -> Result<Vec<Piece>, String> {
+    let (mut rest, mut pieces) = (template, Vec::new());
+    while let Some(first) = rest.chars().next() {
+        let is_unpadded = begins_with(rest, "FM");
+        let (next, length) = match pattern(if is_unpadded { &rest[2..] } else { rest }, is_unpadded) {
+            Some((next, length)) => (next, length + if is_unpadded { 2 } else { 0 }),
+            None if first == '"' => {
+                let quoted = rest[1..].split('"').next().unwrap_or("");
+                (piece(quoted.replace('%', "%%")), (quoted.len() + 2).min(rest.len()))
+            }
+            // PostgreSQL has more patterns, which must not be copied as if they were text.
+            None if first.is_ascii_alphabetic() && !matches!(first, 'T' | 'Z') || begins_with(rest, "TH") => {
+                return Err(format!("Unknown pattern at {}. Put plain text in double quotes", excerpt(rest)));
+            }
+            None => (piece(first.to_string().replace('%', "%%")), first.len_utf8()),
+        };
+        pieces.push(next);
+        rest = &rest[length..];
+    }
+    Ok(pieces)
+}
+
+fn begins_with(text: &str, pattern: &str) -> bool {
+    text.get(..pattern.len()).is_some_and(|front| front.eq_ignore_ascii_case(pattern))
+}
+
+/// Reads the pattern with which a text begins, and returns its length too.
+fn pattern(text: &str, is_unpadded: bool) -> Option<(Piece, usize)> {
+    if let Some((name, format)) = NUMBERS.iter().find(|(name, _)| begins_with(text, name) && !begins_with(text, "SSSS")) {
+        let drops_zeros = is_unpadded && format.len() == 2;
+        return Some((piece(if drops_zeros { format.replace('%', "%-") } else { (*format).to_owned() }), name.len()));
+    }
+    let (name, letter, width) = WORDS.iter().find(|(name, ..)| begins_with(text, name))?;
+    let format = format!("%{}{letter}", if text.starts_with(name) { "^" } else { "" });
+    let is_lower_case = text.starts_with(|first: char| first.is_ascii_lowercase());
+    Some((Piece { format, width: if is_unpadded { 0 } else { *width }, is_lower_case }, name.len()))
+}
+
+fn printed(ms: i64, pieces: &[Piece]) -> Result<String, jiff::Error> {
+    let time = BrokenDownTime::from(&Timestamp::from_millisecond(ms)?.to_zoned(TimeZone::UTC));
+    let mut whole = String::new();
+    for Piece { format, width, is_lower_case } in pieces {
+        let part = format!("{:<width$}", time.to_string(format)?);
+        whole += &if *is_lower_case { part.to_lowercase() } else { part };
+    }
+    Ok(whole)
+}
+
+fn printed_value(time: &Value, pieces: &[Piece]) -> Outcome {
+    let whole = printed(integer(time), pieces).map_err(|error| Failure::NoValue(format!("Cannot print a time: {error}")))?;
+    check_bytes(whole.len()).map(|()| whole.into())
+}
+
+/// A format from a record could make a text many times its own size.
+const MAX_FORMAT: usize = 1000;
+
+/// Translates the second argument, and tries it out.
+fn formats(call: &Call, translate: Translate) -> SqlResult<Prepared<Vec<Piece>>> {
+    Prepared::new(&call.arguments[1], move |format| {
+        if format.len() > MAX_FORMAT {
+            return Err(format!("The format of a time is longer than {MAX_FORMAT} bytes. Shorten it"));
+        }
+        let pieces = translate(format)?;
+        printed(0, &pieces).map_err(|error| format!("Cannot use {} as the format of a time: {error}", excerpt(format)))?;
+        Ok(pieces)
+    })
+}
+
+fn print(call: Call, translate: Translate) -> SqlResult<Expr> {
+    let call = call.takes(&[Moment, Text])?;
+    let formats = formats(&call, translate)?;
+    call.gives(Type::String, move |values| formats.with(&values[1], |pieces| printed_value(&values[0], pieces)))
+}
+
+/// As in DuckDB and SQLite, the format may come first.
+fn strftime(mut call: Call) -> SqlResult<Expr> {
+    if call.arguments.first().and_then(constant_text).is_some_and(|first| first.contains('%')) {
+        call.arguments.reverse();
+    }
+    print(call, |format| Ok(from_strftime(format)))
+}
+
+fn name(call: Call, format: &str) -> SqlResult<Expr> {
+    let pieces = [piece(format)];
+    call.takes(&[Moment])?.gives(Type::String, move |values| printed_value(&values[0], &pieces))
+}
+
+pub(super) fn read_by_template(call: Call) -> SqlResult<Expr> {
+    read(call, from_template)
+}
+
+fn read(call: Call, translate: Translate) -> SqlResult<Expr> {
+    let call = call.takes(&[Text, Text])?;
+    let formats = formats(&call, translate)?;
+    call.gives(Type::Timestamp, move |values| {
+        formats.with(&values[1], |pieces| {
+            let format: String = pieces.iter().map(|piece| piece.format.as_str()).collect();
+            let unreadable = |_| Failure::NoValue(format!("Cannot read {} by {}", excerpt(text(&values[0])), excerpt(text(&values[1]))));
+            parsed(text(&values[0]), &format).map(Value::Timestamp).map_err(unreadable)
+        })
+    })
+}
+
+/// What the text leaves out is that of 1900-01-01T00:00Z, as in C and DuckDB.
+fn parsed(text: &str, format: &str) -> Result<i64, jiff::Error> {
+    let mut time = strtime::parse(format, text)?;
+    let instant = match time.timestamp() {
+        Some(instant) => instant,
+        None => {
+            if time.iso_week().is_none() {
+                time.set_year(time.year().or(Some(1900)))?;
+            }
+            if [time.iso_week(), time.sunday_based_week(), time.monday_based_week()] == [None; 3] && time.day_of_year().is_none() {
+                time.set_month(time.month().or(Some(1)))?;
+                time.set_day(time.day().or(Some(1)))?;
+            }
+            time.offset().unwrap_or(Offset::UTC).to_timestamp(time.to_datetime()?)?
+        }
+    };
+    Ok(instant.as_microsecond().div_euclid(1000))
+}

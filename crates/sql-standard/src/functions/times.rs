@@ -1,0 +1,145 @@
+//! The functions that make, shift and convert times.
+
+use bigdecimal::BigDecimal;
+use ottla_java::time::ZoneId;
+use ottla_java::time::calendar::{DAY_MS, epoch_day, month_length};
+use ottla_sql_language::ast::ArithmeticOperator::{self, Add, Multiply, Subtract};
+use ottla_sql_language::{SqlResult, Value};
+
+use super::binding::Takes::{Any, Moment, Number, Span, Text, Whole};
+use super::binding::{Call, Definition, Prepared};
+use super::{calendar, fallback, time_formats};
+use crate::expression::Expr;
+use crate::function::Outcome;
+use crate::operators::decimals::{exact, nearest_integer};
+use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, out_of_range};
+use crate::operators::values::{double, excerpt, integer, literal, no_value, spelled_number};
+use crate::operators::{arithmetic, cast_to, coerce, to_date, to_timestamp};
+use crate::types::Type;
+
+pub(super) const FUNCTIONS: &[Definition] = &[
+    (&["NOW", "CURRENT_TIMESTAMP", "LOCALTIMESTAMP"], |call| now(call, &Type::Timestamp)),
+    (&["CURRENT_DATE", "TODAY"], |call| now(call, &Type::Date)),
+    (&["CURRENT_TIME", "LOCALTIME"], |call| now(call, &Type::Time)),
+    (&["INTERVAL"], interval),
+    (&["DATE"], |call| call.takes(&[Moment]).map(Call::into_arguments).and_then(|[moment]| cast_to(moment, &Type::Date))),
+    (&["MAKE_DATE"], |call| call.takes(&[Whole; 3])?.gives(Type::Date, |values| date(values).map(Value::Date))),
+    (&["MAKE_TIME"], |call| call.takes(&[Whole, Whole, Number])?.gives(Type::Time, |values| clock(values).map(Value::Time))),
+    (&["MAKE_TIMESTAMP"], |call| {
+        let body = |values: &[Value]| Ok(Value::Timestamp(i64::from(date(values)?) * DAY_MS + i64::from(clock(&values[3..])?)));
+        call.takes(&[Whole, Whole, Whole, Whole, Whole, Number])?.gives(Type::Timestamp, body)
+    }),
+    (&["TO_TIMESTAMP"], from_seconds),
+    (&["FROM_UNIXTIME"], from_milliseconds),
+    (&["UNIX_TIMESTAMP"], |call| to_milliseconds(or_now(call))),
+    (&["UNIX_DATE"], |call| fallback::call(or_now(call))),
+    (&["EPOCH_MS"], |call| if call.ty(0).is_number() { from_milliseconds(call) } else { to_milliseconds(call) }),
+    (&["TIMEZONE"], in_zone),
+    (&["DATEADD"], |call| shift_date(call, Add)),
+    (&["DATESUB"], |call| shift_date(call, Subtract)),
+    (&["TIMESTAMPADD"], |call| shift(call, Add, &Type::Timestamp)),
+    (&["TIMESTAMPSUB"], |call| shift(call, Subtract, &Type::Timestamp)),
+    (&["TIMEADD"], |call| shift(call, Add, &Type::Time)),
+    (&["TIMESUB"], |call| shift(call, Subtract, &Type::Time)),
+    (&["DATE_ADD"], |call| {
+        let [moment, span] = call.takes(&[Moment, Span])?.into_arguments();
+        arithmetic(Add, moment, span)
+    }),
+];
+
+fn now(call: Call, ty: &Type) -> SqlResult<Expr> {
+    cast_to(literal(Value::Timestamp(call.takes(&[])?.context.now_ms)), ty)
+}
+
+/// Makes the present the argument of a call that has none.
+fn or_now(mut call: Call) -> Call {
+    if call.arguments.is_empty() {
+        call.arguments.push(literal(Value::Timestamp(call.context.now_ms)));
+    }
+    call
+}
+
+fn interval(call: Call) -> SqlResult<Expr> {
+    if call.arguments.len() == 1 {
+        return call.takes(&[Span]).map(Call::into_arguments).map(|[span]| span);
+    }
+    let call = call.takes(&[Number, Text])?;
+    let unit = call.unit(1)?;
+    let [amount, _] = call.into_arguments();
+    amount_of(unit, amount)
+}
+
+fn amount_of(unit: Interval, amount: Expr) -> SqlResult<Expr> {
+    coerce(arithmetic(Multiply, Expr::constant(unit, Type::Interval), amount)?, &Type::Interval)
+}
+
+/// `TIMESTAMPADD(unit, amount, time)` and its relatives.
+fn shift(call: Call, operator: ArithmeticOperator, ty: &Type) -> SqlResult<Expr> {
+    let call = call.takes(&[Text, Number, Any])?;
+    let (name, unit) = (call.name, call.unit(0)?);
+    let [_, amount, time] = call.into_arguments();
+    let time = if *ty == Type::Time { coerce(time, ty)? } else { to_timestamp(time, name)? };
+    arithmetic(operator, time, amount_of(unit, amount)?)
+}
+
+/// The result is a date, as in ksqlDB, unless the call shifts a TIMESTAMP.
+fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
+    let (name, is_timestamp) = (call.name, *call.ty(2) == Type::Timestamp);
+    let shifted = shift(call, operator, &Type::Timestamp)?;
+    if is_timestamp { Ok(shifted) } else { to_date(shifted, name) }
+}
+
+/// Reads a year, a month and a day.
+fn date(values: &[Value]) -> Outcome<i32> {
+    let [year, month, day] = [0, 1, 2].map(|position| integer(&values[position]));
+    if year.unsigned_abs() > 5_000_000 || !(1..=12).contains(&month) || !(1..=month_length(year, month)).contains(&day) {
+        return no_value(format!("There is no date {year}-{month:02}-{day:02}"));
+    }
+    Ok(epoch_day(year, month, day) as i32)
+}
+
+/// Reads an hour, a minute and seconds.
+fn clock(values: &[Value]) -> Outcome<i32> {
+    let (hour, minute, seconds) = (integer(&values[0]), integer(&values[1]), double(&values[2]));
+    if !(0..24).contains(&hour) || !(0..60).contains(&minute) || !(0.0..60.0).contains(&seconds) {
+        return no_value(format!("There is no time {hour:02}:{minute:02}:{seconds:02}"));
+    }
+    Ok((hour * HOUR_MS + minute * MINUTE_MS + ((seconds * 1000.0).round() as i64).min(59_999)) as i32)
+}
+
+fn from_seconds(mut call: Call) -> SqlResult<Expr> {
+    if call.arguments.len() == 2 {
+        return time_formats::read_by_template(call);
+    }
+    call.arguments = call.arguments.into_iter().map(spelled_number).collect();
+    if !call.ty(0).is_number() {
+        return call.takes(&[Moment]).map(Call::into_arguments).map(|[moment]| moment);
+    }
+    call.takes(&[Number])?.gives(Type::Timestamp, |values| {
+        nearest_integer(&(&*exact(&values[0])? * BigDecimal::from(1000))).map(Value::Timestamp).ok_or_else(out_of_range)
+    })
+}
+
+fn from_milliseconds(call: Call) -> SqlResult<Expr> {
+    let call = Call { identity: "FROM_UNIXTIME", ..call };
+    call.takes(&[Whole])?.gives(Type::Timestamp, |values| Ok(Value::Timestamp(integer(&values[0]))))
+}
+
+fn to_milliseconds(call: Call) -> SqlResult<Expr> {
+    let call = Call { identity: "UNIX_TIMESTAMP", ..call };
+    if *call.ty(0) == Type::Interval {
+        return call.takes(&[Span])?.gives(Type::BigInt, |values| Ok(calendar::epoch_ms(Interval::of(&values[0])).into()));
+    }
+    call.takes(&[Moment])?.gives(Type::BigInt, |values| Ok(integer(&values[0]).into()))
+}
+
+/// Returns what the clocks of a zone show at an instant.
+fn in_zone(call: Call) -> SqlResult<Expr> {
+    let call = call.takes(&[Text, Moment])?;
+    let unknown = |name: &str| format!("Unknown time zone {}. Name one like 'Europe/Paris' or '+01:00'", excerpt(name));
+    let zones = Prepared::new(&call.arguments[0], move |name| ZoneId::of(name).map_err(|_| unknown(name)))?;
+    call.gives(Type::Timestamp, move |values| {
+        let ms = integer(&values[1]);
+        zones.with(&values[0], |zone| ms.checked_add(zone.offset_at(ms) * 1000).map(Value::Timestamp).ok_or_else(out_of_range))
+    })
+}
