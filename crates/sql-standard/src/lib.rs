@@ -12,8 +12,8 @@
 //! | `run` | reads the tables, and gives the rest of the plan to SQLite |
 //! | `encoding` | values as SQLite holds them, so that its order is that of `ordering` |
 
-mod bind;
 mod aggregates;
+mod bind;
 mod encoding;
 mod evaluation;
 mod expression;
@@ -30,7 +30,7 @@ mod tables;
 mod tests;
 mod types;
 
-pub use self::planned::{Limits, Planned, plan};
 pub use self::operators::is_time_text;
+pub use self::planned::{Limits, Planned, plan};
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::Type;

@@ -52,22 +52,41 @@ pub(crate) struct Plan {
 #[derive(Debug)]
 pub(crate) enum Op {
     Read(Box<Read>),
-    Values { columns: Vec<ColumnId>, rows: Vec<Vec<Expr>> },
+    Values {
+        columns: Vec<ColumnId>,
+        rows: Vec<Vec<Expr>>,
+    },
     Filter(Vec<Expr>),
     /// Adds columns, none of which uses another.
     Compute(Vec<(ColumnId, Expr)>),
     /// The kind is never `Right`.
-    Join { kind: JoinKind, conditions: Vec<Expr> },
+    Join {
+        kind: JoinKind,
+        conditions: Vec<Expr>,
+    },
     /// Repeats each row for every item of an array. The ordinal counts from 1.
-    Unnest { array: Expr, item: ColumnId, ordinal: ColumnId, keeps_empty: bool },
+    Unnest {
+        array: Expr,
+        item: ColumnId,
+        ordinal: ColumnId,
+        keeps_empty: bool,
+    },
     Aggregate(Grouping),
     Window(Vec<(ColumnId, WindowCall)>),
-    Limit { order: Vec<SortKey>, skip: u64, take: Option<u64> },
+    Limit {
+        order: Vec<SortKey>,
+        skip: u64,
+        take: Option<u64>,
+    },
     Set(Set),
     /// The rows that the last round of a recursion has added.
     Working(Vec<ColumnId>),
     /// Each pair is a column here, and that of the shared plan. `outer` has what that plan needs from outside.
-    Shared { index: usize, columns: Vec<(ColumnId, ColumnId)>, outer: Vec<ColumnId> },
+    Shared {
+        index: usize,
+        columns: Vec<(ColumnId, ColumnId)>,
+        outer: Vec<ColumnId>,
+    },
 }
 
 /// Reads a table, and does what can be done to one record at a time.
@@ -272,7 +291,9 @@ impl Op {
             }
             Op::Window(calls) => {
                 for (_, call) in calls {
-                    used.extend(call.arguments.iter().chain(&call.partition).copied().chain(call.filter).chain(columns_of_order(&call.order)));
+                    used.extend(
+                        call.arguments.iter().chain(&call.partition).copied().chain(call.filter).chain(columns_of_order(&call.order)),
+                    );
                 }
             }
             Op::Limit { order, .. } => used.extend(columns_of_order(order)),

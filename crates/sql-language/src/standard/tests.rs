@@ -118,6 +118,7 @@ fn types_have_the_names_of_other_databases() {
     assert_same(
         "SELECT",
         &[
+            ("a::VARCHAR(3), CAST(a AS VARCHAR(3))", "LEFT(a::STRING, 3), LEFT(a::STRING, 3)"),
             ("a::TEXT, a::CHARACTER VARYING, a::VARCHAR(STRING)", "a::STRING, a::STRING, a::STRING"),
             ("a::SMALLINT, a::INT8, a::NUMERIC(4), a::HUGEINT", "a::INT, a::BIGINT, a::DECIMAL(4, 0), a::DECIMAL(39, 0)"),
             ("a::DOUBLE PRECISION, a::REAL, a::BOOL, a::BYTEA", "a::DOUBLE, a::DOUBLE, a::BOOLEAN, a::BYTES"),
@@ -314,7 +315,7 @@ fn what_is_not_supported_is_refused_by_name() {
         ("a FROM t LIMIT 1, 2", "LIMIT with two numbers"),
         ("a FROM t UNION ALL BY NAME SELECT 1", "UNION BY NAME"),
         ("a[1:2]", "A slice in brackets"),
-        ("a::VARCHAR(3)", "A text type with a length"),
+        ("a::CHAR(3)", "A text type with a length"),
         ("E'a'", "A text with escapes"),
     ] {
         let error = refusal(&format!("SELECT {text}"));

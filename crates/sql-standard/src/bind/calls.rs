@@ -18,7 +18,20 @@ use crate::types::Type;
 
 /// The functions whose last argument is a time, so that ROWTIME can stand there.
 const OF_TIME: [&str; 14] = [
-    "DATE", "DATE_BIN", "DATE_PART", "DATE_TRUNC", "DAY", "DAYOFWEEK", "HOUR", "MINUTE", "MONTH", "QUARTER", "SECOND", "TIME_BUCKET", "WEEK", "YEAR",
+    "DATE",
+    "DATE_BIN",
+    "DATE_PART",
+    "DATE_TRUNC",
+    "DAY",
+    "DAYOFWEEK",
+    "HOUR",
+    "MINUTE",
+    "MONTH",
+    "QUARTER",
+    "SECOND",
+    "TIME_BUCKET",
+    "WEEK",
+    "YEAR",
 ];
 
 #[derive(Default)]
@@ -217,7 +230,9 @@ impl Binder<'_> {
         let zipped = Function::new("ZIP", |arrays| {
             let lists: Vec<&[Value]> = arrays.iter().map(|array| if let Value::Array(items) = array { &items[..] } else { &[] }).collect();
             let length = lists.iter().map(|items| items.len()).max().unwrap_or(0);
-            Ok(Value::array((0..length).map(|index| Value::structure(lists.iter().map(|items| items.get(index).cloned().unwrap_or_default())))))
+            Ok(Value::array(
+                (0..length).map(|index| Value::structure(lists.iter().map(|items| items.get(index).cloned().unwrap_or_default()))),
+            ))
         });
         let (item, _) = self.add_unnest(rows, Expr::call(zipped.seeing_null(), Type::array(Type::Struct(fields.into())), arrays), false);
         let columns = ids.into_iter().map(|id| Ok((id, field(self.column(item), &id.0.to_string())?))).collect::<SqlResult<_>>()?;

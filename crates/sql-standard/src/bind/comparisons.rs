@@ -35,7 +35,8 @@ impl Binder<'_> {
     }
 
     fn rows_compared(&mut self, operator: ComparisonOperator, lefts: &[syntax::Expr], rights: &[syntax::Expr]) -> SqlResult<Expr> {
-        let mut each = || lefts.iter().zip(rights).map(|(left, right)| self.comparison(operator, left, right)).collect::<SqlResult<Vec<_>>>();
+        let mut each =
+            || lefts.iter().zip(rights).map(|(left, right)| self.comparison(operator, left, right)).collect::<SqlResult<Vec<_>>>();
         let strict = match operator {
             ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom => return Ok(Expr::test(Kind::And, each()?)),
             ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom => return Ok(Expr::test(Kind::Or, each()?)),
@@ -46,7 +47,8 @@ impl Binder<'_> {
         let mut ways = Vec::new();
         for (index, (left, right)) in lefts.iter().zip(rights).enumerate() {
             let before = lefts.iter().zip(rights).take(index);
-            let mut tests = before.map(|(left, right)| self.comparison(ComparisonOperator::Equal, left, right)).collect::<SqlResult<Vec<_>>>()?;
+            let mut tests =
+                before.map(|(left, right)| self.comparison(ComparisonOperator::Equal, left, right)).collect::<SqlResult<Vec<_>>>()?;
             tests.push(self.comparison(if index + 1 == lefts.len() { operator } else { strict }, left, right)?);
             ways.push(Expr::test(Kind::And, tests));
         }

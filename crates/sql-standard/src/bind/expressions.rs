@@ -61,7 +61,9 @@ impl Binder<'_> {
             ExprKind::Field { base, field } => at(field.place, operators::field(self.expression(base)?, &field.name)),
             ExprKind::Subscript { base, index } => operators::subscript(self.expression(base)?, self.expression(index)?),
             ExprKind::Sign { is_negative, value } => operators::sign(*is_negative, self.expression(value)?),
-            ExprKind::Arithmetic { operator, left, right } => operators::arithmetic(*operator, self.expression(left)?, self.expression(right)?),
+            ExprKind::Arithmetic { operator, left, right } => {
+                operators::arithmetic(*operator, self.expression(left)?, self.expression(right)?)
+            }
             ExprKind::Comparison { operator, left, right } => self.comparison(*operator, left, right),
             ExprKind::Logical { operator, operands } => {
                 let (kind, word) = if *operator == LogicalOperator::And { (Kind::And, "AND") } else { (Kind::Or, "OR") };
@@ -73,9 +75,10 @@ impl Binder<'_> {
                 let above = self.comparison(ComparisonOperator::GreaterThanOrEqual, value, min)?;
                 Ok(Expr::test(Kind::And, vec![above, self.comparison(ComparisonOperator::LessThanOrEqual, value, max)?]))
             }
-            ExprKind::In { value, list } if matches!(value.kind, ExprKind::Row(_)) => {
-                Ok(Expr::test(Kind::Or, list.iter().map(|row| self.comparison(ComparisonOperator::Equal, value, row)).collect::<SqlResult<_>>()?))
-            }
+            ExprKind::In { value, list } if matches!(value.kind, ExprKind::Row(_)) => Ok(Expr::test(
+                Kind::Or,
+                list.iter().map(|row| self.comparison(ComparisonOperator::Equal, value, row)).collect::<SqlResult<_>>()?,
+            )),
             ExprKind::In { value, list } => {
                 let (value, list) = (self.expression(value)?, self.all(list)?);
                 if list.len() <= 8 || list.iter().any(|item| item.as_constant().is_none()) {
@@ -97,19 +100,24 @@ impl Binder<'_> {
             ExprKind::Call(call) => self.call(call, place),
             ExprKind::Lambda { .. } => refuse(place, "Only TRANSFORM, FILTER and REDUCE take a lambda, after their other arguments."),
             ExprKind::Array(items) => operators::array(self.all(items)?),
-            ExprKind::Map(entries) => {
-                operators::map(entries.iter().map(|(key, value)| Ok((self.expression(key)?, self.expression(value)?))).collect::<SqlResult<_>>()?)
-            }
-            ExprKind::Struct(fields) => {
-                operators::structure(fields.iter().map(|(name, value)| Ok((name.name.clone(), self.expression(value)?))).collect::<SqlResult<_>>()?)
-            }
-            ExprKind::Row(values) => {
-                operators::structure(self.all(values)?.into_iter().zip(1..).map(|(value, number)| (format!("F{number}").into(), value)).collect())
-            }
+            ExprKind::Map(entries) => operators::map(
+                entries.iter().map(|(key, value)| Ok((self.expression(key)?, self.expression(value)?))).collect::<SqlResult<_>>()?,
+            ),
+            ExprKind::Struct(fields) => operators::structure(
+                fields.iter().map(|(name, value)| Ok((name.name.clone(), self.expression(value)?))).collect::<SqlResult<_>>()?,
+            ),
+            ExprKind::Row(values) => operators::structure(
+                self.all(values)?.into_iter().zip(1..).map(|(value, number)| (format!("F{number}").into(), value)).collect(),
+            ),
         }
     }
 
-    fn case(&mut self, operand: Option<&syntax::Expr>, whens: &[(syntax::Expr, syntax::Expr)], default: Option<&syntax::Expr>) -> SqlResult<Expr> {
+    fn case(
+        &mut self,
+        operand: Option<&syntax::Expr>,
+        whens: &[(syntax::Expr, syntax::Expr)],
+        default: Option<&syntax::Expr>,
+    ) -> SqlResult<Expr> {
         let (mut conditions, mut results) = (Vec::new(), Vec::new());
         for (when, then) in whens {
             conditions.push(match operand {

@@ -69,7 +69,8 @@ impl Binder<'_> {
             ExprKind::Field { field, .. } => Some(field),
             _ => None,
         };
-        let is_named = |column: &&Visible| Some(column.id) == value.as_column() && last.is_some_and(|last| is_alike(&last.name, &column.name));
+        let is_named =
+            |column: &&Visible| Some(column.id) == value.as_column() && last.is_some_and(|last| is_alike(&last.name, &column.name));
         if let Some(column) = columns.iter().find(is_named) {
             let is_shared = is_pseudo_column(&column.name) || columns.iter().filter(|other| other.name == column.name).count() > 1;
             let source = column.source.as_ref().filter(|_| is_shared && self.is_join());
@@ -86,7 +87,9 @@ impl Binder<'_> {
         let is_outermost = self.outer.len() == 1;
         let mut columns: Vec<&Visible> = match source {
             Some(source) => of_source(&self.level.columns, &source.name),
-            None => self.level.columns.iter().filter(|it| it.reach == Reach::Plain || it.reach == Reach::Synthetic && is_outermost).collect(),
+            None => {
+                self.level.columns.iter().filter(|it| it.reach == Reach::Plain || it.reach == Reach::Synthetic && is_outermost).collect()
+            }
         };
         if let Some(name) = source.filter(|_| columns.is_empty()) {
             return fields(self.path(std::slice::from_ref(name))?, place);

@@ -28,8 +28,10 @@ impl Binder<'_> {
             Type::Null => self.new_column(Type::Null),
             other => return refuse(collection.place, format!("{name} needs an ARRAY or a MAP, but this is {other}.")),
         };
-        let seen = if is_map { vec![field(self.column(item), "KEY")?, field(self.column(item), "VALUE")?] } else { vec![self.column(item)] };
-        let transformed = |array, body: Expr| Expr::new(Kind::Lambda(Iteration::Transform { item }), Type::array(body.ty.clone()), vec![array, body]);
+        let seen =
+            if is_map { vec![field(self.column(item), "KEY")?, field(self.column(item), "VALUE")?] } else { vec![self.column(item)] };
+        let transformed =
+            |array, body: Expr| Expr::new(Kind::Lambda(Iteration::Transform { item }), Type::array(body.ty.clone()), vec![array, body]);
         let result = match (name, rest) {
             ("TRANSFORM", [lambda]) if !is_map => transformed(array, self.lambda(lambda, &seen)?),
             ("TRANSFORM", [of_key, of_value]) if is_map => {

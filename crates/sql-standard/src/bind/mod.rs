@@ -93,7 +93,11 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> SqlR
     let schema = names.into_iter().zip(&shown).map(|(name, value)| Column::value(name, value.ty.to_sql())).collect();
     let outputs = binder.columns_for(&mut rows, shown);
     let Binder { types, subqueries, shared, has_star, .. } = binder;
-    Ok(Bound { program: Program { root: rows.plan, outputs, order: rows.order, subqueries, shared, types, needed: Columns::new() }, schema, has_star })
+    Ok(Bound {
+        program: Program { root: rows.plan, outputs, order: rows.order, subqueries, shared, types, needed: Columns::new() },
+        schema,
+        has_star,
+    })
 }
 
 fn refuse<T>(place: Place, message: impl Into<String>) -> SqlResult<T> {

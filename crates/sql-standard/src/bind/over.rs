@@ -91,7 +91,8 @@ impl Binder<'_> {
                 (FrameUnit::Range, _) => return refuse(text.place, "RANGE with an offset needs one expression after ORDER BY."),
                 _ => value.as_constant().and_then(Value::as_i64).map(|count| count.to_string()),
             };
-            let rule = "a constant that is not negative. ROWS takes an integer, and RANGE a number or an INTERVAL without months, to fit ORDER BY";
+            let rule =
+                "a constant that is not negative. ROWS takes an integer, and RANGE a number or an INTERVAL without months, to fit ORDER BY";
             number.filter(|number| !number.starts_with('-')).map_or_else(|| refuse(text.place, format!("An offset must be {rule}.")), Ok)
         };
         let mut bound = |bound: &FrameBound<syntax::Expr>| -> SqlResult<FrameBound<String>> {
@@ -119,7 +120,8 @@ impl Binder<'_> {
             let arguments = columns.by_ref().take(arguments.len()).collect();
             let filter = filter.and_then(|_| columns.next());
             let partition = columns.by_ref().take(partition.len()).collect();
-            let key = |(key, column): (Sorting, ColumnId)| SortKey { column, is_descending: key.is_descending, nulls_first: key.nulls_first };
+            let key =
+                |(key, column): (Sorting, ColumnId)| SortKey { column, is_descending: key.is_descending, nulls_first: key.nulls_first };
             let order = order.into_iter().zip(columns.by_ref()).map(key).collect();
             let mut call = WindowCall { function, arguments, filter, partition, order, frame };
             break_ties(&mut call, &rows.order);
@@ -140,7 +142,8 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
     };
     let sees_all = follows_order && call.order.is_empty() && call.frame.is_none();
     if sees_all {
-        call.frame = Some(WindowFrame { unit: FrameUnit::Rows, start: FrameBound::UnboundedPreceding, end: FrameBound::UnboundedFollowing });
+        call.frame =
+            Some(WindowFrame { unit: FrameUnit::Rows, start: FrameBound::UnboundedPreceding, end: FrameBound::UnboundedFollowing });
     }
     let ranks = matches!(call.function, WindowFunction::Positional("rank" | "dense_rank" | "percent_rank" | "cume_dist"));
     let steps = matches!(call.function, WindowFunction::Positional("row_number" | "ntile" | "lag" | "lead"));

@@ -54,8 +54,11 @@ impl Binder<'_> {
             return refuse(name.place, format!("{} does not exist.", name.name));
         };
         let table = &tables[position];
-        let columns: Vec<Visible> =
-            table.columns.iter().map(|column| Visible::new(None, column.name.clone(), self.new_column(column.ty.clone()), column.role)).collect();
+        let columns: Vec<Visible> = table
+            .columns
+            .iter()
+            .map(|column| Visible::new(None, column.name.clone(), self.new_column(column.ty.clone()), column.role))
+            .collect();
         let (sequence, is_tombstone) = (self.new_column(Type::BigInt), self.new_column(Type::Boolean));
         let all = i64::MIN..=i64::MAX;
         let scan = Scan { table: position, columns: (0..columns.len()).collect(), times: all.clone(), offsets: all, partitions: None };

@@ -75,11 +75,13 @@ fn only<'a>(found: Vec<&'a Visible>, name: &Identifier) -> SqlResult<Option<&'a 
     if found.iter().all(|column| column.id == found[0].id) {
         return Ok(found.first().copied());
     }
-    let text = |column: &&Visible| column.source.iter().chain([&column.name]).map(|name| quoted_if_needed(name)).collect::<Vec<_>>().join(".");
+    let text =
+        |column: &&Visible| column.source.iter().chain([&column.name]).map(|name| quoted_if_needed(name)).collect::<Vec<_>>().join(".");
     let mut choices: Vec<String> = found.iter().map(text).collect();
     choices.sort();
     choices.dedup();
-    let advice = if choices.len() > 1 { format!("Could be {}.", choices.join(" or ")) } else { "Give each column its own alias.".to_owned() };
+    let advice =
+        if choices.len() > 1 { format!("Could be {}.", choices.join(" or ")) } else { "Give each column its own alias.".to_owned() };
     refuse(name.place, format!("Column '{}' is ambiguous. {advice}", name.name))
 }
 
@@ -101,7 +103,8 @@ impl Binder<'_> {
     /// Returns what the path begins with in one level, and the names of the fields after that.
     fn start_of<'p>(&self, path: &'p [Identifier], level: &Level, is_own: bool) -> SqlResult<Option<(Expr, &'p [Identifier])>> {
         let [first, rest @ ..] = path else { return Ok(None) };
-        let last_called = |names: &[(Name, Expr)]| matching(names.iter(), &first.name, |(name, _)| name).pop().map(|(_, value)| value.clone());
+        let last_called =
+            |names: &[(Name, Expr)]| matching(names.iter(), &first.name, |(name, _)| name).pop().map(|(_, value)| value.clone());
         if let Some(parameter) = last_called(&level.parameters) {
             return Ok(Some((parameter, rest)));
         }

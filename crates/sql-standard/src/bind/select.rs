@@ -84,12 +84,16 @@ impl Binder<'_> {
     /// ORDER BY after UNION, VALUES or parentheses sees only their columns.
     pub(super) fn sorted(&mut self, relation: Relation, order_by: &[OrderItem]) -> SqlResult<Relation> {
         let outputs = relation.outputs.clone();
-        let item = |it: &Output| Item { value: self.column(it.id), name: it.name.clone(), heading: it.heading.clone(), place: Place::default() };
+        let item =
+            |it: &Output| Item { value: self.column(it.id), name: it.name.clone(), heading: it.heading.clone(), place: Place::default() };
         let items: Vec<Item> = outputs.iter().map(item).collect();
         let mut source = derived(relation);
         self.level.columns = source.columns;
         let order = self.order(order_by, &items)?;
-        order.iter().zip(order_by).try_for_each(|(key, item)| self.level.calls.refuse_in(&key.value, "this ORDER BY", item.expression.place))?;
+        order
+            .iter()
+            .zip(order_by)
+            .try_for_each(|(key, item)| self.level.calls.refuse_in(&key.value, "this ORDER BY", item.expression.place))?;
         let keys = self.sort_keys(&mut source.rows, order);
         source.rows.sort(keys);
         Ok(Relation { rows: source.rows, outputs })
@@ -97,7 +101,8 @@ impl Binder<'_> {
 
     fn group_keys(&mut self, group_by: &GroupBy, items: &[Item]) -> SqlResult<Vec<Expr>> {
         let key = |binder: &mut Self, key: &syntax::Expr| {
-            let is_column = matches!(&key.kind, ExprKind::Path(path) if unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
+            let is_column =
+                matches!(&key.kind, ExprKind::Path(path) if unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
             let value = if is_column { binder.expression(key)? } else { binder.selected_or_own(key, items, "GROUP BY")? };
             binder.level.calls.refuse_in(&value, "GROUP BY", key.place).map(|()| value)
         };
@@ -138,7 +143,11 @@ impl Binder<'_> {
 
     pub(super) fn sort_keys(&mut self, rows: &mut Rows, order: Vec<Sorting>) -> Vec<SortKey> {
         let columns = self.columns_for(rows, order.iter().map(|key| sort_key(key.value.clone())).collect());
-        order.iter().zip(columns).map(|(key, column)| SortKey { column, is_descending: key.is_descending, nulls_first: key.nulls_first }).collect()
+        order
+            .iter()
+            .zip(columns)
+            .map(|(key, column)| SortKey { column, is_descending: key.is_descending, nulls_first: key.nulls_first })
+            .collect()
     }
 
     /// Adds the keys' columns to the rows.

@@ -27,7 +27,9 @@ impl Binder<'_> {
         }
         let relation = self.query(query)?;
         match (width, relation.outputs.len()) {
-            (Some(wanted), found) if wanted != found => Err(SqlError::new(format!("The subquery selects {found} columns, but must select {wanted}."))),
+            (Some(wanted), found) if wanted != found => {
+                Err(SqlError::new(format!("The subquery selects {found} columns, but must select {wanted}.")))
+            }
             _ => Ok(relation),
         }
     }
@@ -40,7 +42,13 @@ impl Binder<'_> {
     }
 
     /// `ALL` is the negation of `ANY` with the opposite operator.
-    pub(super) fn quantified(&mut self, operator: ComparisonOperator, is_all: bool, value: &syntax::Expr, query: &Query) -> SqlResult<Expr> {
+    pub(super) fn quantified(
+        &mut self,
+        operator: ComparisonOperator,
+        is_all: bool,
+        value: &syntax::Expr,
+        query: &Query,
+    ) -> SqlResult<Expr> {
         let texts = if let ExprKind::Row(values) = &value.kind { &values[..] } else { std::slice::from_ref(value) };
         let values = texts.iter().map(|text| self.expression(text)).collect::<SqlResult<Vec<_>>>()?;
         let mut relation = self.inner(query, Some(values.len()))?;
@@ -61,7 +69,8 @@ impl Binder<'_> {
         let is_null = Expr::test(Kind::IsNull, vec![self.column(candidate)]);
         let is_null = self.column_for(&mut rows, is_null);
         let calls = vec![self.simple_call("MIN", candidate)?, self.simple_call("MAX", candidate)?, self.simple_call("MAX", is_null)?];
-        let fields = ["LEAST", "GREATEST", "HAS_NULL"].into_iter().zip(&calls).map(|(name, (id, _))| (name.into(), self.column(*id))).collect();
+        let fields =
+            ["LEAST", "GREATEST", "HAS_NULL"].into_iter().zip(&calls).map(|(name, (id, _))| (name.into(), self.column(*id))).collect();
         self.group(&mut rows, Vec::new(), calls)?;
         let summary = self.column_for(&mut rows, structure(fields)?);
         let summary = self.register(Usage::Value, rows.plan, vec![summary], Vec::new());

@@ -49,7 +49,10 @@ impl Binder<'_> {
         }
         if size / advance > MAX_WINDOWS_PER_ROW {
             let count = size / advance;
-            return refuse(place, format!("Each row would fall into {count} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Advance by more."));
+            return refuse(
+                place,
+                format!("Each row would fall into {count} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Advance by more."),
+            );
         }
         let first = if size == advance {
             of_time("TUMBLING", time, size, |time, size| time.saturating_sub(time.rem_euclid(size)))
@@ -82,7 +85,9 @@ impl Binder<'_> {
 }
 
 fn of_time(name: &str, time: Expr, length: i64, compute: fn(i64, i64) -> i64) -> Expr {
-    Expr::strict(&format!("{name} {length}"), Type::BigInt, vec![time], move |values| Ok(values[0].as_i64().map(|time| compute(time, length)).into()))
+    Expr::strict(&format!("{name} {length}"), Type::BigInt, vec![time], move |values| {
+        Ok(values[0].as_i64().map(|time| compute(time, length)).into())
+    })
 }
 
 /// As in Kafka Streams, no window starts before 1970 unless its row does.

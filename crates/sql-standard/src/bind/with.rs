@@ -47,7 +47,13 @@ impl Binder<'_> {
         let types: Vec<Type> = first.outputs.iter().map(|output| wide(&self.types[output.id.0])).collect();
         let working = self.outputs_like(&first.outputs, &types);
         let ids = |outputs: &[Output]| outputs.iter().map(|output| output.id).collect::<Vec<_>>();
-        self.common.push(CommonTable { name: table.name.name.clone(), outputs: working.clone(), order: Vec::new(), index: None, is_used: false });
+        self.common.push(CommonTable {
+            name: table.name.name.clone(),
+            outputs: working.clone(),
+            order: Vec::new(),
+            index: None,
+            is_used: false,
+        });
         let mut step = self.body(right, &[])?;
         self.common.pop();
         at(*place, super::sets::check_widths(&first, &step))?;

@@ -21,7 +21,12 @@ pub(super) fn clause(words: &str, list: &str) -> String {
 
 pub(super) fn order_by(order: &[SortKey]) -> String {
     let key = |key: &SortKey| {
-        format!("{} {} NULLS {}", name(key.column), if key.is_descending { "DESC" } else { "ASC" }, if key.nulls_first { "FIRST" } else { "LAST" })
+        format!(
+            "{} {} NULLS {}",
+            name(key.column),
+            if key.is_descending { "DESC" } else { "ASC" },
+            if key.nulls_first { "FIRST" } else { "LAST" }
+        )
     };
     clause("ORDER BY", &order.iter().map(key).collect::<Vec<_>>().join(", "))
 }

@@ -187,7 +187,9 @@ impl functions::Aggregate<State, Stored> for Folding {
             return Ok(());
         }
         let (name, megabytes) = (&self.aggregate.name, self.max_bytes >> 20);
-        self.after(Err(Failure::Fatal(format!("{name} needs more than {megabytes} MB for one group. Raise --max-memory, or choose fewer rows."))))
+        self.after(Err(Failure::Fatal(format!(
+            "{name} needs more than {megabytes} MB for one group. Raise --max-memory, or choose fewer rows."
+        ))))
     }
 
     fn finalize(&self, _: &mut Context<'_>, mut state: Option<State>) -> rusqlite::Result<Stored> {

@@ -75,9 +75,13 @@ impl<'a> Reader<'a> {
 
     /// Stores at least the first `count` rows in this order.
     pub(super) fn store_first(&mut self, read: &Read, (order, count): (&[SortKey], usize), store: Store<'_>) -> anyhow::Result<()> {
-        let keys: Vec<(usize, &SortKey)> = order.iter().filter_map(|key| Some((read.outputs.iter().position(|id| *id == key.column)?, key))).collect();
+        let keys: Vec<(usize, &SortKey)> =
+            order.iter().filter_map(|key| Some((read.outputs.iter().position(|id| *id == key.column)?, key))).collect();
         let by_keys = |left: &Row, right: &Row| {
-            keys.iter().map(|(index, key)| in_order(&left[*index], &right[*index], key)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+            keys.iter()
+                .map(|(index, key)| in_order(&left[*index], &right[*index], key))
+                .find(|order| order.is_ne())
+                .unwrap_or(Ordering::Equal)
         };
         let (mut kept, mut bytes, share) = (Vec::<Row>::new(), 0, self.share());
         let size = |row: &Row| row.iter().map(bytes_of).sum::<usize>();

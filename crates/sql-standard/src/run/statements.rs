@@ -99,7 +99,9 @@ impl Writer<'_> {
         }
         if rows.iter().flatten().all(|value| value.as_constant().is_some()) {
             let mut rows = rows.iter().map(|row| row.iter().filter_map(Expr::as_constant));
-            return self.table(columns.to_vec(), |_, store| rows.try_for_each(|mut row| store(&mut row))).map(|((), table)| Block::of(table));
+            return self
+                .table(columns.to_vec(), |_, store| rows.try_for_each(|mut row| store(&mut row)))
+                .map(|((), table)| Block::of(table));
         }
         let rows = rows.iter().map(|row| Ok(format!("({})", self.scalars(row)?.join(", ")))).collect::<anyhow::Result<Vec<_>>>()?;
         let computed = columns.iter().zip(1..).map(|(id, number)| (*id, format!("column{number}"))).collect();

@@ -53,7 +53,10 @@ fn all_joins() {
         ("SELECT t.km, w.city FROM trips t, weather w WHERE t.km = w.rain", "20 Bern"),
         ("SELECT a.km, b.km FROM trips a JOIN trips b ON a.km + 30 = b.km - 0", "10 40; 20 50"),
         ("SELECT COUNT(*) FROM trips CROSS JOIN weather", "10"),
-        ("SELECT t.km, one FROM trips t LEFT JOIN (SELECT city, 1 AS one FROM weather) w ON t.city = w.city WHERE km > 20", "40 -; 50 -; 30 1"),
+        (
+            "SELECT t.km, one FROM trips t LEFT JOIN (SELECT city, 1 AS one FROM weather) w ON t.city = w.city WHERE km > 20",
+            "40 -; 50 -; 30 1",
+        ),
     ]);
 }
 
@@ -65,7 +68,10 @@ fn subqueries() {
         ("SELECT city, (SELECT COUNT(*) FROM trips t WHERE t.city = w.city) + 1 FROM weather w", "Oslo 4; Bern 1"),
         ("SELECT city FROM weather w WHERE NOT EXISTS (SELECT * FROM trips WHERE city = w.city)", "Bern"),
         ("SELECT (SELECT km FROM trips WHERE city = w.city ORDER BY ABS(km - rain * 3) LIMIT 1) FROM weather w", "20; -"),
-        ("SELECT km > ALL (SELECT rain FROM weather), km < ANY (SELECT delay FROM trips) FROM trips WHERE km IN (10, 50)", "false true; true -"),
+        (
+            "SELECT km > ALL (SELECT rain FROM weather), km < ANY (SELECT delay FROM trips) FROM trips WHERE km IN (10, 50)",
+            "false true; true -",
+        ),
         ("SELECT 1 > ALL (SELECT rain FROM weather WHERE FALSE), NULL < ANY (SELECT rain FROM weather WHERE FALSE)", "true false"),
         ("SELECT km FROM trips WHERE (city, km) IN (SELECT city, MAX(km) FROM trips GROUP BY city)", "40; 30"),
         ("SELECT city, (SELECT rain FROM weather w WHERE w.city = t.city) FROM trips t GROUP BY city", "Oslo 7; Rome -; - -"),

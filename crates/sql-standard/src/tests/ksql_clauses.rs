@@ -19,7 +19,10 @@ fn windows_of_time() {
             "SELECT WINDOWSTART, COUNT(*) FROM trips WINDOW HOPPING (SIZE 3 SECONDS, ADVANCE BY 2 SECONDS) WHERE city = 'Oslo' GROUP BY city",
             "0 2; 2000 2; 4000 1",
         ),
-        ("SELECT city, WINDOWSTART, WINDOWEND FROM trips WINDOW SESSION (2 SECONDS) GROUP BY city", "Oslo 0 4000; Rome 1000 1000; - 3000 3000"),
+        (
+            "SELECT city, WINDOWSTART, WINDOWEND FROM trips WINDOW SESSION (2 SECONDS) GROUP BY city",
+            "Oslo 0 4000; Rome 1000 1000; - 3000 3000",
+        ),
         ("SELECT COUNT(*) FROM trips WINDOW SESSION (1 SECOND) WHERE city = 'Oslo' GROUP BY city", "1; 1; 1"),
         ("SELECT km FROM trips t JOIN weather w WITHIN (2 SECONDS, 0 SECONDS) ON t.city = w.city", "10; 20"),
         ("SELECT km FROM trips WHERE ROWTIME BETWEEN '1970-01-01T00:00:01' AND TIMESTAMP '1970-01-01 00:00:02'", "40; 20"),

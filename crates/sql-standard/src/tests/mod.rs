@@ -55,7 +55,8 @@ impl Memory {
     /// record that has nothing else is a tombstone.
     fn add(&mut self, name: &str, kind: SourceKind, columns: &[(&str, Type)], rows: impl IntoIterator<Item = Row>) {
         let role = |index| if index == 0 && kind == SourceKind::Table { Role::Key } else { Role::Value };
-        let own = columns.iter().enumerate().map(|(index, (name, ty))| TableColumn { name: (*name).into(), ty: ty.clone(), role: role(index) });
+        let own =
+            columns.iter().enumerate().map(|(index, (name, ty))| TableColumn { name: (*name).into(), ty: ty.clone(), role: role(index) });
         let pseudo = PSEUDO_COLUMNS.map(|(name, ty)| TableColumn { name: name.into(), ty: Type::from(&ty), role: Role::Pseudo });
         self.tables.push(Table { name: name.into(), kind, columns: own.chain(pseudo).collect() });
         let record = |(mut row, offset): (Row, i64)| {
@@ -89,7 +90,9 @@ fn texts(values: &[Value], separator: &str) -> String {
         Value::String(text) => text.to_string(),
         Value::Timestamp(ms) => timestamp_text(*ms),
         Value::Array(items) | Value::Struct(items) => format!("[{}]", texts(items, ",")),
-        Value::Map(entries) => format!("{{{}}}", texts(&entries.iter().flat_map(|(key, value)| [key.clone(), value.clone()]).collect::<Row>(), ",")),
+        Value::Map(entries) => {
+            format!("{{{}}}", texts(&entries.iter().flat_map(|(key, value)| [key.clone(), value.clone()]).collect::<Row>(), ","))
+        }
         other => format!("{other:?}"),
     };
     values.iter().map(text).collect::<Vec<_>>().join(separator)
@@ -97,7 +100,13 @@ fn texts(values: &[Value], separator: &str) -> String {
 
 fn sample() -> Memory {
     let mut memory = Memory::default();
-    let trips = [(Some("Oslo"), Some(10), 10), (Some("Rome"), None, 40), (Some("Oslo"), Some(30), 20), (None, Some(20), 50), (Some("Oslo"), Some(50), 30)];
+    let trips = [
+        (Some("Oslo"), Some(10), 10),
+        (Some("Rome"), None, 40),
+        (Some("Oslo"), Some(30), 20),
+        (None, Some(20), 50),
+        (Some("Oslo"), Some(50), 30),
+    ];
     let trip = |(city, delay, km): (Option<&str>, Option<i64>, i64)| vec![city.into(), delay.into(), km.into()];
     memory.add("TRIPS", SourceKind::Stream, &[("CITY", Type::String), ("DELAY", Type::BigInt), ("KM", Type::BigInt)], trips.map(trip));
     let weather = [("Oslo", 7), ("Bern", 20)].map(|(city, rain)| vec![city.into(), Value::Integer(rain)]);
@@ -108,7 +117,8 @@ fn sample() -> Memory {
     let times = ["2026-01-01T10:00:00.5Z", "2026-01-01T10:00:00Z", "2026-01-01T11:00:00+02:00"];
     let tags = [Value::array(["a", "b"].map(Value::from)), Value::array([]), Value::Null];
     let events = times.into_iter().zip(tags).zip(1_i64..).map(|((at, tags), id)| vec![at.into(), tags, Value::structure([id.into()])]);
-    let columns = [("T", Type::TimeText), ("TAGS", Type::array(Type::String)), ("USER", Type::Struct([("ID".into(), Type::BigInt)].into()))];
+    let columns =
+        [("T", Type::TimeText), ("TAGS", Type::array(Type::String)), ("USER", Type::Struct([("ID".into(), Type::BigInt)].into()))];
     memory.add("EVENTS", SourceKind::Stream, &columns, events);
     memory
 }

@@ -21,7 +21,9 @@ fn only_named_columns_are_read() {
 
 #[test]
 fn conditions_bound_the_scan_unless_that_would_change_the_rows() {
-    let scan = scan_of("SELECT km FROM trips t JOIN weather USING (city) WHERE 5 < t.ROWOFFSET AND t.ROWPARTITION IN (1, 3) AND t.ROWTIME < '1970-01-02'");
+    let scan = scan_of(
+        "SELECT km FROM trips t JOIN weather USING (city) WHERE 5 < t.ROWOFFSET AND t.ROWPARTITION IN (1, 3) AND t.ROWTIME < '1970-01-02'",
+    );
     assert_eq!((scan.offsets, scan.partitions, scan.times), (6..=i64::MAX, Some(BTreeSet::from([1, 3])), i64::MIN..=86_399_999));
     assert_eq!(scan_of("SELECT km FROM trips WHERE FROM_UNIXTIME(ROWTIME) >= TIMESTAMP '1970-01-01 00:00:01'").times, 1_000..=i64::MAX);
     for query in [
@@ -47,7 +49,8 @@ fn a_limit_ends_the_reading() {
 
 fn numbers() -> Memory {
     let mut memory = Memory::default();
-    let rows = (0..5_000_i64).map(|n| vec![Value::BigInt(n * 7_919 % 1_009), if n % 11 == 0 { Value::Null } else { format!("t{}", n % 97).into() }]);
+    let rows = (0..5_000_i64)
+        .map(|n| vec![Value::BigInt(n * 7_919 % 1_009), if n % 11 == 0 { Value::Null } else { format!("t{}", n % 97).into() }]);
     memory.add("NUMBERS", SourceKind::Stream, &[("N", Type::BigInt), ("T", Type::String)], rows);
     memory
 }

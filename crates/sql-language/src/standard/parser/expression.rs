@@ -4,7 +4,7 @@
 use super::errors::{TEXT_IN_SINGLE_QUOTES, unexpected_because, unsupported};
 use super::primary::primary;
 use super::query::subquery;
-use super::types::cast_type;
+use super::types::cast_to;
 use crate::ast::{ArithmeticOperator, ComparisonOperator, Identifier, LogicalOperator};
 use crate::error::{Place, SqlResult};
 use crate::lexer::{Token, TokenKind};
@@ -167,8 +167,7 @@ fn time_zone(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed 
 
 fn cast(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
     parser.advance();
-    let to = cast_type(parser)?;
-    node(parser, ExprKind::Cast { value, to, is_try: false }, start)
+    cast_to(parser, value, false, start)
 }
 
 fn subscript(parser: &mut Parser<'_>, base: Box<Expr>, start: Place) -> Parsed {

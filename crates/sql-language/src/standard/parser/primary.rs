@@ -6,7 +6,7 @@ use super::call::call;
 use super::errors::{TEXT_IN_SINGLE_QUOTES, invalid, unexpected_because, unsupported};
 use super::expression::{Level, Parsed, boxed_expression, call_node, expression, implied, node, operand};
 use super::query::subquery;
-use super::types::{cast_type, is_at_typed_literal};
+use super::types::{cast_to, cast_type, is_at_typed_literal};
 use super::words::unit;
 use crate::error::{Place, SqlResult};
 use crate::lexer::TokenKind;
@@ -187,9 +187,10 @@ fn cast(parser: &mut Parser<'_>, start: Place) -> Parsed {
     parser.advance();
     let value = boxed_expression(parser)?;
     parser.expect("AS")?;
-    let to = cast_type(parser)?;
+    let mut cast = cast_to(parser, value, is_try, start)?;
     parser.expect(")")?;
-    node(parser, ExprKind::Cast { value, to, is_try }, start)
+    cast.place = parser.since(start);
+    Ok(cast)
 }
 
 fn array(parser: &mut Parser<'_>, start: Place) -> Parsed {

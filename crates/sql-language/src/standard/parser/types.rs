@@ -1,10 +1,11 @@
 //! The names that other databases have for our types. ksqlDB's parser reads arrays, maps and structs.
 
 use super::errors::{invalid, unsupported};
+use super::expression::{call_node, node};
 use crate::error::{Place, SqlError, SqlResult};
 use crate::lexer::TokenKind;
 use crate::parser::{Parser, integer, sql_type};
-use crate::standard::ast::CastType;
+use crate::standard::ast::{CastType, Expr, ExprKind};
 use crate::types::SqlType;
 
 const DECIMALS: [&str; 3] = ["DECIMAL", "NUMERIC", "DEC"];
@@ -43,6 +44,19 @@ pub(super) fn is_at_typed_literal(parser: &Parser<'_>) -> bool {
     };
     parser.ahead(words).kind == TokenKind::String
         && (parser.is_any(0, &DECIMALS) || built_in(&parser.peek().text.to_ascii_uppercase()).is_some())
+}
+
+/// Parses the type of a cast. As in PostgreSQL, `VARCHAR(n)` cuts the text.
+pub(super) fn cast_to(parser: &mut Parser<'_>, value: Box<Expr>, is_try: bool, start: Place) -> SqlResult<Box<Expr>> {
+    let length = parser.ahead(2).text.parse::<i32>().ok().filter(|_| parser.is_at(0, &["VARCHAR", "("]) && parser.ahead(3).is(")"));
+    let Some(length) = length else {
+        let to = cast_type(parser)?;
+        return node(parser, ExprKind::Cast { value, to, is_try }, start);
+    };
+    let place = parser.advance().place;
+    parser.parenthesized(|parser| integer(parser, "the size of a type"))?;
+    let text = node(parser, ExprKind::Cast { value, to: CastType::Sql(SqlType::String), is_try }, start)?;
+    call_node(parser, "LEFT", place, vec![*text, Expr { kind: ExprKind::Literal(length.into()), place }], start)
 }
 
 pub(super) fn cast_type(parser: &mut Parser<'_>) -> SqlResult<CastType> {
