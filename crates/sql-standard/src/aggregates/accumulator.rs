@@ -13,7 +13,7 @@ use crate::types::Type;
 /// The most that one aggregate holds for one group or frame.
 const MAX_STATE_BYTES: usize = 256 << 20;
 
-pub(crate) trait Accumulator {
+pub(crate) trait Accumulator: Send {
     /// Takes the arguments for one row, also if they are NULL.
     fn add(&mut self, arguments: &[Value]) -> Outcome<()>;
 

@@ -7,7 +7,7 @@ use crate::function::Outcome;
 use crate::types::Type;
 
 pub(super) trait Fold: Copy + Send + Sync + 'static {
-    type State: Clone;
+    type State: Clone + Send;
 
     /// Returns the state for one row, or `None` if the row does not count.
     fn single(self, arguments: &[Value]) -> Option<Self::State>;

@@ -114,7 +114,7 @@ fn parts_of(fraction: &Value) -> Option<i64> {
 }
 
 /// A value in a form that is small and fast to compare.
-trait Sample: Ord + Clone + 'static {
+trait Sample: Ord + Clone + Send + 'static {
     /// Returns `None` for NULL.
     fn of(value: &Value) -> Option<Self>;
     fn value(&self, ty: &Type) -> Value;

@@ -96,7 +96,7 @@ impl Binder<'_> {
         Err(self.unresolved(path))
     }
 
-    fn levels(&self) -> impl Iterator<Item = &Level> {
+    fn levels(&self) -> impl Iterator<Item = &Level> + Clone {
         std::iter::once(&self.level).chain(self.outer.iter().rev())
     }
 

@@ -53,7 +53,8 @@ fn numbers(operator: ArithmeticOperator, left: Expr, right: Expr) -> Expr {
         return Expr::strict(&name("INTEGER"), if is_int { Type::Integer } else { Type::BigInt }, vec![left, right], body);
     }
     let ty = decimals::result_type(operator, &left.ty, &right.ty);
-    let body = move |values: &[Value]| decimals::compute(operator, &*exact(&values[0])?, &*exact(&values[1])?).map(Value::from);
+    let places = if let Type::Decimal { scale, .. } = ty { scale } else { 0 };
+    let body = move |values: &[Value]| decimals::compute_to(operator, &*exact(&values[0])?, &*exact(&values[1])?, places).map(Value::from);
     Expr::strict(&name("DECIMAL"), ty, vec![left, right], body)
 }
 

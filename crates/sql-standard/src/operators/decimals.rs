@@ -76,12 +76,17 @@ pub(crate) fn nearest_integer(number: &BigDecimal) -> Option<i64> {
 }
 
 pub(super) fn compute(operator: ArithmeticOperator, left: &BigDecimal, right: &BigDecimal) -> Outcome<BigDecimal> {
+    compute_to(operator, left, right, 0)
+}
+
+/// A quotient gets at least the `places` that will be printed, which would otherwise end in false zeros.
+pub(super) fn compute_to(operator: ArithmeticOperator, left: &BigDecimal, right: &BigDecimal, places: u32) -> Outcome<BigDecimal> {
     bounded(match operator {
         ArithmeticOperator::Add => left + right,
         ArithmeticOperator::Subtract => left - right,
         ArithmeticOperator::Multiply => left * right,
         _ if right.is_zero() => return no_value("Division by zero"),
-        ArithmeticOperator::Divide => quotient(left, right),
+        ArithmeticOperator::Divide => quotient(left, right, places),
         ArithmeticOperator::Modulus => {
             let scale = left.fractional_digit_count().max(right.fractional_digit_count());
             BigDecimal::new(unscaled(left, scale) % unscaled(right, scale), scale)
@@ -95,7 +100,7 @@ fn unscaled(number: &BigDecimal, scale: i64) -> BigInt {
 
 /// Divides exactly if the quotient ends. Otherwise it has [`QUOTIENT_DIGITS`] significant digits, and
 /// no fewer places than an operand. Zeros at the end of an operand change nothing.
-fn quotient(left: &BigDecimal, right: &BigDecimal) -> BigDecimal {
+fn quotient(left: &BigDecimal, right: &BigDecimal, places: u32) -> BigDecimal {
     let ((dividend, left_scale), (divisor, right_scale)) = (left.as_bigint_and_scale(), right.as_bigint_and_scale());
     // A quotient that ends has at most one more place for each factor 2 or 5 of the divisor.
     let more = divisor.bits() as i64;
@@ -105,7 +110,7 @@ fn quotient(left: &BigDecimal, right: &BigDecimal) -> BigDecimal {
     }
     let magnitude = whole_digits(left) - whole_digits(right);
     let begins_higher = BigDecimal::new(dividend.abs(), left_scale) >= BigDecimal::new(divisor.abs(), right_scale - magnitude);
-    let mut scale = (QUOTIENT_DIGITS - magnitude - i64::from(begins_higher)).max(0);
+    let mut scale = (QUOTIENT_DIGITS - magnitude - i64::from(begins_higher)).max(places.into());
     for operand in [left, right] {
         if operand.fractional_digit_count() > scale {
             scale = scale.max(operand.normalized().fractional_digit_count());

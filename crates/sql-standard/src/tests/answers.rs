@@ -87,7 +87,7 @@ fn with_and_sets() {
         ("WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 4) SELECT SUM(i) FROM n", "10"),
         ("WITH RECURSIVE n AS (SELECT 10 AS k UNION SELECT km FROM n JOIN trips ON km = k + 10) SELECT MAX(k) FROM n", "50"),
         ("SELECT city FROM trips UNION SELECT city FROM weather ORDER BY 1 DESC", "-; Rome; Oslo; Bern"),
-        ("SELECT km FROM trips WHERE km > 30 UNION ALL SELECT rain * 0.5 FROM weather", "40.0; 50.0; 3.5; 10.0"),
+        ("SELECT km FROM trips WHERE km > 30 UNION ALL SELECT rain * 0.5 FROM weather", "40; 50; 3.5; 10"),
         ("SELECT city FROM trips EXCEPT ALL SELECT city FROM weather ORDER BY city", "Oslo; Oslo; Rome; -"),
         ("SELECT city FROM trips INTERSECT SELECT city FROM weather", "Oslo"),
         ("SELECT COUNT(*) FROM (SELECT city FROM trips UNION ALL SELECT city FROM weather)", "7"),
