@@ -5,11 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
+use ottla_wire::internal::{Collect, validation_configs};
 
 use super::api_error::{ApiError, error_of};
 use super::brokers::MIN_ISR;
-use super::schema_validation::all_config_names;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
@@ -295,10 +294,9 @@ impl Controller {
         if was_able || !is_able {
             return Vec::new();
         }
-        let names = all_config_names();
         let mut records = Vec::new();
         for (topic, configs) in self.image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Topic) {
-            records.extend(names.iter().filter_map(|name| Some(config_record(topic, name, Some(configs.get(name)?.clone())))));
+            records.extend(validation_configs::all().filter_map(|name| Some(config_record(topic, name, Some(configs.get(name)?.clone())))));
         }
         records
     }
@@ -308,7 +306,7 @@ impl Controller {
 /// they then reload files and keystores (KAFKA-14136). So does that of schema validation, because
 /// nodes that were Apache Kafka may have another one than this controller.
 fn changes_anything(resource: &ConfigResource, name: &str, current: Option<&String>, new: Option<&String>) -> bool {
-    resource.type_ == ConfigResourceType::Broker || current != new || all_config_names().iter().any(|known| known == name)
+    resource.type_ == ConfigResourceType::Broker || current != new || validation_configs::contains(name)
 }
 
 pub(super) fn config_record(resource: &ConfigResource, name: &str, value: Option<String>) -> VersionedRecord {

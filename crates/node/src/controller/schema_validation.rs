@@ -5,7 +5,8 @@
 //! registers, and validation begins only if all nodes have.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+
+use ottla_wire::internal::validation_configs::{OF_KEYS, OF_VALUES};
 
 use super::Controller;
 use super::api_error::ApiError;
@@ -48,7 +49,7 @@ pub struct Rules {
 impl Rules {
     /// Reads the configs that are set on a topic.
     pub(crate) fn of(configs: &BTreeMap<String, String>) -> Result<Rules, String> {
-        Ok(Rules { key: rule("key", configs)?, value: rule("value", configs)? })
+        Ok(Rules { key: rule(OF_KEYS, configs)?, value: rule(OF_VALUES, configs)? })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -56,44 +57,29 @@ impl Rules {
     }
 }
 
-/// Returns the names of the switch, the strategy and the mode of keys or of values.
-fn config_names(part: &str) -> [String; 3] {
-    [
-        format!("confluent.{part}.schema.validation"),
-        format!("confluent.{part}.subject.name.strategy"),
-        format!("{part}.schema.validation.mode"),
-    ]
-}
-
-pub(super) fn all_config_names() -> &'static [String] {
-    static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| [config_names("key"), config_names("value")].concat());
-    &NAMES
-}
-
-fn rule(part: &str, configs: &BTreeMap<String, String>) -> Result<Option<Rule>, String> {
-    let [switch, strategy, mode] = config_names(part);
+fn rule([switch, strategy, mode]: [&str; 3], configs: &BTreeMap<String, String>) -> Result<Option<Rule>, String> {
     let text = |name: &str| configs.get(name).map(|text| text.trim());
     let invalid =
         |name: &str, expected: &str| format!("Invalid value {} for configuration {name}: {expected}", text(name).unwrap_or_default());
 
-    let is_full = match text(&mode) {
+    let is_full = match text(mode) {
         None | Some("id") => Ok(false),
         Some("full") => Ok(true),
-        Some(_) => Err(invalid(&mode, "String must be one of: id, full")),
+        Some(_) => Err(invalid(mode, "String must be one of: id, full")),
     };
-    match text(&switch).map(str::to_ascii_lowercase).as_deref() {
+    match text(switch).map(str::to_ascii_lowercase).as_deref() {
         Some("true") => {}
         None if is_full == Ok(true) => return Err(format!("{mode}=full would check nothing; set {switch}=true too")),
         None | Some("false") => return Ok(None),
-        Some(_) => return Err(invalid(&switch, "Expected value to be either true or false")),
+        Some(_) => return Err(invalid(switch, "Expected value to be either true or false")),
     }
-    let strategy = match text(&strategy).map(|class| class.trim_start_matches("io.confluent.kafka.serializers.subject.")) {
+    let strategy = match text(strategy).map(|class| class.trim_start_matches("io.confluent.kafka.serializers.subject.")) {
         None | Some("TopicNameStrategy") => Strategy::TopicName,
         Some("RecordNameStrategy") => Strategy::RecordName,
         Some("TopicRecordNameStrategy") => Strategy::TopicRecordName,
         Some(_) => {
             let known = "ottla loads no Java classes; use TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy";
-            return Err(invalid(&strategy, known));
+            return Err(invalid(strategy, known));
         }
     };
     Ok(Some(Rule { strategy, is_full: is_full? }))

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::validation_configs;
+
 use crate::client::ClientError;
 use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource};
-use crate::relay::is_of_schema_validation;
 
 /// Returns a topic's configs, or `None` if it does not exist or the user may not see them.
 async fn of(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {
@@ -12,12 +13,13 @@ async fn of(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {
 }
 
 /// Returns whether a copy gets this config. Throttles name the original's replicas, and the rules
-/// for timestamps would replace or refuse those of the copied records.
+/// for timestamps would replace or refuse those of the copied records. Schema validation would refuse
+/// the records, because another topic has other subjects.
 fn is_copied(entry: &ConfigEntry) -> bool {
     entry.source == ConfigSource::DynamicTopicConfig
         && !entry.name.ends_with(".throttled.replicas")
         && !entry.name.starts_with("message.timestamp.")
-        && !is_of_schema_validation(&entry.name)
+        && !validation_configs::contains(&entry.name)
 }
 
 /// Gives a new topic the configs that are set for the original. Returns their names.

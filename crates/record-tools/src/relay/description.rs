@@ -49,20 +49,6 @@ pub struct Description {
     pub newest_ms: Option<i64>,
 }
 
-/// Returns whether a topic config is one of schema validation. Another topic has other subjects, and
-/// with these configs it would refuse the copied records.
-pub fn is_of_schema_validation(config: &str) -> bool {
-    const NAMES: [&str; 6] = [
-        "confluent.key.schema.validation",
-        "confluent.value.schema.validation",
-        "confluent.key.subject.name.strategy",
-        "confluent.value.subject.name.strategy",
-        "key.schema.validation.mode",
-        "value.schema.validation.mode",
-    ];
-    NAMES.contains(&config)
-}
-
 impl Description {
     /// Returns a word that only this topic has, and that a file's name may contain. A topic that is
     /// deleted and created again gets another one, unless the brokers are older than topic ids.

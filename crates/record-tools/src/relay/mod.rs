@@ -23,7 +23,7 @@ mod tests;
 mod topic;
 mod topic_sink;
 
-pub use description::{Description, Extent, GroupOffset, GroupOffsets, is_of_schema_validation};
+pub use description::{Description, Extent, GroupOffset, GroupOffsets};
 pub use file_sink::FileSink;
 pub use journal::{Journal, Notes};
 pub use pump::{Sink, Tally, pump};

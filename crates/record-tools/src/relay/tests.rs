@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use bytes::Bytes;
+use ottla_wire::internal::validation_configs;
 
 use super::archive::{Flaw, MAGIC, Scan};
 use super::journal::Step;
@@ -151,6 +152,6 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
 
 #[test]
 fn only_the_brokers_six_configs_are_of_schema_validation() {
-    assert_eq!(crate::metadata::config::topic().iter().filter(|config| is_of_schema_validation(config.name)).count(), 6);
-    assert!(!is_of_schema_validation("confluent.schema.validation.context.name"));
+    assert_eq!(crate::metadata::config::topic().iter().filter(|config| validation_configs::contains(config.name)).count(), 6);
+    assert!(!validation_configs::contains("confluent.schema.validation.context.name"));
 }

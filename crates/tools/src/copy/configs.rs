@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_record_tools::relay::{Description, is_of_schema_validation};
-use ottla_wire::internal::Collect;
+use ottla_record_tools::relay::Description;
+use ottla_wire::internal::{Collect, validation_configs};
 
 use crate::client::admin::{ConfigEntry, ConfigSource};
 use crate::time;
@@ -57,7 +57,7 @@ pub(super) fn of_new_topic(source: &Description, given: &Configs, defaults: &Con
             _ if name.ends_with(".throttled.replicas") => "it names the source's brokers",
             _ if name.starts_with("remote.") || name.starts_with("local.retention.") => "it is about tiered storage",
             // ottla's brokers know these configs, but list them only for a topic that sets them.
-            _ if is_of_schema_validation(name) && !defaults.contains_key(name) => "set it once the target's subjects have the schemas",
+            _ if validation_configs::contains(name) && !defaults.contains_key(name) => "set it once the target's subjects have the schemas",
             _ if !defaults.contains_key(name) => "the target does not know it",
             "min.insync.replicas" if number(Some(value)) > Some(replicas.into()) => "the target has fewer replicas",
             _ => {
