@@ -32,7 +32,7 @@ use crate::common::clock::SystemClock;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResourceType, MetadataImage, PartitionRegistration, TopicImage, directory};
+use crate::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory};
 use crate::metadata::publisher::Publisher;
 use crate::protocol::error_code::ErrorCode;
 use crate::storage::config::LogConfig;
@@ -296,11 +296,9 @@ impl Replicas {
         self.change_all(image, changes);
         let changed = delta.changed_configs();
         if !changed.is_empty() {
-            let concerns = |topic: &str| {
-                changed
-                    .iter()
-                    .any(|it| it.type_ == ConfigResourceType::Broker || (it.type_ == ConfigResourceType::Topic && it.name == topic))
-            };
+            let concerns_all =
+                changed.contains(&ConfigResource::broker_default()) || changed.contains(&ConfigResource::broker(self.host.broker_id));
+            let concerns = |topic: &str| concerns_all || changed.contains(&ConfigResource::topic(topic));
             self.change_hosted(image, Change::Configure, concerns);
         }
     }
