@@ -16,7 +16,6 @@ use ottla_wire::internal::Collect;
 use super::api_error::ApiError;
 use super::operation::EndedBroker;
 use super::partition_change::{Election, PartitionChange};
-use super::schema_validation::FEATURE;
 use super::sessions::{BrokerState, Pace};
 use super::{Controller, ControllerResult};
 use crate::common::uuid::Uuid;
@@ -118,9 +117,7 @@ impl Controller {
             log_dirs: if version.has_directories() { request.log_dirs.clone() } else { Vec::new() },
             ..Default::default()
         };
-        // These come first, so the broker has them when it has caught up with its registration.
-        let was_able = existing.as_ref().is_some_and(|existing| existing.supported_features.contains_key(FEATURE));
-        let mut records = self.restated_validation(was_able, request.features.iter().any(|feature| feature.name == FEATURE));
+        let mut records = Vec::new();
         match existing {
             Some(existing) if same_incarnation => {
                 record.fenced = existing.fenced;
@@ -235,11 +232,7 @@ impl Controller {
             features: features.collect(),
             ..Default::default()
         };
-        let existing = self.image.cluster.controllers.get(&request.controller_id);
-        let was_able = existing.is_some_and(|existing| existing.supported_features.contains_key(FEATURE));
-        let mut records = self.restated_validation(was_able, request.features.iter().any(|feature| feature.name == FEATURE));
-        records.push(VersionedRecord::new(record, 0));
-        ControllerResult { records, response: ControllerRegistrationResponse::default() }
+        ControllerResult { records: vec![VersionedRecord::new(record, 0)], response: ControllerRegistrationResponse::default() }
     }
 
     /// Answers BrokerHeartbeat.

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::{Collect, validation_configs};
+use ottla_wire::internal::Collect;
 
 use super::api_error::{ApiError, error_of};
 use super::brokers::MIN_ISR;
@@ -148,7 +148,7 @@ impl Controller {
         }
         let clearing = self.clear_elr_records(&records);
         records.extend(clearing);
-        (records, results)
+        (self.with_backups(records), results)
     }
 
     /// Returns the records that set the configs of a topic that is being created.
@@ -189,7 +189,7 @@ impl Controller {
                     Some(change_list(base.as_deref().unwrap_or_default(), operation, value.unwrap_or_default()))
                 }
             };
-            if changes_anything(resource, name, current_value, new_value.as_ref()) {
+            if changes_anything(resource, current_value, new_value.as_ref()) {
                 records.push(config_record(resource, name, new_value));
             }
         }
@@ -203,7 +203,7 @@ impl Controller {
         wanted: &BTreeMap<String, Option<String>>,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
         let current = self.configs_of(resource);
-        let set = wanted.iter().filter(|(name, value)| changes_anything(resource, name, current.get(*name), value.as_ref()));
+        let set = wanted.iter().filter(|(name, value)| changes_anything(resource, current.get(*name), value.as_ref()));
         let mut records: Vec<VersionedRecord> = set.map(|(name, value)| config_record(resource, name, value.clone())).collect();
         let unset = current.keys().filter(|name| !wanted.contains_key(*name));
         records.extend(unset.map(|name| config_record(resource, name, None)));
@@ -287,26 +287,12 @@ impl Controller {
         });
         clearing.map(|topic_name| VersionedRecord::new(ClearElrRecord { topic_name, ..Default::default() }, 0)).collect()
     }
-
-    /// Returns records that set all configs of validation again, for a node that registers with
-    /// its feature and did not have it. It may have been Apache Kafka, whose snapshots lack them.
-    pub(super) fn restated_validation(&self, was_able: bool, is_able: bool) -> Vec<VersionedRecord> {
-        if was_able || !is_able {
-            return Vec::new();
-        }
-        let mut records = Vec::new();
-        for (topic, configs) in self.image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Topic) {
-            records.extend(validation_configs::all().filter_map(|name| Some(config_record(topic, name, Some(configs.get(name)?.clone())))));
-        }
-        records
-    }
 }
 
 /// Returns whether a new value requires a record. For brokers even the same value does, because
-/// they then reload files and keystores (KAFKA-14136). So does that of schema validation, because
-/// nodes that were Apache Kafka may have another one than this controller.
-fn changes_anything(resource: &ConfigResource, name: &str, current: Option<&String>, new: Option<&String>) -> bool {
-    resource.type_ == ConfigResourceType::Broker || current != new || validation_configs::contains(name)
+/// they then reload files and keystores (KAFKA-14136).
+fn changes_anything(resource: &ConfigResource, current: Option<&String>, new: Option<&String>) -> bool {
+    resource.type_ == ConfigResourceType::Broker || current != new
 }
 
 pub(super) fn config_record(resource: &ConfigResource, name: &str, value: Option<String>) -> VersionedRecord {

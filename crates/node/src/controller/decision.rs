@@ -52,6 +52,12 @@ impl Decision {
         Decision::of_activation(controller, records).map(|decision| Decision { cause, ..decision })
     }
 
+    /// Describes the configs that a new controller [restores](Controller::reconcile_backups).
+    pub(crate) fn of_restored_configs(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
+        let cause = "Apache Kafka dropped these configs, or an older ottla deleted them without their backup".to_owned();
+        Decision::of_activation(controller, records).map(|decision| Decision { cause, ..decision })
+    }
+
     /// Writes the line. `offset` is that of the first record in the metadata log.
     pub(crate) fn log(&self, offset: i64) {
         let (cause, partitions) = (self.cause.as_str(), self.partitions);

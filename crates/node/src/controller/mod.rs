@@ -33,6 +33,7 @@ pub mod scram;
 pub mod sessions;
 pub mod tokens;
 pub mod topics;
+pub(crate) mod validation_backup;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

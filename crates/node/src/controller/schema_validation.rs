@@ -1,8 +1,8 @@
 //! What a topic's configs say about schema validation, and when the controller lets it begin.
 //!
-//! Apache Kafka does not know these configs. Its brokers append any record, and its controllers drop
-//! the configs when they replay them (KAFKA-19851). So a node that can validate says so when it
-//! registers, and validation begins only if all nodes have.
+//! Apache Kafka does not know these configs. Its brokers append any record, and its controllers
+//! cannot change or delete the configs. So a node that can validate says so when it registers, and
+//! validation begins only if all nodes have.
 
 use std::collections::BTreeMap;
 

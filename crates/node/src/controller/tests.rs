@@ -3,6 +3,7 @@ mod handover;
 mod invariants;
 mod sim;
 mod tokens;
+mod validation_backup;
 
 use super::*;
 use crate::common::uuid::Uuid;
@@ -451,28 +452,6 @@ fn configs_are_set_appended_and_deleted() {
     let (code, message, _) = change(alter(4, "1", &[("min.insync.replicas", 0, Some("1"))]));
     assert_eq!(code, ErrorCode::InvalidConfig);
     assert_eq!(message.as_deref(), Some("Broker-level min.insync.replicas cannot be altered while ELR is enabled."));
-}
-
-#[test]
-fn a_node_that_may_have_been_apache_kafka_gets_the_configs_of_validation_again() {
-    const SWITCH: &str = "confluent.value.schema.validation";
-    let mut cluster = Cluster::new(&[1]);
-    cluster.create_one(topic("a", 1, 1));
-    let resource = ConfigResource::topic("a");
-    let [switch, other] = [SWITCH, "preallocate"].map(|name| configs::config_record(&resource, name, Some("true".to_owned())));
-    cluster.apply(&[switch.clone(), other.clone()]);
-
-    let unable = registration(2, 1, -1);
-    let mut able = unable.clone();
-    able.features.push(broker_registration_request::Feature { name: schema_validation::FEATURE.to_owned(), ..Default::default() });
-    for (request, is_restated) in [(&unable, false), (&able, true), (&able, false)] {
-        let records = cluster.controller.register_broker(request).records;
-        assert_eq!((records[0] == switch, records.contains(&other)), (is_restated, false));
-        cluster.apply(&records);
-    }
-    // Other nodes may still have a config that this controller lacks.
-    let deletions = alter(2, "a", &[("confluent.key.schema.validation", 1, None), ("retention.ms", 1, None)]);
-    assert_eq!(cluster.controller.incremental_alter_configs(&deletions).records.len(), 1);
 }
 
 #[test]

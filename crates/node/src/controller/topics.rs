@@ -92,7 +92,7 @@ impl Controller {
         if request.validate_only {
             records.clear();
         }
-        ControllerResult { records, response: CreateTopicsResponse { topics, ..Default::default() } }
+        ControllerResult { records: self.with_backups(records), response: CreateTopicsResponse { topics, ..Default::default() } }
     }
 
     /// Differs: Kafka accepts such a topic, and its brokers then open one directory for both.
@@ -494,7 +494,7 @@ impl Controller {
             }
             respond(Some(name), *id, error_of(allowed));
         }
-        ControllerResult { records, response: DeleteTopicsResponse { responses, ..Default::default() } }
+        ControllerResult { records: self.with_backups(records), response: DeleteTopicsResponse { responses, ..Default::default() } }
     }
 }
 

@@ -9,6 +9,7 @@ use super::DynamicConfig;
 use super::dynamic::Snapshot;
 use crate::broker::node::loggers;
 use crate::common::topic_name;
+use crate::controller::validation_backup;
 use crate::metadata::config::{self, ConfigType, ConfigValue, DefaultValue, Definition, UpdateMode, synonyms};
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::protocol::error_code::ErrorCode;
@@ -89,7 +90,7 @@ impl Describer<'_> {
                 if image.topics.topic(name).is_none() {
                     return Err((ErrorCode::UnknownTopicOrPartition, Some(String::new())));
                 }
-                Ok(self.topic(set))
+                Ok(self.topic(&validation_backup::topic_configs(image, name)))
             }
             ConfigResourceType::Broker if name.is_empty() => Ok(self.broker_defaults()),
             ConfigResourceType::Broker => {

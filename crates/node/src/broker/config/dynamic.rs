@@ -16,6 +16,7 @@ use super::references::{self, resolved};
 use super::{BrokerConfig, Endpoint};
 use crate::broker::access::settings::OF_AUTHORIZER;
 use crate::common::properties::BEYOND_KAFKA;
+use crate::controller::validation_backup;
 use crate::metadata::config::{self, ConfigError, UpdateMode, synonyms};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -254,6 +255,7 @@ impl DynamicConfig {
             ConfigResourceType::Topic => config::topic().get(name),
             ConfigResourceType::Group => config::group().get(name),
             ConfigResourceType::ClientMetrics => config::client_metrics().get(name),
+            ConfigResourceType::Broker if validation_backup::is_backup(resource) => return,
             ConfigResourceType::Broker => super::definition(name),
             ConfigResourceType::BrokerLogger => return,
         };

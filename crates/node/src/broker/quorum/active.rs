@@ -28,6 +28,8 @@ use crate::raft::log::{RaftLog, RaftLogError};
 const MAX_BATCH_BYTES: usize = 8 << 20;
 /// The most records in one batch of an operation that may write several.
 const MAX_DIVIDED_RECORDS: usize = 20_000;
+/// The same for configs, whose values can have 32 KiB each.
+const MAX_DIVIDED_CONFIGS: usize = 200;
 /// How long a periodic task waits after its records found no space on the disk.
 const RETRY_MS: u64 = 1000;
 
@@ -96,6 +98,10 @@ impl ControllerParameters {
         let mut active = ActiveController::new(controller, clock, leadership.epoch, self.intervals);
         active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
         active.append(activation, usize::MAX, log)?;
+        let reconciled = active.controller.reconcile_backups();
+        let decision = Decision::of_restored_configs(&active.controller, &reconciled);
+        active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
+        active.append_divided(reconciled, MAX_DIVIDED_CONFIGS, usize::MAX, log)?;
         // An old metadata.version does not know registrations of controllers and refuses this one.
         // The cluster works without it.
         active.execute(&self.registration.clone().into(), &mut unlimited, usize::MAX, log)?;

@@ -13,17 +13,18 @@ pub(crate) mod registry;
 pub(crate) mod topic;
 pub(crate) mod validator;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use ottla_service::exposition::{Exposition, Labels};
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 use self::topic::ValidatedTopic;
 use crate::controller::schema_validation::{ADVICE, FEATURE, Rules, is_exempt};
+use crate::controller::validation_backup;
 use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use crate::metadata::image::{ConfigResourceType, MetadataImage};
 use crate::metadata::publisher::Publisher;
 
 type Topics = BTreeMap<String, Arc<ValidatedTopic>>;
@@ -49,8 +50,7 @@ impl SchemaValidation {
     /// A topic whose rules stay the same keeps what it knows of ids, which the registry may be unable
     /// to tell it again.
     fn update(&self, image: &MetadataImage, topic: &str) {
-        let configs = image.configs.resource(&ConfigResource::topic(topic)).filter(|_| !is_exempt(topic));
-        let rules = configs.map_or(Ok(Rules::default()), |configs| Rules::of(configs));
+        let rules = if is_exempt(topic) { Ok(Rules::default()) } else { Rules::of(&validation_backup::topic_configs(image, topic)) };
         let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
         if rules.as_ref().is_ok_and(Rules::is_empty) {
             // It stays until it is idle, or a batch could overtake one that is deferred.
@@ -82,35 +82,14 @@ impl SchemaValidation {
         self.topics().iter().find(|(_, topic)| !topic.is_off()).map(|(name, _)| name.clone())
     }
 
-    /// The active controller sets the configs again when a controller returns from Apache Kafka. If it
-    /// does not, it has dropped them itself, and only brokers such as this one can tell.
-    fn warn_of_lost_configs(&self, delta: &MetadataDelta) {
-        let is_able =
-            |image: &MetadataImage, id: &i32| image.cluster.controllers.get(id).map(|it| it.supported_features.contains_key(FEATURE));
-        let has_returned = |id: &i32| is_able(delta.image(), id) == Some(false) && is_able(delta.next(), id) == Some(true);
-        if delta.changed_configs().is_empty()
-            && delta.changed_controllers().iter().any(has_returned)
-            && let Some(topic) = self.any_topic()
-        {
-            error!(
-                "the active controller seems to have lost the schema validation of topics such as {topic} while it was Apache Kafka, \
-                 so some brokers may append their records unchecked: set those configs again on each such topic"
-            );
-        }
-    }
-
-    /// Names the nodes among `is_news` that have registered without a registry.
-    fn warn_of_unable_nodes(&self, image: &MetadataImage, is_news: impl Fn(i32) -> bool) {
+    /// Names the brokers among `is_news` that have registered without a registry.
+    fn warn_of_unable_brokers(&self, image: &MetadataImage, is_news: impl Fn(i32) -> bool) {
         let Some(topic) = self.any_topic() else { return };
         for id in unable_brokers(image).filter(|&id| is_news(id)) {
             error!(
                 "broker {id} cannot validate schemas for topics such as {topic}, so it refuses their records, or appends them unchecked \
                  if it is Apache Kafka or an older ottla: {ADVICE}"
             );
-        }
-        let controllers = image.cluster.controllers.values().filter(|it| is_news(it.id) && image.cluster.broker(it.id).is_none());
-        for id in controllers.filter(|it| !it.supported_features.contains_key(FEATURE)).map(|it| it.id) {
-            warn!("if controller {id} is Apache Kafka and still in the quorum, topics such as {topic} can lose their schema validation");
         }
     }
 
@@ -150,15 +129,61 @@ impl Publisher for SchemaValidation {
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let was_used = self.any_topic().is_some();
         let configured = delta.changed_configs().iter().filter(|resource| resource.type_ == ConfigResourceType::Topic);
-        for topic in configured.map(|resource| &resource.name).chain(delta.deleted_topics().map(|topic| &topic.name)) {
+        let others = delta.deleted_topics().chain(validation_backup::changed_topics(delta)).map(|topic| &topic.name);
+        let changed: BTreeSet<&String> = configured.map(|resource| &resource.name).chain(others).collect();
+        for topic in changed {
             self.update(image, topic);
         }
         self.forget_idle_topics();
-        self.warn_of_lost_configs(delta);
         if !was_used {
-            self.warn_of_unable_nodes(image, |_| true);
-        } else if !(delta.changed_brokers().is_empty() && delta.changed_controllers().is_empty()) {
-            self.warn_of_unable_nodes(image, |id| delta.changed_brokers().contains(&id) || delta.changed_controllers().contains(&id));
+            self.warn_of_unable_brokers(image, |_| true);
+        } else if !delta.changed_brokers().is_empty() {
+            self.warn_of_unable_brokers(image, |id| delta.changed_brokers().contains(&id));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::uuid::Uuid;
+    use crate::metadata::record::MetadataRecord;
+    use crate::protocol::messages::{ConfigRecord, TopicRecord};
+
+    const SWITCH: (&str, &str) = ("confluent.value.schema.validation", "true");
+    const FULL: (&str, &str) = ("value.schema.validation.mode", "full");
+
+    /// Returns a snapshot as Apache Kafka writes it: the topic `a` has no configs, and only the backup
+    /// of the topic with the id 1 is left. Its names are spelled out because they are on users' disks.
+    fn apaches_snapshot(topic_id: u128, backup: &[(&str, &str)]) -> MetadataImage {
+        let mut delta = MetadataDelta::new(Arc::default());
+        let topic = TopicRecord { name: "a".to_owned(), topic_id: Uuid::from_u128(topic_id), ..Default::default() };
+        delta.replay(&MetadataRecord::Topic(topic)).expect("replayed");
+        for (name, value) in backup {
+            let config = ConfigRecord {
+                resource_type: ConfigResourceType::Broker.code(),
+                resource_name: "-2147483647".to_owned(),
+                name: format!("ottla.topic.AAAAAAAAAAAAAAAAAAAAAQ.{name}"),
+                value: Some((*value).to_owned()),
+                ..Default::default()
+            };
+            delta.replay(&MetadataRecord::Config(config)).expect("replayed");
+        }
+        delta.next().clone()
+    }
+
+    #[test]
+    fn the_rules_follow_apache_kafkas_snapshots() {
+        let (validation, mut image) = (SchemaValidation::default(), Arc::<MetadataImage>::default());
+        let mut is_full_after = |snapshot: MetadataImage| {
+            let delta = MetadataDelta::between(Arc::clone(&image), snapshot.clone());
+            image = Arc::new(snapshot);
+            validation.publish(&delta, &image);
+            Some(validation.of("a")?.rules.as_ref().expect("valid rules").value?.is_full)
+        };
+        assert_eq!(is_full_after(apaches_snapshot(1, &[SWITCH, FULL])), Some(true));
+        assert_eq!(is_full_after(apaches_snapshot(1, &[])), None);
+        assert_eq!(is_full_after(apaches_snapshot(1, &[SWITCH])), Some(false));
+        assert_eq!(is_full_after(apaches_snapshot(2, &[SWITCH])), None, "another topic of the same name");
     }
 }

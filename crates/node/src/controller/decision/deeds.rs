@@ -7,6 +7,7 @@ use std::fmt::Arguments;
 
 use crate::common::scram::Mechanism;
 use crate::common::uuid::Uuid;
+use crate::controller::validation_backup;
 use crate::metadata::config;
 use crate::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
@@ -175,6 +176,7 @@ impl Deeds {
                     self.add(Deed::ChangedFeature, format_args!("{name} from {before} to {after}"));
                 }
             }
+            MetadataRecord::Config(change) if validation_backup::is_backup_record(change) => {}
             MetadataRecord::Config(change) => self.change_config(change),
             MetadataRecord::ClearElr(cleared) if cleared.topic_name.is_empty() => self.add(Deed::ClearedElr, format_args!("all topics")),
             MetadataRecord::ClearElr(cleared) => self.add(Deed::ClearedElr, format_args!("topic {}", cleared.topic_name)),
