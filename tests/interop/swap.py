@@ -1,6 +1,6 @@
 """One data directory and one server.properties, with Apache Kafka and this project's broker in turn, as `ottla serve --config` lets one do."""
 import glob, hashlib, itertools, json, os, resource, shutil, signal, subprocess, tempfile, time
-from harness import HERE, KAFKA, Broker, OttlaTools, sh, wait_for
+from harness import HERE, KAFKA, Broker, OttlaTools, free_port, sh, wait_for
 
 # How the broker that is there goes: do clients work meanwhile, and with which signal. In four rounds each happens to both brokers.
 ENDS = [(False, signal.SIGTERM), (False, signal.SIGKILL), (True, signal.SIGKILL), (True, signal.SIGKILL),
@@ -151,6 +151,51 @@ def padded_logs(suite):
         suite.consumed(suite.client(OttlaTools), node, topic)
         node.stop(signal.SIGTERM)
     suite.test("padded-logs-ottla-to-apache", body)
+
+
+def validation_after_apache(suite):
+    """Apache Kafka drops the configs of schema validation from its snapshots, and keeps their backup."""
+    def body():
+        node = Node(suite, "validation")
+        # No registry runs, because none is needed to refuse a record without a schema id.
+        node.settings += [f"confluent.schema.registry.url=http://localhost:{free_port()}", "metadata.log.max.snapshot.interval.ms=1000"]
+        switch, mode = "confluent.value.schema.validation", "value.schema.validation.mode"
+
+        def run(tool, *words):
+            return sh(suite.tool(tool), "--bootstrap-server", node.bootstrap, *words)
+
+        def is_refused(topic):
+            words = [suite.tool("ottla"), "produce", "--bootstrap-server", node.bootstrap, topic]
+            done = subprocess.run(words, input="text\n", capture_output=True, text=True, timeout=120, check=False)
+            assert not done.returncode or "no schema id" in done.stderr, done.stderr
+            return bool(done.returncode)
+
+        def newest_snapshot():
+            with open(max(glob.glob(f"{node.dir}/*/__cluster_metadata-0/*.checkpoint"), key=os.path.basename), "rb") as file:
+                return file.read()
+
+        node.format("ottla", LATEST)
+        node.start("ottla")
+        for topic in ("kept", "replaced"):
+            run("kafka-topics", "--create", "--topic", topic, "--config", f"{switch}=true", "--config", f"{mode}=full")
+        node.stop()
+
+        node.start("apache")
+        run("kafka-topics", "--delete", "--topic", "replaced")
+        for topic in ("replaced", "made-by-apache"):
+            run("kafka-topics", "--create", "--topic", topic)
+        assert switch not in run("kafka-configs", "--describe", "--entity-type", "brokers", "--all")
+        wait_for(lambda: b"made-by-apache" in newest_snapshot(), "Apache's snapshot", 120)
+        node.stop(signal.SIGKILL)
+        assert newest_snapshot().count(switch.encode()) == newest_snapshot().count(f".{switch}".encode()) == 2, "only the backups"
+
+        node.start("ottla")
+        assert is_refused("kept") and not is_refused("replaced")
+        assert f"{mode}=full" in run("kafka-configs", "--describe", "--topic", "kept")
+        run("kafka-configs", "--alter", "--topic", "kept", "--delete-config", f"{switch},{mode}")
+        wait_for(lambda: not is_refused("kept"), "the end of validation", 120)
+        node.stop()
+    suite.test("validation-after-apache", body)
 
 
 def swap(suite):
