@@ -1,7 +1,11 @@
 //! A new version of an application meets the internal topics of the old one.
 
+use std::time::Duration;
+
 use ottla::client::admin::OffsetSpec;
+use ottla::client::consumer::ConsumerGroupMetadata;
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
+use ottla::streams::StreamsState;
 use ottla::streams::prelude::*;
 
 use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, WORDS, assert_says, eventually, failure, running, word_count};
@@ -148,4 +152,25 @@ async fn the_handler_skips_exactly_the_results_that_the_topic_refuses_now() {
     kafka.configure("small", "max.message.bytes", "2000").await;
     say("1500", 3).await;
     assert_eq!(kafka.texts("small", 2).await.iter().map(String::len).collect::<Vec<_>>(), [930, 1500]);
+}
+
+#[tokio::test]
+async fn records_whose_commit_is_under_way_are_not_taken_for_unprocessed() {
+    let kafka = Fixture::new(1).await;
+    kafka.create(REPARTITION, 1, &[]).await;
+    kafka.say_to(REPARTITION, "a b").await;
+    let at = |offset: i64| [(TopicPartition::new(REPARTITION, 0), offset.into())].into();
+    kafka.admin.alter_group_offsets("app", &at(1)).await.into_values().for_each(|set| set.expect("set"));
+    let config = ClientConfig::builder(ClientKind::Producer).property("bootstrap.servers", kafka.broker.address());
+    let former = Producer::connect(&config.property("transactional.id", "former").build().expect("valid")).await.expect("connected");
+    former.init_transactions().await.expect("started");
+    former.begin_transaction().expect("begun");
+    former.send_offsets_to_transaction(&at(2), &ConsumerGroupMetadata::new("app")).await.expect("sent");
+
+    let app = kafka.streams(count_by_key).start().await.expect("started");
+    eventually("the assignment", async || app.state() != StreamsState::Rebalancing).await;
+    // An application that does not wait for the transaction fails meanwhile.
+    drop(tokio::time::timeout(Duration::from_millis(500), app.ended()).await);
+    former.commit_transaction().await.expect("committed");
+    app.running().await.expect("running");
 }

@@ -23,11 +23,7 @@ const READ_WITHIN: Duration = Duration::from_secs(90);
 /// Checks the repartition topics that the application no longer reads: those in `former`, and those
 /// for which its group has offsets.
 pub(super) async fn refuse(app: &Application, former: &[&str]) -> Result<(), StreamsError> {
-    let committed = match app.admin.list_group_offsets(&app.id, None, false).await {
-        Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
-        listed => listed.map_err(|error| failed(format_args!("cannot read the offsets of the group {}", app.id), &error))?,
-    };
-    let committed: BTreeMap<_, _> = committed.into_iter().filter_map(|(partition, it)| Some((partition, it.ok()??.offset))).collect();
+    let committed = group_offsets(app, None).await?;
     let is_internal = |name: &&str| name.starts_with(&format!("{}-", app.id)) && ENDINGS.iter().any(|end| name.ends_with(end));
     let names = committed.keys().map(|partition| partition.topic.as_str()).filter(is_internal).chain(former.iter().copied());
     let names: BTreeSet<&str> = names.filter(|name| app.topics(false).all(|read| read != *name)).collect();
@@ -47,6 +43,10 @@ pub(super) async fn refuse(app: &Application, former: &[&str]) -> Result<(), Str
         // The offsets of a topic that was given up long ago expire one by one.
         partitions.extend(all.filter(|(partition, _)| committed.contains_key(partition) || former.contains(&name.as_str())));
     }
+    if partitions.is_empty() {
+        return Ok(());
+    }
+    let committed = group_offsets(app, Some(&Vec::from_iter(partitions.keys().cloned()))).await?;
     let each = |spec: OffsetSpec| partitions.keys().map(|partition| (partition.clone(), spec)).collect::<Vec<_>>();
     let firsts = app.list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
     let ends = app.list_offsets(each(OffsetSpec::Latest), IsolationLevel::ReadUncommitted).await?;
@@ -69,6 +69,23 @@ pub(super) async fn refuse(app: &Application, former: &[&str]) -> Result<(), Str
         reader.remove(partition);
     }
     Ok(())
+}
+
+/// Returns all offsets of the group as they are, or those of some partitions once they are stable.
+/// Until a transaction has ended in the group's log, the records that it took look unprocessed.
+async fn group_offsets(app: &Application, stable: Option<&[TopicPartition]>) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
+    let listed = match app.admin.list_group_offsets(&app.id, stable, stable.is_some()).await {
+        Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+        listed => listed.map_err(|error| failed(format_args!("cannot read the offsets of the group {}", app.id), &error))?,
+    };
+    let mut offsets = BTreeMap::new();
+    for (partition, offset) in listed {
+        match offset {
+            Err(error) if stable.is_some() => return Err(failed(format_args!("cannot read the group's offset of {partition}"), &error)),
+            offset => offsets.extend(offset.ok().flatten().map(|offset| (partition, offset.offset))),
+        }
+    }
+    Ok(offsets)
 }
 
 /// Returns the offset of the partition's next committed record, unless the reader gets to `end` first.
