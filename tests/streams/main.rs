@@ -6,6 +6,8 @@ mod failures;
 mod fixture;
 mod group;
 mod proxy;
+mod refusals;
+mod stalls;
 mod state;
 mod topics;
 mod upgrades;

@@ -205,7 +205,7 @@ impl Cx {
             version = row.and_then(|_| headers(vec![RecordHeader { key: "v".into(), value: Some(Bytes::from_static(&[3])) }]));
         }
         let to = (Destination::Changelog(store), Placement::Exact(self.partition));
-        self.outputs.push(to, Some(&logged_key(description.kind, key)?), row.map(|row| row.1), timestamp, version);
+        self.outputs.push(to, Some(&logged_key(description.kind, key)?), row.map(|row| row.1), timestamp, version, self.record.origin());
         Ok(())
     }
 
@@ -325,7 +325,7 @@ impl Cx {
                 fields.map(|(name, text)| RecordHeader { key: format!("__streams.errors.{name}").into(), value: Some(text.into()) });
             let all = self.record.headers().iter().cloned().chain(added).collect();
             let to = (Destination::DeadLetters, Placement::ByKey { ignored: 0, otherwise: self.partition });
-            self.outputs.push(to, key, value, if timestamp < 0 { self.now_ms } else { timestamp }, headers(all));
+            self.outputs.push(to, key, value, if timestamp < 0 { self.now_ms } else { timestamp }, headers(all), self.record.origin());
         }
         Ok(())
     }

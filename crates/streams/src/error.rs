@@ -23,7 +23,7 @@ pub enum StreamsError {
     Record {
         /// Where it failed.
         stage: Stage,
-        /// The topic that it was read from, or for a result that is too large the one that refused it.
+        /// The topic that it was read from, or for a timer's result the one that refused it.
         topic: String,
         /// The task's partition.
         partition: i32,
@@ -64,7 +64,7 @@ pub enum Stage {
     Deserialization,
     /// A closure returned an error or panicked.
     Processing,
-    /// A result cannot be turned into bytes, or is too large.
+    /// A result cannot be turned into bytes, or its topic refuses it.
     Production,
 }
 

@@ -81,7 +81,8 @@ pub use self::topology::{Topology, TopologyDescription};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::host::Host;
-    pub use crate::runtime::hosted;
+    pub use crate::runtime::{hosted, stall_of};
+    pub use crate::settings::dropped;
 }
 
 /// What most applications need: `use ottla::streams::prelude::*`.

@@ -29,6 +29,10 @@ impl RecordContext {
         RecordContext { topic: "".into(), partition, offset: -1, timestamp, headers: None }
     }
 
+    pub(crate) fn origin(&self) -> Origin {
+        Origin { topic: Arc::clone(&self.topic), offset: self.offset }
+    }
+
     /// The topic that the task read the record from. After a repartition it is the internal topic,
     /// and in a timer it is empty.
     pub fn topic(&self) -> &str {
@@ -54,6 +58,13 @@ impl RecordContext {
     pub fn headers(&self) -> &[RecordHeader] {
         self.headers.as_deref().unwrap_or_default()
     }
+}
+
+/// The record of a task's input that has caused an output. In a timer the offset is -1.
+#[derive(Clone, Debug)]
+pub(crate) struct Origin {
+    pub topic: Arc<str>,
+    pub offset: i64,
 }
 
 /// Where a written record goes.
@@ -88,6 +99,7 @@ pub(crate) struct Output<'a> {
     pub value: Option<&'a [u8]>,
     pub timestamp: i64,
     pub headers: &'a [RecordHeader],
+    pub origin: &'a Origin,
 }
 
 impl Output<'_> {
@@ -109,6 +121,7 @@ struct Written {
     value: Option<Range<usize>>,
     timestamp: i64,
     headers: Headers,
+    origin: Origin,
 }
 
 /// The records that a task has written, in order. Their bytes share one buffer.
@@ -126,6 +139,7 @@ impl Outputs {
         value: Option<&[u8]>,
         timestamp: i64,
         headers: Headers,
+        origin: Origin,
     ) {
         let start = self.bytes.len();
         let mut append = |bytes: &[u8]| {
@@ -133,7 +147,13 @@ impl Outputs {
             self.bytes.len() - bytes.len()..self.bytes.len()
         };
         let (key, value) = (key.map(&mut append), value.map(&mut append));
-        self.records.push(Written { destination, placement, start, key, value, timestamp, headers });
+        self.records.push(Written { destination, placement, start, key, value, timestamp, headers, origin });
+    }
+
+    /// Adds a copy of another buffer's record.
+    pub(crate) fn append(&mut self, output: &Output<'_>) {
+        let (to, list) = ((output.destination, output.placement), headers(output.headers.to_vec()));
+        self.push(to, output.key, output.value, output.timestamp, list, output.origin.clone());
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -156,13 +176,19 @@ impl Outputs {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Output<'_>> {
-        self.records.iter().map(|record| Output {
+        (0..self.records.len()).map(|index| self.get(index))
+    }
+
+    pub(crate) fn get(&self, index: usize) -> Output<'_> {
+        let record = &self.records[index];
+        Output {
             destination: record.destination,
             placement: record.placement,
             key: record.key.clone().map(|range| &self.bytes[range]),
             value: record.value.clone().map(|range| &self.bytes[range]),
             timestamp: record.timestamp,
             headers: record.headers.as_deref().unwrap_or_default(),
-        })
+            origin: &record.origin,
+        }
     }
 }

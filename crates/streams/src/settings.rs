@@ -143,6 +143,12 @@ pub struct Counters {
     pub misplaced: u64,
 }
 
+/// Returns the numbers of the records that gave no result, by their reasons.
+pub fn dropped(counters: Counters) -> [(&'static str, u64); 5] {
+    let Counters { unreadable, late, nulls, failed, unwritten, .. } = counters;
+    [("unreadable", unreadable), ("late", late), ("null", nulls), ("failed", failed), ("unwritten", unwritten)]
+}
+
 impl std::ops::AddAssign for Counters {
     fn add_assign(&mut self, other: Counters) {
         self.processed += other.processed;

@@ -358,11 +358,13 @@ impl Task {
         &mut self.cx.outputs
     }
 
-    /// Asks the production handler about an output that is too large, and writes its dead letter.
+    /// Asks the production handler about an output that is refused, and writes its dead letter.
     /// A changelog's record or a dead letter must never be skipped, so do not ask about those.
     pub(crate) fn refused(&mut self, topic: &str, output: &Output<'_>, error: BoxError) -> Result<(), StreamsError> {
         let record = RecordContext::of_timer(self.cx.partition, output.timestamp);
-        self.cx.record = RecordContext { topic: topic.into(), headers: headers(output.headers.to_vec()), ..record };
+        let offset = output.origin.offset;
+        let topic = if offset < 0 { topic.into() } else { Arc::clone(&output.origin.topic) };
+        self.cx.record = RecordContext { topic, offset, headers: headers(output.headers.to_vec()), ..record };
         self.cx.source = (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
         self.cx.handle(Stage::Production, None, &error)
     }

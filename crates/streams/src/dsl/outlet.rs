@@ -83,7 +83,14 @@ impl Sink {
 
     pub(crate) fn send_bytes(&self, cx: &mut Cx, partition: Option<i32>, key: Option<&[u8]>, value: Option<&[u8]>) {
         let placement = partition.map_or(Placement::ByKey { ignored: self.shape.size_bytes(), otherwise: cx.partition }, Placement::Exact);
-        cx.outputs.push((Destination::Sink(self.index), placement), key, value, cx.record.timestamp, cx.record.headers.clone());
+        cx.outputs.push(
+            (Destination::Sink(self.index), placement),
+            key,
+            value,
+            cx.record.timestamp,
+            cx.record.headers.clone(),
+            cx.record.origin(),
+        );
     }
 }
 

@@ -17,8 +17,9 @@ use super::config::{Config, OffsetReset};
 use super::directory::Directory;
 use super::fault::failed;
 use super::pool::Pool;
+use super::stalls::{Restarts, Stalls};
 use super::state::TaskState;
-use super::status::{Endpoint, StreamsState, TaskId, TaskStatus};
+use super::status::{Endpoint, StreamsState, TaskId, TaskRole, TaskStatus};
 use crate::byte_store::ByteStore;
 use crate::description::{Changelog, Description};
 use crate::error::StreamsError;
@@ -51,6 +52,10 @@ pub(super) struct MemberStatus {
     pub(super) assigned: Option<BTreeSet<TaskId>>,
     pub(super) is_running: bool,
     pub(super) tasks: Vec<TaskStatus>,
+    /// The tasks that it has dropped, until it has some again. Their lag is still there.
+    pub(super) dropped: Vec<TaskStatus>,
+    /// Set while it starts over again and again.
+    pub(super) restarts: Option<Restarts>,
     /// The state of its tasks that may be queried.
     pub(super) leases: BTreeMap<TaskId, Arc<dyn ByteStore>>,
 }
@@ -63,10 +68,37 @@ pub(super) struct Status {
     pub(super) partitions: BTreeMap<String, usize>,
     /// The active and the standby tasks at each `application.server`.
     pub(super) endpoints: Vec<(Endpoint, BTreeSet<TaskId>, BTreeSet<TaskId>)>,
-    /// The `max.message.bytes` of topics that have refused a record for its size.
-    pub(super) size_limits: BTreeMap<String, usize>,
+    /// Where the inputs end, as the brokers have last said. A task knows only its last fetch.
+    pub(super) ends: BTreeMap<ottla_client::TopicPartition, i64>,
+    pub(super) stalls: Stalls,
+    /// How often a thread has gone back to its last commit.
+    #[cfg_attr(not(feature = "metrics"), allow(dead_code, reason = "only the metrics show it"))]
+    pub(super) restarts: u64,
+    #[cfg_attr(not(feature = "metrics"), allow(dead_code, reason = "only the metrics show it"))]
+    pub(super) committed_at_ms: Option<i64>,
     /// The topic of a global table has lost records that are in the local state.
     pub(super) is_global_truncated: bool,
+}
+
+impl Status {
+    /// Returns the tasks of all members, and with `with_dropped` those that they wait to get back.
+    pub(super) fn tasks(&self, with_dropped: bool) -> Vec<TaskStatus> {
+        let all = self.members.iter().flat_map(|member| member.tasks.iter().chain(member.dropped.iter().filter(|_| with_dropped)));
+        let mut tasks: Vec<TaskStatus> = all.cloned().collect();
+        for task in tasks.iter_mut().filter(|task| matches!(task.role, TaskRole::Active | TaskRole::Global)) {
+            for input in &mut task.inputs {
+                let end = self.ends.get(&ottla_client::TopicPartition::new(&input.topic, task.id.partition));
+                input.end_offset = input.end_offset.max(end.copied().unwrap_or(0));
+            }
+        }
+        tasks.sort_by_key(|task| task.id);
+        tasks
+    }
+
+    /// Returns why the application makes no progress.
+    pub(super) fn stall(&self) -> Option<String> {
+        self.stalls.cause(self.members.iter().filter_map(|member| member.restarts.as_ref()))
+    }
 }
 
 pub(super) struct Application {
@@ -155,8 +187,12 @@ impl Application {
         closed.into_iter().map(|(_, (state, _))| state.close()).fold(Ok(()), Result::and)
     }
 
-    pub(super) fn publish(&self, member: usize, published: MemberStatus, counters: Counters) {
+    pub(super) fn publish(&self, member: usize, mut published: MemberStatus, counters: Counters) {
         let mut status = self.status();
+        if published.tasks.is_empty() && (published.assigned.is_none() || !published.is_running) {
+            let before = std::mem::take(&mut status.members[member]);
+            published.dropped = if before.tasks.is_empty() { before.dropped } else { before.tasks };
+        }
         status.members[member] = published;
         status.counters += counters;
         let state = match &status.members {
@@ -165,6 +201,12 @@ impl Application {
             _ => StreamsState::Restoring,
         };
         self.state.send_if_modified(|known| std::mem::replace(known, state) != state);
+    }
+
+    pub(super) fn current_state(&self) -> StreamsState {
+        let state = *self.state.borrow();
+        let has_ended = matches!(state, StreamsState::Stopped | StreamsState::Failed);
+        if !has_ended && self.status().stall().is_some() { StreamsState::Stalled } else { state }
     }
 
     pub(super) fn learn_endpoints(&self, endpoints: &[EndpointToPartitions]) {

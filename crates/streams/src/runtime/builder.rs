@@ -15,6 +15,7 @@ use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::{properties, topic_name};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tracing_subscriber::EnvFilter;
 
 use super::application::{Application, MemberStatus, Mode, Status};
@@ -24,9 +25,12 @@ use super::fault::failed;
 use super::group_topology::group_topology;
 use super::handle::RunningStreams;
 use super::member;
+#[cfg(feature = "metrics")]
+use super::metrics::MetricsPort;
 use super::pool::{Pool, StreamsPool};
 use super::state::TaskState;
 use super::status::StreamsState;
+use super::watch::watch_inputs;
 use crate::error::{Stage, StreamsError};
 use crate::host::Host;
 use crate::plan::Plan;
@@ -52,6 +56,8 @@ pub struct Streams {
     mode: Mode,
     pool: Option<Arc<Pool>>,
     host: Option<Arc<dyn Host>>,
+    #[cfg(feature = "metrics")]
+    metrics_listener: Option<String>,
 }
 
 /// Makes an application obey the server around it.
@@ -73,6 +79,8 @@ impl Streams {
             mode: Mode::Grouped,
             pool: None,
             host: None,
+            #[cfg(feature = "metrics")]
+            metrics_listener: None,
         }
     }
 
@@ -116,6 +124,14 @@ impl Streams {
     /// Runs on the threads and connections of a pool, whose properties are the defaults.
     pub fn pool(mut self, pool: &StreamsPool) -> Streams {
         self.pool = Some(Arc::clone(&pool.0));
+        self
+    }
+
+    /// Serves `/metrics` for Prometheus, and the probes `/health`, `/serving` and `/ready`, at this
+    /// `HOST:PORT` until the application ends. The port has neither TLS nor a login.
+    #[cfg(feature = "metrics")]
+    pub fn metrics_listener(mut self, address: impl Into<String>) -> Streams {
+        self.metrics_listener = Some(address.into());
         self
     }
 
@@ -176,6 +192,8 @@ impl Streams {
 
     async fn launch(self) -> Result<RunningStreams, StreamsError> {
         let given = self.given()?;
+        #[cfg(feature = "metrics")]
+        let metrics_listener = self.metrics_listener.clone();
         let Streams { id, plan, handlers, offset_resets, mode, pool, host, .. } = self;
         let (plan, mut settings) = (plan?, Settings { logged: mode == Mode::Grouped, ..Settings::default() });
         config::check_names(&given, &mut settings)?;
@@ -216,6 +234,11 @@ impl Streams {
             Some(pool) => pool,
             None => Pool::connect(given, own_clients, &id, members).await?,
         };
+        #[cfg(feature = "metrics")]
+        let metrics_port = match metrics_listener {
+            Some(address) => Some(MetricsPort::bind(&pool, address).await?),
+            None => None,
+        };
         let admin = Admin::new(pool.cluster.clone());
         let global = directory.claim("global").filter(|_| has_global);
         let (description, memory_bytes) = (Arc::clone(&plan.description), config.memory_bytes);
@@ -254,7 +277,13 @@ impl Streams {
             global,
             pool,
         });
-        app.pool.spawn_work(None, supervise(Arc::clone(&app), workers));
+        let mut beside = JoinSet::new();
+        beside.spawn_on(watch_inputs(Arc::clone(&app)), app.pool.io());
+        #[cfg(feature = "metrics")]
+        if let Some(port) = metrics_port {
+            beside.spawn_on(port.serve(Arc::clone(&app)), app.pool.io());
+        }
+        app.pool.spawn_work(None, supervise(Arc::clone(&app), workers, beside));
         Ok(RunningStreams(app))
     }
 
@@ -312,7 +341,8 @@ async fn configure_group(admin: &Admin, group: &str, configs: &Properties) -> Re
 }
 
 /// Runs the members, of which the first `workers` are not for global tables, and then closes the state.
-async fn supervise(app: Arc<Application>, workers: usize) {
+/// The tasks in `beside` run for as long.
+async fn supervise(app: Arc<Application>, workers: usize, mut beside: JoinSet<()>) {
     let members = (0..app.wakes.len()).map(|number| {
         let own = Arc::clone(&app);
         let member = app.pool.spawn_work(app.settings.host.clone(), async move {
@@ -328,5 +358,6 @@ async fn supervise(app: Arc<Application>, workers: usize) {
     }
     app.close_parked(Duration::ZERO).and(global).unwrap_or_else(|error| app.fail(error));
     app.directory.unlock();
+    beside.shutdown().await;
     app.state.send_replace(if app.ending.borrow().error.is_some() { StreamsState::Failed } else { StreamsState::Stopped });
 }

@@ -29,7 +29,7 @@ use super::work::{MAX_SLICE, Work};
 use super::writer::Writer;
 use crate::error::StreamsError;
 use crate::offset_metadata;
-use crate::record::{Destination, Outputs};
+use crate::record::Destination;
 
 /// In a transaction, outputs wait for the commit until they have this size. Nobody could read them
 /// sooner, and so the transaction is not open while a slow closure runs.
@@ -135,9 +135,10 @@ impl Works {
                 Some(writer) => writer,
                 none => none.insert(Writer::start(&self.app, self.thread, self.seat.as_deref()).await?),
             };
-            writer.send(work, |destination| Works::local_reader(app, destination).is_some()).await?;
+            writer.send(&mut self.all, id, &|destination| Works::local_reader(app, destination).is_some()).await?;
+        } else {
+            work.task.outputs().clear();
         }
-        work.task.outputs().clear();
         for (reader, input, record) in local {
             self.all.get_mut(&reader).into_iter().for_each(|work| work.task.push(input, record.clone()));
         }
@@ -161,8 +162,8 @@ impl Works {
     /// Sends the records for changelogs that have waited, those of the topology's last store first.
     async fn log_after_results(&mut self) -> Result<(), StreamsError> {
         let (mut stores, mut committed) = (BTreeSet::new(), Offsets::new());
-        for work in self.all.values().filter(|work| work.unlogged.len() > 0) {
-            stores.extend(work.logs.iter().flat_map(|log| &log.stores));
+        for work in self.all.values().filter(|work| !work.unlogged.is_empty()) {
+            stores.extend(work.unlogged.keys().copied());
             committed.extend(work.inputs.iter().map(|input| (input.partition.clone(), input.committed.clone())));
         }
         let (Some(writer), Some(seat), false) = (&mut self.writer, &self.seat, stores.is_empty()) else { return Ok(()) };
@@ -180,14 +181,13 @@ impl Works {
                     break;
                 }
                 asked_at = Some(Instant::now());
-                writer.commit(Some((seat, &committed))).await?;
+                writer.commit(&mut self.all, Some((seat, &committed))).await?;
             }
-            for work in self.all.values_mut() {
-                writer.log(work, store).await?;
+            for id in Vec::from_iter(self.all.keys().copied()) {
+                writer.log(&mut self.all, id, store).await?;
             }
-            writer.commit(None).await?;
+            writer.commit(&mut self.all, None).await?;
         }
-        self.all.values_mut().for_each(|work| work.unlogged = Outputs::default());
         Ok(())
     }
 
@@ -221,7 +221,7 @@ impl Works {
         }
         self.log_after_results().await?;
         if let Some(writer) = &mut self.writer {
-            writer.commit(self.seat.as_deref().map(|seat| (seat, &offsets))).await?;
+            writer.commit(&mut self.all, self.seat.as_deref().map(|seat| (seat, &offsets))).await?;
             writer.forget_results();
         }
         let now_ms = self.app.clock.now_ms();

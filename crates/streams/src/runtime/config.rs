@@ -8,6 +8,7 @@ use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use ottla_client::admin::IsolationLevel;
 use ottla_client::internal::{is_property_of, properties};
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::inert::line;
@@ -166,6 +167,10 @@ impl ClientConfigs {
         known.push((all, Arc::downgrade(&config)));
         Ok(config)
     }
+}
+
+pub(super) fn isolation_of(reader: &ClientConfig) -> IsolationLevel {
+    if reader.string("isolation.level") == Some("read_committed") { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted }
 }
 
 fn wrong(key: &str, value: &str, expected: &str) -> StreamsError {

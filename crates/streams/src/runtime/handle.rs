@@ -18,6 +18,11 @@ use crate::topic::Store;
 #[doc(alias = "KafkaStreams")]
 pub struct RunningStreams(pub(super) Arc<Application>);
 
+/// Returns why an application is [`StreamsState::Stalled`].
+pub fn stall_of(streams: &RunningStreams) -> Option<String> {
+    streams.0.status().stall()
+}
+
 impl RunningStreams {
     /// Returns the id, which is also the name of the group.
     pub fn application_id(&self) -> &str {
@@ -26,7 +31,7 @@ impl RunningStreams {
 
     /// Returns what the application is doing in this process.
     pub fn state(&self) -> StreamsState {
-        *self.0.state.borrow()
+        self.0.current_state()
     }
 
     /// Returns why the application has failed.
@@ -76,14 +81,12 @@ impl RunningStreams {
 
     /// Returns the tasks of this process, with their offsets and stream times.
     pub fn tasks(&self) -> Vec<TaskStatus> {
-        let mut tasks: Vec<_> = self.0.status().members.iter().flat_map(|member| member.tasks.clone()).collect();
-        tasks.sort_by_key(|task| task.id);
-        tasks
+        self.0.status().tasks(false)
     }
 
     /// Returns the number of offsets that the tasks of this process have yet to commit or restore.
     pub fn lag(&self) -> i64 {
-        self.0.status().members.iter().flat_map(|member| &member.tasks).map(TaskStatus::lag).sum()
+        self.0.status().tasks(true).iter().map(TaskStatus::lag).sum()
     }
 
     /// Returns what this process has counted and committed.
@@ -107,13 +110,14 @@ impl RunningStreams {
         let store = store.into();
         let name = store.name().to_owned();
         StoreReader::new(&self.0.plan.description, store, |subtopology| {
+            let has_ended = matches!(*self.0.state.borrow(), StreamsState::Stopped | StreamsState::Failed);
             let members = &self.0.status().members;
             let part = |partition: &i32| {
                 let id = TaskId::new(subtopology, *partition);
                 let lease = members.iter().find_map(|member| member.leases.get(&id));
                 lease.map(|lease| (*partition, Arc::clone(lease))).ok_or_else(|| {
                     let reason = match members.iter().any(|member| member.assigned.as_ref().is_some_and(|ids| ids.contains(&id))) {
-                        _ if matches!(self.state(), StreamsState::Stopped | StreamsState::Failed) => return self.has_stopped(),
+                        _ if has_ended => return self.has_stopped(),
                         true => "is being restored",
                         false => "is not in this process",
                     };

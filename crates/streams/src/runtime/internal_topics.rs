@@ -2,8 +2,13 @@
 //!
 //! The brokers give a topic its configs only when they create it. So a limit that has grown since
 //! is raised here. None is ever lowered, because that could delete state.
+//!
+//! The limits on timestamps are lifted here too, since an internal topic must take the time of any
+//! record. As part of the group's topology they would set it apart from Java's and from that of an
+//! earlier release.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ottla_client::ErrorCode;
 use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource};
@@ -12,10 +17,13 @@ use super::application::Application;
 use super::config::Properties;
 use super::fault::failed;
 use super::group_topology::changelog_configs;
+use super::topic_rules::{CLEANUP_POLICY, MAX_AHEAD, MAX_BEHIND, MAX_SIZE, RULE_KEYS};
 use crate::description::{Changelog, StoreDescription};
 use crate::error::StreamsError;
 
-const MAX_SIZE: &str = "max.message.bytes";
+/// How often, and at which pace, a broker is asked whether it has learnt of a new config.
+const SPREAD_CHECKS: usize = 50;
+const SPREAD_PAUSE: Duration = Duration::from_millis(20);
 
 /// Raises the limits of the internal topics, and returns [`Application::retentions`].
 pub(super) async fn fit(app: &Application) -> Result<BTreeMap<usize, i64>, StreamsError> {
@@ -23,7 +31,7 @@ pub(super) async fn fit(app: &Application) -> Result<BTreeMap<usize, i64>, Strea
     let parts = || description.subtopologies.iter().filter(|it| !it.global);
     let stores = || parts().flat_map(|it| &it.stores).map(|store| (*store, &description.stores[*store]));
     let size = app.config.topic_configs.get(MAX_SIZE);
-    let repartitions = parts().flat_map(|it| &it.inputs).filter(|input| input.internal && size.is_some()).map(|input| input.name.as_str());
+    let repartitions = parts().flat_map(|it| &it.inputs).filter(|input| input.internal).map(|input| input.name.as_str());
     let changelogs = stores().filter_map(|(_, store)| changelog(store));
     let mut found = describe(app, changelogs.chain(repartitions.clone())).await?;
 
@@ -33,16 +41,75 @@ pub(super) async fn fit(app: &Application) -> Result<BTreeMap<usize, i64>, Strea
         let wanted = changelog_configs(store, &app.config).remove(key).unwrap_or_default();
         raise(app, found.get_mut(topic), (topic, key, &wanted), store.retention_ms).await?;
     }
-    for (topic, size) in own.filter_map(|(_, store)| changelog(store)).chain(repartitions).filter_map(|topic| Some((topic, size?))) {
-        raise(app, found.get_mut(topic), (topic, MAX_SIZE, size), 0).await?;
+    let internal = Vec::from_iter(own.filter_map(|(_, store)| changelog(store)).chain(repartitions));
+    if let Some(size) = size {
+        for topic in &internal {
+            raise(app, found.get_mut(*topic), (topic, MAX_SIZE, size), 0).await?;
+        }
+    }
+    let lifts = internal.iter().filter_map(|topic| Some((ConfigResource::topic(*topic), time_lifts(app, found.get(*topic)?))));
+    let lifts = BTreeMap::from_iter(lifts.filter(|(_, changes)| !changes.is_empty()));
+    for ConfigResource { name, .. } in alter(app, &lifts).await {
+        let cure = format!("Allow the application to alter its configs, or raise {MAX_AHEAD} and {MAX_BEHIND} with kafka-configs");
+        tracing::warn!(application = app.id, "{name} will refuse a record whose timestamp is far from the clock. {cure}");
     }
 
     let retention = |(at, store): (usize, &StoreDescription)| {
-        let configs =
-            found.get(changelog(store)?).filter(|configs| configs.get("cleanup.policy").is_some_and(|it| it.contains("delete")))?;
+        let configs = found.get(changelog(store)?).filter(|configs| configs.get(CLEANUP_POLICY).is_some_and(|it| it.contains("delete")))?;
         Some((at, limit(configs.get("retention.ms")?).filter(|ms| *ms < i64::MAX)?))
     };
     Ok(stores().filter_map(retention).collect())
+}
+
+/// Returns the configs that say which records a topic takes, if the application may describe it. An
+/// internal topic may be younger than [`fit`], so its limits on timestamps are lifted first.
+pub(super) async fn configs_for_writing(app: &Application, topic: &str, is_internal: bool) -> Option<Properties> {
+    let configs = rule_configs(app, topic).await?;
+    let lifts = BTreeMap::from([(ConfigResource::topic(topic), time_lifts(app, &configs))]);
+    if !is_internal || lifts.values().all(Vec::is_empty) || !alter(app, &lifts).await.is_empty() {
+        return Some(configs);
+    }
+    await_configs(app, topic, |configs| time_lifts(app, configs).is_empty()).await
+}
+
+async fn rule_configs(app: &Application, topic: &str) -> Option<Properties> {
+    let (resources, keys) = ([ConfigResource::topic(topic)], RULE_KEYS.map(str::to_owned));
+    let entries = app.admin.describe_configs(&resources, Some(&keys), false, false).await.into_values().next()?.ok()?;
+    Some(entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())
+}
+
+/// Waits a moment until a broker shows a change, and returns the configs that it has then.
+async fn await_configs(app: &Application, topic: &str, has_changed: impl Fn(&Properties) -> bool) -> Option<Properties> {
+    for _ in 0..SPREAD_CHECKS {
+        let configs = rule_configs(app, topic).await?;
+        if has_changed(&configs) {
+            return Some(configs);
+        }
+        tokio::time::sleep(SPREAD_PAUSE).await;
+    }
+    rule_configs(app, topic).await
+}
+
+/// Returns the changes that lift a topic's limits on timestamps, as far as `topic.NAME` allows.
+fn time_lifts(app: &Application, configs: &Properties) -> Vec<AlterConfigOp> {
+    let lift = |key: &str| {
+        let wanted = app.config.topic_configs.get(key).cloned().unwrap_or_else(|| i64::MAX.to_string());
+        (limit(configs.get(key)?) < limit(&wanted)).then(|| set(key, &wanted))
+    };
+    [MAX_AHEAD, MAX_BEHIND].into_iter().filter_map(lift).collect()
+}
+
+fn set(key: &str, value: &str) -> AlterConfigOp {
+    AlterConfigOp { name: key.to_owned(), type_: AlterConfigOpType::Set, value: Some(value.to_owned()) }
+}
+
+/// Changes configs, and returns the topics for which that has failed.
+async fn alter(app: &Application, changes: &BTreeMap<ConfigResource, Vec<AlterConfigOp>>) -> Vec<ConfigResource> {
+    if changes.is_empty() {
+        return Vec::new();
+    }
+    let altered = app.admin.incremental_alter_configs(changes, false).await;
+    altered.into_iter().filter(|(_, outcome)| outcome.is_err()).map(|(topic, _)| topic).collect()
 }
 
 fn changelog(store: &StoreDescription) -> Option<&str> {
@@ -64,7 +131,7 @@ async fn describe(app: &Application, topics: impl Iterator<Item = &str>) -> Resu
     if resources.is_empty() {
         return Ok(found);
     }
-    let keys = ["cleanup.policy", MAX_SIZE, "min.compaction.lag.ms", "retention.ms"].map(str::to_owned);
+    let keys = [CLEANUP_POLICY, MAX_AHEAD, MAX_BEHIND, MAX_SIZE, "min.compaction.lag.ms", "retention.ms"].map(str::to_owned);
     for (ConfigResource { name, .. }, entries) in app.admin.describe_configs(&resources, Some(&keys), false, false).await {
         match entries {
             Ok(entries) => drop(found.insert(name, entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())),
@@ -87,12 +154,12 @@ async fn raise(
     needed: i64,
 ) -> Result<(), StreamsError> {
     let Some(value) = configs.and_then(|configs| configs.get_mut(key)).filter(|value| limit(value) < limit(wanted)) else { return Ok(()) };
-    let set = AlterConfigOp { name: key.to_owned(), type_: AlterConfigOpType::Set, value: Some(wanted.to_owned()) };
-    let changes = BTreeMap::from([(ConfigResource::topic(topic), vec![set])]);
+    let changes = BTreeMap::from([(ConfigResource::topic(topic), vec![set(key, wanted)])]);
     let Some(Err(error)) = app.admin.incremental_alter_configs(&changes, false).await.into_values().next() else {
         tracing::info!(application = app.id, "raised {key} of {topic} from {value} to {wanted}");
         wanted.clone_into(value);
-        app.status().size_limits.remove(topic);
+        // The writer checks its records against what a broker shows.
+        await_configs(app, topic, |configs| configs.get(key).is_none_or(|shown| limit(shown) >= limit(wanted))).await;
         return Ok(());
     };
     let what = format_args!("{topic} needs {key}={wanted} instead of {value}; set that with kafka-configs, since the application cannot");

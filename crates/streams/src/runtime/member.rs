@@ -22,9 +22,11 @@ use super::fault::of_reader;
 use super::membership::{self, Seat, Tasks};
 use super::offsets;
 use super::opening::{self, Opening};
+use super::stalls::Restarts;
 use super::state::SYNC_INTERVAL;
 use super::status::{TaskId, TaskRole};
 use super::topology_change::{self, Offsets};
+use super::watch::watched;
 use super::work::{Input, Work};
 use super::writer::Writer;
 use crate::error::StreamsError;
@@ -97,8 +99,8 @@ struct Member {
     renewed_at: Instant,
     has_renewed: bool,
     has_spare_group: bool,
-    /// How often it has started over without a success in between, and since when.
-    failures: Option<(u32, Instant)>,
+    /// Set from a start over until the next success.
+    failures: Option<Restarts>,
     /// What the tasks have counted and committed since the last publication.
     counters: Counters,
     has_news: bool,
@@ -213,7 +215,7 @@ impl Member {
                 work.feed(&self.input, self.app.mode == Mode::UntilEnd && !self.is_global)?;
             }
             let (queued, has_worked) = (self.works.local_offset, work.process(self.app.clock.now_ms())?);
-            self.works.send_if_due(id).await?;
+            watched(&self.app, self.works.thread, "a write", self.works.send_if_due(id)).await?;
             is_busy |= has_worked || queued != self.works.local_offset;
             if has_worked {
                 self.commit_if_due().await?;
@@ -256,8 +258,8 @@ impl Member {
 
     async fn commit_if_due(&mut self) -> Result<bool, StreamsError> {
         let config = &self.app.config;
-        let held_bytes: usize = self.works.all.values().map(|work| work.task.written_bytes() + work.unlogged.size_bytes()).sum();
-        let is_full = held_bytes > config.memory_bytes / 4 / config.threads;
+        let held_bytes: usize = self.works.all.values().map(Work::held_bytes).sum();
+        let is_full = held_bytes > config.memory_bytes / 4 / config.threads || self.works.writer.as_ref().is_some_and(Writer::is_full);
         let is_due = self.works.need_commit() && (self.committed_at.is_none_or(|at| at.elapsed() >= self.commit_interval()) || is_full);
         if is_due {
             self.commit().await?;
@@ -267,7 +269,8 @@ impl Member {
 
     async fn commit(&mut self) -> Result<(), StreamsError> {
         if self.works.need_commit() {
-            self.works.commit().await?;
+            watched(&self.app, self.works.thread, "a commit", self.works.commit()).await?;
+            self.app.status().committed_at_ms = Some(self.app.clock.now_ms());
             (self.committed_at, self.failures, self.has_news) = (Some(Instant::now()), None, true);
             self.works.all.values_mut().for_each(|work| self.counters += work.task.take_counters());
         }
@@ -306,7 +309,8 @@ impl Member {
         if target.is_some() {
             if self.works.writer.is_none() {
                 // This ends the open transaction of a predecessor, for which a restore would wait.
-                self.works.writer = Some(Writer::start(&self.app, self.works.thread, Some(&seat)).await?);
+                let starting = Writer::start(&self.app, self.works.thread, Some(&seat));
+                self.works.writer = Some(watched(&self.app, self.works.thread, "the start of the producer", starting).await?);
             }
             let list = |ids: &std::collections::BTreeSet<TaskId>| ids.iter().map(TaskId::to_string).collect::<Vec<_>>().join(" ");
             tracing::info!(
@@ -395,12 +399,13 @@ impl Member {
 
     /// Goes back to the last commit and joins again, unless that has not helped for too long.
     async fn start_over(&mut self, reason: String) -> Result<(), StreamsError> {
-        let (count, since) = self.failures.unwrap_or((0, Instant::now()));
+        let (count, since) = self.failures.as_ref().map_or((0, Instant::now()), |restarts| (restarts.count, restarts.since));
         if count >= 2 && since.elapsed() >= self.app.config.task_timeout {
             return Err(StreamsError::Unavailable(format!("nothing was committed for longer than task.timeout.ms: {reason}")));
         }
         tracing::warn!(application = self.app.id, thread = self.works.thread, "starting over from the last commit: {reason}");
-        self.failures = Some((count + 1, since));
+        self.failures = Some(Restarts { count: count + 1, since, last_at: Instant::now(), reason });
+        self.app.status().restarts += 1;
         self.drop_all().await;
         while self.input.take_error().is_some() {}
         sleep(self.app.cluster.backoff().pause(count)).await;
@@ -423,7 +428,7 @@ impl Member {
                 self.app.wake_members();
             }
         } else if !is_busy && !self.works.need_commit() && self.app.may_process() {
-            self.failures = None;
+            self.has_news |= self.failures.take().is_some();
             // Records that were repartitioned in memory may still wait for `max.task.idle.ms`.
             let is_at_end = self.app.mode == Mode::UntilEnd && !self.works.all.values().any(|work| work.task.has_records());
             if is_at_end && self.endings < self.app.plan.endings {
@@ -558,6 +563,8 @@ impl Member {
             assigned: self.target.as_ref().map(|target| target.active.clone()),
             is_running: is_complete && self.opening.is_none() && works().all(|work| work.role != TaskRole::Restoring),
             tasks: works().map(Work::status).collect(),
+            dropped: Vec::new(),
+            restarts: self.failures.clone(),
             leases: works().filter(|work| is_complete && work.is_running()).map(|work| (work.id, work.state.lease())).collect(),
         };
         self.app.publish(self.number, status, std::mem::take(&mut self.counters));

@@ -367,6 +367,7 @@ impl Membership {
             response.status.iter().flatten().filter(|it| it.status_code != ASSIGNMENT_DELAYED).max_by_key(|it| it.status_code)
         else {
             self.problem = None;
+            self.app.status().stalls.group_warning = None;
             return self.warned.clear();
         };
         let (detail, code) = (&status.status_detail, i16::from(status.status_code) + 1000);
@@ -399,6 +400,7 @@ impl Membership {
     fn warn(&mut self, warning: String) {
         if self.warned != warning {
             tracing::warn!(application = self.app.id, "{warning}");
+            self.app.status().stalls.group_warning = Some(warning.clone());
             self.warned = warning;
         }
     }

@@ -8,6 +8,8 @@
 //! | `membership`, `group_topology`, `topology_change`, `offsets` | the streams group |
 //! | `internal_topics`, `leftovers` | the internal topics that an earlier version has left |
 //! | `opening`, `restore`, `work`, `writer` | a task's start, its restore, its input and its output |
+//! | `topic_rules` | which records a topic refuses |
+//! | `watch`, `stalls`, `metrics` | why there is no progress, and what operators see |
 //! | `state`, `state_file`, `sorter`, `directory` | committed state, in memory and on disk |
 //!
 //! Invariant: the state of a task holds only what is committed, with the changelog offsets up to
@@ -26,20 +28,25 @@ mod internal_topics;
 mod leftovers;
 mod member;
 mod membership;
+#[cfg(feature = "metrics")]
+mod metrics;
 mod offsets;
 mod opening;
 mod pool;
 mod restore;
 mod sorter;
+mod stalls;
 mod state;
 mod state_file;
 mod status;
+mod topic_rules;
 mod topology_change;
+mod watch;
 mod work;
 mod writer;
 
 pub use builder::{Streams, hosted};
 pub use config::OffsetReset;
-pub use handle::RunningStreams;
+pub use handle::{RunningStreams, stall_of};
 pub use pool::StreamsPool;
 pub use status::{Endpoint, InputStatus, Owner, StreamsState, TaskId, TaskRole, TaskStatus};

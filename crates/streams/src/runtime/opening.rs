@@ -18,7 +18,7 @@ use ottla_client::metadata::TopicMetadata;
 use ottla_client::{ErrorCode, TopicPartition};
 
 use super::application::{Application, Mode};
-use super::config::OffsetReset;
+use super::config::{OffsetReset, isolation_of};
 use super::fault::failed;
 use super::membership::{Seat, Tasks};
 use super::restore::{Log, logs_of};
@@ -30,7 +30,6 @@ use super::{internal_topics, leftovers, offsets};
 use crate::byte_store::ByteStore;
 use crate::description::Changelog;
 use crate::error::StreamsError;
-use crate::record::Outputs;
 use crate::task::Task;
 
 type Metadata = BTreeMap<String, Arc<TopicMetadata>>;
@@ -185,12 +184,7 @@ impl Opening {
     }
 
     fn isolation(&self) -> IsolationLevel {
-        let config = if self.is_global { &self.app.config.global } else { &self.app.config.input };
-        if config.string("isolation.level") == Some("read_committed") {
-            IsolationLevel::ReadCommitted
-        } else {
-            IsolationLevel::ReadUncommitted
-        }
+        isolation_of(if self.is_global { &self.app.config.global } else { &self.app.config.input })
     }
 
     /// Returns a task with its state and its partitions, but without offsets.
@@ -223,7 +217,7 @@ impl Opening {
         }
         logs.retain(|log| !log.is_source || inputs.iter().any(|input| input.partition == log.partition));
         let role = if subtopology.global { TaskRole::Global } else { role };
-        Ok(Work { id, role, task, state, inputs, logs, must_commit: false, logged: Vec::new(), unlogged: Outputs::default(), slice: 1 })
+        Ok(Work { id, role, task, state, inputs, logs, must_commit: false, logged: Vec::new(), unlogged: BTreeMap::new(), slice: 1 })
     }
 
     /// Returns the parked state of a task, or opens its file. Another thread may still have it.

@@ -16,6 +16,8 @@ pub enum StreamsState {
     Stopped,
     /// It has ended with an error.
     Failed,
+    /// It should work but makes no progress, and keeps trying. The log has the cause.
+    Stalled,
 }
 
 /// One partition number of one sub-topology. It is shown as `0_3`.
@@ -78,7 +80,7 @@ pub struct InputStatus {
     pub topic: String,
     /// The offset up to which the task has committed or restored.
     pub offset: i64,
-    /// The end of the partition at the last fetch.
+    /// The end of the partition, as a broker has last said.
     pub end_offset: i64,
 }
 

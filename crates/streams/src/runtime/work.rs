@@ -1,5 +1,6 @@
 //! A task with its state and its partitions: it is restored first, and then fed with records.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ottla_client::consumer::OffsetAndMetadata;
@@ -97,8 +98,8 @@ pub(super) struct Work {
     pub(super) must_commit: bool,
     /// The last record for each store's changelog since the last commit.
     pub(super) logged: Vec<(usize, Delivery)>,
-    /// Without transactions, the records for changelogs wait here for the commit.
-    pub(super) unlogged: Outputs,
+    /// Without transactions, the records for each store's changelog wait here for the commit.
+    pub(super) unlogged: BTreeMap<usize, Outputs>,
     /// How many records the task takes at once. It starts small, in case a closure is slow.
     pub(super) slice: usize,
 }
@@ -110,6 +111,11 @@ impl Work {
 
     pub(super) fn needs_commit(&self) -> bool {
         self.is_running() && (self.must_commit || self.task.needs_commit())
+    }
+
+    /// Returns about how much memory a commit would free.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.task.written_bytes() + self.unlogged.values().map(Outputs::size_bytes).sum::<usize>()
     }
 
     /// Returns whether the task has committed all that its inputs had when it was opened.

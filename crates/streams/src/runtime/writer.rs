@@ -1,83 +1,110 @@
 //! The producer of one thread, and its transactions.
 //!
+//! It keeps its records in a `journal` until they are final, for the `recovery` from a refusal.
+//!
 //! Invariant: after any error the writer is closed. Its successor has the same transactional id, so
 //! its start settles a transaction whose outcome is unknown.
+//! Invariant: only a result is ever skipped, and never a changelog's record or a dead letter.
 //!
 //! Source: `StreamsProducer`, `RecordCollectorImpl`.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+mod journal;
+mod recovery;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ottla_client::admin::ConfigResource;
 use ottla_client::cluster::AutoCreate;
 use ottla_client::pool::Use;
-use ottla_client::producer::Delivery;
-use ottla_client::{ApiError, ClientConfig, ClientError, ErrorCode, Producer, ProducerRecord};
+use ottla_client::{ClientConfig, ClientError, ErrorCode, Producer};
+use ottla_wire::common::inert;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
 
+use self::journal::{Entry, Fate, Journal};
 use super::application::Application;
+use super::config::Properties;
 use super::fault::failed;
 use super::membership::Seat;
-use super::offsets;
+use super::status::TaskId;
+use super::topic_rules::{Flaw, Refusal, TopicRules};
 use super::topology_change::Offsets;
 use super::work::Work;
+use super::{internal_topics, offsets};
 use crate::description::{Changelog, StoreKind};
 use crate::error::StreamsError;
-use crate::record::{Destination, Output, Outputs, headers};
+use crate::record::{Destination, Origin, Output, Outputs};
 
 /// How long a writer that is closed may take to abort its transaction.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
-/// An error shows so many bytes of a key.
-const SHOWN_BYTES: usize = 100;
 /// The end and the start that follow a session's key in its changelog.
 const SESSION_BYTES: usize = 16;
+/// A journal of this size is made final, so that it can be emptied.
+const JOURNAL_BYTES: usize = 16 << 20;
 
-/// So many results for a topic tell whether any was written. A broker may refuse one and take the next.
-const WATCHED_RESULTS: usize = 4096;
+type Tasks = BTreeMap<TaskId, Work>;
+/// The outcome of a call of the producer. An error comes with what could not be done.
+type Attempt = Result<(), (String, ClientError)>;
+/// The records that were not delivered, by their places in the journal.
+type Failures = Vec<(usize, ClientError)>;
 
 /// A topic that was written.
 struct Target {
     destination: Destination,
     name: String,
     is_internal: bool,
-    /// The size and the key of its largest record, because a broker does not say which one it refuses.
-    largest: (usize, Option<Vec<u8>>),
-    /// The highest size limit that its records were checked against.
-    loosest: usize,
-    /// Its `max.message.bytes`, once sessions have been logged to it without a transaction.
-    session_limit: Option<usize>,
-    /// Without transactions, the first results since the last commit of offsets.
-    uncommitted: Vec<Delivery>,
+    rules: TopicRules,
 }
 
 impl Target {
-    /// Returns the error for a record that is too large, with its key and the cure.
-    fn too_large(&self, key: Option<&[u8]>, cause: &str) -> ClientError {
-        let which = key.map_or("without a key".to_owned(), |key| {
-            let (shown, more) = (&key[..key.len().min(SHOWN_BYTES)], if key.len() > SHOWN_BYTES { "..." } else { "" });
-            let text = str::from_utf8(shown).map_or_else(|_| format!("\"{}\"", shown.escape_ascii()), |text| format!("{text:?}"));
-            format!("with the key {text}{more}")
-        });
-        let limit = if self.is_internal { "topic.max.message.bytes" } else { "the topic's max.message.bytes" };
-        let message = format!(
-            "the record {which} is too large for {}. {cause} Raise max.request.size and {limit}, and start the application again.",
-            self.name
-        );
-        ApiError::new(ErrorCode::MessageTooLarge, Some(message)).into()
+    /// Asks for the topic's configs. Returns false if the brokers do not tell them.
+    async fn read_rules(&mut self, app: &Application) -> bool {
+        let configs = internal_topics::configs_for_writing(app, &self.name, self.is_internal).await;
+        self.rules = TopicRules::of(configs.as_ref().unwrap_or(&Properties::new()));
+        configs.is_some()
+    }
+
+    /// Decides about a record that the topic does not take. A result is skipped if its handler says
+    /// so, and a dead letter loses the part that is at fault. All else is an error.
+    fn refuse(&self, work: &mut Work, entry: &mut Entry, output: &Output<'_>, refusal: &Refusal) -> Result<(), StreamsError> {
+        let (topic, error) = (&self.name, refusal.error(&self.name, self.is_internal, output.key));
+        let Origin { topic: source, offset } = output.origin;
+        let origin = match offset {
+            ..0 => String::new(),
+            _ => format!(" for the record at offset {offset} of {source}-{}", work.id.partition),
+        };
+        match output.destination {
+            Destination::DeadLetters if entry.drop_flawed_part(refusal.flaw) => {
+                if refusal.flaw != Flaw::Time {
+                    tracing::warn!("the dead letter{origin} goes to {topic} without its value. {}", inert::line(&refusal.cause));
+                }
+                Ok(())
+            }
+            Destination::DeadLetters | Destination::Changelog(_) => Err(failed(format_args!("cannot write to {topic}{origin}"), &error)),
+            _ => {
+                entry.fate = Fate::Skipped;
+                work.task.refused(topic, output, error.into())
+            }
+        }
     }
 }
 
 pub(super) struct Writer {
     app: Arc<Application>,
+    thread: usize,
     producer: Producer,
+    is_compressed: bool,
     /// `None` without transactions.
     transactional_id: Option<String>,
     is_in_transaction: bool,
-    /// A record's tag is the index of its topic.
     topics: Vec<Target>,
-    /// The first record that was not delivered.
-    failure: Arc<OnceLock<(u64, ClientError)>>,
+    journal: Journal,
+    failures: Arc<Mutex<Failures>>,
+    /// The tasks whose handlers were asked after a delivery, and may have made dead letters.
+    asked: BTreeSet<TaskId>,
+    /// Without transactions, a result was written since the last commit of offsets.
+    has_uncommitted_results: bool,
 }
 
 impl Writer {
@@ -92,13 +119,36 @@ impl Writer {
         let cluster = app.cluster.with_own_connections(Use::General, &config, &format!("{}-{thread}-producer", app.id));
         let producer = Producer::start(&config, cluster, AutoCreate::Never, Arc::clone(&app.clock));
         let producer = producer.map_err(|error| failed("cannot start a producer", &error))?;
-        let failure = Arc::new(OnceLock::new());
-        let first = Arc::clone(&failure);
-        producer.set_failure_listener(Arc::new(move |tag, error| drop(first.set((tag, error)))));
+        let failures = Arc::<Mutex<Failures>>::default();
+        let heard = Arc::clone(&failures);
+        producer.set_failure_listener(Arc::new(move |tag, error| {
+            heard.lock().unwrap_or_else(PoisonError::into_inner).push((tag as usize, error));
+        }));
         if let Some(id) = &transactional_id {
             producer.init_transactions().await.map_err(|error| failed(format_args!("cannot use the transactional id {id}"), &error))?;
         }
-        Ok(Writer { app: Arc::clone(app), producer, transactional_id, is_in_transaction: false, topics: Vec::new(), failure })
+        Ok(Writer {
+            app: Arc::clone(app),
+            thread,
+            producer,
+            is_compressed: config.string("compression.type") != Some("none"),
+            transactional_id,
+            is_in_transaction: false,
+            topics: Vec::new(),
+            journal: Journal::default(),
+            failures,
+            asked: BTreeSet::new(),
+            has_uncommitted_results: false,
+        })
+    }
+
+    fn failures(&self) -> MutexGuard<'_, Failures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the open transaction should be committed to free memory.
+    pub(super) fn is_full(&self) -> bool {
+        self.journal.size_bytes > JOURNAL_BYTES
     }
 
     fn begin(&mut self) -> Result<(), ClientError> {
@@ -110,59 +160,84 @@ impl Writer {
 
     /// Hands a task's outputs to the producer, except those for which `is_local` is true. Without
     /// transactions, the records for changelogs wait for [`Writer::log`].
-    pub(super) async fn send(&mut self, work: &mut Work, is_local: impl Fn(Destination) -> bool + Sync) -> Result<(), StreamsError> {
+    pub(super) async fn send(
+        &mut self,
+        tasks: &mut Tasks,
+        id: TaskId,
+        is_local: &(dyn Fn(Destination) -> bool + Sync),
+    ) -> Result<(), StreamsError> {
         let has_transactions = self.transactional_id.is_some();
         let waits = |destination| !has_transactions && matches!(destination, Destination::Changelog(_));
         // A record that is refused may add a dead letter.
-        while work.task.outputs().len() > 0 {
+        while let Some(work) = tasks.get_mut(&id)
+            && work.task.outputs().len() > 0
+        {
             let outputs = std::mem::take(work.task.outputs());
-            if !has_transactions {
-                for it in outputs.iter().filter(|output| waits(output.destination)) {
-                    work.unlogged.push((it.destination, it.placement), it.key, it.value, it.timestamp, headers(it.headers.to_vec()));
+            for output in outputs.iter().filter(|_| !has_transactions) {
+                if let Destination::Changelog(store) = output.destination {
+                    work.unlogged.entry(store).or_default().append(&output);
                 }
             }
-            self.write(work, &outputs, &|destination| !is_local(destination) && !waits(destination)).await?;
+            self.write(tasks, id, outputs, &|destination| !is_local(destination) && !waits(destination)).await?;
         }
-        self.check_deliveries().await
+        Ok(())
     }
 
     /// Hands the producer the records that wait for one store's changelog.
-    pub(super) async fn log(&mut self, work: &mut Work, store: usize) -> Result<(), StreamsError> {
-        let unlogged = std::mem::take(&mut work.unlogged);
-        if self.app.description().stores[store].kind == StoreKind::Sessions {
-            self.log_sessions(work, &unlogged, Destination::Changelog(store)).await?;
-        } else {
-            self.write(work, &unlogged, &|destination| destination == Destination::Changelog(store)).await?;
+    pub(super) async fn log(&mut self, tasks: &mut Tasks, id: TaskId, store: usize) -> Result<(), StreamsError> {
+        let Some(unlogged) = tasks.get_mut(&id).and_then(|work| work.unlogged.remove(&store)) else { return Ok(()) };
+        if self.app.description().stores[store].kind != StoreKind::Sessions {
+            return self.write(tasks, id, unlogged, &|_| true).await;
         }
-        work.unlogged = unlogged;
-        Ok(())
-    }
-
-    /// Hands the producer the records that wait for a changelog of sessions.
-    async fn log_sessions(&mut self, work: &mut Work, unlogged: &Outputs, changelog: Destination) -> Result<(), StreamsError> {
-        if unlogged.iter().all(|it| it.destination != changelog) {
-            return Ok(());
-        }
-        let (tag, ..) = self.look_up(changelog).await?;
-        let limit = match self.topics[tag].session_limit {
-            Some(limit) => limit,
-            None => self.size_limit(&self.topics[tag].name).await.unwrap_or(usize::MAX),
-        };
-        self.topics[tag].session_limit = Some(limit);
-        for (at, part) in session_parts(unlogged, changelog, limit).into_iter().enumerate() {
+        let (target, _) = self.look_up(Destination::Changelog(store)).await?;
+        for (at, part) in session_parts(&unlogged, self.topics[target].rules.max_bytes).into_iter().enumerate() {
             if at > 0 {
-                self.commit(None).await?;
+                self.commit(tasks, None).await?;
             }
-            self.write(work, &part, &|_| true).await?;
+            self.write(tasks, id, part, &|_| true).await?;
         }
         Ok(())
     }
 
-    async fn write(&mut self, work: &mut Work, outputs: &Outputs, goes: &(dyn Fn(Destination) -> bool + Sync)) -> Result<(), StreamsError> {
-        // The tag, the number of partitions and the size limit of each destination.
-        let mut known: Vec<(Destination, (usize, usize, usize))> = Vec::new();
-        for output in outputs.iter().filter(|output| goes(output.destination)) {
-            let (tag, partitions, mut limit) = match known.iter().find(|(destination, _)| *destination == output.destination) {
+    async fn write(
+        &mut self,
+        tasks: &mut Tasks,
+        id: TaskId,
+        outputs: Outputs,
+        goes: &(dyn Fn(Destination) -> bool + Sync),
+    ) -> Result<(), StreamsError> {
+        let Some(work) = tasks.get_mut(&id) else { return Ok(()) };
+        let (first, entries) = (self.journal.entries.len(), self.admit(work, &outputs, goes).await?);
+        if !entries.is_empty() {
+            self.journal.size_bytes += outputs.size_bytes() + size_of_val(&entries[..]);
+            self.journal.parts.push((id, outputs));
+            self.journal.entries.extend(entries);
+        }
+        let attempt = self.hand_over(tasks, first..self.journal.entries.len()).await;
+        let must_empty = self.transactional_id.is_none() && self.is_full();
+        if attempt.is_err() || must_empty || !self.failures().is_empty() {
+            self.recover(tasks, attempt).await?;
+        }
+        if must_empty {
+            self.empty_journal();
+        }
+        Ok(())
+    }
+
+    /// Returns the journal's entries for the outputs that their topics will take, as far as the
+    /// configs tell. None of them is sent yet, so a handler that fails leaves none to be repeated.
+    async fn admit(
+        &mut self,
+        work: &mut Work,
+        outputs: &Outputs,
+        goes: &(dyn Fn(Destination) -> bool + Sync),
+    ) -> Result<Vec<Entry>, StreamsError> {
+        // The index and the number of partitions of each destination's topic.
+        let mut known: Vec<(Destination, (usize, usize))> = Vec::new();
+        let (mut entries, mut renewed) = (Vec::with_capacity(outputs.len()), BTreeSet::new());
+        let mut now_ms = self.app.clock.now_ms();
+        for (index, output) in outputs.iter().enumerate().filter(|(_, output)| goes(output.destination)) {
+            let (target, partitions) = match known.iter().find(|(destination, _)| *destination == output.destination) {
                 Some((_, facts)) => *facts,
                 None => {
                     let facts = self.look_up(output.destination).await?;
@@ -170,75 +245,62 @@ impl Writer {
                     facts
                 }
             };
-            if let Err(error) = self.begin() {
-                return Err(self.explain("cannot begin a transaction", error).await);
-            }
-            let Output { key, value, headers, timestamp, .. } = output;
-            let size = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
-            if size > self.topics[tag].largest.0 {
-                self.topics[tag].largest = (size, key.map(|key| key[..key.len().min(SHOWN_BYTES + 1)].to_vec()));
-            }
-            self.topics[tag].loosest = self.topics[tag].loosest.max(limit);
-            let (target, partition) = (&self.topics[tag], Some(output.partition(partitions)));
-            let topic = &target.name;
-            let mut record = ProducerRecord { topic, partition, timestamp: Some(timestamp), key, value, headers };
-            if limit < usize::MAX && batch_size(&record) > limit {
-                // The limit may have been raised since.
-                limit = self.note_size_limit(topic).await.unwrap_or(limit);
-                known.clear();
-            }
-            if output.destination == Destination::DeadLetters && self.excess(&record, limit).is_some() {
-                tracing::warn!(application = self.app.id, "a dead letter is too large for {topic}, and goes without its value");
-                record.value = None;
-            }
-            if let Some(cause) = self.excess(&record, limit) {
-                let error = target.too_large(key, &cause);
-                if !matches!(output.destination, Destination::Sink(_)) {
-                    return Err(failed(format_args!("cannot write to {topic}"), &error));
+            let (place, partition) = ((self.journal.parts.len(), index), output.partition(partitions));
+            let mut entry = Entry { place, target, partition, fate: Fate::Unsent, has_own_time: true, has_own_value: true };
+            while entry.fate == Fate::Unsent
+                && let Some(refusal) = self.foresee(&entry, &output, now_ms)
+            {
+                if renewed.insert(target) {
+                    // The limit may have been raised since.
+                    self.topics[target].read_rules(&self.app).await;
+                    now_ms = self.app.clock.now_ms();
+                } else {
+                    self.topics[target].refuse(work, &mut entry, &output, &refusal)?;
                 }
-                work.task.refused(topic, &output, error.into())?;
+            }
+            if entry.fate == Fate::Unsent {
+                entries.push(entry);
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Returns why the producer or the topic would refuse a record.
+    fn foresee(&self, entry: &Entry, output: &Output<'_>, now_ms: i64) -> Option<Refusal> {
+        let target = &self.topics[entry.target];
+        let record = entry.record(&target.name, output);
+        match self.producer.check_size(&record) {
+            Ok(()) => target.rules.check(&record, now_ms, self.is_compressed),
+            Err(error) => Some(Refusal { flaw: Flaw::Size, cause: error.to_string() }),
+        }
+    }
+
+    /// Gives the producer the unsent records in this range of the journal.
+    async fn hand_over(&mut self, tasks: &mut Tasks, range: Range<usize>) -> Attempt {
+        for at in range {
+            let entry = self.journal.entries[at];
+            if entry.fate != Fate::Unsent {
                 continue;
             }
-            match (self.producer.send_tagged(record, tag as u64).await, output.destination) {
-                (Err(error), _) => return Err(self.explain(&format!("cannot write to {topic}"), error).await),
-                (Ok(delivery), Destination::Changelog(store)) => match work.logged.iter_mut().find(|(known, _)| *known == store) {
+            self.begin().map_err(|error| ("cannot begin a transaction".to_owned(), error))?;
+            let (topic, (task, output)) = (&self.topics[entry.target].name, self.journal.output(&entry));
+            let sent = self.producer.send_tagged(entry.record(topic, &output), at as u64).await;
+            let delivery = sent.map_err(|error| (format!("cannot write to {topic}"), error))?;
+            if let Destination::Changelog(store) = output.destination
+                && let Some(work) = tasks.get_mut(&task)
+            {
+                match work.logged.iter_mut().find(|(known, _)| *known == store) {
                     Some((_, last)) => *last = delivery,
                     None => work.logged.push((store, delivery)),
-                },
-                (Ok(delivery), _) if self.transactional_id.is_none() && self.topics[tag].uncommitted.len() < WATCHED_RESULTS => {
-                    self.topics[tag].uncommitted.push(delivery);
                 }
-                (Ok(_), _) => {}
             }
+            self.journal.entries[at].fate = Fate::Sent;
         }
         Ok(())
     }
 
-    /// Returns why a record is too large for the producer, or for a topic with this limit.
-    fn excess(&self, record: &ProducerRecord<'_>, limit: usize) -> Option<String> {
-        if let Err(error) = self.producer.check_size(record) {
-            return Some(error.to_string());
-        }
-        let size = (limit < usize::MAX).then(|| batch_size(record)).filter(|size| *size > limit)?;
-        Some(format!("It has {size} bytes, and the topic's max.message.bytes is {limit}."))
-    }
-
-    /// Asks for a topic's `max.message.bytes`.
-    async fn size_limit(&self, topic: &str) -> Option<usize> {
-        let key = ["max.message.bytes".to_owned()];
-        let described = self.app.admin.describe_configs(&[ConfigResource::topic(topic)], Some(&key), false, false).await;
-        described.into_values().flatten().flatten().find(|entry| entry.name == key[0])?.value?.parse().ok()
-    }
-
-    /// Asks for a topic's size limit, against which its records are checked from now on.
-    async fn note_size_limit(&self, topic: &str) -> Option<usize> {
-        let limit = self.size_limit(topic).await?;
-        self.app.status().size_limits.insert(topic.to_owned(), limit);
-        Some(limit)
-    }
-
-    /// Returns the tag of a destination, its number of partitions and the size that it may refuse.
-    async fn look_up(&mut self, destination: Destination) -> Result<(usize, usize, usize), StreamsError> {
+    /// Returns the index of a destination's topic, and its number of partitions.
+    async fn look_up(&mut self, destination: Destination) -> Result<(usize, usize), StreamsError> {
         let (app, description) = (&self.app, self.app.description());
         // As in Java, the brokers may create an output topic, but never an internal one this way.
         let (name, is_internal) = match destination {
@@ -249,103 +311,103 @@ impl Writer {
                 Changelog::None => ("", true),
             },
         };
+        let index = self.topics.iter().position(|known| known.destination == destination).unwrap_or(self.topics.len());
+        if index == self.topics.len() {
+            app.status().stalls.note_output(self.thread, name, None);
+        }
         let topic = app.cluster.topic(name, if is_internal { AutoCreate::Never } else { AutoCreate::Allowed }).await;
         let topic = topic.map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if !is_internal => {
                 StreamsError::Cluster(format!("the output topic {name} does not exist; create it, and start the application again"))
             }
+            Some(ErrorCode::UnknownTopicOrPartition) => StreamsError::Unavailable(format!("the internal topic {name} does not exist")),
             _ => failed(format_args!("cannot write to {name}"), &error),
         })?;
-        let tag = self.topics.iter().position(|known| known.destination == destination).unwrap_or(self.topics.len());
-        if tag == self.topics.len() {
-            self.topics.push(Target {
-                destination,
-                name: name.to_owned(),
-                is_internal,
-                largest: (0, None),
-                loosest: 0,
-                session_limit: None,
-                uncommitted: Vec::new(),
-            });
+        if index == self.topics.len() {
+            app.status().stalls.note_output(self.thread, name, Some(topic.id));
+            let mut target = Target { destination, name: name.to_owned(), is_internal, rules: TopicRules::of(&Properties::new()) };
+            target.read_rules(app).await;
+            self.topics.push(target);
         }
-        Ok((tag, topic.partitions.len(), app.status().size_limits.get(name).copied().unwrap_or(usize::MAX)))
+        Ok((index, topic.partitions.len()))
     }
 
     /// Makes all that was sent final, together with the offsets if there is a group.
-    pub(super) async fn commit(&mut self, group: Option<(&Seat, &Offsets)>) -> Result<(), StreamsError> {
-        let outcome = match group {
-            Some((seat, offsets)) if self.transactional_id.is_some() => {
-                let commit = async {
-                    self.begin()?;
-                    self.producer.send_offsets_to_transaction(offsets, &seat.member()).await?;
-                    self.producer.commit_transaction().await?;
-                    self.is_in_transaction = false;
+    pub(super) async fn commit(&mut self, tasks: &mut Tasks, group: Option<(&Seat, &Offsets)>) -> Result<(), StreamsError> {
+        loop {
+            while let Some(id) = self.asked.pop_first() {
+                self.send(tasks, id, &|_| false).await?;
+            }
+            let attempt = match group {
+                Some((seat, offsets)) if self.transactional_id.is_some() => {
+                    self.commit_transaction(seat, offsets).await.map_err(|error| ("cannot commit".to_owned(), error))
+                }
+                _ => {
+                    self.producer.flush().await;
                     Ok(())
-                };
-                commit.await
+                }
+            };
+            if attempt.is_ok() && self.failures().is_empty() {
+                break;
             }
-            group => {
-                self.producer.flush().await;
-                self.check_deliveries().await?;
-                let Some((seat, offsets)) = group else { return Ok(()) };
-                offsets::commit(&self.app, seat, offsets).await
-            }
-        };
-        match outcome {
-            Ok(()) => Ok(()),
-            Err(error) => Err(self.explain("cannot commit", error).await),
+            self.recover(tasks, attempt).await?;
         }
+        self.empty_journal();
+        match group {
+            Some((seat, offsets)) if self.transactional_id.is_none() => {
+                offsets::commit(&self.app, seat, offsets).await.map_err(|error| failed("cannot commit", &error))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn commit_transaction(&mut self, seat: &Seat, offsets: &Offsets) -> Result<(), ClientError> {
+        self.begin()?;
+        self.producer.send_offsets_to_transaction(offsets, &seat.member()).await?;
+        self.producer.commit_transaction().await?;
+        self.is_in_transaction = false;
+        Ok(())
+    }
+
+    fn note_results(&mut self) {
+        self.has_uncommitted_results |= self.transactional_id.is_none() && self.journal.has_sent_results();
+    }
+
+    fn empty_journal(&mut self) {
+        self.note_results();
+        self.journal.clear();
     }
 
     /// The offsets that follow all results have been committed.
     pub(super) fn forget_results(&mut self) {
-        self.topics.iter_mut().for_each(|target| target.uncommitted.clear());
+        self.has_uncommitted_results = false;
     }
 
-    /// Returns the error for a failed call. A record that was not delivered is the better reason.
-    async fn explain(&self, what: &str, error: ClientError) -> StreamsError {
+    /// Returns the error for a failed call or delivery. A delivery is the better reason.
+    async fn explain(&self, attempt: Attempt) -> StreamsError {
         // The listener may hear of a failure a moment after the transaction does.
         drop(tokio::time::timeout(Duration::from_millis(100), self.producer.flush()).await);
-        match self.check_deliveries().await {
-            Err(undelivered) if !self.failure.get().is_some_and(|(_, error)| error.is_of_transaction()) => undelivered,
-            _ => failed(what, &error),
-        }
-    }
-
-    /// Fails if a record was not delivered.
-    ///
-    /// A broker's refusal aborts the transaction, so the record cannot be skipped now. If it was too
-    /// large, the topic's limit is noted, and the next attempt asks the production handler instead.
-    async fn check_deliveries(&self) -> Result<(), StreamsError> {
-        let Some((tag, error)) = self.failure.get() else { return Ok(()) };
-        let Some(target) = self.topics.get(*tag as usize) else { return Err(failed("cannot write to a topic", error)) };
-        let (topic, mut error) = (&target.name, error.clone());
-        if error.is(ErrorCode::MessageTooLarge) {
-            let is_plain = self.app.config.producer.string("compression.type") == Some("none");
-            if is_plain && self.note_size_limit(topic).await.is_some_and(|limit| limit < target.loosest) {
-                return Err(StreamsError::Unavailable(format!("{topic} has refused a record as too large")));
+        let undelivered = self.failures().first().cloned();
+        match (undelivered, attempt) {
+            (Some((at, error)), attempt) if attempt.is_ok() || !error.is_of_transaction() => {
+                failed(format_args!("cannot write to {}", self.topics[self.journal.entries[at].target].name), &error)
             }
-            error = target.too_large(target.largest.1.as_deref(), "The broker has refused it, or another that is nearly as large.");
+            (_, Err((what, error))) => failed(what, &error),
+            (_, Ok(())) => StreamsError::Unavailable("a record was not delivered".to_owned()),
         }
-        Err(failed(format_args!("cannot write to {topic}"), &error))
     }
 
     /// Aborts an open transaction, if that is possible soon.
-    pub(super) async fn close(self) {
+    pub(super) async fn close(mut self) {
         if self.is_in_transaction {
             drop(tokio::time::timeout(CLOSE_WITHIN, self.producer.abort_transaction()).await);
         }
         self.producer.close(Duration::ZERO).await;
-        let Some(host) = &self.app.settings.host else { return };
-        // Of the results behind the watched ones nothing is known.
-        if self.topics.iter().any(|target| target.uncommitted.len() == WATCHED_RESULTS) {
-            return host.note_repeats();
-        }
-        for delivery in self.topics.into_iter().flat_map(|target| target.uncommitted) {
-            // Only a broker's refusal proves that the record was not written.
-            if !matches!(tokio::time::timeout(CLOSE_WITHIN, delivery.wait()).await, Ok(Err(ClientError::Api(_)))) {
-                return host.note_repeats();
-            }
+        self.app.status().stalls.forget_outputs(self.thread);
+        // Only a broker's refusal proves that a record was not written.
+        self.note_failures(|error| matches!(error, ClientError::Api(_)));
+        if let Some(host) = self.app.settings.host.as_ref().filter(|_| self.has_uncommitted_results) {
+            host.note_repeats();
         }
     }
 }
@@ -355,25 +417,20 @@ impl Writer {
 ///
 /// A broker that refuses a record still takes those behind it. So a record that is near `limit`
 /// ends its part, which must be delivered before the next.
-fn session_parts(unlogged: &Outputs, changelog: Destination, limit: usize) -> Vec<Outputs> {
+fn session_parts(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
     let mut last = BTreeMap::new();
-    for it in unlogged.iter().filter(|it| it.destination == changelog) {
+    for it in unlogged.iter() {
         last.insert(it.key.unwrap_or_default(), it);
     }
     let mut sorted = Vec::from_iter(last);
     sorted.sort_by_key(|&(key, it)| (&key[..key.len().saturating_sub(SESSION_BYTES)], it.value.is_none()));
     let (mut parts, mut part) = (Vec::new(), Outputs::default());
     for (_, it) in sorted {
-        part.push((it.destination, it.placement), it.key, it.value, it.timestamp, None);
+        part.append(&it);
         if BATCH_OVERHEAD + record_size(0, 0, it.key, it.value, it.headers) > limit - limit / 16 {
             parts.push(std::mem::take(&mut part));
         }
     }
     parts.push(part);
     parts
-}
-
-/// Returns the size of a batch that has only this record.
-fn batch_size(record: &ProducerRecord<'_>) -> usize {
-    BATCH_OVERHEAD + record_size(0, 0, record.key, record.value, record.headers)
 }

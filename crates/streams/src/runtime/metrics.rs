@@ -1,0 +1,108 @@
+//! The port at which an application shows its metrics and answers probes.
+
+use std::sync::Arc;
+
+use ottla_service::endpoint::{Failure, Observed, Pending};
+use ottla_service::exposition::{Exposition, Format, Labels};
+use ottla_service::metrics_port::{self, Guard};
+use ottla_wire::internal::address::{Brackets, split_host_port};
+use tokio::net::TcpListener;
+
+use super::application::Application;
+use super::pool::Pool;
+use super::status::{StreamsState, TaskRole, TaskStatus};
+use crate::error::StreamsError;
+use crate::settings::dropped;
+
+/// The states that an application with an open port can have.
+const STATES: [(&str, StreamsState); 4] = [
+    ("rebalancing", StreamsState::Rebalancing),
+    ("restoring", StreamsState::Restoring),
+    ("running", StreamsState::Running),
+    ("stalled", StreamsState::Stalled),
+];
+const ROLES: [(&str, TaskRole); 4] =
+    [("active", TaskRole::Active), ("restoring", TaskRole::Restoring), ("standby", TaskRole::Standby), ("global", TaskRole::Global)];
+
+pub(super) struct MetricsPort {
+    host: String,
+    socket: TcpListener,
+}
+
+impl MetricsPort {
+    /// Opens the port on the pool's threads for I/O.
+    pub(super) async fn bind(pool: &Pool, address: String) -> Result<MetricsPort, StreamsError> {
+        let parts = split_host_port(address.trim(), Brackets::Paired).filter(|(host, _)| !host.is_empty());
+        let Some((host, port)) = parts.and_then(|(host, port)| Some((host.to_owned(), port.parse::<u16>().ok()?))) else {
+            return Err(StreamsError::Config(format!("metrics_listener must be HOST:PORT, not {address:?}")));
+        };
+        let bound = pool.io().spawn(TcpListener::bind((host.clone(), port))).await.unwrap_or_else(|error| Err(error.into()));
+        let unusable = |error| StreamsError::Config(format!("cannot serve metrics at {address:?}: {error}; choose another address"));
+        Ok(MetricsPort { host, socket: bound.map_err(unusable)? })
+    }
+
+    /// Answers until the future is dropped.
+    pub(super) async fn serve(self, app: Arc<Application>) {
+        if let Ok(address) = self.socket.local_addr() {
+            tracing::info!(application = app.id, "serving metrics at http://{address}/metrics");
+        }
+        metrics_port::serve(app, Guard { host: Some(self.host), ..Guard::default() }, vec![self.socket]).await;
+    }
+}
+
+fn exposition(app: &Application, format: Format) -> String {
+    let state = app.current_state();
+    let status = app.status();
+    let (tasks, with_dropped) = (status.tasks(false), status.tasks(true));
+    let (counters, restarts, committed_at_ms) = (status.counters, status.restarts, status.committed_at_ms);
+    drop(status);
+
+    let own = || Labels::one("application", &app.id);
+    let with = |name, value| Labels::new([("application", app.id.as_str()), (name, value)]);
+    let mut text = Exposition::new(format);
+    let states = STATES.map(|(name, it)| (with("state", name), f64::from(it == state)));
+    text.gauge("ottla_streams_state", "1 for the state that the application is in.", states);
+    let roles = ROLES.map(|(name, role)| (with("role", name), tasks.iter().filter(|task| task.role == role).count() as f64));
+    text.gauge("ottla_streams_tasks", "The tasks of this process by their role.", roles);
+    text.counter("ottla_streams_records", "Records that were processed and committed.", [(own(), counters.processed as f64)]);
+    let losses = dropped(counters).map(|(reason, count)| (with("reason", reason), count as f64));
+    text.counter("ottla_streams_dropped_records", "Records that gave no result.", losses);
+    text.counter("ottla_streams_restarts", "How often a thread has started over from its last commit.", [(own(), restarts as f64)]);
+    let lag = |role| with_dropped.iter().filter(|task| task.role == role).map(TaskStatus::lag).sum::<i64>() as f64;
+    let lags = ROLES.map(|(name, role)| (with("role", name), lag(role)));
+    text.gauge("ottla_streams_lag", "Offsets that the tasks have yet to commit or restore.", lags);
+    let last_commit = committed_at_ms.map(|ms| (own(), ms as f64 / 1000.0));
+    text.gauge("ottla_streams_last_commit_timestamp_seconds", "When a thread has last committed.", last_commit);
+    text.into_text()
+}
+
+impl Observed for Application {
+    fn metrics(&self, format: Format) -> Pending<'_, String> {
+        Box::pin(async move { exposition(self, format) })
+    }
+
+    /// A restart would not end a stall, whose cause is nearly always in the cluster.
+    fn unhealthy(&self) -> Option<&'static str> {
+        self.ending.borrow().error.is_some().then_some("the application has failed")
+    }
+
+    fn not_serving(&self) -> Option<&'static str> {
+        self.ending.borrow().is_stopping.then_some("the application is stopping")
+    }
+
+    fn unready(&self) -> Option<String> {
+        let stall = self.status().stall();
+        stall.or_else(|| match *self.state.borrow() {
+            StreamsState::Running => None,
+            StreamsState::Restoring => Some("a task is being restored".to_owned()),
+            _ => Some("a thread waits for its tasks".to_owned()),
+        })
+    }
+
+    fn report(&self, failure: Failure) {
+        match failure {
+            Failure::Accept(error) => tracing::warn!(application = self.id, "cannot accept a connection for metrics: {error}"),
+            failure => tracing::debug!(application = self.id, "a connection for metrics has ended: {failure:?}"),
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! The known reasons why an application makes no progress.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_wire::common::uuid::Uuid;
+use tokio::time::Instant;
+
+/// A write, a commit or a series of restarts that takes longer is a stall.
+pub(super) const WRITE_PATIENCE: Duration = Duration::from_secs(5);
+/// So is a task that stands still for longer with a lag, and a thread that has no assignment.
+pub(super) const TASK_PATIENCE: Duration = Duration::from_secs(30);
+
+/// The times that a thread has started over without a success in between.
+#[derive(Clone)]
+pub(super) struct Restarts {
+    pub(super) count: u32,
+    pub(super) since: Instant,
+    pub(super) last_at: Instant,
+    /// That of the last one.
+    pub(super) reason: String,
+}
+
+#[derive(Default)]
+pub(super) struct Stalls {
+    /// The topics that each thread writes, with their ids once it has found them.
+    pub(super) outputs: BTreeMap<usize, BTreeMap<String, Option<Uuid>>>,
+    /// What each thread has been waiting for too long.
+    pub(super) of_threads: BTreeMap<usize, String>,
+    pub(super) of_inputs: Option<String>,
+    /// What the heartbeats have last logged, until the group is well again.
+    pub(super) group_warning: Option<String>,
+}
+
+impl Stalls {
+    pub(super) fn note_output(&mut self, thread: usize, topic: &str, id: Option<Uuid>) {
+        self.outputs.entry(thread).or_default().insert(topic.to_owned(), id);
+    }
+
+    pub(super) fn forget_outputs(&mut self, thread: usize) {
+        self.outputs.remove(&thread);
+    }
+
+    /// Returns the most telling reason why there is no progress.
+    pub(super) fn cause<'a>(&self, mut restarts: impl Iterator<Item = &'a Restarts>) -> Option<String> {
+        // A thread that has stopped failing may need a long restore before its next commit.
+        let keeps_failing =
+            restarts.find(|it| it.count > 1 && it.since.elapsed() >= WRITE_PATIENCE && it.last_at.elapsed() < TASK_PATIENCE);
+        let restarting = || keeps_failing.map(|restarts| format!("a thread keeps starting over: {}", restarts.reason));
+        self.of_threads.values().next().cloned().or_else(restarting).or_else(|| self.of_inputs.clone())
+    }
+}

@@ -1,0 +1,149 @@
+//! What a topic demands of each record, and the words for a record that it refuses.
+//!
+//! A broker refuses a whole batch for one record, and that aborts a transaction. So what the
+//! topic's configs foretell is checked before a record is sent.
+//!
+//! Source: `LogValidator`; KIP-467, KIP-937.
+
+use ottla_client::{ApiError, ClientError, ErrorCode, ProducerRecord};
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
+
+use super::config::Properties;
+
+pub(super) const MAX_SIZE: &str = "max.message.bytes";
+pub(super) const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
+pub(super) const MAX_BEHIND: &str = "message.timestamp.before.max.ms";
+pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+/// The configs that [`TopicRules::of`] reads.
+pub(super) const RULE_KEYS: [&str; 5] = [CLEANUP_POLICY, MAX_AHEAD, MAX_BEHIND, MAX_SIZE, TIMESTAMP_TYPE];
+
+/// An error shows so many bytes of a key.
+const SHOWN_BYTES: usize = 100;
+/// The producer says this of the valid records in a refused batch, with the code of invalid ones.
+const BESIDE_INVALID_RECORD: &str = "others in its batch are invalid";
+
+#[derive(Clone, Copy)]
+pub(super) struct TopicRules {
+    pub(super) max_bytes: usize,
+    max_ahead_ms: i64,
+    max_behind_ms: i64,
+    needs_key: bool,
+}
+
+impl TopicRules {
+    /// A config that is missing sets no rule.
+    pub(super) fn of(configs: &Properties) -> TopicRules {
+        let has_own_clock = configs.get(TIMESTAMP_TYPE).is_some_and(|kind| kind == "LogAppendTime");
+        let time_limit = |key: &str| configs.get(key).and_then(|ms| ms.parse().ok()).filter(|_| !has_own_clock).unwrap_or(i64::MAX);
+        TopicRules {
+            max_bytes: configs.get(MAX_SIZE).and_then(|bytes| bytes.parse().ok()).unwrap_or(usize::MAX),
+            max_ahead_ms: time_limit(MAX_AHEAD),
+            max_behind_ms: time_limit(MAX_BEHIND),
+            needs_key: configs.get(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact")),
+        }
+    }
+
+    pub(super) fn limits_time(&self) -> bool {
+        self.max_ahead_ms < i64::MAX || self.max_behind_ms < i64::MAX
+    }
+
+    /// Returns why the topic would refuse a record. Only a broker can judge a compressed size.
+    pub(super) fn check(&self, record: &ProducerRecord<'_>, now_ms: i64, is_compressed: bool) -> Option<Refusal> {
+        let timestamp = record.timestamp.unwrap_or(now_ms);
+        let too_far = |side: &str, key: &str, limit_ms: i64| {
+            let cause = format!("Its timestamp {timestamp} is more than {limit_ms} ms {side} the clock. Raise the topic's {key}.");
+            Some(Refusal { flaw: Flaw::Time, cause })
+        };
+        if timestamp.saturating_sub(now_ms) > self.max_ahead_ms {
+            return too_far("ahead of", MAX_AHEAD, self.max_ahead_ms);
+        }
+        if now_ms.saturating_sub(timestamp) > self.max_behind_ms {
+            return too_far("behind", MAX_BEHIND, self.max_behind_ms);
+        }
+        if self.needs_key && record.key.is_none() {
+            let cause = format!("The topic is compacted: give the record a key, or change the topic's {CLEANUP_POLICY}.");
+            return Some(Refusal { flaw: Flaw::Key, cause });
+        }
+        let size = BATCH_OVERHEAD + record_size(0, 0, record.key, record.value, record.headers);
+        (size > self.max_bytes && !is_compressed)
+            .then(|| Refusal { flaw: Flaw::Size, cause: format!("It has {size} bytes, and the topic's {MAX_SIZE} is {}.", self.max_bytes) })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Flaw {
+    Size,
+    Time,
+    Key,
+    /// Whatever else a broker finds, such as a value that does not fit the topic's schema.
+    Content,
+}
+
+/// Why one record cannot be written.
+pub(super) struct Refusal {
+    pub(super) flaw: Flaw,
+    pub(super) cause: String,
+}
+
+impl Refusal {
+    /// Reads the result of a record. Returns `None` unless a broker blames this very record. The
+    /// producer splits a batch that is too large until only one record is left.
+    pub(super) fn of_broker(error: &ClientError) -> Option<Refusal> {
+        let ClientError::Api(refusal) = error else { return None };
+        let said = refusal.message().trim_end_matches('.');
+        let flaw = match refusal.code {
+            ErrorCode::MessageTooLarge => Flaw::Size,
+            ErrorCode::InvalidTimestamp => Flaw::Time,
+            ErrorCode::InvalidRecord if said.contains(BESIDE_INVALID_RECORD) => return None,
+            // The reason for a single record comes without a code of its own.
+            ErrorCode::InvalidRecord if said.starts_with("Timestamp ") => Flaw::Time,
+            ErrorCode::InvalidRecord => Flaw::Content,
+            _ => return None,
+        };
+        let cure = if flaw == Flaw::Time { format!(" Raise the topic's {MAX_AHEAD} or {MAX_BEHIND}.") } else { String::new() };
+        Some(Refusal { flaw, cause: format!("The broker says: {said}.{cure}") })
+    }
+
+    /// Returns the error that names the topic, the record's key, the cause and the cure.
+    pub(super) fn error(&self, topic: &str, is_internal: bool, key: Option<&[u8]>) -> ClientError {
+        let which = key.map_or("without a key".to_owned(), |key| {
+            let (shown, more) = (&key[..key.len().min(SHOWN_BYTES)], if key.len() > SHOWN_BYTES { "..." } else { "" });
+            let text = str::from_utf8(shown).map_or_else(|_| format!("\"{}\"", shown.escape_ascii()), |text| format!("{text:?}"));
+            format!("with the key {text}{more}")
+        });
+        let cause = &self.cause;
+        let (code, message) = if self.flaw == Flaw::Size {
+            let limit = if is_internal { "topic.max.message.bytes" } else { "the topic's max.message.bytes" };
+            let cure = format!("Raise max.request.size and {limit}, and start the application again.");
+            (ErrorCode::MessageTooLarge, format!("the record {which} is too large for {topic}. {cause} {cure}"))
+        } else {
+            let code = if self.flaw == Flaw::Time { ErrorCode::InvalidTimestamp } else { ErrorCode::InvalidRecord };
+            (code, format!("{topic} refuses the record {which}. {cause}"))
+        };
+        ApiError::new(code, Some(message)).into()
+    }
+}
+
+/// Returns whether an error follows from the refusal of some record, perhaps of another one.
+pub(super) fn follows_refusal(error: &ClientError) -> bool {
+    matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::InvalidTimestamp | ErrorCode::InvalidRecord))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn flaw(configs: &[(&str, &str)], timestamp: i64) -> Option<Flaw> {
+        let rules = TopicRules::of(&configs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect());
+        rules.check(&ProducerRecord { timestamp: Some(timestamp), ..Default::default() }, 1000, false).map(|refusal| refusal.flaw)
+    }
+
+    #[test]
+    fn a_time_is_refused_only_beyond_a_limit_that_the_topic_applies() {
+        let limits = [(MAX_AHEAD, "10"), (MAX_BEHIND, "20"), (TIMESTAMP_TYPE, "LogAppendTime")];
+        assert_eq!([979, 980, 1010, 1011].map(|time| flaw(&limits[..2], time)), [Some(Flaw::Time), None, None, Some(Flaw::Time)]);
+        assert_eq!([0, i64::MAX].map(|time| flaw(&limits, time)), [None, None]);
+        assert_eq!([0, i64::MAX].map(|time| flaw(&[], time)), [None, None]);
+    }
+}

@@ -1,0 +1,232 @@
+//! Notices that an application makes no progress, and finds out why.
+//!
+//! The clients retry for minutes before they return an error, and a thread that waits for them
+//! tells nothing. So each wait has a watch beside it, and the inputs' ends come from the brokers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::admin::OffsetSpec;
+use ottla_client::cluster::{AutoCreate, Topics};
+use ottla_client::protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_client::{Admin, ClientError, ErrorCode, TopicPartition};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::application::{Application, Mode};
+use super::config::isolation_of;
+use super::fault::failed;
+use super::stalls::{TASK_PATIENCE, WRITE_PATIENCE};
+use super::status::{StreamsState, TaskId, TaskRole, TaskStatus};
+use crate::error::StreamsError;
+
+/// A write that waits is looked into at this pace, and its broker gets so long to tell the cause.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const LOOK_WITHIN: Duration = Duration::from_secs(2);
+/// How often the brokers are asked for the ends of the inputs, and how long they may take.
+const ENDS_INTERVAL: Duration = Duration::from_secs(5);
+const ENDS_WITHIN: Duration = Duration::from_secs(10);
+
+/// Runs a thread's write or commit, and reports it as a stall if it takes long. Fails if a topic
+/// was deleted under it, for which the producer would wait until `delivery.timeout.ms`.
+pub(super) async fn watched<T>(
+    app: &Application,
+    thread: usize,
+    what: &str,
+    work: impl Future<Output = Result<T, StreamsError>>,
+) -> Result<T, StreamsError> {
+    let mut reported = None;
+    let outcome = tokio::select! {
+        biased;
+        outcome = work => outcome,
+        deleted = watch_write(app, thread, what, &mut reported) => Err(deleted),
+    };
+    if reported.is_some() {
+        app.status().stalls.of_threads.remove(&thread);
+        if outcome.is_ok() {
+            tracing::info!(application = app.id, thread, "{what} has finished at last");
+        }
+    }
+    outcome
+}
+
+/// Returns only when a topic was deleted. `reported` is the last cause that it has logged.
+async fn watch_write(app: &Application, thread: usize, what: &str, reported: &mut Option<String>) -> StreamsError {
+    let began = Instant::now();
+    loop {
+        sleep(LOOK_INTERVAL).await;
+        let cause = match Box::pin(hindrance(app, thread)).await {
+            Ok(cause) => cause,
+            Err(deleted) => return deleted,
+        };
+        if began.elapsed() >= WRITE_PATIENCE && reported.as_ref() != Some(&cause) {
+            let stall = format!("{what} has been waiting for more than {} s: {cause}", WRITE_PATIENCE.as_secs());
+            tracing::warn!(application = app.id, thread, "{stall}");
+            app.status().stalls.of_threads.insert(thread, stall);
+            *reported = Some(cause);
+        }
+    }
+}
+
+/// Returns what a broker knows to be wrong with a thread's topics. Fails if one was deleted.
+async fn hindrance(app: &Application, thread: usize) -> Result<String, StreamsError> {
+    let outputs = app.status().stalls.outputs.get(&thread).cloned().unwrap_or_default();
+    let names = Vec::from_iter(outputs.keys().cloned());
+    let response = match timeout(LOOK_WITHIN, app.cluster.refresh(Topics::Named(&names), AutoCreate::Never)).await {
+        Ok(Ok(response)) => response,
+        Ok(Err(error)) => return Ok(failed("no broker answers", &error).to_string()),
+        Err(_) => return Ok("no broker answers".to_owned()),
+    };
+    let mut cause = None;
+    for topic in &response.topics {
+        let Some((name, id)) = topic.name.as_ref().and_then(|name| outputs.get_key_value(name)) else { continue };
+        let is_gone = match ErrorCode::from_code(topic.error_code) {
+            ErrorCode::None => *id != Some(topic.topic_id),
+            code => code == ErrorCode::UnknownTopicOrPartition,
+        };
+        if is_gone && id.is_some() {
+            return Err(StreamsError::Unavailable(format!("the topic {name} was deleted")));
+        }
+        cause = cause.or_else(|| defect(name, topic));
+    }
+    Ok(cause.unwrap_or_else(|| match names.is_empty() {
+        true => "it waits for a coordinator or for map_async".to_owned(),
+        false => format!("it waits for a coordinator, for map_async, or for the leaders of {}", names.join(", ")),
+    }))
+}
+
+/// Returns what may keep a topic from taking records.
+fn defect(name: &str, topic: &MetadataResponseTopic) -> Option<String> {
+    match ErrorCode::from_code(topic.error_code) {
+        ErrorCode::None => {}
+        ErrorCode::UnknownTopicOrPartition => return Some(format!("the topic {name} does not exist")),
+        code => return Some(format!("the topic {name} cannot be used: {}", code.message())),
+    }
+    if let Some(partition) = topic.partitions.iter().find(|partition| partition.leader_id < 0) {
+        return Some(format!("{name}-{} has no leader", partition.partition_index));
+    }
+    let partition = topic.partitions.iter().find(|partition| partition.isr_nodes.len() < partition.replica_nodes.len())?;
+    let (in_sync, replicas) = (partition.isr_nodes.len(), partition.replica_nodes.len());
+    Some(format!("{name}-{} has only {in_sync} of its {replicas} replicas in sync", partition.partition_index))
+}
+
+/// Keeps the ends of the inputs up to date, and reports tasks that get no nearer to them.
+pub(super) async fn watch_inputs(app: Arc<Application>) {
+    if app.mode == Mode::UntilEnd {
+        return;
+    }
+    let (mut standstills, mut unassigned_since) = (Standstills::default(), None);
+    let idle = Duration::from_millis(app.settings.max_task_idle_ms.max(0).unsigned_abs());
+    let patience = (TASK_PATIENCE + app.config.commit_interval).saturating_add(idle);
+    loop {
+        sleep(ENDS_INTERVAL).await;
+        let unlisted = learn_ends(&app).await.err().map(|error| error.to_string());
+
+        let is_unassigned = *app.state.borrow() == StreamsState::Rebalancing;
+        unassigned_since = is_unassigned.then(|| unassigned_since.unwrap_or_else(Instant::now));
+        let unassigned = unassigned_since.filter(|since| since.elapsed() >= TASK_PATIENCE).map(|_| {
+            let warning = app.status().stalls.group_warning.as_ref().map(|warning| format!(": {warning}")).unwrap_or_default();
+            format!("the group has given a thread no assignment for {} s{warning}", TASK_PATIENCE.as_secs())
+        });
+
+        let mut tasks = app.status().tasks(true);
+        tasks.retain(|task| should_advance(&app, task));
+        let stuck = standstills.longest(&tasks, Instant::now(), patience).map(|task| {
+            let work = if task.role == TaskRole::Restoring { "restored" } else { "committed" };
+            let behind = Vec::from_iter(task.inputs.iter().filter(|it| it.offset < it.end_offset).map(|it| it.topic.as_str()));
+            format!("the task {} has {work} nothing for {} s, although it is behind in {}", task.id, patience.as_secs(), behind.join(", "))
+        });
+
+        let stall = unlisted.or(unassigned).or(stuck);
+        let before = std::mem::replace(&mut app.status().stalls.of_inputs, stall.clone());
+        match stall {
+            Some(stall) if before.as_ref() != Some(&stall) => tracing::warn!(application = app.id, "no progress: {stall}"),
+            None if before.is_some() => tracing::info!(application = app.id, "there is progress again"),
+            _ => {}
+        }
+    }
+}
+
+/// Returns whether a task that has a lag is expected to reduce it.
+fn should_advance(app: &Application, task: &TaskStatus) -> bool {
+    match task.role {
+        TaskRole::Restoring | TaskRole::Global => true,
+        TaskRole::Standby => false,
+        // Without a group, a task also waits for those that read its queues in memory.
+        TaskRole::Active => app.mode == Mode::Grouped && app.may_process(),
+    }
+}
+
+/// Asks the brokers how far each task that processes records could read.
+async fn learn_ends(app: &Application) -> Result<(), StreamsError> {
+    let admin = Admin::new(app.cluster.until(Instant::now() + ENDS_WITHIN));
+    let (tasks, mut ends) = (app.status().tasks(true), BTreeMap::new());
+    let mut outcome = Ok(());
+    for (role, config) in [(TaskRole::Active, &app.config.input), (TaskRole::Global, &app.config.global)] {
+        let mut specs = BTreeMap::new();
+        for task in tasks.iter().filter(|task| task.role == role) {
+            specs.extend(task.inputs.iter().map(|input| (TopicPartition::new(&input.topic, task.id.partition), OffsetSpec::Latest)));
+        }
+        if specs.is_empty() {
+            continue;
+        }
+        for (partition, listed) in admin.list_offsets(&specs, isolation_of(config)).await {
+            match listed {
+                Ok(listed) => drop(ends.insert(partition, listed.offset)),
+                Err(error) => outcome = outcome.and(Err(unknown_end(&partition, error))),
+            }
+        }
+    }
+    let known = &mut app.status().ends;
+    if outcome.is_ok() {
+        known.clear();
+    }
+    known.extend(ends);
+    outcome
+}
+
+/// A timeout is left out, since it would name the admin client's limit and not [`ENDS_WITHIN`].
+fn unknown_end(partition: &TopicPartition, error: ClientError) -> StreamsError {
+    let what = format!("no broker tells the end of {partition}");
+    match error {
+        ClientError::TimedOut { last: None, .. } => StreamsError::Unavailable(what),
+        ClientError::TimedOut { last: Some(last), .. } => failed(what, &last),
+        error => failed(what, &error),
+    }
+}
+
+/// The tasks that have a lag: the sum of each one's offsets, and since when it has been the same.
+#[derive(Default)]
+struct Standstills(BTreeMap<TaskId, (i64, Instant)>);
+
+impl Standstills {
+    /// Takes a look at the tasks, and returns one that has stood still for `patience`.
+    fn longest<'a>(&mut self, tasks: &'a [TaskStatus], now: Instant, patience: Duration) -> Option<&'a TaskStatus> {
+        let before = std::mem::take(&mut self.0);
+        for task in tasks.iter().filter(|task| task.lag() > 0) {
+            let place = task.inputs.iter().map(|input| input.offset).sum();
+            let since = before.get(&task.id).filter(|(known, _)| *known == place).map_or(now, |(_, since)| *since);
+            self.0.insert(task.id, (place, since));
+        }
+        let (id, _) = self.0.iter().filter(|(_, (_, since))| now - *since >= patience).min_by_key(|(_, (_, since))| *since)?;
+        tasks.iter().find(|task| task.id == *id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::status::InputStatus;
+
+    #[test]
+    fn a_task_stands_still_only_while_it_has_a_lag_and_no_input_moves() {
+        let (mut standstills, start) = (Standstills::default(), Instant::now());
+        let mut is_stuck = |seconds: u64, offsets: [i64; 2]| {
+            let inputs = offsets.map(|offset| InputStatus { topic: "t".to_owned(), offset, end_offset: 9 }).into();
+            let task = TaskStatus { id: TaskId::new(0, 0), role: TaskRole::Active, inputs, stream_time: None, warnings: Vec::new() };
+            standstills.longest(&[task], start + Duration::from_secs(seconds), TASK_PATIENCE).is_some()
+        };
+        let looks = [(0, [0, 0]), (29, [0, 0]), (30, [0, 0]), (60, [0, 1]), (90, [0, 1]), (120, [9, 9]), (150, [9, 9])];
+        assert_eq!(looks.map(|(seconds, offsets)| is_stuck(seconds, offsets)), [false, false, true, false, true, false, false]);
+    }
+}

@@ -1,0 +1,135 @@
+//! The records that a writer has taken since its last commit, so that it can send them again.
+
+use std::collections::HashSet;
+use std::ops::Range;
+
+use ottla_client::ProducerRecord;
+
+use crate::record::{Destination, Output, Outputs};
+use crate::runtime::status::TaskId;
+use crate::runtime::topic_rules::Flaw;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// The producer has yet to get it, or must get it again.
+    Unsent,
+    Sent,
+    /// The production handler has given it up.
+    Skipped,
+}
+
+/// One output on its way to a partition.
+#[derive(Clone, Copy)]
+pub(super) struct Entry {
+    /// Its place in [`Journal::parts`], and in that part.
+    pub(super) place: (usize, usize),
+    /// The index of its topic among the writer's.
+    pub(super) target: usize,
+    pub(super) partition: i32,
+    pub(super) fate: Fate,
+    /// A dead letter goes with the current time, or without its value, if its topic demands that.
+    pub(super) has_own_time: bool,
+    pub(super) has_own_value: bool,
+}
+
+impl Entry {
+    pub(super) fn record<'a>(&self, topic: &'a str, output: &Output<'a>) -> ProducerRecord<'a> {
+        ProducerRecord {
+            topic,
+            partition: Some(self.partition),
+            timestamp: self.has_own_time.then_some(output.timestamp),
+            key: output.key,
+            value: output.value.filter(|_| self.has_own_value),
+            headers: output.headers,
+        }
+    }
+
+    /// Drops the part of a dead letter that has this flaw. Returns false if that cannot help.
+    pub(super) fn drop_flawed_part(&mut self, flaw: Flaw) -> bool {
+        match flaw {
+            Flaw::Time => std::mem::take(&mut self.has_own_time),
+            Flaw::Size | Flaw::Content => std::mem::take(&mut self.has_own_value),
+            Flaw::Key => false,
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Journal {
+    /// The outputs as the tasks have made them.
+    pub(super) parts: Vec<(TaskId, Outputs)>,
+    /// In the order of writing. The producer's tag for a record is its index here.
+    pub(super) entries: Vec<Entry>,
+    pub(super) size_bytes: usize,
+}
+
+impl Journal {
+    pub(super) fn output(&self, entry: &Entry) -> (TaskId, Output<'_>) {
+        let (task, outputs) = &self.parts[entry.place.0];
+        (*task, outputs.get(entry.place.1))
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.parts.clear();
+        self.entries.clear();
+        self.size_bytes = 0;
+    }
+
+    /// Returns whether a record was sent that is not for a changelog.
+    pub(super) fn has_sent_results(&self) -> bool {
+        self.entries.iter().any(|entry| entry.fate == Fate::Sent && !matches!(self.output(entry).1.destination, Destination::Changelog(_)))
+    }
+
+    /// Notes that an abort has undone all records.
+    pub(super) fn unsend_all(&mut self) {
+        self.entries.iter_mut().filter(|entry| entry.fate == Fate::Sent).for_each(|entry| entry.fate = Fate::Unsent);
+    }
+
+    /// Marks the records that have overtaken an unsent one with their key. They must follow it once
+    /// more, or the older value would be the key's last.
+    pub(super) fn unsend_overtakers(&mut self, range: Range<usize>) {
+        let mut unsent = HashSet::new();
+        for entry in &mut self.entries[range] {
+            let Some(key) = self.parts[entry.place.0].1.get(entry.place.1).key else { continue };
+            let row = (entry.target, entry.partition, key);
+            match entry.fate {
+                Fate::Unsent => drop(unsent.insert(row)),
+                Fate::Sent if unsent.contains(&row) => entry.fate = Fate::Unsent,
+                Fate::Sent | Fate::Skipped => {}
+            }
+        }
+    }
+
+    /// Returns the next range from `from` on whose unsent records have about this size together.
+    pub(super) fn next_unsent(&self, from: usize, size_bytes: usize) -> Option<Range<usize>> {
+        let mut unsent = (from..self.entries.len()).filter(|at| self.entries[*at].fate == Fate::Unsent).peekable();
+        let (start, mut taken_bytes) = (*unsent.peek()?, 0);
+        let end = unsent.find(|at| {
+            let is_full = taken_bytes >= size_bytes;
+            let Output { key, value, .. } = self.output(&self.entries[*at]).1;
+            taken_bytes += size_of::<Entry>() + key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
+            is_full
+        });
+        Some(start..end.unwrap_or(self.entries.len()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::{Placement, RecordContext};
+
+    #[test]
+    fn only_the_later_records_of_an_unsent_key_go_again() {
+        let records = [("a", Fate::Sent), ("a", Fate::Unsent), ("b", Fate::Skipped), ("b", Fate::Sent), ("a", Fate::Sent)];
+        let (mut journal, mut outputs) = (Journal::default(), Outputs::default());
+        for (at, (key, fate)) in records.into_iter().enumerate() {
+            let origin = RecordContext::of_timer(0, 0).origin();
+            outputs.push((Destination::Sink(0), Placement::Exact(0)), Some(key.as_bytes()), None, 0, None, origin);
+            journal.entries.push(Entry { place: (0, at), target: 0, partition: 0, fate, has_own_time: true, has_own_value: true });
+        }
+        journal.parts.push((TaskId::new(0, 0), outputs));
+        journal.unsend_overtakers(0..5);
+        assert_eq!([0, 2, 5].map(|from| journal.next_unsent(from, 1)), [Some(1..4), Some(4..5), None]);
+    }
+}

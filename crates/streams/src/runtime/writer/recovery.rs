@@ -1,0 +1,121 @@
+//! Goes on after a broker has refused a record: asks the production handler about that record, and
+//! sends those again that have failed with it.
+//!
+//! No task goes back to its last commit for this. A second run could make other results, and the
+//! refused one could not be found among them.
+//!
+//! Invariant: every round gives up a record or a part of a dead letter, so the rounds end.
+//!
+//! Differs: Java's handler is also asked about the valid records of a refused batch, and cannot
+//! save a transaction.
+
+use std::ops::Range;
+
+use ottla_client::ClientError;
+
+use super::journal::Fate;
+use super::{Attempt, Tasks, Writer};
+use crate::error::StreamsError;
+use crate::runtime::fault::failed;
+use crate::runtime::topic_rules::{Flaw, Refusal, follows_refusal};
+
+/// Records that may hide another refusal are sent in steps of about one batch.
+const STEP_BYTES: usize = 64 << 10;
+
+impl Writer {
+    /// Returns when all records are delivered or skipped, in a transaction that is still open.
+    pub(super) async fn recover(&mut self, tasks: &mut Tasks, mut attempt: Attempt) -> Result<(), StreamsError> {
+        let all = 0..self.journal.entries.len();
+        let mut is_first = true;
+        while self.judge(tasks, attempt, all.clone()).await? {
+            if self.transactional_id.is_none() {
+                return self.send_in_steps(tasks).await;
+            }
+            // One refusal is the usual case. More are looked for first, or each of them would have
+            // all the records before it written again.
+            if !std::mem::take(&mut is_first) {
+                self.send_in_steps(tasks).await?;
+            }
+            self.abort().await?;
+            self.journal.unsend_all();
+            attempt = self.hand_over(tasks, all.clone()).await;
+        }
+        Ok(())
+    }
+
+    /// Gets a broker's verdict on each unsent record. With transactions, all of them are aborted.
+    async fn send_in_steps(&mut self, tasks: &mut Tasks) -> Result<(), StreamsError> {
+        let mut from = 0;
+        while let Some(step) = self.journal.next_unsent(from, STEP_BYTES) {
+            from = step.start;
+            self.abort().await?;
+            let attempt = self.hand_over(tasks, step.clone()).await;
+            self.judge(tasks, attempt, step).await?;
+        }
+        Ok(())
+    }
+
+    async fn abort(&mut self) -> Result<(), StreamsError> {
+        if self.is_in_transaction {
+            self.producer.abort_transaction().await.map_err(|error| failed("cannot abort a transaction", &error))?;
+            self.is_in_transaction = false;
+        }
+        Ok(())
+    }
+
+    /// Waits for the results of the records in `range`, and returns whether a broker has refused
+    /// any. Every other kind of failure is an error.
+    async fn judge(&mut self, tasks: &mut Tasks, attempt: Attempt, range: Range<usize>) -> Result<bool, StreamsError> {
+        let first = attempt.as_ref().err().map(|(_, error)| error.clone()).or_else(|| Some(self.failures().first()?.1.clone()));
+        if first.is_none_or(|error| follows_refusal(&error)) {
+            self.producer.flush().await;
+        } else {
+            return Err(self.explain(attempt).await);
+        }
+        let mut refusals = Vec::from_iter(self.failures().iter().filter_map(|(at, error)| Some((*at, Refusal::of_broker(error)?))));
+        if refusals.is_empty() {
+            let is_delivered = attempt.is_ok() && self.failures().is_empty();
+            return if is_delivered { Ok(false) } else { Err(self.explain(attempt).await) };
+        }
+        self.note_failures(|_| true);
+        refusals.sort_by_key(|(at, _)| *at);
+        self.renew_rules(&refusals).await?;
+        for (at, refusal) in refusals {
+            let mut entry = self.journal.entries[at];
+            let (task, output) = self.journal.output(&entry);
+            let work = tasks.get_mut(&task).ok_or_else(|| StreamsError::Unavailable(format!("the task {task} was closed too early")))?;
+            self.topics[entry.target].refuse(work, &mut entry, &output, &refusal)?;
+            self.journal.entries[at] = entry;
+            self.asked.insert(task);
+        }
+        if self.transactional_id.is_none() {
+            self.journal.unsend_overtakers(range);
+        }
+        Ok(true)
+    }
+
+    /// Marks the failed records as unsent, if their errors pass the test.
+    pub(super) fn note_failures(&mut self, test: impl Fn(&ClientError) -> bool) {
+        let failures = std::mem::take(&mut *self.failures());
+        for (at, _) in failures.into_iter().filter(|(_, error)| test(error)) {
+            self.journal.entries[at].fate = Fate::Unsent;
+        }
+        self.note_results();
+    }
+
+    /// Reads the configs of the topics again, which may foretell the next refusals. Fails if an
+    /// internal topic has refused a time that it now takes, so that no handler skips that record.
+    async fn renew_rules(&mut self, refusals: &[(usize, Refusal)]) -> Result<(), StreamsError> {
+        for (index, target) in self.topics.iter_mut().enumerate() {
+            let flaws = Vec::from_iter(refusals.iter().filter(|(at, _)| self.journal.entries[*at].target == index).map(|(_, it)| it.flaw));
+            if flaws.is_empty() {
+                continue;
+            }
+            let is_known = target.read_rules(&self.app).await;
+            if is_known && target.is_internal && flaws.contains(&Flaw::Time) && !target.rules.limits_time() {
+                return Err(StreamsError::Unavailable(format!("{} has refused a timestamp before its limit was lifted", target.name)));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,149 @@
+//! Records that a topic does not take: each is named, and takes no other with it.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use ottla::client::ProducerRecord;
+use ottla::streams::RunningStreams;
+use ottla::streams::prelude::*;
+
+use crate::fixture::{CHANGELOG, Fixture, TEXTS, WORDS, assert_says, eventually, failure, running, word_count};
+
+const GUARANTEES: [&str; 2] = ["exactly_once_v2", "at_least_once"];
+const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
+const DAY_MS: i64 = 86_400_000;
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_millis() as i64
+}
+
+/// Writes words with their timestamps. The word `keyless` has no key, and each other is its own.
+async fn say(kafka: &Fixture, words: &[(&str, i64)]) {
+    let records = words.iter().map(|(word, time)| {
+        let value = Some(word.as_bytes());
+        ProducerRecord { topic: "words", key: value.filter(|_| *word != "keyless"), value, timestamp: Some(*time), ..Default::default() }
+    });
+    kafka.send(records).await;
+}
+
+/// Starts a broker whose topic `words` takes any time.
+async fn with_free_input() -> Fixture {
+    let kafka = Fixture::new(1).await;
+    kafka.configure("words", MAX_AHEAD, &i64::MAX.to_string()).await;
+    kafka
+}
+
+async fn await_commit(app: &RunningStreams, processed: u64) {
+    eventually("the commit", async || app.error().is_some() || app.counters().processed == processed).await;
+    assert_eq!(app.error(), None);
+}
+
+fn copy(app: &Topology) {
+    app.stream(Topic::<Option<String>, String>::new("words")).to(Topic::new("out"));
+}
+
+#[tokio::test]
+async fn internal_topics_take_any_time() {
+    let kafka = with_free_input().await;
+    kafka.configure("counts", MAX_AHEAD, &i64::MAX.to_string()).await;
+    say(&kafka, &[("a", now_ms()), ("b", now_ms() + DAY_MS), ("a", now_ms())]).await;
+    let _app = running(kafka.streams(word_count)).await;
+    assert_eq!(kafka.counts(3).await, "a1 a2 b1");
+
+    // The limit may come back, as it does with a topic that is created again.
+    let kafka = with_free_input().await;
+    let app = running(kafka.streams(|app| drop(app.stream(TEXTS).group_by_key().count("counts")))).await;
+    kafka.say("a").await;
+    await_commit(&app, 1).await;
+    kafka.configure(CHANGELOG, MAX_AHEAD, "1000").await;
+    say(&kafka, &[("b", now_ms() + DAY_MS)]).await;
+    await_commit(&app, 2).await;
+    assert_eq!(kafka.read(CHANGELOG, 2).await.len(), 2);
+}
+
+#[tokio::test]
+async fn a_changelog_that_must_keep_its_limit_loses_no_record() {
+    let kafka = with_free_input().await;
+    say(&kafka, &[("a", now_ms() + DAY_MS)]).await;
+    let streams = kafka.streams(|app| drop(app.stream(TEXTS).group_by_key().count("counts")));
+    let streams = streams.property(format!("topic.{MAX_AHEAD}"), 60_000).property("production.exception.handler", "resume");
+    assert_says(&failure(streams).await, "cannot write to app-counts-changelog for the record at offset 0 of words-0");
+}
+
+#[tokio::test]
+async fn each_rule_of_a_topic_names_the_source_record_and_asks_the_handler() {
+    let large = "x".repeat(2000);
+    let cases = [
+        ((MAX_AHEAD, "3600000"), ("ahead", now_ms() + DAY_MS)),
+        (("message.timestamp.before.max.ms", "3600000"), ("behind", now_ms() - DAY_MS)),
+        (("cleanup.policy", "compact"), ("keyless", now_ms())),
+        (("max.message.bytes", "1000"), (large.as_str(), now_ms())),
+    ];
+    for (guarantee, (config, odd)) in GUARANTEES.into_iter().flat_map(|guarantee| cases.map(|case| (guarantee, case))) {
+        let kafka = with_free_input().await;
+        kafka.create("out", 1, &[config]).await;
+        kafka.create("dead", 1, &[]).await;
+        say(&kafka, &[odd, ("a", now_ms()), odd, ("b", now_ms())]).await;
+        let streams = || kafka.streams(copy).property("processing.guarantee", guarantee);
+        let error = failure(streams()).await;
+        assert_says(&error, "cannot write the result of the record at offset 0 of words-0");
+        assert_says(&error, config.0);
+
+        let skipping = streams().property("production.exception.handler", "resume");
+        let app = running(skipping.property("errors.dead.letter.queue.topic.name", "dead")).await;
+        await_commit(&app, 4).await;
+        assert_eq!(kafka.texts("out", 2).await, ["a", "b"], "{guarantee} {config:?}");
+        assert_eq!(kafka.texts("dead", 2).await, [odd.0, odd.0]);
+        assert_eq!(app.counters().unwritten, 2);
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_that_only_the_broker_can_make_costs_no_other_record() {
+    for guarantee in GUARANTEES {
+        let kafka = Fixture::new(1).await;
+        kafka.create("out", 1, &[]).await;
+        kafka.create("dead", 1, &[]).await;
+        // No second run could make the same results.
+        let unique = |app: &Topology| {
+            let words = app.stream(Topic::<Option<String>, String>::new("words"));
+            words.map(|word| format!("{word} {:?}", std::time::Instant::now())).to(Topic::new("out"));
+        };
+        let streams = kafka.streams(unique).property("processing.guarantee", guarantee).property("batch.size", 2000);
+        let streams = streams.property("production.exception.handler", "resume").property("errors.dead.letter.queue.topic.name", "dead");
+        let app = running(streams).await;
+        kafka.say("0").await;
+        await_commit(&app, 1).await;
+        // The application has read the topic's configs by now.
+        kafka.configure("out", "cleanup.policy", "compact").await;
+        let words = Vec::from_iter((1..=2000).map(|at| if at % 10 == 3 { "keyless".to_owned() } else { at.to_string() }));
+        say(&kafka, &Vec::from_iter(words.iter().map(|word| (word.as_str(), now_ms())))).await;
+        await_commit(&app, 2001).await;
+
+        assert_eq!(app.counters().unwritten, 200, "{guarantee}");
+        assert_eq!(kafka.read("dead", 200).await.len(), 200, "{guarantee}");
+        let written = kafka.texts("out", 1801).await;
+        let mut written = Vec::from_iter(written.iter().filter_map(|text| text.split(' ').next()?.parse::<i32>().ok()));
+        if guarantee == "at_least_once" {
+            written.sort();
+        }
+        assert_eq!(written, Vec::from_iter((0..=2000).filter(|at| at % 10 != 3)), "{guarantee}");
+    }
+}
+
+#[tokio::test]
+async fn the_broker_judges_the_size_of_compressed_results() {
+    for guarantee in GUARANTEES {
+        let kafka = Fixture::new(1).await;
+        kafka.create("out", 1, &[("max.message.bytes", "1000")]).await;
+        kafka.say("1 5000 900000 2 900000 900000 3").await;
+        let long = |app: &Topology| app.stream(WORDS).map(|size| "x".repeat(size.parse().unwrap_or(0))).to(Topic::new("out"));
+        let streams = kafka.streams(long).property("processing.guarantee", guarantee).property("compression.type", "lz4");
+        let app = running(streams.on_error(Stage::Production, |failure| match (failure.record.topic(), failure.record.offset()) {
+            ("words", 2 | 4 | 5) => Response::Resume,
+            _ => Response::Fail,
+        }))
+        .await;
+        await_commit(&app, 7).await;
+        assert_eq!(Vec::from_iter(kafka.texts("out", 4).await.iter().map(String::len)), [1, 5000, 2, 3], "{guarantee}");
+    }
+}

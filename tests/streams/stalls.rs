@@ -1,0 +1,83 @@
+//! What an application tells its operators, above all while it makes no progress.
+
+use std::sync::{Arc, Mutex};
+
+use ottla::streams::StreamsState;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::fixture::{Fixture, assert_says, eventually, failure, running};
+use crate::group::count_by_key;
+use crate::proxy::{Loses, broker_behind_proxy};
+
+fn free_address() -> String {
+    std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").to_string()
+}
+
+/// Returns the status and the body of the response, such as `200 ok`.
+async fn get(address: &str, path: &str) -> String {
+    let mut stream = TcpStream::connect(address).await.expect("connected");
+    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes()).await.expect("sent");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.expect("a response");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head");
+    format!("{} {}", &head[9..12], body.trim_end())
+}
+
+#[tokio::test]
+async fn metrics_and_probes_are_served_until_the_application_ends() {
+    let (kafka, address) = (Fixture::new(1).await, free_address());
+    let app = running(kafka.streams(count_by_key).metrics_listener(&address)).await;
+    kafka.say("a a").await;
+    eventually("the commit", async || app.counters().processed == 2).await;
+    for probe in ["/health", "/serving", "/ready"] {
+        assert_eq!(get(&address, probe).await, "200 ok");
+    }
+    let metrics = get(&address, "/metrics").await;
+    for sample in [
+        r#"ottla_streams_records_total{application="app"} 2.0"#,
+        r#"ottla_streams_dropped_records_total{application="app",reason="unwritten"} 0.0"#,
+        r#"ottla_streams_state{application="app",state="running"} 1.0"#,
+        r#"ottla_streams_tasks{application="app",role="active"} 1.0"#,
+        r#"ottla_streams_lag{application="app",role="restoring"} 0.0"#,
+        r#"ottla_streams_last_commit_timestamp_seconds{application="app"} "#,
+    ] {
+        assert_says(&metrics, sample);
+    }
+    let manual = include_str!("../../docs/rust/streams-running.md");
+    for name in metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ottla_streams_")?.split(' ').next()) {
+        assert!(manual.contains(&format!("`{name}")), "the manual lacks {name}");
+    }
+
+    assert_says(&failure(kafka.streams(count_by_key).metrics_listener(&address)).await, "cannot serve metrics at");
+    assert_says(&failure(kafka.streams(count_by_key).metrics_listener("9404")).await, "must be HOST:PORT");
+    app.stop().await.expect("stopped");
+    running(kafka.streams(count_by_key).metrics_listener(&address)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_commit_that_hangs_is_a_stall_with_a_lag() {
+    let (loses, address) = (Arc::new(Mutex::new(Loses::Nothing)), free_address());
+    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
+    let app = running(kafka.streams(count_by_key).property("max.block.ms", 600_000).metrics_listener(&address)).await;
+    *loses.lock().expect("a lock") = Loses::Responses;
+    kafka.say("a a").await;
+    eventually("the stall", async || app.state() == StreamsState::Stalled && app.lag() == 2).await;
+    assert_says(&get(&address, "/ready").await, "503 a commit has been waiting");
+    assert_eq!(get(&address, "/health").await, "200 ok");
+    *loses.lock().expect("a lock") = Loses::Nothing;
+    eventually("the stall's end", async || app.state() == StreamsState::Running && app.lag() == 0).await;
+}
+
+#[tokio::test]
+async fn a_deleted_output_does_not_wait_for_the_timeouts_of_the_producer() {
+    for guarantee in ["exactly_once_v2", "at_least_once"] {
+        let kafka = Fixture::new(1).await;
+        let streams = kafka.streams(count_by_key).property("processing.guarantee", guarantee);
+        let app = running(streams.property("max.block.ms", 600_000).property("delivery.timeout.ms", 600_000)).await;
+        kafka.say_at(&app, &[("a", 1)]).await;
+        kafka.delete("counts").await;
+        kafka.say_at(&app, &[("a", 2)]).await;
+        assert_eq!(kafka.counts(1).await, "a2", "{guarantee}");
+    }
+}
