@@ -11,6 +11,8 @@ use crate::topics::{NewTopic, TopicInfo, Topics, existing};
 use crate::wording::refuse;
 
 const WEEK_MS: i64 = 604_800_000;
+/// A query's topic has no such limits, because a row has the time of its source, whatever that is.
+const TIME_LIMITS: [&str; 2] = ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
 
 /// What a statement says about its topic.
 pub(crate) struct Wanted<'a> {
@@ -119,5 +121,7 @@ pub(crate) fn for_derived(
     properties.set("PARTITIONS", partitions);
     properties.set("REPLICAS", i32::from(wanted.replicas.unwrap_or(-1)));
     properties.set("RETENTION_MS", retention);
-    Ok(actual.is_none().then(|| wanted.new_topic(partitions)))
+    let mut topic = wanted.new_topic(partitions);
+    topic.configs.extend(TIME_LIMITS.map(|limit| (limit.to_owned(), i64::MAX.to_string())));
+    Ok(actual.is_none().then_some(topic))
 }
