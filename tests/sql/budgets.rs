@@ -129,11 +129,12 @@ fn a_row_that_is_too_large_for_its_topic_does_not_repeat_its_neighbours() {
 #[test]
 fn a_row_that_the_broker_refuses_does_not_hide_those_behind_it() {
     let broker = Broker::start();
-    let server = broker.server(&["ksql.query.retry.backoff.max.ms=1"]);
+    // Only the broker can judge the size of a compressed row.
+    let server = broker.server(&["ksql.query.retry.backoff.max.ms=1", "compression.type=lz4", "processing.guarantee=at_least_once"]);
     server.run("CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONS=1);");
     broker.tool("topics --create --topic wide --partitions 4 --config max.message.bytes=2000", "");
     // The first row is committed at once, so the second is the first of each retry.
-    let rows: String = (0..20).map(|at| format!("k{at}|{}\n", json!({"n": if at == 1 { 5000 } else { 1 }}))).collect();
+    let rows: String = (0..20).map(|at| format!("k{at}|{}\n", json!({"n": if at == 1 { 900_000 } else { 1 }}))).collect();
     broker.tool("console-producer --topic s --reader-property parse.key=true --reader-property key.separator=|", &rows);
     let id = create(&server, "CREATE STREAM wide WITH (KAFKA_TOPIC='wide', PARTITIONS=4) AS SELECT k, LPAD('', n, 'x') x FROM s;");
     await_error(&server, &id, &format!("RESUME {id};"));

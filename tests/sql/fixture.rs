@@ -68,7 +68,13 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts a broker whose groups may have short sessions.
     pub(crate) fn start() -> Broker {
+        Broker::start_with(&[])
+    }
+
+    /// `settings` are `KEY=VALUE`.
+    pub(crate) fn start_with(settings: &[&str]) -> Broker {
         let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0"]);
+        command.args(settings.iter().flat_map(|setting| ["--override", setting]));
         command.args([
             "--override",
             "group.streams.min.session.timeout.ms=100",

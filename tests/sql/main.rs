@@ -2,6 +2,7 @@
 
 mod budgets;
 mod fixture;
+mod progress;
 mod pulls;
 mod routes;
 mod servers;

@@ -9,12 +9,14 @@ use ottla_sql::{Engine, Explanation, PersistentQuery, Properties, Source, defaul
 use ottla_sql_functions::{Function, FunctionKind, function, functions, timestamp_text};
 use ottla_sql_language::ast::{Identifier, Listing, SourceKind};
 use ottla_sql_language::{SqlError, names_a_secret};
-use ottla_streams::{Counters, StreamsError};
+use ottla_streams::StreamsError;
+use ottla_streams::internal::dropped;
 use serde_json::{Map, Value, json};
 
 use crate::config::STREAMS;
 use crate::json::{fields, schema_info};
 use crate::kafka::partitions_of;
+use crate::lag::lag;
 use crate::node::Node;
 use crate::persistent::Seen;
 use crate::refusal::{Refusal, Result, SERVER_ERROR, blocking};
@@ -194,7 +196,9 @@ async fn source(node: &Node, caller: &Caller, engine: &Engine, source: &Source, 
         }
         for query in writers.iter().chain(readers.iter().filter(|query| query.sink.is_none())) {
             let seen = node.persistent.seen(&query.id);
-            statistics += &format!("{}: {}\n", query.id, progress(&seen));
+            let lag = lag(&node.kafka, query, &seen).await;
+            statistics += &format!("{}: {}\n", query.id, progress(&seen, lag));
+            warnings.extend(seen.stall().map(|stall| json!({ "message": format!("The query {} makes no progress: {stall}", query.id) })));
             if let Some(streams) = seen.streams.clone() {
                 let own = Arc::clone(query);
                 let windows = blocking(move || Ok(windows::describe(&own, &streams))).await;
@@ -229,16 +233,10 @@ fn stream_time(seen: &Seen) -> Option<i64> {
     seen.streams.as_ref()?.tasks().iter().filter_map(|task| task.stream_time).min()
 }
 
-fn progress(seen: &Seen) -> String {
-    let (time, lag) =
-        (stream_time(seen).map_or("none".to_owned(), timestamp_text), seen.streams.as_ref().map_or(0, |streams| streams.lag()));
+fn progress(seen: &Seen, lag: Option<i64>) -> String {
+    let time = stream_time(seen).map_or("none".to_owned(), timestamp_text);
+    let lag = lag.map_or("unknown".to_owned(), |lag| lag.to_string());
     format!("state: {}, processed-records: {}, lag: {lag}, stream-time: {time}", seen.state(), seen.counters().processed)
-}
-
-/// The records that gave no result, by their reasons.
-pub(crate) fn dropped(counters: Counters) -> [(&'static str, u64); 5] {
-    let Counters { unreadable, late, nulls, failed, unwritten, .. } = counters;
-    [("unreadable", unreadable), ("late", late), ("null", nulls), ("failed", failed), ("unwritten", unwritten)]
 }
 
 fn losses(seen: &Seen) -> String {
@@ -285,6 +283,7 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
         let kind = if matches!(error, StreamsError::Unavailable(_) | StreamsError::State(_)) { "SYSTEM" } else { "USER" };
         json!({ "timestamp": time, "errorMessage": error.to_string(), "type": kind })
     };
+    let stall = seen.stall().map(|stall| (node.kafka.clock.now_ms(), StreamsError::Unavailable(stall)));
     let tasks = seen.streams.iter().flat_map(|streams| streams.tasks()).map(|task| {
         let offsets = task.inputs.iter().map(|input| {
             let partition = json!({ "topic": input.topic, "partition": task.id.partition });
@@ -296,7 +295,7 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
     for (name, value) in [
         ("state", seen.state().into()),
         ("ksqlHostQueryStatus", json!({ &node.address: seen.state() })),
-        ("queryErrors", seen.errors.iter().map(error).collect()),
+        ("queryErrors", seen.errors.iter().chain(&stall).map(error).collect()),
         ("tasksMetadata", tasks.collect()),
         ("consumerGroupId", query.application_id.as_str().into()),
         ("streamTime", stream_time(&seen).into()),

@@ -2,17 +2,19 @@
 //! `/status` and the metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
 use ottla_service::exposition::{Exposition, Format, Labels};
+use ottla_streams::internal::dropped;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::describe::dropped;
+use crate::lag::lag;
 use crate::node::Node;
 use crate::refusal::{NOT_FOUND, Refusal, Result};
 
@@ -114,7 +116,18 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
     json!({ "clusterStatus": statuses.collect::<Map<_, _>>() })
 }
 
-pub(crate) fn metrics(node: &Node, format: Format) -> String {
+/// Returns the lag of each query for which it is known.
+async fn lags(node: &Node) -> BTreeMap<String, i64> {
+    let mut asked = JoinSet::new();
+    for query in node.view().engine.queries() {
+        let (kafka, query, seen) = (node.kafka.clone(), Arc::clone(query), node.persistent.seen(&query.id));
+        asked.spawn(async move { Some((query.id.clone(), lag(&kafka, &query, &seen).await?)) });
+    }
+    asked.join_all().await.into_iter().flatten().collect()
+}
+
+pub(crate) async fn metrics(node: &Node, format: Format) -> String {
+    let lags = lags(node).await;
     let (mut text, counts) = (Exposition::new(format), &node.counts);
     let mut count = |name, help, value: &AtomicU64| text.count(name, help, value.load(Ordering::Relaxed) as f64);
     count("ottla_sql_pull_queries", "Pull queries on tables.", &counts.pull_queries);
@@ -128,14 +141,18 @@ pub(crate) fn metrics(node: &Node, format: Format) -> String {
     text.value("ottla_sql_degraded", "1 while the server cannot follow its command topic.", f64::from(is_degraded));
     let queries: Vec<_> = node.view().engine.queries().map(|query| (query.id.clone(), node.persistent.seen(&query.id))).collect();
     let in_state = |state| (Labels::one("state", state), queries.iter().filter(|(_, seen)| seen.state() == state).count() as f64);
-    text.gauge("ottla_sql_persistent_queries", "Persistent queries by their state.", ["RUNNING", "PAUSED", "ERROR"].map(in_state));
+    text.gauge(
+        "ottla_sql_persistent_queries",
+        "Persistent queries by their state.",
+        ["RUNNING", "PAUSED", "ERROR", "UNRESPONSIVE"].map(in_state),
+    );
     let each = |value: fn(&crate::persistent::Seen) -> f64| queries.iter().map(move |(id, seen)| (Labels::one("query", id), value(seen)));
     text.counter("ottla_sql_query_records", "Records that a query has processed.", each(|seen| seen.counters().processed as f64));
     text.counter("ottla_sql_query_failures", "How often a query has failed.", each(|seen| seen.failures as f64));
     text.gauge(
         "ottla_sql_query_lag",
         "Offsets that a query has yet to commit or restore.",
-        each(|seen| seen.streams.as_ref().map_or(0.0, |it| it.lag() as f64)),
+        lags.iter().map(|(id, lag)| (Labels::one("query", id), *lag as f64)),
     );
     let losses = queries.iter().flat_map(|(id, seen)| {
         dropped(seen.counters()).map(|(reason, count)| (Labels::new([("query", &**id), ("reason", reason)]), count as f64))

@@ -7,7 +7,7 @@
 //! | `statements`, `describe`, `windows`, `connectors`, `assertions`, `termination` | what `/ksql` does |
 //! | `select`, `plans`, `pull`, `look_up`, `push`, `print`, `outbox`, `answer`, `json`, `inserts` | rows out and in |
 //! | `node`, `commands`, `ledger` | what requests share, the command topic, and what follows from it |
-//! | `persistent`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
+//! | `persistent`, `lag`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
 //! | `budgets`, `confinement` | what a query may take, and see |
 //!
 //! Invariant: only the reader of the command topic changes streams, tables and queries, so all
@@ -31,6 +31,7 @@ mod health;
 mod inserts;
 mod json;
 mod kafka;
+mod lag;
 mod layers;
 mod ledger;
 mod leftovers;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_budget::{Jobs, SetAside, aside};
 use ottla_sql::{Engine, PersistentQuery, ProcessingLog, Properties, Source};
 use ottla_sql_formats::SchemaRegistry;
-use ottla_streams::internal::hosted;
+use ottla_streams::internal::{hosted, stall_of};
 use ottla_streams::{Counters, OffsetReset, RunningStreams, Streams, StreamsError, StreamsPool, StreamsState};
 use ottla_wire::internal::Backoff;
 use tokio::sync::watch;
@@ -172,9 +172,15 @@ impl Seen {
         let is_well = !self.has_failed || self.streams.as_ref().is_some_and(|streams| streams.state() == StreamsState::Running);
         match (self.is_paused, is_well) {
             (true, _) => "PAUSED",
+            (false, true) if self.stall().is_some() => "UNRESPONSIVE",
             (false, true) => "RUNNING",
             (false, false) => "ERROR",
         }
+    }
+
+    /// Returns why the query makes no progress, although it has not failed.
+    pub(crate) fn stall(&self) -> Option<String> {
+        stall_of(self.streams.as_ref()?)
     }
 
     pub(crate) fn counters(&self) -> Counters {

@@ -155,7 +155,7 @@ impl Api for Rest {
 
 impl Observed for Rest {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
-        Box::pin(async move { health::metrics(&self.node, format) })
+        Box::pin(health::metrics(&self.node, format))
     }
 
     /// A restart would not mend the command topic, and would end the queries that still run.

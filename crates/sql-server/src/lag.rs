@@ -1,0 +1,45 @@
+//! How far a persistent query is behind its inputs, also while it does not run.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_client::admin::OffsetSpec;
+use ottla_sql::PersistentQuery;
+use ottla_streams::StreamsState;
+use tokio::time::timeout;
+
+use crate::kafka::{Kafka, partitions_of};
+use crate::persistent::Seen;
+
+/// A scrape of the metrics must not wait for brokers that are away.
+const ASK_WITHIN: Duration = Duration::from_secs(2);
+
+/// Returns the lag of the query's tasks on this server. If it has lost them, this is the lag of its
+/// whole group, or `None` if the brokers do not tell.
+pub(crate) async fn lag(kafka: &Kafka, query: &PersistentQuery, seen: &Seen) -> Option<i64> {
+    match &seen.streams {
+        Some(streams) if streams.state() == StreamsState::Running || !streams.tasks().is_empty() => Some(streams.lag()),
+        _ => timeout(ASK_WITHIN, group_lag(kafka, query)).await.ok().flatten(),
+    }
+}
+
+async fn group_lag(kafka: &Kafka, query: &PersistentQuery) -> Option<i64> {
+    let committed = kafka.admin.list_group_offsets(&query.application_id, None, false).await.ok()?;
+    let topics: BTreeSet<&str> = query.sources.iter().map(|source| &*source.topic).chain(committed.keys().map(|it| &*it.topic)).collect();
+    let mut partitions = Vec::new();
+    for topic in topics {
+        partitions.extend(partitions_of(&kafka.describe(topic).await.ok()??));
+    }
+    let (starts, ends) = tokio::join!(kafka.offsets(&partitions, OffsetSpec::Earliest), kafka.offsets(&partitions, OffsetSpec::Latest));
+    let mut lag = 0;
+    for partition in &partitions {
+        let (start, end) = (*starts.get(partition)?, *ends.get(partition)?);
+        let next = match committed.get(partition) {
+            Some(Ok(Some(committed))) => committed.offset.max(start),
+            _ if query.from_beginning(&partition.topic) => start,
+            _ => end,
+        };
+        lag += (end - next).max(0);
+    }
+    Some(lag)
+}
