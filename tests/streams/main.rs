@@ -7,6 +7,7 @@ mod fixture;
 mod group;
 mod proxy;
 mod refusals;
+mod routing;
 mod stalls;
 mod state;
 mod topics;

@@ -1,8 +1,7 @@
 //! Lets a synchronous task wait for a future, on whatever thread it runs.
 
-use std::pin::pin;
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Wake, Waker};
 use std::thread::Thread;
 
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -31,7 +30,11 @@ pub(crate) fn thread_waker() -> Waker {
 }
 
 /// Unlike tokio's `block_on`, this also works on a thread of another runtime.
+#[cfg(feature = "schema-registry")]
 pub(crate) fn wait<T>(future: impl Future<Output = T>) -> Result<T, StreamsError> {
+    use std::pin::pin;
+    use std::task::{Context, Poll};
+
     let _entered = handle()?.enter();
     let (mut future, waker) = (pin!(tokio::task::unconstrained(future)), thread_waker());
     loop {

@@ -85,8 +85,11 @@ impl Batch {
     fn deliver(&mut self, topic: &str, partition: i32, record: Record) -> Result<(), StreamsError> {
         let mut subtopologies = self.plan.description.subtopologies.iter().enumerate();
         let reader = subtopologies.find_map(|(id, part)| Some((id, part.inputs.iter().position(|input| input.name == topic)?)));
-        let (subtopology, input) = reader.ok_or_else(|| StreamsError::Topology(format!("it does not read the topic {topic}")))?;
-        self.tasks[subtopology].0.push_from(partition, input, record);
+        let reader = if reader.is_some() { reader } else { self.plan.description.matching(topic)? };
+        let (subtopology, source) = reader.ok_or_else(|| StreamsError::Topology(format!("it does not read the topic {topic}")))?;
+        let task = &mut self.tasks[subtopology].0;
+        let input = task.input_for(source, topic);
+        task.push_from(partition, input, record);
         self.run(subtopology)
     }
 

@@ -1,11 +1,14 @@
 //! How a type chooses its bytes. Strings and numbers have those of Java's `Serdes`.
 
+use std::ops::{Deref, DerefMut};
+
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::BoxError;
 use crate::format::{Format, Shape, Windowed};
+use crate::order::Order;
 
 /// A type with bytes of its own. For JSON, implement [`Json`] instead.
 pub trait Codec: Sized {
@@ -19,13 +22,55 @@ pub trait Codec: Sized {
 /// Gives a type JSON as its format: `impl Json for Order {}`.
 pub trait Json: Serialize + DeserializeOwned {}
 
+/// Gives JSON as its format to a type that cannot implement [`Json`], because it is another
+/// crate's. `AsJson<Vec<String>>` reads and writes `["a","b"]`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, serde::Deserialize)]
+#[serde(transparent)]
+pub struct AsJson<T>(T);
+
+impl<T> AsJson<T> {
+    /// Wraps a value.
+    pub const fn new(value: T) -> AsJson<T> {
+        AsJson(value)
+    }
+
+    /// Unwraps the value.
+    pub fn into_inner(self) -> T {
+        self.0
+    }
+}
+
+impl<T> From<T> for AsJson<T> {
+    fn from(value: T) -> AsJson<T> {
+        AsJson(value)
+    }
+}
+
+impl<T> Deref for AsJson<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> DerefMut for AsJson<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.0
+    }
+}
+
+impl<T: Serialize + DeserializeOwned> Json for AsJson<T> {}
+
 /// A type that can be a key or a value in a topic or a store.
 ///
-/// Every [`Codec`] is one. A type whose [`Format`] is made at run time needs only
-/// `impl Data for Row {}`; the topology then checks that it has a format wherever it needs one.
+/// Every [`Codec`] is one, and so are options, tuples, lists, sets and maps of them. A type whose
+/// [`Format`] is made at run time needs only `impl Data for Row {}`; the topology then checks that
+/// it has a format wherever it needs one.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no format, so it cannot be written to a topic or a store",
-    note = "derive Serialize and Deserialize and write `impl Json for {Self} {{}}`, or implement Codec"
+    note = "for a type of your own, also in a tuple or a collection, derive Clone, Serialize and Deserialize, and implement Json",
+    note = "for a type of another crate, use `AsJson<{Self}>`; for a `&str`, use `String`"
 )]
 pub trait Data: Clone + Send + Sync + 'static {
     /// The format that is used unless another is given.
@@ -45,9 +90,12 @@ pub trait Data: Clone + Send + Sync + 'static {
     }
 }
 
+#[diagnostic::do_not_recommend]
 impl<T: Codec + Clone + Send + Sync + 'static> Data for T {
     fn format() -> Option<Format<T>> {
-        Some(Format::new(|_, value: &T, out| value.encode(out), |_, bytes| T::decode(bytes)))
+        let mut format = Format::new(|_, value: &T, out| value.encode(out), |_, bytes| T::decode(bytes));
+        format.order = Order::of::<T>();
+        Some(format)
     }
 }
 
@@ -142,6 +190,18 @@ impl Codec for bool {
     }
 }
 
+/// The bytes are those of a `String` with this one character.
+impl Codec for char {
+    fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        out.extend_from_slice(self.encode_utf8(&mut [0; 4]).as_bytes());
+        Ok(())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<char, BoxError> {
+        Ok(str::from_utf8(bytes)?.parse()?)
+    }
+}
+
 macro_rules! big_endian {
     ($($number:ty),*) => {$(
         impl Codec for $number {
@@ -158,4 +218,21 @@ macro_rules! big_endian {
     )*};
 }
 
-big_endian!(i16, i32, i64, f32, f64);
+big_endian!(i8, i16, i32, i64, i128, u16, u32, u64, u128, f32, f64);
+
+macro_rules! widened {
+    ($($number:ty => $wide:ty),*) => {$(
+        /// It has 8 bytes on every machine.
+        impl Codec for $number {
+            fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError> {
+                <$wide>::try_from(*self)?.encode(out)
+            }
+
+            fn decode(bytes: &[u8]) -> Result<$number, BoxError> {
+                Ok(<$wide>::decode(bytes)?.try_into()?)
+            }
+        }
+    )*};
+}
+
+widened!(isize => i64, usize => u64);

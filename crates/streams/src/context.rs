@@ -234,6 +234,19 @@ impl Cx {
         Ok(())
     }
 
+    /// Drops a record without a key, before an operator that needs one.
+    pub(crate) fn drop_keyless(&mut self) -> Flow {
+        self.counters.nulls += 1;
+        self.warn_once("no key", |cx| {
+            let RecordContext { topic, partition, offset, .. } = &cx.record;
+            format!(
+                "the record at offset {offset} of {topic}-{partition} has no key, and is dropped by an operator that needs one. To keep \
+                 such records in a stream, call key_by first, or read the keys as an Option. Further ones are only counted"
+            )
+        });
+        Ok(())
+    }
+
     pub(crate) fn drop_late(&mut self, store: usize) {
         self.counters.late += 1;
         let description = self.description.clone();

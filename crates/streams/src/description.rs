@@ -5,6 +5,8 @@ use std::fmt;
 
 use crate::error::StreamsError;
 use crate::format::Shape;
+use crate::naming::Naming;
+use crate::partitioner::AnyPartitioner;
 
 /// The sub-topologies, topics and stores of an application. All topic names are complete.
 #[derive(Clone, Debug, Default)]
@@ -35,18 +37,46 @@ pub(crate) struct Subtopology {
     pub copartitioned: Vec<Vec<usize>>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct TopicDescription {
     pub name: String,
+    pub naming: Naming,
     /// It is a repartition topic.
     pub internal: bool,
     /// The number of partitions that the user gave a repartition topic.
     pub partitions: Option<i32>,
     /// The window in its keys.
     pub shape: Shape,
+    /// What has placed the keys of an input, if not murmur2.
+    pub partitioner: Option<AnyPartitioner>,
+}
+
+impl Subtopology {
+    /// What places the keys of its stores, if not murmur2. `check_partitioners` sees that its
+    /// inputs agree.
+    pub(crate) fn partitioner(&self) -> Option<&AnyPartitioner> {
+        self.inputs.first()?.partitioner.as_ref()
+    }
+
+    /// Refuses inputs that share state while their equal keys may be in different tasks.
+    pub(crate) fn check_partitioners(&self) -> Result<(), String> {
+        match self.inputs.iter().find(|input| input.partitioner.as_ref() != self.partitioner()) {
+            Some(other) if !self.stores.is_empty() => Err(format!(
+                "{} and {} meet in a join or a store, but have different partitioners; give both clones of one, with \
+                 Topic::partitioner or repartition_by, or send both through repartition",
+                self.inputs[0].name, other.name
+            )),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl TopicDescription {
+    /// A topic of the user's, with its keys placed by murmur2.
+    pub(crate) fn external(name: &str, shape: Shape) -> TopicDescription {
+        TopicDescription { name: name.to_owned(), naming: Naming::Fixed, internal: false, partitions: None, shape, partitioner: None }
+    }
+
     /// The configs of a repartition topic.
     pub(crate) fn configs(&self) -> Vec<(&'static str, String)> {
         [("cleanup.policy", "delete"), ("message.timestamp.type", "CreateTime"), ("retention.ms", "-1"), ("segment.bytes", "52428800")]

@@ -1,5 +1,6 @@
 //! Runs a topology in a test, without brokers, threads or files.
 
+mod patterns;
 mod upgrade;
 
 use std::collections::{BTreeMap, HashMap};
@@ -13,9 +14,10 @@ use ottla_wire::protocol::batch::{Record, RecordHeader};
 use crate::background::thread_waker;
 use crate::byte_store::{ByteStore, MemoryStore};
 use crate::codec::Data;
-use crate::description::Changelog;
+use crate::description::{Changelog, TopicDescription};
 use crate::error::{Stage, StreamsError};
 use crate::format::{Format, Shape};
+use crate::partitioner::partition_for_number;
 use crate::plan::Plan;
 use crate::query::StoreReader;
 use crate::record::Destination;
@@ -212,10 +214,9 @@ impl TestDriver {
     /// [`crash_and_restore`](Self::crash_and_restore).
     #[doc(alias = "pipeInput")]
     pub fn pipe(&mut self, topic: &str, mut record: RawRecord) -> Result<(), StreamsError> {
-        self.guarded(|_| Ok(()))?;
+        self.guarded(|driver| driver.subscribe(topic))?;
         let partitions = self.partitions_in(topic);
-        let inputs = self.plan.description.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs);
-        let Some(ignored) = inputs.filter(|input| input.name == topic).map(|input| input.shape.size_bytes()).next() else {
+        let Some(ignored) = self.input(topic).map(|input| input.shape.size_bytes()) else {
             return Err(StreamsError::Topology(format!("it does not read the topic {topic}")));
         };
         let by_key = record.key.as_ref().map_or(0, |key| partition_for_key(&key[..key.len().saturating_sub(ignored)], partitions));
@@ -327,6 +328,13 @@ impl TestDriver {
         if self.slots.is_empty() { Ok(()) } else { Err(StreamsError::Config("set up the test driver before its first record".into())) }
     }
 
+    /// The input that reads a topic, by its name or by a pattern.
+    fn input(&self, topic: &str) -> Option<&TopicDescription> {
+        let description = &self.plan.description;
+        let named = description.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs).find(|input| input.name == topic);
+        named.or_else(|| description.matching(topic).ok()?.map(|(id, input)| &description.subtopologies[id].inputs[input]))
+    }
+
     #[track_caller]
     fn formats<K: Data, V: Data>(&self, topic: &Topic<K, V>) -> (Format<K>, Format<V>) {
         let written = self.plan.description.sinks.iter().find(|sink| sink.name == topic.name());
@@ -337,8 +345,11 @@ impl TestDriver {
     #[track_caller]
     fn send_typed<K: Data, V: Data>(&mut self, topic: &Topic<K, V>, key: &K, value: Option<&V>, timestamp: i64) {
         let ((keys, values), name) = (self.formats(topic), topic.name());
+        let partitioner = topic.partitioner.as_ref().or_else(|| self.input(name)?.partitioner.as_ref());
+        let number = partitioner.and_then(|partitioner| partitioner.number(key));
+        let partition = number.map(|number| partition_for_number(number, self.partitions_in(name)));
         let (key, value) = (or_panic(keys.encode(name, key)), or_panic(value.map_or(Ok(None), |value| values.encode(name, value))));
-        or_panic(self.pipe(name, RawRecord::new(key.map(Bytes::from), value.map(Bytes::from), timestamp)));
+        or_panic(self.pipe(name, RawRecord { partition, ..RawRecord::new(key.map(Bytes::from), value.map(Bytes::from), timestamp) }));
     }
 
     #[track_caller]
@@ -375,7 +386,9 @@ impl TestDriver {
 
     fn start(&mut self) -> Result<(), StreamsError> {
         let description = self.plan.description.clone();
-        self.partitions = description.partition_counts(|topic| self.partitions_in(topic))?;
+        self.widen_patterns()?;
+        let counts = description.partition_counts(|topic| self.partitions_in(topic))?;
+        self.partitions.extend(counts);
         for (id, subtopology) in description.subtopologies.iter().enumerate() {
             let first = self.slots.len();
             for partition in 0..subtopology.inputs.iter().map(|topic| self.partitions_in(&topic.name)).max().unwrap_or(0) as i32 {
@@ -391,6 +404,7 @@ impl TestDriver {
                 }
             }
         }
+        Vec::from_iter(self.topics.keys().cloned()).iter().try_for_each(|topic| self.subscribe(topic))?;
         (0..self.slots.len()).try_for_each(|task| self.run(task))
     }
 
@@ -402,6 +416,7 @@ impl TestDriver {
             let Slot { subtopology, partition, .. } = self.slots[at];
             let store = if description.subtopologies[subtopology].global { self.global.clone() } else { Arc::default() };
             let mut task = self.new_task(subtopology, partition, &store);
+            self.resubscribe(at, &mut task);
             for &id in &description.subtopologies[subtopology].stores {
                 let (topic, end) = match &description.stores[id].changelog {
                     Changelog::None => continue,
@@ -512,7 +527,7 @@ impl TestDriver {
         self.counters += task.take_counters();
         for output in task.outputs().iter() {
             let topic = match output.destination {
-                Destination::Sink(sink) => self.plan.description.sinks[sink].name.clone(),
+                Destination::Sink(sink) => output.chosen.unwrap_or(&self.plan.description.sinks[sink].name).to_owned(),
                 Destination::Changelog(store) => self.plan.description.stores[store].format_topic.clone(),
                 Destination::DeadLetters => self.settings.dead_letter_topic.clone().unwrap_or_default(),
             };

@@ -64,7 +64,7 @@ pub enum Stage {
     Deserialization,
     /// A closure returned an error or panicked.
     Processing,
-    /// A result cannot be turned into bytes, or its topic refuses it.
+    /// A result cannot be turned into bytes, or its topic refuses it or does not exist.
     Production,
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::BoxError;
+use crate::order::Order;
 use crate::time::millis;
 
 type Write<T> = dyn Fn(&str, &T, &mut Vec<u8>) -> Result<bool, BoxError> + Send + Sync;
@@ -17,6 +18,7 @@ pub struct Format<T> {
     write: Arc<Write<T>>,
     read: Arc<Read<T>>,
     pub(crate) shape: Shape,
+    pub(crate) order: Order,
 }
 
 /// The window that follows a key's own bytes.
@@ -77,7 +79,7 @@ impl<T: 'static> Format<T> {
         write: impl Fn(&str, &T, &mut Vec<u8>) -> Result<bool, BoxError> + Send + Sync + 'static,
         read: impl Fn(&str, Option<&[u8]>) -> Result<Option<T>, BoxError> + Send + Sync + 'static,
     ) -> Format<T> {
-        Format { write: Arc::new(write), read: Arc::new(read), shape: Shape::Plain }
+        Format { write: Arc::new(write), read: Arc::new(read), shape: Shape::Plain, order: Order::Bytes }
     }
 
     /// The same bytes for another type. Windowed keys are still partitioned by the key alone.
@@ -86,17 +88,17 @@ impl<T: 'static> Format<T> {
         into: impl Fn(T) -> U + Send + Sync + 'static,
         from: impl Fn(&U) -> T + Send + Sync + 'static,
     ) -> Format<U> {
-        let Format { write, read, shape } = self;
+        let Format { write, read, shape, .. } = self;
         let write = move |topic: &str, value: &U, out: &mut Vec<u8>| write(topic, &from(value), out);
         Format { shape, ..Format::with_nulls(write, move |topic, bytes| Ok(read(topic, bytes)?.map(&into))) }
     }
 
     /// The same bytes, with `None` for null.
     pub fn nullable(self) -> Format<Option<T>> {
-        let Format { write, read, shape } = self;
+        let Format { write, read, shape, order } = self;
         let write =
             move |topic: &str, value: &Option<T>, out: &mut Vec<u8>| value.as_ref().map_or(Ok(false), |value| write(topic, value, out));
-        Format { shape, ..Format::with_nulls(write, move |topic, bytes| read(topic, bytes).map(Some)) }
+        Format { shape, order, ..Format::with_nulls(write, move |topic, bytes| read(topic, bytes).map(Some)) }
     }
 
     /// The format of keys in tumbling, hopping or sliding windows of this size.
@@ -152,15 +154,15 @@ impl<T: 'static> Format<T> {
 impl<T: Clone + 'static> Format<Option<T>> {
     /// Undoes `nullable`.
     pub(crate) fn required(self) -> Format<T> {
-        let Format { write, read, shape } = self;
+        let Format { write, read, shape, order } = self;
         let write = move |topic: &str, value: &T, out: &mut Vec<u8>| write(topic, &Some(value.clone()), out);
-        Format { shape, ..Format::with_nulls(write, move |topic, bytes| Ok(read(topic, bytes)?.flatten())) }
+        Format { shape, order, ..Format::with_nulls(write, move |topic, bytes| Ok(read(topic, bytes)?.flatten())) }
     }
 }
 
 impl<T> Clone for Format<T> {
     fn clone(&self) -> Format<T> {
-        Format { write: self.write.clone(), read: self.read.clone(), shape: self.shape }
+        Format { write: self.write.clone(), read: self.read.clone(), shape: self.shape, order: self.order }
     }
 }
 

@@ -53,8 +53,8 @@ impl<'a> Fields<'a> {
         Ok(self.i64()? ^ i64::MIN)
     }
 
-    fn escaped(&mut self) -> Result<Vec<u8>, StreamsError> {
-        let mut key = Vec::with_capacity(self.0.len());
+    pub(crate) fn escaped(&mut self) -> Result<Vec<u8>, StreamsError> {
+        let mut key = Vec::with_capacity(self.0.len().min(256));
         loop {
             match self.array()? {
                 [0] if self.array()? == [0] => return Ok(key),
@@ -74,7 +74,7 @@ pub(crate) fn sortable(time: i64) -> [u8; 8] {
     (time ^ i64::MIN).to_be_bytes()
 }
 
-fn put_escaped(out: &mut Vec<u8>, key: &[u8]) {
+pub(crate) fn put_escaped(out: &mut Vec<u8>, key: &[u8]) {
     for byte in key {
         out.push(*byte);
         if *byte == 0 {

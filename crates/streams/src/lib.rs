@@ -1,9 +1,12 @@
-//! Kafka Streams as a Rust library. Programs use this crate as `ottla::streams`, and
-//! `docs/rust/streams.md` is its manual.
+//! Kafka Streams as a Rust library. Programs depend on this crate, or use it as `ottla::streams`,
+//! and its paths keep working in later releases. `docs/rust/streams.md` is its manual.
+//!
+//! The features `schema-registry` (`Format::registry` and `serdes`) and `metrics` are on by
+//! default.
 //!
 //! | To | Use |
 //! |---|---|
-//! | name a topic, and give its types bytes | [`Topic`], [`Json`], [`Codec`], [`Format`] |
+//! | name a topic, and give its types bytes | [`Topic`], [`Json`], [`AsJson`], [`Codec`], [`Format`] |
 //! | read topics | [`Topology`] |
 //! | filter, map, join | [`Stream`], [`Table`], [`GlobalTable`] |
 //! | count and add up | [`GroupedStream`], [`GroupedTable`], [`Tumbling`], [`Sessions`] |
@@ -25,11 +28,14 @@
 // What programs write.
 mod batch;
 mod codec;
+mod composite;
 mod driver;
 mod dsl;
 mod error;
 mod format;
+mod partitioner;
 mod query;
+#[cfg(feature = "schema-registry")]
 mod registry;
 mod time;
 mod topic;
@@ -43,7 +49,9 @@ mod context;
 mod description;
 mod host;
 mod layout;
+mod naming;
 mod offset_metadata;
+mod order;
 mod plan;
 mod record;
 mod runtime;
@@ -52,10 +60,13 @@ mod stores;
 mod task;
 
 pub use bytes::Bytes;
+pub use ottla_client as client;
+#[cfg(feature = "schema-registry")]
+pub use ottla_serdes as serdes;
 pub use ottla_wire::protocol::batch::RecordHeader;
 
 pub use self::batch::Batch;
-pub use self::codec::{Codec, Data, Json};
+pub use self::codec::{AsJson, Codec, Data, Json};
 pub use self::driver::{RawRecord, TestDriver};
 pub use self::dsl::aggregate::{Either, GroupedStream, GroupedTable};
 pub use self::dsl::lookup_join::GlobalTable;
@@ -67,6 +78,7 @@ pub use self::dsl::windowed::{Hopping, SessionStream, Sessions, Sliding, TimeWin
 pub use self::dsl::within::Within;
 pub use self::error::{BoxError, Stage, StreamsError, Unavailable};
 pub use self::format::{Format, Windowed};
+pub use self::partitioner::Partitioner;
 pub use self::query::{Entries, Entry, StoreReader};
 pub use self::record::RecordContext;
 pub use self::runtime::{
@@ -85,10 +97,10 @@ pub mod internal {
     pub use crate::settings::dropped;
 }
 
-/// What most applications need: `use ottla::streams::prelude::*`.
+/// What most applications need: `use ottla_streams::prelude::*`.
 pub mod prelude {
     pub use crate::{
-        BoxError, Buffer, Codec, Either, Format, Hopping, Json, Response, Sessions, Sliding, Stage, Store, Stream, Streams, StreamsError,
-        Table, TestDriver, TimeUnits, Topic, Topology, Tumbling, Windowed, Within,
+        AsJson, BoxError, Buffer, Codec, Either, Format, Hopping, Json, Partitioner, Response, Sessions, Sliding, Stage, Store, Stream,
+        Streams, StreamsError, Table, TestDriver, TimeUnits, Topic, Topology, Tumbling, Windowed, Within,
     };
 }

@@ -10,6 +10,7 @@ use crate::description::{Description, StoreKind};
 use crate::error::{BoxError, StreamsError};
 use crate::format::{Format, Windowed};
 use crate::layout::{INDEX, ROW, TimedKey, between, leading_time, prefixed, rows_of, unstamped};
+use crate::order::{Stretch, encoded};
 use crate::topic::Store;
 
 /// An iterator reads so many rows at once, and holds no lock between them.
@@ -29,7 +30,7 @@ pub struct Entry<K, V> {
     pub partition: i32,
 }
 
-/// The rows of a query. They come partition by partition, and in each by the bytes of their keys.
+/// The rows of a query. They come partition by partition, and in each in the order of their keys.
 pub type Entries<K, V> = Box<dyn Iterator<Item = Result<Entry<K, V>, StreamsError>> + Send>;
 
 /// The committed rows of the partitions of a store that this process has. For windows and sessions,
@@ -84,37 +85,33 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         self.range(..)
     }
 
-    /// The rows whose keys, as bytes, are in the range. Negative numbers sort after the others.
+    /// The rows whose keys are in the range. Numbers, text, and tuples of them compare as they do
+    /// in Rust, and other keys by their bytes. The range `..` gives negative numbers after the
+    /// others.
     pub fn range(&self, keys: impl RangeBounds<K>) -> Result<Entries<K, V>, StreamsError> {
         let versioned = self.kind() == StoreKind::Versioned;
         if !versioned && self.kind() != StoreKind::KeyValue {
             return Err(self.wrong_kind("is not a table of keys and values; for windows use windows or all_windows"));
         }
-        let rows_of = |key: &K| {
-            let key = self.key_bytes(key)?.unwrap_or_default();
-            Ok::<_, StreamsError>(if versioned { prefixed(rows_of(&key)) } else { Span { to: Some([&key[..], &[0]].concat()), from: key } })
-        };
-        let from = match keys.start_bound() {
-            Bound::Included(key) => rows_of(key)?.from,
-            Bound::Excluded(key) => rows_of(key)?.to.unwrap_or_default(),
-            Bound::Unbounded => Vec::new(),
-        };
-        let to = match keys.end_bound() {
-            Bound::Included(key) => rows_of(key)?.to,
-            Bound::Excluded(key) => Some(rows_of(key)?.from),
-            Bound::Unbounded => versioned.then(|| vec![INDEX]),
-        };
-        let (reader, span) = (self.clone(), Span { from, to });
-        Ok(Box::new(self.parts.clone().into_iter().flat_map(move |(partition, part)| {
-            let (reader, mut rows) = (reader.clone(), scan(part, reader.store, span.clone()).peekable());
+        let bytes = |key: &K| self.key_bytes(key).map(Option::unwrap_or_default);
+        let stretches = self.key.order.stretches(encoded(keys.start_bound(), bytes)?, encoded(keys.end_bound(), bytes)?, versioned);
+        let scans: Vec<_> =
+            self.parts.iter().flat_map(|part| stretches.iter().map(move |stretch| (part.clone(), stretch.clone()))).collect();
+        let reader = self.clone();
+        Ok(Box::new(scans.into_iter().flat_map(move |((partition, part), Stretch { span, reverse })| {
+            let (reader, mut rows) = (reader.clone(), scan(part, reader.store, span, reverse).peekable());
+            let mut previous = None;
             let next = move || {
                 Some(rows.next()?.and_then(|(key, stored)| {
                     if !versioned {
                         return reader.decode(partition, &key, &stored);
                     }
                     let key = TimedKey::parse(&key)?.key;
-                    let prefix = crate::layout::rows_of(&key);
-                    let replaced = matches!(rows.peek(), Some(Ok((next, _))) if next.starts_with(&prefix));
+                    let prefix = rows_of(&key);
+                    let replaced = match reverse {
+                        false => matches!(rows.peek(), Some(Ok((next, _))) if next.starts_with(&prefix)),
+                        true => previous.replace(prefix) == previous,
+                    };
                     if replaced || stored.is_empty() { Ok(None) } else { reader.decode(partition, &key, &stored) }
                 }))
             };
@@ -166,7 +163,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                     partition,
                 }))
             };
-            all.push(scan(part, self.store, span.clone()).filter_map(move |row| row.and_then(&read).transpose()));
+            all.push(scan(part, self.store, span.clone(), false).filter_map(move |row| row.and_then(&read).transpose()));
         }
         Ok(Box::new(all.into_iter().flatten()))
     }
@@ -206,17 +203,26 @@ pub(crate) fn inclusive(range: &impl RangeBounds<i64>) -> (i64, i64) {
     (end(range.start_bound(), 1, i64::MIN), end(range.end_bound(), -1, i64::MAX))
 }
 
-fn scan(part: Arc<dyn ByteStore>, store: usize, span: Span) -> impl Iterator<Item = Result<(Blob, Blob), StreamsError>> + Send {
+fn scan(
+    part: Arc<dyn ByteStore>,
+    store: usize,
+    span: Span,
+    reverse: bool,
+) -> impl Iterator<Item = Result<(Blob, Blob), StreamsError>> + Send {
     let mut rest = Some(span);
     let next_page = move || {
         let mut span = rest.take().filter(|span| !span.is_empty())?;
         let mut page: Vec<(Blob, Blob)> = Vec::new();
-        let scanned = part.scan(store, &span.from, span.to.as_deref(), false, &mut |key, value| {
+        let scanned = part.scan(store, &span.from, span.to.as_deref(), reverse, &mut |key, value| {
             page.push((key.into(), value.into()));
             page.len() < PAGE
         });
         if let (Ok(()), Some((last, _))) = (&scanned, page.get(PAGE - 1)) {
-            span.pass(last);
+            if reverse {
+                span.to = Some(last.to_vec());
+            } else {
+                span.pass(last);
+            }
             rest = Some(span);
         }
         Some(page.into_iter().map(Ok).chain(scanned.err().map(Err)))

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use ottla_client::producer::partition_for_key;
 use ottla_wire::protocol::batch::RecordHeader;
 
+use crate::format::Shape;
+use crate::partitioner::partition_for_number;
+
 /// The place, timestamp and headers of the record that is being processed.
 #[derive(Clone, Debug)]
 pub struct RecordContext {
@@ -82,6 +85,8 @@ pub(crate) enum Destination {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Placement {
     Exact(i32),
+    /// A partitioner's number, modulo the number of partitions.
+    Number(u32),
     /// By murmur2 of the key without its last `ignored` bytes, which hold a window. A null key goes
     /// to `otherwise`, modulo the number of partitions.
     ByKey {
@@ -90,10 +95,21 @@ pub(crate) enum Placement {
     },
 }
 
+/// What a record chooses for itself, instead of leaving it to its sink.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Route<'a> {
+    /// The topic, with the window in its keys.
+    pub topic: Option<(&'a str, Shape)>,
+    /// A partitioner's number.
+    pub number: Option<u32>,
+}
+
 /// A record that a task has written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Output<'a> {
     pub destination: Destination,
+    /// The topic, if the sink's records choose theirs.
+    pub chosen: Option<&'a str>,
     pub placement: Placement,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
@@ -107,6 +123,7 @@ impl Output<'_> {
     pub(crate) fn partition(&self, partitions: usize) -> i32 {
         match (self.placement, self.key) {
             (Placement::Exact(partition), _) => partition,
+            (Placement::Number(number), _) => partition_for_number(number, partitions),
             (Placement::ByKey { ignored, .. }, Some(key)) => partition_for_key(&key[..key.len().saturating_sub(ignored)], partitions),
             (Placement::ByKey { otherwise, .. }, None) => otherwise % partitions.max(1) as i32,
         }
@@ -115,6 +132,7 @@ impl Output<'_> {
 
 struct Written {
     destination: Destination,
+    chosen: Option<Box<str>>,
     placement: Placement,
     start: usize,
     key: Option<Range<usize>>,
@@ -147,13 +165,25 @@ impl Outputs {
             self.bytes.len() - bytes.len()..self.bytes.len()
         };
         let (key, value) = (key.map(&mut append), value.map(&mut append));
-        self.records.push(Written { destination, placement, start, key, value, timestamp, headers, origin });
+        self.records.push(Written { destination, chosen: None, placement, start, key, value, timestamp, headers, origin });
     }
 
     /// Adds a copy of another buffer's record.
     pub(crate) fn append(&mut self, output: &Output<'_>) {
         let (to, list) = ((output.destination, output.placement), headers(output.headers.to_vec()));
         self.push(to, output.key, output.value, output.timestamp, list, output.origin.clone());
+    }
+
+    /// Sends the last record where it has chosen to go.
+    pub(crate) fn route_last(&mut self, route: Route<'_>) {
+        let Some(last) = self.records.last_mut() else { return };
+        if let Some((topic, shape)) = route.topic {
+            last.chosen = Some(topic.into());
+            if let Placement::ByKey { ignored, .. } = &mut last.placement {
+                *ignored = shape.size_bytes();
+            }
+        }
+        last.placement = route.number.map_or(last.placement, Placement::Number);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -183,6 +213,7 @@ impl Outputs {
         let record = &self.records[index];
         Output {
             destination: record.destination,
+            chosen: record.chosen.as_deref(),
             placement: record.placement,
             key: record.key.clone().map(|range| &self.bytes[range]),
             value: record.value.clone().map(|range| &self.bytes[range]),

@@ -41,6 +41,8 @@ const SAMPLE: u32 = 100;
 
 struct Input {
     topic: Arc<str>,
+    /// Its index in the sub-topology. The topics that match a pattern share that pattern's.
+    source: usize,
     queue: VecDeque<Record>,
     /// The timestamp of the queue's first record, once it was needed.
     head_time: Option<i64>,
@@ -51,6 +53,23 @@ struct Input {
     empty_since: Option<i64>,
     partitions: usize,
     to_sample: u32,
+}
+
+impl Input {
+    fn new(source: usize, topic: &str) -> Input {
+        Input {
+            topic: topic.into(),
+            source,
+            queue: VecDeque::new(),
+            head_time: None,
+            position: None,
+            time: -1,
+            lag: None,
+            empty_since: None,
+            partitions: 0,
+            to_sample: 0,
+        }
+    }
 }
 
 struct Running {
@@ -106,19 +125,9 @@ impl Task {
         store: Arc<dyn ByteStore>,
         global: Option<Arc<dyn ByteStore>>,
     ) -> Task {
-        let input = |name: &str| Input {
-            topic: name.into(),
-            queue: VecDeque::new(),
-            head_time: None,
-            position: None,
-            time: -1,
-            lag: None,
-            empty_since: None,
-            partitions: 0,
-            to_sample: 0,
-        };
+        let inputs = plan.description.subtopologies[subtopology].inputs.iter().enumerate();
         Task {
-            inputs: plan.description.subtopologies[subtopology].inputs.iter().map(|topic| input(&topic.name)).collect(),
+            inputs: inputs.map(|(source, topic)| Input::new(source, &topic.name)).collect(),
             cx: Cx::new(plan.description.clone(), settings, (subtopology, partition), store, global),
             idle_given: vec![0; plan.entries[subtopology].waiting.len()],
             plan,
@@ -138,12 +147,27 @@ impl Task {
         (self.runtime, self.waker) = (runtime, waker);
     }
 
+    /// Returns the index of the input for a topic that matches the pattern `source`. A new input
+    /// has no lag, because the topic may lack this task's partition.
+    pub(crate) fn input_for(&mut self, source: usize, topic: &str) -> usize {
+        self.inputs.iter().position(|input| *input.topic == *topic).unwrap_or_else(|| {
+            self.inputs.push(Input { lag: Some(0), ..Input::new(source, topic) });
+            self.inputs.len() - 1
+        })
+    }
+
+    /// The topic of each input, after its index in the sub-topology.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = (usize, &str)> {
+        self.inputs.iter().map(|input| (input.source, &*input.topic))
+    }
+
     /// Tells the number of partitions of an input's topic, so that the task can warn of keys that
     /// another partitioner has placed.
     pub(crate) fn set_partitions(&mut self, input: usize, partitions: usize) {
         let subtopology = &self.plan.description.subtopologies[self.subtopology];
         let meets_murmur2 = |group: &Vec<usize>| group.contains(&input) && group.iter().any(|other| subtopology.inputs[*other].internal);
-        if partitions > 1 && !subtopology.inputs[input].internal && subtopology.copartitioned.iter().any(meets_murmur2) {
+        let topic = &subtopology.inputs[self.inputs[input].source];
+        if partitions > 1 && !topic.internal && topic.partitioner.is_none() && subtopology.copartitioned.iter().any(meets_murmur2) {
             (self.inputs[input].partitions, self.inputs[input].to_sample) = (partitions, SAMPLE);
         }
     }
@@ -430,7 +454,7 @@ impl Task {
         for (at, input) in self.inputs.iter_mut().enumerate() {
             if let Some(record) = input.queue.front() {
                 let time = *input.head_time.get_or_insert_with(|| {
-                    let Some(read) = &plan.entries[self.subtopology].sources[at].time else { return record.timestamp };
+                    let Some(read) = &plan.entries[self.subtopology].sources[input.source].time else { return record.timestamp };
                     let context = context_of(&input.topic, self.cx.partition, record, record.headers.clone());
                     let read = std::panic::AssertUnwindSafe(|| read(&context, record.key.as_deref(), record.value.as_deref()));
                     // A record without a time goes first, and fails there.
@@ -464,7 +488,7 @@ impl Task {
         self.cx.counters.processed += 1;
         self.cx.arrived = -1;
         self.changed = true;
-        for read in &plan.entries[self.subtopology].sources[at].readers {
+        for read in &plan.entries[self.subtopology].sources[self.inputs[at].source].readers {
             self.cx.record.timestamp = record.timestamp;
             self.step(|cx| read(cx, record.key.as_deref(), record.value.as_deref()))?;
         }

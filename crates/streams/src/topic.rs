@@ -8,16 +8,19 @@ use std::time::Duration;
 use crate::codec::Data;
 use crate::error::BoxError;
 use crate::format::{Format, Shape, Windowed};
+use crate::partitioner::{AnyPartitioner, Partitioner};
 use crate::record::RecordContext;
 use crate::time::millis;
 
-pub(crate) type Extractor<K, V> = Arc<dyn Fn(&K, Option<&V>, &RecordContext) -> Result<i64, BoxError> + Send + Sync>;
+/// Returns `None` if it needs the key, and the record has none.
+pub(crate) type Extractor<K, V> = Arc<dyn Fn(Option<&K>, Option<&V>, &RecordContext) -> Result<Option<i64>, BoxError> + Send + Sync>;
 pub(crate) type Preview = Arc<dyn Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + Send + Sync>;
 
 /// A topic with keys of type `K` and values of type `V`.
 ///
-/// A stream skips and counts a record whose key or value is null, unless that type is an `Option`.
-/// The key type `()` ignores keys, and writes null.
+/// Unless its type is an `Option`, a null value is dropped at once, and a null key by the first
+/// operator that needs the key. Both are counted, with a warning. The key type `()` ignores keys,
+/// and writes null.
 #[doc(alias = "Consumed", alias = "Produced")]
 pub struct Topic<K, V> {
     name: Cow<'static, str>,
@@ -26,17 +29,32 @@ pub struct Topic<K, V> {
     pub(crate) shape: Shape,
     pub(crate) extractor: Option<Extractor<K, V>>,
     pub(crate) preview: Option<Preview>,
+    pub(crate) partitioner: Option<AnyPartitioner>,
+    /// The name is a regular expression.
+    pub(crate) is_pattern: bool,
 }
 
 impl<K: Data, V: Data> Topic<K, V> {
     /// A topic whose types choose their bytes.
     pub const fn new(name: &'static str) -> Topic<K, V> {
-        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Plain, extractor: None, preview: None }
+        Topic::shaped(name, Shape::Plain)
+    }
+
+    const fn shaped(name: &'static str, shape: Shape) -> Topic<K, V> {
+        let name = Cow::Borrowed(name);
+        Topic { name, key: None, value: None, shape, extractor: None, preview: None, partitioner: None, is_pattern: false }
     }
 
     /// As [`new`](Self::new), for a name that is known only at run time.
     pub fn named(name: impl Into<String>) -> Topic<K, V> {
         Topic { name: Cow::Owned(name.into()), ..Topic::new("") }
+    }
+
+    /// All topics whose whole names match a regular expression in Java's syntax, including those
+    /// that are created later. Only a stream can read them. Their numbers of partitions may differ,
+    /// so the first operator that needs the key repartitions.
+    pub fn pattern(expression: impl Into<String>) -> Topic<K, V> {
+        Topic { is_pattern: true, ..Topic::named(expression) }
     }
 
     /// A topic with formats that are made at run time.
@@ -54,11 +72,17 @@ impl<K: Data, V: Data> Topic<K, V> {
         Topic { value: Some(format), ..self }
     }
 
+    /// Says how the topic's keys are placed, if not by murmur2. Records that are written go there,
+    /// and joins and queries by key expect them there.
+    pub fn partitioner(self, partitioner: &Partitioner<K>) -> Topic<K, V> {
+        Topic { partitioner: Some(partitioner.untyped.clone()), ..self }
+    }
+
     /// Takes the timestamp of each record that is read from its content. An error or a negative
     /// timestamp goes to the deserialization handler.
     #[doc(alias = "TimestampExtractor")]
     pub fn timestamps(self, time: impl Fn(&K, Option<&V>, &RecordContext) -> Result<i64, BoxError> + Send + Sync + 'static) -> Topic<K, V> {
-        Topic { extractor: Some(Arc::new(time)), ..self }
+        Topic { extractor: Some(Arc::new(move |key, value, record| key.map(|key| time(key, value, record)).transpose())), ..self }
     }
 
     /// A task with several inputs reads the [timestamp](Self::timestamps) of each one's next record
@@ -86,12 +110,12 @@ impl<K: Data, V: Data> Topic<K, V> {
 impl<K: Data, V: Data> Topic<Windowed<K>, V> {
     /// A topic with keys in windows of this size. Only a reader needs it: the bytes hold no end.
     pub const fn windowed(name: &'static str, size: Duration) -> Self {
-        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Time(millis(size)), extractor: None, preview: None }
+        Topic::shaped(name, Shape::Time(millis(size)))
     }
 
     /// A topic with keys in sessions.
     pub const fn sessions(name: &'static str) -> Self {
-        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Session, extractor: None, preview: None }
+        Topic::shaped(name, Shape::Session)
     }
 }
 
@@ -104,6 +128,8 @@ impl<K, V> Clone for Topic<K, V> {
             shape: self.shape,
             extractor: self.extractor.clone(),
             preview: self.preview.clone(),
+            partitioner: self.partitioner.clone(),
+            is_pattern: self.is_pattern,
         }
     }
 }

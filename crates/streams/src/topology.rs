@@ -218,6 +218,8 @@ impl Builder {
                 self.refuse(format!("two operators repartition through {}; give them different names", topic.name));
             } else if global || self.inputs[at].global {
                 self.refuse(format!("{} fills a global table, so nothing else can read it", topic.name));
+            } else if topic.partitioner != self.inputs[at].topic.partitioner {
+                self.refuse(format!("{} is read with different partitioners; give each reading a clone of one", topic.name));
             }
             return at;
         }
@@ -243,7 +245,8 @@ impl Builder {
                 return Err(format!("no processor uses the store {name:?}; pass it to process"));
             }
         }
-        let topics = self.inputs.iter().map(|input| &input.topic.name).chain(self.sinks.iter().map(|(_, topic)| &topic.name));
+        let topics = self.inputs.iter().map(|input| &input.topic).chain(self.sinks.iter().map(|(_, topic)| topic));
+        let topics = topics.filter(|topic| topic.is_fixed()).map(|topic| &topic.name);
         topics.chain(stores().map(|store| &store.description.format_topic)).try_for_each(|name| topic_name::validate(name))
     }
 
@@ -285,20 +288,22 @@ impl Builder {
         }
         let sinks = self.sinks.into_iter().map(|(_, topic)| topic).collect();
         let description = Description { application_id: self.application_id, subtopologies, sinks, stores, registers: self.registers };
+        description.check_patterns()?;
+        description.subtopologies.iter().try_for_each(Subtopology::check_partitioners)?;
         Ok(Plan { description: Arc::new(description), entries, stores: hooks, endings })
     }
 }
 
 impl TopologyDescription {
-    /// The topics that the application reads and does not create.
+    /// The topics that the application reads by name, and does not create.
     pub fn source_topics(&self) -> Vec<&str> {
         let inputs = self.0.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs);
-        distinct(inputs.filter(|topic| !topic.internal).map(|topic| &*topic.name))
+        distinct(inputs.filter(|topic| !topic.internal && topic.is_fixed()).map(|topic| &*topic.name))
     }
 
-    /// The topics that the application writes and does not create.
+    /// The topics that the application writes by name, and does not create.
     pub fn sink_topics(&self) -> Vec<&str> {
-        distinct(self.0.sinks.iter().filter(|topic| !topic.internal).map(|topic| &*topic.name))
+        distinct(self.0.sinks.iter().filter(|topic| !topic.internal && topic.is_fixed()).map(|topic| &*topic.name))
     }
 
     /// The repartition topics and changelogs.

@@ -30,6 +30,6 @@ impl TestDriver {
     /// The topic and the partition of a queue.
     fn place_of(&self, queue: &Queue) -> (String, i32) {
         let slot = &self.slots[queue.task];
-        (self.plan.description.subtopologies[slot.subtopology].inputs[queue.input].name.clone(), slot.partition)
+        (slot.task.sources().nth(queue.input).map(|(_, topic)| topic.to_owned()).unwrap_or_default(), slot.partition)
     }
 }

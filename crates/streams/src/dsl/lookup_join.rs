@@ -73,12 +73,15 @@ impl<K: Data, V: Data> Stream<K, V> {
         if left {
             self.app.builder().keep_null_keys(input.node);
         }
-        input.feed(input.keyed_child(), move |cx, key, value, out| {
-            if value.is_null() || key.is_null() && !left {
-                return cx.drop_null();
-            }
-            let row = if key.is_null() { None } else { lookup(cx, &key, cx.record.timestamp)? };
-            join(&value, row.as_ref().map(|row| &row.0)).map_or(Ok(()), |result| out.emit(cx, key, result))
+        input.feed_any_key(input.keyed_child(), move |cx, key, value, out| {
+            let row = match &key {
+                _ if value.is_null() => return cx.drop_null(),
+                Some(key) if !key.is_null() => lookup(cx, key, cx.record.timestamp)?,
+                _ if left => None,
+                Some(_) => return cx.drop_null(),
+                None => return cx.drop_keyless(),
+            };
+            join(&value, row.as_ref().map(|row| &row.0)).map_or(Ok(()), |result| out.pass(cx, key, result))
         })
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod lookup_join;
 mod outlet;
 pub(crate) mod process;
 mod rows;
+mod sinks;
 mod sliding;
 pub(crate) mod stream;
 pub(crate) mod suppress;

@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use crate::context::{Cx, Flow};
 use crate::description::TopicDescription;
 use crate::error::Stage;
-use crate::format::Shape;
-use crate::record::{Destination, Placement};
+use crate::format::{Format, Shape};
+use crate::record::{Destination, Placement, Route};
 use crate::topology::Builder;
 
-type Operator<K, V> = Box<dyn Fn(&mut Cx, K, V) -> Flow + Send + Sync>;
+/// The key is `None` if the record has none and `K` cannot hold a null.
+type Operator<K, V> = Box<dyn Fn(&mut Cx, Option<K>, V) -> Flow + Send + Sync>;
 
 struct Operators<K, V> {
     growing: Mutex<Vec<Operator<K, V>>>,
@@ -34,12 +35,24 @@ impl<K: Clone, V: Clone> Outlet<K, V> {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    /// Adds an operator that needs the key. Records without one are dropped before it.
     pub(crate) fn attach(&self, operator: impl Fn(&mut Cx, K, V) -> Flow + Send + Sync + 'static) {
+        self.attach_any_key(move |cx, key, value| match key {
+            Some(key) => operator(cx, key, value),
+            None => cx.drop_keyless(),
+        });
+    }
+
+    pub(crate) fn attach_any_key(&self, operator: impl Fn(&mut Cx, Option<K>, V) -> Flow + Send + Sync + 'static) {
         self.0.growing.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(operator));
     }
 
-    /// Carries a record through each following operator in turn, depth first.
     pub(crate) fn emit(&self, cx: &mut Cx, key: K, value: V) -> Flow {
+        self.pass(cx, Some(key), value)
+    }
+
+    /// Carries a record through each following operator in turn, depth first.
+    pub(crate) fn pass(&self, cx: &mut Cx, key: Option<K>, value: V) -> Flow {
         let operators = self.0.complete.get_or_init(|| std::mem::take(&mut self.0.growing.lock().unwrap_or_else(PoisonError::into_inner)));
         let Some((last, others)) = operators.split_last() else { return Ok(()) };
         for operator in others {
@@ -69,12 +82,36 @@ impl Sink {
 
     /// Writes a record, unless its key is null and `null_keys` is false.
     pub(crate) fn send(&self, cx: &mut Cx, key: Append<'_>, value: Append<'_>, null_keys: bool) -> Flow {
+        self.send_by(cx, Route::default(), key, value, null_keys)
+    }
+
+    /// As `send`, for a key and a value with their formats.
+    pub(crate) fn send_record<K: 'static, V: 'static>(
+        &self,
+        cx: &mut Cx,
+        route: Route<'_>,
+        (keys, key): (&Format<K>, Option<&K>),
+        (values, value): (&Format<V>, &V),
+        null_keys: bool,
+    ) -> Flow {
+        if key.is_none() && !null_keys {
+            return cx.drop_keyless();
+        }
+        let key = |topic: &str, out: &mut Vec<u8>| key.map_or(Ok(false), |key| keys.append(topic, key, out));
+        self.send_by(cx, route, &key, &|topic, out| values.append(topic, value, out), null_keys)
+    }
+
+    fn send_by(&self, cx: &mut Cx, route: Route<'_>, key: Append<'_>, value: Append<'_>, null_keys: bool) -> Flow {
+        let topic = route.topic.map_or(&*self.topic, |(topic, _)| topic);
         let (mut key_bytes, mut value_bytes) = std::mem::take(&mut cx.scratch);
         key_bytes.clear();
         value_bytes.clear();
-        match key(&self.topic, &mut key_bytes).and_then(|has_key| Ok((has_key, value(&self.topic, &mut value_bytes)?))) {
+        match key(topic, &mut key_bytes).and_then(|has_key| Ok((has_key, value(topic, &mut value_bytes)?))) {
             Ok((false, _)) if !null_keys => cx.drop_null()?,
-            Ok((has_key, has_value)) => self.send_bytes(cx, None, has_key.then_some(&key_bytes), has_value.then_some(&value_bytes)),
+            Ok((has_key, has_value)) => {
+                self.send_bytes(cx, None, has_key.then_some(&key_bytes), has_value.then_some(&value_bytes));
+                cx.outputs.route_last(route);
+            }
             Err(error) => cx.handle(Stage::Production, None, &error)?,
         }
         cx.scratch = (key_bytes, value_bytes);
@@ -105,7 +142,7 @@ pub(crate) struct Repartition {
 impl Repartition {
     /// `name` lacks only the application's id.
     pub(crate) fn new(builder: &mut Builder, writer: usize, name: &str, shape: Shape, partitions: Option<i32>) -> Repartition {
-        let topic = TopicDescription { name: builder.internal_name(name), internal: true, partitions, shape };
+        let topic = TopicDescription { internal: true, partitions, ..TopicDescription::external(&builder.internal_name(name), shape) };
         let input = builder.input(topic.clone(), false);
         let node = builder.inputs[input].node;
         builder.nodes[node].writers.push(writer);

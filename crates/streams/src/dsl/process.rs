@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use ottla_wire::protocol::batch::RecordHeader;
 
-use super::outlet::Outlet;
 use super::rows::Rows;
 use super::stream::Stream;
-use crate::buffer::Span;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::StoreKind;
 use crate::error::{BoxError, StreamsError};
 use crate::layout::TimedKey;
+use crate::order::{Stretch, encoded};
 use crate::plan::Timer;
 use crate::query::inclusive;
 use crate::record::{RecordContext, headers};
@@ -23,16 +22,18 @@ use crate::time::millis;
 use crate::topic::Store;
 use crate::topology::Topology;
 
+type Forward<'a, K, V> = &'a (dyn Fn(&mut Cx, K, V) -> Flow + Sync);
+
 /// What a processor or timer can do. It forwards records with keys `K` and values `V`.
 pub struct ProcessorContext<'a, K, V> {
     cx: &'a mut Cx,
-    out: &'a Outlet<K, V>,
+    out: Forward<'a, K, V>,
     /// The first error of a later operator. It fails the record, whatever the closure returns.
     failed: Option<BoxError>,
 }
 
 impl<K: Clone, V: Clone> ProcessorContext<'_, K, V> {
-    fn run(cx: &mut Cx, out: &Outlet<K, V>, work: impl FnOnce(&mut ProcessorContext<'_, K, V>) -> Flow) -> Flow {
+    fn run(cx: &mut Cx, out: Forward<'_, K, V>, work: impl FnOnce(&mut ProcessorContext<'_, K, V>) -> Flow) -> Flow {
         let headers = cx.record.headers.clone();
         let mut context = ProcessorContext { cx, out, failed: None };
         let result = work(&mut context);
@@ -70,7 +71,7 @@ impl<K: Clone, V: Clone> ProcessorContext<'_, K, V> {
         if self.failed.is_none() && timestamp < 0 {
             self.failed = Some(format!("a processor has forwarded the negative timestamp {timestamp}").into());
         } else if self.failed.is_none() {
-            self.failed = self.cx.at(timestamp, |cx| self.out.emit(cx, key, value)).err();
+            self.failed = self.cx.at(timestamp, |cx| (self.out)(cx, key, value)).err();
         }
     }
 }
@@ -146,8 +147,9 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
         Ok(())
     }
 
-    /// Shows `visit` the rows in a range of keys, in the order of their bytes, until it returns
-    /// false. It may write the store; whether it then sees those writes is not defined.
+    /// Shows `visit` the rows in a range of keys until it returns false, in the order of
+    /// [`StoreReader::range`](crate::StoreReader::range). It may write the store; whether it then
+    /// sees those writes is not defined.
     #[doc(alias = "range", alias = "all")]
     pub fn scan<'a, A, B>(
         &self,
@@ -155,24 +157,15 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
         keys: impl RangeBounds<K>,
         mut visit: impl FnMut(&mut ProcessorContext<'a, A, B>, K, V) -> Result<bool, BoxError>,
     ) -> Result<(), BoxError> {
-        use std::ops::Bound::{Excluded, Included, Unbounded};
-        let after = |key: &K| self.key(key).map(|key| [&key[..], &[0]].concat());
-        let from = match keys.start_bound() {
-            Included(key) => self.key(key)?,
-            Excluded(key) => after(key)?,
-            Unbounded => Vec::new(),
-        };
-        let to = match keys.end_bound() {
-            Included(key) => Some(after(key)?),
-            Excluded(key) => Some(self.key(key)?),
-            Unbounded => None,
-        };
-        let mut cursor = Cursor::new(self.rows.store, Span { from, to }, false);
-        while let Some((key, stored)) = cursor.next(cx.open(self.rows.store)?)? {
-            if let Some((value, _)) = self.rows.read(Some(&stored))?
-                && !visit(cx, self.rows.read_key(&key)?, value)?
-            {
-                break;
+        let (from, to) = (encoded(keys.start_bound(), |key| self.key(key))?, encoded(keys.end_bound(), |key| self.key(key))?);
+        for Stretch { span, reverse } in self.rows.key.order.stretches(from, to, false) {
+            let mut cursor = Cursor::new(self.rows.store, span, reverse);
+            while let Some((key, stored)) = cursor.next(cx.open(self.rows.store)?)? {
+                if let Some((value, _)) = self.rows.read(Some(&stored))?
+                    && !visit(cx, self.rows.read_key(&key)?, value)?
+                {
+                    return Ok(());
+                }
             }
         }
         Ok(())
@@ -274,7 +267,9 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         &self,
         work: impl Fn(&mut ProcessorContext<'_, L, W>, K, V) -> Result<(), BoxError> + Send + Sync + 'static,
     ) -> Stream<L, W> {
-        self.feed(self.child(), move |cx, key, value, out| ProcessorContext::run(cx, out, |cx| work(cx, key, value)))
+        self.feed(self.child(), move |cx, key, value, out| {
+            ProcessorContext::run(cx, &|cx, key, value| out.emit(cx, key, value), |cx| work(cx, key, value))
+        })
     }
 }
 
@@ -282,16 +277,39 @@ impl<K: Data, V: Data> Stream<K, V> {
     /// As [`transform`](Self::transform), with stores and timers. If it has stores and the key has
     /// changed, the stream goes through `APP-NAME-repartition` first. If the closure fails, its
     /// writes and what it has forwarded are undone.
-    #[doc(alias = "processValues", alias = "Processor")]
+    #[doc(alias = "Processor")]
     pub fn process<S: Stores, L: Clone + 'static, W: Clone + 'static>(
         &self,
         name: &str,
         stores: &S,
         work: impl Fn(&mut ProcessorContext<'_, L, W>, &S, K, V) -> Result<(), BoxError> + Send + Sync + 'static,
     ) -> Processed<S, L, W> {
-        let (nodes, given) = (stores.nodes(), stores.clone());
-        let input = if nodes.is_empty() { self.clone() } else { self.partitioned(name) };
-        let stream = input.transform(move |cx, key, value| work(cx, &given, key, value));
+        let given = stores.clone();
+        self.with_stores(name, stores, |input| input.transform(move |cx, key, value| work(cx, &given, key, value)))
+    }
+
+    /// As [`process`](Self::process), but the results keep the record's key, so no later operator
+    /// needs to repartition them. The closure forwards with `cx.forward((), value)`. A timer names
+    /// its keys, and must forward only those that its task has seen.
+    #[doc(alias = "processValues", alias = "FixedKeyProcessor")]
+    pub fn process_values<S: Stores, W: Clone + 'static>(
+        &self,
+        name: &str,
+        stores: &S,
+        work: impl Fn(&mut ProcessorContext<'_, (), W>, &S, &K, V) -> Result<(), BoxError> + Send + Sync + 'static,
+    ) -> Processed<S, K, W> {
+        let given = stores.clone();
+        self.with_stores(name, stores, |input| {
+            input.feed(input.keyed_child(), move |cx, key, value, out| {
+                ProcessorContext::run(cx, &|cx, (), value| out.emit(cx, key.clone(), value), |cx| work(cx, &given, &key, value))
+            })
+        })
+    }
+
+    /// Puts an operator into the tasks that have its stores.
+    fn with_stores<S: Stores, L, W>(&self, name: &str, stores: &S, add: impl FnOnce(&Stream<K, V>) -> Stream<L, W>) -> Processed<S, L, W> {
+        let nodes = stores.nodes();
+        let stream = add(&if nodes.is_empty() { self.clone() } else { self.partitioned(name) });
         nodes.into_iter().for_each(|node| self.app.builder().link(node, stream.node));
         Processed { stream, name: name.to_owned(), stores: stores.clone(), timers: 0 }
     }
@@ -326,7 +344,9 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
         // With another interval it is another timer, which does not wait for the old one's turn.
         let next = builder.durable(&self.name, &format!("timer {} {by_clock} {interval_ms}", self.timers), if by_clock { -1 } else { 0 });
         let (out, stores) = (self.stream.out.clone(), self.stores.clone());
-        let fire = Box::new(move |cx: &mut Cx, time| ProcessorContext::run(cx, &out, |cx| work(cx, &stores, time)));
+        let fire = Box::new(move |cx: &mut Cx, time| {
+            ProcessorContext::run(cx, &|cx, key, value| out.emit(cx, key, value), |cx| work(cx, &stores, time))
+        });
         builder.timers.push((self.stream.node, Timer { by_clock, interval_ms, next, fire }));
         drop(builder);
         Processed { timers: self.timers + 1, ..self }

@@ -1,22 +1,29 @@
-//! Streams: reading and writing topics, the operators without state, and repartitioning.
+//! Streams: reading topics, the operators without state, and repartitioning.
 
 use std::fmt;
 use std::sync::Arc;
 
-use super::outlet::{Outlet, Repartition, Sink, repartition_name};
+use ottla_wire::common::pattern::Pattern;
+
+use super::outlet::{Outlet, Repartition, repartition_name};
 use super::rows::require;
 use crate::codec::Data;
 use crate::context::{Call, Cx, Flow, Unreadable, Work};
 use crate::description::TopicDescription;
 use crate::error::{BoxError, Unavailable};
 use crate::format::{Format, Shape};
-use crate::record::RecordContext;
+use crate::naming::Naming;
+use crate::partitioner::{AnyPartitioner, Partitioner};
+use crate::record::{RecordContext, Route};
 use crate::topic::{Extractor, Topic};
-use crate::topology::Topology;
+use crate::topology::{Builder, Topology};
 
 /// Records, each of which is an event of its own. A stream can feed any number of operators.
 ///
 /// Closures run on the application's threads. A panic in one is a processing error.
+///
+/// A record without a key passes the operators whose closures get only the value. Unless `K` is an
+/// `Option`, the others drop and count it, with a warning.
 #[doc(alias = "KStream")]
 pub struct Stream<K, V> {
     pub(super) app: Topology,
@@ -44,6 +51,18 @@ pub(super) fn unreadable(error: BoxError) -> BoxError {
     if error.is::<Unavailable>() { error } else { Unreadable(error).into() }
 }
 
+fn describe_input<K: Data, V: Data>(builder: &mut Builder, topic: &Topic<K, V>, shape: Shape) -> TopicDescription {
+    let named = TopicDescription { partitioner: topic.partitioner.clone(), ..TopicDescription::external(topic.name(), shape) };
+    match topic.is_pattern.then(|| Pattern::whole(topic.name())) {
+        None => named,
+        Some(Ok(pattern)) => TopicDescription { name: format!("/{}/", topic.name()), naming: Naming::Pattern(pattern), ..named },
+        Some(Err(error)) => {
+            builder.refuse(format!("the pattern {} is not a regular expression: {error}", topic.name()));
+            named
+        }
+    }
+}
+
 impl Topology {
     /// Reads a topic as a stream.
     pub fn stream<K: Data, V: Data>(&self, topic: Topic<K, V>) -> Stream<K, V> {
@@ -51,8 +70,9 @@ impl Topology {
     }
 
     /// Reads a topic as a stream, and takes each record's timestamp from its value.
-    pub fn stream_at<K: Data, V: Data>(&self, topic: Topic<K, V>, time: impl Fn(&V) -> i64 + Send + Sync + 'static) -> Stream<K, V> {
-        self.stream(topic.timestamps(move |_, value, record| Ok(value.map_or(record.timestamp, &time))))
+    pub fn stream_at<K: Data, V: Data>(&self, mut topic: Topic<K, V>, time: impl Fn(&V) -> i64 + Send + Sync + 'static) -> Stream<K, V> {
+        topic.extractor = Some(Arc::new(move |_, value, record| Ok(Some(value.map_or(record.timestamp, &time)))));
+        self.stream(topic)
     }
 
     /// `present` decides what becomes of a null value, and `format` gives the result its format.
@@ -66,14 +86,14 @@ impl Topology {
         let mut builder = self.builder();
         let ((key, value), place) = (topic.formats(Shape::Plain), format!("the topic {}", topic.name()));
         let (key, value) = (require(&mut builder, key, &place), require(&mut builder, value, &place));
-        let input =
-            builder.input(TopicDescription { name: topic.name().to_owned(), internal: false, partitions: None, shape: key.shape }, global);
+        let described = describe_input(&mut builder, &topic, key.shape);
+        let input = builder.input(described, global);
         if let Some(preview) = topic.preview {
             builder.inputs[input].source.time.get_or_insert_with(|| Box::new(move |record, key, value| Ok(preview(key, value, record))));
         }
         drop(builder);
         let stream = self.read(input, key, value.clone(), topic.extractor, present);
-        Stream { value: format(value), ..stream }
+        Stream { value: format(value), rekeyed: topic.is_pattern, ..stream }
     }
 
     fn read<K: Data, V: Data, W: Clone + 'static>(
@@ -91,10 +111,7 @@ impl Topology {
         let (out, by_content) = (stream.out.clone(), extractor.is_some());
         let decode = Arc::new(move |record: &RecordContext, key_bytes: Option<&[u8]>, value_bytes: Option<&[u8]>| -> Flow<_> {
             let (key, value) = (key.decode(&record.topic, key_bytes)?, value.decode(&record.topic, value_bytes)?);
-            let timestamp = match (&extractor, &key) {
-                (Some(extract), Some(key)) => Some(extract(key, value.as_ref(), record)?),
-                _ => None,
-            };
+            let timestamp = extractor.as_ref().map_or(Ok(None), |extract| extract(key.as_ref(), value.as_ref(), record))?;
             Ok((key, value, timestamp))
         });
         if by_content && input.source.time.is_none() {
@@ -103,12 +120,15 @@ impl Topology {
         }
         input.source.readers.push(Box::new(move |cx, key, value| {
             let (key, value, timestamp) = decode(&cx.record, key, value).map_err(unreadable)?;
-            let Some((key, value)) = key.zip(present(value)) else {
+            if by_content && timestamp.is_none() {
+                return cx.drop_keyless();
+            }
+            let Some(value) = present(value) else {
                 // The broker's timestamp says nothing about the time that the content has.
                 return if by_content { cx.drop_null() } else { cx.arrive(cx.record.timestamp).and_then(|()| cx.drop_null()) };
             };
             cx.arrive(timestamp.unwrap_or(cx.record.timestamp))?;
-            out.emit(cx, key, value)
+            out.pass(cx, key, value)
         }));
         stream
     }
@@ -136,6 +156,22 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         child
     }
 
+    /// As `feed`, for an operator that also takes records without a key.
+    pub(super) fn feed_any_key<L: Clone + 'static, W: Clone + 'static>(
+        &self,
+        child: Stream<L, W>,
+        operator: impl Fn(&mut Cx, Option<K>, V, &Outlet<L, W>) -> Flow + Send + Sync + 'static,
+    ) -> Stream<L, W> {
+        let out = child.out.clone();
+        self.out.attach_any_key(move |cx, key, value| operator(cx, key, value, &out));
+        child
+    }
+
+    /// As `child`, for an operator that keeps the keys and the values.
+    fn same_child(&self) -> Stream<K, V> {
+        Stream { value: self.value.clone(), ..self.keyed_child() }
+    }
+
     /// Sets the format in which later operators store and repartition the keys.
     pub fn key_format(&self, format: Format<K>) -> Stream<K, V> {
         Stream { key: Some(format), ..self.clone() }
@@ -148,7 +184,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
 
     /// Keeps the records whose value matches.
     pub fn filter(&self, keep: impl Fn(&V) -> bool + Send + Sync + 'static) -> Stream<K, V> {
-        self.filter_with_context(move |_, value, _| Ok(keep(value)))
+        self.try_filter(move |value| Ok::<_, BoxError>(keep(value)))
     }
 
     /// As [`filter`](Self::filter), with the key.
@@ -158,7 +194,10 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
 
     /// As [`filter`](Self::filter). An error goes to the processing handler.
     pub fn try_filter<E: Into<BoxError>>(&self, keep: impl Fn(&V) -> Result<bool, E> + Send + Sync + 'static) -> Stream<K, V> {
-        self.filter_with_context(move |_, value, _| keep(value).map_err(Into::into))
+        self.feed_any_key(
+            self.same_child(),
+            move |cx, key, value, out| if keep(&value).map_err(Into::into)? { out.pass(cx, key, value) } else { Ok(()) },
+        )
     }
 
     /// As [`try_filter`](Self::try_filter), with the record's key, place, timestamp and headers.
@@ -166,14 +205,16 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         &self,
         keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static,
     ) -> Stream<K, V> {
-        let child = Stream { value: self.value.clone(), ..self.keyed_child() };
-        self.feed(child, move |cx, key, value, out| if keep(&key, &value, &cx.record)? { out.emit(cx, key, value) } else { Ok(()) })
+        self.feed(
+            self.same_child(),
+            move |cx, key, value, out| if keep(&key, &value, &cx.record)? { out.emit(cx, key, value) } else { Ok(()) },
+        )
     }
 
     /// Changes each value, and keeps its key.
     #[doc(alias = "mapValues")]
     pub fn map<W: Clone + 'static>(&self, map: impl Fn(V) -> W + Send + Sync + 'static) -> Stream<K, W> {
-        self.map_with_context(move |_, value, _| Ok(map(value)))
+        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| out.pass(cx, key, map(value)))
     }
 
     /// As [`map`](Self::map), with the key.
@@ -183,7 +224,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
 
     /// As [`map`](Self::map). An error goes to the processing handler.
     pub fn try_map<W: Clone + 'static, E: Into<BoxError>>(&self, map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static) -> Stream<K, W> {
-        self.map_with_context(move |_, value, _| map(value).map_err(Into::into))
+        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| out.pass(cx, key, map(value).map_err(Into::into)?))
     }
 
     /// As [`try_map`](Self::try_map), with the record's key, place, timestamp and headers.
@@ -197,10 +238,20 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         })
     }
 
-    /// Turns each value into any number of values with the same key. An `Option` is such a number.
-    #[doc(alias = "flatMapValues", alias = "filter_map")]
+    /// Changes each value, and drops the record if the result is `None`.
+    pub fn filter_map<W: Clone + 'static>(&self, map: impl Fn(V) -> Option<W> + Send + Sync + 'static) -> Stream<K, W> {
+        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| map(value).map_or(Ok(()), |value| out.pass(cx, key, value)))
+    }
+
+    /// Turns each value into any number of values with the same key.
+    #[doc(alias = "flatMapValues")]
     pub fn flat_map<I: IntoIterator<Item: Clone + 'static>>(&self, map: impl Fn(V) -> I + Send + Sync + 'static) -> Stream<K, I::Item> {
-        self.flat_map_with_context(move |_, value, _| Ok(map(value)))
+        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| {
+            map(value).into_iter().try_for_each(|value| {
+                cx.check_host()?;
+                out.pass(cx, key.clone(), value)
+            })
+        })
     }
 
     /// As [`flat_map`](Self::flat_map), with the record's key and context. An error goes to the
@@ -220,7 +271,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     /// Gives each record a new key. The next operator that needs the key repartitions.
     #[doc(alias = "selectKey")]
     pub fn key_by<L: Clone + 'static>(&self, key: impl Fn(&V) -> L + Send + Sync + 'static) -> Stream<L, V> {
-        self.key_by_with_key(move |_, value| key(value))
+        self.feed_any_key(Stream { value: self.value.clone(), ..self.child() }, move |cx, _, value, out| out.emit(cx, key(&value), value))
     }
 
     /// As [`key_by`](Self::key_by), with the old key.
@@ -234,12 +285,15 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         Stream { rekeyed: false, ..self.clone() }
     }
 
-    /// Shows each record to a closure. A record that is processed again is shown again.
+    /// Shows each record to a closure. A record that is processed again is shown again. One without
+    /// a key passes unseen, unless `K` is an `Option`.
     #[doc(alias = "peek")]
     pub fn inspect(&self, look: impl Fn(&K, &V) + Send + Sync + 'static) -> Stream<K, V> {
-        self.filter_with_key(move |key, value| {
-            look(key, value);
-            true
+        self.feed_any_key(self.same_child(), move |cx, key, value, out| {
+            if let Some(key) = &key {
+                look(key, &value);
+            }
+            out.pass(cx, key, value)
         })
     }
 
@@ -255,9 +309,9 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     /// Returns the records that match, and the others.
     #[doc(alias = "branch")]
     pub fn split(&self, matches: impl Fn(&V) -> bool + Send + Sync + 'static) -> (Stream<K, V>, Stream<K, V>) {
-        let [yes, no] = [(); 2].map(|()| Stream { value: self.value.clone(), ..self.keyed_child() });
+        let [yes, no] = [(); 2].map(|()| self.same_child());
         let rest = no.out.clone();
-        (self.feed(yes, move |cx, key, value, out| if matches(&value) { out } else { &rest }.emit(cx, key, value)), no)
+        (self.feed_any_key(yes, move |cx, key, value, out| if matches(&value) { out } else { &rest }.pass(cx, key, value)), no)
     }
 
     /// The records of both streams. It keeps this stream's formats. A stream that is merged with
@@ -265,9 +319,9 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     pub fn merge(&self, other: &Stream<K, V>) -> Stream<K, V> {
         let node = self.app.builder().node(&[self.node, other.node]);
         let merged = Stream { node, out: Outlet::new(), rekeyed: self.rekeyed || other.rekeyed, ..self.clone() };
-        let pass = |cx: &mut Cx, key, value, out: &Outlet<K, V>| out.emit(cx, key, value);
-        let merged = self.feed(merged, pass);
-        if self.out.is(&other.out) { merged } else { other.feed(merged, pass) }
+        let pass = |cx: &mut Cx, key, value, out: &Outlet<K, V>| out.pass(cx, key, value);
+        let merged = self.feed_any_key(merged, pass);
+        if self.out.is(&other.out) { merged } else { other.feed_any_key(merged, pass) }
     }
 
     /// Changes each value by a future, with up to `limit` of them under way in each task. Results
@@ -287,11 +341,11 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         let queue = builder.async_queues;
         builder.async_queues += 1;
         drop(builder);
-        self.feed(self.keyed_child(), move |cx, key, value, out| {
+        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| {
             let (call, out) = (map(value), out.clone());
             let future = Box::pin(async move {
                 let result = call.await.map_err(Into::into);
-                Box::new(move |cx: &mut Cx| out.emit(cx, key, result?)) as Work
+                Box::new(move |cx: &mut Cx| out.pass(cx, key, result?)) as Work
             });
             cx.calls.push(Call { queue, limit, record: cx.record.clone(), source: cx.source.clone(), future });
             Ok(())
@@ -300,51 +354,45 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
 }
 
 impl<K: Data, V: Data> Stream<K, V> {
-    /// Writes the records to a topic, each to the partition that murmur2 gives its key.
-    pub fn to(&self, topic: Topic<K, V>) {
-        let mut builder = self.app.builder();
-        let shape = self.key.as_ref().map_or(Shape::Plain, |format| format.shape);
-        let ((key, value), place) = (topic.formats(shape), format!("the topic {}", topic.name()));
-        let (key, value) =
-            (require(&mut builder, key.or(self.key.clone()), &place), require(&mut builder, value.or(self.value.clone()), &place));
-        let topic = TopicDescription { name: topic.name().to_owned(), internal: false, partitions: None, shape: key.shape };
-        let sink = Sink::new(&mut builder, self.node, topic);
-        self.out.attach(move |cx, k, v| {
-            sink.send(cx, &|topic, out| key.append(topic, &k, out), &|topic, out| value.append(topic, &v, out), true)
-        });
-    }
-
     /// Sends the records through the topic `APP-NAME-repartition`, so that each is in the partition
     /// of its key. Operators do this by themselves; call it to share one topic between several.
     /// Records with a null key are dropped, unless a left or outer join follows.
     pub fn repartition(&self, name: &str) -> Stream<K, V> {
-        self.through(name, None)
+        self.through(name, None, None)
     }
 
     /// As [`repartition`](Self::repartition), with a number of partitions, and so of tasks.
     pub fn repartition_into(&self, name: &str, partitions: i32) -> Stream<K, V> {
-        if partitions < 1 {
-            self.app.builder().refuse(format!("the repartition {name} needs at least 1 partition, not {partitions}"));
-        }
-        self.through(name, Some(partitions))
+        self.through(name, Some(partitions), None)
+    }
+
+    /// As [`repartition`](Self::repartition), with a partitioner instead of murmur2. Without
+    /// `partitions` the topic has as many as the topics that it comes from, or is joined with.
+    pub fn repartition_by(&self, name: &str, partitioner: &Partitioner<K>, partitions: Option<i32>) -> Stream<K, V> {
+        self.through(name, partitions, Some(partitioner.untyped.clone()))
     }
 
     /// Repartitions if the key has changed.
     pub(super) fn partitioned(&self, name: &str) -> Stream<K, V> {
-        if self.rekeyed { self.through(name, None) } else { self.clone() }
+        if self.rekeyed { self.through(name, None, None) } else { self.clone() }
     }
 
-    fn through(&self, name: &str, partitions: Option<i32>) -> Stream<K, V> {
+    fn through(&self, name: &str, partitions: Option<i32>, partitioner: Option<AnyPartitioner>) -> Stream<K, V> {
         let mut builder = self.app.builder();
+        if let Some(partitions @ ..1) = partitions {
+            builder.refuse(format!("the repartition {name} needs at least 1 partition, not {partitions}"));
+        }
         let place = format!("the repartition {name}");
         let (key, value) = (require(&mut builder, self.key.clone(), &place), require(&mut builder, self.value.clone(), &place));
         let Repartition { sink, input, node, .. } =
             Repartition::new(&mut builder, self.node, &repartition_name(name), key.shape, partitions);
+        builder.inputs[input].topic.partitioner = partitioner.clone();
         let null_keys = builder.nodes[node].keeps_null_keys.clone();
         drop(builder);
         let read = Stream { value: Some(value.clone()), ..self.app.read(input, key.clone(), value.clone(), None, |value| value) };
-        self.out.attach(move |cx, k, v| {
-            sink.send(cx, &|topic, out| key.append(topic, &k, out), &|topic, out| value.append(topic, &v, out), null_keys.is_set())
+        self.out.attach_any_key(move |cx, k, v| {
+            let number = partitioner.as_ref().zip(k.as_ref()).and_then(|(partitioner, key)| partitioner.number(key));
+            sink.send_record(cx, Route { number, ..Route::default() }, (&key, k.as_ref()), (&value, &v), null_keys.is_set())
         });
         read
     }

@@ -209,6 +209,9 @@ impl Topology {
         global: bool,
     ) -> (Table<K, V>, Rows<K, V>) {
         let (name, by_content) = (topic.name().to_owned(), topic.extractor.is_some());
+        if topic.is_pattern {
+            self.builder().refuse(format!("{name} is a pattern, which only a stream can read; call to_table on that stream"));
+        }
         let (key, value) = topic.formats(Shape::Plain);
         let reuses_source = std::mem::take(&mut store.options.source_as_changelog);
         store.options.keeps_rows = reuses_source;
@@ -255,6 +258,7 @@ impl<K: Data, V: Data> Table<K, V> {
     pub fn to(&self, topic: Topic<K, V>) {
         let mut nullable = Topic::named(topic.name());
         (nullable.key, nullable.value, nullable.shape) = (topic.key, topic.value.map(Format::nullable), topic.shape);
+        (nullable.partitioner, nullable.is_pattern) = (topic.partitioner, topic.is_pattern);
         self.changes().to(nullable);
     }
 

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::config::{Config, OffsetReset};
 use super::directory::Directory;
 use super::fault::failed;
+use super::patterns::Patterns;
 use super::pool::Pool;
 use super::stalls::{Restarts, Stalls};
 use super::state::TaskState;
@@ -108,7 +109,9 @@ pub(super) struct Application {
     pub(super) settings: Arc<Settings>,
     pub(super) config: Config,
     pub(super) offset_resets: BTreeMap<String, OffsetReset>,
+    /// It still has the patterns, which `patterns::group_topology` replaces.
     pub(super) group_topology: Topology,
+    pub(super) patterns: Patterns,
     pub(super) cluster: Cluster,
     pub(super) admin: Admin,
     pub(super) clock: Arc<dyn Clock>,
@@ -136,14 +139,17 @@ impl Application {
         &self.plan.description
     }
 
-    /// Returns the topics of the global tables, or the inputs and changelogs of the other tasks.
+    /// Returns the topics of the global tables, or the named inputs and changelogs of the other
+    /// tasks.
     pub(super) fn topics(&self, global: bool) -> impl Iterator<Item = &str> {
         let (description, is_grouped) = (self.description(), self.mode == Mode::Grouped);
         description.subtopologies.iter().filter(move |it| it.global == global).flat_map(move |subtopology| {
-            let inputs = subtopology.inputs.iter().filter(move |input| is_grouped || !input.internal).map(|input| input.name.as_str());
-            inputs.chain(subtopology.stores.iter().filter_map(move |store| match &description.stores[*store].changelog {
-                Changelog::Own(topic) if is_grouped && !global => Some(topic.as_str()),
-                _ => None,
+            let inputs = subtopology.inputs.iter().filter(move |input| input.is_fixed() && (is_grouped || !input.internal));
+            inputs.map(|input| input.name.as_str()).chain(subtopology.stores.iter().filter_map(move |store| {
+                match &description.stores[*store].changelog {
+                    Changelog::Own(topic) if is_grouped && !global => Some(topic.as_str()),
+                    _ => None,
+                }
             }))
         })
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
+use std::ops::Range;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
@@ -27,6 +28,7 @@ use super::handle::RunningStreams;
 use super::member;
 #[cfg(feature = "metrics")]
 use super::metrics::MetricsPort;
+use super::patterns::{self, Patterns};
 use super::pool::{Pool, StreamsPool};
 use super::state::TaskState;
 use super::status::StreamsState;
@@ -200,11 +202,11 @@ impl Streams {
         handlers.into_iter().for_each(|(stage, handler)| *settings.handler(stage) = handler);
         let subtopologies = &plan.description.subtopologies;
         let is_read = |topic: &String| subtopologies.iter().any(|it| !it.global && it.inputs.iter().any(|input| input.name == *topic));
-        if let Some(topic) = offset_resets.keys().find(|topic| !is_read(topic)) {
+        if let Some(topic) = offset_resets.keys().find(|topic| !is_read(topic) && !plan.description.is_matched(topic)) {
             return Err(StreamsError::Config(format!("offset_reset names {topic}, which no stream or table reads")));
         }
         let is_input = |topic: &&String| subtopologies.iter().flat_map(|it| &it.inputs).any(|input| input.name == **topic);
-        if let Some(topic) = settings.dead_letter_topic.as_ref().filter(is_input) {
+        if let Some(topic) = settings.dead_letter_topic.as_ref().filter(|topic| is_input(topic) || plan.description.is_matched(topic)) {
             let problem = "which the application reads, so a record could fail for ever; choose another topic";
             return Err(StreamsError::Config(format!("errors.dead.letter.queue.topic.name is {topic}, {problem}")));
         }
@@ -255,6 +257,7 @@ impl Streams {
         let is_paused = settings.host.as_ref().is_some_and(|host| host.starts_paused());
         let app = Arc::new(Application {
             group_topology: group_topology(&plan.description, &config),
+            patterns: Patterns::default(),
             settings: Arc::new(settings),
             cluster: pool.cluster.clone(),
             clock: SystemClock::shared(),
@@ -340,17 +343,22 @@ async fn configure_group(admin: &Admin, group: &str, configs: &Properties) -> Re
     Ok(())
 }
 
-/// Runs the members, of which the first `workers` are not for global tables, and then closes the state.
-/// The tasks in `beside` run for as long.
-async fn supervise(app: Arc<Application>, workers: usize, mut beside: JoinSet<()>) {
-    let members = (0..app.wakes.len()).map(|number| {
-        let own = Arc::clone(&app);
+/// Runs some of the members to their ends.
+pub(super) async fn run_members(app: &Arc<Application>, numbers: Range<usize>, are_global: bool) {
+    let members = numbers.map(|number| {
+        let own = Arc::clone(app);
         let member = app.pool.spawn_work(app.settings.host.clone(), async move {
-            member::run(Arc::clone(&own), number, number >= workers).await.unwrap_or_else(|error| own.fail(error));
+            member::run(Arc::clone(&own), number, are_global).await.unwrap_or_else(|error| own.fail(error));
         });
         async { member.await.unwrap_or_else(|error| app.fail(StreamsError::State(format!("a thread has ended: {error}")))) }
     });
     futures_util::future::join_all(members).await;
+}
+
+/// Runs the members, of which the first `workers` are not for global tables, and then closes the
+/// state. The tasks in `beside` run for as long.
+async fn supervise(app: Arc<Application>, workers: usize, mut beside: JoinSet<()>) {
+    tokio::join!(patterns::run_workers(&app, workers), run_members(&app, workers..app.wakes.len(), true));
     let mut global = app.global.as_ref().map_or(Ok(()), |global| global.close());
     // Once the log has grown again, the next start could not tell that the file does not fit it.
     if app.status().is_global_truncated {

@@ -9,6 +9,7 @@ use super::application::Application;
 use super::status::{Owner, StreamsState, TaskId, TaskStatus};
 use crate::codec::Data;
 use crate::error::StreamsError;
+use crate::partitioner::partition_for_number;
 use crate::query::StoreReader;
 use crate::settings::Counters;
 use crate::topic::Store;
@@ -131,11 +132,16 @@ impl RunningStreams {
         })
     }
 
-    /// Returns where the rows of a key are, if the topic that fills the store is partitioned by it.
+    /// Returns where the rows of a key are, if the topic that fills the store is partitioned by it,
+    /// with murmur2 or the [`Partitioner`](crate::Partitioner) that the topology names.
     #[doc(alias = "queryMetadataForKey")]
     pub fn owner_of<K: Data, V: Data>(&self, store: impl Into<Store<K, V>>, key: &K) -> Result<Owner, StreamsError> {
         let store = store.into();
         let (subtopology, count) = self.partitions(store.name())?;
+        if let Some(partitioner) = self.0.description().subtopologies[subtopology].partitioner() {
+            let wrong = || StreamsError::State(format!("the partitioner before the store {} takes keys of another type", store.name()));
+            return Ok(self.owner(TaskId::new(subtopology, partition_for_number(partitioner.number(key).ok_or_else(wrong)?, count))));
+        }
         let bytes = StoreReader::new(&self.0.plan.description, store, |_| Ok(Vec::new()))?.key_bytes(key)?;
         Ok(self.owner(TaskId::new(subtopology, partition_for_key(&bytes.unwrap_or_default(), count))))
     }

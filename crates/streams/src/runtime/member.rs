@@ -22,6 +22,7 @@ use super::fault::of_reader;
 use super::membership::{self, Seat, Tasks};
 use super::offsets;
 use super::opening::{self, Opening};
+use super::patterns;
 use super::stalls::Restarts;
 use super::state::SYNC_INTERVAL;
 use super::status::{TaskId, TaskRole};
@@ -159,7 +160,7 @@ impl Member {
             // These futures exist before the turn looks, so that no response is missed.
             let (input, changelogs) = (Arc::clone(&self.input), self.changelogs.clone());
             let (fetched, logged) = (input.changed(), changelogs.as_ref().unwrap_or(&input).changed());
-            let is_stopping = self.app.ending.borrow().is_stopping;
+            let is_stopping = self.app.ending.borrow().is_stopping || (!self.is_global && self.app.patterns.is_changing());
             let outcome = if is_stopping { self.commit().await.map(|()| false) } else { self.turn().await };
             if std::mem::take(&mut self.has_news) {
                 self.publish();
@@ -472,7 +473,8 @@ impl Member {
             self.purged_at = Instant::now();
             for work in self.works.all.values_mut().filter(|work| work.is_running() && !work.must_commit) {
                 let inputs = &app.description().subtopologies[work.id.subtopology].inputs;
-                for input in work.inputs.iter_mut().filter(|input| inputs[input.index].internal && input.committed.offset > input.purged) {
+                let is_internal = |input: &Input| inputs.get(input.index).is_some_and(|topic| topic.internal);
+                for input in work.inputs.iter_mut().filter(|input| is_internal(input) && input.committed.offset > input.purged) {
                     input.purged = input.committed.offset;
                     consumed.insert(input.partition.clone(), input.purged);
                 }
@@ -539,7 +541,7 @@ impl Member {
                     work.task.recall_times(&committed.metadata);
                 }
             }
-            for (index, input) in app.description().subtopologies[work.id.subtopology].inputs.iter().enumerate() {
+            for (index, input) in patterns::inputs(&app, work.id.subtopology, &mut work.task) {
                 let is_new = work.is_running() && !input.internal && work.inputs.iter().all(|known| known.index != index);
                 if let Some(topic) = metadata.topic(&input.name).filter(|topic| is_new && topic.partition(work.id.partition).is_some()) {
                     work.read(Input::new(index, TopicPartition::new(&input.name, work.id.partition), topic.id, 0.into(), 0), &self.input);

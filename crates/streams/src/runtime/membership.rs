@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use super::application::Application;
 use super::fault::failed;
 use super::status::TaskId;
-use super::topology_change;
+use super::{patterns, topology_change};
 use crate::error::StreamsError;
 
 const MISSING_SOURCE_TOPICS: i8 = 1;
@@ -233,7 +233,7 @@ impl HeartbeatProtocol for Membership {
             let tag = ("ottla.join".to_owned(), format!("{:x}", Random::from_entropy().next_u64()));
             let tags = config.client_tags.clone().into_iter().chain([tag]);
             request.client_tags = Some(tags.map(|(key, value)| KeyValue { key, value, ..Default::default() }).collect());
-            request.topology = Some(self.app.group_topology.clone());
+            request.topology = Some(patterns::group_topology(&self.app));
             request.rebalance_timeout_ms = i32::try_from(config.max_poll_interval.as_millis()).unwrap_or(i32::MAX);
             request.process_id = Some(self.app.directory.process_id.to_string());
             request.rack_id = config.input.string("client.rack").filter(|rack| !rack.trim().is_empty()).map(str::to_owned);
@@ -372,6 +372,9 @@ impl Membership {
         };
         let (detail, code) = (&status.status_detail, i16::from(status.status_code) + 1000);
         let (patience, advice) = match status.status_code {
+            MISSING_SOURCE_TOPICS if self.app.patterns.look_soon() => {
+                (patterns::MISSING_FOR.max(2 * interval), "Create them, and start the application again.")
+            }
             MISSING_SOURCE_TOPICS => (2 * interval, "Create them, and start the application again."),
             MISSING_INTERNAL_TOPICS if detail.contains("Unauthorized") => (2 * interval, "Allow the application to create them."),
             MISSING_INTERNAL_TOPICS => (self.app.config.task_timeout.max(2 * interval), "The brokers have not created them."),

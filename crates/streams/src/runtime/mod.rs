@@ -6,6 +6,7 @@
 //! | `pool`, `application` | what applications share, and what the threads of one share |
 //! | `member`, `commit` | a thread's loop over its tasks, and how it commits them |
 //! | `membership`, `group_topology`, `topology_change`, `offsets` | the streams group |
+//! | `patterns` | the topics that match a pattern, as they come and go |
 //! | `internal_topics`, `leftovers` | the internal topics that an earlier version has left |
 //! | `opening`, `restore`, `work`, `writer` | a task's start, its restore, its input and its output |
 //! | `topic_rules` | which records a topic refuses |
@@ -32,6 +33,7 @@ mod membership;
 mod metrics;
 mod offsets;
 mod opening;
+mod patterns;
 mod pool;
 mod restore;
 mod sorter;

@@ -26,7 +26,7 @@ use super::state::TaskState;
 use super::status::{TaskId, TaskRole};
 use super::topology_change::{self, Offsets};
 use super::work::{Input, Work};
-use super::{internal_topics, leftovers, offsets};
+use super::{internal_topics, leftovers, offsets, patterns};
 use crate::byte_store::ByteStore;
 use crate::description::Changelog;
 use crate::error::StreamsError;
@@ -37,7 +37,8 @@ type Listed = BTreeMap<TopicPartition, i64>;
 
 /// Returns the metadata of the topics that tasks read, and notes their numbers of partitions.
 pub(super) async fn topics(app: &Application, global: bool, must_be_fresh: bool) -> Result<Metadata, StreamsError> {
-    let names: Vec<String> = app.topics(global).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect();
+    let mut names: Vec<String> = app.topics(global).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect();
+    names.extend(if global { Vec::new() } else { app.patterns.topics() });
     if must_be_fresh {
         // A failure shows again below.
         drop(app.cluster.refresh(Topics::Named(&names), AutoCreate::Never).await);
@@ -52,6 +53,7 @@ pub(super) async fn topics(app: &Application, global: bool, must_be_fresh: bool)
         app.status().partitions.insert(name.clone(), topic.partitions.len());
         topics.insert(name, topic);
     }
+    patterns::note_partitions(app);
     Ok(topics)
 }
 
@@ -199,7 +201,7 @@ impl Opening {
         let global = app.global.clone().map(|global| global as Arc<dyn ByteStore>);
         let mut task = Task::new(Arc::clone(&app.plan), id.subtopology, id.partition, Arc::clone(&app.settings), state.clone(), global);
         let mut inputs = Vec::new();
-        for (index, input) in subtopology.inputs.iter().enumerate() {
+        for (index, input) in patterns::inputs(app, id.subtopology, &mut task) {
             // A topic of a merge may have fewer partitions than the others.
             task.set_lag(index, Some(0));
             if let Some(topic) = topics.get(&input.name).filter(|topic| topic.partition(id.partition).is_some()) {
@@ -243,7 +245,9 @@ impl Opening {
     fn policy(&self, id: TaskId, input: usize, partition: &TopicPartition) -> OffsetReset {
         let subtopology = &self.app.description().subtopologies[id.subtopology];
         match self.app.offset_resets.get(&partition.topic) {
-            _ if subtopology.global || subtopology.inputs[input].internal || self.are_new => OffsetReset::Earliest,
+            _ if subtopology.global || subtopology.inputs.get(input).is_some_and(|topic| topic.internal) || self.are_new => {
+                OffsetReset::Earliest
+            }
             own => own.copied().unwrap_or(self.app.config.offset_reset),
         }
     }

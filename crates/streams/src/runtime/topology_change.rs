@@ -15,7 +15,7 @@ use ottla_client::protocol::messages::StreamsGroupHeartbeatRequest;
 use ottla_client::{Admin, ClientError, ErrorCode, TopicPartition};
 
 use super::application::Application;
-use super::{fault, leftovers};
+use super::{fault, leftovers, patterns};
 use crate::error::StreamsError;
 
 pub(super) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
@@ -63,14 +63,18 @@ pub(super) async fn make_room(app: &Application, is_sure: bool) -> Result<(), St
         // They may have replaced the group since the refusal.
         return Ok(());
     }
+    let parts = described.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
     if let Some(other) = others.first() {
+        let theirs = parts.flat_map(|part| part.source_topics.clone()).collect();
+        if patterns::wait_for_others(app, theirs).await {
+            return Ok(());
+        }
         return Err(StreamsError::Cluster(format!(
             "The group {group} has a member with another topology ({} at {}). If that is another program, choose another application \
              id. If it is an older version, stop all its instances first; a killed one leaves when its session ends.",
             other.client_id, other.host
         )));
     }
-    let parts = described.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
     leftovers::refuse(app, &Vec::from_iter(parts.flat_map(|part| &part.repartition_source_topics).map(|topic| topic.name.as_str())))
         .await?;
     for member in own {
@@ -109,7 +113,8 @@ pub(super) async fn finish(app: &Application) -> Result<bool, ClientError> {
         return Ok(true);
     }
     let own = offsets_of(&app.admin, &app.id).await?;
-    if spare.keys().any(|partition| !own.contains_key(partition) && app.topics(false).any(|topic| topic == partition.topic)) {
+    let is_read = |topic: &str| app.topics(false).any(|read| read == topic) || app.description().is_matched(topic);
+    if spare.keys().any(|partition| !own.contains_key(partition) && is_read(&partition.topic)) {
         return Ok(false);
     }
     delete(&app.admin, &spare_group(app)).await.map(|()| true)

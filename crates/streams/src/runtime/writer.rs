@@ -189,7 +189,7 @@ impl Writer {
         if self.app.description().stores[store].kind != StoreKind::Sessions {
             return self.write(tasks, id, unlogged, &|_| true).await;
         }
-        let (target, _) = self.look_up(Destination::Changelog(store)).await?;
+        let (target, _) = self.look_up(Destination::Changelog(store), None).await?;
         for (at, part) in session_parts(&unlogged, self.topics[target].rules.max_bytes).into_iter().enumerate() {
             if at > 0 {
                 self.commit(tasks, None).await?;
@@ -233,15 +233,26 @@ impl Writer {
         goes: &(dyn Fn(Destination) -> bool + Sync),
     ) -> Result<Vec<Entry>, StreamsError> {
         // The index and the number of partitions of each destination's topic.
-        let mut known: Vec<(Destination, (usize, usize))> = Vec::new();
+        let mut known: Vec<(_, (usize, usize))> = Vec::new();
         let (mut entries, mut renewed) = (Vec::with_capacity(outputs.len()), BTreeSet::new());
         let mut now_ms = self.app.clock.now_ms();
         for (index, output) in outputs.iter().enumerate().filter(|(_, output)| goes(output.destination)) {
-            let (target, partitions) = match known.iter().find(|(destination, _)| *destination == output.destination) {
+            let address = (output.destination, output.chosen);
+            let (target, partitions) = match known.iter().find(|(other, _)| *other == address) {
                 Some((_, facts)) => *facts,
                 None => {
-                    let facts = self.look_up(output.destination).await?;
-                    known.push((output.destination, facts));
+                    if let Some(topic) = output.chosen
+                        && self.is_missing(topic).await
+                    {
+                        work.task.refused(
+                            topic,
+                            &output,
+                            format!("it has chosen the topic {topic}, which does not exist; create it").into(),
+                        )?;
+                        continue;
+                    }
+                    let facts = self.look_up(output.destination, output.chosen).await?;
+                    known.push((address, facts));
                     facts
                 }
             };
@@ -299,19 +310,25 @@ impl Writer {
         Ok(())
     }
 
+    /// The brokers must not create a topic that a record has chosen, or bad data could make any number.
+    async fn is_missing(&self, topic: &str) -> bool {
+        self.app.cluster.topic(topic, AutoCreate::Never).await.is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition))
+    }
+
     /// Returns the index of a destination's topic, and its number of partitions.
-    async fn look_up(&mut self, destination: Destination) -> Result<(usize, usize), StreamsError> {
+    async fn look_up(&mut self, destination: Destination, chosen: Option<&str>) -> Result<(usize, usize), StreamsError> {
         let (app, description) = (&self.app, self.app.description());
         // As in Java, the brokers may create an output topic, but never an internal one this way.
         let (name, is_internal) = match destination {
-            Destination::Sink(sink) => (description.sinks[sink].name.as_str(), description.sinks[sink].internal),
+            Destination::Sink(sink) => (chosen.unwrap_or(&description.sinks[sink].name), description.sinks[sink].internal),
             Destination::DeadLetters => (app.settings.dead_letter_topic.as_deref().unwrap_or_default(), false),
             Destination::Changelog(store) => match &description.stores[store].changelog {
                 Changelog::Own(topic) | Changelog::Source(topic) => (topic.as_str(), true),
                 Changelog::None => ("", true),
             },
         };
-        let index = self.topics.iter().position(|known| known.destination == destination).unwrap_or(self.topics.len());
+        let index =
+            self.topics.iter().position(|known| known.destination == destination && known.name == name).unwrap_or(self.topics.len());
         if index == self.topics.len() {
             app.status().stalls.note_output(self.thread, name, None);
         }

@@ -3,9 +3,13 @@
 mod batch;
 mod failures;
 mod faults;
+mod formats;
+mod keys;
 mod operators;
+#[cfg(feature = "schema-registry")]
 mod registry;
 mod reports;
+mod routing;
 
 use ottla_streams::prelude::*;
 
@@ -38,6 +42,12 @@ fn windows(test: &mut TestDriver) -> String {
 fn rows<V: ottla_streams::Data + ToString>(test: &mut TestDriver, topic: Topic<String, V>) -> String {
     let show = |(key, value, _): (String, Option<V>, i64)| format!("{key}={}", value.map_or("-".into(), |value| value.to_string()));
     test.read(topic).into_iter().map(show).collect::<Vec<_>>().join(" ")
+}
+
+#[track_caller]
+fn assert_says(outcome: Result<(), StreamsError>, words: &str) {
+    let error = outcome.unwrap_err().to_string();
+    assert!(error.contains(words), "{error:?} does not say {words:?}");
 }
 
 fn pair(left: Option<&i64>, right: Option<&i64>) -> String {

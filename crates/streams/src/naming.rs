@@ -1,0 +1,104 @@
+//! Topics whose names are known only at run time: those that match a pattern, and those that
+//! records choose.
+
+use ottla_wire::common::inert;
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::topic_name;
+
+use crate::description::{Description, TopicDescription};
+use crate::error::StreamsError;
+
+/// What the name in a `TopicDescription` is. Only a fixed one is valid for a topic.
+#[derive(Clone, Debug)]
+pub(crate) enum Naming {
+    Fixed,
+    /// An input that stands for all topics that match. A task has one more input for each of them.
+    Pattern(Pattern),
+    /// A sink whose records each name their topic.
+    Chosen,
+}
+
+/// The indexes of a sub-topology, and of its input that is a pattern.
+pub(crate) type PatternInput = (usize, usize);
+
+impl TopicDescription {
+    pub(crate) fn is_fixed(&self) -> bool {
+        matches!(self.naming, Naming::Fixed)
+    }
+}
+
+impl Description {
+    pub(crate) fn patterns(&self) -> impl Iterator<Item = (PatternInput, &Pattern)> {
+        self.subtopologies.iter().enumerate().flat_map(|(id, subtopology)| {
+            subtopology.inputs.iter().enumerate().filter_map(move |(at, input)| match &input.naming {
+                Naming::Pattern(pattern) => Some(((id, at), pattern)),
+                _ => None,
+            })
+        })
+    }
+
+    pub(crate) fn pattern_name(&self, (subtopology, input): PatternInput) -> &str {
+        &self.subtopologies[subtopology].inputs[input].name
+    }
+
+    /// Returns the pattern that reads a topic. None reads Kafka's or the application's internal
+    /// topics.
+    pub(crate) fn matching(&self, topic: &str) -> Result<Option<PatternInput>, StreamsError> {
+        let mut found = None;
+        for (input, pattern) in self.patterns() {
+            let name = self.pattern_name(input);
+            let is_match = pattern.is_match(topic).map_err(|error| StreamsError::Topology(format!("the pattern {name} fails: {error}")))?;
+            if is_match
+                && topic_name::validate(topic).is_ok()
+                && !self.is_internal(topic)
+                && let Some(other) = found.replace(input)
+            {
+                let other = self.pattern_name(other);
+                return Err(StreamsError::Topology(format!("the patterns {other} and {name} both match {topic}; narrow one of them")));
+            }
+        }
+        Ok(found)
+    }
+
+    pub(crate) fn is_matched(&self, topic: &str) -> bool {
+        self.matching(topic) != Ok(None)
+    }
+
+    fn is_internal(&self, topic: &str) -> bool {
+        topic_name::is_internal(topic)
+            || self.sinks.iter().any(|sink| sink.internal && sink.name == topic)
+            || self.stores.iter().any(|store| store.format_topic == topic)
+    }
+
+    /// Refuses a pattern that matches a topic which the topology names, or that leads to state.
+    pub(crate) fn check_patterns(&self) -> Result<(), String> {
+        let inputs = self.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs).map(|input| (input, "reads by its name"));
+        for (topic, use_) in inputs.chain(self.sinks.iter().map(|sink| (sink, "writes"))).filter(|(topic, _)| topic.is_fixed()) {
+            let Some(input) = self.matching(&topic.name).transpose() else { continue };
+            let pattern = input.map_or("a pattern".to_owned(), |input| format!("the pattern {}", self.pattern_name(input)));
+            return Err(format!("{pattern} matches {}, which the application {use_}; narrow the pattern", topic.name));
+        }
+        for (input, _) in self.patterns() {
+            if let Some(store) = self.subtopologies[input.0].stores.first() {
+                return Err(format!(
+                    "the store {} is in the tasks that read {}, whose topics may have any number of partitions; repartition first",
+                    self.stores[*store].name,
+                    self.pattern_name(input)
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns why a record must not choose this topic.
+    pub(crate) fn check_chosen(&self, topic: &str) -> Result<(), String> {
+        topic_name::validate(topic).map_err(|cause| inert::line(&cause).to_string())?;
+        if self.is_internal(topic) {
+            Err(format!("it has chosen the internal topic {topic}"))
+        } else if self.is_matched(topic) {
+            Err(format!("it has chosen the topic {topic}, which a pattern of the application reads; narrow the pattern"))
+        } else {
+            Ok(())
+        }
+    }
+}

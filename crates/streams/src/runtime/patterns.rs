@@ -1,0 +1,244 @@
+//! Follows the topics that match the patterns of a topology.
+//!
+//! The coordinator of a streams group refuses patterns, so the members name the topics that match.
+//! When those change, the threads commit and leave, and then join as they would with a new version
+//! of the topology. `topology_change` replaces the group as soon as all processes have left it.
+//!
+//! Invariant: the topics of an application with a group change only while none of its threads runs.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_client::cluster::{AutoCreate, Topics};
+use ottla_client::protocol::messages::streams_group_heartbeat_request::Topology;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use super::application::{Application, Mode};
+use super::builder::run_members;
+use super::fault::failed;
+use crate::description::TopicDescription;
+use crate::error::StreamsError;
+use crate::naming::PatternInput;
+use crate::task::Task;
+
+/// The longest time between two looks at the cluster's topics.
+const LOOK_AFTER: Duration = Duration::from_secs(10);
+/// The shortest such time, and the pause of a process that waits for the others.
+const PAUSE: Duration = Duration::from_millis(200);
+/// How long the group may miss a topic, which gives the application time to stop reading it.
+pub(super) const MISSING_FOR: Duration = Duration::from_secs(20);
+
+/// What one look at the cluster has found.
+#[derive(Default)]
+struct Found {
+    matched: BTreeMap<String, PatternInput>,
+    /// The number of partitions of each topic in the cluster.
+    partitions: HashMap<String, usize>,
+}
+
+#[derive(Default)]
+pub(super) struct Patterns {
+    found: Mutex<Found>,
+    is_changing: AtomicBool,
+    must_look: Notify,
+    /// Since the last change, the group was seen to have other matching topics.
+    has_waited: AtomicBool,
+    /// Since the last change, the group has refused the process for no reason that patterns
+    /// explain.
+    was_refused: AtomicBool,
+}
+
+impl Patterns {
+    fn found(&self) -> MutexGuard<'_, Found> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn topics(&self) -> Vec<String> {
+        self.found().matched.keys().cloned().collect()
+    }
+
+    /// Returns whether the threads must commit and end, so that they can start with other topics.
+    pub(super) fn is_changing(&self) -> bool {
+        self.is_changing.load(Ordering::SeqCst)
+    }
+
+    /// Asks for a look at the topics. Returns false if no pattern has any.
+    pub(super) fn look_soon(&self) -> bool {
+        self.must_look.notify_one();
+        !self.found().matched.is_empty()
+    }
+}
+
+/// Runs the members that are not for global tables, again after each change, until the application
+/// ends.
+pub(super) async fn run_workers(app: &Arc<Application>, workers: usize) {
+    if app.description().patterns().next().is_none() {
+        return run_members(app, 0..workers, false).await;
+    }
+    let mut ending = app.ending.subscribe();
+    loop {
+        let started = tokio::select! {
+            biased;
+            _ = ending.wait_for(|ending| ending.is_stopping || ending.error.is_some()) => return,
+            started = start(app) => started,
+        };
+        if let Err(error) = started {
+            return app.fail(error);
+        }
+        let mut members = pin!(run_members(app, 0..workers, false));
+        tokio::select! {
+            () = &mut members => return,
+            changed = await_change(app) => changed.unwrap_or_else(|error| app.fail(error)),
+        }
+        app.patterns.is_changing.store(true, Ordering::SeqCst);
+        app.wake_members();
+        members.await;
+        app.patterns.is_changing.store(false, Ordering::SeqCst);
+    }
+}
+
+/// Finds the topics to start with. A group needs one for each sub-topology, so this may wait.
+async fn start(app: &Application) -> Result<(), StreamsError> {
+    let (description, mut warned) = (app.description(), BTreeSet::new());
+    loop {
+        let found = look(app).await?;
+        let mut must_wait = false;
+        for (input, _) in description.patterns().filter(|(input, _)| !found.matched.values().any(|matched| matched == input)) {
+            let has_named = description.subtopologies[input.0].inputs.iter().any(TopicDescription::is_fixed);
+            let waits = app.mode == Mode::Grouped && !has_named && found.matched.values().all(|matched| matched.0 != input.0);
+            if warned.insert(input) {
+                let action = if waits { "waiting: " } else { "" };
+                tracing::warn!(application = app.id, "{action}no topic matches {}", description.pattern_name(input));
+            }
+            must_wait |= waits;
+        }
+        if !must_wait {
+            *app.patterns.found() = found;
+            app.patterns.has_waited.store(false, Ordering::SeqCst);
+            app.patterns.was_refused.store(false, Ordering::SeqCst);
+            tracing::info!(application = app.id, topics = app.patterns.topics().join(" "), "subscribed by pattern");
+            return Ok(());
+        }
+        pause(app).await;
+    }
+}
+
+/// Returns when the threads must start again. Without a group they take new topics as they run.
+async fn await_change(app: &Application) -> Result<(), StreamsError> {
+    if app.mode == Mode::UntilEnd {
+        return std::future::pending().await;
+    }
+    loop {
+        pause(app).await;
+        let found = look(app).await?;
+        let mut known = app.patterns.found();
+        if app.mode == Mode::Alone {
+            if let Some(topic) = known.matched.keys().find(|topic| !found.matched.contains_key(*topic)) {
+                return Err(StreamsError::Cluster(format!("the topic {topic} was deleted; start the application again")));
+            }
+            *known = found;
+        } else if known.matched != found.matched {
+            return Ok(());
+        }
+    }
+}
+
+async fn pause(app: &Application) {
+    sleep(PAUSE).await;
+    let interval = LOOK_AFTER.min(app.config.input.millis("metadata.max.age.ms"));
+    drop(timeout(interval.saturating_sub(PAUSE), app.patterns.must_look.notified()).await);
+}
+
+/// Lists the topics, and tries again while the brokers cannot be reached.
+async fn look(app: &Application) -> Result<Found, StreamsError> {
+    let response = loop {
+        match app.cluster.refresh(Topics::All, AutoCreate::Never).await.map_err(|error| failed("cannot list the topics", &error)) {
+            Err(StreamsError::Unavailable(reason)) => tracing::warn!(application = app.id, "{reason}"),
+            response => break response?,
+        }
+        pause(app).await;
+    };
+    let mut found = Found::default();
+    for topic in response.topics {
+        let Some(name) = topic.name else { continue };
+        found.matched.extend(app.description().matching(&name)?.map(|input| (name.clone(), input)));
+        found.partitions.insert(name, topic.partitions.len());
+    }
+    for (topic, input) in &found.matched {
+        let count = found.partitions[topic];
+        let widest = found.partitions.entry(app.description().pattern_name(*input).to_owned()).or_default();
+        *widest = count.max(*widest);
+    }
+    Ok(found)
+}
+
+/// Returns the topology for the group, with the topics that match in the place of each pattern.
+///
+/// It fixes the size of each repartition topic. Otherwise the brokers would want it as wide as the
+/// widest input, and stop the application when a wider topic appears.
+pub(super) fn group_topology(app: &Application) -> Topology {
+    let (description, found, mut topology) = (app.description(), app.patterns.found(), app.group_topology.clone());
+    if description.patterns().next().is_none() {
+        return topology;
+    }
+    let existing = |topic: &str| found.partitions.get(topic).copied().filter(|count| *count > 0);
+    // The brokers report joined topics that do not fit.
+    let computed = description.partition_counts(|topic| existing(topic).unwrap_or(1)).unwrap_or_default();
+    for subtopology in &mut topology.subtopologies {
+        let matched = found.matched.iter().filter(|(_, (id, _))| id.to_string() == subtopology.subtopology_id);
+        subtopology.source_topics.retain(|topic| description.patterns().all(|(input, _)| description.pattern_name(input) != topic));
+        subtopology.source_topics.extend(matched.map(|(topic, _)| topic.clone()));
+        subtopology.source_topics.sort();
+        for topic in subtopology.repartition_source_topics.iter_mut().filter(|topic| topic.partitions == 0) {
+            topic.partitions = existing(&topic.name).or(computed.get(&topic.name).copied()).unwrap_or(0) as i32;
+        }
+    }
+    topology
+}
+
+/// Returns the inputs of a task with their indexes, after it has got one for each topic that
+/// matches.
+pub(super) fn inputs(app: &Application, subtopology: usize, task: &mut Task) -> Vec<(usize, TopicDescription)> {
+    let described = &app.description().subtopologies[subtopology].inputs;
+    let mut inputs: Vec<_> = described.iter().cloned().enumerate().collect();
+    for (topic, (_, pattern)) in app.patterns.found().matched.iter().filter(|(_, (id, _))| *id == subtopology) {
+        inputs.push((task.input_for(*pattern, topic), TopicDescription::external(topic, described[*pattern].shape)));
+    }
+    inputs
+}
+
+/// Notes for each pattern the number of partitions of its widest topic, which is its number of
+/// tasks.
+pub(super) fn note_partitions(app: &Application) {
+    let (matched, description) = (app.patterns.found().matched.clone(), app.description());
+    let partitions = &mut app.status().partitions;
+    for (input, _) in description.patterns() {
+        let counts = matched.iter().filter(|(_, matched)| **matched == input).filter_map(|(topic, _)| partitions.get(topic).copied());
+        let widest = counts.max().unwrap_or(1);
+        partitions.insert(description.pattern_name(input).to_owned(), widest);
+    }
+}
+
+/// Waits a moment and returns true, if the group's other members may only have another list of the
+/// topics that match. One side then notices that its list is old. `theirs` are the group's inputs.
+pub(super) async fn wait_for_others(app: &Application, theirs: BTreeSet<String>) -> bool {
+    if app.description().patterns().next().is_none() {
+        return false;
+    }
+    app.patterns.look_soon();
+    let ours: BTreeSet<String> = group_topology(app).subtopologies.into_iter().flat_map(|part| part.source_topics).collect();
+    if ours == theirs || !ours.symmetric_difference(&theirs).all(|topic| app.description().is_matched(topic)) {
+        // The others may have replaced the group since it refused this member.
+        return !app.patterns.was_refused.swap(true, Ordering::SeqCst);
+    }
+    if !app.patterns.has_waited.swap(true, Ordering::SeqCst) {
+        let topics = Vec::from_iter(ours.symmetric_difference(&theirs).map(String::as_str)).join(", ");
+        tracing::warn!(application = app.id, "waiting until all processes agree whether to read {topics}");
+    }
+    sleep(PAUSE).await;
+    true
+}
