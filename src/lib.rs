@@ -184,6 +184,10 @@ pub mod serializers {}
 #[doc = include_str!("../docs/rust/streams.md")]
 mod streams_guide {}
 
+#[cfg(doctest)]
+#[doc = include_str!("../docs/rust/streams-topics.md")]
+mod streams_topics_guide {}
+
 pub mod connect;
 pub mod registry;
 

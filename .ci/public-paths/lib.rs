@@ -2,6 +2,9 @@
 //!
 //! The reference would not do. It hides the broker's released internals, and rustdoc writes a
 //! signature in another way once the item comes from another crate. Here every item does.
+//!
+//! The supported crates `ottla-client`, `ottla-serdes` and `ottla-streams` are here as the modules
+//! `ottla::client`, `ottla::serdes` and `ottla::streams`.
 
 /// The crate `ottla`. A glob would leave out each module that it reaches for the second time.
 pub mod ottla {
