@@ -8,7 +8,7 @@ use ottla_sql_language::Value;
 /// Why a function has no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The arguments have no result, as a text that is no number has none. The value is NULL, and the
+    /// The arguments have no result, as in a division by zero. The value is NULL, and the
     /// user is warned.
     NoValue(String),
     /// There is a result, but it cannot be had, as after an overflow. The query ends, because NULL would

@@ -81,7 +81,8 @@ pub(crate) enum Op {
     Set(Set),
     /// The rows that the last round of a recursion has added.
     Working(Vec<ColumnId>),
-    /// Each pair is a column here, and that of the shared plan. `outer` has what that plan needs from outside.
+    /// Each pair is a column here, and that of the shared plan. `outer` has what that plan needs
+    /// from outside.
     Shared {
         index: usize,
         columns: Vec<(ColumnId, ColumnId)>,

@@ -61,7 +61,8 @@ pub trait Host {
     /// records in the same order, as far as their bounds allow.
     fn begin(&mut self, scan: &Scan) -> anyhow::Result<()>;
 
-    /// Replaces the contents of `row` with the scan's columns of the next record. It returns `None` at the end.
+    /// Replaces the contents of `row` with the scan's columns of the next record. It returns `None`
+    /// at the end.
     fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>>;
 
     /// Takes a row of the result, and returns whether it wants another.

@@ -175,9 +175,10 @@ pub enum ExprKind {
     /// NULL, BOOLEAN, INTEGER, BIGINT, DOUBLE (`1e3`), DECIMAL (`1.5`, or an integer beyond BIGINT) or
     /// STRING. A minus before digits is part of the number.
     Literal(Value),
-    /// `a`, `a.b` or `a.b.c`: a column, perhaps after its table and before its fields, or a lambda's parameter.
+    /// `a`, `a.b` or `a.b.c`: a column, perhaps after its table and before its fields, or a
+    /// lambda's parameter.
     Path(Vec<Identifier>),
-    /// `base->field`, or `base.field` where the base is no path.
+    /// `base->field`, or `base.field` where the base is not a path.
     Field {
         base: Box<Expr>,
         field: Identifier,

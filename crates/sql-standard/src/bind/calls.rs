@@ -7,7 +7,7 @@ use ottla_wire::common::suggest::closest;
 
 use super::over::{POSITIONAL, PendingWindow};
 use super::rows::{Rows, then};
-use super::{Binder, refuse};
+use super::{Binder, function_names, refuse};
 use crate::aggregates::{self, Aggregate, is_aggregate};
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::function::Function;
@@ -125,10 +125,12 @@ impl Binder<'_> {
         if let Some(result) = self.with_lambda(call, place)? {
             return Ok(result);
         }
-        let known = functions::names();
-        if !is_table_function(name) && !known.contains(&name) && name.starts_with(|first: char| first.is_alphabetic() || first == '_') {
-            let near = closest(name, known.into_iter().chain(aggregates::names()));
-            let advice = near.map_or_else(|| "SHOW FUNCTIONS; lists them.".to_owned(), |near| format!("Did you mean {near}?"));
+        if !is_table_function(name) && !self.scalar_names.contains(name) {
+            let near = closest(name, function_names());
+            let advice = near.map_or_else(
+                || "The manual's page \"Functions in ad-hoc queries\" lists them.".to_owned(),
+                |near| format!("Did you mean {near}?"),
+            );
             return refuse(call.name.place, format!("There is no function {name}. {advice}"));
         }
         refuse_clauses_of_aggregates(call, place)?;
@@ -249,7 +251,7 @@ pub(super) fn only_if(filter: Option<&Expr>, value: &Expr) -> Expr {
 
 pub(super) fn refuse_clauses_of_aggregates(call: &Call, place: Place) -> SqlResult<()> {
     if call.is_distinct || call.filter.is_some() || !call.order_by.is_empty() || !call.within_group.is_empty() {
-        return refuse(place, format!("{} is no aggregate, so it takes no DISTINCT, ORDER BY or FILTER.", call.name.name));
+        return refuse(place, format!("{} is not an aggregate, so it takes no DISTINCT, ORDER BY or FILTER.", call.name.name));
     }
     Ok(())
 }

@@ -66,7 +66,7 @@ impl Binder<'_> {
         let is_constant = value.as_constant().is_some();
         let time = cast(value, &CastType::Sql(SqlType::Timestamp), false)?;
         if is_constant && time.as_constant().is_none() {
-            return refuse(Default::default(), "This is no time. Write it as '2026-01-31 12:00:00', or as a start of that.");
+            return refuse(Default::default(), "This is not a time. Write it as '2026-01-31 12:00:00', or as a start of that.");
         }
         Ok(Expr::strict("MILLISECONDS", Type::BigInt, vec![time], |values| {
             Ok(if let Value::Timestamp(ms) = values[0] { Value::BigInt(ms) } else { Value::Null })

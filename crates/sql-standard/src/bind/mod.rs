@@ -17,6 +17,8 @@ mod subqueries;
 mod time_windows;
 mod with;
 
+use std::collections::HashSet;
+
 use ottla_sql_functions::Settings;
 use ottla_sql_language::standard::{Body, OrderItem, Query};
 use ottla_sql_language::{Column, LogicalSchema, Name, Place, SqlError, SqlResult};
@@ -24,8 +26,9 @@ use ottla_sql_language::{Column, LogicalSchema, Name, Place, SqlError, SqlResult
 use self::rows::Rows;
 use self::scope::Level;
 use self::with::CommonTable;
+use crate::aggregates;
 use crate::expression::{ColumnId, Expr};
-use crate::functions::Context;
+use crate::functions::{self, Context};
 use crate::operators::presented;
 use crate::plan::{Columns, Op, Plan, Program, Subquery};
 use crate::tables::Table;
@@ -58,6 +61,7 @@ struct Output {
 struct Binder<'a> {
     tables: &'a [Table],
     context: Context<'a>,
+    scalar_names: HashSet<&'static str>,
     types: Vec<Type>,
     subqueries: Vec<Subquery>,
     shared: Vec<Plan>,
@@ -77,6 +81,7 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> SqlR
     let mut binder = Binder {
         tables,
         context: Context { settings, now_ms: jiff::Timestamp::now().as_millisecond() },
+        scalar_names: functions::names().into_iter().collect(),
         types: Vec::new(),
         subqueries: Vec::new(),
         shared: Vec::new(),
@@ -98,6 +103,10 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> SqlR
         schema,
         has_star,
     })
+}
+
+fn function_names() -> impl Iterator<Item = &'static str> {
+    functions::names().into_iter().chain(aggregates::names())
 }
 
 fn refuse<T>(place: Place, message: impl Into<String>) -> SqlResult<T> {

@@ -12,7 +12,7 @@ use crate::operators::{cast, coerce, sort_key, unify};
 use crate::plan::{Op, SortKey, WindowCall, WindowFrame, WindowFunction};
 use crate::types::Type;
 
-/// The window functions that are no aggregates, as SQLite names them.
+/// The window functions that are not aggregates, as SQLite names them.
 pub(super) const POSITIONAL: [&str; 11] =
     ["cume_dist", "dense_rank", "first_value", "lag", "last_value", "lead", "nth_value", "ntile", "percent_rank", "rank", "row_number"];
 

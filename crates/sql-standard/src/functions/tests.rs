@@ -292,7 +292,10 @@ fn the_manual_names_every_function() {
         let calls = tables.lines().filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
         calls.flat_map(|calls| name.captures_iter(calls).map(|found| found[1].to_owned())).collect()
     };
-    let (ours, of_streams) = (listed(ours.split_once("\n## Conditions").unwrap().1), listed(&of_streams));
+    let (scalars, aggregates) = ours.split_once("\n## Conditions").unwrap().1.split_once("\n## Aggregates").unwrap();
+    let unlisted: Vec<_> = crate::aggregates::names().into_iter().filter(|name| !listed(aggregates).contains(*name)).collect();
+    assert!(unlisted.is_empty(), "missing aggregates: {unlisted:?}");
+    let (ours, of_streams) = (listed(scalars), listed(&of_streams));
     let is_operator = |name: &str| matches!(name, "||" | "= ANY" | "LIKE" | "ILIKE" | "INTERVAL");
     let missing: Vec<_> =
         names().into_iter().filter(|name| !is_operator(name) && !ours.contains(*name) && !of_streams.contains(*name)).collect();

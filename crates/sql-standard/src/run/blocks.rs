@@ -102,7 +102,8 @@ impl Block {
 
     /// Makes the block the subquery of a new one.
     pub(super) fn nested(self, needed: &Columns) -> Block {
-        // Without an OFFSET, SQLite would put each expression in every place that uses its column, and compute it there.
+        // Without an OFFSET, SQLite would put each expression in every place that uses its column,
+        // and compute it there.
         let barrier = if self.has_limit || self.computed.is_empty() { "" } else { " LIMIT -1 OFFSET 0" };
         let columns = self.among(needed);
         Block::of_query(&format!("{}{barrier}", self.select(&columns)), columns)

@@ -103,7 +103,8 @@ impl<'a> Reader<'a> {
         kept.iter().try_for_each(|row| store(&mut row.iter()))
     }
 
-    /// Stores each group's keys and results. If the groups outgrow their memory, it stores nothing and returns false.
+    /// Stores each group's keys and results. If the groups outgrow their memory, it stores nothing
+    /// and returns false.
     pub(super) fn store_groups(&mut self, read: &Read, grouping: &Grouping, store: Store<'_>) -> anyhow::Result<bool> {
         let (mut groups, share) = (Groups::new(grouping), self.share());
         let count = self.each(read, &mut |frame, _| groups.add(frame).map(|()| groups.bytes <= share))?;

@@ -25,7 +25,7 @@ fn each_refusal_names_its_cause() {
         ("SELECT (SELECT MAX(t.km) FROM weather) FROM trips t", "only columns of the query around it"),
         ("SELECT km * 1000000000000000000 FROM trips", "BIGINT"),
         ("SELECT km * rain * 1000000000000000000 FROM trips, weather", "BIGINT"),
-        ("SELECT km FROM trips WHERE ROWTIME > 'yesterday'", "This is no time"),
+        ("SELECT km FROM trips WHERE ROWTIME > 'yesterday'", "This is not a time"),
         (&format!("SELECT km AS a0{doubling} FROM trips"), "too large"),
     ] {
         let error = sample().answer_within(query, 1 << 30).expect_err(query).to_string();
