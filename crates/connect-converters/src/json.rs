@@ -1,5 +1,6 @@
 //! `JsonConverter`: JSON, alone or in an envelope with its schema.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -117,6 +118,18 @@ impl JsonConverter {
     }
 }
 
+/// Returns the text of a record. The bytes behind its first value need not be UTF-8, as those of a
+/// key's window are not.
+fn leading_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
+    text_of(bytes).or_else(|error| {
+        let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        // The last character makes a value fail that does not end before it.
+        let text = format!("{}\u{fffd}", valid.trim_start_matches('\u{feff}'));
+        let is_whole = document(&text).is_ok();
+        if is_whole { Ok(text.into()) } else { Err(not_json(error)) }
+    })
+}
+
 /// Reads the first value, and leaves what follows it. An empty document is null.
 fn document(text: &str) -> Result<Json<'_>> {
     let mut parser = Parser::new(text, DIALECT);
@@ -151,7 +164,7 @@ impl HeaderConverter for JsonConverter {
 
     fn decode(&mut self, bytes: Option<&Bytes>) -> Result<Data> {
         let Some(bytes) = bytes else { return Ok(Data::default()) };
-        let text = text_of(bytes).map_err(not_json)?;
+        let text = leading_text(bytes)?;
         let (schema, node) = if self.has_schemas && self.content.is_none() {
             self.envelope(&text)?
         } else {

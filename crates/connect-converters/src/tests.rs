@@ -180,3 +180,13 @@ proptest! {
         values::convert_to_string(&values::parse_string(&text).value);
     }
 }
+
+#[test]
+fn only_the_bytes_of_the_first_json_value_must_be_text() {
+    let mut converter = converter("JsonConverter", &json!({"schemas.enable": "false"})).unwrap();
+    let mut read = |bytes: &'static [u8]| converter.decode(Some(&Bytes::from_static(bytes))).map(|data| plain(&data, Style::default()));
+    assert_eq!(read(b"{\"a\":1}\0\0\x01\x9b\xff").unwrap(), r#"{"a":1}"#);
+    for broken in [&b"\"a\xff\""[..], b"12\xff3", b"\xff"] {
+        assert!(read(broken).unwrap_err().to_string().contains("not UTF-8"));
+    }
+}

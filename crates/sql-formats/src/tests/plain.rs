@@ -185,3 +185,13 @@ fn columns_that_a_format_cannot_hold_are_refused() {
     assert_refused(delimited_json.validate_properties(), "JSON does not support the following configs: [delimiter]");
     assert_eq!(avro_key_schema_name("PAGE_VIEWS"), "io.confluent.ksql.avro_schemas.PageViewsKey");
 }
+
+#[test]
+fn only_the_bytes_of_the_first_json_value_must_be_text() {
+    let object = serde(Format::Json, "A STRING");
+    assert_eq!(read(&object, b"{\"a\":\"x\"}\0\0\x01\x9b\xff"), Ok(vec!["x".into()]));
+    assert_refused(read(&object, b"{\"a\":\"x\xff\"}"), "byte 7 is not UTF-8");
+    let bare = serde_with(&FormatSpec::new(Format::Json).with_wrapping(Some(Wrapping::Unwrap)), "A STRING", &Arc::default());
+    assert_eq!(read(&bare, b"\"x\"\xff"), Ok(vec!["x".into()]));
+    assert_refused(read(&bare, b"12\xff3"), "not UTF-8");
+}
