@@ -12,6 +12,7 @@ mod driver;
 mod files;
 mod json;
 mod local;
+mod messages;
 mod outcome;
 mod post;
 mod records;

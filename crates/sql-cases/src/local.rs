@@ -13,6 +13,7 @@ use crate::case::Case;
 use crate::compare::{Checks, check_topic};
 use crate::driver::{Driver, now};
 use crate::json::{Getters, Json};
+use crate::messages::says;
 use crate::post::{self, KnownTopic};
 use crate::records::{Codec, Raw, layout_of};
 use crate::world::World;
@@ -49,7 +50,7 @@ pub(crate) fn run(case: &Case) -> Result<(), String> {
 
 /// One text stands for Java's exception and its cause, and their classes are not checked.
 fn check_error(expected: &Json, error: &str) -> Result<(), String> {
-    match [expected.text("message")?, expected.text("causeMessage")?].into_iter().flatten().find(|part| !error.contains(part)) {
+    match [expected.text("message")?, expected.text("causeMessage")?].into_iter().flatten().find(|part| !says(error, part)) {
         Some(part) => Err(format!("Expected an error with \"{part}\" but got \"{error}\"")),
         None => Ok(()),
     }

@@ -39,8 +39,7 @@ impl Serde {
         if let Some(column) = columns.iter().find(has_map).filter(|_| part == Part::Key) {
             return Err(SqlError::new(format!(
                 "Map keys, including types that contain maps, are not supported as they may lead to unexpected behavior due to \
-                 inconsistent serialization. Key column name: `{}`. Column type: {}. \
-                 See https://github.com/confluentinc/ksql/issues/6621 for more.",
+                 inconsistent serialization. Key column name: `{}`. Column type: {}.",
                 column.name, column.sql_type
             )));
         }
@@ -141,9 +140,7 @@ fn layout(
         let refusal = match spec.format {
             Format::Json | Format::JsonSr => Some("JSON only supports MAP types with STRING keys"),
             Format::Avro => Some("Avro only supports MAPs with STRING keys"),
-            Format::Protobuf | Format::ProtobufNoSr => {
-                Some("PROTOBUF format only supports MAP types with STRING keys. See https://github.com/confluentinc/ksql/issues/6177.")
-            }
+            Format::Protobuf | Format::ProtobufNoSr => Some("PROTOBUF format only supports MAP types with STRING keys."),
             _ => None,
         };
         refusal.map_or(Ok(()), |refusal| Err(SqlError::new(refusal)))?;

@@ -7,7 +7,7 @@ use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Place, SqlError, SqlResult};
 
 /// Follows each refusal of a pull query.
-pub(crate) const PULL_HELP: &str = " See https://cnfl.io/queries for more info.\nAdd EMIT CHANGES if you intended to issue a push query.";
+pub(crate) const PULL_HELP: &str = "\nAdd EMIT CHANGES if you intended to issue a push query.";
 
 /// Refuses a statement because of the words at `place`.
 pub(crate) fn refuse<T>(place: Place, message: impl Into<String>) -> SqlResult<T> {

@@ -6,10 +6,11 @@ use base64::engine::general_purpose::STANDARD;
 use super::proto_text;
 use crate::compare::is_same;
 use crate::json::{Getters, Json};
+use crate::messages::says;
 
 pub(super) fn check_error(expected: &Json, status: u16, entity: &Json, statements: &[String]) -> Result<(), String> {
     let message = entity["message"].as_str().unwrap_or_default();
-    if let Some(part) = expected.text("message")?.filter(|part| !message.contains(part)) {
+    if let Some(part) = expected.text("message")?.filter(|part| !says(message, part)) {
         return Err(format!("Expected an error with \"{part}\" but got \"{message}\""));
     }
     if let Some(wanted) = expected.number::<u16>("status")?.filter(|wanted| *wanted != status) {

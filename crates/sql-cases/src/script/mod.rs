@@ -12,6 +12,7 @@ use ottla_sql_language::{Grammar, Piece, Variables, split, substitute};
 
 use self::pipeline::Pipeline;
 use crate::driver::now;
+use crate::messages::says;
 use crate::records::Raw;
 use crate::schedule::Job;
 use crate::world::{World, read_text};
@@ -68,7 +69,7 @@ fn run(steps: &[Step], file: &Path) -> Result<(), String> {
             Step::Statement(text, line) => match (test.statement(text, Grammar::Script), expected) {
                 (Ok(()), _) => {}
                 (Err(error), None) => return Err(format!("{}:{line}: {error}", file.display())),
-                (Err(error), Some(part)) if error.contains(part) => return Ok(()),
+                (Err(error), Some(part)) if says(&error, part) => return Ok(()),
                 (Err(error), Some(part)) => {
                     return Err(format!("{}:{line}: Expected exception with message \"{part}\" but got \"{error}\"", file.display()));
                 }

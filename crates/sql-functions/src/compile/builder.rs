@@ -209,7 +209,7 @@ impl Builder<'_> {
 
     fn array<'e>(&self, expr: &'e Expr, parts: Vec<Node<'e>>) -> SqlResult<Node<'e>> {
         if parts.is_empty() {
-            return Err(SqlError::new(format!("Array constructor cannot be empty. Please supply at least one element {UNTYPED}")));
+            return Err(SqlError::new("Array constructor cannot be empty. Please supply at least one element."));
         }
         let (item, codes) = self.elements(&parts, "an array with all NULL elements", "value", "array item")?;
         composite(expr, SqlType::array(item), parts, codes, Value::array)
@@ -217,7 +217,7 @@ impl Builder<'_> {
 
     fn map<'e>(&self, expr: &'e Expr, entries: Vec<Node<'e>>) -> SqlResult<Node<'e>> {
         if entries.is_empty() {
-            return Err(SqlError::new(format!("Map constructor cannot be empty. Please supply at least one key value pair {UNTYPED}")));
+            return Err(SqlError::new("Map constructor cannot be empty. Please supply at least one key value pair."));
         }
         let mut is_key = false;
         let (mut parts, values): (Vec<_>, Vec<_>) = entries.into_iter().partition(|_| {
@@ -235,7 +235,7 @@ impl Builder<'_> {
     }
 
     fn elements(&self, parts: &[Node], all_null: &str, one: &str, what: &str) -> SqlResult<(SqlType, Vec<Code>)> {
-        let untyped = || format!("Cannot construct {all_null} {UNTYPED} As a workaround, you may cast a NULL {one} to the desired type.");
+        let untyped = || format!("Cannot construct {all_null}. As a workaround, you may cast a NULL {one} to the desired type.");
         let (common, converted) = unify(parts, self.cast_mode())?.ok_or_else(|| SqlError::new(untyped()))?;
         Ok((common, converted.into_iter().map(|node| self.guard(node, what).code).collect()))
     }
@@ -252,9 +252,6 @@ impl Builder<'_> {
         composite(expr, SqlType::structure(typed)?, parts, codes, Value::structure)
     }
 }
-
-/// Clients and tests match on this part of ksqlDB's messages too.
-const UNTYPED: &str = "(see https://github.com/confluentinc/ksql/issues/4239).";
 
 /// A part of which only the type is wanted.
 pub(super) fn typed(expr: &Expr, sql_type: Option<SqlType>) -> Node<'_> {

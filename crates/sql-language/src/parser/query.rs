@@ -55,8 +55,7 @@ pub(super) fn limit(parser: &mut Parser<'_>, statements: &str) -> SqlResult<Opti
     let start = parser.peek().place;
     let limit = integer(parser, "LIMIT")?;
     if limit < 0 {
-        let help = "See https://cnfl.io/queries for more info.";
-        parser.refuse(parser.since(start), format!("{statements} don't support negative integers in the LIMIT clause. {help}"));
+        parser.refuse(parser.since(start), format!("{statements} don't support negative integers in the LIMIT clause."));
     } else if limit > i64::from(i32::MAX) {
         parser.refuse(parser.since(start), format!("LIMIT must be at most {}.", i32::MAX));
     }

@@ -157,8 +157,7 @@ pub(crate) fn missing_keys(sink: &str, what: &str, required: &[Expr]) -> SqlErro
 pub(crate) fn missing_join_key(sink: &str, viable: &[Expr], is_synthetic: bool) -> SqlError {
     let first = commas(viable.first());
     let mut message = format!(
-        "Key missing from projection (ie, SELECT). {}\nThe query used to build {} must include the join expression{} {} in its projection (eg, SELECT {first}...).",
-        if is_synthetic { "See https://cnfl.io/2LV7ouS." } else { "" },
+        "Key missing from projection (ie, SELECT). \nThe query used to build {} must include the join expression{} {} in its projection (eg, SELECT {first}...).",
         quoted(sink),
         plural(viable.len()),
         series(viable, "or")

@@ -1,0 +1,29 @@
+//! Holds an error against the words that a case expects.
+
+/// The parts of ksqlDB's messages that point to its own pages. Ours leave them out.
+const LINKS: [&str; 6] = [
+    " See https://cnfl.io/queries for more info.",
+    "See https://cnfl.io/2LV7ouS.",
+    " (see https://github.com/confluentinc/ksql/issues/4239)",
+    " See https://github.com/confluentinc/ksql/issues/4385.",
+    " See https://github.com/confluentinc/ksql/issues/6177.",
+    " See https://github.com/confluentinc/ksql/issues/6621 for more.",
+];
+
+/// Returns whether the error has the expected words, apart from their links.
+pub(crate) fn says(error: &str, expected: &str) -> bool {
+    let words = LINKS.iter().fold(expected.to_owned(), |words, link| words.replace(link, ""));
+    error.contains(&words)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_link_may_be_missing() {
+        let expected = "No GROUP BY. See https://cnfl.io/queries for more info.\nAdd EMIT CHANGES";
+        assert!(says("No GROUP BY.\nAdd EMIT CHANGES if you like.", expected));
+        assert!(!says("No GROUP BY.", expected));
+    }
+}
