@@ -38,7 +38,8 @@ impl Fold for Collect {
         if items(state).len() >= self.limit || self.is_distinct && items(state).contains(arguments.get(0)) {
             return Ok(());
         }
-        replace_state(state, [items(state), arguments.0].concat())
+        let old = state.clone();
+        replace_state(state, items(&old).iter().chain(arguments.0).cloned())
     }
 
     fn merge(&self, state: &mut Value, other: &Value) -> Outcome<()> {

@@ -66,9 +66,10 @@ fn offer(words: &mut Arc<[Value]>, hash: i32) {
         let rank = (hash << INDEX_BITS).leading_zeros().min(32 - INDEX_BITS) + 1;
         raise(words, (hash as u32 >> (32 - INDEX_BITS)) as usize, rank as i32);
     } else if let Err(at) = words.binary_search_by_key(&hash, word) {
-        let hashes = [&words[..at], &[hash.into()], &words[at..]].concat();
+        let (lower, higher) = words.split_at(at);
+        let hashes: Arc<[Value]> = lower.iter().cloned().chain([Value::Integer(hash)]).chain(higher.iter().cloned()).collect();
         if hashes.len() < FULL_LENGTH {
-            *words = hashes.into();
+            *words = hashes;
         } else {
             *words = vec![Value::Integer(0); FULL_LENGTH].into();
             hashes.iter().for_each(|hash| offer(words, word(hash)));
