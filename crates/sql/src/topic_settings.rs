@@ -33,13 +33,39 @@ pub(crate) fn cleanup_policy(source: &Source) -> &'static str {
     }
 }
 
+/// A statement may repeat the policy that it gets anyway, as the one that DESCRIBE prints does.
+fn check_cleanup_policy(with: WithClause<'_>, source: &Source) -> SqlResult<()> {
+    let inferred = cleanup_policy(source);
+    if with.text("CLEANUP_POLICY")?.is_none_or(|stated| stated.eq_ignore_ascii_case(inferred)) {
+        return Ok(());
+    }
+    refuse(
+        with.place("CLEANUP_POLICY"),
+        format!(
+            "Invalid config variable in the WITH clause: CLEANUP_POLICY.\n\
+             The CLEANUP_POLICY config is automatically inferred based on the type of source (STREAM or TABLE).\n\
+             Users can't set the CLEANUP_POLICY config manually. Here it is '{inferred}'."
+        ),
+    )
+}
+
+fn stated_retention(with: WithClause<'_>, source: &Source) -> SqlResult<Option<i64>> {
+    let retention_ms = with.number("RETENTION_MS", -1)?;
+    if retention_ms.is_none() || cleanup_policy(source) != "compact" {
+        return Ok(retention_ms);
+    }
+    // As in ksqlDB, DESCRIBE prints a retention for every query, which compaction ignores.
+    if with.is_as_described() {
+        return Ok(None);
+    }
+    let message = "Invalid config variable in the WITH clause: RETENTION_MS. Non-windowed tables do not support retention.";
+    refuse(with.place("RETENTION_MS"), message)
+}
+
 impl<'a> Wanted<'a> {
     pub(crate) fn of(with: WithClause<'_>, source: &'a Source, window: Option<&Window>) -> SqlResult<Wanted<'a>> {
-        let (place, retention_ms) = (with.place("KAFKA_TOPIC"), with.number("RETENTION_MS", -1)?);
-        if retention_ms.is_some() && cleanup_policy(source) == "compact" {
-            let message = "Invalid config variable in the WITH clause: RETENTION_MS. Non-windowed tables do not support retention.";
-            return refuse(with.place("RETENTION_MS"), message);
-        }
+        check_cleanup_policy(with, source)?;
+        let (place, retention_ms) = (with.place("KAFKA_TOPIC"), stated_retention(with, source)?);
         topic_name::validate(&source.topic)
             .map_err(|problem| SqlError::new(format!("{problem}. Name another with KAFKA_TOPIC.")).at(place))?;
         let least_retention_ms = window.and_then(|window| window.retention).map(|retention| retention.millis());

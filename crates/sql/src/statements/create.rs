@@ -123,7 +123,8 @@ fn columns(create: &CreateSource, facts: &Facts) -> SqlResult<LogicalSchema> {
     }
     let mut columns: Vec<_> = stated.headers().cloned().collect();
     for (namespace, inferred) in [(Namespace::Key, &facts.key), (Namespace::Value, &facts.value)] {
-        columns.extend(stated.columns.iter().filter(|column| column.namespace == namespace).cloned());
+        // Columns that are both stated and inferred are the same.
+        columns.extend(stated.columns.iter().filter(|column| column.namespace == namespace && inferred.is_none()).cloned());
         for (name, sql_type) in inferred.iter().flat_map(|inferred| &inferred.columns) {
             if columns.iter().any(|column| *column.name == **name) {
                 return Err(SqlError::new(format!("Duplicate column names: {}", quoted(name))));

@@ -60,14 +60,6 @@ impl<'a> WithClause<'a> {
                 "Cannot supply both 'VALUE_AVRO_SCHEMA_FULL_NAME' and 'VALUE_SCHEMA_FULL_NAME' properties. Please only set 'VALUE_SCHEMA_FULL_NAME'.",
             );
         }
-        if with.has("CLEANUP_POLICY") {
-            return refuse(
-                with.place("CLEANUP_POLICY"),
-                "Invalid config variable in the WITH clause: CLEANUP_POLICY.\n\
-                 The CLEANUP_POLICY config is automatically inferred based on the type of source (STREAM or TABLE).\n\
-                 Users can't set the CLEANUP_POLICY config manually.",
-            );
-        }
         Ok(with)
     }
 
@@ -88,6 +80,12 @@ impl<'a> WithClause<'a> {
 
     pub(crate) fn has(self, name: &str) -> bool {
         self.get(name).is_some()
+    }
+
+    /// Whether the statement has been completed as DESCRIBE prints it. Such a one repeats what was
+    /// inferred.
+    pub(crate) fn is_as_described(self) -> bool {
+        self.has("CLEANUP_POLICY")
     }
 
     pub(crate) fn place(self, name: &str) -> Place {
