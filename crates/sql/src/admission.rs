@@ -41,6 +41,7 @@ pub(crate) fn admit(statement: &Statement, situation: Situation<'_>, topics: &dy
         overrides: situation.overrides.clone(),
         settings: situation.settings.kept(),
         facts,
+        start: None,
     };
     let (warnings, registry) = (change.warnings.clone(), situation.registry.clone());
     Ok((Plan { command, warnings, is_needless: change.is_needless, effects, registry, place: change.place }, change))
@@ -85,16 +86,24 @@ fn columns_from_registry(create: &CreateSource, part: Part, situation: Situation
     let with = WithClause::of_create(&create.properties, true)?;
     let (topic, spec) = (required_topic(create, with)?, stated_format(create, with, part, situation.settings)?);
     let namespace = if part == Part::Key { Namespace::Key } else { Namespace::Value };
-    let is_stated = stated_columns(create).columns.iter().any(|column| column.namespace == namespace);
-    if is_stated && spec.schema_id().is_some() {
+    let stated: Vec<Column> = stated_columns(create).columns.into_iter().filter(|column| column.namespace == namespace).collect();
+    let has_both = !stated.is_empty() && spec.schema_id().is_some();
+    let refuse_both = || {
         let name = of_part(part, "SCHEMA_ID");
-        return refuse(with.place(&name), format!("Table elements and {name} cannot both exist for create statement."));
+        refuse(with.place(&name), format!("Table elements and {name} cannot both exist for create statement."))
+    };
+    if has_both && !with.is_as_described() {
+        return refuse_both();
     }
-    if is_stated || !spec.format.uses_registry() {
+    if !(stated.is_empty() || has_both) || !spec.format.uses_registry() {
         return Ok(None);
     }
     let spec = spec.with_wrapping(with.wraps()?.filter(|_| part == Part::Value).map(Wrapping::of));
     let inferred = infer(registry(situation, topic, &spec)?, Some(topic), part, &spec)?;
+    let outline = |column: &Column| (column.name.clone(), column.sql_type.clone());
+    if has_both && !stated.iter().map(outline).eq(inferred.columns.iter().map(outline)) {
+        return refuse_both();
+    }
     if with.schema_name(part)?.is_none() {
         inferred.require_one_definition(part)?;
     }

@@ -1,5 +1,7 @@
 //! What the command topic keeps of a statement.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::properties::Properties;
@@ -25,6 +27,20 @@ pub struct Command {
     pub(crate) settings: Properties,
     #[serde(default)]
     pub(crate) facts: Facts,
+    /// The server adds it to a command that starts a query. Earlier releases did not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<Start>,
+}
+
+/// What a server has found out for a persistent query when it took the statement. Every server and
+/// every restart goes by it, whatever the cluster would say by then.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Start {
+    /// The guarantee of the query, unless `processing.guarantee` is set.
+    pub is_exactly_once: bool,
+    /// The end of each partition of the topics that it does not read from their beginning, by the
+    /// id of the topic.
+    pub ends: Option<BTreeMap<String, Vec<i64>>>,
 }
 
 /// What the registry said when the statement was taken. It may say something else later.

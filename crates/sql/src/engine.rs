@@ -98,7 +98,7 @@ impl Engine {
         if command.version > VERSION {
             return Err(SqlError::new(format!("The command {} was written by a later release of ottla. Upgrade this server.", command.id)));
         }
-        let settings = self.settings.in_replay(&command.settings, &command.overrides)?;
+        let settings = self.settings.in_replay(command)?;
         let Command { overrides, facts, statement, text, .. } = command;
         let situation = Situation { catalog: &self.catalog, settings: &settings, overrides, facts, registry: &self.registry, statement };
         let change = decide(&self.parse(text)?, situation)?;
@@ -133,6 +133,11 @@ impl Engine {
     /// Writes many rows to one source, as `/inserts-stream` does.
     pub fn inserter(&self, target: &Identifier, session: &Properties) -> SqlResult<Inserter> {
         Inserter::new(target, &self.catalog.metastore, &self.settings.in_session(session)?, &self.registry)
+    }
+
+    /// Whether `auto.offset.reset` is `earliest` for the session.
+    pub fn starts_at_beginning(&self, session: &Properties) -> SqlResult<bool> {
+        Ok(self.settings.in_session(session)?.starts_at_beginning() == Some(true))
     }
 
     /// Checks a SELECT.

@@ -42,7 +42,7 @@ mod transient;
 mod wording;
 
 pub use self::analysis::scope::MAX_SOURCES;
-pub use self::command::Command;
+pub use self::command::{Command, Start};
 pub use self::engine::{Engine, Select};
 pub use self::explain::Explanation;
 pub use self::insert::{Inserter, NewRecord};

@@ -6,11 +6,13 @@ use ottla_sql_language::{SqlError, SqlResult};
 use ottla_streams::{Store, Topology};
 use ottla_wire::common::topic_name;
 
+use crate::command::Start;
 use crate::explain::Explanation;
 use crate::processing_log::{Logger, ProcessingLog};
-use crate::properties::{PERSISTENT_PREFIX, Properties, SERVICE_ID, Settings, THROW_ON_TIMESTAMP};
+use crate::properties::{EXACTLY_ONCE, GUARANTEE, PERSISTENT_PREFIX, Properties, SERVICE_ID, Settings, THROW_ON_TIMESTAMP};
 use crate::run::Builder;
 use crate::run::records::{self, Key, Values};
+use crate::run::room::Room;
 use crate::source::{QueryTopic, Source};
 use crate::step::{Channel, How, Op, Sink, Step};
 
@@ -26,6 +28,10 @@ pub struct PersistentQuery {
     pub overrides: Properties,
     /// Made by `INSERT INTO`.
     pub is_insert: bool,
+    /// `None` for a query of an earlier release, or of a queries file.
+    pub start: Option<Start>,
+    /// Whether the session or the server sets `processing.guarantee`.
+    pub has_own_guarantee: bool,
     pub(crate) step: Step,
     output: Option<Sink>,
     streams: Properties,
@@ -44,7 +50,7 @@ impl PersistentQuery {
         let [service, prefix] = [SERVICE_ID, PERSISTENT_PREFIX].map(|property| settings.text(property).unwrap_or_default());
         let legal: String =
             identity.id.chars().map(|letter| if letter.is_ascii_alphanumeric() || "._-".contains(letter) { letter } else { '_' }).collect();
-        let streams = settings.for_streams(step.readings().all(|reading| reading.from_beginning));
+        let streams = settings.for_persistent(step.readings().all(|reading| reading.from_beginning));
         let query = PersistentQuery {
             application_id: format!("_confluent-ksql-{service}{prefix}{legal}"),
             id: identity.id,
@@ -53,6 +59,8 @@ impl PersistentQuery {
             sink: output.as_ref().map(|output| output.source.clone()),
             overrides: identity.overrides.clone(),
             is_insert: identity.is_insert,
+            start: settings.start.clone(),
+            has_own_guarantee: settings.sets(GUARANTEE),
             streams,
             stops_without_time: settings.is_on(THROW_ON_TIMESTAMP),
             step,
@@ -76,17 +84,29 @@ impl PersistentQuery {
             is_persistent: true,
             is_one_off: false,
             is_changelog: false,
+            room: self.room().map(Arc::new),
         };
         builder.persistent(&self.step, self.output.as_ref());
     }
 
-    /// The properties of Streams for its application, without prefix: ksqlDB's defaults, then the
+    /// What limits the state of each group, if the query ends in an aggregation.
+    fn room(&self) -> Option<Room> {
+        let (Op::Aggregate(aggregation), Some(output)) = (&self.step.origin().op, &self.output) else { return None };
+        let changelog = self.topic_of(&aggregation.store, "changelog").name;
+        Some(Room::new(&self.step, (changelog, &aggregation.store), output, &self.streams))
+    }
+
+    pub fn is_exactly_once(&self) -> bool {
+        self.streams.get(GUARANTEE).is_some_and(|guarantee| guarantee == EXACTLY_ONCE)
+    }
+
+    /// The properties of Streams for its application, without prefix: the defaults, then the
     /// server's, then the session's.
     pub fn streams_properties(&self) -> Properties {
         self.streams.clone()
     }
 
-    /// Where the query starts in a topic for which its group has no offset.
+    /// Whether the query reads the records that a topic had before its statement.
     pub fn from_beginning(&self, topic: &str) -> bool {
         self.step.reads_from_beginning(topic)
     }

@@ -7,16 +7,23 @@ use ottla_sql_formats::Format;
 use ottla_sql_functions::Budget;
 use ottla_sql_language::{SqlError, SqlResult};
 
+use crate::command::{Command, Start};
+
 /// Properties by name, as `SET` or a server's file gives them.
 pub type Properties = BTreeMap<String, String>;
 
 const STREAMS_PREFIX: &str = "ksql.streams.";
 const FUNCTION_PROPERTIES: [&str; 2] = ["ksql.functions.collect_list.limit", "ksql.functions.collect_set.limit"];
 pub(crate) const OFFSET_RESET: &str = "auto.offset.reset";
+pub(crate) const GUARANTEE: &str = "processing.guarantee";
+pub(crate) const EXACTLY_ONCE: &str = "exactly_once_v2";
+const COMMIT_INTERVAL: &str = "commit.interval.ms";
 
 /// ksqlDB's defaults, where they differ from the library's.
 const STREAMS_DEFAULTS: [(&str, &str); 3] =
-    [("commit.interval.ms", "2000"), ("processing.guarantee", "at_least_once"), ("statestore.cache.max.bytes", "10000000")];
+    [(COMMIT_INTERVAL, "2000"), (GUARANTEE, "at_least_once"), ("statestore.cache.max.bytes", "10000000")];
+/// A pull query sees only committed rows. A query that has no new records commits nothing.
+const PERSISTENT_COMMIT_INTERVAL: &str = "100";
 
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
@@ -158,15 +165,16 @@ pub(crate) struct Settings {
     pub(crate) functions: ottla_sql_functions::Settings,
     /// The budget of persistent queries. That in `functions` is for the queries of clients.
     pub(crate) stored_budget: Arc<Budget>,
+    /// Only a replay has it.
+    pub(crate) start: Option<Start>,
 }
 
 impl Settings {
     /// Takes the engine's properties from a server's, which also has those of its listeners and
     /// clients.
     pub(crate) fn of_server(properties: &Properties) -> SqlResult<Settings> {
-        let streams = STREAMS_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let is_ours = |name: &str| name.starts_with("ksql.") || streams_name(name).is_some_and(crate::streams_properties::is_known);
-        let settings = Settings { streams, ..Settings::default() }.with(properties.iter().filter(|(name, _)| is_ours(name)))?;
+        let settings = Settings::default().with(properties.iter().filter(|(name, _)| is_ours(name)))?;
         // Streams never sees this value, so it cannot refuse a wrong one.
         settings.streams.get(OFFSET_RESET).map_or(Ok(()), |reset| crate::streams_properties::check(OFFSET_RESET, reset))?;
         Ok(settings)
@@ -179,11 +187,11 @@ impl Settings {
 
     /// The settings of a replay: what the command has kept, and from this server only what does not
     /// shape a plan.
-    pub(crate) fn in_replay(&self, kept: &Properties, overrides: &Properties) -> SqlResult<Settings> {
-        let overrides = overrides.iter().filter(|(name, _)| streams_name(name).is_some());
-        let mut settings = Settings { streams: self.streams.clone(), ..Settings::default() };
+    pub(crate) fn in_replay(&self, command: &Command) -> SqlResult<Settings> {
+        let overrides = command.overrides.iter().filter(|(name, _)| streams_name(name).is_some());
+        let mut settings = Settings { streams: self.streams.clone(), start: command.start.clone(), ..Settings::default() };
         settings.functions.budget = Arc::clone(&self.stored_budget);
-        settings.with(overrides.chain(kept))
+        settings.with(overrides.chain(&command.settings))
     }
 
     /// What a command keeps, defaults included, so that neither another server's file nor a later
@@ -242,7 +250,8 @@ impl Settings {
     /// The properties of a query's application. A record that cannot be read is skipped, unless a
     /// property says otherwise.
     pub(crate) fn for_streams(&self, reads_from_beginning: bool) -> Properties {
-        let mut properties = self.streams.clone();
+        let mut properties: Properties = STREAMS_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        properties.extend(self.streams.clone());
         for (handler, switch) in
             [("deserialization.exception.handler", FAIL_ON_UNREADABLE), ("production.exception.handler", FAIL_ON_PRODUCTION)]
         {
@@ -250,6 +259,23 @@ impl Settings {
         }
         properties.insert(OFFSET_RESET.to_owned(), if reads_from_beginning { "earliest" } else { "latest" }.to_owned());
         properties
+    }
+
+    /// As [`Settings::for_streams`], with the defaults of a persistent query.
+    pub(crate) fn for_persistent(&self, reads_from_beginning: bool) -> Properties {
+        let mut properties = self.for_streams(reads_from_beginning);
+        if !self.sets(COMMIT_INTERVAL) {
+            properties.insert(COMMIT_INTERVAL.to_owned(), PERSISTENT_COMMIT_INTERVAL.to_owned());
+        }
+        if !self.sets(GUARANTEE) && self.start.as_ref().is_some_and(|start| start.is_exactly_once) {
+            properties.insert(GUARANTEE.to_owned(), EXACTLY_ONCE.to_owned());
+        }
+        properties
+    }
+
+    /// Whether the server or the session sets this property of Streams.
+    pub(crate) fn sets(&self, name: &str) -> bool {
+        self.streams.contains_key(name)
     }
 
     /// Whether a task waits a while for an input that has no records.

@@ -110,7 +110,8 @@ pub(crate) struct TimeColumn {
     pub(crate) format: Option<TimestampFormat>,
 }
 
-/// Its rows have the columns `kept`, the results of `calls`, and in a window its bounds.
+/// Its rows have the columns `kept`, the results of `calls`, the columns `from_key`, and in a
+/// window its bounds.
 pub(crate) struct Aggregation {
     /// Empty if the rows have the group's key already.
     pub(crate) by: Vec<Term>,
@@ -119,6 +120,8 @@ pub(crate) struct Aggregation {
     pub(crate) store: Channel,
     /// The positions of the input's columns that are used outside the calls.
     pub(crate) kept: Vec<usize>,
+    /// The positions of the key's columns that are used outside the calls, but not stored.
+    pub(crate) from_key: Vec<usize>,
     pub(crate) calls: Vec<(Expr, Aggregate)>,
     pub(crate) window: Option<Windowing>,
 }

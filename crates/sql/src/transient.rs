@@ -126,6 +126,7 @@ impl TransientQuery {
             is_persistent: false,
             is_one_off: self.is_one_off,
             is_changelog: self.is_scalable && self.kind == SourceKind::Table,
+            room: None,
         };
         let (repeats_key, is_table) = (self.repeats_key.clone(), self.kind == SourceKind::Table);
         builder.transient(&self.step, move |key, row| {

@@ -28,6 +28,8 @@ struct Uses<'a> {
     calls: IndexSet<Expr>,
     /// The columns outside the calls, which the store must keep.
     kept: IndexSet<Name>,
+    /// The positions of the groups whose columns come from the key instead.
+    from_key: Vec<usize>,
 }
 
 /// Aggregates the rows of `input`, and projects them. `sink` is the name of what a persistent query
@@ -44,9 +46,13 @@ pub(crate) fn plan(input: Step, selects: &[Select], analysis: &Analysis, context
     }
     let having = analysis.having.as_ref().map(|having| scope.flatten(having)).transpose()?;
     let values: Vec<_> = selects.iter().filter(|(_, expression)| sink.is_none() || !groups.contains(expression)).cloned().collect();
-    let mut uses = Uses { groups: &groups, is_windowed: analysis.window.is_some(), calls: IndexSet::new(), kept: IndexSet::new() };
+    let is_windowed = analysis.window.is_some();
+    let mut uses = Uses { groups: &groups, is_windowed, calls: IndexSet::new(), kept: IndexSet::new(), from_key: Vec::new() };
     uses.check(selects, having.as_ref(), analysis)?;
     values.iter().map(|(_, expression)| expression).chain(&having).for_each(|expression| uses.keep(expression));
+    if let Some(stored) = &context.stored_before {
+        uses.spare_store(stored);
+    }
 
     let key = output_key(&input, &groups, selects, &uses, context)?;
     if values.is_empty() {
@@ -140,6 +146,16 @@ impl Uses<'_> {
             Some(name) => drop(self.kept.insert(name.clone())),
             None if self.calls.contains(expression) => {}
             None => expression.children().into_iter().for_each(|child| self.keep(child)),
+        }
+    }
+
+    /// Takes from the key what an upgrade uses of it for the first time, as in `AS_VALUE(k)`. So
+    /// the store keeps its layout, and its old rows have the new column too.
+    fn spare_store(&mut self, stored: &[Name]) {
+        for (index, group) in self.groups.iter().enumerate() {
+            if column_name(group).is_some_and(|name| !stored.contains(name) && self.kept.shift_remove(name)) {
+                self.from_key.push(index);
+            }
         }
     }
 
@@ -255,8 +271,10 @@ fn aggregate(input: Step, uses: &Uses<'_>, analysis: &Analysis, context: &Contex
     format.window = analysis.window.as_ref().map(window_info);
     let results =
         calls.iter().enumerate().map(|(index, (_, aggregate))| Column::value(result_name(index), aggregate.result_type().clone()));
-    let schema: LogicalSchema = start().chain(results).chain(window.iter().flat_map(|_| window_bounds())).collect();
-    let aggregation = Aggregation { by, repartition, store, kept: kept.iter().map(|(index, _)| *index).collect(), calls, window };
+    let copies = uses.from_key.iter().filter_map(|&index| Some(input.schema.find_value(column_name(&uses.groups[index])?)?.1.clone()));
+    let schema: LogicalSchema = start().chain(results).chain(copies).chain(window.iter().flat_map(|_| window_bounds())).collect();
+    let kept = kept.iter().map(|(index, _)| *index).collect();
+    let aggregation = Aggregation { by, repartition, store, kept, from_key: uses.from_key.clone(), calls, window };
     Ok(Step { kind: SourceKind::Table, key: format, ..input.then("Aggregate.Aggregate", Op::Aggregate(Arc::new(aggregation)), schema) })
 }
 

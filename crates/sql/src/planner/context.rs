@@ -52,6 +52,8 @@ fn check_times(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<()> {
 pub(crate) struct Context<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) purpose: Purpose,
+    /// The columns that the aggregation of a replaced query stores beside its states.
+    pub(crate) stored_before: Option<Vec<Name>>,
     registry: Registry,
     /// Takes the schemas of internal topics. A query that leaves no topic behind leaves no subject
     /// either.
@@ -62,7 +64,7 @@ impl<'a> Context<'a> {
     pub(crate) fn new(settings: &'a Settings, purpose: Purpose, registry: &Registry) -> Context<'a> {
         let internal_registry =
             if purpose == Purpose::Persistent { registry.clone() } else { Some(Arc::new(MemoryRegistry::default()) as _) };
-        Context { settings, purpose, registry: registry.clone(), internal_registry }
+        Context { settings, purpose, stored_before: None, registry: registry.clone(), internal_registry }
     }
 
     pub(crate) fn compiler(&self, schema: &LogicalSchema) -> Compiler<'a> {
@@ -263,8 +265,7 @@ pub(crate) fn changes_key(key: &[Column], by: &[Expr]) -> bool {
     !matches!((key, by), ([column], [expression]) if column_name(expression) == Some(&column.name))
 }
 
-pub(crate) const WINDOWED_REPARTITION: &str =
-    "Implicit repartitioning of windowed sources is not supported. See https://github.com/confluentinc/ksql/issues/4385.";
+pub(crate) const WINDOWED_REPARTITION: &str = "Implicit repartitioning of windowed sources is not supported.";
 
 /// Checks the properties TIMESTAMP and TIMESTAMP_FORMAT.
 pub(crate) fn time_column(schema: &LogicalSchema, timestamp: &TimestampColumn) -> SqlResult<TimeColumn> {

@@ -2,30 +2,69 @@
 
 use std::sync::Arc;
 
-use ottla_streams::{Hopping, Sessions};
+use ottla_sql_language::Row;
+use ottla_streams::{BoxError, Hopping, Sessions};
 
 use super::flow::{Flow, through};
 use super::records::{self, Key, Values, duration};
+use super::room::{Room, can_grow};
 use super::rows::or_unwind;
 use crate::processing_log::Logger;
 use crate::step::Aggregation;
 
-pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, log: Logger) -> Flow {
+/// Changes the states of groups.
+#[derive(Clone)]
+struct Folder {
+    aggregation: Arc<Aggregation>,
+    /// `None` if no state can outgrow a record, or none is written to one.
+    room: Option<Arc<Room>>,
+    log: Logger,
+}
+
+impl Folder {
+    fn update(&self, key: Option<&Key>, state: &mut Values, row: &Values, adds: bool) -> Result<(), BoxError> {
+        let before = self.room.as_ref().map(|_| state.0.clone());
+        self.aggregation.update(&mut state.0, &row.0, adds, &self.log)?;
+        self.make_fit(key, state, before, row);
+        Ok(())
+    }
+
+    fn merge(&self, key: Option<&Key>, state: &mut Values, other: &Values) -> Result<(), BoxError> {
+        let larger = self.room.as_ref().map(|room| room.larger(&state.0, &other.0));
+        self.aggregation.merge(&mut state.0, &other.0, &self.log)?;
+        self.make_fit(key, state, larger, other);
+        Ok(())
+    }
+
+    fn make_fit(&self, key: Option<&Key>, state: &mut Values, fallback: Option<Row>, cause: &Values) {
+        if let (Some(room), Some(key), Some(fallback)) = (&self.room, key, fallback) {
+            room.make_fit(&self.aggregation, key, &mut state.0, &fallback, |message| self.log.failed(message, &cause.0));
+        }
+    }
+}
+
+pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, room: Option<Arc<Room>>, log: Logger) -> Flow {
     let (mut store, empty) = (records::nullable_store(&aggregation.store, &log), Values(aggregation.empty_state()));
+    let may_be_large = aggregation.calls.iter().any(|(_, call)| can_grow(call.state_type()));
+    if may_be_large {
+        store = store.value_format(records::large_state_format(&aggregation.store, &log));
+    }
+    let folder = Folder { aggregation: aggregation.clone(), room: room.filter(|_| may_be_large), log: log.clone() };
     let update = |adds: bool| {
-        let (aggregation, log) = (aggregation.clone(), log.clone());
-        move |_: &Option<Key>, state: &mut Values, row: &Values| aggregation.update(&mut state.0, &row.0, adds, &log)
+        let folder = folder.clone();
+        move |key: &Option<Key>, state: &mut Values, row: &Values| folder.update(key.as_ref(), state, row, adds)
     };
     let (this, group_log) = (aggregation.clone(), log.clone());
     let group = move |row: &Values| or_unwind(this.group(&row.0, &group_log));
     let this = aggregation.clone();
-    let result = move |state: Values, window| Values(this.result(state.0, window));
+    let result = move |key: &Option<Key>, state: Values, window| Values(this.result(key.as_ref(), state.0, window));
 
     let mut stream = match (input, &aggregation.repartition) {
         (Flow::Table(table), Some(topic)) => {
             let groups = table.value_format(records::internal_value_format(topic, &log)).group_by(group);
             let groups = groups.named(&topic.layout.name).key_format(records::internal_key_format(topic, &log).nullable());
-            return Flow::Table(groups.try_fold(store, empty, update(true), update(false)).map(move |state| result(state, None)));
+            let states = groups.try_fold(store, empty, update(true), update(false));
+            return Flow::Table(states.map_with_key(move |key, state| result(key, state, None)));
         }
         (input, _) if aggregation.by.is_empty() => input.into_stream(),
         (input, _) => input.into_stream().filter(Option::is_some).key_by(move |row| row.as_ref().and_then(&group)),
@@ -36,19 +75,19 @@ pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, log: Logger) -> F
     let (groups, update) = (stream.group_by_key(), update(true));
     let add = move |key: &Option<Key>, state: &mut Values, row: &Option<Values>| row.iter().try_for_each(|row| update(key, state, row));
     let Some(window) = aggregation.window else {
-        return Flow::Table(groups.try_fold(store, empty, add).map(move |state| result(state, None)));
+        return Flow::Table(groups.try_fold(store, empty, add).map_with_key(move |key, state| result(key, state, None)));
     };
 
     if let Some(retention) = window.retention {
         store = store.retention(duration(retention));
     }
-    let (size, grace, this) = (duration(window.size), duration(window.grace), aggregation.clone());
+    let (size, grace) = (duration(window.size), duration(window.grace));
     let states = match window.advance {
         Some(advance) => groups.window(Hopping::of(size, duration(advance)).grace(grace)).try_fold(store, empty, add),
         None => groups
             .sessions(Sessions::with_gap(size).grace(grace))
-            .try_fold(store, empty, add, move |_, state, other| this.merge(&mut state.0, &other.0, &log)),
+            .try_fold(store, empty, add, move |key, state, other| folder.merge(key.as_ref(), state, &other)),
     };
     let states = if window.is_final { states.when_closed() } else { (*states).clone() };
-    Flow::Windows(states.map_with_key(move |key, state| result(state, Some((key.start, key.end)))))
+    Flow::Windows(states.map_with_key(move |key, state| result(&key.key, state, Some((key.start, key.end)))))
 }

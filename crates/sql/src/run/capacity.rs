@@ -30,6 +30,17 @@ pub(super) fn is_limited(format: Format, sql_type: &SqlType) -> bool {
     }
 }
 
+/// Whether the format reads a NULL inside a value of the type back as an empty array or map.
+pub(super) fn loses_nulls(format: Format, sql_type: &SqlType) -> bool {
+    let is_collection = |part: &SqlType| matches!(part, SqlType::Array(_) | SqlType::Map(..));
+    let holds_collection = |outer: &SqlType| match outer {
+        SqlType::Array(part) | SqlType::Map(_, part) => is_collection(part),
+        SqlType::Struct(fields) => fields.iter().any(|field| is_collection(&field.sql_type)),
+        _ => false,
+    };
+    is_protobuf(format) && sql_type.contains(&holds_collection)
+}
+
 /// Says why the format cannot write the value and read it back.
 pub(super) fn check(format: Format, value: &Value, sql_type: &SqlType) -> Result<(), String> {
     match (value, sql_type) {

@@ -3,10 +3,12 @@
 
 mod aggregate;
 mod capacity;
+mod decoded;
 mod flow;
 mod join;
 mod read;
 pub(crate) mod records;
+pub(crate) mod room;
 pub(crate) mod rows;
 
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use ottla_streams::{Topic, Topology};
 
 use self::flow::{Flow, Rows, through};
 use self::records::{Key, Values};
+use self::room::Room;
 use crate::analysis::scope::column_name;
 use crate::processing_log::Logger;
 use crate::step::{How, KeyPart, Op, Sink, Step, Term};
@@ -31,6 +34,8 @@ pub(crate) struct Builder<'a> {
     pub(crate) is_one_off: bool,
     /// Whether its stream is the changes of a table.
     pub(crate) is_changelog: bool,
+    /// Only the aggregation of a persistent query has it.
+    pub(crate) room: Option<Arc<Room>>,
 }
 
 impl Builder<'_> {
@@ -60,7 +65,8 @@ impl Builder<'_> {
     }
 
     /// Adds `step` and all before it. `used` says which of its columns a later step reads; the
-    /// others may be NULL. `is_looked_up` holds for the table that a stream is joined with.
+    /// others may be NULL, and those beyond its end missing. `is_looked_up` holds for the table
+    /// that a stream is joined with.
     fn flow(&self, step: &Step, mut used: Vec<bool>, is_looked_up: bool) -> Flow {
         let log = self.log.of_step(&step.name);
         let input = |used: Vec<bool>| self.flow(&step.inputs[0], used, is_looked_up);
@@ -72,7 +78,10 @@ impl Builder<'_> {
             Op::Rename => input(used),
             Op::Filter(condition) => filter(input(with(used, [condition.code.columns()])), condition.clone(), self.is_changelog, log),
             Op::Project(selects) => {
-                let used = with(vec![false; width], selects.iter().map(|(_, term)| term.code.columns()));
+                let mut used = with(vec![false; width], selects.iter().map(|(_, term)| term.code.columns()));
+                if is_only_filtered(&step.inputs[0]) {
+                    used.truncate(used.iter().rposition(|is_used| *is_used).map_or(0, |last| last + 1));
+                }
                 project(input(used), selects.as_slice().into(), log)
             }
             Op::Rekey(parts) => {
@@ -103,7 +112,7 @@ impl Builder<'_> {
                     other => other.into_stream().changes_to_table(store),
                 })
             }
-            Op::Aggregate(aggregation) => aggregate::add(input(vec![true; width]), aggregation, log),
+            Op::Aggregate(aggregation) => aggregate::add(input(vec![true; width]), aggregation, self.room.clone(), log),
             Op::Join(joining) => {
                 let (left, right) = used.split_at(width);
                 let foreign_key = if let How::ForeignKey(key) = &joining.how { key.code.columns() } else { &[] };
@@ -116,8 +125,20 @@ impl Builder<'_> {
 }
 
 fn with<'a>(mut used: Vec<bool>, more: impl IntoIterator<Item = &'a [usize]>) -> Vec<bool> {
-    more.into_iter().flatten().for_each(|&index| used[index] = true);
+    for &index in more.into_iter().flatten() {
+        used.resize(used.len().max(index + 1), false);
+        used[index] = true;
+    }
     used
+}
+
+/// Whether the rows of a step are those of a source. Nothing has stored them or appended to them,
+/// so they need not have all their columns.
+fn is_only_filtered(step: &Step) -> bool {
+    match step.op {
+        Op::Filter(_) | Op::Rename => is_only_filtered(&step.inputs[0]),
+        _ => matches!(step.op, Op::Read(_)),
+    }
 }
 
 /// In a stream of a table's changes a row that does not match is a deletion, and every deletion

@@ -13,7 +13,8 @@ use crate::step::{Reading, TimeColumn};
 /// before the other sources.
 pub(super) fn stream(app: &Topology, reading: &Reading, used: &[bool], stops: bool, comes_first: bool, log: &Logger) -> Rows {
     let (source, channel) = (&reading.source, &reading.channel);
-    let mut decoded = used[..source.schema.value().count()].to_vec();
+    let mut decoded = used.to_vec();
+    decoded.resize(source.schema.value().count(), false);
     if let Some(time) = reading.time.as_ref().filter(|time| !time.in_key) {
         decoded[time.index] = true;
     }
@@ -25,7 +26,7 @@ pub(super) fn stream(app: &Topology, reading: &Reading, used: &[bool], stops: bo
     );
 
     let clock = reading.time.clone().map(|column| Clock { column, is_table: source.kind == SourceKind::Table });
-    let reads_time = used[decoded.len() + source.schema.headers().count()];
+    let reads_time = used.get(decoded.len() + source.schema.headers().count()) == Some(&true);
     if comes_first && !reads_time {
         // A task takes the oldest record first, so the whole table is there before the stream's
         // first row looks into it.
@@ -55,6 +56,10 @@ pub(super) fn stream(app: &Topology, reading: &Reading, used: &[bool], stops: bo
     } else {
         records
     };
+    // Most queries name only the columns of the value, whose rows then go on as they were decoded.
+    if used.len() <= decoded.len() && required.is_none() {
+        return records;
+    }
     records.map_with_context(move |key, row, record| {
         if let Some(Err(cause)) = required.as_ref().map(|clock| clock.read(key.as_ref(), row.as_ref(), record)) {
             report(&cause, row.as_ref(), &log);

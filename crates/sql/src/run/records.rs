@@ -9,7 +9,7 @@ use ottla_sql_functions::{at_scale, has_decimals};
 use ottla_sql_language::{Column, Row, Value};
 use ottla_streams::{BoxError, Data, Format, Store, Unavailable, Windowed};
 
-use super::capacity;
+use super::{capacity, decoded};
 use crate::processing_log::{IncidentKind, Logger, row_text};
 use crate::step::Channel;
 
@@ -143,6 +143,16 @@ pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key
 pub(crate) fn internal_value_format(channel: &Channel, log: &Logger) -> Format<Values> {
     let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
     within_capacity(value_format(&channel.value, Some(log)), format, schema.value(), log, |row| &mut row.0)
+}
+
+/// As [`internal_value_format`], for the states of an aggregation that may be large.
+pub(crate) fn large_state_format(channel: &Channel, log: &Logger) -> Format<Values> {
+    let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
+    if schema.value().any(|column| capacity::loses_nulls(format, &column.sql_type)) {
+        return internal_value_format(channel, log);
+    }
+    let values = decoded::remembering(value_format(&channel.value, Some(log)), schema.value().cloned().collect());
+    within_capacity(values, format, schema.value(), log, |row| &mut row.0)
 }
 
 /// A store as a query reads it.

@@ -24,7 +24,7 @@ pub(crate) struct Widening {
 
 impl Widening {
     pub(crate) fn new(source: &Source, used: &[bool]) -> Widening {
-        let headers = source.schema.headers().zip(&used[source.schema.value().count()..]);
+        let headers = source.schema.headers().zip(used.iter().skip(source.schema.value().count()));
         let key_of = |namespace: &Namespace| if let Namespace::Headers(key) = namespace { key.clone() } else { None };
         Widening { headers: headers.map(|(column, used)| (*used, key_of(&column.namespace))).collect(), width: used.len() }
     }
@@ -205,10 +205,11 @@ impl Aggregation {
     }
 
     /// Turns a group's state into its row.
-    pub(crate) fn result(&self, mut state: Row, window: Option<(i64, i64)>) -> Row {
+    pub(crate) fn result(&self, key: Option<&Key>, mut state: Row, window: Option<(i64, i64)>) -> Row {
         for (slot, (_, call)) in state.iter_mut().skip(self.kept.len()).zip(&self.calls) {
             *slot = call.result(slot);
         }
+        state.extend(self.from_key.iter().map(|&index| key.and_then(|key| key.columns.get(index)).cloned().unwrap_or_default()));
         state.extend(window.iter().flat_map(|(start, end)| [Value::BigInt(*start), Value::BigInt(*end)]));
         state
     }
@@ -232,7 +233,7 @@ pub(crate) fn of_nothing(step: &Step, log: &Logger) -> Result<Row, OverBudget> {
 pub(crate) fn since_store(step: &Step, key: &Key, stored: Row, deadline: Option<Instant>, log: &Logger) -> Result<Option<Row>, OverBudget> {
     let (before, meter) = (|stored| since_store(&step.inputs[0], key, stored, deadline, log), &mut Meter::until(deadline));
     match &step.op {
-        Op::Aggregate(aggregation) => Ok(Some(aggregation.result(stored, key.window))),
+        Op::Aggregate(aggregation) => Ok(Some(aggregation.result(Some(key), stored, key.window))),
         Op::Filter(condition) => before(stored)?.map_or(Ok(None), |row| Ok(holds(condition, &row, meter, log)?.then_some(row))),
         Op::Project(selects) => before(stored)?.map(|row| project(selects, &row, meter, log)).transpose(),
         Op::Rename => before(stored),

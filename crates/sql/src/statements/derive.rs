@@ -136,7 +136,10 @@ fn plan(query: &Query, target: Target<'_>, statement: &str, situation: Situation
         let message = format!("Cannot make {} from {dependent}, which is made from it: rows would circle for ever.", target.name);
         return refuse(query.from.source.place, message);
     }
-    planner::plan(&analysis, &Context::new(situation.settings, Purpose::Persistent, situation.registry), Some(target))
+    let mut context = Context::new(situation.settings, Purpose::Persistent, situation.registry);
+    let replaced = situation.catalog.maker(target.name).filter(|_| target.existing.is_none());
+    context.stored_before = replaced.and_then(|query| upgrade::stored_columns(&query.step));
+    planner::plan(&analysis, &context, Some(target))
 }
 
 fn start(id: String, is_insert: bool, planned: Planned, sink: Sink, situation: Situation<'_>) -> SqlResult<Change> {

@@ -2,7 +2,7 @@
 //! another meaning.
 
 use ottla_sql_formats::{Format, FormatSpec};
-use ottla_sql_language::{Column, SqlError, SqlResult, quoted};
+use ottla_sql_language::{Column, Name, SqlError, SqlResult, quoted};
 
 use crate::source::Source;
 use crate::step::{Aggregation, Channel, How, Op, Step};
@@ -112,6 +112,12 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
         )?,
     }
     old.inputs.iter().zip(&new.inputs).try_for_each(|(old, new)| check_query(old, new))
+}
+
+/// The columns that a query's aggregation stores beside its states, if it has one.
+pub(crate) fn stored_columns(step: &Step) -> Option<Vec<Name>> {
+    let Op::Aggregate(aggregation) = &step.origin().op else { return None };
+    Some(aggregation.store.layout.schema.value().take(aggregation.kept.len()).map(|column| column.name.clone()).collect())
 }
 
 /// The last step that an upgrade cannot change. The store of a join's result goes with its join.

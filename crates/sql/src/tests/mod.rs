@@ -1,6 +1,7 @@
 //! Tests of the engine, from statements to records.
 
 mod inside;
+mod large_states;
 mod pulls;
 mod queries;
 mod reports;

@@ -1,10 +1,12 @@
 //! What statements do to the catalog, to topics and to subjects.
 
+use std::sync::Arc;
+
 use ottla_sql_formats::SchemaRegistry;
 use ottla_sql_language::ast::Statement;
 
 use super::rig::Rig;
-use crate::{Command, Engine, Properties, Sandbox, Topics, check_property};
+use crate::{Command, Engine, ProcessingLog, Properties, Sandbox, Start, Topics, check_property};
 
 const S: &str = "CREATE STREAM s (k STRING KEY, a INT, b STRING) WITH (KAFKA_TOPIC='s', PARTITIONS=2, VALUE_FORMAT='AVRO');
                  CREATE TABLE t (id STRING PRIMARY KEY, c INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, VALUE_FORMAT='JSON');";
@@ -236,4 +238,62 @@ fn a_property_is_obeyed_or_refused_by_name() {
     let mut rig = Rig::with(S);
     rig.session.insert("ksql.lambdas.enabled".into(), "false".into());
     rig.refuses("CREATE STREAM o AS SELECT k, TRANSFORM(ARRAY[a], x => x) FROM s;", "Lambdas are not enabled");
+}
+
+#[test]
+fn the_statement_that_describe_prints_makes_the_same_source_again() {
+    let mut first = Rig::with(S);
+    let id = first.registry.latest("s-value").unwrap().unwrap().id;
+    first.run(&format!(
+        "CREATE STREAM inferred WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO');
+         CREATE STREAM by_id (k STRING KEY) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID={id});
+         CREATE STREAM copy AS SELECT * FROM s;
+         CREATE TABLE sums AS SELECT b, SUM(a) n FROM s GROUP BY b;
+         CREATE TABLE hourly AS SELECT b, SUM(a) n FROM s WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 30 DAYS) GROUP BY b;"
+    ));
+    let engine = Engine::new(&Properties::new(), Some(first.registry.clone())).unwrap();
+    let mut second = Rig { engine, commands: Vec::new(), ..first };
+    first.commands.iter().for_each(|command| second.run(&command.statement));
+    assert!(second.engine.sources().eq(first.engine.sources()));
+    second.refuses("CREATE STREAM x WITH (CLEANUP_POLICY='compact') AS SELECT * FROM s;", "Here it is 'delete'");
+    second.refuses("CREATE TABLE x WITH (RETENTION_MS=5) AS SELECT * FROM sums;", "do not support retention");
+    let other_columns = format!("(z INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID={id}, CLEANUP_POLICY='delete')");
+    second.refuses(&format!("CREATE STREAM x {other_columns};"), "cannot both exist");
+}
+
+#[test]
+fn an_upgrade_may_copy_the_key_of_an_aggregation_also_into_its_old_rows() {
+    let mut rig = Rig::with(
+        "CREATE STREAM e (a STRING, b STRING) WITH (KAFKA_TOPIC='e', PARTITIONS=1, FORMAT='DELIMITED');
+         CREATE TABLE o AS SELECT a, b, COUNT(*) n FROM e GROUP BY a, b;",
+    );
+    let (mut run, topics) = (rig.start("O"), rig.engine.query("CTAS_O_0").unwrap().internal_topics());
+    run.send("e null=p,q null=x,y");
+    for copies in ["AS_VALUE(b) c", "AS_VALUE(b) c, UCASE(a) d"] {
+        rig.run(&format!("CREATE OR REPLACE TABLE o AS SELECT a, b, COUNT(*) n, {copies} FROM e GROUP BY a, b;"));
+    }
+    let (upgraded, log): (_, ProcessingLog) = (rig.engine.query("CTAS_O_0").unwrap(), Arc::new(|incident| panic!("{incident:?}")));
+    assert_eq!(upgraded.internal_topics(), topics);
+    run.driver.upgrade(|app| upgraded.build(app, &log)).unwrap();
+    assert_eq!(run.send("e null=x,y"), ["x,y=2,y,X"]);
+    assert_eq!(run.pull(&rig.pull("SELECT n, c, d FROM o")), ["[1, 'q', 'P']", "[2, 'y', 'X']"]);
+}
+
+#[test]
+fn a_query_has_the_stored_guarantee_unless_one_is_set() {
+    let rig = Rig::with(&format!("{S} CREATE STREAM o AS SELECT * FROM s;"));
+    let is_exactly_once = |stored: Option<bool>, of_server: Option<&str>| {
+        let properties = of_server.map(|value| ("ksql.streams.processing.guarantee".to_owned(), value.to_owned()));
+        let mut engine = Engine::new(&properties.into_iter().collect(), None).unwrap();
+        for command in &rig.commands {
+            let start = stored.map(|is_exactly_once| Start { is_exactly_once, ends: None });
+            let text = serde_json::to_string(&Command { start, ..command.clone() }).unwrap();
+            engine.apply(&serde_json::from_str(&text).unwrap()).unwrap();
+        }
+        let query = engine.query("CSAS_O_0").unwrap();
+        assert_eq!(query.streams_properties()["commit.interval.ms"], "100");
+        query.is_exactly_once()
+    };
+    assert_eq!([None, Some(false), Some(true)].map(|stored| is_exactly_once(stored, None)), [false, false, true]);
+    assert!(is_exactly_once(None, Some("exactly_once_v2")) && !is_exactly_once(Some(true), Some("at_least_once")));
 }
