@@ -141,6 +141,17 @@ fn a_row_that_the_broker_refuses_does_not_hide_those_behind_it() {
 }
 
 #[test]
+fn a_group_that_fills_a_record_stops_no_other() {
+    let broker = Broker::start();
+    let server = server_with_a_row(&broker, &[]);
+    server.run("CREATE TABLE books AS SELECT k, COLLECT_LIST(LPAD('', n, 'x')) pages, COUNT(*) c FROM s GROUP BY k;");
+    server.run(&format!("{} INSERT INTO s VALUES ('quiet', 1);", "INSERT INTO s VALUES ('busy', 300000);".repeat(5)));
+    let sizes = "SELECT k, ARRAY_LENGTH(pages), c FROM books;";
+    server.await_rows(sizes, &json!([["a", 1, 1], ["busy", 3, 5], ["quiet", 1, 1]]));
+    assert_eq!(server.metric("ottla_sql_processing_log_entries_total"), 2.0);
+}
+
+#[test]
 fn large_rows_that_wait_for_their_readers_share_a_limit() {
     let broker = Broker::start();
     let server = server_with_a_row(&broker, &["ksql.query.large.rows.max.bytes=50000000"]);

@@ -2,6 +2,8 @@
 
 mod budgets;
 mod fixture;
+mod guarantees;
+mod offsets;
 mod progress;
 mod pulls;
 mod routes;

@@ -1,5 +1,7 @@
 //! Several servers of one service.
 
+use std::io::{BufRead, BufReader};
+
 use serde_json::{Value, json};
 
 use crate::fixture::{Broker, CLICKS, TOTALS, eventually};
@@ -125,4 +127,26 @@ fn another_service_at_the_address_of_a_dead_server_gives_no_rows() {
     other.run(&setup);
     other.await_rows("SELECT * FROM totals;", &json!([["a", 2]]));
     assert_eq!(stays.rows("SELECT * FROM totals;").unwrap_err()["error_code"], 50302);
+}
+
+#[test]
+fn a_scan_passes_on_more_than_a_server_would_hold() {
+    const ROWS: usize = 140;
+    let broker = Broker::start();
+    let servers = [broker.server(&SHORT_SESSIONS[1..]), broker.server(&SHORT_SESSIONS[1..])];
+    servers[0].run(&format!("{CLICKS} {TOTALS}"));
+    let records: String = (0..ROWS).map(|key| format!("{key}\t{{\"N\":1}}\n")).collect();
+    broker.tool("console-producer --topic clicks --reader-property parse.key=true", &records);
+    let forwarded = || servers[0].metric("ottla_sql_forwarded_pull_queries_total");
+    eventually("rows from both servers", || {
+        let (before, rows) = (forwarded(), servers[0].rows("SELECT name FROM totals;").ok()?);
+        (rows.as_array()?.len() == ROWS && forwarded() > before).then_some(())
+    });
+    let sizes = |width: usize| {
+        let reply = servers[0].query(&format!("SELECT LPAD('', {width}, LPAD('', 1000, 'x')) FROM totals;"));
+        BufReader::new(reply).lines().skip(1).map(|line| line.unwrap().len() - r#"[""]"#.len())
+    };
+    assert_eq!(sizes(25_000).collect::<Vec<_>>(), [25_000; ROWS]);
+    // The other server has about 100 MB of these. They come first, and before it has sent them all.
+    assert_eq!(sizes(1_500_000).take(2).collect::<Vec<_>>(), [1_500_000; 2]);
 }

@@ -57,7 +57,10 @@ fn a_drop_deletes_what_the_query_has_made_and_nothing_else() {
     assert!(broker.dir.path().join("state").join(&application).exists());
     server.run("DROP TABLE by_n;");
     eventually("the group to go", || (!broker.tool("groups --list", "").contains(&application)).then_some(()));
-    assert_eq!(server.listed("ALL topics", "name"), json!(["BY_N", "__consumer_offsets", COMMANDS, alike, "clicks"]));
+    assert_eq!(
+        server.listed("ALL topics", "name"),
+        json!(["BY_N", "__consumer_offsets", "__transaction_state", COMMANDS, alike, "clicks"])
+    );
     assert!(!broker.dir.path().join("state").join(&application).exists());
     broker.tool("topics --delete --topic clicks", "");
     assert!(server.refusal("INSERT INTO clicks VALUES ('a', 1);").contains("does not exist any more"));

@@ -1,13 +1,15 @@
 //! Holds the application of one query to its budgets, and keeps Connect's secrets from it.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ottla_budget::{Job, aside};
 use ottla_streams::internal::Host;
+use ottla_wire::common::uuid::Uuid;
 
 use crate::budgets::QUERY_BYTES;
 use crate::config::Config;
+use crate::first_offsets::Ends;
 
 /// Without a lambda, the work for a row grows only with the length of the statement.
 const SHORT_STATEMENT: usize = 4_096;
@@ -16,6 +18,7 @@ pub(crate) struct Confinement {
     config: Arc<Config>,
     /// `None` for a query that ends with its client, and so with the server.
     job: Option<Job>,
+    first_offsets: OnceLock<Ends>,
     may_be_costly: bool,
     has_given_up: AtomicBool,
     leaves_repeats: AtomicBool,
@@ -26,10 +29,16 @@ impl Confinement {
         Arc::new(Confinement {
             config: Arc::clone(config),
             job,
+            first_offsets: OnceLock::new(),
             may_be_costly: statement.len() >= SHORT_STATEMENT || statement.contains("=>"),
             has_given_up: AtomicBool::new(false),
             leaves_repeats: AtomicBool::new(false),
         })
+    }
+
+    /// Makes the query begin at these offsets, where its group has none.
+    pub(crate) fn begin_at(&self, ends: Ends) {
+        self.first_offsets.get_or_init(|| ends);
     }
 
     /// Returns whether the query has written rows that its next start would write again.
@@ -60,6 +69,10 @@ impl Host for Confinement {
     /// The supervisor of a persistent query resumes it, unless it is to stay paused.
     fn starts_paused(&self) -> bool {
         self.job.is_some()
+    }
+
+    fn first_offset(&self, topic_id: Uuid, partition: i32) -> Option<i64> {
+        self.first_offsets.get()?.get(&topic_id.to_string())?.get(usize::try_from(partition).ok()?).copied()
     }
 
     fn screen(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>> {

@@ -298,6 +298,7 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
         ("queryErrors", seen.errors.iter().chain(&stall).map(error).collect()),
         ("tasksMetadata", tasks.collect()),
         ("consumerGroupId", query.application_id.as_str().into()),
+        ("processingGuarantee", query.streams_properties().remove("processing.guarantee").into()),
         ("streamTime", stream_time(&seen).into()),
         ("processedRecords", seen.counters().processed.into()),
         ("droppedRecords", dropped(seen.counters()).into_iter().collect()),

@@ -28,7 +28,7 @@ pub(crate) struct Kafka {
 }
 
 /// The config of a client: the properties without a prefix, then those with the client's, then `fixed`.
-fn client_config(kind: ClientKind, properties: &Properties, fixed: &[(&str, &str)]) -> anyhow::Result<ClientConfig> {
+pub(crate) fn client_config(kind: ClientKind, properties: &Properties, fixed: &[(&str, &str)]) -> anyhow::Result<ClientConfig> {
     let prefix = match kind {
         ClientKind::Producer => "producer.",
         ClientKind::Consumer => "consumer.",

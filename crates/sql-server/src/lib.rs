@@ -5,9 +5,10 @@
 //! | `server`, `config`, `headless` | the start and the end, and the properties |
 //! | `rest`, `health`, `refusal`, `session` | routes, errors, and what a request sets |
 //! | `statements`, `describe`, `windows`, `connectors`, `assertions`, `termination` | what `/ksql` does |
-//! | `select`, `plans`, `pull`, `look_up`, `push`, `print`, `outbox`, `answer`, `json`, `inserts` | rows out and in |
+//! | `select`, `plans`, `pull`, `look_up`, `forwarded`, `push`, `print`, `outbox`, `answer`, `json`, `inserts` | rows out and in |
 //! | `node`, `commands`, `ledger` | what requests share, the command topic, and what follows from it |
 //! | `persistent`, `lag`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
+//! | `guarantee`, `first_offsets` | whether a new query runs exactly once, and where it begins |
 //! | `budgets`, `confinement` | what a query may take, and see |
 //!
 //! Invariant: only the reader of the command topic changes streams, tables and queries, so all
@@ -26,6 +27,9 @@ mod config;
 mod confinement;
 mod connectors;
 mod describe;
+mod first_offsets;
+mod forwarded;
+mod guarantee;
 mod headless;
 mod health;
 mod inserts;

@@ -13,6 +13,7 @@ use tokio::time::timeout_at;
 
 use crate::answer::Event;
 use crate::config::Config;
+use crate::forwarded::Forwarded;
 use crate::json::for_server;
 use crate::outbox::Outbox;
 use crate::refusal::{NOT_READY, Refusal, Result, SERVER_ERROR};
@@ -35,13 +36,13 @@ pub(crate) struct LookUp {
     pub(crate) config: Arc<Config>,
     pub(crate) schema: Arc<LogicalSchema>,
     /// The rows of other servers, which come first.
-    pub(crate) theirs: std::vec::IntoIter<Row>,
+    pub(crate) theirs: Forwarded,
     pub(crate) own: PullRows,
     /// How many more rows LIMIT allows.
     pub(crate) left: usize,
     pub(crate) is_plain: bool,
     pub(crate) is_for_server: bool,
-    /// It moves by the time that the query waits for its client.
+    /// It moves by the time that the query waits for its client or for other servers.
     pub(crate) deadline: Instant,
     /// A row that was too large to be among the first.
     pub(crate) put_off: Option<Row>,
@@ -61,8 +62,13 @@ impl LookUp {
         if self.left == 0 {
             return Ok(Step::End);
         }
+        let may_wait = !self.theirs.is_complete();
+        let forwarded = self.theirs.next_row()?;
+        if may_wait {
+            self.deadline += now.elapsed();
+        }
         let budgets = &self.config.budgets;
-        let row = match self.theirs.next() {
+        let row = match forwarded {
             Some(row) => row,
             None if now > self.deadline => return Err(budgets.refusal(&OverBudget::Deadline)),
             None => {

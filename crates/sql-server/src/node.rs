@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use crate::commands::Commands;
 use crate::config::Config;
 use crate::connectors::Connectors;
+use crate::guarantee::Guarantees;
 use crate::kafka::Kafka;
 use crate::ledger::Ledger;
 use crate::persistent::{Persistent, declared_topics};
@@ -53,6 +54,7 @@ pub(crate) struct Node {
     pub(crate) connectors: Connectors,
     pub(crate) commands: Commands,
     pub(crate) persistent: Arc<Persistent>,
+    pub(crate) guarantees: Guarantees,
     pub(crate) transients: Transients,
     pub(crate) view: RwLock<Arc<View>>,
     /// Calls the other servers, which have the same scheme as this one.

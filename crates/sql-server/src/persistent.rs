@@ -20,17 +20,14 @@ use tracing::{error, info, warn};
 use crate::budgets::{Demand, Files};
 use crate::config::Config;
 use crate::confinement::Confinement;
-use crate::kafka::{Kafka, partitions_of};
-use crate::leftovers;
+use crate::kafka::Kafka;
 use crate::refusal::Refusal;
 use crate::retries::Retries;
+use crate::{first_offsets, leftovers};
 
 /// Without these, a new group waits three seconds for its tasks.
 const GROUP_DEFAULTS: [(&str, &str); 2] =
     [("group.streams.initial.rebalance.delay.ms", "0"), ("group.streams.assignment.interval.ms", "0")];
-/// How long a statement waits for the tasks of its query on other servers, and how often it asks.
-const OTHERS_WAIT: Duration = Duration::from_secs(5);
-const OTHERS_PAUSE: Duration = Duration::from_millis(20);
 /// How long a query that must stop may go on with the rows that one record turns into.
 const LAST_RECORD_WAIT: Duration = Duration::from_secs(10);
 
@@ -96,24 +93,8 @@ impl Workshop {
         properties.extend(query.streams_properties());
         properties.extend(self.address.clone().map(|address| ("application.server".to_owned(), address)));
         let streams = Streams::new(&query.application_id, |app| query.build(app, &self.log));
-        self.equip(streams, properties, &query.sources, |topic| query.from_beginning(topic))
-    }
-
-    /// Waits until the query's group has an offset for each partition that it does not read from
-    /// the beginning. A task commits that offset as soon as it has found it, on whichever server.
-    async fn await_first_offsets(&self, query: &PersistentQuery) {
-        for source in query.sources.iter().filter(|source| !query.from_beginning(&source.topic)) {
-            while !self.has_offsets(&query.application_id, &source.topic).await {
-                sleep(OTHERS_PAUSE).await;
-            }
-        }
-    }
-
-    async fn has_offsets(&self, group: &str, topic: &str) -> bool {
-        let Ok(Some(described)) = self.kafka.describe(topic).await else { return false };
-        let partitions = partitions_of(&described);
-        let committed = self.kafka.admin.list_group_offsets(group, Some(partitions.as_slice()), false).await.unwrap_or_default();
-        partitions.iter().all(|partition| matches!(committed.get(partition), Some(Ok(Some(_)))))
+        // With `latest` the confinement gives the first offsets, so a partition without one is new.
+        self.equip(streams, properties, &query.sources, |_| true)
     }
 
     /// Deletes what an application has left on this machine.
@@ -266,8 +247,7 @@ impl Persistent {
         seen.wait_for(test).await.ok().map(|seen| seen.clone())
     }
 
-    /// Waits a while until the query reads its topics on all servers, so that it sees the records
-    /// that its author writes next.
+    /// Waits a while until the query runs on this server, so that its author hears why it does not.
     pub(crate) async fn await_start(&self, query: &Arc<PersistentQuery>, within: Duration) -> Result<(), StreamsError> {
         let is_tried = |seen: &Seen| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query));
         let started = async {
@@ -276,10 +256,7 @@ impl Persistent {
                 seen => seen.and_then(|mut seen| seen.errors.pop_back()).map_or(Ok(()), |(_, error)| Err(error)),
             }
         };
-        timeout(within, started).await.unwrap_or(Ok(()))?;
-        let late = "its first offsets are not committed, or cannot be read. With auto.offset.reset=latest it skips the rows that are \
-                    written before it runs.";
-        timeout(OTHERS_WAIT, self.workshop.await_first_offsets(query)).await.map_err(|_| StreamsError::Unavailable(late.to_owned()))
+        timeout(within, started).await.unwrap_or(Ok(()))
     }
 
     pub(crate) async fn await_pause(&self, id: &str, is_paused: bool) {
@@ -395,6 +372,8 @@ async fn attempt(
     seen: &watch::Sender<Seen>,
 ) -> Result<(), StreamsError> {
     workshop.take_files(files, query).await.map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
+    let unknown = |error| StreamsError::Unavailable(format!("cannot find where the query begins: {error}"));
+    confinement.begin_at(first_offsets::at_start(&workshop.kafka, query).await.map_err(unknown)?);
     let streams = Arc::new(hosted(aside(|| workshop.application(query)), confinement.clone()).start().await?);
     info!("Started the query {}", query.id);
     loop {

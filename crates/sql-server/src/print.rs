@@ -8,29 +8,34 @@ use ottla_budget::polled_aside;
 use ottla_client::{Consumer, ConsumerRecord};
 use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Decoded, Decoder, Part, unknown_fields_notice};
-use ottla_service::caller::{AclOperation, Caller};
+use ottla_service::caller::AclOperation;
 use ottla_sql::WindowInfo;
 use ottla_sql_formats::{SchemaRegistry, SchemaType};
 use ottla_sql_functions::{clock_text, date_text};
 use ottla_sql_language::ast::Print;
 use ottla_wire::common::inert;
 use ottla_wire::internal::java::number;
+use tokio::time::sleep;
 
 use crate::answer::{Answer, Event};
 use crate::budgets::Demand;
-use crate::kafka::partitions_of;
+use crate::kafka::{Kafka, partitions_of};
 use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::refusal::{BAD_STATEMENT, Refusal, Result, SERVER_ERROR, blocking};
 use crate::rights::sees_topic;
+use crate::session::Session;
 
 const NO_DATA: &str = "¯\\_(ツ)_/¯ - no data processed";
+const PARTITIONS_CHECK: Duration = Duration::from_secs(2);
 
 fn failed(error: impl std::fmt::Display) -> Refusal {
     Refusal::new(SERVER_ERROR, format!("Cannot read the topic: {error}"))
 }
 
-pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, print: Print, text: &str) -> Result<Answer> {
+pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, text: &str) -> Result<Answer> {
+    let caller = &session.caller;
+    let from_beginning = print.from_beginning || node.view().engine.starts_at_beginning(&session.properties)?;
     let Some(topic) = node.kafka.describe(&print.topic).await.map_err(failed)? else {
         let topics = node.kafka.admin.list_topics().await.unwrap_or_default().into_iter();
         let alike: String = topics
@@ -49,13 +54,13 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, print: Print, text:
     let (consumer, partitions) =
         (Consumer::new(&node.kafka.consumer_config().map_err(failed)?).await.map_err(failed)?, partitions_of(&topic));
     consumer.assign(partitions.clone());
-    if print.from_beginning { consumer.seek_to_beginning(&partitions) } else { consumer.seek_to_end(&partitions) }.map_err(failed)?;
+    if from_beginning { consumer.seek_to_beginning(&partitions) } else { consumer.seek_to_end(&partitions) }.map_err(failed)?;
     for partition in &partitions {
         consumer.position(partition).await.map_err(failed)?;
     }
     let window = node.view().engine.sources().find(|source| source.topic == print.topic).and_then(|source| source.window);
     let options = CodecOptions { plain_json: true, bare_values: true, ..Default::default() };
-    let (registry, caller) = (node.registries.of(caller)?, caller.clone());
+    let (registry, caller, kafka) = (node.registries.of(caller)?, caller.clone(), node.kafka.clone());
     let mut sides = [(Part::Key, window), (Part::Value, None)].map(|(part, window)| Side {
         window,
         registry: registry.clone().map(|it| (Decoder::new(it.client().clone(), part, options.clone()), it as Arc<dyn SchemaRegistry>)),
@@ -69,6 +74,7 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, print: Print, text:
             () = outbox.events.closed() => Ok(()),
             ended = seat.transient.must_end() => ended,
             denied = caller.loses(AclOperation::Read, std::slice::from_ref(&print.topic)) => Err(denied.into()),
+            ended = follow_partitions(&kafka, &consumer, &print.topic) => ended,
             ended = polled_aside(run(&consumer, &print, &mut sides, &outbox)) => ended,
         };
         drop((consumer, files));
@@ -77,6 +83,19 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, print: Print, text:
         room.send(ended.map_or_else(Event::Failed, |()| Event::End(None)));
     });
     Ok(Answer { head: None, ready: Vec::new(), more: Some(more) })
+}
+
+/// Assigns the partitions that the topic gains. All their records are new, and the consumer resets
+/// to the earliest.
+async fn follow_partitions(kafka: &Kafka, consumer: &Consumer, topic: &str) -> Result<()> {
+    loop {
+        sleep(PARTITIONS_CHECK).await;
+        let Ok(Some(described)) = kafka.describe(topic).await else { continue };
+        if described.partitions.len() > consumer.assignment().len() {
+            consumer.cluster().expire_topic(topic);
+            consumer.assign(partitions_of(&described));
+        }
+    }
 }
 
 async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [Side; 2], outbox: &Outbox) -> Result<()> {

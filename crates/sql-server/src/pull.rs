@@ -10,18 +10,15 @@ use std::time::Instant;
 use bytes::Bytes;
 use hyper::Request;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use ottla_budget::aside;
 use ottla_client::producer::partition_for_key;
 use ottla_service::caller::{AclOperation, Caller};
 use ottla_service::shares;
-use ottla_sql_language::Row;
 use serde_json::json;
-use serde_json::value::RawValue;
 use tokio::task::JoinSet;
 
 use crate::answer::{Answer, DELIMITED, Event};
 use crate::config::PULL_LIMIT;
-use crate::json::read_row;
+use crate::forwarded::{Forwarded, Peer};
 use crate::look_up::{FIRST_ROWS, LookUp, refusal, unavailable};
 use crate::node::Node;
 use crate::outbox::Outbox;
@@ -36,9 +33,6 @@ const PARTITIONS: &str = "request.ksql.query.pull.partitions";
 /// The request property that says whose partitions they are. The address of a server that has died
 /// may soon be that of another service, with a table of the same name.
 const APPLICATION: &str = "request.ksql.query.pull.application";
-
-/// Reading so many bytes of another server's rows does not hold up other requests.
-const SHORT_ANSWER: usize = 64 << 10;
 
 /// The part of a query for which another server asks.
 pub(crate) struct Share {
@@ -98,11 +92,12 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, cal
         }
     };
     let own = query.rows(streams.store_in(query.typed_store(), &local).map_err(refusal)?, &node.persistent.workshop.log);
-    let theirs = if remote.is_empty() { Vec::new() } else { ask_all(node, pull, remote, caller).await? };
+    let theirs = if remote.is_empty() { Forwarded::default() } else { ask_all(node, pull, remote, caller).await? };
+    let is_short = theirs.is_complete() && query.key_count().is_some_and(|keys| keys <= FIRST_ROWS);
     let mut look_up = LookUp {
         config: Arc::clone(&node.config),
         schema: Arc::clone(&query.schema),
-        theirs: theirs.into_iter(),
+        theirs,
         own,
         left: query.limit.map_or(usize::MAX, |limit| limit as usize),
         is_plain: query.is_plain,
@@ -111,14 +106,13 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, cal
         put_off: None,
     };
     let head = Some((format!("query_{number}"), Arc::clone(&query.schema)));
-    let has_few_keys = query.key_count().is_some_and(|keys| keys <= FIRST_ROWS);
     let is_complete = |ready: &[Event]| matches!(ready.last(), Some(Event::End(_)));
-    let mut ready = if has_few_keys && query.is_plain { look_up.first_rows(|| true)? } else { Vec::new() };
+    let mut ready = if is_short && query.is_plain { look_up.first_rows(|| true)? } else { Vec::new() };
     if is_complete(&ready) {
         return Ok(Answer { head, ready, more: None });
     }
     let (mut permit, (outbox, more)) = (permit(node, caller)?, Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&query.schema))));
-    if has_few_keys && !query.is_plain {
+    if is_short && !query.is_plain {
         let events = outbox.events.clone();
         (ready, look_up, permit) = blocking(move || Ok((look_up.first_rows(|| !events.is_closed())?, look_up, permit))).await?;
         if is_complete(&ready) {
@@ -132,7 +126,7 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, cal
     Ok(Answer { head, ready, more: Some(more) })
 }
 
-async fn ask_all(node: &Node, pull: &Arc<Pull>, remote: BTreeMap<String, Vec<i32>>, caller: &Caller) -> Result<Vec<Row>> {
+async fn ask_all(node: &Node, pull: &Arc<Pull>, remote: BTreeMap<String, Vec<i32>>, caller: &Caller) -> Result<Forwarded> {
     let _permit = permit(node, caller)?;
     let mut asking = JoinSet::new();
     for (server, partitions) in remote {
@@ -145,35 +139,19 @@ async fn ask_all(node: &Node, pull: &Arc<Pull>, remote: BTreeMap<String, Vec<i32
             .header(CONTENT_TYPE, "application/json");
         let mut request = request.body(Bytes::from(body.to_string())).map_err(unavailable)?;
         request.headers_mut().extend(caller.login().map(|login| (AUTHORIZATION, login.clone())));
-        let (sending, pull) = (node.peers.send(request), Arc::clone(pull));
+        let (opening, pull, patience) = (node.peers.open(request), Arc::clone(pull), node.config.forward_timeout);
+        let name = format!("the server {server}, which has the partitions {partitions}");
         asking.spawn(async move {
-            let rows = sending.await.map_err(|error| error.message).and_then(|response| {
-                let read = || read_rows(response.body(), &pull);
-                if response.body().len() > SHORT_ANSWER { aside(read) } else { read() }
-            });
-            rows.map_err(|cause| unavailable(format_args!("the server {server}, which has the partitions {partitions}: {cause}")))
+            let response = opening.await.map_err(|error| unavailable(format_args!("{name}: {}", error.message)))?;
+            let mut peer = Peer::new(name, pull, response.into_body(), patience);
+            let rows = peer.first_rows().await?;
+            Ok::<_, Refusal>((rows, peer))
         });
     }
-    let mut rows = Vec::new();
+    let mut forwarded = Forwarded::default();
     while let Some(answer) = asking.join_next().await {
-        rows.extend(answer.map_err(|error| Refusal::new(SERVER_ERROR, error))??);
+        let (rows, peer) = answer.map_err(|error| Refusal::new(SERVER_ERROR, error))??;
+        forwarded.add(rows, peer);
     }
-    Ok(rows)
-}
-
-/// Reads a line with the columns, and then a line for each row. An error can stand in the place of any.
-fn read_rows(body: &[u8], pull: &Pull) -> std::result::Result<Vec<Row>, String> {
-    let complaint = |line: &[u8]| {
-        let error: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
-        let message = error["message"].as_str().unwrap_or("its answer does not have the columns of this query");
-        message.trim_start_matches("Unable to execute pull query: ").split(". Try again").next().unwrap_or_default().to_owned()
-    };
-    let mut lines = body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    let head = lines.next().unwrap_or_default();
-    let names = pull.query.schema.columns.iter().map(|column| &*column.name).collect::<serde_json::Value>();
-    if !serde_json::from_slice(head).is_ok_and(|head: serde_json::Value| head["columnNames"] == names) {
-        return Err(complaint(head));
-    }
-    let row = |line| read_row(&serde_json::from_slice::<Vec<&RawValue>>(line).ok()?, &pull.query.schema.columns);
-    lines.map(|line| row(line).ok_or_else(|| complaint(line))).collect()
+    Ok(forwarded)
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_service::caller::{AclOperation, Caller};
-use ottla_sql::{OutputRow, Source, TransientQuery};
+use ottla_sql::{Incident, OutputRow, ProcessingLog, Properties, Source, TransientQuery};
 use ottla_streams::internal::hosted;
 use ottla_streams::{Streams, StreamsError};
 use tokio::sync::Notify;
@@ -82,6 +82,19 @@ async fn topic_deleted(kafka: &Kafka, sources: &[Arc<Source>]) -> Refusal {
     }
 }
 
+/// Returns a log whose entries name the query. The engine calls every push query `transient`.
+fn naming(log: &ProcessingLog, id: String) -> ProcessingLog {
+    let log = Arc::clone(log);
+    Arc::new(move |incident: Incident| log(Incident { logger: incident.logger.replacen("transient", &id, 1), ..incident }))
+}
+
+/// By default a query does not show the rows that a persistent query has written and aborted.
+fn properties_of(query: &TransientQuery) -> Properties {
+    let mut properties = query.streams_properties();
+    properties.entry("isolation.level".to_owned()).or_insert_with(|| "read_committed".to_owned());
+    properties
+}
+
 pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQuery, text: &str) -> Result<Answer> {
     let name = query.sources.first().map(|source| source.name.to_string()).unwrap_or_default();
     let kind = if query.is_scalable { "SCALABLE_PUSH_QUERY".to_owned() } else { format!("transient_{name:.64}") };
@@ -102,9 +115,10 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
     }
     let (rows, confinement) = (Arc::clone(&outlet), Confinement::new(&node.config, text, None));
     let id = format!("_confluent-ksql-{}{}", node.config.service_id, seat.transient.id);
-    let streams = Streams::new(id, |app| query.build(app, &workshop.log, Arc::new(move |row| rows.take(row))));
-    let streams = workshop
-        .equip(hosted(streams, confinement.clone()), query.streams_properties(), &query.sources, |topic| query.from_beginning(topic));
+    let log = naming(&workshop.log, seat.transient.id.clone());
+    let streams = Streams::new(id, |app| query.build(app, &log, Arc::new(move |row| rows.take(row))));
+    let streams =
+        workshop.equip(hosted(streams, confinement.clone()), properties_of(&query), &query.sources, |topic| query.from_beginning(topic));
     // A question leaves nothing in the cluster, so it keeps no copy of a record that it cannot read.
     let streams = streams.property("errors.dead.letter.queue.topic.name", "");
     let streams = if query.ends { streams.until_end() } else { streams.without_group() }.start().await.map_err(refusal)?;

@@ -79,7 +79,7 @@ async fn plan_and_start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Resul
     rights::check_statement(caller, &node.view().engine, &statement)?;
     let started = match statement {
         Statement::Query(query) => select(node, body, share, session, query.into(), &text).await,
-        Statement::Print(print) => print::start(node, caller, print, &text).await.map(|answer| (answer, false)),
+        Statement::Print(print) => print::start(node, &session, print, &text).await.map(|answer| (answer, false)),
         _ => return Err(Refusal::new(BAD_STATEMENT, "Statement type not supported for this resource: send it to /ksql.").about(&text)),
     };
     started.map_err(|mut refusal| {

@@ -26,10 +26,7 @@ use crate::refusal::{Refusal, SHUTTING_DOWN};
 use crate::registries::Registries;
 use crate::rest::Rest;
 use crate::session::Session;
-use crate::{headless, processing_log, statements};
-
-/// The most bytes of rows that one server takes from another for one pull query.
-const FORWARDED_BYTES: usize = 64 << 20;
+use crate::{guarantee, headless, processing_log, statements};
 
 /// Why a server did not start.
 #[derive(Debug, thiserror::Error)]
@@ -156,7 +153,7 @@ async fn bind(ports: &mut Ports, config: &Config) -> anyhow::Result<Bound> {
     };
     ports.options.names.own =
         ports.listeners.iter().map(|endpoint| &endpoint.host).chain([&host]).chain(&ports.host_name).cloned().collect();
-    let limits = http_client::Limits { response_timeout: config.forward_timeout, response_bytes: FORWARDED_BYTES, ..Default::default() };
+    let limits = http_client::Limits { response_timeout: config.forward_timeout, ..Default::default() };
     Ok(Bound {
         listeners,
         urls: ports.listeners.iter().map(|endpoint| endpoint.url()).collect(),
@@ -196,6 +193,9 @@ async fn start(properties: Properties, lent: Lent) -> anyhow::Result<Server> {
         let groups = kafka.groups().await?;
         let load = move || headless::load(config.queries_file.as_deref().unwrap_or_default(), engine, &kafka, &config, &groups);
         let engine = tokio::task::spawn_blocking(load).await??;
+        for query in engine.queries().filter(|query| !query.has_own_guarantee) {
+            warn!("{}", guarantee::warning(&query.id, "it is in a queries file, where the server cannot store that decision"));
+        }
         server.persistent.reconcile(engine.queries().map(|query| (Arc::clone(query), false, 0)).collect(), &declared_topics(&engine));
         return Ok(server);
     };
@@ -203,6 +203,7 @@ async fn start(properties: Properties, lent: Lent) -> anyhow::Result<Server> {
         producer: kafka.producer(config.insert_timeout)?,
         persistent: Arc::clone(&server.persistent),
         transients: Default::default(),
+        guarantees: Default::default(),
         view: RwLock::new(View::new(engine)),
         slow_pulls: Shares::new(config.pull_limit),
         stopping: watch::Sender::new(false),

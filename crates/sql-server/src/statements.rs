@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use ottla_budget::polled_aside;
 use ottla_service::caller::Caller;
-use ottla_sql::{Applied, Engine, Plan, Sandbox};
+use ottla_sql::{Applied, Engine, PersistentQuery, Plan, Sandbox, Start};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::mask_secrets;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::budgets::Files;
 use crate::connectors::warning;
@@ -23,7 +23,7 @@ use crate::node::Node;
 use crate::persistent::declared_topics;
 use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, BEHIND, Refusal, Result, WRONG_ROUTE, blocking};
 use crate::session::{Arguments, Session, read_body, statements_of};
-use crate::{assertions, describe, inserts, rights};
+use crate::{assertions, describe, first_offsets, inserts, rights};
 
 /// How long a statement waits for its query to read its topics.
 const START_WAIT: Duration = Duration::from_secs(5);
@@ -233,7 +233,7 @@ fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, proper
     let statement = engine.parse(text)?;
     // This engine may be newer than the one that the statement was checked with.
     rights::check_statement(caller, &engine, &statement)?;
-    let plan = node.engine_of(caller, &engine)?.plan(&statement, text, properties, &topics)?;
+    let mut plan = node.engine_of(caller, &engine)?.plan(&statement, text, properties, &topics)?;
     rights::check_plan(caller, &engine, &plan)?;
     if !plan.is_empty() {
         // Every server will do this, and none must fail at it.
@@ -243,12 +243,31 @@ fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, proper
         if let Some(query) = applied.started.as_ref().filter(|query| known.query(&query.id).is_none()) {
             Handle::current().block_on(node.persistent.workshop.take_files(&mut Files::default(), query))?;
         }
+        if let Some(query) = &applied.started {
+            Handle::current().block_on(settle_start(node, &mut plan, query, known.query(&query.id).map(|old| &**old)));
+        }
         match plan.perform(&topics) {
             Err(_) if topics.was_overtaken() => return Ok(None),
             performed => performed?,
         }
     }
     Ok(Some(Performed { plan: Arc::new(plan), created: topics.created() }))
+}
+
+/// Adds to the command with which guarantee its query runs, and where it begins.
+async fn settle_start(node: &Node, plan: &mut Plan, query: &PersistentQuery, replaced: Option<&PersistentQuery>) {
+    let decision = node.guarantees.decide(&node.kafka, query, replaced).await;
+    if let Some(warning) = decision.warning {
+        warn!("{warning}");
+        plan.warnings.push(warning);
+    }
+    let ends = match replaced {
+        Some(old) => old.start.as_ref().and_then(|start| start.ends.clone()),
+        // After a failure the query looks again when it starts, and the statement warns if it
+        // cannot.
+        None => first_offsets::current(&node.kafka, query, decision.is_exactly_once).await.ok(),
+    };
+    plan.command.start = Some(Start { is_exactly_once: decision.is_exactly_once, ends });
 }
 
 async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Value> {

@@ -217,7 +217,7 @@ impl Cx {
     pub(crate) fn warn_once(&mut self, subject: &str, text: impl FnOnce(&Cx) -> String) {
         if self.warnings.iter().all(|(known, _)| known != subject) {
             let text = text(self);
-            tracing::warn!("{text}");
+            tracing::warn!(application = self.description.application_id, "{text}");
             self.warnings.push((subject.to_owned(), text));
         }
     }
@@ -323,7 +323,11 @@ impl Cx {
             Response::Resume => *skipped += 1,
             Response::Fail => return Err(self.stop(StreamsError::Record { stage, topic: topic.to_string(), partition, offset, message })),
         }
-        tracing::warn!("cannot {stage} the record at offset {offset} of {topic}-{partition}, and skips it: {}", inert::line(&message));
+        tracing::warn!(
+            application = self.description.application_id,
+            "cannot {stage} the record at offset {offset} of {topic}-{partition}, and skips it: {}",
+            inert::line(&message)
+        );
         if settings.dead_letter_topic.is_some() {
             let causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |error| error.source());
             let fields = [

@@ -1,5 +1,7 @@
 //! What a server may ask of the applications that it runs for others.
 
+use ottla_wire::common::uuid::Uuid;
+
 /// The server around an application.
 pub trait Host: Send + Sync {
     /// Calls `work` once. All that the application does on the threads for tasks passes here.
@@ -8,6 +10,10 @@ pub trait Host: Send + Sync {
     /// Returns whether the application begins paused. A pause after its start would come too late
     /// for the first records.
     fn starts_paused(&self) -> bool;
+
+    /// Returns where to begin in a partition for which the group has no offset. It counts as if it
+    /// had been committed.
+    fn first_offset(&self, topic_id: Uuid, partition: i32) -> Option<i64>;
 
     /// Returns another value for a record that operators must not see as it is.
     fn screen(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>>;

@@ -499,7 +499,8 @@ impl Member {
             {
                 tracing::warn!(application = app.id, "cannot delete the processed records of {partition}, which keeps growing: {error}");
             }
-            drop(opening::topics(&app, is_global, false).await);
+            // Without a group, nobody else tells of a new partition.
+            drop(opening::topics(&app, is_global, app.mode == Mode::Alone).await);
             let has_spare_group = had_spare_group && !topology_change::finish(&app).await.unwrap_or(false);
             let Some(seat) = seat else { return Findings { committed: Offsets::new(), has_spare_group, must_renew: false } };
             let committed = offsets::committed(&app, &seat, &followed).await.unwrap_or_default();

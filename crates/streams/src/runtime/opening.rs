@@ -136,7 +136,9 @@ impl Opening {
         let mut stored = Offsets::new();
         for input in works.iter().flat_map(|work| &work.inputs) {
             let known = committed.get(&input.partition).or(spare.get(&input.partition));
-            stored.extend(known.map(|known| (input.partition.clone(), known.clone())));
+            let of_host = || app.settings.host.as_ref()?.first_offset(input.topic_id, input.partition.partition);
+            let known = known.cloned().or_else(|| of_host().map(OffsetAndMetadata::from));
+            stored.extend(known.map(|known| (input.partition.clone(), known)));
         }
         let epoch_ends = offsets::epoch_ends(app, &stored).await?;
 

@@ -1,0 +1,133 @@
+//! Decides whether a new persistent query runs exactly once: it does if its properties, the cluster
+//! and the server's login allow transactions.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use ottla_client::admin::{ConfigResource, ConfigResourceType};
+use ottla_client::{ClientKind, ErrorCode};
+use ottla_sql::{PersistentQuery, Properties};
+use tokio::time::timeout;
+
+use crate::kafka::{Kafka, client_config};
+
+const TRANSACTION_LOG: &str = "__transaction_state";
+const REPLICAS: &str = "transaction.state.log.replication.factor";
+const MIN_IN_SYNC: &str = "transaction.state.log.min.isr";
+/// The first transaction of a cluster waits for the brokers to create their log.
+const FIRST_WAIT: Duration = Duration::from_secs(10);
+/// After they have let that time pass, a script does not wait as long for each of its queries.
+const LATER_WAIT: Duration = Duration::from_secs(1);
+
+/// What a server remembers of the cluster's transactions.
+#[derive(Default)]
+pub(crate) struct Guarantees {
+    has_timed_out: AtomicBool,
+}
+
+/// The answer to a statement: whether its query runs exactly once, and what to tell its author.
+pub(crate) struct Decision {
+    pub(crate) is_exactly_once: bool,
+    pub(crate) warning: Option<String>,
+}
+
+impl Guarantees {
+    /// A query that takes the place of another keeps that one's guarantee.
+    pub(crate) async fn decide(&self, kafka: &Kafka, query: &PersistentQuery, replaced: Option<&PersistentQuery>) -> Decision {
+        if query.has_own_guarantee {
+            return Decision { is_exactly_once: query.is_exactly_once(), warning: None };
+        }
+        let obstacle = match (replaced, conflict(&query.streams_properties())) {
+            (Some(old), _) if !old.is_exactly_once() => return Decision { is_exactly_once: false, warning: None },
+            (None, None) => self.obstacle_in_cluster(kafka, query).await,
+            (_, conflict) => conflict,
+        };
+        Decision { is_exactly_once: obstacle.is_none(), warning: obstacle.map(|obstacle| warning(&query.id, &obstacle)) }
+    }
+
+    /// Asks the brokers for a transactional id that begins as those of the query will.
+    async fn obstacle_in_cluster(&self, kafka: &Kafka, query: &PersistentQuery) -> Option<String> {
+        if let Some(shortage) = shortage_of_replicas(kafka).await {
+            return Some(shortage);
+        }
+        let wait = if self.has_timed_out.load(Ordering::Relaxed) { LATER_WAIT } else { FIRST_WAIT };
+        let ids = [format!("{}-probe", query.application_id)];
+        let answers = timeout(wait, kafka.admin.fence_producers(&ids)).await;
+        self.has_timed_out.store(answers.is_err(), Ordering::Relaxed);
+        let Ok(answers) = answers else {
+            return Some(format!("no transaction coordinator has answered; the brokers may be too few for {REPLICAS} or {MIN_IN_SYNC}"));
+        };
+        let error = answers.into_values().find_map(Result::err)?;
+        Some(if error.is(ErrorCode::TransactionalIdAuthorizationFailed) {
+            format!("the server's login lacks Write on the transactional ids that begin with {}-", query.application_id)
+        } else {
+            format!("the brokers refuse a transaction: {error}")
+        })
+    }
+}
+
+pub(crate) fn warning(id: &str, obstacle: &str) -> String {
+    format!(
+        "The query {id} runs at least once, so a crash can repeat rows. It does not run exactly once because {}. \
+         Set processing.guarantee to choose yourself.",
+        obstacle.trim_end_matches('.')
+    )
+}
+
+/// Says which of a query's properties Streams would refuse beside exactly once.
+fn conflict(properties: &Properties) -> Option<String> {
+    let value = |prefixes: &[&str], name: &str| {
+        prefixes.iter().find_map(|prefix| properties.get(&format!("{prefix}{name}"))).map(|value| value.trim().to_ascii_lowercase())
+    };
+    let millis = |prefixes: &[&str], name: &str| value(prefixes, name).and_then(|value| value.parse::<u64>().ok());
+    let reads_uncommitted = |own| value(&[own, "consumer.", ""], "isolation.level").is_some_and(|level| level != "read_committed");
+    if reads_uncommitted("main.consumer.") || reads_uncommitted("global.consumer.") {
+        return Some("isolation.level is read_uncommitted".to_owned());
+    }
+    // This is the default of Streams, which is shorter than the producer's.
+    let transaction_ms = millis(&["producer.", ""], "transaction.timeout.ms").unwrap_or(10_000);
+    if millis(&[""], "commit.interval.ms").is_some_and(|commit_ms| commit_ms >= transaction_ms) {
+        return Some(format!("commit.interval.ms is not below transaction.timeout.ms, which is {transaction_ms}"));
+    }
+    if value(&["producer.", ""], "enable.idempotence").is_some_and(|is_on| is_on == "false") {
+        return Some("enable.idempotence is false".to_owned());
+    }
+    let idempotent = client_config(ClientKind::Producer, properties, &[("enable.idempotence", "true")]);
+    idempotent.err().map(|error| format!("its producer cannot be idempotent: {error}"))
+}
+
+/// Says why the brokers cannot create their transaction log, if their configs show it. They
+/// would only keep answering that no coordinator is available yet.
+async fn shortage_of_replicas(kafka: &Kafka) -> Option<String> {
+    let broker = *kafka.cluster().metadata().brokers.keys().next()?;
+    let resources = [ConfigResource::new(ConfigResourceType::Broker, broker.to_string())];
+    if kafka.describe(TRANSACTION_LOG).await.ok()?.is_some() {
+        return None;
+    }
+    let keys = [REPLICAS.to_owned()];
+    let described = kafka.admin.describe_configs(&resources, Some(&keys), false, false).await;
+    let replicas: usize = described.into_values().flatten().flatten().find(|entry| entry.name == REPLICAS)?.value?.parse().ok()?;
+    let brokers = kafka.brokers();
+    (replicas > brokers).then(|| format!("the brokers' {REPLICAS} is {replicas}, and the cluster has only {brokers}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_property_that_rules_out_transactions_is_named() {
+        let conflict_of =
+            |lines: &str| conflict(&ottla_wire::common::properties::parse(&format!("bootstrap.servers=h:1\n{lines}")).unwrap());
+        for (line, named) in [
+            ("consumer.isolation.level=read_uncommitted", "isolation.level"),
+            ("commit.interval.ms=10000", "commit.interval.ms"),
+            ("producer.enable.idempotence=false", "enable.idempotence"),
+            ("acks=1", "acks"),
+            ("producer.retries=0", "retries"),
+        ] {
+            assert!(conflict_of(line).expect(line).contains(named), "{line}");
+        }
+        assert_eq!(conflict_of("commit.interval.ms=10000\ntransaction.timeout.ms=20000\nisolation.level=read_committed"), None);
+    }
+}
