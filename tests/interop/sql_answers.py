@@ -13,6 +13,8 @@ from harness import HERE, Ottla, Registry, Suite, sh
 from harness.suite import LIMIT_SECONDS
 
 SEEDS, QUERIES_PER_SEED, FEW_QUERIES = 5, 2000, 200
+#: Queries of different shapes that have rows even at the small scale.
+FEW_OF_TPCH = (1, 4, 9, 13, 15, 16, 22)
 
 
 def compare(suite: Suite, name: str, program: str, *arguments: object) -> None:
@@ -46,7 +48,7 @@ def sql_answers(suite: Suite) -> None:
     first = int(os.environ.get("SEED", "1"))
     tests: dict[str, tuple[object, ...]] = {
         "few": ("generated.py", first - 1, FEW_QUERIES),
-        "tpch-small": ("tpch.py", 0.001),
+        "tpch-small": ("tpch.py", 0.001, *FEW_OF_TPCH),
         "tpch": ("tpch.py", 0.01),
     }
     for seed in range(first, first + SEEDS):

@@ -6,9 +6,9 @@ These need no rule, because DuckDB agrees with PostgreSQL: CONCAT, GREATEST and 
 cast to an integer rounds half of a DECIMAL away from zero, and half of a DOUBLE to the even
 neighbour; texts are ordered by code point, as in the collation "C"; arrays count from 1.
 
-These are not generated, because they keep ksqlDB's meaning: LOG of one argument, SUBSTRING and
-subscripts with a negative position, and the text of a DOUBLE or a TIMESTAMP. The data has no letter
-whose case depends on the locale, such as ß.
+These are not generated, because they keep ksqlDB's meaning: LOG of one argument, a negative position in
+a subscript or in SUBSTRING(text, position), and the text of a DOUBLE or a TIMESTAMP. The data has
+no letter whose case depends on the locale, such as ß.
 """
 
 import re

@@ -90,8 +90,9 @@ class Loader:
         self, bootstrap: str, registry: str, database: DuckDBPyConnection, folder: Path
     ) -> None:
         self.registry, self.database, self.folder = registry, database, folder
-        self.admin = AdminClient({"bootstrap.servers": bootstrap})
-        self.producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})
+        config: dict[str, str | int] = {"bootstrap.servers": bootstrap, "log_level": 4}
+        self.admin = AdminClient({**config})
+        self.producer = Producer({**config, "enable.idempotence": True})
 
     def load(self, table: Table, rows: list[Row], chance: random.Random) -> None:
         topic = NewTopic(table.name, PARTITIONS, config={"retention.ms": "-1"})

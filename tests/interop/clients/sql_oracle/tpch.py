@@ -1,16 +1,17 @@
 """Compares the answers to TPC-H's queries with DuckDB's, on Avro topics.
 
-    tpch.py OTTLA BOOTSTRAP REGISTRY FOLDER SCALE
+    tpch.py OTTLA BOOTSTRAP REGISTRY FOLDER SCALE [NUMBER...]
 
 The topics must not exist yet. The rows come from tpchgen-cli, and the queries are in tpch.sql.
+With numbers, only those queries run.
 """
 
 import csv
+import os
 import random
 import re
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from datetime import date
 from decimal import Decimal
@@ -51,8 +52,14 @@ def queries() -> list[str]:
     return statements
 
 
+def cpu_seconds() -> float:
+    """Returns the time of the programs that have ended."""
+    times = os.times()
+    return times.children_user + times.children_system
+
+
 def main() -> None:
-    ottla, bootstrap, registry, place, scale = sys.argv[1:]
+    ottla, bootstrap, registry, place, scale, *chosen = sys.argv[1:]
     folder, database = Path(place), connect()
     generator = Path(sys.executable).with_name("tpchgen-cli")
     subprocess.run(
@@ -64,12 +71,14 @@ def main() -> None:
     shell = Shell([ottla, "sql", "--bootstrap-server", bootstrap, "--schema-registry", registry])
     failures, seconds = [], []
     for number, query in enumerate(queries(), 1):
+        if chosen and str(number) not in chosen:
+            continue
         expected = database.execute(query).fetchall()
         # The queries have a DOUBLE only where DuckDB has divided decimals.
         kinds = ["inexact" if column[1] == "DOUBLE" else "exact" for column in database.description]
-        start = time.monotonic()
+        start = cpu_seconds()
         [answer] = shell.answers([query])
-        seconds.append(f"Q{number} {time.monotonic() - start:.1f}")
+        seconds.append(f"Q{number} {cpu_seconds() - start:.1f}")
         found = (
             answer.message
             if isinstance(answer, Failure)
@@ -77,7 +86,7 @@ def main() -> None:
         )
         if found:
             failures.append(f"Q{number}: {found}")
-    print(f"seconds at scale {scale}: {', '.join(seconds)}")
+    print(f"CPU seconds at scale {scale}: {', '.join(seconds)}")
     sys.exit("\n".join(failures) or None)
 
 
