@@ -11,7 +11,7 @@ use ottla_java::json::{self, Parser};
 use ottla_sql_language::{Column, Field, Row, Value};
 
 use self::read::Reader;
-pub(crate) use self::read::exact_double;
+pub(crate) use self::read::{as_json, exact_double};
 use crate::error::RecordError;
 use crate::format::FormatSpec;
 use crate::layout::{Input, Layout};

@@ -219,7 +219,7 @@ fn as_text(node: &Json<'_>, out: &mut String) {
 }
 
 /// Prints Jackson's tree, which has each name once and its numbers as decimals.
-fn as_json(node: &Json<'_>) -> String {
+pub(crate) fn as_json(node: &Json<'_>) -> String {
     let mut tree = node.clone();
     tree.edit(&mut |json| match json {
         Json::Number(text) if is_integer(text) && text.starts_with(|first| ('1'..='9').contains(&first)) => {}

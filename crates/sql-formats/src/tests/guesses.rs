@@ -1,8 +1,11 @@
 //! Guesses from samples.
 
+use proptest::collection::vec;
+use proptest::prelude::*;
+
 use super::*;
 use crate::layout::listed;
-use crate::{SchemaType, guess};
+use crate::{Interest, Kind, Mixture, Projection, SchemaType};
 
 fn guessed(part: Part, sample: &[&[u8]]) -> String {
     let found = guess("t", part, sample, None).unwrap();
@@ -63,4 +66,97 @@ fn bytes_after_an_avro_value_are_not_passed_over() {
     let serde = Serde::new(&found.spec, Part::Value, &found.columns, Some(registry.clone())).unwrap();
     assert_eq!(read(&serde, whole), Ok(vec!["Ada".into()]));
     assert_refused(read(&serde, longer), "ends after 4 of 12 bytes");
+}
+
+fn of_values(records: &[impl AsRef<[u8]>]) -> Guess {
+    guess("t", Part::Value, &records.iter().map(AsRef::as_ref).collect::<Vec<_>>(), None).unwrap()
+}
+
+#[test]
+fn a_kind_tells_what_a_string_hides() {
+    let found = of_values(&[
+        r#"{"a": null, "b": "2024", "c": 1, "d": "2024", "e": []}"#,
+        r#"{"b": "2025", "c": "N/A", "d": "2025"}"#,
+        r#"{"d": ""}"#,
+    ]);
+    let kinds: Vec<Kind> = found.members.into_iter().map(|member| member.kind).collect();
+    assert_eq!(
+        kinds,
+        [Kind::Unknown, Kind::Times, Kind::Text(Mixture::Numbers), Kind::Text(Mixture::Times), Kind::Array(Kind::Unknown.into())]
+    );
+    assert_eq!(of_values(&["1", "2", "N/A"]).members[0].kind, Kind::Text(Mixture::Numbers));
+}
+
+#[test]
+fn blank_and_odd_values_change_no_guess() {
+    assert_eq!(of_values(&[r#"{"a": 1}"#, "", " \r", ""]), of_values(&[r#"{"a": 1}"#]));
+    assert_eq!(of_values(&["1", ""]), of_values(&["1"]));
+    assert_eq!(of_values(&[vec![&b"line"[..]; 30], vec![&b"\xff"[..]]].concat()), of_values(&["line"]));
+}
+
+#[test]
+fn an_object_with_many_names_is_a_map_of_all_its_values() {
+    let records: Vec<String> = (0..300).map(|n| format!(r#"{{"m": {{"k{n}": {{"x": {}}}}}}}"#, if n == 7 { "0.5" } else { "1" })).collect();
+    assert_eq!(of_values(&records).columns, columns("M MAP<STRING, STRUCT<X DOUBLE>>"));
+}
+
+#[test]
+fn lines_with_as_many_delimiters_look_like_csv() {
+    let delimiter = |lines: &[&[u8]]| sample_of(Part::Value, lines).delimiter();
+    assert_eq!(delimiter(&[b"a,1,x", b"\"b, c\",2,y"]), Some((',', 3)));
+    assert_eq!(delimiter(&[b"a;1,5;x", b"b;2;y"]), Some((';', 3)));
+    assert_eq!(delimiter(&[b"well, yes", b"no"]), None);
+}
+
+#[test]
+fn a_projection_minds_only_the_fields_that_are_named() {
+    let found = of_values(&[r#"{"a": {"x": 1, "y": 1}, "b": 1}"#]);
+    let interest = Interest { names: ["A", "X", "Z"].map(String::from).into(), opened: ["A".to_owned()].into(), has_star: false };
+    let (mut projection, mut row) = (Projection::new(&found, &[true, false], &interest, is_time), vec![Value::Null; 2]);
+    assert!(projection.read(br#"{"b": "s", "c": [{}], "a": {"y": "s", "w": 1, "x": 2}}"#, &mut row).unwrap().is_none());
+    assert_eq!(row, [Value::structure([Value::BigInt(2), Value::Null]), Value::Null]);
+    assert!(projection.read(br#"{"a": {"x": 2.0}}"#, &mut row).unwrap().misfit.is_some());
+    assert_eq!(projection.read(br#"{"a": {"z": 2}}"#, &mut row).unwrap().member.as_deref(), Some("z"));
+    assert_refused(projection.read(br#"{"b": [1,]}"#, &mut row), "invalid JSON");
+    assert_refused(projection.read(format!(r#"{{"b": {}"#, "[".repeat(100_000)).as_bytes(), &mut row), "levels");
+}
+
+fn any_object() -> impl Strategy<Value = String> {
+    let object = |values: BoxedStrategy<String>| {
+        let members = vec(("[abA]", values).prop_map(|(name, value)| format!("\"{name}\": {value}")), 0..3);
+        members.prop_map(|members| format!("{{{}}}", members.join(",")))
+    };
+    let scalars = r#"null|true|-?[01]|2\.0|1e3|9007199254740993|99999999999999999999|"2024"|"x\\n""#;
+    let values = scalars.prop_recursive(2, 8, 3, move |inner| {
+        prop_oneof![vec(inner.clone(), 0..3).prop_map(|items| format!("[{}]", items.join(" ,"))), object(inner)]
+    });
+    object(values.boxed())
+}
+
+proptest! {
+    #[test]
+    fn a_projection_agrees_with_the_tree_and_notices_what_changes_the_guess(mut records in vec(any_object(), 1..4), next in any_object()) {
+        records.push(r#"{"c": 1}"#.to_owned());
+        let found = of_values(&records);
+        let interest = Interest { has_star: true, ..Interest::default() };
+        let mut projection = Projection::new(&found, &vec![true; found.columns.len()], &interest, is_time);
+        let (serde, mut row) = (Serde::new(&found.spec, Part::Value, &found.columns, None).unwrap(), vec![Value::Null; found.columns.len()]);
+        for record in &records {
+            prop_assert!(projection.read(record.as_bytes(), &mut row).unwrap().is_none());
+            prop_assert_eq!(read(&serde, record), Ok(row.clone()));
+        }
+        let surprise = projection.read(next.as_bytes(), &mut row).unwrap();
+        records.push(next);
+        let wider = of_values(&records);
+        prop_assert!(if surprise.is_none() { wider.columns == found.columns } else { wider != found }, "{:?}", surprise);
+    }
+
+    #[test]
+    fn passing_over_members_refuses_what_the_parser_refuses(record in any_object(), at: usize, byte in "[\\]\\[{}\",:\\\\ x1]?") {
+        let at = at % record.len();
+        let damaged = format!("{}{byte}{}", &record[..at], &record[at + 1..]);
+        let mut projection = Projection::new(&of_values(&[r#"{"a": 1}"#]), &[false], &Interest::default(), is_time);
+        let is_object = matches!(crate::json::document(&damaged, true), Ok(ottla_java::json::Json::Object(_)));
+        prop_assert_eq!(projection.read(damaged.as_bytes(), &mut [Value::Null]).is_ok(), is_object);
+    }
 }

@@ -9,9 +9,23 @@ mod registered;
 
 use std::sync::Arc;
 
-use ottla_sql_language::{Column, NoTypes, Row, Value, parse_schema};
+use ottla_sql_language::{Column, NoTypes, Row, SqlResult, Value, parse_schema};
 
-use crate::{Format, FormatSpec, MemoryRegistry, Part, SchemaRegistry, Serde};
+use crate::{Format, FormatSpec, Guess, MemoryRegistry, Part, Sample, SchemaRegistry, Serde};
+
+fn is_time(text: &str) -> bool {
+    text.starts_with("20")
+}
+
+fn sample_of(part: Part, records: &[&[u8]]) -> Sample {
+    let mut sample = Sample::new(part, is_time);
+    records.iter().for_each(|bytes| sample.add(bytes));
+    sample
+}
+
+fn guess(topic: &str, part: Part, records: &[&[u8]], registry: Option<&dyn SchemaRegistry>) -> SqlResult<Guess> {
+    crate::guess(topic, &sample_of(part, records), registry)
+}
 
 fn columns(text: &str) -> Vec<Column> {
     parse_schema(text, &NoTypes).unwrap().columns

@@ -5,7 +5,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::{Fault, guess, infer};
+use crate::{Fault, infer};
 
 fn scalar_type() -> impl Strategy<Value = SqlType> {
     use SqlType::{BigInt, Boolean, Bytes, Date, Decimal, Double, Integer, String, Time, Timestamp};

@@ -1,0 +1,142 @@
+//! Guesses the format and the columns of a topic from a sample of its records.
+//!
+//! A `sample` sums up records, and a `shape` the JSON at each place in them. A `projection` reads
+//! records by a guess, and notices those that would change it.
+
+mod omissions;
+mod projection;
+mod sample;
+mod shape;
+
+use ottla_data::registry::Options;
+use ottla_java::json::Json;
+use ottla_schema::SchemaType;
+use ottla_serdes::internal::{Framed, Part, SchemaId};
+use ottla_sql_language::{Column, SqlError, SqlResult, SqlType, is_system_column};
+
+pub use self::omissions::Omissions;
+pub use self::projection::{Interest, Projection, Surprise};
+pub use self::sample::{Sample, is_blank};
+pub use self::shape::{Kind, Member, Mixture};
+use crate::format::{Format, FormatSpec, property};
+use crate::registered::Physical;
+use crate::registry::{SchemaRegistry, StoredSchema, subject};
+use crate::schemas::columns_of;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Guess {
+    pub part: Part,
+    /// It is strict unless the columns come from a JSON or Protobuf schema.
+    pub spec: FormatSpec,
+    /// A key is one column, ROWKEY, or none if no record has a key. A bare value is ROWVAL. Other
+    /// names are in upper case, unless two would then be the same.
+    pub columns: Vec<Column>,
+    /// One for each column of JSON or of text, and none otherwise.
+    pub members: Vec<Member>,
+    /// Whether it is a BIGINT only because 0 and 0.0 have the same bytes.
+    has_only_zeros: bool,
+}
+
+impl Guess {
+    /// Returns whether the columns are the members of JSON objects.
+    pub fn is_of_objects(&self) -> bool {
+        self.spec.format == Format::Json && !self.spec.is_unwrapped()
+    }
+
+    /// Returns whether bytes are of another sort than the usual ones. Such a record is skipped, and
+    /// must not change the guess.
+    pub fn is_odd(&self, bytes: &[u8]) -> bool {
+        match &self.members[..] {
+            _ if self.spec.format.uses_registry() => sample::frame(self.part, bytes).is_none(),
+            _ if self.is_of_objects() => !matches!(sample::document(self.part, bytes), Some(Json::Object(_))),
+            [Member { kind: Kind::Text(_), .. }] => {
+                self.part == Part::Value && self.spec.format == Format::Kafka && str::from_utf8(bytes).is_err()
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether bytes that the format KAFKA may read call for another type all the same.
+    pub fn is_refuted_by(&self, bytes: &[u8]) -> bool {
+        let ([column], Format::Kafka) = (&self.columns[..], self.spec.format) else { return false };
+        match (&column.sql_type, self.part) {
+            (SqlType::String, Part::Key) => sample::text(bytes).is_none(),
+            (SqlType::String, Part::Value) => self.members.iter().any(|member| member.kind == Kind::Unknown),
+            (SqlType::Double, _) => !sample::is_double(bytes),
+            (SqlType::BigInt, _) => self.has_only_zeros && bytes != [0; 8],
+            _ => false,
+        }
+    }
+}
+
+/// Guesses from a sample, whose last records count as the newest. If it is empty, this takes the
+/// topic's subject, if there is one.
+pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>) -> SqlResult<Guess> {
+    let (part, is_framed) = (sample.part, sample.is_framed());
+    let frames: Vec<Framed<'_>> = sample.frames.iter().filter_map(|bytes| sample::frame(part, bytes)).collect();
+    if let Some(registry) = registry.filter(|_| is_framed || sample.is_empty()) {
+        let subject = subject(topic, part);
+        let failed = |error| SqlError::new(format!("Cannot read the schema of the subject {subject}: {error}"));
+        let latest = registry.latest(&subject).map_err(failed)?;
+        // Without a subject, bytes may only look like an id, as a long with a window does.
+        if latest.is_none() && registry.is_discovered() {
+            return guess(topic, sample, None);
+        }
+        let written = frames.last().map(|frame| registry.schema(frame.id, Some(&subject))).transpose().map_err(failed)?.flatten();
+        // Such keys have a window after them, or only look as if they had a schema.
+        if part == Part::Key && written.as_ref().zip(frames.last()).is_some_and(|(stored, last)| reads_none(stored, last.id, &frames)) {
+            return Ok(sample.guess_without_schema());
+        }
+        // The latest schema has the columns that newer records will have. Only the record itself
+        // tells which message of a Protobuf file it is.
+        let message = written.as_ref().zip(frames.last()).and_then(|(stored, frame)| Physical::message_of(stored, frame));
+        let newer = latest.filter(|latest| match &written {
+            Some(written) => written.schema.schema_type == latest.schema.schema_type,
+            None => sample.is_empty(),
+        });
+        match (newer.map(|stored| from_schema(&stored, message.clone(), part)), written) {
+            (Some(Ok(found)), _) => return Ok(found),
+            (_, Some(stored)) => return from_schema(&stored, message, part),
+            (Some(Err(error)), None) => return Err(error),
+            (None, None) => {}
+        }
+    }
+    // The integer 0x0000_0001_0000_0000 also begins like a frame.
+    if is_framed && sample.counts.of_eight_bytes < sample.counts.all {
+        let next = if registry.is_some() { "the registry does not know them; check its URL" } else { "give the URL of the registry" };
+        return Err(SqlError::new(format!("The {}s of the topic {topic} name schemas of a Schema Registry: {next}", part.name())));
+    }
+    Ok(sample.guess_without_schema())
+}
+
+/// Returns whether the schema with this id is Avro's, and reads none of its records to the end.
+fn reads_none(stored: &StoredSchema, id: SchemaId, frames: &[Framed<'_>]) -> bool {
+    let options = Options { refuses_leftovers: true, ..Options::default() };
+    let fails = |physical: Physical| frames.iter().filter(|frame| frame.id == id).all(|frame| physical.read(frame.data()).is_err());
+    stored.schema.schema_type == SchemaType::Avro && Physical::at(stored, &[], options).is_ok_and(fails)
+}
+
+fn from_schema(stored: &StoredSchema, message: Option<String>, part: Part) -> SqlResult<Guess> {
+    let mut spec = match stored.schema.schema_type {
+        SchemaType::Avro => FormatSpec { is_strict: true, ..FormatSpec::new(Format::Avro) },
+        SchemaType::Json => FormatSpec::new(Format::JsonSr),
+        SchemaType::Protobuf => FormatSpec::new(Format::Protobuf).with(property::UNWRAP_PRIMITIVES, "true"),
+    };
+    if let Some(name) = message {
+        spec = spec.with(property::FULL_SCHEMA_NAME, name);
+    }
+    let bare = spec.clone().with_wrapping(spec.format.key_wrapping(1));
+    let candidates = if part == Part::Key { [&bare, &bare] } else { [&spec, &bare] };
+    let mut failure = None;
+    for (spec, keeps_case) in candidates.into_iter().flat_map(|spec| [(spec, false), (spec, true)]) {
+        match columns_of(stored, part, spec, keeps_case) {
+            Ok(mut columns) => {
+                columns.retain(|column| !is_system_column(&column.name));
+                return Ok(Guess { part, spec: spec.clone(), columns, members: Vec::new(), has_only_zeros: false });
+            }
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    let reason = failure.map(|error| error.message).unwrap_or_default();
+    Err(SqlError::new(format!("The schema {} gives no columns: {reason}", stored.id)))
+}

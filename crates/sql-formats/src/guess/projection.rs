@@ -1,0 +1,302 @@
+//! Reads only the wanted columns of guessed JSON, and builds no tree. It passes over the other
+//! members, but still refuses what is not JSON.
+//!
+//! Invariant: a record gives no [`Surprise`] only if a sample with it would have the same kinds at
+//! all wanted places.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use ottla_data::json::{DIALECT, text_of};
+use ottla_java::json::{Json, Parser, SyntaxError};
+use ottla_serdes::internal::Part;
+use ottla_sql_language::{Entries, Value, is_system_column};
+
+use super::Guess;
+use super::sample::json_text;
+use super::shape::{Kind, Member, Mixture, fits_decimal};
+use crate::decimals;
+use crate::error::RecordError;
+use crate::json::{as_json, exact_double};
+use crate::layout::java_map;
+
+/// So many short texts are kept, so that one which comes again needs no allocation.
+const KEPT_TEXTS: usize = 1 << 10;
+const MAX_KEPT_BYTES: usize = 24;
+
+/// What a query asks of its records. The names are in upper case.
+#[derive(Clone, Debug, Default)]
+pub struct Interest {
+    /// The names of all columns and fields.
+    pub names: BTreeSet<String>,
+    /// The structs of which it only takes fields by their names.
+    pub opened: BTreeSet<String>,
+    /// Whether it wants every column that there may be.
+    pub has_star: bool,
+}
+
+impl Interest {
+    pub fn names(&self, name: &str) -> bool {
+        match name.is_ascii() {
+            true => self.names.iter().any(|own| own.eq_ignore_ascii_case(name)),
+            false => self.names.contains(&name.to_uppercase()),
+        }
+    }
+}
+
+/// How a record differs from the guess, at the wanted places.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Surprise {
+    /// Says which value does not fit its type. The row is then useless.
+    pub misfit: Option<String>,
+    /// A member that the columns leave out.
+    pub member: Option<String>,
+    /// A text column has had its first number.
+    pub has_number: bool,
+}
+
+impl Surprise {
+    pub fn is_none(&self) -> bool {
+        self.misfit.is_none() && self.member.is_none() && !self.has_number
+    }
+}
+
+pub struct Projection {
+    part: Part,
+    root: Root,
+    /// The positions of the wanted columns.
+    wanted: Vec<usize>,
+    context: Context,
+}
+
+enum Root {
+    Columns(Fields),
+    Bare(String, Option<Node>),
+}
+
+enum Node {
+    Scalar(Kind),
+    Array(Box<Node>),
+    Map(Box<Node>),
+    /// An object that has never had a member.
+    Empty,
+    Struct(Fields),
+}
+
+struct Fields {
+    /// Each spelling, with its reader if it is wanted.
+    list: Vec<(Box<str>, Option<Node>)>,
+    places: HashMap<Box<str>, usize>,
+    /// Whether every member counts, and not only those that the query names.
+    is_whole: bool,
+}
+
+struct Context {
+    interest: Interest,
+    is_time: fn(&str) -> bool,
+    texts: Vec<Option<Arc<str>>>,
+    surprise: Surprise,
+}
+
+impl Projection {
+    /// `guess` has the format JSON, and `used` has an entry for each of its columns.
+    pub fn new(guess: &Guess, used: &[bool], interest: &Interest, is_time: fn(&str) -> bool) -> Projection {
+        let node = |place: usize| {
+            let name = &guess.columns[place].name;
+            used[place].then(|| Node::new(&guess.members[place].kind, is_opened(name, interest) && !interest.has_star, interest))
+        };
+        let root = match guess.spec.is_unwrapped() {
+            true => Root::Bare(guess.columns[0].name.to_string(), node(0)),
+            false => Root::Columns(Fields::new(&guess.members, interest.has_star, |place, _| node(place))),
+        };
+        let context = Context { interest: interest.clone(), is_time, texts: vec![None; KEPT_TEXTS], surprise: Surprise::default() };
+        Projection { part: guess.part, root, wanted: (0..used.len()).filter(|place| used[*place]).collect(), context }
+    }
+
+    /// Sets the wanted columns of `row`, which has a place for every column.
+    pub fn read(&mut self, bytes: &[u8], row: &mut [Value]) -> Result<Surprise, RecordError> {
+        self.wanted.iter().for_each(|place| row[*place] = Value::Null);
+        let outcome = self.read_root(bytes, row);
+        let surprise = std::mem::take(&mut self.context.surprise);
+        outcome.map(|()| surprise)
+    }
+
+    fn read_root(&mut self, bytes: &[u8], row: &mut [Value]) -> Result<(), RecordError> {
+        match &mut self.root {
+            Root::Columns(_) if bytes.starts_with(&[0, 0]) => Err(RecordError::record("It begins as a Schema Registry's records do")),
+            Root::Columns(fields) => {
+                let text = text_of(bytes).map_err(RecordError::record)?;
+                let mut parser = Parser::new(&text, DIALECT);
+                if parser.peek() != Some(b'{') {
+                    return Err(RecordError::record("It is not a JSON object"));
+                }
+                fields.read(&mut parser, 0, row, &mut self.context).and_then(|()| parser.end()).map_err(RecordError::record)
+            }
+            Root::Bare(name, node) => {
+                let mut parser = Parser::new(json_text(self.part, bytes).ok_or_else(|| RecordError::record("It is not JSON"))?, DIALECT);
+                let read = match node {
+                    Some(node) => node.read(&mut parser, 0, name, &mut self.context).map(|value| row[0] = value),
+                    None => skip(&mut parser, 0),
+                };
+                read.and_then(|()| parser.end()).map_err(RecordError::record)
+            }
+        }
+    }
+}
+
+fn is_opened(name: &str, interest: &Interest) -> bool {
+    interest.opened.contains(&name.to_uppercase())
+}
+
+impl Fields {
+    fn new(members: &[Member], is_whole: bool, node: impl Fn(usize, &Member) -> Option<Node>) -> Fields {
+        let list: Vec<(Box<str>, _)> =
+            members.iter().enumerate().map(|(place, member)| (member.spelling.as_str().into(), node(place, member))).collect();
+        Fields { places: list.iter().enumerate().map(|(place, (spelling, _))| (spelling.clone(), place)).collect(), list, is_whole }
+    }
+
+    fn read(&mut self, parser: &mut Parser<'_>, depth: usize, values: &mut [Value], context: &mut Context) -> Result<(), SyntaxError> {
+        parser.eat(b'{');
+        let (mut is_closed, mut expected) = (parser.eat(b'}'), 0);
+        while !is_closed {
+            let name = parser.name()?;
+            // Most records have their members in one order, which saves the hashing.
+            let place = match self.list.get(expected) {
+                Some((spelling, _)) if **spelling == *name => Some(expected),
+                _ => self.places.get(&*name).copied(),
+            };
+            match place {
+                Some(place) => {
+                    expected = place + 1;
+                    match &mut self.list[place].1 {
+                        Some(node) => values[place] = node.read(parser, depth + 1, &name, context)?,
+                        None => skip(parser, depth + 1)?,
+                    }
+                }
+                None => {
+                    if (self.is_whole || context.interest.names(&name)) && !(depth == 0 && is_system_column(&name)) {
+                        context.surprise.member.get_or_insert_with(|| name.to_string());
+                    }
+                    skip(parser, depth + 1)?;
+                }
+            }
+            is_closed = parser.closes(b'}')?;
+        }
+        Ok(())
+    }
+}
+
+impl Node {
+    /// A struct that `is_in_parts` gets only the fields that the query names.
+    fn new(kind: &Kind, is_in_parts: bool, interest: &Interest) -> Node {
+        match kind {
+            Kind::Array(item) => Node::Array(Node::new(item, false, interest).into()),
+            Kind::Map(value) => Node::Map(Node::new(value, false, interest).into()),
+            Kind::Struct(members) if members.is_empty() => Node::Empty,
+            Kind::Struct(members) => Node::Struct(Fields::new(members, !is_in_parts, |_, member| {
+                let is_wanted = !is_in_parts || interest.names(&member.name);
+                is_wanted.then(|| Node::new(&member.kind, is_in_parts && is_opened(&member.name, interest), interest))
+            })),
+            scalar => Node::Scalar(scalar.clone()),
+        }
+    }
+
+    /// `name` is that of the innermost member.
+    fn read(&mut self, parser: &mut Parser<'_>, depth: usize, name: &str, context: &mut Context) -> Result<Value, SyntaxError> {
+        match (self, parser.peek()) {
+            (Node::Struct(fields), Some(b'{')) => {
+                let mut values = vec![Value::Null; fields.list.len()];
+                fields.read(parser, depth, &mut values, context)?;
+                Ok(Value::Struct(values.into()))
+            }
+            (Node::Array(item), Some(b'[')) => {
+                parser.eat(b'[');
+                let (mut items, mut is_closed) = (Vec::new(), parser.eat(b']'));
+                while !is_closed {
+                    items.push(item.read(parser, depth + 1, name, context)?);
+                    is_closed = parser.closes(b']')?;
+                }
+                Ok(Value::Array(items.into()))
+            }
+            (Node::Map(value), Some(b'{')) => {
+                parser.eat(b'{');
+                let (mut entries, mut is_closed) = (Entries::new(), parser.eat(b'}'));
+                while !is_closed {
+                    entries.insert(Value::from(&*parser.name()?), value.read(parser, depth + 1, name, context)?);
+                    is_closed = parser.closes(b'}')?;
+                }
+                Ok(java_map(entries, true))
+            }
+            (node, first) => {
+                if matches!(first, Some(b'{' | b'[')) {
+                    // A tree counts its depth only from here, but the limit holds for the record.
+                    skip(&mut Parser::new(parser.rest(), DIALECT), depth)?;
+                }
+                let json = parser.value()?;
+                Ok(node.value(&json, context).unwrap_or_else(|| context.misfit(name)))
+            }
+        }
+    }
+
+    fn value(&mut self, json: &Json<'_>, context: &mut Context) -> Option<Value> {
+        match (self, json) {
+            (_, Json::Null) => Some(Value::Null),
+            (Node::Scalar(Kind::BigInt), _) => json.as_long().map(Value::BigInt),
+            // Jackson reads a decimal first, which has no negative zero.
+            (Node::Scalar(Kind::Double), _) => exact_double(json).map(|number| Value::Double(if number == 0.0 { 0.0 } else { number })),
+            (Node::Scalar(Kind::Text(_)), Json::String(text)) => Some(context.text(text)),
+            (Node::Scalar(Kind::Times), Json::String(text)) if (context.is_time)(text) => Some(context.text(text)),
+            (Node::Scalar(Kind::Boolean), Json::Bool(value)) => Some(Value::Boolean(*value)),
+            (Node::Scalar(Kind::Decimal), Json::Number(text)) if fits_decimal(text) => decimals::parse(text).ok().map(Value::from),
+            (Node::Scalar(Kind::Text(mixture)), _) => {
+                if matches!(json, Json::Number(_)) && *mixture != Mixture::Numbers {
+                    (*mixture, context.surprise.has_number) = (Mixture::Numbers, true);
+                }
+                Some(as_json(json).into())
+            }
+            (Node::Empty, Json::Object(members)) if members.is_empty() => Some(Value::map([])),
+            _ => None,
+        }
+    }
+}
+
+impl Context {
+    fn text(&mut self, text: &str) -> Value {
+        if text.len() > MAX_KEPT_BYTES {
+            return text.into();
+        }
+        let hash = text.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+        match &mut self.texts[hash % KEPT_TEXTS] {
+            Some(kept) if **kept == *text => Value::String(Arc::clone(kept)),
+            other => Value::String(Arc::clone(other.insert(text.into()))),
+        }
+    }
+
+    #[cold]
+    fn misfit(&mut self, name: &str) -> Value {
+        self.surprise.misfit.get_or_insert_with(|| format!("The value of '{name}' does not fit the guessed type"));
+        Value::Null
+    }
+}
+
+/// Passes over a value that stands inside `depth` arrays and objects.
+fn skip(parser: &mut Parser<'_>, depth: usize) -> Result<(), SyntaxError> {
+    let (opening, closing) = match parser.peek() {
+        Some(b'{') => (b'{', b'}'),
+        Some(b'[') => (b'[', b']'),
+        _ => return parser.value().map(drop),
+    };
+    if depth >= DIALECT.max_depth {
+        return Err(parser.expected(&format!("no more than {} levels", DIALECT.max_depth)));
+    }
+    parser.eat(opening);
+    let mut is_closed = parser.eat(closing);
+    while !is_closed {
+        if opening == b'{' {
+            parser.name()?;
+        }
+        skip(parser, depth + 1)?;
+        is_closed = parser.closes(closing)?;
+    }
+    Ok(())
+}

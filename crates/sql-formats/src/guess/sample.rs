@@ -1,0 +1,203 @@
+//! Sums up the keys or the values of any number of records in bounded memory, and guesses their
+//! columns if they name no schema.
+
+use std::collections::VecDeque;
+
+use ottla_java::json::Json;
+use ottla_serdes::internal::{Framed, Part, SchemaId};
+use ottla_sql_language::{Column, Namespace, SqlType, is_system_column};
+
+use super::Guess;
+use super::shape::{Kind, Member, Mixture, Rules, Shape};
+use crate::format::{Format, FormatSpec, Wrapping};
+
+/// The most columns that a guess has. Members that first occur after them are left out.
+const MAX_COLUMNS: usize = 1_000;
+/// The most fields of all inner objects together.
+const MAX_INNER_FIELDS: usize = 100_000;
+/// So many of the last records that name a schema are kept.
+const MAX_FRAMES: usize = 32;
+/// One record in so many may differ from the others, and counts as odd.
+const ODD_SHARE: u64 = 20;
+
+pub struct Sample {
+    pub(super) part: Part,
+    pub(super) counts: Counts,
+    pub(super) frames: VecDeque<Vec<u8>>,
+    shape: Shape,
+    rules: Rules,
+    /// The delimiter of the first text, and the number of its fields.
+    first_line: Option<(char, usize)>,
+}
+
+/// How many keys or values there were, and how many of each sort.
+#[derive(Default)]
+pub(super) struct Counts {
+    pub(super) all: u64,
+    pub(super) framed: u64,
+    pub(super) of_eight_bytes: u64,
+    of_four_bytes: u64,
+    doubles: u64,
+    zeros: u64,
+    texts: u64,
+    like_first_line: u64,
+    documents: u64,
+    objects: u64,
+    numbers: u64,
+}
+
+impl Sample {
+    /// `is_time` tells the texts that are times.
+    pub fn new(part: Part, is_time: fn(&str) -> bool) -> Sample {
+        let rules = Rules { is_time, room: MAX_INNER_FIELDS };
+        Sample { part, counts: Counts::default(), frames: VecDeque::new(), shape: Shape::default(), rules, first_line: None }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.counts.all == 0
+    }
+
+    /// Returns whether most records name a schema.
+    pub fn is_framed(&self) -> bool {
+        self.counts.framed * 2 > self.counts.all
+    }
+
+    /// Adds a key or a value that is not null. A blank value changes nothing.
+    pub fn add(&mut self, bytes: &[u8]) {
+        if self.part == Part::Value && is_blank(bytes) {
+            return;
+        }
+        let counts = &mut self.counts;
+        counts.all += 1;
+        counts.of_four_bytes += u64::from(bytes.len() == 4);
+        counts.of_eight_bytes += u64::from(bytes.len() == 8);
+        counts.doubles += u64::from(is_double(bytes));
+        counts.zeros += u64::from(bytes == [0; 8]);
+        counts.texts += u64::from(text(bytes).is_some());
+        if frame(self.part, bytes).is_some() {
+            counts.framed += 1;
+            self.frames.drain(..self.frames.len().saturating_sub(MAX_FRAMES - 1));
+            self.frames.push_back(bytes.to_vec());
+        }
+        match document(self.part, bytes) {
+            Some(node) => self.add_document(&node),
+            None => self.add_line(bytes),
+        }
+    }
+
+    fn add_document(&mut self, node: &Json<'_>) {
+        self.counts.documents += 1;
+        self.counts.numbers += u64::from(matches!(node, Json::Number(_)));
+        if self.part == Part::Value && matches!(node, Json::Object(_)) {
+            self.counts.objects += 1;
+            self.shape.add_columns(node, MAX_COLUMNS, &mut self.rules);
+        } else {
+            self.shape.add(node, 0, &mut self.rules);
+        }
+    }
+
+    fn add_line(&mut self, bytes: &[u8]) {
+        let Some(line) = str::from_utf8(bytes).ok().filter(|line| !line.starts_with(['{', '['])) else { return };
+        let fields = |delimiter: char| 1 + line.split('"').step_by(2).map(|unquoted| unquoted.matches(delimiter).count()).sum::<usize>();
+        let likeliest = || ['|', '\t', ';', ','].into_iter().map(|delimiter| (delimiter, fields(delimiter))).max_by_key(|found| found.1);
+        self.first_line = self.first_line.or_else(likeliest);
+        self.counts.like_first_line += u64::from(self.first_line.is_some_and(|(delimiter, count)| fields(delimiter) == count));
+    }
+
+    /// Returns the delimiter and the number of fields, if the records look like lines of CSV.
+    pub fn delimiter(&self) -> Option<(char, usize)> {
+        self.first_line.filter(|(_, count)| *count > 1 && self.is_usual(self.counts.like_first_line))
+    }
+
+    /// Returns the members of the objects that cannot be columns, because SQL keeps their names.
+    pub fn hidden_members(&self) -> Vec<String> {
+        self.shape.members(0, true).into_iter().map(|member| member.spelling).filter(|name| is_system_column(name)).collect()
+    }
+
+    fn is_usual(&self, count: u64) -> bool {
+        (self.counts.all - count) * ODD_SHARE <= self.counts.all
+    }
+
+    pub(super) fn guess_without_schema(&self) -> Guess {
+        let (counts, is_value) = (&self.counts, self.part == Part::Value);
+        if self.is_empty() {
+            return if is_value { self.bare(Format::Kafka, Kind::Unknown) } else { self.guess_of(Format::Kafka, Vec::new()) };
+        }
+        if counts.objects * 2 > counts.all {
+            let mut members = self.shape.members(0, true);
+            members.retain(|member| !is_system_column(&member.name));
+            if !members.is_empty() {
+                return self.guess_of(Format::Json, members);
+            }
+        }
+        if counts.documents == counts.all {
+            let kind = self.shape.kind(0);
+            if is_value || !kind.sql_type().contains(&|inner| matches!(inner, SqlType::Map(..))) {
+                let guess = self.bare(Format::Json, kind);
+                return Guess { spec: guess.spec.with_wrapping(Some(Wrapping::Unwrap)), ..guess };
+            }
+        }
+        let sql_type = match () {
+            () if counts.texts == counts.all => SqlType::String,
+            () if counts.of_four_bytes == counts.all => SqlType::Integer,
+            () if counts.doubles == counts.all && counts.zeros < counts.all => SqlType::Double,
+            () if counts.of_eight_bytes == counts.all => SqlType::BigInt,
+            () if is_value && self.is_usual(counts.texts) => SqlType::String,
+            () => SqlType::Bytes,
+        };
+        let mixture = if counts.numbers * 2 > counts.all { Mixture::Numbers } else { Mixture::Plain };
+        let mut guess = self.bare(Format::Kafka, Kind::Text(mixture));
+        if sql_type != SqlType::String {
+            guess.members.clear();
+            guess.columns[0].sql_type = sql_type;
+        }
+        Guess { has_only_zeros: counts.zeros == counts.all, ..guess }
+    }
+
+    fn bare(&self, format: Format, kind: Kind) -> Guess {
+        let name = if self.part == Part::Key { "ROWKEY" } else { "ROWVAL" };
+        self.guess_of(format, vec![Member { name: name.into(), spelling: String::new(), kind }])
+    }
+
+    fn guess_of(&self, format: Format, members: Vec<Member>) -> Guess {
+        let namespace = if self.part == Part::Key { Namespace::Key } else { Namespace::Value };
+        let column = |member: &Member| Column { name: member.name.clone(), sql_type: member.kind.sql_type(), namespace: namespace.clone() };
+        let (spec, columns) = (FormatSpec { is_strict: true, ..FormatSpec::new(format) }, members.iter().map(column).collect());
+        Guess { part: self.part, spec, columns, members, has_only_zeros: false }
+    }
+}
+
+/// Returns whether a value is empty or all white space.
+pub fn is_blank(bytes: &[u8]) -> bool {
+    bytes.iter().all(u8::is_ascii_whitespace)
+}
+
+pub(super) fn frame(part: Part, bytes: &[u8]) -> Option<Framed<'_>> {
+    Framed::read(part, &[], bytes).filter(|frame| bytes.len() > 5 && matches!(frame.id, SchemaId::Id(1..0x10_0000)))
+}
+
+pub(super) fn text(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|text| !text.contains(|it: char| it.is_control() && !it.is_whitespace()))
+}
+
+/// Counts, ids and times begin with two bytes of their sign; doubles of common sizes do not.
+pub(super) fn is_double(bytes: &[u8]) -> bool {
+    bytes.len() == 8 && (matches!(bytes[0] & 0x7f, 0x3e..=0x43) || bytes == [0; 8])
+}
+
+/// Returns the text of a key or a value, unless its start shows that it is not meant as JSON.
+pub(super) fn json_text(part: Part, bytes: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(bytes).ok()?;
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text).trim_matches([' ', '\t', '\n', '\r']);
+    match part {
+        // A key of digits is more often a text than a number, and the next one may have a letter.
+        Part::Key => text.starts_with(['{', '[', '"']).then_some(text),
+        // A number with a leading zero is a code, which would lose that zero.
+        Part::Value => (!matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..])).then_some(text),
+    }
+}
+
+/// Returns the JSON that these bytes are, from the first to the last.
+pub(super) fn document(part: Part, bytes: &[u8]) -> Option<Json<'_>> {
+    crate::json::document(json_text(part, bytes)?, true).ok()
+}

@@ -1,0 +1,249 @@
+//! Sums up the JSON values that occur at one place of a topic's records, and names their type.
+//!
+//! Invariant: the order of the values decides only the order of members, never a type.
+
+use std::collections::HashMap;
+
+use indexmap::IndexMap;
+use ottla_java::json::{Json, is_integer};
+use ottla_sql_language::{Field, Name, SqlType, is_system_column};
+
+use crate::json::exact_double;
+
+/// An inner object with more distinct names is taken for a map.
+const MAX_FIELDS: usize = 200;
+/// What nests deeper is a STRING with its JSON.
+const MAX_DEPTH: usize = 16;
+/// The digits of the widest integer.
+const MAX_DIGITS: u32 = 38;
+
+/// The narrowest type that holds all values of a place. It tells more than its [`SqlType`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// There was nothing but NULL.
+    Unknown,
+    Boolean,
+    BigInt,
+    Decimal,
+    Double,
+    /// Texts that are all times.
+    Times,
+    /// It holds anything.
+    Text(Mixture),
+    Array(Box<Kind>),
+    Map(Box<Kind>),
+    /// It has no member if all objects were empty.
+    Struct(Vec<Member>),
+}
+
+/// What a text column has that a user may take for its type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mixture {
+    Plain,
+    Numbers,
+    /// Most of its texts are times.
+    Times,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// In upper case, unless two names would then be the same.
+    pub name: Name,
+    /// As the records have it.
+    pub spelling: String,
+    pub kind: Kind,
+}
+
+impl Kind {
+    pub fn sql_type(&self) -> SqlType {
+        match self {
+            Kind::Boolean => SqlType::Boolean,
+            Kind::BigInt => SqlType::BigInt,
+            Kind::Decimal => SqlType::Decimal { precision: MAX_DIGITS, scale: 0 },
+            Kind::Double => SqlType::Double,
+            Kind::Unknown | Kind::Times | Kind::Text(_) => SqlType::String,
+            Kind::Array(item) => SqlType::array(item.sql_type()),
+            Kind::Map(value) => SqlType::map(SqlType::String, value.sql_type()),
+            Kind::Struct(members) if members.is_empty() => SqlType::map(SqlType::String, SqlType::String),
+            Kind::Struct(members) => {
+                SqlType::Struct(members.iter().map(|member| Field::new(member.name.clone(), member.kind.sql_type())).collect())
+            }
+        }
+    }
+}
+
+pub(super) fn fits_decimal(number: &str) -> bool {
+    is_integer(number) && number.len() <= MAX_DIGITS as usize
+}
+
+/// What all shapes of one sample share.
+pub(super) struct Rules {
+    pub(super) is_time: fn(&str) -> bool,
+    /// How many more members the inner objects may have. It bounds the memory of a sample.
+    pub(super) room: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Shape {
+    has_booleans: bool,
+    has_numbers: bool,
+    exceeds_long: bool,
+    exceeds_decimal: bool,
+    exceeds_double: bool,
+    texts: u64,
+    /// How many of the texts are times.
+    times: u64,
+    items: Option<Box<Shape>>,
+    objects: Option<Objects>,
+}
+
+enum Objects {
+    Members(IndexMap<String, Shape>),
+    /// The shape of the values under all names.
+    Map(Box<Shape>),
+}
+
+impl Shape {
+    pub(super) fn add(&mut self, node: &Json<'_>, depth: usize, rules: &mut Rules) {
+        match node {
+            Json::Null => {}
+            Json::Bool(_) => self.has_booleans = true,
+            Json::Number(text) => {
+                self.has_numbers = true;
+                self.exceeds_long = self.exceeds_long || node.as_long().is_none();
+                self.exceeds_decimal = self.exceeds_decimal || !fits_decimal(text);
+                self.exceeds_double = self.exceeds_double || exact_double(node).is_none();
+            }
+            Json::String(text) => {
+                self.texts += 1;
+                self.times += u64::from((rules.is_time)(text));
+            }
+            Json::Array(items) if depth <= MAX_DEPTH => {
+                let shape = self.items.get_or_insert_default();
+                items.iter().for_each(|item| shape.add(item, depth + 1, rules));
+            }
+            Json::Object(members) if depth <= MAX_DEPTH => {
+                self.objects.get_or_insert_with(|| Objects::Members(IndexMap::new()));
+                for (name, value) in members {
+                    self.member(name, &mut rules.room).add(value, depth + 1, rules);
+                }
+            }
+            _ => self.texts += 1,
+        }
+    }
+
+    /// Adds an object whose members are columns. It leaves out the names that come after `most` others.
+    pub(super) fn add_columns(&mut self, node: &Json<'_>, most: usize, rules: &mut Rules) {
+        let Objects::Members(known) = self.objects.get_or_insert_with(|| Objects::Members(IndexMap::new())) else { return };
+        for (name, value) in node.members().into_iter().flatten() {
+            if let Some(shape) = known.get_mut(&**name) {
+                shape.add(value, 1, rules);
+            } else if known.len() < most {
+                known.entry(name.to_string()).or_default().add(value, 1, rules);
+            }
+        }
+    }
+
+    /// Returns the shape that takes the values of this name.
+    fn member(&mut self, name: &str, room: &mut usize) -> &mut Shape {
+        let is_full = |known: &IndexMap<String, Shape>| (known.len() >= MAX_FIELDS || *room == 0) && !known.contains_key(name);
+        if matches!(&self.objects, Some(Objects::Members(known)) if is_full(known)) {
+            self.become_map();
+        }
+        match self.objects.get_or_insert_with(|| Objects::Members(IndexMap::new())) {
+            Objects::Map(values) => values,
+            Objects::Members(known) => {
+                let place = known.get_index_of(name).unwrap_or_else(|| {
+                    *room -= 1;
+                    known.insert_full(name.to_owned(), Shape::default()).0
+                });
+                &mut known[place]
+            }
+        }
+    }
+
+    fn become_map(&mut self) {
+        self.objects = Some(Objects::Map(match self.objects.take() {
+            Some(Objects::Map(values)) => values,
+            Some(Objects::Members(known)) => {
+                let mut values = Box::<Shape>::default();
+                known.into_values().for_each(|shape| values.merge(shape));
+                values
+            }
+            None => Box::default(),
+        }));
+    }
+
+    fn merge(&mut self, other: Shape) {
+        self.has_booleans |= other.has_booleans;
+        self.has_numbers |= other.has_numbers;
+        self.exceeds_long |= other.exceeds_long;
+        self.exceeds_decimal |= other.exceeds_decimal;
+        self.exceeds_double |= other.exceeds_double;
+        self.texts += other.texts;
+        self.times += other.times;
+        if let Some(items) = other.items {
+            self.items.get_or_insert_default().merge(*items);
+        }
+        // A merge makes no more members than there were.
+        let mut room = usize::MAX;
+        match other.objects {
+            Some(Objects::Members(members)) => {
+                self.objects.get_or_insert_with(|| Objects::Members(IndexMap::new()));
+                members.into_iter().for_each(|(name, shape)| self.member(&name, &mut room).merge(shape));
+            }
+            Some(Objects::Map(values)) => {
+                self.become_map();
+                self.member("", &mut room).merge(*values);
+            }
+            None => {}
+        }
+    }
+
+    pub(super) fn kind(&self, depth: usize) -> Kind {
+        let sorts = [self.has_booleans, self.has_numbers, self.texts > 0, self.items.is_some(), self.objects.is_some()];
+        match sorts.into_iter().filter(|is_there| *is_there).count() {
+            0 => Kind::Unknown,
+            1 if depth <= MAX_DEPTH => self.only_kind(depth).unwrap_or_else(|| self.text()),
+            _ => self.text(),
+        }
+    }
+
+    /// Returns the kind of values that are all of one sort, unless only a text holds them.
+    fn only_kind(&self, depth: usize) -> Option<Kind> {
+        match (&self.items, &self.objects) {
+            (Some(items), _) => Some(Kind::Array(items.kind(depth + 1).into())),
+            (_, Some(Objects::Map(values))) => Some(Kind::Map(values.kind(depth + 1).into())),
+            // A field cannot have an empty name.
+            (_, Some(Objects::Members(known))) if known.len() == 1 && known.contains_key("") => {
+                Some(Kind::Map(known[0].kind(depth + 1).into()))
+            }
+            (_, Some(_)) => Some(Kind::Struct(self.members(depth, false))),
+            _ if self.has_booleans => Some(Kind::Boolean),
+            _ if !self.has_numbers => (self.times == self.texts).then_some(Kind::Times),
+            _ if !self.exceeds_long => Some(Kind::BigInt),
+            _ if !self.exceeds_decimal => Some(Kind::Decimal),
+            _ => (!self.exceeds_double).then_some(Kind::Double),
+        }
+    }
+
+    fn text(&self) -> Kind {
+        Kind::Text(match () {
+            () if self.has_numbers => Mixture::Numbers,
+            () if self.times * 2 > self.texts => Mixture::Times,
+            () => Mixture::Plain,
+        })
+    }
+
+    /// Returns the members of the objects. Those that `are_columns` avoid the names of SQL's own.
+    pub(super) fn members(&self, depth: usize, are_columns: bool) -> Vec<Member> {
+        let Some(Objects::Members(known)) = &self.objects else { return Vec::new() };
+        let mut spellings = HashMap::<String, usize>::new();
+        known.keys().for_each(|name| *spellings.entry(name.to_uppercase()).or_default() += 1);
+        let member = |(spelling, shape): (&String, &Shape)| {
+            let upper = Some(spelling.to_uppercase()).filter(|upper| spellings[upper] == 1 && !(are_columns && is_system_column(upper)));
+            Member { name: upper.unwrap_or_else(|| spelling.clone()).into(), spelling: spelling.clone(), kind: shape.kind(depth + 1) }
+        };
+        known.iter().filter(|(name, _)| !name.is_empty()).map(member).collect()
+    }
+}
