@@ -1,5 +1,6 @@
 //! The server and the shell of ottla's SQL, on real processes.
 
+mod ad_hoc;
 mod budgets;
 mod fixture;
 mod guarantees;

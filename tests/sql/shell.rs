@@ -1,4 +1,4 @@
-//! `ottla sql` and `ksql`: questions without a server, scripts on a server, and the shell at a terminal.
+//! `ottla sql` and `ksql`: queries without a server, scripts on a server, and the shell at a terminal.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -20,19 +20,19 @@ impl Drop for Running {
 }
 
 /// A broker with its services, and a home for the user.
-struct Place {
+pub(crate) struct Place {
     node: Running,
-    brokers: String,
+    pub(crate) brokers: String,
     registry: String,
     server: String,
     home: TempDir,
 }
 
 #[derive(Debug)]
-struct Ran {
-    code: Option<i32>,
-    out: String,
-    err: String,
+pub(crate) struct Ran {
+    pub(crate) code: Option<i32>,
+    pub(crate) out: String,
+    pub(crate) err: String,
 }
 
 fn eventually(what: impl Fn() -> String, mut is_met: impl FnMut() -> bool) {
@@ -44,7 +44,7 @@ fn eventually(what: impl Fn() -> String, mut is_met: impl FnMut() -> bool) {
 }
 
 impl Place {
-    fn with(services: &[&str]) -> Place {
+    pub(crate) fn with(services: &[&str]) -> Place {
         Place::started(services, &[])
     }
 
@@ -79,35 +79,35 @@ impl Place {
         command
     }
 
-    fn run(&self, line: &str) -> Ran {
+    pub(crate) fn run(&self, line: &str) -> Ran {
         let output = self.command(line).output().unwrap();
         let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
         Ran { code: output.status.code(), out, err }
     }
 
     #[track_caller]
-    fn ok(&self, line: &str) -> String {
+    pub(crate) fn ok(&self, line: &str) -> String {
         let ran = self.run(line);
         assert_eq!(ran.code, Some(0), "{line}: {ran:?}");
         ran.out
     }
 
     /// Creates a topic with records, which are written as `key|value` or as a value alone.
-    fn topic(&self, name: &str, partitions: u32, records: &[impl AsRef<str>]) {
+    pub(crate) fn topic(&self, name: &str, partitions: u32, records: &[impl AsRef<str>]) {
         let lines: String = records.iter().map(|record| format!("{}\n", record.as_ref())).collect();
         std::fs::write(self.home.path().join("records"), &lines).unwrap();
         let keys = if lines.contains('|') { "-f '%k|%s'" } else { "" };
         self.ok(&format!("ottla topics create {name} --partitions {partitions}; ottla produce {name} {keys} <records"));
     }
 
-    fn ask(&self, statements: &str) -> Ran {
+    pub(crate) fn ask(&self, statements: &str) -> Ran {
         std::fs::write(self.home.path().join("question.sql"), statements).unwrap();
         self.run("ottla sql --output json <question.sql")
     }
 
     /// Returns the rows as JSON without its double quotes, in alphabetical order.
     #[track_caller]
-    fn rows(&self, statements: &str) -> Vec<String> {
+    pub(crate) fn rows(&self, statements: &str) -> Vec<String> {
         let ran = self.ask(statements);
         assert_eq!(ran.code, Some(0), "{statements}: {ran:?}");
         let mut rows: Vec<String> = ran.out.lines().map(|row| row.replace('"', "")).collect();
@@ -156,18 +156,20 @@ fn a_total_of_no_records_has_a_row() {
 }
 
 #[test]
-fn a_question_that_outgrows_its_memory_is_refused() {
+fn a_query_that_outgrows_its_memory_spills_unless_it_follows_its_topics() {
     let place = Place::with(&[]);
     let records: Vec<_> = (0..2_000).map(|n| format!(r#"{{"n": {n}, "same": 1, "text": "{n:01000}"}}"#)).collect();
     place.topic("wide", 1, &records);
     place.topic("one", 1, &[r#"{"same": 1}"#]);
     let ask = |query: &str| place.run(&format!("ottla sql --max-memory 1 --output json 'SELECT {query}'"));
-    for query in [
-        "text, COUNT(*) FROM wide GROUP BY text",
-        "text FROM wide a JOIN one b ON a.same = b.same WHERE n < b.same - 1",
-        "EXPLODE(GENERATE_SERIES(1, 20000)) FROM one",
+    for (query, rows) in [
+        ("text, COUNT(*) FROM wide GROUP BY text", 2_000),
+        ("text FROM wide a JOIN one b ON a.same = b.same WHERE n < b.same - 1", 0),
+        ("EXPLODE(GENERATE_SERIES(1, 20000)) FROM one", 20_000),
     ] {
         let ran = ask(query);
+        assert_eq!((ran.code, ran.out.lines().count()), (Some(0), rows), "{query}: {}", ran.err);
+        let ran = ask(&format!("{query} EMIT CHANGES"));
         assert!(ran.code == Some(1) && ran.out.is_empty() && ran.err.contains("needs more than 1 MB of memory"), "{query}: {ran:?}");
     }
     assert_eq!(ask("same, MAX(text) FROM wide GROUP BY same").out.lines().count(), 1);
@@ -316,11 +318,9 @@ fn a_guessed_column_never_changes_a_value() {
     assert_eq!(place.rows("SELECT * FROM prices WHERE ROWOFFSET = 600"), ["{N:2.75,B:maybe,LATE:1}"]);
 
     place.topic("long.one", 1, &around(r#"{"n": 99999999999999999999}"#, r#"{"n": 1}"#, 10_001));
-    let ran = place.ask("SELECT n FROM long.one");
-    assert_eq!((ran.code, ran.out.lines().count()), (Some(1), 10_601), "{}", ran.err);
-    assert!(ran.err.contains("offset 10001") && ran.err.contains("N DECIMAL(38, 0)") && ran.err.contains("incomplete"), "{}", ran.err);
+    assert_eq!(place.rows("SELECT n FROM long.one").len(), 10_602);
 
-    let ran = place.run("ottla sql --query-timeout 1 'SELECT COUNT(*) FROM long.one'");
+    let ran = place.run("ottla sql --query-timeout 1 'SELECT COUNT(*) FROM long.one a, long.one b WHERE a.n <= b.n'");
     assert!(ran.code == Some(1) && ran.err.contains("--query-timeout has ended"), "{ran:?}");
     let ran = place.ask("SET 'auto.offset.reset' = 'latest'; SELECT * FROM prices");
     assert!(ran.code == Some(1) && ran.err.contains("is always earliest"), "{ran:?}");
@@ -469,6 +469,17 @@ mod on_a_terminal {
             let text = || self.screen.lock().unwrap().screen().contents();
             eventually(|| format!("{end:?} is not the end of:\n{}", text()), || text().trim_end().ends_with(end));
         }
+    }
+
+    #[test]
+    fn a_long_query_shows_that_it_works_and_ends_at_ctrl_c() {
+        let place = Place::with(&[]);
+        place.topic("n", 1, &Vec::from_iter((0..1_000).map(|n| format!(r#"{{"n": {n}}}"#))));
+        let shell = Terminal::start(&place, "ottla sql");
+        shell.type_until("", "sql>");
+        shell.type_until("select count(*) from n a, n b, n c, n d;\r", "working");
+        shell.type_until("\x03", "sql>");
+        shell.type_until("select max(n) from n;\r", "999\n(1 row)\nsql>");
     }
 
     #[test]

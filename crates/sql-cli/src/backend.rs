@@ -6,13 +6,18 @@ use ottla_cli::session::Session;
 use ottla_sql::Properties;
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::lexer::tokens;
-use ottla_sql_language::{Name, NoTypes, SqlError, parse_statement};
+use ottla_sql_language::standard::parse_query;
+use ottla_sql_language::{Grammar, Name, NoTypes, SqlError, SqlResult, SqlType, TypeRegistry, parse_statement, split};
 use ottla_sql_server::DEFAULT_PORT;
+use ottla_sql_topics::{is_ad_hoc, with_quoted_topics};
 
-use crate::direct::{Direct, with_quoted_topics};
+use crate::direct::Direct;
 use crate::options::{DIRECT_FLAGS, REMOTE_FLAGS};
 use crate::remote::Remote;
 use crate::screen::Screen;
+use crate::{refusal, stand_in};
+
+const WAY_TO_TOPICS: &str = "Without a server, a query on topics may use all of standard SQL: ottla sql -b HOST:PORT";
 
 pub(crate) enum Backend {
     Remote(Remote),
@@ -46,26 +51,51 @@ impl Backend {
     }
 
     /// Returns the topics, if the user has named no server and asks only about topics that the one
-    /// on this machine does not know. So starting a server breaks no question that worked before.
+    /// on this machine does not know. So starting a server breaks no query that worked before.
     ///
     /// A name that the server knows always means its stream or table, and in any doubt the server answers.
     pub(crate) async fn topics_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
         let Backend::Remote(server) = self else { return None };
-        let (options, names) = (server.found_with.as_ref()?, asked_about(statement)?);
+        let (options, names) = (server.found_with.as_ref()?, asked_about(statement).filter(|names| !names.is_empty())?);
         let known = server.sources().await.ok()?;
         if names.iter().any(|name| known.iter().any(|(known, _)| known.eq_ignore_ascii_case(name))) {
             return None;
         }
         let direct = Direct::connect(session, options).await.ok()?;
-        direct.has_topics(&server.cluster_id().await.ok()?, &names).await.ok()?.then(|| Backend::Direct(Box::new(direct)))
+        direct.has_sources(&server.cluster_id().await.ok()?, &names).await.ok()?.then(|| Backend::Direct(Box::new(direct)))
+    }
+
+    /// Returns the topics with the server's columns, for a query that the server has refused, if
+    /// the user has not named that server.
+    pub(crate) async fn stand_in_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
+        let Backend::Remote(server) = self else { return None };
+        let (options, names) = (server.found_with.as_ref().filter(|_| is_ad_hoc(statement))?, asked_about(statement)?);
+        let (descriptions, cluster_id) = (server.descriptions().await.ok()?, server.cluster_id().await.ok()?);
+        let mut direct = Direct::connect(session, options).await.ok()?;
+        let is_safe = stand_in::declare(&mut direct, &names, &descriptions).await && direct.has_sources(&cluster_id, &names).await.ok()?;
+        is_safe.then(|| Backend::Direct(Box::new(direct)))
     }
 
     /// Returns a statement in the form whose syntax can be checked before it is known who will answer.
     pub(crate) fn as_checked(&self, statement: &str) -> String {
+        if self.is_undecided() && asked_about(statement).is_some() { for_topics(statement) } else { self.as_sent(statement) }
+    }
+
+    /// Refuses a statement that nobody who may answer it can parse.
+    pub(crate) fn check_syntax(&self, statement: &str) -> SqlResult<()> {
+        let as_ksql = || split(statement).iter().try_for_each(|piece| piece.check_syntax(Grammar::Server));
+        let as_standard = || parse_query(statement, &AnyType).map(drop);
         match self {
-            Backend::Remote(server) if server.found_with.is_some() && asked_about(statement).is_some() => for_topics(statement),
-            _ => self.as_sent(statement),
+            _ if !is_ad_hoc(statement) => as_ksql(),
+            Backend::Direct(_) => as_standard(),
+            _ if self.is_undecided() => as_ksql().or_else(|_| as_standard()),
+            Backend::Remote(_) => as_ksql().map_err(|error| with_way_to_topics(error, statement)),
         }
+    }
+
+    /// Returns whether a query may go to a server or to the topics.
+    pub(crate) fn is_undecided(&self) -> bool {
+        matches!(self, Backend::Remote(server) if server.found_with.is_some())
     }
 
     pub(crate) fn as_sent(&self, statement: &str) -> String {
@@ -97,7 +127,11 @@ impl Backend {
     /// Returns false if the result lacks records that could not be read.
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<bool> {
         match self {
-            Backend::Remote(server) => server.execute(screen, statement, properties).await.map(|()| true).map_err(with_way_to_topics),
+            Backend::Remote(server) => match server.execute(screen, statement, properties).await.map_err(anyhow::Error::downcast) {
+                Ok(()) => Ok(true),
+                Err(Ok(refusal)) => Err(with_way_to_topics(refusal, statement).into()),
+                Err(Err(failure)) => Err(failure),
+            },
             Backend::Direct(direct) => direct.execute(screen, statement, properties).await,
         }
     }
@@ -109,12 +143,25 @@ fn terminated(statement: &str) -> String {
     format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)])
 }
 
+/// The grammar of ad-hoc queries reads the names of topics itself.
 fn for_topics(statement: &str) -> String {
-    with_quoted_topics(&terminated(statement))
+    if is_ad_hoc(statement) { terminated(statement) } else { with_quoted_topics(&terminated(statement)) }
 }
 
-/// Returns the sources of a `SELECT` or `DESCRIBE`.
+/// Takes any name for that of a type, because a statement before the query may create it.
+struct AnyType;
+
+impl TypeRegistry for AnyType {
+    fn resolve(&self, _: &str) -> Option<SqlType> {
+        Some(SqlType::String)
+    }
+}
+
+/// Returns the sources of a query or a `DESCRIBE`.
 fn asked_about(statement: &str) -> Option<Vec<Name>> {
+    if is_ad_hoc(statement) {
+        return Some(parse_query(&terminated(statement), &AnyType).ok()?.tables().into_iter().map(|table| table.name).collect());
+    }
     match parse_statement(&for_topics(statement), &NoTypes).ok()? {
         Statement::Query(query) => {
             let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
@@ -125,13 +172,16 @@ fn asked_about(statement: &str) -> Option<Vec<Name>> {
     }
 }
 
-/// A server knows only what was declared.
-fn with_way_to_topics(mut error: anyhow::Error) -> anyhow::Error {
-    let is_unknown_source =
-        |message: &str| message.lines().next().is_some_and(|line| line.split_once(' ').is_some_and(|(_, rest)| rest == "does not exist."));
-    if let Some(refusal) = error.downcast_mut::<SqlError>().filter(|refusal| is_unknown_source(&refusal.message)) {
+/// A server knows only what was declared, and only ksqlDB's grammar and functions.
+fn with_way_to_topics(mut error: SqlError, statement: &str) -> SqlError {
+    let first_line = error.message.lines().next().unwrap_or_default();
+    let is_limit =
+        ["Syntax Error", "Pull queries don't support", "Can't find any functions"].iter().any(|words| first_line.contains(words));
+    if first_line.split_once(' ').is_some_and(|(_, rest)| rest == "does not exist.") {
         let advice = "does not exist. Declare it with CREATE STREAM, or query the topic without the server: ottla sql -b HOST:PORT";
-        refusal.message = refusal.message.replacen("does not exist.", advice, 1);
+        error.message = error.message.replacen("does not exist.", advice, 1);
+    } else if is_limit && is_ad_hoc(statement) && parse_query(statement, &AnyType).is_ok() {
+        refusal::add_line(&mut error, WAY_TO_TOPICS);
     }
     error
 }

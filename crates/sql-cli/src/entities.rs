@@ -3,6 +3,7 @@
 use std::io;
 
 use ottla_cli::output::Format;
+use ottla_sql_topics::without_links;
 use serde_json::Value;
 
 use crate::cell;
@@ -36,7 +37,7 @@ pub(crate) fn print(screen: &mut Screen, entities: &[Value]) -> io::Result<()> {
             screen.line("")?;
         }
         print_one(screen, entity)?;
-        for warning in items(&entity["warnings"]).iter().map(|warning| text(&warning["message"])) {
+        for warning in items(&entity["warnings"]).iter().map(|warning| without_links(&text(&warning["message"]))) {
             if screen.format == Format::Plain { screen.line(&format!("WARNING: {warning}"))? } else { screen.warn(&warning)? }
         }
     }

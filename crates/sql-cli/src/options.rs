@@ -58,7 +58,11 @@ pub fn command() -> Command {
             value("define", "NAME=VALUE", "Define a variable for ${NAME}; may be repeated").short('d'),
             value("query-row-limit", "COUNT", "End each query after so many rows"),
             value("query-timeout", "MS", "End each query after this time"),
-            value("max-memory", "MB", "Without a server: end a query whose groups, joins and tables need more [default: 1024]"),
+            value(
+                "max-memory",
+                "MB",
+                "Without a server: the memory for groups, joins and sorts, before they spill to disk [default: 1024]",
+            ),
             file("config-file", "Properties file with ssl.* for the server's port, and properties for each statement"),
             flag("as-ksql", "Print what ksqlDB's programs print").hide(true),
         ])

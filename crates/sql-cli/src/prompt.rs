@@ -29,6 +29,14 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// The words after which a stream, a table or a topic is named.
 const BEFORE_SOURCE: [&str; 7] = ["FROM", "JOIN", "DESCRIBE", "INTO", "STREAM", "TABLE", "PRINT"];
 
+/// The words that only ad-hoc queries have.
+#[rustfmt::skip]
+const STANDARD_WORDS: &[&str] = &[
+    "ANY", "ASC", "CROSS", "CURRENT", "CURRENT_DATE", "CURRENT_TIMESTAMP", "DESC", "EXCEPT", "EXCLUDE", "EXTRACT", "FETCH", "FILTER",
+    "FIRST", "FOLLOWING", "GROUPS", "ILIKE", "INTERSECT", "LAST", "NATURAL", "NULLS", "OFFSET", "ORDER", "ORDINALITY", "OVER", "PRECEDING",
+    "QUALIFY", "RANGE", "RECURSIVE", "ROW", "ROWS", "TRY_CAST", "UNBOUNDED", "UNION", "UNNEST", "USING", "ZONE",
+];
+
 struct Assistant<'a> {
     backend: &'a RefCell<Backend>,
     runtime: &'a Runtime,
@@ -59,8 +67,9 @@ pub(crate) fn completions(line: &str, position: usize, sources: &[(String, Vec<S
         let is_named = |name: &str| upper.contains(&name.trim_matches('`').to_uppercase());
         let has_any = sources.iter().any(|(name, _)| is_named(name));
         let columns = sources.iter().filter(|(name, _)| !has_any || is_named(name)).flat_map(|(_, columns)| columns);
-        let functions = ottla_sql_functions::functions().iter().map(|function| format!("{}(", function.name));
-        let words = KEYWORDS.iter().map(|word| (*word).to_owned()).chain(functions).filter(|_| !typed.is_empty());
+        let functions = ottla_sql_functions::functions().iter().map(|function| function.name).chain(ottla_sql_standard::function_names());
+        let functions = functions.map(|name| format!("{name}("));
+        let words = KEYWORDS.iter().chain(STANDARD_WORDS).map(|word| (*word).to_owned()).chain(functions).filter(|_| !typed.is_empty());
         columns.map(|column| quoted_if_needed(column)).chain(words).collect()
     };
     let is_lower = typed.contains(char::is_lowercase);

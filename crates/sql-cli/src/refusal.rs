@@ -3,6 +3,7 @@
 use ottla_cli::output::printable;
 use ottla_sql_language::lexer::tokens;
 use ottla_sql_language::{Place, SqlError, mask_secrets};
+use ottla_sql_topics::without_links;
 use unicode_width::UnicodeWidthStr;
 
 /// So many characters of a long line are shown on each side of the place.
@@ -23,13 +24,31 @@ pub(crate) fn place_at(statement: &str, line: u32, column: u32) -> Option<Place>
 
 /// Returns the message, and below it the line of `statement` with a mark under the place.
 pub(crate) fn show(error: &SqlError, statement: &str) -> String {
-    let message = error.message.trim_end();
+    let message = without_links(error.message.trim_end());
     // The places of a masked text would be wrong, so a statement with secrets is not repeated.
     match error.place.filter(|_| mask_secrets(statement) == statement).and_then(|place| excerpt(statement, place)) {
         // The line with the mark says more than ksqlDB's repetition of the statement.
-        Some(excerpt) => format!("{}\n{excerpt}\n", message.split("\nStatement: ").next().unwrap_or(message)),
+        Some(excerpt) => {
+            let (before, _, after) = around_repetition(&message);
+            format!("{}{after}\n{excerpt}\n", before.trim_end())
+        }
         None => format!("{message}\n"),
     }
+}
+
+/// Adds a line to the part of a message that [`show`] always prints.
+pub(crate) fn add_line(error: &mut SqlError, line: &str) {
+    let (before, repetition, after) = around_repetition(error.message.trim_end());
+    error.message = if after.is_empty() { format!("{before}\n{line}{repetition}") } else { format!("{before}{repetition}{after}\n{line}") };
+}
+
+/// Cuts a message before and after ksqlDB's repetition of the statement. That of a syntax error is one
+/// line, and an explanation may follow it. Any other may have many lines, and ends the message.
+fn around_repetition(message: &str) -> (&str, &str, &str) {
+    let (before, rest) = message.split_at(message.find("\nStatement: ").unwrap_or(message.len()));
+    let is_of_syntax = before.lines().next().is_some_and(|first| first.ends_with("Syntax Error"));
+    let end = rest.match_indices('\n').nth(1).filter(|_| is_of_syntax).map_or(rest.len(), |(end, _)| end);
+    (before, &rest[..end], &rest[end..])
 }
 
 fn excerpt(statement: &str, place: Place) -> Option<String> {

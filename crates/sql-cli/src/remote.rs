@@ -164,11 +164,14 @@ impl Remote {
 
     /// Returns each stream and table with its columns.
     pub(crate) async fn sources(&self) -> anyhow::Result<Vec<(String, Vec<String>)>> {
+        let columns = |source: &Value| items(&source["fields"]).iter().map(|field| text(&field["name"])).collect();
+        Ok(self.descriptions().await?.iter().map(|source| (text(&source["name"]), columns(source))).collect())
+    }
+
+    /// Returns what `DESCRIBE` says about each stream and table.
+    pub(crate) async fn descriptions(&self) -> anyhow::Result<Vec<Value>> {
         let answer = self.ask("/ksql", self.body("DESCRIBE STREAMS; DESCRIBE TABLES;", &Properties::new()), "").await?;
-        let sources = items(&answer).iter().flat_map(|entity| items(&entity["sourceDescriptions"]));
-        Ok(sources
-            .map(|source| (text(&source["name"]), items(&source["fields"]).iter().map(|field| text(&field["name"])).collect()))
-            .collect())
+        Ok(items(&answer).iter().flat_map(|entity| items(&entity["sourceDescriptions"])).cloned().collect())
     }
 
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<()> {

@@ -103,6 +103,10 @@ impl<'a> Screen<'a> {
         Ok(())
     }
 
+    pub(crate) fn has_begun(&self) -> bool {
+        self.rows.is_some()
+    }
+
     /// Returns whether more rows are wanted.
     pub(crate) fn row(&mut self, cells: Vec<Cell>, is_tombstone: bool) -> io::Result<bool> {
         let width = self.cell_width(cells.len());

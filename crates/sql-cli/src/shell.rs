@@ -12,11 +12,12 @@ use ottla_cli::session::Session;
 use ottla_cli::terminal::own;
 use ottla_sql::{Properties, session_property};
 use ottla_sql_language::ast::Statement;
-use ottla_sql_language::lexer::tokens;
-use ottla_sql_language::{Grammar, NoTypes, SqlError, Variables, names_a_secret, parse_statement, split, substitute};
+use ottla_sql_language::standard::is_query;
+use ottla_sql_language::{NoTypes, SqlError, Variables, names_a_secret, parse_statement, substitute};
 use ottla_sql_server::SUBSTITUTION;
+use ottla_sql_topics::is_ad_hoc;
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::backend::Backend;
 use crate::history::History;
@@ -60,7 +61,7 @@ impl<'a> Shell<'a> {
             if let Step::Statement { text, .. } = step
                 && !text.contains("${")
                 && let text = backend.as_checked(text)
-                && let Some(error) = split(&text).iter().find_map(|piece| piece.check_syntax(Grammar::Server).err())
+                && let Err(error) = backend.check_syntax(&text)
             {
                 return self.fail(&error.into(), &text, file, *line);
             }
@@ -123,9 +124,27 @@ impl<'a> Shell<'a> {
         {
             return self.of_session(backend, parse_statement(shown, &NoTypes)?).await.map(|()| Done::Wholly);
         }
-        let is_query = begins(&["SELECT"]) || begins(&["PRINT"]);
+        // The server would blame the first word of standard SQL, and not the slip.
+        if backend.is_undecided() && is_ad_hoc(shown) {
+            backend.check_syntax(shown)?;
+        }
+        let refusal = match self.execute(backend, shown, &mut interrupt).await {
+            Err(error) if error.is::<SqlError>() && !self.screen.has_begun() => error,
+            outcome => return outcome,
+        };
+        let stand_in = tokio::select! {
+            stand_in = backend.stand_in_for(self.screen.session, shown) => stand_in,
+            _ = interrupt.recv() => return Ok(Done::Stopped(Exit::INTERRUPTED)),
+        };
+        let mut stand_in = stand_in.ok_or(refusal)?;
+        self.screen.notice("the server on this machine cannot run this query, so it reads the topics with the server's columns")?;
+        self.execute(&mut stand_in, shown, &mut interrupt).await
+    }
+
+    async fn execute(&mut self, backend: &mut Backend, shown: &str, interrupt: &mut Signal) -> anyhow::Result<Done> {
+        let is_print = begins_with(shown, &["PRINT"]);
+        let (is_query, has_end) = (is_query(shown) || is_print, is_ad_hoc(shown));
         let limit = self.query_timeout.filter(|_| is_query).unwrap_or(Duration::MAX);
-        let has_end = begins(&["SELECT"]) && !tokens(shown).any(|token| token.is("EMIT"));
         let done = tokio::select! {
             is_whole = backend.execute(&mut self.screen, shown, &self.properties) => if is_whole? { Done::Wholly } else { Done::WithGaps },
             () = tokio::time::sleep(limit) => if has_end {
@@ -138,7 +157,7 @@ impl<'a> Shell<'a> {
         };
         match (&done, &*backend) {
             (_, Backend::Remote(_)) if is_query && self.screen.format == Format::Plain => {
-                self.screen.line(if begins(&["PRINT"]) { "Topic printing ceased" } else { "Query terminated" })?;
+                self.screen.line(if is_print { "Topic printing ceased" } else { "Query terminated" })?;
             }
             (Done::Stopped(_), Backend::Remote(_)) if !is_query => self.screen.warn("interrupted; the statement may still take effect")?,
             _ => {}

@@ -1,16 +1,18 @@
 //! The parts of the shell that need no cluster.
 
-use ottla_sql_language::SqlError;
+use ottla_sql_language::{NoTypes, SqlError, parse_statement};
+use ottla_sql_topics::with_quoted_topics;
 use proptest::prelude::*;
+use serde_json::json;
 use unicode_width::UnicodeWidthStr;
 
 use crate::cell;
-use crate::direct::with_quoted_topics;
 use crate::grid::{Grid, ksql_heading, ksql_row};
 use crate::history::without_logins;
 use crate::prompt::completions;
 use crate::refusal::{place_in, show};
 use crate::script::{Step, is_complete, steps};
+use crate::stand_in::declaration;
 
 #[test]
 fn a_command_ends_with_its_line_and_a_statement_with_its_semicolon() {
@@ -24,12 +26,6 @@ fn a_command_ends_with_its_line_and_a_statement_with_its_semicolon() {
     ];
     assert_eq!(steps(script), expected);
     assert_eq!(["", "exit", "SELECT 1; -- done", "SELECT ';", "SELECT 1"].map(is_complete), [true, true, true, false, false]);
-}
-
-#[test]
-fn only_the_names_of_topics_get_quotes() {
-    let typed = "SELECT a IS DISTINCT FROM b-1, 'FROM x.y' FROM app.orders-eu o JOIN users--all\nON o.id = users.id";
-    assert_eq!(with_quoted_topics(typed), typed.replace("app.orders-eu", "`app_orders-eu`"));
 }
 
 #[test]
@@ -63,6 +59,33 @@ fn an_error_points_at_its_word_and_shows_no_secret() {
 }
 
 #[test]
+fn a_syntax_error_keeps_its_explanation() {
+    let statement = "SELECT a FROM s ORDER BY a;";
+    let shown = show(&parse_statement(statement, &NoTypes).unwrap_err(), statement);
+    assert!(
+        shown.starts_with("line 1:") && shown.contains("Syntax Error\nThe query cannot go on") && !shown.contains("Statement:"),
+        "{shown}"
+    );
+}
+
+#[test]
+fn a_servers_source_is_declared_again_only_if_its_layout_is_known() {
+    let declared = |statement: &str, format: &str| {
+        let fields = json!([{"name": "K", "schema": {"type": "STRING"}, "type": "KEY"}, {"name": "n", "schema": {"type": "BIGINT"}}]);
+        declaration(&json!({
+            "name": "T", "type": "TABLE", "topic": "t", "keyFormat": "KAFKA", "valueFormat": format, "fields": fields, "statement": statement,
+        }))
+    };
+    let own = declared("CREATE STREAM S (N INTEGER) WITH (CLEANUP_POLICY='delete', KAFKA_TOPIC='t', VALUE_DELIMITER=';');", "DELIMITED");
+    assert_eq!(own.unwrap(), "CREATE STREAM S (N INTEGER) WITH (KAFKA_TOPIC='t', VALUE_DELIMITER=';');");
+    let derived = "CREATE TABLE T AS SELECT K, COUNT(*) FROM S GROUP BY K;";
+    let expected = "CREATE TABLE `T` (`K` STRING PRIMARY KEY, `n` BIGINT) WITH (KAFKA_TOPIC='t', KEY_FORMAT='KAFKA', VALUE_FORMAT='JSON');";
+    assert_eq!(declared(derived, "JSON").unwrap(), expected);
+    assert_eq!(declared(derived, "DELIMITED"), None);
+    assert_eq!(declared(&derived.replace(" AS ", " WITH (WRAP_SINGLE_VALUE=false) AS "), "JSON"), None);
+}
+
+#[test]
 fn completion_knows_where_a_source_stands() {
     let sources = [("app.orders", ["PRICE", "unit price"]), ("USERS", ["PRIDE", "\x1b"])];
     let sources = sources.map(|(name, columns)| (name.to_owned(), columns.map(str::to_owned).to_vec()));
@@ -71,6 +94,8 @@ fn completion_knows_where_a_source_stands() {
     assert_eq!(offers("select | from app.orders"), ["PRICE", "`unit price`"]);
     assert_eq!(offers("select | from users"), ["PRIDE"]);
     assert_eq!(offers("select ucas|"), ["ucase("]);
+    assert_eq!(offers("select a from users inters|"), ["intersect"]);
+    assert_eq!(offers("select date_tr|"), ["date_trunc("]);
 }
 
 proptest! {

@@ -34,3 +34,8 @@ pub use self::operators::is_time_text;
 pub use self::planned::{Limits, Planned, plan};
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::Type;
+
+/// Returns the names of the scalar and aggregate functions, among which are some operators.
+pub fn function_names() -> Vec<&'static str> {
+    [functions::names(), aggregates::names()].concat()
+}

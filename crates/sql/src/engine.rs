@@ -15,10 +15,11 @@ use crate::explain::Explanation;
 use crate::insert::{Inserter, NewRecord};
 use crate::persistent::PersistentQuery;
 use crate::plan::Plan;
-use crate::planner::context::Registry;
+use crate::planner::context::{Context, Registry};
 use crate::properties::{Properties, Settings};
 use crate::pull::{self, PullQuery};
 use crate::source::Source;
+use crate::source_reader::{AdHocSettings, SourceReader};
 use crate::statements::change::{Applied, Change, Situation};
 use crate::statements::decide;
 use crate::switches;
@@ -156,7 +157,7 @@ impl Engine {
         TransientQuery::new(query, &analysis, purpose, around).map(Select::Transient)
     }
 
-    /// A SELECT without EMIT for the shell without a server: joins, groups and windows are allowed,
+    /// A SELECT with which the shell follows topics without a server, once its EMIT is taken off:
     /// any table can be read, and no row is late.
     pub fn one_off(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<TransientQuery> {
         let settings = self.settings.in_session(session)?;
@@ -168,6 +169,16 @@ impl Engine {
             Purpose::OneOff,
             Surroundings { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics },
         )
+    }
+
+    pub fn ad_hoc_settings(&self, session: &Properties) -> SqlResult<AdHocSettings> {
+        Ok(AdHocSettings::of(&self.settings.in_session(session)?))
+    }
+
+    /// Reads the records of a source for an ad-hoc query. `used` has an entry for each column of the value.
+    pub fn reader(&self, source: &Arc<Source>, used: &[bool], session: &Properties) -> SqlResult<SourceReader> {
+        let settings = self.settings.in_session(session)?;
+        Ok(SourceReader::new(&Context::new(&settings, Purpose::OneOff, &self.registry).reading(source, true)?, used))
     }
 
     /// Adds a source that no statement has made, as the shell does for a topic whose columns it has guessed.

@@ -1,5 +1,5 @@
-//! A query whose rows go to its caller: a push query, a pull query on a stream, or a question from
-//! the shell.
+//! A query whose rows go to its caller: a push query, a pull query on a stream, or one with which
+//! the shell follows topics.
 
 use std::sync::Arc;
 
@@ -18,7 +18,6 @@ use crate::processing_log::{Logger, ProcessingLog};
 use crate::properties::{Properties, SCALABLE_PUSH, Settings, THROW_ON_TIMESTAMP};
 use crate::run::Builder;
 use crate::run::records::Key;
-use crate::run::rows::of_nothing;
 use crate::source::Source;
 use crate::step::Step;
 use crate::topics::{Topics, existing};
@@ -42,8 +41,6 @@ pub struct TransientQuery {
     streams: Properties,
     stops_without_time: bool,
     is_one_off: bool,
-    /// Whether it aggregates without GROUP BY, WINDOW and HAVING, and so gives one row for any input.
-    is_total: bool,
 }
 
 /// A tombstone has the key's columns and NULL in all others. `key` and `window` tell the rows of a
@@ -111,7 +108,6 @@ impl TransientQuery {
             streams,
             stops_without_time: settings.is_on(THROW_ON_TIMESTAMP),
             is_one_off: purpose == Purpose::OneOff,
-            is_total: analysis.is_aggregation && query.group_by.is_empty() && query.window.is_none() && query.having.is_none(),
             step: Arc::new(step),
         })
     }
@@ -145,11 +141,6 @@ impl TransientQuery {
                 None => {}
             }
         });
-    }
-
-    /// The row that a total has if no record has reached it.
-    pub fn row_of_nothing(&self, log: &ProcessingLog) -> SqlResult<Option<Row>> {
-        Ok(self.is_total.then(|| of_nothing(&self.step, &Logger::new("transient", log))).transpose()?)
     }
 
     /// How many of its tasks on one partition may keep state.

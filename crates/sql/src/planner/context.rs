@@ -99,15 +99,18 @@ impl<'a> Context<'a> {
     pub(crate) fn read(&self, name: &str, source: &Arc<Source>, is_joined: bool) -> SqlResult<Step> {
         let is_table = source.kind == SourceKind::Table;
         let from_beginning = self.purpose.ends() || (is_table && is_joined) || self.settings.starts_at_beginning().unwrap_or(is_table);
+        let (op, schema) = (Op::Read(Arc::new(self.reading(source, from_beginning)?)), source.query_schema());
+        Ok(Step { name: format!("{name}.Source"), op, inputs: Vec::new(), schema, kind: source.kind, key: source.key() })
+    }
+
+    pub(crate) fn reading(&self, source: &Arc<Source>, from_beginning: bool) -> SqlResult<Reading> {
         let time = source.timestamp.as_ref().map(|column| time_column(&source.schema, column)).transpose()?;
         let mut channel = channel(source.layout(), &self.registry)?;
         if !self.settings.is_on(JSON_SCHEMAS) {
             channel.key = channel.key.ignoring_json_schemas(&source.key_format, &Vec::from_iter(source.schema.key().cloned()));
             channel.value = channel.value.ignoring_json_schemas(&source.value_format, &Vec::from_iter(source.schema.value().cloned()));
         }
-        let reading = Reading { source: source.clone(), channel, time, from_beginning, needs_key: false };
-        let (op, schema) = (Op::Read(Arc::new(reading)), source.query_schema());
-        Ok(Step { name: format!("{name}.Source"), op, inputs: Vec::new(), schema, kind: source.kind, key: source.key() })
+        Ok(Reading { source: source.clone(), channel, time, from_beginning, needs_key: false })
     }
 
     /// Keeps the rows of a table in the store `name`, unless they can be computed from one. A

@@ -5,9 +5,10 @@ use std::fmt::Display;
 use std::time::Instant;
 
 use ottla_sql_functions::{Aggregate, Failure, Meter, OverBudget, TableFunction};
-use ottla_sql_language::ast::{Expr, ExprKind};
+use ottla_sql_language::ast::Expr;
 use ottla_sql_language::{Name, Namespace, Row, Value};
 use ottla_streams::{BoxError, RecordContext};
+use ottla_wire::protocol::batch::RecordHeader;
 
 use super::capacity;
 use super::records::Key;
@@ -31,25 +32,23 @@ impl Widening {
 
     pub(crate) fn apply(&self, key: Option<&Key>, row: &mut Row, record: &RecordContext) {
         row.reserve_exact(self.width.saturating_sub(row.len()));
-        row.extend(self.headers.iter().map(|(is_used, key)| {
-            match key {
-                _ if !is_used => Value::Null,
-                Some(key) => {
-                    record.headers().iter().rfind(|header| *header.key == *key.as_bytes()).and_then(|header| header.value.clone()).into()
-                }
-                None => Value::array(
-                    record
-                        .headers()
-                        .iter()
-                        .map(|header| Value::structure([Value::from(&*String::from_utf8_lossy(&header.key)), header.value.clone().into()])),
-                ),
-            }
-        }));
+        let header =
+            |(is_used, key): &(bool, Option<Name>)| if *is_used { header_column(key.as_deref(), record.headers()) } else { Value::Null };
+        row.extend(self.headers.iter().map(header));
         row.extend([Value::BigInt(record.timestamp()), Value::Integer(record.partition()), Value::BigInt(record.offset())]);
         if let Some(key) = key {
             key.append_to(row);
         }
         row.resize(self.width, Value::Null);
+    }
+}
+
+/// Returns the value of the last header with this key, or all headers if there is no key.
+pub fn header_column(key: Option<&str>, headers: &[RecordHeader]) -> Value {
+    let pair = |header: &RecordHeader| Value::structure([Value::from(&*String::from_utf8_lossy(&header.key)), header.value.clone().into()]);
+    match key {
+        Some(key) => headers.iter().rfind(|header| *header.key == *key.as_bytes()).and_then(|header| header.value.clone()).into(),
+        None => Value::array(headers.iter().map(pair)),
     }
 }
 
@@ -215,20 +214,6 @@ impl Aggregation {
     }
 }
 
-/// The row that `step` gives for an aggregation of no rows. As in standard SQL, a count is 0 and
-/// every other result is NULL.
-pub(crate) fn of_nothing(step: &Step, log: &Logger) -> Result<Row, OverBudget> {
-    match &step.op {
-        Op::Aggregate(aggregation) => {
-            let counts = |call: &Expr| matches!(&call.kind, ExprKind::Call { name, .. } if name.to_uppercase().starts_with("COUNT"));
-            let results = aggregation.calls.iter().map(|(call, _)| if counts(call) { Value::BigInt(0) } else { Value::Null });
-            Ok(aggregation.kept.iter().map(|_| Value::Null).chain(results).collect())
-        }
-        Op::Project(selects) => project(selects, &of_nothing(&step.inputs[0], log)?, &mut Meter::default(), log),
-        _ => of_nothing(&step.inputs[0], log),
-    }
-}
-
 /// The row that `step` gives for one that its store holds, unless a filter drops it.
 pub(crate) fn since_store(step: &Step, key: &Key, stored: Row, deadline: Option<Instant>, log: &Logger) -> Result<Option<Row>, OverBudget> {
     let (before, meter) = (|stored| since_store(&step.inputs[0], key, stored, deadline, log), &mut Meter::until(deadline));
@@ -261,7 +246,11 @@ pub(crate) fn or_unwind<T>(result: Result<T, OverBudget>) -> T {
 impl TimeColumn {
     /// The time in a record, or why it has none.
     pub(crate) fn read(&self, key: Option<&Key>, row: &[Value]) -> Result<i64, String> {
-        let columns = if self.in_key { key.map_or(&[][..], |key| &key.columns) } else { row };
+        self.read_in(if self.in_key { key.map_or(&[][..], |key| &key.columns) } else { row })
+    }
+
+    /// `columns` are those of the part that has the time.
+    pub(crate) fn read_in(&self, columns: &[Value]) -> Result<i64, String> {
         let time = match (columns.get(self.index), &self.format) {
             (Some(Value::BigInt(time) | Value::Timestamp(time)), _) => *time,
             (Some(Value::String(text)), Some(format)) => format.parse(text).map_err(|failure| failure.to_string())?,

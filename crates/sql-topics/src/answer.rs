@@ -1,0 +1,106 @@
+//! Plans a query without EMIT, and runs it until its guessed columns hold.
+
+use std::collections::BTreeMap;
+
+use ottla_sql_language::lexer::tokens;
+use ottla_sql_language::standard::{Query, parse_query};
+use ottla_sql_language::{SqlError, SqlResult};
+use ottla_sql_standard::{Limits, Planned, plan};
+
+use crate::attempt::{Attempt, StartAgain};
+use crate::mentions::Mentions;
+use crate::offer::Offer;
+use crate::table::Table;
+use crate::topics::Run;
+use crate::worker::Event;
+
+/// Returns false if records could not be read.
+pub(crate) fn answer(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
+    let query = parse_query(text, run.engine)?;
+    if let Some(arrow) = tokens(text).find(|token| token.is("=>") && !run.settings.allows_lambdas) {
+        return Err(SqlError::new("Lambdas are not enabled at this time.").at(arrow.place).into());
+    }
+    let mut tables = run.tables(&query.tables(), text)?;
+    tell_of_open_transactions(run, &tables)?;
+    let mentions = Mentions::of(text, query.names().iter().map(|name| name.to_uppercase()).collect());
+    let limits = Limits { max_bytes: run.max_bytes(), is_cancelled: run.worker.is_cancelled() };
+    // A query with a limit may never get to the records that a check would read.
+    let mut checks_ahead = query.limit.is_none() && run.row_limit.is_none();
+    loop {
+        let planned = plan_widely(run, &query, &mut tables, &mentions)?;
+        let mut attempt = Attempt::new(run, &mut tables, &planned, &mentions.interest, &mut checks_ahead)?;
+        // They go before the rows, because the user may not wait for the end.
+        let told = mixtures(&attempt, &mentions);
+        told.iter().try_for_each(|warning| attempt.output.warn(warning.clone()))?;
+        let outcome = planned.run(&mut attempt, &limits);
+        if outcome.as_ref().is_err_and(|error| error.is::<StartAgain>()) {
+            continue;
+        }
+        if let Err(error) = outcome {
+            attempt.output.flush()?;
+            return Err(error);
+        }
+        let mut warnings = [mixtures(&attempt, &mentions), doubts_about_quotients(&attempt, &mentions)].concat();
+        warnings.retain(|warning| !told.contains(warning));
+        warnings.into_iter().try_for_each(|warning| attempt.output.warn(warning))?;
+        return attempt.finish();
+    }
+}
+
+fn tell_of_open_transactions(run: &Run<'_>, tables: &[Table]) -> anyhow::Result<()> {
+    let counts = BTreeMap::from_iter(tables.iter().map(|table| (&table.source().topic, table.snapshot.held_up)));
+    for (topic, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
+        run.worker.send(Event::Notice(format!("records of {topic} left out because a transaction is still open, at most: {count}")))?;
+    }
+    Ok(())
+}
+
+/// Plans a query, after a further look for the columns that the samples lack or have only as NULL.
+fn plan_widely(run: &Run<'_>, query: &Query, tables: &mut [Table], mentions: &Mentions) -> anyhow::Result<Planned> {
+    let interest = &mentions.interest;
+    'guess: loop {
+        for table in &mut *tables {
+            while table.offer().is_some_and(|offer| offer.has_unknown(interest)) && table.search(interest, run)? {}
+        }
+        let mut refusal = match plan_as_guessed(run, query, tables) {
+            Ok(planned) => return Ok(planned),
+            Err(refusal) => refusal,
+        };
+        for table in tables.iter_mut().filter(|_| lacks_a_name(&refusal)) {
+            if table.search(interest, run)? {
+                continue 'guess;
+            }
+        }
+        for offer in tables.iter().filter_map(Table::offer) {
+            refusal.message += &offer.explanation();
+            offer.mixtures(mentions).iter().for_each(|warning| refusal.message += &format!("\nHint: {warning}"));
+        }
+        return Err(refusal.into());
+    }
+}
+
+fn plan_as_guessed(run: &Run<'_>, query: &Query, tables: &[Table]) -> SqlResult<Planned> {
+    plan(query, &Vec::from_iter(tables.iter().map(|table| table.layout().for_engine())), &run.settings.functions)
+}
+
+/// Returns whether a query was refused for a column or field that other records may have.
+fn lacks_a_name(refusal: &SqlError) -> bool {
+    ["cannot be resolved", "Could not find field", "USING needs a column"].iter().any(|words| refusal.message.contains(words))
+}
+
+fn mixtures(attempt: &Attempt<'_>, mentions: &Mentions) -> Vec<String> {
+    attempt.tables().iter().filter_map(Table::offer).flat_map(|offer| offer.mixtures(mentions)).collect()
+}
+
+/// A fraction in a record that was not read would make a column DOUBLE, and so change every quotient.
+fn doubts_about_quotients(attempt: &Attempt<'_>, mentions: &Mentions) -> Vec<String> {
+    let warning = |offer: &Offer| {
+        format!(
+            "only a part of {} was read, and a column counts as BIGINT if that part has no fraction; \
+             a quotient of two BIGINTs is cut to an integer, unless one is cast to DOUBLE",
+            offer.source.topic
+        )
+    };
+    let unread = attempt.unread_tables().filter_map(Table::offer);
+    unread.filter(|offer| mentions.divides && offer.has_integers(mentions)).map(warning).collect()
+}

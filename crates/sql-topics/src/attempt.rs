@@ -1,0 +1,263 @@
+//! Feeds the engine with records, and takes its rows, for one plan of a query.
+//!
+//! A record that does not fit the guessed columns widens them, and ends the attempt, unless rows
+//! have been shown by then.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use anyhow::bail;
+use ottla_sql_formats::{Interest, Omissions};
+use ottla_sql_language::Row;
+use ottla_sql_standard::{Entry, Host, Planned, Scan, TableColumn};
+
+use crate::cluster::{Spans, size_of_spans};
+use crate::coverage::Coverage;
+use crate::decoder::{Decoder, Verdict};
+use crate::layout::Layout;
+use crate::offer::SMALL_TOPIC;
+use crate::output::Output;
+use crate::reading::Reading;
+use crate::table::{Table, Until};
+use crate::topics::Run;
+
+/// Before it shows rows, a query compares its guess with the records that it has yet to read, if
+/// they are no more than these. More would keep the first row waiting for seconds.
+const MAX_CHECKED_RECORDS: u64 = 1_000_000;
+const MAX_CHECKED_BYTES: usize = 256 << 20;
+
+/// Ends an attempt, because the columns have changed or must be checked.
+#[derive(Debug)]
+pub(crate) struct StartAgain;
+
+impl fmt::Display for StartAgain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the query must start again")
+    }
+}
+
+impl std::error::Error for StartAgain {}
+
+/// A scan of the plan, with its offsets.
+struct Task {
+    scan: Scan,
+    spans: Spans,
+    columns: Vec<TableColumn>,
+    is_done: bool,
+}
+
+impl Task {
+    fn is_for(&self, scan: &Scan) -> bool {
+        let Scan { table, columns, times, offsets, partitions } = &self.scan;
+        (table, columns, times, offsets, partitions) == (&scan.table, &scan.columns, &scan.times, &scan.offsets, &scan.partitions)
+    }
+}
+
+/// What an attempt keeps of a table between its scans.
+struct Watch {
+    layout: Layout,
+    omissions: Omissions,
+    /// Set while the result would show a member that a schema lacks.
+    coverage: Option<Coverage>,
+    has_warned_of_member: bool,
+}
+
+struct Scanning<'a> {
+    task: usize,
+    table: usize,
+    reading: Reading<'a>,
+    decoder: Decoder,
+    times: RangeInclusive<i64>,
+    has_guessed_schemas: bool,
+    /// Whether the reading stands at the record that the engine got last.
+    has_record: bool,
+}
+
+pub(crate) struct Attempt<'a> {
+    run: &'a Run<'a>,
+    tables: &'a mut [Table],
+    watches: Vec<Watch>,
+    interest: Interest,
+    tasks: Vec<Task>,
+    scanning: Option<Scanning<'a>>,
+    /// Whether the guesses should be checked before rows are shown. That happens once at most.
+    checks_ahead: &'a mut bool,
+    pub(crate) output: Output<'a>,
+}
+
+impl<'a> Attempt<'a> {
+    pub(crate) fn new(
+        run: &'a Run<'a>,
+        tables: &'a mut [Table],
+        planned: &Planned,
+        interest: &Interest,
+        checks_ahead: &'a mut bool,
+    ) -> anyhow::Result<Attempt<'a>> {
+        let shows_whole = planned.has_star || planned.schema.columns.iter().any(|column| column.sql_type.depth() > 1);
+        let watch = |table: &Table| Watch {
+            layout: table.layout(),
+            omissions: Omissions::default(),
+            coverage: table.offer().filter(|_| shows_whole).map(|offer| Coverage::of_schemas(&offer.source)),
+            has_warned_of_member: false,
+        };
+        let mut attempt = Attempt {
+            run,
+            watches: tables.iter().map(watch).collect(),
+            tables,
+            interest: Interest { has_star: planned.has_star || interest.has_star, ..interest.clone() },
+            tasks: Vec::new(),
+            scanning: None,
+            checks_ahead,
+            output: Output::new(run, planned.schema.clone(), None),
+        };
+        // A sink that blocks would make a later request for offsets time out.
+        planned.scans().iter().try_for_each(|scan| attempt.task_of(scan).map(drop))?;
+        Ok(attempt)
+    }
+
+    fn task_of(&mut self, scan: &Scan) -> anyhow::Result<usize> {
+        if let Some(known) = self.tasks.iter().position(|task| task.is_for(scan)) {
+            return Ok(known);
+        }
+        let (spans, all) = (self.tables[scan.table].spans_of(scan, self.run)?, self.watches[scan.table].layout.for_engine().columns);
+        let columns = scan.columns.iter().map(|place| all[*place].clone()).collect();
+        self.tasks.push(Task { scan: scan.clone(), spans, columns, is_done: false });
+        Ok(self.tasks.len() - 1)
+    }
+
+    /// Returns the tables of which some records have neither been sampled nor read.
+    pub(crate) fn unread_tables(&self) -> impl Iterator<Item = &Table> {
+        let is_read = |index: usize, table: &Table| {
+            let is_all =
+                |task: &Task| size_of_spans(&task.spans) == size_of_spans(&table.snapshot.spans) && *task.scan.times.end() == i64::MAX;
+            table.is_searched || self.tasks.iter().any(|task| task.scan.table == index && task.is_done && is_all(task))
+        };
+        self.tables.iter().enumerate().filter(move |(index, table)| !is_read(*index, table)).map(|(_, table)| table)
+    }
+
+    pub(crate) fn tables(&self) -> &[Table] {
+        self.tables
+    }
+
+    pub(crate) fn finish(&mut self) -> anyhow::Result<bool> {
+        self.output.finish(self.tables)
+    }
+
+    /// Shows the held rows, or first widens the columns to the records that are yet to come.
+    fn release(&mut self) -> anyhow::Result<()> {
+        let open: Vec<&Task> = self.tasks.iter().filter(|task| !task.is_done && self.tables[task.scan.table].is_in_doubt()).collect();
+        let size = open.iter().map(|task| size_of_spans(&task.spans)).fold(0, u64::saturating_add);
+        if !std::mem::take(self.checks_ahead) || open.is_empty() || size > MAX_CHECKED_RECORDS {
+            return self.output.release(self.tables);
+        }
+        for task in open {
+            let mut reading = self.run.read(&task.spans, false)?;
+            self.tables[task.scan.table].look(&mut reading, &task.columns, &self.interest, Until::Bytes(MAX_CHECKED_BYTES), self.run)?;
+        }
+        Err(StartAgain.into())
+    }
+
+    /// Deals with a record that is no plain row, or has a schema. Returns what the engine gets of it.
+    fn examine(&mut self, verdict: Verdict) -> anyhow::Result<Option<Entry>> {
+        let Some(Scanning { task, table, reading, decoder, has_guessed_schemas, .. }) = &mut self.scanning else { return Ok(None) };
+        let (record, mut news, output) = (reading.current(), decoder.take_news(), &mut self.output);
+        let (watch, table, run) = (&mut self.watches[*table], &mut self.tables[*table], self.run);
+        let is_told = watch.has_warned_of_member && news.member.is_some() && !matches!(verdict, Verdict::Unreadable(_));
+        let is_wider = !is_told && table.widen(news.parts, &record, run);
+        if is_wider && output.is_held() {
+            // A look ahead that grows with the wasted work keeps the number of new starts small.
+            let until = Until::Records(reading.count.saturating_mul(4).max(SMALL_TOPIC));
+            table.look(reading, &self.tasks[*task].columns, &self.interest, until, run)?;
+            return Err(StartAgain.into());
+        }
+        if *has_guessed_schemas {
+            watch.layout.omitted(&mut watch.omissions, &record, run).into_iter().try_for_each(|warning| output.warn(warning))?;
+            let coverage = watch.coverage.as_ref().filter(|_| !watch.has_warned_of_member);
+            news.member = news.member.or_else(|| coverage?.missed(&record));
+        }
+        if let Some(member) = news.member.filter(|_| !watch.has_warned_of_member) {
+            watch.has_warned_of_member = true;
+            output.warn_of_member(&record, &member)?;
+        }
+        match verdict {
+            Verdict::Row => return Ok(Some(Entry::Row)),
+            Verdict::Tombstone => return Ok(Some(Entry::Tombstone)),
+            Verdict::Unreadable(message) if run.settings.stops_at_unreadable => bail!("cannot read {}: {message}", record.place()),
+            Verdict::Timeless(cause) if run.settings.stops_without_time => bail!("{} has no time: {cause}", record.place()),
+            _ if !output.is_first_skip(table, &record) => {}
+            Verdict::Empty => output.count_empty(),
+            Verdict::Timeless(cause) => output.fail(Some(&record), &format!("Failed to extract timestamp from row: {cause}"))?,
+            Verdict::Unreadable(message) => output.skip_unreadable(&record, &message, is_wider.then_some(table))?,
+        }
+        Ok(None)
+    }
+
+    /// Shows what there is, and waits for records. Returns false at the end of the scan.
+    fn fetch(&mut self) -> anyhow::Result<bool> {
+        self.output.warn_for_registry()?;
+        self.output.flush()?;
+        let Some(scanning) = &mut self.scanning else { return Ok(false) };
+        let has_more = scanning.reading.fetch()?;
+        self.tasks[scanning.task].is_done |= !has_more;
+        if self.output.is_overdue() {
+            self.release()?;
+        }
+        Ok(has_more)
+    }
+}
+
+impl Host for Attempt<'_> {
+    fn begin(&mut self, scan: &Scan) -> anyhow::Result<()> {
+        let task = self.task_of(scan)?;
+        let layout = &self.watches[scan.table].layout;
+        let decoder = Decoder::new(layout, &scan.columns, &self.interest, self.run)?;
+        self.scanning = Some(Scanning {
+            task,
+            table: scan.table,
+            reading: self.run.read(&self.tasks[task].spans, decoder.needs_headers())?,
+            decoder,
+            times: if layout.is_bounded_by_time() { scan.times.clone() } else { i64::MIN..=i64::MAX },
+            has_guessed_schemas: layout.has_guessed_schemas(),
+            has_record: false,
+        });
+        Ok(())
+    }
+
+    fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>> {
+        while let Some(scanning) = &mut self.scanning {
+            scanning.has_record = scanning.reading.advance();
+            if !scanning.has_record {
+                if self.fetch()? {
+                    continue;
+                }
+                break;
+            }
+            let record = scanning.reading.current();
+            if !scanning.times.contains(&record.timestamp) {
+                continue;
+            }
+            let entry = match scanning.decoder.read(&record, row)? {
+                Verdict::Row if !scanning.decoder.has_news() && !scanning.has_guessed_schemas => Some(Entry::Row),
+                verdict => self.examine(verdict)?,
+            };
+            if entry.is_some() {
+                return Ok(entry);
+            }
+        }
+        Ok(None)
+    }
+
+    fn emit(&mut self, row: Row) -> anyhow::Result<bool> {
+        self.output.show(row, false)?;
+        if self.output.is_full() || self.output.is_overdue() {
+            self.release()?;
+        }
+        Ok(self.output.wants_rows())
+    }
+
+    fn report(&mut self, message: &str, is_of_record: bool) {
+        let scanning = self.scanning.as_ref().filter(|scanning| is_of_record && scanning.has_record);
+        // Only a cancellation fails here, and the next fetch or row notices that too.
+        let _ = self.output.fail(scanning.map(|scanning| scanning.reading.current()).as_ref(), message);
+    }
+}

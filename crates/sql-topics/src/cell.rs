@@ -1,0 +1,50 @@
+//! A value of a result as JSON. Numbers stay text, so that none loses a digit.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_java::json::Json;
+use ottla_sql_functions::{clock_text, date_text, timestamp_text};
+use ottla_sql_language::{SqlType, Value, double_text};
+
+pub type Cell = Json<'static>;
+
+pub fn cell_of(value: &Value, sql_type: &SqlType) -> Cell {
+    match (value, sql_type) {
+        (Value::Boolean(value), _) => Cell::Bool(*value),
+        (Value::Integer(number), _) => Cell::Number(number.to_string().into()),
+        (Value::BigInt(number), _) => Cell::Number(number.to_string().into()),
+        (Value::Double(number), _) if number.is_finite() => Cell::Number(double_text(*number).into()),
+        (Value::Double(number), _) => Cell::String(double_text(*number).into()),
+        (Value::Decimal(number), _) => Cell::Number(ottla_java::decimal::plain_text(number).into()),
+        (Value::String(text), _) => Cell::String(text.to_string().into()),
+        (Value::Bytes(bytes), _) => Cell::String(STANDARD.encode(bytes).into()),
+        (Value::Date(days), _) => Cell::String(date_text((*days).into()).into()),
+        (Value::Time(ms), _) => Cell::String(clock_text((*ms).into()).trim_end_matches(".000").to_owned().into()),
+        (Value::Timestamp(ms), _) => Cell::String(timestamp_text(*ms).into()),
+        (Value::Array(items), SqlType::Array(item)) => Cell::Array(items.iter().map(|value| cell_of(value, item)).collect()),
+        (Value::Map(entries), SqlType::Map(keys, values)) => {
+            Cell::Object(entries.iter().map(|(key, value)| (cell_text(&cell_of(key, keys)).into(), cell_of(value, values))).collect())
+        }
+        (Value::Struct(values), SqlType::Struct(fields)) => Cell::Object(
+            fields
+                .iter()
+                .zip(values.iter())
+                .map(|(field, value)| (field.name.to_string().into(), cell_of(value, &field.sql_type)))
+                .collect(),
+        ),
+        _ => Cell::Null,
+    }
+}
+
+/// Prints as ksqlDB's shell does: `{A=1, B=[x, null]}`.
+pub fn cell_text(cell: &Cell) -> String {
+    match cell {
+        Cell::Number(text) | Cell::String(text) => text.to_string(),
+        Cell::Array(items) => format!("[{}]", items.iter().map(cell_text).collect::<Vec<_>>().join(", ")),
+        Cell::Object(members) => {
+            let pairs: Vec<String> = members.iter().map(|(name, value)| format!("{name}={}", cell_text(value))).collect();
+            format!("{{{}}}", pairs.join(", "))
+        }
+        _ => cell.to_string(),
+    }
+}

@@ -1,0 +1,109 @@
+//! Asks the brokers for offsets, and points a consumer without a group at them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::{Admin, Consumer, ConsumerRecord, TopicPartition};
+
+pub(crate) const POLL: Duration = Duration::from_millis(100);
+/// A look for new partitions keeps records waiting for no longer than this.
+const LOOK: Duration = Duration::from_secs(1);
+
+pub(crate) type Spans = BTreeMap<TopicPartition, Range<i64>>;
+
+/// Returns the number of offsets, which no number of records exceeds.
+pub(crate) fn size_of_spans(spans: &Spans) -> u64 {
+    spans.values().map(|span| u64::try_from(span.end.saturating_sub(span.start)).unwrap_or(0)).fold(0, u64::saturating_add)
+}
+
+/// The committed records that a topic has at one moment.
+#[derive(Clone)]
+pub(crate) struct Snapshot {
+    pub(crate) spans: Spans,
+    /// At most so many records wait behind open transactions.
+    pub(crate) held_up: i64,
+}
+
+pub(crate) struct Cluster {
+    pub(crate) admin: Admin,
+    pub(crate) consumer: Consumer,
+}
+
+impl Cluster {
+    pub(crate) async fn snapshot(&self, topic: &str) -> anyhow::Result<Snapshot> {
+        let count = self.admin.cluster().topic(topic, AutoCreate::Never).await?.partitions.len();
+        let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(topic, partition)).collect();
+        let starts = self.offsets(&partitions, OffsetSpec::Earliest, IsolationLevel::ReadCommitted).await?;
+        // In this order, a record that comes between the two answers does not count as held up.
+        let written = self.offsets(&partitions, OffsetSpec::Latest, IsolationLevel::ReadUncommitted).await?;
+        let ends = self.offsets(&partitions, OffsetSpec::Latest, IsolationLevel::ReadCommitted).await?;
+        let held_up = written.values().zip(ends.values()).map(|(written, end)| written.saturating_sub(*end).max(0)).sum();
+        let spans = starts.into_iter().zip(ends.into_values()).map(|((partition, start), end)| (partition, start..end)).collect();
+        Ok(Snapshot { spans, held_up })
+    }
+
+    /// Makes each span begin with its first record of this time or a later one.
+    pub(crate) async fn skip_to_time(&self, spans: &mut Spans, time: i64) -> anyhow::Result<()> {
+        let partitions: Vec<_> = spans.keys().cloned().collect();
+        let firsts = self.offsets(&partitions, OffsetSpec::Timestamp(time), IsolationLevel::ReadCommitted).await?;
+        for (partition, span) in spans {
+            span.start = firsts.get(partition).map_or(span.start, |first| if *first < 0 { span.end } else { span.start.max(*first) });
+        }
+        Ok(())
+    }
+
+    async fn offsets(
+        &self,
+        partitions: &[TopicPartition],
+        spec: OffsetSpec,
+        isolation: IsolationLevel,
+    ) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
+        let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        self.admin.list_offsets(&specs, isolation).await.into_iter().map(|(partition, listed)| Ok((partition, listed?.offset))).collect()
+    }
+
+    pub(crate) fn assign(&self, starts: Vec<(TopicPartition, i64)>) -> anyhow::Result<()> {
+        self.consumer.assign([]);
+        self.consumer.assign(starts.iter().map(|(partition, _)| partition.clone()));
+        Ok(starts.iter().try_for_each(|(partition, start)| self.consumer.seek(partition, *start))?)
+    }
+
+    /// Goes to the ends of the spans, from where [`Cluster::poll`] follows the partitions.
+    pub(crate) fn follow(&self, spans: &Spans) -> anyhow::Result<()> {
+        self.assign(spans.iter().map(|(partition, span)| (partition.clone(), span.end)).collect())
+    }
+
+    /// Adds the partitions that the followed topics have got, and follows those from their starts.
+    pub(crate) async fn follow_new(&self, spans: &mut Spans) -> anyhow::Result<()> {
+        let mut topics: Vec<String> = spans.keys().map(|partition| partition.topic.to_string()).collect();
+        topics.dedup();
+        // The next look may find the brokers again.
+        let Ok(described) = tokio::time::timeout(LOOK, self.admin.describe_topics(&topics)).await else { return Ok(()) };
+        let mut starts = Vec::new();
+        for (topic, description) in described {
+            let count = description.map_or(0, |description| description.partitions.len());
+            let partitions = (0..).take(count).map(|partition| TopicPartition::new(topic.as_str(), partition));
+            starts.extend(partitions.filter(|partition| !spans.contains_key(partition)).map(|partition| (partition, 0)));
+        }
+        if starts.is_empty() {
+            return Ok(());
+        }
+        for partition in spans.keys() {
+            starts.push((partition.clone(), self.consumer.position(partition).await?));
+        }
+        *spans = starts.iter().map(|(partition, start)| (partition.clone(), *start..*start)).collect();
+        self.follow(spans)
+    }
+
+    pub(crate) async fn poll(&self) -> anyhow::Result<Vec<ConsumerRecord>> {
+        Ok(self.consumer.poll(POLL).await?)
+    }
+
+    /// Stops fetching.
+    pub(crate) fn rest(&self) {
+        self.consumer.assign([]);
+    }
+}

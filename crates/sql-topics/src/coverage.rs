@@ -1,0 +1,85 @@
+//! Finds the members of JSON records that the guessed columns leave out. A JSON Schema allows
+//! members that it does not name, so its records can have such members too.
+
+use std::collections::HashSet;
+
+use ottla_data::json::DIALECT;
+use ottla_java::json::{Json, Parser};
+use ottla_sql::Source;
+use ottla_sql_formats::{Format, FormatSpec};
+use ottla_sql_language::{Column, Field, SqlType, is_system_column};
+
+use crate::reading::Record;
+
+/// A zero and the four bytes of the id.
+const SCHEMA_ID_BYTES: usize = 5;
+
+pub(crate) struct Coverage {
+    key: Option<Shape>,
+    value: Option<Shape>,
+}
+
+/// What the columns take of a key or a value.
+struct Shape {
+    sql_type: SqlType,
+    /// How many bytes stand before the JSON.
+    prefix: usize,
+}
+
+impl Shape {
+    fn of<'a>(spec: &FormatSpec, columns: impl Iterator<Item = &'a Column>) -> Option<Shape> {
+        let prefix = match spec.format {
+            Format::Json => 0,
+            Format::JsonSr => SCHEMA_ID_BYTES,
+            _ => return None,
+        };
+        let mut fields = columns.map(|column| Field::new(column.name.clone(), column.sql_type.clone()));
+        let sql_type = if spec.is_unwrapped() { fields.next()?.sql_type } else { SqlType::Struct(fields.collect()) };
+        Some(Shape { sql_type, prefix })
+    }
+}
+
+impl Coverage {
+    pub(crate) fn of(source: &Source) -> Coverage {
+        Coverage { key: Shape::of(&source.key_format, source.schema.key()), value: Shape::of(&source.value_format, source.schema.value()) }
+    }
+
+    /// Leaves out the parts in plain JSON, whose reader notices such members itself.
+    pub(crate) fn of_schemas(source: &Source) -> Coverage {
+        let Coverage { key, value } = Coverage::of(source);
+        Coverage { key: key.filter(|shape| shape.prefix > 0), value: value.filter(|shape| shape.prefix > 0) }
+    }
+
+    pub(crate) fn missed(&self, record: &Record<'_>) -> Option<String> {
+        [(&self.key, record.key), (&self.value, record.value)].into_iter().find_map(|(shape, bytes)| {
+            let (shape, bytes) = (shape.as_ref()?, bytes?);
+            missed(&json(bytes.get(shape.prefix..)?)?, &shape.sql_type)
+        })
+    }
+}
+
+/// Whether a field stands for one choice of a schema's `oneOf`, and not for a member.
+fn is_choice(field: &Field) -> bool {
+    ["IO.CONFLUENT.CONNECT.JSON.ONEOF.FIELD.", "CONNECT_UNION_FIELD_"]
+        .iter()
+        .any(|start| field.name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start)))
+}
+
+fn missed(node: &Json<'_>, sql_type: &SqlType) -> Option<String> {
+    match (node, sql_type) {
+        (Json::Array(items), SqlType::Array(item)) => items.iter().find_map(|node| missed(node, item)),
+        (Json::Object(members), SqlType::Map(_, value)) => members.iter().find_map(|(_, node)| missed(node, value)),
+        (Json::Object(members), SqlType::Struct(fields)) if !fields.first().is_some_and(is_choice) => {
+            let mut taken = HashSet::new();
+            members.iter().find_map(|(name, node)| match sql_type.field(name).or_else(|| sql_type.field(&name.to_uppercase())) {
+                Some((index, field)) if taken.insert(index) => missed(node, field),
+                _ => (!is_system_column(name)).then(|| name.to_string()),
+            })
+        }
+        _ => None,
+    }
+}
+
+fn json(bytes: &[u8]) -> Option<Json<'_>> {
+    Parser::new(str::from_utf8(bytes).ok()?, DIALECT).value().ok()
+}

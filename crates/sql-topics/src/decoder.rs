@@ -1,0 +1,265 @@
+//! Turns a record into the columns of one scan, and notices what its guess should learn from it.
+//!
+//! A declared source is read as a server reads it, so a fault in any column skips the record. Of a
+//! guessed one, only the columns of the scan matter.
+
+use std::mem::take;
+use std::sync::Arc;
+
+use ottla_sql::{Source, SourceReader, header_column};
+use ottla_sql_formats::{Fault, Format, FormatSpec, Guess, Interest, Projection, RecordError, is_blank};
+use ottla_sql_language::ast::SourceKind;
+use ottla_sql_language::{Column, Name, Namespace, Row, SqlType, Value};
+use ottla_sql_standard::is_time_text;
+
+use crate::layout::Layout;
+use crate::reading::Record;
+use crate::topics::Run;
+
+/// What a record is to its table.
+pub(crate) enum Verdict {
+    Row,
+    Tombstone,
+    /// A stream's record has no value, or a table's no key.
+    Empty,
+    /// Its TIMESTAMP column gives no time, for this reason.
+    Timeless(String),
+    Unreadable(String),
+}
+
+/// What a record has that its guess lacks.
+#[derive(Default)]
+pub(crate) struct News {
+    /// Whether the key has such a thing, and whether the value has.
+    pub(crate) parts: [bool; 2],
+    /// A member that the columns leave out.
+    pub(crate) member: Option<String>,
+}
+
+/// Where a column of the scan comes from.
+enum Pick {
+    Key(usize),
+    Value(usize),
+    Header(Option<Name>),
+    Time,
+    Partition,
+    Offset,
+    /// The scan has it already at this position.
+    Again(usize),
+}
+
+enum PartReader {
+    Unread,
+    /// No sampled record had a key, and the query would show one.
+    Absent,
+    Declared,
+    /// By a schema, or in the format KAFKA.
+    Guessed(Box<Guess>),
+    Json(Box<Projection>),
+}
+
+pub(crate) struct Decoder {
+    reader: SourceReader,
+    /// The readers and the columns of the key and of the value.
+    parts: [(PartReader, Row); 2],
+    picks: Vec<Pick>,
+    is_table: bool,
+    blanks: Blanks,
+    news: News,
+}
+
+/// The values that are no rows of a stream.
+#[derive(Clone, Copy)]
+pub(crate) enum Blanks {
+    None,
+    Empty,
+    Whitespace,
+}
+
+impl Blanks {
+    pub(crate) fn of(layout: &Layout) -> Blanks {
+        let source = &layout.source;
+        let is_text = source.schema.value().all(|column| column.sql_type == SqlType::String);
+        match (source.value_format.format, &layout.guesses) {
+            _ if source.kind == SourceKind::Table => Blanks::None,
+            // These formats can read such a value, and the declaration asks for that.
+            (Format::Kafka | Format::Delimited | Format::ProtobufNoSr, None) => Blanks::None,
+            // The bytes of a number may happen to be those of blanks.
+            (Format::Kafka, _) if !is_text => Blanks::Empty,
+            _ => Blanks::Whitespace,
+        }
+    }
+
+    pub(crate) fn contain(self, value: &[u8]) -> bool {
+        match self {
+            Blanks::None => false,
+            Blanks::Empty => value.is_empty(),
+            Blanks::Whitespace => is_blank(value),
+        }
+    }
+}
+
+impl Decoder {
+    /// `columns` are positions in [`Layout::for_engine`].
+    pub(crate) fn new(layout: &Layout, columns: &[usize], interest: &Interest, run: &Run<'_>) -> anyhow::Result<Decoder> {
+        let mut source = Source::clone(&layout.source);
+        let key_count = source.schema.key().count() + if source.window.is_some() { 2 } else { 0 };
+        let mut picks = picks_of(&source, key_count, columns);
+        let (mut used_keys, mut used_values) = (vec![false; key_count], vec![false; source.schema.value().count()]);
+        for pick in &picks {
+            match pick {
+                Pick::Key(place) => used_keys[*place] = true,
+                Pick::Value(place) => used_values[*place] = true,
+                _ => {}
+            }
+        }
+        let [key, value] = match &layout.guesses {
+            None => [PartReader::Declared, PartReader::Declared],
+            Some([key, value]) => {
+                let reader = |guess: &Guess, used: &[bool]| match guess.spec.format {
+                    Format::Json => PartReader::Json(Projection::new(guess, used, interest, is_time_text).into()),
+                    _ => PartReader::Guessed(guess.clone().into()),
+                };
+                let key = match () {
+                    () if used_keys.contains(&true) => reader(key, &used_keys),
+                    () if key_count == 0 && (interest.has_star || interest.names("ROWKEY")) => PartReader::Absent,
+                    () => PartReader::Unread,
+                };
+                let value = reader(value, &used_values);
+                if matches!(key, PartReader::Unread) {
+                    source.schema.columns.retain(|column| column.namespace != Namespace::Key);
+                    source.key_format = FormatSpec::new(Format::Kafka);
+                }
+                if source.value_format.format.uses_registry() && !source.value_format.is_unwrapped() {
+                    drop_unused(&mut source, &mut used_values, &mut picks);
+                }
+                [key, value]
+            }
+        };
+        Ok(Decoder {
+            parts: [(key, vec![Value::Null; key_count]), (value, vec![Value::Null; used_values.len()])],
+            is_table: source.kind == SourceKind::Table,
+            reader: run.engine.reader(&Arc::new(source), &used_values, run.properties)?,
+            picks,
+            blanks: Blanks::of(layout),
+            news: News::default(),
+        })
+    }
+
+    pub(crate) fn needs_headers(&self) -> bool {
+        self.picks.iter().any(|pick| matches!(pick, Pick::Header(_)))
+    }
+
+    pub(crate) fn has_news(&self) -> bool {
+        self.news.parts[0] | self.news.parts[1]
+    }
+
+    pub(crate) fn take_news(&mut self) -> News {
+        take(&mut self.news)
+    }
+
+    /// Replaces the contents of `row`, for a row and for a tombstone. It fails if no record could be read.
+    pub(crate) fn read(&mut self, record: &Record<'_>, row: &mut Row) -> anyhow::Result<Verdict> {
+        let value = record.value.filter(|value| !self.blanks.contain(value));
+        let needed = if self.is_table { record.key } else { value };
+        if needed.is_none() {
+            return Ok(Verdict::Empty);
+        }
+        match self.read_part(0, record.key).and(self.read_part(1, value)) {
+            Err(error) if error.is_skippable() => return Ok(Verdict::Unreadable(error.message)),
+            outcome => outcome?,
+        }
+        let [(_, keys), (_, values)] = &mut self.parts;
+        let time = match self.reader.time(keys, values) {
+            None => record.timestamp,
+            Some(Ok(time)) => time,
+            // A tombstone must delete its row, and has no other time.
+            Some(Err(_)) if value.is_none() => record.timestamp.max(0),
+            Some(Err(cause)) => return Ok(Verdict::Timeless(cause)),
+        };
+        row.clear();
+        for pick in &self.picks {
+            row.push(match pick {
+                Pick::Key(place) => keys.get_mut(*place).map(take).unwrap_or_default(),
+                Pick::Value(place) => values.get_mut(*place).map(take).unwrap_or_default(),
+                Pick::Header(key) => header_column(key.as_deref(), record.headers),
+                Pick::Time => Value::BigInt(time),
+                Pick::Partition => Value::Integer(record.partition),
+                Pick::Offset => Value::BigInt(record.offset),
+                Pick::Again(place) => row[*place].clone(),
+            });
+        }
+        Ok(if value.is_some() { Verdict::Row } else { Verdict::Tombstone })
+    }
+
+    /// Reads the key if `index` is 0, and else the value.
+    fn read_part(&mut self, index: usize, bytes: Option<&[u8]>) -> Result<(), RecordError> {
+        let (reader, columns) = &mut self.parts[index];
+        let decode = |bytes| if index == 0 { self.reader.key(bytes) } else { self.reader.value(bytes) };
+        let unfit = |message: String| RecordError { fault: Fault::Record, message };
+        let outcome = match (reader, bytes) {
+            (PartReader::Unread, _) => return Ok(()),
+            (_, None) => {
+                columns.fill(Value::Null);
+                return Ok(());
+            }
+            (PartReader::Absent, _) => {
+                self.news.parts[index] = true;
+                self.news.member = Some("ROWKEY".to_owned());
+                return Ok(());
+            }
+            (PartReader::Declared, Some(bytes)) => return decode(bytes).map(|row| *columns = row.unwrap_or_default()),
+            (PartReader::Guessed(guess), Some(bytes)) if guess.is_refuted_by(bytes) => {
+                Err(unfit(format!("The {} does not fit the guessed type", guess.part.name())))
+            }
+            (PartReader::Guessed(_), Some(bytes)) => decode(bytes).map(|row| *columns = row.unwrap_or_default()),
+            (PartReader::Json(projection), Some(bytes)) => match projection.read(bytes, columns) {
+                Ok(surprise) if surprise.is_none() => return Ok(()),
+                Ok(surprise) => {
+                    self.news.parts[index] = true;
+                    self.news.member = self.news.member.take().or(surprise.member);
+                    surprise.misfit.map_or(Ok(()), |misfit| Err(unfit(misfit)))
+                }
+                Err(error) => Err(error),
+            },
+        };
+        self.news.parts[index] |= outcome.is_err();
+        outcome
+    }
+}
+
+fn picks_of(source: &Source, key_count: usize, columns: &[usize]) -> Vec<Pick> {
+    let value_count = source.schema.value().count();
+    let headers: Vec<&Column> = source.schema.headers().collect();
+    let pick = |(position, &column): (usize, &usize)| {
+        if let Some(earlier) = columns[..position].iter().position(|other| *other == column) {
+            return Pick::Again(earlier);
+        }
+        let Some(place) = column.checked_sub(key_count) else { return Pick::Key(column) };
+        let Some(place) = place.checked_sub(value_count) else { return Pick::Value(place) };
+        match headers.get(place).map(|header| &header.namespace) {
+            Some(Namespace::Headers(key)) => Pick::Header(key.clone()),
+            _ if place == headers.len() => Pick::Time,
+            _ if place == headers.len() + 1 => Pick::Partition,
+            _ => Pick::Offset,
+        }
+    };
+    columns.iter().enumerate().map(pick).collect()
+}
+
+/// Takes the unused columns out of a value with a schema, so that their types may differ among its
+/// versions. A column stays if a used one would otherwise take its field.
+fn drop_unused(source: &mut Source, used: &mut Vec<bool>, picks: &mut [Pick]) {
+    let values: Vec<Column> = source.schema.value().cloned().collect();
+    let names: Vec<String> =
+        values.iter().zip(&*used).filter(|(_, is_used)| **is_used).map(|(column, _)| column.name.to_uppercase()).collect();
+    let kept: Vec<usize> = (0..values.len()).filter(|place| names.contains(&values[*place].name.to_uppercase())).collect();
+    for pick in picks {
+        if let Pick::Value(place) = pick {
+            *place = kept.partition_point(|other| other < place);
+        }
+    }
+    *used = kept.iter().map(|place| used[*place]).collect();
+    source.schema.columns.retain(|column| column.namespace != Namespace::Value);
+    source.schema.columns.extend(kept.iter().map(|place| values[*place].clone()));
+}

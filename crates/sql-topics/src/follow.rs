@@ -1,0 +1,252 @@
+//! Passes the records of topics through a query with `EMIT CHANGES`, on the stream plan.
+//!
+//! One task takes all partitions, so a join or a group sees them all. Tables are read first and
+//! whole, so a join sees their present rows. A record that does not fit the guessed columns widens
+//! them, and the query starts again, unless rows have been shown by then.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use ottla_client::ConsumerRecord;
+use ottla_sql::{FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, TransientQuery};
+use ottla_sql_formats::{Interest, Omissions};
+use ottla_sql_language::SqlError;
+use ottla_sql_language::ast::{Emit, Identifier, Interval, Query, SelectItem, SourceKind, Statement, TimeUnit, Within};
+use ottla_sql_language::standard::parse_query;
+use ottla_streams::Batch;
+
+use crate::attempt::StartAgain;
+use crate::cluster::Spans;
+use crate::coverage::Coverage;
+use crate::decoder::Blanks;
+use crate::layout::Layout;
+use crate::mentions::names_in;
+use crate::output::Output;
+use crate::reading::Record;
+use crate::table::Table;
+use crate::topics::Run;
+
+/// The window of a join of two streams that states none.
+const ALL_TIME: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
+/// How often a query looks for new partitions.
+const PARTITION_CHECK: Duration = Duration::from_secs(5);
+
+/// Returns false if records could not be read. It returns only if the query has a limit.
+pub(crate) fn follow(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
+    let mut query = parse(run, text)?;
+    let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
+    let mut tables = run.tables(&Vec::from_iter(relations.map(|relation| relation.source.clone())), text)?;
+    let is_stream = |name: &Identifier| run.engine.source(&name.name).is_none_or(|source| source.kind == SourceKind::Stream);
+    for join in query.joins.iter_mut().filter(|join| is_stream(&query.from.source) && is_stream(&join.relation.source)) {
+        join.within.get_or_insert(Within { before: ALL_TIME, after: ALL_TIME, grace: None });
+    }
+    let interest = Interest { names: names_in(text), ..Interest::default() };
+    for table in &mut tables {
+        while table.offer().is_some_and(|offer| offer.has_unknown(&interest)) && table.search(&interest, run)? {}
+    }
+    loop {
+        let mut following = Following::new(run, &query, &mut tables)?;
+        match following.run() {
+            Ok(()) => return following.output.finish(following.tables),
+            Err(error) if error.is::<StartAgain>() => {}
+            Err(error) => return following.output.flush().and(Err(error)),
+        }
+    }
+}
+
+/// Returns the query without its EMIT.
+fn parse(run: &Run<'_>, text: &str) -> Result<Query, SqlError> {
+    match run.engine.parse(text) {
+        Ok(Statement::Query(query)) if query.emit == Some(Emit::Final) => {
+            Err(SqlError::new("EMIT FINAL needs a server. Without EMIT, a query gives the final results of all windows."))
+        }
+        Ok(Statement::Query(query)) => Ok(Query { emit: None, ..Query::clone(&query) }),
+        Ok(_) => Err(SqlError::new("This statement is not a query.")),
+        Err(mut error) => {
+            if parse_query(text, run.engine).is_ok() {
+                error.message += "\nA query with EMIT has only ksqlDB's clauses. Without EMIT, it has those of standard SQL.";
+            }
+            Err(error)
+        }
+    }
+}
+
+/// What an attempt keeps of a table.
+struct Watch {
+    layout: Layout,
+    blanks: Blanks,
+    /// Set while the result would show a member that the columns lack.
+    coverage: Option<Coverage>,
+    omissions: Omissions,
+}
+
+struct Following<'a> {
+    run: &'a Run<'a>,
+    tables: &'a mut [Table],
+    watches: Vec<Watch>,
+    query: TransientQuery,
+    task: Batch,
+    rows: mpsc::Receiver<OutputRow>,
+    /// The size of `rows`.
+    waiting_bytes: Arc<AtomicUsize>,
+    incidents: mpsc::Receiver<Incident>,
+    /// The rows of a table, until the present end is reached.
+    finals: Option<FinalRows>,
+    output: Output<'a>,
+}
+
+impl<'a> Following<'a> {
+    fn new(run: &'a Run<'a>, parsed: &Query, tables: &'a mut [Table]) -> anyhow::Result<Following<'a>> {
+        let (mut engine, topics) = (run.engine.clone(), MemoryTopics::default());
+        let offers = || tables.iter().filter_map(Table::offer);
+        offers().for_each(|offer| engine.declare((*offer.source).clone()));
+        // To the engine each topic has one partition, because one task reads them all.
+        tables.iter().for_each(|table| topics.insert(&table.source().topic, 1, 1));
+        let query = engine.one_off(parsed, run.properties, &topics).map_err(|mut error| {
+            error.message.extend(offers().map(|offer| offer.explanation()));
+            error
+        })?;
+        let shows_whole = parsed.select.iter().any(|item| !matches!(item, SelectItem::Single { .. }))
+            || query.schema.columns.iter().any(|column| column.sql_type.depth() > 1);
+        let watch = |table: &Table| Watch {
+            layout: table.layout(),
+            blanks: Blanks::of(&table.layout()),
+            coverage: table.offer().filter(|_| shows_whole).map(|offer| Coverage::of(&offer.source)),
+            omissions: Omissions::default(),
+        };
+        let ((row_sender, rows), (incident_sender, incidents)) = (mpsc::channel(), mpsc::channel());
+        let log: ProcessingLog = Arc::new(move |incident| _ = incident_sender.send(incident));
+        let properties = query.streams_properties();
+        let properties = properties.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let (waiting_bytes, max_bytes) = (Arc::new(AtomicUsize::new(0)), run.max_bytes());
+        let waiting = Arc::clone(&waiting_bytes);
+        // One record can give any number of rows in a join. A row that is dropped here fails the query.
+        let take = move |row: OutputRow| {
+            if waiting.fetch_add(row.bytes(), Ordering::Relaxed) <= max_bytes {
+                let _ = row_sender.send(row);
+            }
+        };
+        let task = Batch::new(properties, |app| query.build(app, &log, Arc::new(take)))?;
+        let mut output = Output::new(run, query.schema.clone(), query.limit.map(u64::from));
+        query.warnings.iter().try_for_each(|warning| output.warn(warning.clone()))?;
+        let finals = (query.kind == SourceKind::Table).then(FinalRows::default);
+        Ok(Following {
+            run,
+            watches: tables.iter().map(watch).collect(),
+            tables,
+            query,
+            task,
+            rows,
+            waiting_bytes,
+            incidents,
+            finals,
+            output,
+        })
+    }
+
+    fn run(&mut self) -> anyhow::Result<()> {
+        let (run, mut all) = (self.run, Spans::new());
+        for kind in [SourceKind::Table, SourceKind::Stream] {
+            let mut spans = Spans::new();
+            self.tables.iter().filter(|table| table.source().kind == kind).for_each(|table| spans.extend(table.snapshot.spans.clone()));
+            spans.retain(|partition, _| !all.contains_key(partition));
+            let mut reading = run.read(&spans, self.query.sources.iter().any(|source| source.schema.headers().next().is_some()))?;
+            while self.output.wants_rows() && reading.fetch()? {
+                while self.output.wants_rows() && reading.advance() {
+                    self.take(&reading.current().owned())?;
+                }
+                self.show_so_far()?;
+            }
+            all.extend(spans);
+        }
+        self.output.release(self.tables)?;
+        let mut rows = self.finals.take().map(FinalRows::into_rows).unwrap_or_default().into_iter();
+        rows.try_for_each(|columns| self.output.show(columns, false))?;
+        run.cluster().follow(&all)?;
+        let mut checked = Instant::now();
+        while self.output.wants_rows() {
+            self.show_so_far()?;
+            if checked.elapsed() > PARTITION_CHECK {
+                run.worker.wait(run.cluster().follow_new(&mut all))?;
+                checked = Instant::now();
+            }
+            for record in run.worker.wait(run.cluster().poll())? {
+                if self.output.wants_rows() {
+                    self.take(&record)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn show_so_far(&mut self) -> anyhow::Result<()> {
+        self.output.warn_for_registry()?;
+        if self.output.is_overdue() {
+            self.output.release(self.tables)?;
+        }
+        self.output.flush()
+    }
+
+    fn take(&mut self, record: &ConsumerRecord) -> anyhow::Result<()> {
+        let readers = || self.watches.iter().filter(|watch| watch.layout.source.topic == *record.topic);
+        let is_of = |kind| readers().any(|watch| watch.layout.source.kind == kind);
+        let is_blank = record.value.as_ref().is_some_and(|value| readers().all(|watch| watch.blanks.contain(value)));
+        if is_blank || record.value.is_none() && is_of(SourceKind::Stream) || record.key.is_none() && is_of(SourceKind::Table) {
+            self.output.count_empty();
+        }
+        if is_blank {
+            return Ok(());
+        }
+        self.task.process(record)?;
+        self.check(&Record::of(record))?;
+        self.collect()
+    }
+
+    /// Reports what has gone wrong with a record, or asks for a new start with wider columns.
+    fn check(&mut self, record: &Record<'_>) -> anyhow::Result<()> {
+        let (run, output) = (self.run, &mut self.output);
+        let guessed = self.tables.iter().position(|table| table.offer().is_some() && table.source().topic == **record.topic);
+        while let Ok(incident) = self.incidents.try_recv() {
+            if !matches!(incident.kind, IncidentKind::Deserialization { .. }) {
+                output.fail(Some(record), &incident.message)?;
+                continue;
+            }
+            let wider = guessed.filter(|index| self.tables[*index].widen([true; 2], record, run));
+            if wider.is_some() && output.is_held() {
+                return Err(StartAgain.into());
+            }
+            output.skip_unreadable(record, &incident.message, wider.map(|index| &self.tables[index]))?;
+        }
+        let Some(index) = guessed else { return Ok(()) };
+        let watch = &mut self.watches[index];
+        watch.layout.omitted(&mut watch.omissions, record, run).into_iter().try_for_each(|warning| output.warn(warning))?;
+        if let Some(member) = watch.coverage.as_ref().and_then(|coverage| coverage.missed(record)) {
+            if output.is_held() && self.tables[index].widen([true; 2], record, run) {
+                return Err(StartAgain.into());
+            }
+            watch.coverage = None;
+            output.warn_of_member(record, &member)?;
+        }
+        Ok(())
+    }
+
+    fn collect(&mut self) -> anyhow::Result<()> {
+        let kept = self.task.state_bytes() + self.finals.as_ref().map_or(0, FinalRows::bytes);
+        if kept + self.waiting_bytes.swap(0, Ordering::Relaxed) > self.run.max_bytes() {
+            let advice = "narrow it with WHERE, raise --max-memory, or use a server, which keeps state on disk";
+            bail!("the query needs more than {} MB of memory; {advice}", self.run.max_bytes() >> 20);
+        }
+        while let Ok(row) = self.rows.try_recv() {
+            match &mut self.finals {
+                Some(finals) => finals.add(row),
+                None => self.output.show(row.columns, row.tombstone)?,
+            }
+            if self.output.is_full() {
+                self.output.release(self.tables)?;
+            }
+        }
+        Ok(())
+    }
+}

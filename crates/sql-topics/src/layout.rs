@@ -1,0 +1,78 @@
+//! The columns of a table at one moment, as a plan knows them. A guess that widens too late for a
+//! query must not change what that query decodes.
+
+use std::sync::Arc;
+
+use ottla_sql::Source;
+use ottla_sql_formats::{Guess, Kind, Member, Omissions};
+use ottla_sql_language::ast::SourceKind;
+use ottla_sql_language::{Column, PSEUDO_COLUMNS, WINDOWEND, WINDOWSTART};
+use ottla_sql_standard::{Role, TableColumn, Type};
+
+use crate::reading::Record;
+use crate::topics::Run;
+
+pub(crate) struct Layout {
+    pub(crate) source: Arc<Source>,
+    /// Of the key and of the value, unless the source is declared.
+    pub(crate) guesses: Option<[Guess; 2]>,
+}
+
+impl Layout {
+    pub(crate) fn for_engine(&self) -> ottla_sql_standard::Table {
+        let Source { name, kind, schema, window, .. } = &*self.source;
+        let [keys, values] = self.guesses.as_ref().map_or([&[][..]; 2], |[key, value]| [&key.members[..], &value.members[..]]);
+        let mut columns = typed(schema.key(), keys, Role::Key);
+        let bounds = window.iter().flat_map(|_| [WINDOWSTART, WINDOWEND]);
+        columns.extend(bounds.map(|name| TableColumn { name: name.into(), ty: Type::BigInt, role: Role::Key }));
+        columns.extend(typed(schema.value().chain(schema.headers()), values, Role::Value));
+        columns.extend(PSEUDO_COLUMNS.map(|(name, sql_type)| TableColumn {
+            name: name.into(),
+            ty: Type::from(&sql_type),
+            role: Role::Pseudo,
+        }));
+        ottla_sql_standard::Table { name: name.clone(), kind: *kind, columns }
+    }
+
+    /// Returns whether the bounds of a scan on ROWTIME hold for the timestamps of its records.
+    pub(crate) fn is_bounded_by_time(&self) -> bool {
+        self.source.kind == SourceKind::Stream && self.source.timestamp.is_none()
+    }
+
+    pub(crate) fn has_guessed_schemas(&self) -> bool {
+        self.guesses.iter().flatten().any(|guess| guess.spec.format.uses_registry())
+    }
+
+    /// Returns a warning for each part of a record whose schema has a field that the guessed columns lack.
+    pub(crate) fn omitted(&self, omissions: &mut Omissions, record: &Record<'_>, run: &Run<'_>) -> Vec<String> {
+        let warning = |Guess { part, spec, columns, .. }: &Guess| {
+            let field = omissions.find(record.topic, (*part, record.part(*part)?), spec, columns, run.registry()?)?;
+            Some(format!(
+                "{} has a schema with the field {field}, which the columns leave out; CREATE STREAM declares others",
+                record.place()
+            ))
+        };
+        self.guesses.iter().flatten().filter_map(warning).collect()
+    }
+}
+
+/// A guess of JSON or text has a member for each column, which knows more than the column's type.
+fn typed<'a>(columns: impl Iterator<Item = &'a Column>, members: &[Member], role: Role) -> Vec<TableColumn> {
+    let typed = |(place, column): (usize, &Column)| {
+        let ty = members.get(place).map_or_else(|| Type::from(&column.sql_type), |member| type_of(&member.kind));
+        TableColumn { name: column.name.clone(), ty, role }
+    };
+    columns.enumerate().map(typed).collect()
+}
+
+fn type_of(kind: &Kind) -> Type {
+    match kind {
+        Kind::Unknown => Type::Null,
+        Kind::Times => Type::TimeText,
+        Kind::Array(item) => Type::array(type_of(item)),
+        Kind::Map(value) => Type::Map(Arc::new(Type::String), Arc::new(type_of(value))),
+        Kind::Struct(members) if members.is_empty() => Type::Map(Arc::new(Type::String), Arc::new(Type::Null)),
+        Kind::Struct(members) => Type::Struct(members.iter().map(|member| (member.name.clone(), type_of(&member.kind))).collect()),
+        other => Type::from(&other.sql_type()),
+    }
+}

@@ -1,0 +1,78 @@
+//! How a query uses the names of its columns, as far as its words tell. In any doubt, a struct counts
+//! as used whole, and a column as used without a cast.
+
+use std::collections::BTreeSet;
+
+use ottla_sql_formats::Interest;
+use ottla_sql_language::lexer::{KEYWORDS, Token, TokenKind, tokens};
+
+pub(crate) struct Mentions {
+    pub(crate) interest: Interest,
+    /// The names that stand somewhere outside a cast.
+    pub(crate) uncast: BTreeSet<String>,
+    pub(crate) divides: bool,
+}
+
+fn is_name(token: &Token<'_>) -> bool {
+    matches!(token.kind, TokenKind::Word | TokenKind::QuotedName)
+}
+
+fn is_step(token: &Token<'_>) -> bool {
+    token.is(".") || token.is("->")
+}
+
+fn is_keyword(token: &Token<'_>) -> bool {
+    KEYWORDS.iter().any(|word| token.is(word))
+}
+
+/// Returns the names in a text, in upper case.
+pub(crate) fn names_in(text: &str) -> BTreeSet<String> {
+    tokens(text).filter(is_name).map(|token| token.unquoted().to_uppercase()).collect()
+}
+
+impl Mentions {
+    /// `names` are those of the query's columns and fields, in upper case.
+    pub(crate) fn of(text: &str, names: BTreeSet<String>) -> Mentions {
+        let words: Vec<Token<'_>> = tokens(text).filter(|token| !token.is_trivia()).collect();
+        let (mut opened, mut whole, mut uncast) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        for (index, word) in words.iter().enumerate().filter(|(_, word)| is_name(word)) {
+            let (name, before, after) = (word.unquoted().to_uppercase(), &words[..index], &words[index + 1..]);
+            let is_alias = before.last().is_some_and(|last| last.is("AS") || last.is(")"));
+            if !is_cast(before, after) && !is_alias && names.contains(&name) {
+                uncast.insert(name.clone());
+            }
+            match after {
+                [step, field, ..] if is_step(step) && is_name(field) => opened.insert(name),
+                _ => whole.insert(name),
+            };
+        }
+        // Any column may be one on which a natural join matches.
+        let has_star = words.iter().any(|word| word.is("NATURAL"));
+        let takes_unnamed = has_star || words.windows(3).any(takes_unnamed_columns);
+        opened.retain(|name| !takes_unnamed && !whole.contains(name));
+        Mentions { interest: Interest { names, opened, has_star }, uncast, divides: words.iter().any(|word| word.is("/")) }
+    }
+}
+
+/// Returns whether the name between these words is all that a cast takes.
+fn is_cast(mut before: &[Token<'_>], after: &[Token<'_>]) -> bool {
+    while let [rest @ .., base, step] = before
+        && is_name(base)
+        && is_step(step)
+    {
+        before = rest;
+    }
+    match (before, after) {
+        ([.., call, opening], [next, ..]) if opening.is("(") && next.is("AS") => call.is("CAST") || call.is("TRY_CAST"),
+        (_, [next, ..]) => next.text.starts_with(':'),
+        _ => false,
+    }
+}
+
+/// Returns whether three words may hold a `*` for columns, or begin a list that renames them.
+fn takes_unnamed_columns(words: &[Token<'_>]) -> bool {
+    let [first, second, third] = words else { return false };
+    let is_star = second.is("*") && (is_step(first) || third.is(",") || third.is(")") || third.is("EXCLUDE") || is_keyword(third));
+    let is_alias = third.is("(") && is_name(second) && (first.is("AS") || first.kind != TokenKind::Symbol && !is_keyword(first));
+    is_star && !first.is("(") || is_alias && (first.is("AS") || !is_keyword(second))
+}

@@ -1,0 +1,182 @@
+//! The rows and warnings of one attempt at a query. The first are held back, so that it can start
+//! again unseen.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_sql::OutputRow;
+use ottla_sql_language::{LogicalSchema, Row};
+
+use crate::reading::Record;
+use crate::table::Table;
+use crate::topics::Run;
+use crate::worker::Event;
+
+/// Rows are held back until one of these is reached.
+const HELD_ROWS: usize = 10_000;
+const HELD_BYTES: usize = 64 << 20;
+const HELD_FOR: Duration = Duration::from_secs(1);
+/// After that, they reach the sink in batches of at most this size.
+const BATCH_ROWS: usize = 1_000;
+const BATCH_BYTES: usize = 1 << 20;
+/// So many failures of each kind are shown, and the others only counted.
+const SHOWN: u64 = 3;
+/// So many skipped records are remembered, so that a second scan does not count them again.
+const MAX_REMEMBERED: usize = 100_000;
+
+pub(crate) struct Output<'a> {
+    run: &'a Run<'a>,
+    schema: LogicalSchema,
+    held: Option<Held>,
+    rows: Vec<OutputRow>,
+    /// The size of `rows`.
+    bytes: usize,
+    /// How many more rows are wanted.
+    left: u64,
+    unreadable: u64,
+    failed: u64,
+    empty: u64,
+    skipped: HashSet<(Arc<str>, i32, i64)>,
+}
+
+struct Held {
+    since: Instant,
+    warnings: Vec<String>,
+}
+
+impl<'a> Output<'a> {
+    pub(crate) fn new(run: &'a Run<'a>, schema: LogicalSchema, limit: Option<u64>) -> Output<'a> {
+        Output {
+            run,
+            schema,
+            held: Some(Held { since: Instant::now(), warnings: Vec::new() }),
+            rows: Vec::new(),
+            bytes: 0,
+            left: limit.into_iter().chain(run.row_limit).min().unwrap_or(u64::MAX),
+            unreadable: 0,
+            failed: 0,
+            empty: 0,
+            skipped: HashSet::new(),
+        }
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.held.is_some()
+    }
+
+    pub(crate) fn wants_rows(&self) -> bool {
+        self.left > 0
+    }
+
+    /// Returns whether so much is held that it must be released.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_held() && (self.rows.len() >= HELD_ROWS || self.bytes >= HELD_BYTES)
+    }
+
+    /// Returns whether rows have been held for so long that they should be released.
+    pub(crate) fn is_overdue(&self) -> bool {
+        !self.rows.is_empty() && self.held.as_ref().is_some_and(|held| held.since.elapsed() > HELD_FOR)
+    }
+
+    pub(crate) fn show(&mut self, columns: Row, tombstone: bool) -> anyhow::Result<()> {
+        if !self.wants_rows() {
+            return Ok(());
+        }
+        let row = OutputRow { columns, tombstone, key: Vec::new(), window: None };
+        self.left -= 1;
+        self.bytes += row.bytes();
+        self.rows.push(row);
+        if self.rows.len() >= BATCH_ROWS || self.bytes >= BATCH_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    /// Passes on the rows that are not held.
+    pub(crate) fn flush(&mut self) -> anyhow::Result<()> {
+        if self.is_held() || self.rows.is_empty() {
+            return Ok(());
+        }
+        self.bytes = 0;
+        self.run.worker.send(Event::Rows(std::mem::take(&mut self.rows)))
+    }
+
+    /// Passes on what was held back. From then on the query cannot start again.
+    pub(crate) fn release(&mut self, tables: &[Table]) -> anyhow::Result<()> {
+        let Some(held) = self.held.take() else { return Ok(()) };
+        let (worker, offers) = (self.run.worker, || tables.iter().filter_map(Table::offer));
+        offers().filter_map(|offer| offer.hint()).try_for_each(|hint| worker.send(Event::Notice(hint)))?;
+        let hidden = offers().flat_map(|offer| offer.hidden_fields(self.run.registry()));
+        hidden.chain(held.warnings).try_for_each(|warning| worker.send(Event::Warning(warning)))?;
+        worker.send(Event::Begin(self.schema.clone()))?;
+        self.bytes = 0;
+        worker.send(Event::Rows(std::mem::take(&mut self.rows)))
+    }
+
+    pub(crate) fn warn(&mut self, warning: String) -> anyhow::Result<()> {
+        self.flush()?;
+        match &mut self.held {
+            Some(held) => held.warnings.push(warning),
+            None => self.run.worker.send(Event::Warning(warning))?,
+        }
+        Ok(())
+    }
+
+    /// Passes on what the registry has to say about the schemas of the records so far.
+    pub(crate) fn warn_for_registry(&mut self) -> anyhow::Result<()> {
+        self.run.registry().map(|registry| registry.notices()).unwrap_or_default().into_iter().try_for_each(|notice| self.warn(notice))
+    }
+
+    pub(crate) fn warn_of_member(&mut self, record: &Record<'_>, member: &str) -> anyhow::Result<()> {
+        self.warn(format!(
+            "{} has the field '{member}', which the guessed columns leave out; CREATE STREAM declares others",
+            record.place()
+        ))
+    }
+
+    /// Counts a failure that gave NULL or left out a row.
+    pub(crate) fn fail(&mut self, record: Option<&Record<'_>>, message: &str) -> anyhow::Result<()> {
+        self.failed += 1;
+        match record {
+            _ if self.failed > SHOWN => Ok(()),
+            Some(record) => self.warn(format!("{}: {message}", record.place())),
+            None => self.warn(message.to_owned()),
+        }
+    }
+
+    /// Returns whether this record has not been skipped before.
+    pub(crate) fn is_first_skip(&mut self, table: &Table, record: &Record<'_>) -> bool {
+        self.skipped.len() >= MAX_REMEMBERED || self.skipped.insert((table.source().name.clone(), record.partition, record.offset))
+    }
+
+    pub(crate) fn count_empty(&mut self) {
+        self.empty += 1;
+    }
+
+    /// `wider` is the table, if its guess has changed so as to hold the record.
+    pub(crate) fn skip_unreadable(&mut self, record: &Record<'_>, message: &str, wider: Option<&Table>) -> anyhow::Result<()> {
+        self.unreadable += 1;
+        if self.unreadable > SHOWN {
+            return Ok(());
+        }
+        let advice = wider.and_then(Table::offer).map(|offer| format!("; it fits after: {}", offer.declaration())).unwrap_or_default();
+        self.warn(format!("skipped {}: {message}{advice}", record.place()))
+    }
+
+    /// Returns false if records could not be read.
+    pub(crate) fn finish(&mut self, tables: &[Table]) -> anyhow::Result<bool> {
+        self.warn_for_registry()?;
+        self.release(tables)?;
+        self.flush()?;
+        let (worker, Output { unreadable, failed, empty, .. }) = (self.run.worker, &*self);
+        worker.send(Event::End)?;
+        if *empty > 0 {
+            worker.send(Event::Notice(format!("records left out because a stream needs a value, and a table a key: {empty}")))?;
+        }
+        if *failed > SHOWN {
+            worker.send(Event::Warning(format!("failures in all, each of which gave NULL or left out its row: {failed}")))?;
+        }
+        if *unreadable > 0 {
+            worker.send(Event::Warning(format!("the result is incomplete; records that could not be read: {unreadable}")))?;
+        }
+        Ok(*unreadable == 0)
+    }
+}

@@ -1,0 +1,262 @@
+//! Gives the records of several partitions in the order of their timestamps, so that a result does
+//! not depend on which broker answers first. It allocates nothing for a record without headers.
+
+use std::cmp::Reverse;
+use std::collections::binary_heap::PeekMut;
+use std::collections::{BinaryHeap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::bail;
+use bytes::Bytes;
+use ottla_client::consumer::LentRecord;
+use ottla_client::protocol::batch::TimestampType;
+use ottla_client::{ConsumerRecord, RecordHeader, TopicPartition};
+use ottla_sql_formats::Part;
+
+use crate::cluster::{Cluster, POLL, Spans, size_of_spans};
+use crate::worker::{Progress, Worker};
+
+/// A partition with so many bytes of waiting records is not fetched, until the others have caught up in time.
+const MAX_WAITING_BYTES: usize = 1 << 20;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Record<'a> {
+    pub(crate) topic: &'a Arc<str>,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) timestamp: i64,
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: Option<&'a [u8]>,
+    pub(crate) headers: &'a [RecordHeader],
+}
+
+impl<'a> Record<'a> {
+    pub(crate) fn of(record: &'a ConsumerRecord) -> Record<'a> {
+        let ConsumerRecord { topic, partition, offset, timestamp, key, value, headers, .. } = record;
+        Record {
+            topic,
+            partition: *partition,
+            offset: *offset,
+            timestamp: *timestamp,
+            key: key.as_deref(),
+            value: value.as_deref(),
+            headers,
+        }
+    }
+
+    pub(crate) fn owned(&self) -> ConsumerRecord {
+        ConsumerRecord {
+            topic: Arc::clone(self.topic),
+            partition: self.partition,
+            offset: self.offset,
+            leader_epoch: None,
+            timestamp: self.timestamp,
+            timestamp_type: TimestampType::CreateTime,
+            key: self.key.map(Bytes::copy_from_slice),
+            value: self.value.map(Bytes::copy_from_slice),
+            headers: self.headers.to_vec(),
+        }
+    }
+
+    pub(crate) fn part(&self, part: Part) -> Option<&'a [u8]> {
+        if part == Part::Key { self.key } else { self.value }
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len)
+    }
+
+    pub(crate) fn place(&self) -> String {
+        format!("{}, partition {}, offset {}", self.topic, self.partition, self.offset)
+    }
+}
+
+/// A record whose key and value stand in the bytes of its lane.
+#[derive(Default)]
+struct Slot {
+    offset: i64,
+    timestamp: i64,
+    key_bytes: Option<usize>,
+    value_bytes: Option<usize>,
+    headers: Vec<RecordHeader>,
+}
+
+struct Lane {
+    partition: TopicPartition,
+    topic: Arc<str>,
+    span: Range<i64>,
+    waiting: VecDeque<Slot>,
+    bytes: Vec<u8>,
+    /// Where the first waiting record begins in `bytes`.
+    front: usize,
+    position: i64,
+    is_paused: bool,
+}
+
+impl Lane {
+    fn is_fetched(&self) -> bool {
+        self.position >= self.span.end
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.waiting.is_empty() && !self.is_fetched()
+    }
+
+    fn push(&mut self, lent: &LentRecord<'_>, keeps_headers: bool) {
+        let record = &lent.record;
+        if self.front > self.bytes.len() / 4 {
+            self.bytes.drain(..std::mem::take(&mut self.front));
+        }
+        self.bytes.extend_from_slice(record.key.unwrap_or_default());
+        self.bytes.extend_from_slice(record.value.unwrap_or_default());
+        self.waiting.push_back(Slot {
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key_bytes: record.key.map(<[u8]>::len),
+            value_bytes: record.value.map(<[u8]>::len),
+            headers: if keeps_headers && record.header_count() > 0 { record.to_record().headers } else { Vec::new() },
+        });
+    }
+}
+
+/// Only one reading of a cluster can go on at a time.
+pub(crate) struct Reading<'a> {
+    cluster: &'a Cluster,
+    worker: &'a Worker,
+    keeps_headers: bool,
+    /// In the order of their partitions.
+    lanes: Vec<Lane>,
+    /// The time of each lane's first record. It is empty while a lane may get an older one.
+    heads: BinaryHeap<Reverse<(i64, usize)>>,
+    /// The lane of the current record, and where its bytes begin.
+    current: (usize, usize, Slot),
+    total: u64,
+    /// How many records it has given.
+    pub(crate) count: u64,
+}
+
+impl<'a> Reading<'a> {
+    pub(crate) fn new(cluster: &'a Cluster, worker: &'a Worker, spans: &Spans, keeps_headers: bool) -> anyhow::Result<Reading<'a>> {
+        let lane = |(partition, span): (&TopicPartition, &Range<i64>)| Lane {
+            partition: partition.clone(),
+            topic: partition.topic.as_str().into(),
+            span: span.clone(),
+            waiting: VecDeque::new(),
+            bytes: Vec::new(),
+            front: 0,
+            position: span.start,
+            is_paused: false,
+        };
+        let lanes: Vec<Lane> = spans.iter().filter(|(_, span)| !span.is_empty()).map(lane).collect();
+        cluster.assign(lanes.iter().map(|lane| (lane.partition.clone(), lane.span.start)).collect())?;
+        let (heads, current) = Default::default();
+        Ok(Reading { cluster, worker, keeps_headers, lanes, heads, current, total: size_of_spans(spans), count: 0 })
+    }
+
+    /// Goes to the next record. It returns false if that needs a [`Reading::fetch`].
+    pub(crate) fn advance(&mut self) -> bool {
+        let Some(mut head) = self.heads.peek_mut() else { return false };
+        let index = head.0.1;
+        let lane = &mut self.lanes[index];
+        let slot = lane.waiting.pop_front().unwrap_or_default();
+        let start = lane.front;
+        lane.front += slot.key_bytes.unwrap_or(0) + slot.value_bytes.unwrap_or(0);
+        match lane.waiting.front() {
+            Some(next) => {
+                head.0.0 = next.timestamp;
+                drop(head);
+            }
+            None => _ = PeekMut::pop(head),
+        }
+        if lane.is_stalled() {
+            self.heads.clear();
+        }
+        self.current = (index, start, slot);
+        self.count += 1;
+        true
+    }
+
+    /// Returns the record to which [`Reading::advance`] has gone, until the next fetch.
+    pub(crate) fn current(&self) -> Record<'_> {
+        let (index, start, slot) = &self.current;
+        let lane = &self.lanes[*index];
+        let (key, rest) = lane.bytes[*start..].split_at(slot.key_bytes.unwrap_or(0));
+        Record {
+            topic: &lane.topic,
+            partition: lane.partition.partition,
+            offset: slot.offset,
+            timestamp: slot.timestamp,
+            key: slot.key_bytes.map(|_| key),
+            value: slot.value_bytes.map(|length| &rest[..length]),
+            headers: &slot.headers,
+        }
+    }
+
+    /// Waits until it is known which record is the oldest. It returns false at the end.
+    pub(crate) fn fetch(&mut self) -> anyhow::Result<bool> {
+        let worker = self.worker;
+        worker.wait(self.fill())?;
+        let head = |(index, lane): (usize, &Lane)| lane.waiting.front().map(|slot| Reverse((slot.timestamp, index)));
+        self.heads.clear();
+        self.heads.extend(self.lanes.iter().enumerate().filter_map(head));
+        let passed = |lane: &Lane| lane.waiting.front().map_or(lane.span.end, |slot| slot.offset).abs_diff(lane.span.start);
+        worker.set_progress(self.heads.peek().map(|Reverse((_, index))| Progress {
+            topic: Arc::clone(&self.lanes[*index].topic),
+            read: self.lanes.iter().map(passed).sum(),
+            total: self.total,
+        }));
+        Ok(!self.heads.is_empty())
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.lanes.iter().all(|lane| lane.waiting.is_empty() && lane.is_fetched())
+    }
+
+    /// Returns the next record, and `None` at the end.
+    pub(crate) fn next(&mut self) -> anyhow::Result<Option<Record<'_>>> {
+        Ok((self.advance() || self.fetch()? && self.advance()).then(|| self.current()))
+    }
+
+    async fn fill(&mut self) -> anyhow::Result<()> {
+        // It counts polls and not the time, because a sink that blocks also holds up the fetches.
+        let (mut idle, limit) = (Duration::ZERO, self.cluster.admin.cluster().call_timeout());
+        // A lane that has run empty may still be paused.
+        self.note_positions().await?;
+        while self.lanes.iter().any(Lane::is_stalled) {
+            let (lanes, keeps_headers, mut index) = (&mut self.lanes, self.keeps_headers, 0);
+            let visit = |lent: &LentRecord<'_>| {
+                if lanes[index].partition != *lent.topic_partition {
+                    let Ok(found) = lanes.binary_search_by(|lane| lane.partition.cmp(lent.topic_partition)) else { return };
+                    index = found;
+                }
+                if lent.record.offset < lanes[index].span.end {
+                    lanes[index].push(lent, keeps_headers);
+                }
+            };
+            self.cluster.consumer.poll_visit(POLL, visit).await?;
+            idle = if self.note_positions().await? { Duration::ZERO } else { idle + POLL };
+            if idle > limit {
+                bail!("the brokers have sent no record for {} ms", limit.as_millis());
+            }
+        }
+        Ok(())
+    }
+
+    /// Pauses the partitions that have enough records, and returns whether any has moved.
+    async fn note_positions(&mut self) -> anyhow::Result<bool> {
+        let (consumer, mut has_moved) = (&self.cluster.consumer, false);
+        for lane in self.lanes.iter_mut().filter(|lane| !lane.is_fetched()) {
+            let position = consumer.position(&lane.partition).await?;
+            has_moved |= std::mem::replace(&mut lane.position, position) != position;
+            let pauses = lane.is_fetched() || lane.bytes.len() - lane.front + lane.waiting.len() * size_of::<Slot>() >= MAX_WAITING_BYTES;
+            match (std::mem::replace(&mut lane.is_paused, pauses), pauses) {
+                (false, true) => consumer.pause(std::slice::from_ref(&lane.partition))?,
+                (true, false) => consumer.resume(std::slice::from_ref(&lane.partition))?,
+                _ => {}
+            }
+        }
+        Ok(has_moved)
+    }
+}

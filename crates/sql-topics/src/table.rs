@@ -1,0 +1,169 @@
+//! A topic as a table of one query: the offsets of each scan, and further looks at its records.
+
+use std::sync::Arc;
+
+use ottla_sql::Source;
+use ottla_sql_formats::{Interest, Part};
+use ottla_sql_language::ast::SourceKind;
+use ottla_sql_standard::{Scan, TableColumn};
+
+use crate::cluster::{Snapshot, Spans};
+use crate::decoder::Decoder;
+use crate::layout::Layout;
+use crate::offer::Offer;
+use crate::reading::{Reading, Record};
+use crate::topics::Run;
+
+/// After so many records that did not fit, the columns stay as they are.
+const MAX_GUESSES: usize = 50;
+
+pub(crate) enum Columns {
+    Declared(Arc<Source>),
+    Guessed(Box<Offer>),
+}
+
+pub(crate) struct Table {
+    pub(crate) columns: Columns,
+    pub(crate) snapshot: Snapshot,
+    /// Whether every record has been compared with the columns that the query names.
+    pub(crate) is_searched: bool,
+    /// How many records the last search has read.
+    searched: u64,
+    guesses: usize,
+}
+
+/// Where a look at records ends, if the records do not end first.
+pub(crate) enum Until {
+    /// The guess has changed, and so many records have been read.
+    Change(u64),
+    Records(u64),
+    Bytes(usize),
+}
+
+impl Table {
+    pub(crate) fn new(columns: Columns, snapshot: Snapshot) -> Table {
+        let is_searched = match &columns {
+            Columns::Guessed(offer) => offer.is_whole,
+            Columns::Declared(_) => true,
+        };
+        Table { columns, snapshot, is_searched, searched: 0, guesses: 0 }
+    }
+
+    pub(crate) fn source(&self) -> &Arc<Source> {
+        match &self.columns {
+            Columns::Declared(source) => source,
+            Columns::Guessed(offer) => &offer.source,
+        }
+    }
+
+    pub(crate) fn offer(&self) -> Option<&Offer> {
+        if let Columns::Guessed(offer) = &self.columns { Some(offer) } else { None }
+    }
+
+    pub(crate) fn layout(&self) -> Layout {
+        Layout { source: Arc::clone(self.source()), guesses: self.offer().map(|offer| offer.guesses.clone()) }
+    }
+
+    /// Returns whether a record outside the sample could change the columns.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.offer().is_some_and(|offer| !offer.is_whole && !offer.source.value_format.format.uses_registry())
+    }
+
+    /// Returns the offsets that a scan must read. Timestamps need not ascend, so an upper bound on
+    /// them ends nothing.
+    pub(crate) fn spans_of(&self, scan: &Scan, run: &Run<'_>) -> anyhow::Result<Spans> {
+        let mut spans = self.snapshot.spans.clone();
+        // Any record of a table may replace or delete a row within the bounds.
+        if self.source().kind == SourceKind::Table {
+            return Ok(spans);
+        }
+        for span in spans.values_mut() {
+            *span = span.start.max(*scan.offsets.start())..span.end.min(scan.offsets.end().saturating_add(1));
+        }
+        let is_bounded_by_time = self.layout().is_bounded_by_time();
+        let is_timeless = is_bounded_by_time && scan.times.is_empty();
+        spans.retain(|partition, span| {
+            !is_timeless && span.start < span.end && scan.partitions.as_ref().is_none_or(|wanted| wanted.contains(&partition.partition))
+        });
+        if is_bounded_by_time && *scan.times.start() > 0 && !spans.is_empty() {
+            run.worker.wait(run.cluster().skip_to_time(&mut spans, *scan.times.start()))?;
+        }
+        Ok(spans)
+    }
+
+    /// Adds these parts of a record to the sample, and returns whether that changes the guess.
+    pub(crate) fn widen(&mut self, parts: [bool; 2], record: &Record<'_>, run: &Run<'_>) -> bool {
+        let Columns::Guessed(offer) = &mut self.columns else { return false };
+        if self.guesses >= MAX_GUESSES || !learn(offer, parts, record) {
+            return false;
+        }
+        self.guesses += 1;
+        offer.guess_again(run.registry()).unwrap_or(false)
+    }
+
+    /// Reads the topic until a record changes a column that the query names. Returns
+    /// whether one has.
+    pub(crate) fn search(&mut self, interest: &Interest, run: &Run<'_>) -> anyhow::Result<bool> {
+        // The registry has told all that the values can have.
+        if self.is_searched || !self.is_in_doubt() && !interest.names("ROWKEY") {
+            return Ok(false);
+        }
+        let mut reading = run.read(&self.snapshot.spans, false)?;
+        // Each search begins at the start, so it must get much further than the one before.
+        let has_changed = self.look(&mut reading, &[], interest, Until::Change(self.searched.saturating_mul(4)), run)?;
+        (self.searched, self.is_searched) = (reading.count, reading.has_ended());
+        Ok(has_changed)
+    }
+
+    /// Widens the columns that a query names, and those of `scanned`, to the rest of a reading.
+    /// Returns whether they have changed.
+    pub(crate) fn look(
+        &mut self,
+        reading: &mut Reading<'_>,
+        scanned: &[TableColumn],
+        interest: &Interest,
+        until: Until,
+        run: &Run<'_>,
+    ) -> anyhow::Result<bool> {
+        let (mut has_changed, mut bytes, mut row, mut decoder) = (false, 0, Vec::new(), None);
+        loop {
+            let mut current = match decoder.take() {
+                Some(current) => current,
+                None => {
+                    let is_wanted = |column: &TableColumn| {
+                        interest.has_star || interest.names(&column.name) || scanned.iter().any(|own| own.name == column.name)
+                    };
+                    let layout = self.layout();
+                    let columns = layout.for_engine().columns;
+                    Decoder::new(&layout, &Vec::from_iter((0..columns.len()).filter(|place| is_wanted(&columns[*place]))), interest, run)?
+                }
+            };
+            let Columns::Guessed(offer) = &mut self.columns else { return Ok(false) };
+            // The other records of a bare value may be objects, and the majority decides.
+            let takes_all = !offer.guesses[1].is_of_objects() && !offer.source.value_format.format.uses_registry();
+            while reading.advance() {
+                let record = reading.current();
+                current.read(&record, &mut row)?;
+                let parts = current.take_news().parts;
+                learn(offer, [parts[0], parts[1] || takes_all], &record);
+                bytes += record.size();
+            }
+            match offer.guess_again(run.registry())? {
+                true => has_changed = true,
+                false => decoder = Some(current),
+            }
+            let is_enough = match until {
+                Until::Change(count) => has_changed && reading.count >= count,
+                Until::Records(count) => reading.count >= count,
+                Until::Bytes(count) => bytes >= count,
+            };
+            if is_enough || !reading.fetch()? {
+                return Ok(has_changed);
+            }
+        }
+    }
+}
+
+fn learn(offer: &mut Offer, parts: [bool; 2], record: &Record<'_>) -> bool {
+    (parts[0] && offer.learn(Part::Key, record)) | (parts[1] && offer.learn(Part::Value, record))
+}

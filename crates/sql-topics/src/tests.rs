@@ -1,0 +1,52 @@
+//! The parts that need no cluster.
+
+use crate::mentions::{Mentions, names_in};
+use crate::{is_ad_hoc, with_quoted_topics, without_links};
+
+#[test]
+fn only_the_names_of_topics_get_quotes() {
+    let typed = "SELECT a IS DISTINCT FROM b-1, 'FROM x.y' FROM app.orders-eu o JOIN users--all\nON o.id = users.id";
+    assert_eq!(with_quoted_topics(typed), typed.replace("app.orders-eu", "`app_orders-eu`"));
+}
+
+#[test]
+fn a_query_is_ad_hoc_unless_it_emits() {
+    let statements =
+        ["WITH a AS (SELECT 1) SELECT * FROM a", "SELECT emit, 'EMIT CHANGES' FROM s", "SELECT * FROM s emit changes", "SHOW TOPICS"];
+    assert_eq!(statements.map(is_ad_hoc), [true, true, false, false]);
+}
+
+#[test]
+fn a_link_goes_with_the_words_that_lead_to_it() {
+    for (message, expected) in [
+        ("No GROUP BY. See https://cnfl.io/queries for more info.\nAdd EMIT CHANGES.", "No GROUP BY.\nAdd EMIT CHANGES."),
+        ("Supply one (see https://github.com/confluentinc/ksql/issues/4239). Or cast.", "Supply one. Or cast."),
+        ("No maps. See https://github.com/confluentinc/ksql/issues/6177.", "No maps."),
+        ("Type: MAP. See https://github.com/confluentinc/ksql/issues/6621 for more.", "Type: MAP."),
+        ("https://registry:8081/subjects refuses the login", "https://registry:8081/subjects refuses the login"),
+    ] {
+        assert_eq!(without_links(message), expected);
+    }
+}
+
+#[test]
+fn a_struct_is_read_in_parts_only_if_nothing_takes_it_whole() {
+    let is_opened = |text: &str| Mentions::of(text, names_in(text)).interest.opened.contains("A");
+    assert!(is_opened("SELECT a.x, COUNT(*), SUM(a->y * 2) FROM t GROUP BY a.x"));
+    for text in [
+        "SELECT a.x, a FROM t",
+        "SELECT a.x, a->* FROM t",
+        "SELECT a.x FROM t NATURAL JOIN u",
+        "WITH w(c) AS (SELECT * FROM t) SELECT c, a.x FROM w, t",
+        "SELECT c, a.x FROM t, t s(c)",
+    ] {
+        assert!(!is_opened(text), "{text}");
+    }
+}
+
+#[test]
+fn a_name_is_uncast_if_it_stands_anywhere_outside_a_cast() {
+    let text = "SELECT TRY_CAST(t.a AS INT) AS a, CAST(b AS INT), CAST(1 + c AS INT), d::INT FROM t ORDER BY b";
+    let mentions = Mentions::of(text, ["A", "B", "C", "D"].map(String::from).into());
+    assert_eq!(Vec::from_iter(mentions.uncast), ["B", "C"]);
+}

@@ -1,0 +1,262 @@
+//! The topics of a cluster as the tables of one user's queries.
+
+use std::sync::Arc;
+
+use ottla_client::cluster::AutoCreate;
+use ottla_client::{Admin, ClientConfig, ClientConfigBuilder, ConfigError, Consumer};
+use ottla_sql::{AdHocSettings, Engine, MemoryTopics, Properties, Source};
+use ottla_sql_formats::SchemaRegistry;
+use ottla_sql_language::ast::{Identifier, Statement};
+use ottla_sql_language::{LogicalSchema, SqlError, SqlResult, Value};
+use ottla_wire::common::suggest::closest;
+use tokio::sync::Mutex;
+
+use crate::answer::answer;
+use crate::cluster::{Cluster, Spans};
+use crate::follow::follow;
+use crate::links::without_links;
+use crate::offer::Offer;
+use crate::reading::Reading;
+use crate::statement::{is_ad_hoc, with_quoted_topics};
+use crate::table::{Columns, Table};
+use crate::worker::{self, Sink, Worker};
+
+/// How a query reads its topics, which no session can change.
+pub const READING: [(&str, &str); 2] = [("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")];
+
+/// Completes the config of the consumer for [`Topics::new`].
+pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, ConfigError> {
+    let own = [
+        ("enable.auto.commit", "false"),
+        ("allow.auto.create.topics", "false"),
+        // A fetch at the end of a partition would hold up the next reading.
+        ("fetch.max.wait.ms", "50"),
+    ];
+    let config = own.into_iter().chain(READING).fold(builder, |builder, (key, value)| builder.flag(key, value)).build()?;
+    // One waiting partition keeps its whole response in memory, and a sample needs few records of each.
+    config.or_default("max.partition.fetch.bytes", "262144")
+}
+
+/// Clients, a registry, and the sources that have been declared. Its queries take turns, because
+/// they share one consumer.
+pub struct Topics {
+    shared: Arc<Shared>,
+    engine: Engine,
+}
+
+struct Shared {
+    cluster: Cluster,
+    registry: Option<Arc<dyn SchemaRegistry>>,
+    max_bytes: usize,
+    /// A query's thread holds it, and may outlive the query's future for a moment.
+    turn: Arc<Mutex<()>>,
+}
+
+pub struct Request<'a> {
+    /// With `EMIT CHANGES`, the place of an error refers to the text that [`with_quoted_topics`] makes.
+    pub text: &'a str,
+    /// Those of `SET`.
+    pub properties: &'a Properties,
+    pub row_limit: Option<u64>,
+}
+
+pub struct Description {
+    pub source: Arc<Source>,
+    /// How to get better columns than the guessed ones.
+    pub hint: Option<String>,
+}
+
+impl Topics {
+    /// A query's groups, joins and sorts take about `max_bytes` of memory at most.
+    pub fn new(admin: Admin, consumer: Consumer, registry: Option<Arc<dyn SchemaRegistry>>, max_bytes: usize) -> SqlResult<Topics> {
+        let engine = Engine::new(&Properties::new(), registry.clone())?;
+        Ok(Topics { shared: Arc::new(Shared { cluster: Cluster { admin, consumer }, registry, max_bytes, turn: Arc::default() }), engine })
+    }
+
+    pub fn admin(&self) -> &Admin {
+        &self.shared.cluster.admin
+    }
+
+    /// It knows the declared sources and types.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    /// Returns the names of the topics in their order.
+    pub async fn names(&self) -> anyhow::Result<Vec<String>> {
+        self.shared.names().await
+    }
+
+    /// Returns whether a name in a query can stand for this topic.
+    pub fn stands_for(name: &str, topic: &str) -> bool {
+        topic.replace('.', "_").eq_ignore_ascii_case(name)
+    }
+
+    /// Carries out a CREATE or DROP of a source or a type. It creates no topic and registers no schema.
+    pub async fn declare(&mut self, statement: &Statement, text: &str, properties: &Properties) -> anyhow::Result<()> {
+        let (names, topics) = (self.names().await?, MemoryTopics::default());
+        names.iter().for_each(|name| topics.insert(name, 1, 1));
+        if let Statement::CreateSource(create) = statement
+            && let Some(Value::String(name)) = create.properties.get("KAFKA_TOPIC").map(|topic| &topic.value)
+            && let Some(name) = names.iter().find(|known| known.as_str() == &**name)
+        {
+            // PARTITIONS and REPLICAS are compared with the real topic.
+            let topic = self.admin().cluster().topic(name, AutoCreate::Never).await?;
+            let replicas = topic.partitions.iter().map(|one| one.replicas.len()).max().unwrap_or(1);
+            topics.insert(name, topic.partitions.len().try_into()?, replicas.try_into()?);
+        }
+        let mut engine = self.engine.clone();
+        engine.apply(&engine.plan(statement, text, properties, &topics)?.command)?;
+        if let Some(source) = engine.sources().find(|source| !names.contains(&source.topic) && self.engine.source(&source.name).is_none()) {
+            return Err(SqlError::new(format!("There is no topic {}, and without a server none is created.", source.topic)).into());
+        }
+        self.engine = engine;
+        Ok(())
+    }
+
+    /// Returns the declared source of this name, or else the topic with its guessed columns. `text`
+    /// has the name as it was typed, unless the name has no place.
+    pub async fn describe(&self, name: &Identifier, text: &str) -> anyhow::Result<Description> {
+        if let Some(source) = self.engine.source(&name.name) {
+            return Ok(Description { source: Arc::clone(source), hint: None });
+        }
+        let (name, text) = (name.clone(), text.to_owned());
+        let describe = move |run: &Run<'_>| {
+            let table = run.tables(&[name], &text)?.remove(0);
+            Ok(Description { source: Arc::clone(table.source()), hint: table.offer().and_then(Offer::hint) })
+        };
+        self.run(&Properties::new(), None, describe, &mut Unheard).await
+    }
+
+    /// Answers a query, and returns false if the result lacks records that could not be read. A
+    /// refusal is a [`SqlError`]. Dropping the future cancels the query.
+    pub async fn answer(&self, request: Request<'_>, sink: &mut impl Sink) -> anyhow::Result<bool> {
+        let text = request.text.to_owned();
+        let query = move |run: &Run<'_>| if is_ad_hoc(&text) { answer(run, &text) } else { follow(run, &with_quoted_topics(&text)) };
+        self.run(request.properties, request.row_limit, query, sink).await
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        properties: &Properties,
+        row_limit: Option<u64>,
+        work: impl FnOnce(&Run<'_>) -> anyhow::Result<T> + Send + 'static,
+        sink: &mut impl Sink,
+    ) -> anyhow::Result<T> {
+        let (shared, engine, properties) = (Arc::clone(&self.shared), self.engine.clone(), properties.clone());
+        let settings = engine.ad_hoc_settings(&properties)?;
+        let turn = Arc::clone(&shared.turn).lock_owned().await;
+        let job = move |worker: &Worker| {
+            let outcome = work(&Run { shared: &shared, worker, engine: &engine, properties: &properties, settings, row_limit });
+            shared.cluster.rest();
+            drop(turn);
+            outcome
+        };
+        worker::run(Box::new(job), sink).await.map_err(|mut error| {
+            if let Some(refusal) = error.downcast_mut::<SqlError>() {
+                refusal.message = without_links(&refusal.message);
+            }
+            error
+        })
+    }
+}
+
+impl Shared {
+    async fn names(&self) -> anyhow::Result<Vec<String>> {
+        let mut names = self.cluster.consumer.list_topics().await?;
+        names.sort();
+        Ok(names)
+    }
+}
+
+/// A server needs to move these futures between its threads.
+#[expect(dead_code, reason = "the compiler checks it")]
+fn futures_are_send<'a>(topics: &'a Topics, request: Request<'a>, name: &'a Identifier, sink: &'a mut Unheard) -> impl Send + 'a {
+    (topics.answer(request, sink), topics.describe(name, ""), topics.names())
+}
+
+/// The sink of work that gives no rows.
+struct Unheard;
+
+impl Sink for Unheard {
+    fn begin(&mut self, _: &LogicalSchema) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    fn row(&mut self, _: &[Value], _: bool) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    fn warn(&mut self, _: &str) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    fn notice(&mut self, _: &str) -> anyhow::Result<()> {
+        Ok(())
+    }
+}
+
+/// What one query works with, on its thread.
+pub(crate) struct Run<'a> {
+    shared: &'a Shared,
+    pub(crate) worker: &'a Worker,
+    pub(crate) engine: &'a Engine,
+    pub(crate) properties: &'a Properties,
+    pub(crate) settings: AdHocSettings,
+    pub(crate) row_limit: Option<u64>,
+}
+
+impl<'a> Run<'a> {
+    pub(crate) fn cluster(&self) -> &'a Cluster {
+        &self.shared.cluster
+    }
+
+    pub(crate) fn registry(&self) -> Option<&'a dyn SchemaRegistry> {
+        self.shared.registry.as_deref()
+    }
+
+    pub(crate) fn max_bytes(&self) -> usize {
+        self.shared.max_bytes
+    }
+
+    /// Begins a reading, and gives up the one before.
+    pub(crate) fn read(&self, spans: &Spans, keeps_headers: bool) -> anyhow::Result<Reading<'a>> {
+        Reading::new(self.cluster(), self.worker, spans, keeps_headers)
+    }
+
+    /// Returns a table for each distinct name. Those of one topic have the same snapshot.
+    pub(crate) fn tables(&self, names: &[Identifier], text: &str) -> anyhow::Result<Vec<Table>> {
+        let (topics, mut tables) = (self.worker.wait(self.shared.names())?, Vec::<Table>::new());
+        for name in names {
+            if tables.iter().any(|table| table.source().name == name.name) {
+                continue;
+            }
+            let declared = self.engine.source(&name.name);
+            let topic = declared.map_or_else(|| topic_of(name, text, &topics), |source| Ok(&source.topic))?;
+            let snapshot = match tables.iter().find(|table| table.source().topic == *topic) {
+                Some(table) => table.snapshot.clone(),
+                None => self.worker.wait(self.cluster().snapshot(topic))?,
+            };
+            let columns = match declared {
+                Some(source) => Columns::Declared(Arc::clone(source)),
+                None => Columns::Guessed(Offer::sample(self, name.name.clone(), topic, &snapshot.spans)?.into()),
+            };
+            tables.push(Table::new(columns, snapshot));
+        }
+        Ok(tables)
+    }
+}
+
+fn topic_of<'a>(name: &Identifier, text: &str, topics: &'a [String]) -> SqlResult<&'a String> {
+    let typed = text.get(name.place.start as usize..name.place.end as usize).filter(|typed| !typed.is_empty());
+    let typed = typed.unwrap_or(&name.name).trim_matches(['`', '"']);
+    let alike: Vec<&String> = topics.iter().filter(|topic| Topics::stands_for(&name.name, topic)).collect();
+    match (alike.iter().find(|topic| topic.replace('.', "_") == typed.replace('.', "_")), &alike[..]) {
+        (Some(topic), _) | (None, [topic]) => Ok(topic),
+        (None, _) => {
+            let near = alike.first().map(|topic| topic.as_str()).or_else(|| closest(typed, topics.iter().map(String::as_str)));
+            let hint = near.map_or_else(|| "SHOW TOPICS; lists them.".to_owned(), |near| format!("Did you mean {near}?"));
+            Err(SqlError::new(format!("There is no topic {typed}. {hint}")).at(name.place))
+        }
+    }
+}

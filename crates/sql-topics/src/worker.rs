@@ -1,0 +1,169 @@
+//! Runs a query on a thread of its own, and passes what it says to a sink on the caller's task.
+//!
+//! The engine blocks and recurses. Its thread polls the clients' futures itself, so that no record
+//! changes threads, while the caller's runtime drives their sockets and timers.
+//!
+//! Invariant: once the caller has dropped its future, the thread polls no other, so the runtime may end.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use ottla_sql::OutputRow;
+use ottla_sql_language::{LogicalSchema, Value};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+
+const STACK_BYTES: usize = 64 << 20;
+/// Progress is told only after this time, because it would only flicker during a short query.
+const PROGRESS_AFTER: Duration = Duration::from_millis(400);
+const PROGRESS_EVERY: Duration = Duration::from_millis(100);
+
+/// Takes the answer to a query. An error ends the query.
+pub trait Sink {
+    /// It comes once, before the first row.
+    fn begin(&mut self, schema: &LogicalSchema) -> anyhow::Result<()>;
+
+    /// Only a query with `EMIT CHANGES` has tombstones.
+    fn row(&mut self, values: &[Value], is_tombstone: bool) -> anyhow::Result<()>;
+
+    /// The rows so far should be shown, because the next may take long.
+    fn flush(&mut self) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    /// It comes after the last row of a query that has not failed. Only totals of warnings follow it.
+    fn end(&mut self) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    /// Tells why the result may be wrong or incomplete.
+    fn warn(&mut self, text: &str) -> anyhow::Result<()>;
+
+    /// Tells what a user may choose not to hear.
+    fn notice(&mut self, text: &str) -> anyhow::Result<()>;
+
+    /// It comes several times a second during a long query. `None` means that it reads no topic now.
+    fn progress(&mut self, _progress: Option<&Progress>) {}
+}
+
+/// How far a reading has come, in offsets. A query may read a topic more than once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Progress {
+    pub topic: Arc<str>,
+    pub read: u64,
+    pub total: u64,
+}
+
+pub(crate) enum Event {
+    Begin(LogicalSchema),
+    Rows(Vec<OutputRow>),
+    End,
+    Warning(String),
+    Notice(String),
+}
+
+#[derive(Default)]
+struct Shared {
+    is_cancelled: Arc<AtomicBool>,
+    /// The thread holds this lock while it polls.
+    waker: Mutex<Option<Waker>>,
+    progress: Mutex<Option<Progress>>,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn cancelled() -> anyhow::Error {
+    anyhow!("the query was cancelled")
+}
+
+/// The thread's way to the caller and its runtime.
+pub(crate) struct Worker {
+    runtime: Handle,
+    shared: Arc<Shared>,
+    events: mpsc::Sender<Event>,
+}
+
+impl Worker {
+    /// Blocks until the work is done or the query is cancelled.
+    pub(crate) fn wait<T>(&self, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+        let mut work = pin!(work);
+        self.runtime.block_on(poll_fn(|context| {
+            let mut waker = locked(&self.shared.waker);
+            if self.shared.is_cancelled.load(Ordering::Relaxed) {
+                return Poll::Ready(Err(cancelled()));
+            }
+            *waker = Some(context.waker().clone());
+            work.as_mut().poll(context)
+        }))
+    }
+
+    /// Blocks while the sink is behind.
+    pub(crate) fn send(&self, event: Event) -> anyhow::Result<()> {
+        self.events.blocking_send(event).map_err(|_| cancelled())
+    }
+
+    pub(crate) fn set_progress(&self, progress: Option<Progress>) {
+        *locked(&self.shared.progress) = progress;
+    }
+
+    pub(crate) fn is_cancelled(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.shared.is_cancelled)
+    }
+}
+
+/// Cancels the thread's work when it is dropped.
+struct Leash(Arc<Shared>);
+
+impl Drop for Leash {
+    fn drop(&mut self) {
+        self.0.is_cancelled.store(true, Ordering::Relaxed);
+        if let Some(waker) = locked(&self.0.waker).take() {
+            waker.wake();
+        }
+    }
+}
+
+pub(crate) type Job<T> = Box<dyn FnOnce(&Worker) -> anyhow::Result<T> + Send>;
+
+pub(crate) async fn run<T: Send + 'static>(job: Job<T>, sink: &mut impl Sink) -> anyhow::Result<T> {
+    let ((events, mut received), (finished, outcome)) = (mpsc::channel(2), oneshot::channel());
+    let leash = Leash(Arc::default());
+    let worker = Worker { runtime: Handle::current(), shared: Arc::clone(&leash.0), events };
+    let thread = std::thread::Builder::new().name("sql-query".to_owned()).stack_size(STACK_BYTES);
+    thread.spawn(move || drop(finished.send(job(&worker)))).context("cannot start a thread for the query")?;
+    let mut ticks = interval_at(Instant::now() + PROGRESS_AFTER, PROGRESS_EVERY);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {
+                let progress = locked(&leash.0.progress).clone();
+                sink.progress(progress.as_ref());
+            }
+            event = received.recv() => match event {
+                Some(event) => deliver(event, sink)?,
+                None => return outcome.await.context("the query has ended without a result")?,
+            },
+        }
+        // Rows that are there already must not keep Ctrl-C from being heard, or the fetches waiting.
+        tokio::task::yield_now().await;
+    }
+}
+
+fn deliver(event: Event, sink: &mut dyn Sink) -> anyhow::Result<()> {
+    match event {
+        Event::Begin(schema) => sink.begin(&schema),
+        Event::Rows(rows) => rows.iter().try_for_each(|row| sink.row(&row.columns, row.tombstone)).and_then(|()| sink.flush()),
+        Event::End => sink.end(),
+        Event::Warning(text) => sink.warn(&text),
+        Event::Notice(text) => sink.notice(&text),
+    }
+}
