@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
+use ottla_wire::internal::{Collect, validation_configs};
 
 use super::api_error::{ApiError, error_of};
 use super::brokers::MIN_ISR;
@@ -189,7 +189,7 @@ impl Controller {
                     Some(change_list(base.as_deref().unwrap_or_default(), operation, value.unwrap_or_default()))
                 }
             };
-            if changes_anything(resource, current_value, new_value.as_ref()) {
+            if changes_anything(resource, name, current_value, new_value.as_ref()) {
                 records.push(config_record(resource, name, new_value));
             }
         }
@@ -203,7 +203,7 @@ impl Controller {
         wanted: &BTreeMap<String, Option<String>>,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
         let current = self.configs_of(resource);
-        let set = wanted.iter().filter(|(name, value)| changes_anything(resource, current.get(*name), value.as_ref()));
+        let set = wanted.iter().filter(|(name, value)| changes_anything(resource, name, current.get(*name), value.as_ref()));
         let mut records: Vec<VersionedRecord> = set.map(|(name, value)| config_record(resource, name, value.clone())).collect();
         let unset = current.keys().filter(|name| !wanted.contains_key(*name));
         records.extend(unset.map(|name| config_record(resource, name, None)));
@@ -290,9 +290,10 @@ impl Controller {
 }
 
 /// Returns whether a new value requires a record. For brokers even the same value does, because
-/// they then reload files and keystores (KAFKA-14136).
-fn changes_anything(resource: &ConfigResource, current: Option<&String>, new: Option<&String>) -> bool {
-    resource.type_ == ConfigResourceType::Broker || current != new
+/// they then reload files and keystores (KAFKA-14136). So does that of schema validation, because
+/// brokers may have one that an older ottla set without a backup, and that this controller has lost.
+fn changes_anything(resource: &ConfigResource, name: &str, current: Option<&String>, new: Option<&String>) -> bool {
+    resource.type_ == ConfigResourceType::Broker || current != new || validation_configs::contains(name)
 }
 
 pub(super) fn config_record(resource: &ConfigResource, name: &str, value: Option<String>) -> VersionedRecord {

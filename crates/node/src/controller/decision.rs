@@ -54,7 +54,7 @@ impl Decision {
 
     /// Describes the configs that a new controller [restores](Controller::reconcile_backups).
     pub(crate) fn of_restored_configs(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
-        let cause = "Apache Kafka dropped these configs, or an older ottla deleted them without their backup".to_owned();
+        let cause = "only their backup was left, because Apache Kafka or an older ottla dropped or deleted these configs".to_owned();
         Decision::of_activation(controller, records).map(|decision| Decision { cause, ..decision })
     }
 

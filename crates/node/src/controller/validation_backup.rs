@@ -35,11 +35,16 @@ fn holder(topic_id: Uuid) -> ConfigResource {
 
 /// Returns whether a resource holds backups.
 pub(crate) fn is_backup(resource: &ConfigResource) -> bool {
-    resource.type_ == ConfigResourceType::Broker && resource.name.starts_with('-')
+    resource.type_ == ConfigResourceType::Broker && is_negative(&resource.name)
 }
 
 pub(super) fn is_backup_record(record: &ConfigRecord) -> bool {
-    record.resource_type == ConfigResourceType::Broker.code() && record.resource_name.starts_with('-')
+    record.resource_type == ConfigResourceType::Broker.code() && is_negative(&record.resource_name)
+}
+
+/// A request can reach the broker `-0`.
+fn is_negative(broker: &str) -> bool {
+    broker.parse::<i32>().is_ok_and(|id| id < 0)
 }
 
 fn backup_record(topic_id: Uuid, name: &str, value: Option<String>) -> VersionedRecord {
@@ -56,12 +61,16 @@ struct Entry<'a> {
 fn entries<'a>(image: &'a MetadataImage, holder: &ConfigResource) -> impl Iterator<Item = Entry<'a>> + use<'a> {
     image.configs.resource(holder).into_iter().flat_map(|configs| configs.iter()).filter_map(|(key, value)| {
         let (topic_id, name) = key.strip_prefix(PREFIX)?.split_once('.')?;
-        Some(Entry { topic_id: topic_id.parse().ok()?, name, value })
+        validation_configs::contains(name).then_some(Entry { topic_id: topic_id.parse().ok()?, name, value })
     })
 }
 
 fn backup_of(image: &MetadataImage, topic_id: Uuid) -> impl Iterator<Item = Entry<'_>> {
     entries(image, &holder(topic_id)).filter(move |entry| entry.topic_id == topic_id)
+}
+
+pub(crate) fn has_backup(image: &MetadataImage, topic: &str) -> bool {
+    image.topics.topic(topic).is_some_and(|topic| backup_of(image, topic.id).next().is_some())
 }
 
 /// Returns the configs that are set on a topic, including those that only its backup still has. The
@@ -98,7 +107,8 @@ impl Controller {
                     if config.resource_type == ConfigResourceType::Topic.code() && validation_configs::contains(&config.name) =>
                 {
                     let topic_id = self.image.topics.topic(&config.resource_name).map(|topic| topic.id).or(created);
-                    backups.extend(topic_id.map(|topic_id| backup_record(topic_id, &config.name, config.value.clone())));
+                    let is_due = |id: &Uuid| config.value.is_some() || backup_of(&self.image, *id).any(|entry| entry.name == config.name);
+                    backups.extend(topic_id.filter(is_due).map(|topic_id| backup_record(topic_id, &config.name, config.value.clone())));
                 }
                 MetadataRecord::RemoveTopic(topic) => {
                     backups.extend(backup_of(&self.image, topic.topic_id).map(|entry| backup_record(entry.topic_id, entry.name, None)));

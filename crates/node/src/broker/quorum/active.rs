@@ -28,8 +28,8 @@ use crate::raft::log::{RaftLog, RaftLogError};
 const MAX_BATCH_BYTES: usize = 8 << 20;
 /// The most records in one batch of an operation that may write several.
 const MAX_DIVIDED_RECORDS: usize = 20_000;
-/// The same for configs, whose values can have 32 KiB each.
-const MAX_DIVIDED_CONFIGS: usize = 200;
+/// The same for configs, whose values can have 96 KiB each.
+const MAX_DIVIDED_CONFIGS: usize = 80;
 /// How long a periodic task waits after its records found no space on the disk.
 const RETRY_MS: u64 = 1000;
 

@@ -18,13 +18,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use ottla_service::exposition::{Exposition, Labels};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use self::topic::ValidatedTopic;
+use crate::broker::config::schema_validation::URL;
 use crate::controller::schema_validation::{ADVICE, FEATURE, Rules, is_exempt};
 use crate::controller::validation_backup;
 use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResourceType, MetadataImage};
+use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::metadata::publisher::Publisher;
 
 type Topics = BTreeMap<String, Arc<ValidatedTopic>>;
@@ -82,6 +83,21 @@ impl SchemaValidation {
         self.topics().iter().find(|(_, topic)| !topic.is_off()).map(|(name, _)| name.clone())
     }
 
+    /// Returns the topics whose configs a controller has lost while it was Apache Kafka, if one has just
+    /// returned. They have no backup, because an older ottla set them, and it has not sent them again.
+    fn lost_topics(&self, delta: &MetadataDelta) -> Vec<String> {
+        let is_able =
+            |image: &MetadataImage, id: &i32| image.cluster.controllers.get(id).map(|it| it.supported_features.contains_key(FEATURE));
+        let has_returned = |id: &i32| is_able(delta.image(), id) == Some(false) && is_able(delta.next(), id) == Some(true);
+        if !delta.changed_controllers().iter().any(has_returned) {
+            return Vec::new();
+        }
+        let is_lost = |name: &str| {
+            !validation_backup::has_backup(delta.next(), name) && !delta.changed_configs().contains(&ConfigResource::topic(name))
+        };
+        self.topics().iter().filter(|(name, topic)| !topic.is_off() && is_lost(name)).map(|(name, _)| name.clone()).collect()
+    }
+
     /// Names the brokers among `is_news` that have registered without a registry.
     fn warn_of_unable_brokers(&self, image: &MetadataImage, is_news: impl Fn(i32) -> bool) {
         let Some(topic) = self.any_topic() else { return };
@@ -121,6 +137,20 @@ fn unable_brokers(image: &MetadataImage) -> impl Iterator<Item = i32> {
     image.cluster.brokers.values().filter(|broker| !broker.supported_features.contains_key(FEATURE)).map(|broker| broker.id)
 }
 
+/// Warns of the topics that a broker with these properties could not serve. After Apache Kafka their
+/// rules may be in the backup alone, where no tool has shown them.
+pub(crate) fn warn_of_missing_registry(image: &MetadataImage, properties: &BTreeMap<String, String>) {
+    let validates = |name: &&str| !Rules::of(&validation_backup::topic_configs(image, name)).is_ok_and(|rules| rules.is_empty());
+    let topics: Vec<&str> = image.topics.iter().map(|topic| topic.name.as_str()).filter(validates).collect();
+    if let Some(first) = topics.first().filter(|_| !properties.contains_key(URL)) {
+        warn!(
+            "topics that validate schemas ({} in all, such as {first}) would take no records on this broker; set {URL}, start with \
+             --with schema-registry, or delete those configs while the active controller is ottla",
+            topics.len()
+        );
+    }
+}
+
 impl Publisher for SchemaValidation {
     fn name(&self) -> &str {
         "SchemaValidation"
@@ -135,6 +165,12 @@ impl Publisher for SchemaValidation {
             self.update(image, topic);
         }
         self.forget_idle_topics();
+        for topic in self.lost_topics(delta) {
+            error!(
+                "the controllers have lost the schema validation of {topic} while they were Apache Kafka, so other brokers may append \
+                 its records unchecked: set its configs again"
+            );
+        }
         if !was_used {
             self.warn_of_unable_brokers(image, |_| true);
         } else if !delta.changed_brokers().is_empty() {
@@ -148,7 +184,8 @@ mod tests {
     use super::*;
     use crate::common::uuid::Uuid;
     use crate::metadata::record::MetadataRecord;
-    use crate::protocol::messages::{ConfigRecord, TopicRecord};
+    use crate::protocol::messages::register_controller_record::ControllerFeature;
+    use crate::protocol::messages::{ConfigRecord, RegisterControllerRecord, TopicRecord};
 
     const SWITCH: (&str, &str) = ("confluent.value.schema.validation", "true");
     const FULL: (&str, &str) = ("value.schema.validation.mode", "full");
@@ -170,6 +207,45 @@ mod tests {
             delta.replay(&MetadataRecord::Config(config)).expect("replayed");
         }
         delta.next().clone()
+    }
+
+    #[test]
+    fn a_check_warns_of_rules_that_only_the_backup_has() {
+        let warnings = |backup: &[(&str, &str)], url: Option<&str>| {
+            let properties = url.map(|url| (URL.to_owned(), url.to_owned())).into_iter().collect();
+            ottla_service::loggers::warnings_of(&mut || warn_of_missing_registry(&apaches_snapshot(1, backup), &properties)).len()
+        };
+        assert_eq!([warnings(&[SWITCH], None), warnings(&[SWITCH], Some("http://localhost:8081")), warnings(&[], None)], [1, 0, 0]);
+    }
+
+    #[test]
+    fn rules_without_a_backup_are_lost_when_a_controller_returns() {
+        let controller = |features: &[&str]| {
+            let feature = |name: &&str| ControllerFeature { name: (*name).to_owned(), ..Default::default() };
+            MetadataRecord::RegisterController(RegisterControllerRecord {
+                features: features.iter().map(feature).collect(),
+                ..Default::default()
+            })
+        };
+        let own = MetadataRecord::Config(ConfigRecord {
+            resource_type: ConfigResourceType::Topic.code(),
+            resource_name: "a".to_owned(),
+            name: SWITCH.0.to_owned(),
+            value: Some(SWITCH.1.to_owned()),
+            ..Default::default()
+        });
+        let lost = |backup: &[(&str, &str)], last: &[MetadataRecord]| {
+            let (validation, mut delta) = (SchemaValidation::default(), MetadataDelta::new(Arc::new(apaches_snapshot(1, backup))));
+            for records in [&[own.clone(), controller(&[])], last] {
+                delta = MetadataDelta::new(Arc::new(delta.next().clone()));
+                records.iter().for_each(|record| delta.replay(record).expect("replayed"));
+                validation.publish(&delta, &Arc::new(delta.next().clone()));
+            }
+            validation.lost_topics(&delta)
+        };
+        assert_eq!(lost(&[], &[controller(&[FEATURE])]), ["a"]);
+        assert!(lost(&[SWITCH], &[controller(&[FEATURE])]).is_empty());
+        assert!(lost(&[], &[own.clone(), controller(&[FEATURE])]).is_empty(), "an older controller has sent them again");
     }
 
     #[test]

@@ -190,3 +190,22 @@ fn backups_do_not_lower_the_limit_of_a_request() {
     cluster.create((0..count).map(|index| configured(&format!("t{index}"), &FULL)).collect());
     assert_eq!(cluster.backed_up_configs(), 2 * (count + 1));
 }
+
+#[test]
+fn a_config_that_only_brokers_may_have_can_be_deleted() {
+    let mut cluster = Cluster::validating();
+    let deletions = alter(TOPIC, "a", &[("confluent.key.schema.validation", DELETE, None), ("retention.ms", DELETE, None)]);
+    let records = cluster.controller.incremental_alter_configs(&deletions).records;
+    assert_eq!(records, [config_record(&ConfigResource::topic("a"), "confluent.key.schema.validation", None)]);
+}
+
+#[test]
+fn no_request_can_forge_a_backup() {
+    let mut cluster = Cluster::validating();
+    let id = cluster.controller.image().topics.topic("a").expect("the topic").id;
+    for (broker, name) in [("-0", "confluent.key.schema.validation"), ("-5", "cleanup.policy")] {
+        let resource = ConfigResource { type_: ConfigResourceType::Broker, name: broker.to_owned() };
+        cluster.apply(&[config_record(&resource, &format!("ottla.topic.{id}.{name}"), Some("true".to_owned()))]);
+    }
+    assert_eq!(cluster.controller.reconcile_backups(), []);
+}

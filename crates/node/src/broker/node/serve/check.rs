@@ -27,8 +27,8 @@ use crate::broker::node::server::{check_config, open_listeners};
 use crate::broker::node::start_error::StartError;
 use crate::broker::node::{founding, missing_disk};
 use crate::broker::quorum::{Quorum, StoredMetadata};
-use crate::broker::schema_validation::registry;
 use crate::broker::schema_validation::validator::OpenValidator;
+use crate::broker::schema_validation::{registry, warn_of_missing_registry};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::errors::one_line;
 use crate::common::random::Random;
@@ -227,6 +227,9 @@ fn metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_runn
     stays_secure::note_node(options, config, &stored.image, None)?;
     parts.dynamic_config().update(&stored.image);
     parts.dynamic_config().mention_all(&stored.image);
+    if config.is_broker() {
+        warn_of_missing_registry(&stored.image, config.originals());
+    }
     Ok(stored)
 }
 
