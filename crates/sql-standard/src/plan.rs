@@ -19,6 +19,8 @@ pub(crate) type Columns = BTreeSet<ColumnId>;
 pub(crate) struct Program {
     pub(crate) root: Plan,
     pub(crate) outputs: Vec<ColumnId>,
+    /// Each output as it is printed. SQLite would not keep the zeros at the end of a decimal.
+    pub(crate) shown: Vec<Expr>,
     pub(crate) order: Vec<SortKey>,
     pub(crate) subqueries: Vec<Subquery>,
     /// What `WITH` has named. Each may use those before it.

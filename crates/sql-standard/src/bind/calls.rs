@@ -162,13 +162,16 @@ impl Binder<'_> {
         if within.len() > 1 {
             return refuse(place, "WITHIN GROUP takes one expression.");
         }
-        // The order of these values is that of another value.
+        // These values are ordered and told apart by another value.
         match (name, &mut arguments[..]) {
             ("MIN" | "MAX", [value]) if sort_key(value.clone()) != *value => {
                 name = if name == "MIN" { "MIN_BY" } else { "MAX_BY" };
                 arguments.push(sort_key(arguments[0].clone()));
             }
-            ("MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [_, key]) => *key = sort_key(key.clone()),
+            ("MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [_, key]) | ("COUNT_DISTINCT" | "APPROX_COUNT_DISTINCT", [key]) => {
+                *key = sort_key(key.clone());
+            }
+            ("COUNT", [key]) if call.is_distinct => *key = sort_key(key.clone()),
             _ => {}
         }
         let within = within.pop().map(|key| (key.value, key.is_descending));

@@ -92,14 +92,14 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> SqlR
         parts: 0,
         has_star: false,
     };
-    let Relation { mut rows, outputs } = binder.query(query)?;
+    let Relation { rows, outputs } = binder.query(query)?;
     let shown: Vec<Expr> = outputs.iter().map(|output| presented(binder.column(output.id))).collect();
-    let names = headings::distinct(outputs.into_iter().map(|output| output.heading).collect());
+    let names = headings::distinct(outputs.iter().map(|output| output.heading.clone()).collect());
     let schema = names.into_iter().zip(&shown).map(|(name, value)| Column::value(name, value.ty.to_sql())).collect();
-    let outputs = binder.columns_for(&mut rows, shown);
+    let outputs = outputs.iter().map(|output| output.id).collect();
     let Binder { types, subqueries, shared, has_star, .. } = binder;
     Ok(Bound {
-        program: Program { root: rows.plan, outputs, order: rows.order, subqueries, shared, types, needed: Columns::new() },
+        program: Program { root: rows.plan, outputs, shown, order: rows.order, subqueries, shared, types, needed: Columns::new() },
         schema,
         has_star,
     })

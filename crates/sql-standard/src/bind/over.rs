@@ -1,5 +1,6 @@
 //! Calls with OVER.
 
+use bigdecimal::ToPrimitive;
 use ottla_sql_language::standard::{self as syntax, Call, Frame, FrameBound, FrameUnit, Over};
 use ottla_sql_language::{Place, SqlResult, Value};
 
@@ -8,6 +9,7 @@ use super::rows::{Rows, then};
 use super::{Binder, refuse};
 use crate::aggregates::is_aggregate;
 use crate::expression::{ColumnId, Expr};
+use crate::function::Failure;
 use crate::operators::{cast, coerce, sort_key, unify};
 use crate::plan::{Op, SortKey, WindowCall, WindowFrame, WindowFunction};
 use crate::types::Type;
@@ -79,10 +81,12 @@ impl Binder<'_> {
         if rank(&frame.start) > rank(&frame.end) || rank(&frame.start) == 4 || rank(&frame.end) == 0 {
             return refuse(place, "The frame of the window ends before it starts.");
         }
+        let typed_key = order.first().map(|key| key.value.clone());
         let mut offset = |text: &syntax::Expr| {
             let value = self.expression(text)?;
             let number = match (frame.unit, &mut *order) {
                 (FrameUnit::Range, [key]) => {
+                    key.value = typed_key.clone().unwrap_or_else(|| key.value.clone());
                     if value.ty == Type::Interval {
                         key.value = self.as_timestamp(&over.order_by[0].expression, key.value.clone())?;
                     }
@@ -111,7 +115,7 @@ impl Binder<'_> {
         let mut inputs = Vec::new();
         for window in &mut windows {
             window.arguments = window.arguments.iter().map(|value| only_if(window.filter.as_ref(), value)).collect();
-            window.order.iter_mut().for_each(|key| key.value = sort_key(key.value.clone()));
+            window.order.iter_mut().map(|key| &mut key.value).chain(&mut window.partition).for_each(|key| *key = sort_key(key.clone()));
             inputs.extend(window.inputs().map(|value| value.clone()));
         }
         let mut columns = self.columns_for(rows, inputs).into_iter();
@@ -164,11 +168,27 @@ fn distance(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
             parts[1].as_i64().map(|ms| ms.to_string())
         }
         (Type::Integer | Type::BigInt | Type::Null, number) => number.as_i64().map(|number| number.to_string()),
+        (&Type::Decimal { scale, .. }, _) => {
+            let units = in_units(coerce(offset, &key.ty)?, scale);
+            *key = in_units(key.clone(), scale);
+            units.as_constant().and_then(Value::as_i64).map(|number| number.to_string())
+        }
         (Type::Double, _) => match coerce(offset, &Type::Double)?.as_constant() {
             Some(Value::Double(number)) if number.is_finite() => Some(format!("{number:e}")),
             _ => None,
         },
         _ => None,
+    })
+}
+
+/// Returns a decimal as the count of its last place, because SQLite cannot subtract decimals.
+fn in_units(decimal: Expr, scale: u32) -> Expr {
+    Expr::strict(&format!("UNITS {scale}"), Type::BigInt, vec![decimal], move |values| {
+        let Value::Decimal(number) = &values[0] else { return Ok(Value::Null) };
+        let units =
+            (number.with_scale(scale.into()) == **number).then(|| number.with_scale(scale.into()).into_bigint_and_scale().0.to_i64());
+        let advice = "Cast what ORDER BY has to a DECIMAL of up to 18 digits, or to DOUBLE.";
+        units.flatten().map(Value::BigInt).ok_or_else(|| Failure::Fatal(format!("RANGE cannot measure from {number}. {advice}")))
     })
 }
 

@@ -6,6 +6,7 @@ use ottla_sql_language::{SqlResult, Value};
 use super::Binder;
 use crate::aggregates::{self, Aggregate};
 use crate::expression::{ColumnId, Expr, Kind};
+use crate::operators::{needs_key, sort_key};
 use crate::plan::{AggregateCall, Grouping, Op, Plan, SortKey, WindowCall, WindowFunction};
 use crate::types::Type;
 
@@ -59,6 +60,12 @@ impl Binder<'_> {
         self.columns_for(rows, vec![value])[0]
     }
 
+    /// Returns the columns by which the values of `columns` are told apart.
+    pub(super) fn keys_of(&mut self, rows: &mut Rows, columns: &[ColumnId]) -> Vec<ColumnId> {
+        let keys = columns.iter().map(|id| sort_key(self.column(*id))).collect();
+        self.columns_for(rows, keys)
+    }
+
     /// Returns an aggregate that the binder needs itself, and that takes one column as it is.
     pub(super) fn aggregate_of(&self, name: &str, column: ColumnId) -> SqlResult<Aggregate> {
         Ok(aggregates::resolve(name, vec![self.column(column)], None, self.context.settings)?.0)
@@ -74,7 +81,11 @@ impl Binder<'_> {
     pub(super) fn group(&mut self, rows: &mut Rows, mut keys: Vec<ColumnId>, mut calls: Vec<(ColumnId, AggregateCall)>) -> SqlResult<()> {
         let mut seen = std::collections::HashSet::new();
         keys.retain(|key| seen.insert(*key));
-        let mut order = Vec::new();
+        // Of the texts for one time, a group shows the least.
+        for key in keys.iter().filter(|key| needs_key(&self.types[key.0])).collect::<Vec<_>>() {
+            calls.push((*key, self.simple_call("MIN", *key)?.1));
+        }
+        let (keys, mut order) = (self.keys_of(rows, &keys), Vec::new());
         if let Some(first) = rows.order.first().filter(|_| !keys.is_empty()) {
             let (column, call) = self.simple_call(if first.is_descending { "MAX" } else { "MIN" }, first.column)?;
             calls.push((column, call));
@@ -97,7 +108,7 @@ impl Binder<'_> {
         order: Vec<SortKey>,
     ) -> ColumnId {
         let id = self.new_column(if let WindowFunction::Aggregate(aggregate) = &function { aggregate.ty.clone() } else { Type::BigInt });
-        let call = WindowCall { function, arguments, filter: None, partition: partition.to_vec(), order, frame: None };
+        let call = WindowCall { function, arguments, filter: None, partition: self.keys_of(rows, partition), order, frame: None };
         rows.plan.push(Op::Window(vec![(id, call)]));
         id
     }

@@ -6,13 +6,17 @@ use ottla_sql_language::{Name, SqlError, SqlResult};
 use super::rows::Rows;
 use super::{Binder, Output, Relation, at, refuse};
 use crate::expression::{ColumnId, Expr};
-use crate::operators::{literal, unify};
+use crate::operators::{literal, needs_key, unify};
 use crate::plan::{Op, Plan, Set, SortKey};
 use crate::types::Type;
 
 pub(super) fn check_widths(left: &Relation, right: &Relation) -> SqlResult<()> {
     let (left, right) = (left.outputs.len(), right.outputs.len());
     if left == right { Ok(()) } else { Err(SqlError::new(format!("Both queries need as many columns, but they have {left} and {right}."))) }
+}
+
+fn combined(set: Set, sides: [Rows; 2]) -> Rows {
+    Rows { plan: Plan { op: Op::Set(set), inputs: sides.map(|side| side.plan).into() }, ..Rows::default() }
 }
 
 impl Binder<'_> {
@@ -38,8 +42,32 @@ impl Binder<'_> {
             columns.push(self.new_column(Type::BigInt));
         }
         let set = Set { operator, is_all: is_all && !counts_rows, columns, parts, working: None };
-        let plan = Plan { op: Op::Set(set), inputs: vec![left.rows.plan, right.rows.plan] };
-        Ok(Relation { rows: Rows { plan, ..Rows::default() }, outputs })
+        let rows = if set.is_all || !types.iter().any(needs_key) {
+            combined(set, [left.rows, right.rows])
+        } else {
+            self.set_by_groups(set, [left.rows, right.rows])?
+        };
+        Ok(Relation { rows, outputs })
+    }
+
+    /// SQLite would tell two texts of one time apart. So the rows of both sides are grouped, and each
+    /// group knows on which sides it occurs.
+    fn set_by_groups(&mut self, mut set: Set, mut sides: [Rows; 2]) -> SqlResult<Rows> {
+        for ((side, part), is_right) in sides.iter_mut().zip(&mut set.parts).zip([false, true]) {
+            part.push(self.column_for(side, literal(is_right.into())));
+        }
+        let (operator, keys, is_right) = (set.operator, set.columns.clone(), self.new_column(Type::Boolean));
+        set.columns.push(is_right);
+        let mut rows = combined(Set { operator: SetOperator::Union, is_all: true, ..set }, sides);
+        let calls = vec![self.simple_call("MIN", is_right)?, self.simple_call("MAX", is_right)?];
+        let (on_left, on_right) = (self.column(calls[0].0).negated(), self.column(calls[1].0));
+        self.group(&mut rows, keys, calls)?;
+        rows.plan.filter(match operator {
+            SetOperator::Union => Vec::new(),
+            SetOperator::Intersect => vec![on_left, on_right],
+            SetOperator::Except => vec![on_right.negated()],
+        });
+        Ok(rows)
     }
 
     /// A constant text takes the type of the other query's column, which a column would not.

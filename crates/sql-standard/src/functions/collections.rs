@@ -135,7 +135,11 @@ fn chained(arrays: &[Value]) -> Outcome {
 /// `||` of two arrays.
 pub(super) fn concatenation(call: Call) -> SqlResult<Expr> {
     let (ty, arrays) = unify(call.takes(&[List, List])?.arguments)?;
-    Ok(Expr::strict("ARRAY ||", ty, arrays, chained))
+    // As in PostgreSQL, an array that is NULL counts as empty.
+    let body = |arrays: &[Value]| {
+        if arrays.iter().any(Value::is_null) { Ok(arrays[usize::from(arrays[0].is_null())].clone()) } else { chained(arrays) }
+    };
+    Ok(Expr::call(Function::new("ARRAY ||", body).seeing_null(), ty, arrays))
 }
 
 fn append(call: Call) -> SqlResult<Expr> {

@@ -40,7 +40,7 @@ pub(crate) fn comparable(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
         (Type::Decimal { .. }, Type::Decimal { .. }) => Ok(side),
         // Its type must not depend on the other side, so that the items of a list share it.
         (Type::Integer | Type::BigInt, Type::Decimal { .. }) => coerce(side, &ANY_DECIMAL),
-        _ => coerce(side, &common).map(key),
+        _ => coerce(side, &common).map(sort_key),
     };
     Ok((converted(left)?, converted(right)?))
 }
@@ -77,22 +77,19 @@ fn is_instant(side: &Expr) -> bool {
 
 fn microseconds(side: Expr) -> SqlResult<Expr> {
     if side.ty == Type::TimeText {
-        return Ok(key(side));
+        return Ok(sort_key(side));
     }
     let body = |values: &[Value]| Ok(integer(&values[0]).saturating_mul(1000).into());
     Ok(Expr::strict("MICROSECONDS", Type::BigInt, vec![cast_to(side, &Type::Timestamp)?], body))
 }
 
-/// Returns what a value is sorted by: the instant of a time's text, or the length of an interval.
-pub(crate) fn sort_key(value: Expr) -> Expr {
-    if matches!(value.ty, Type::TimeText | Type::Interval) { key(value) } else { value }
-}
-
-fn needs_key(ty: &Type) -> bool {
+/// Returns whether values can be equal although they print differently.
+pub(crate) fn needs_key(ty: &Type) -> bool {
     ty.contains(&|inner| matches!(inner, Type::TimeText | Type::Interval | Type::Map(..)))
 }
 
-fn key(value: Expr) -> Expr {
+/// Returns what a value is sorted and grouped by: the instant of a time's text, or the length of an interval.
+pub(crate) fn sort_key(value: Expr) -> Expr {
     if !needs_key(&value.ty) {
         return value;
     }
@@ -182,7 +179,7 @@ fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
     let Some(common) = common_type((&value.ty, value.as_constant().is_some()), (&item, false)) else {
         return Err(SqlError::new(format!("Cannot compare {} to {item}. {}", value.ty, advice(&value.ty, &item))));
     };
-    let operands = vec![key(coerce(value, &common)?), key(coerce(array, &Type::array(common))?)];
+    let operands = vec![sort_key(coerce(value, &common)?), sort_key(coerce(array, &Type::array(common))?)];
     let function = Function::new("= ANY", |values| {
         let (wanted, Value::Array(elements)) = (&values[0], &values[1]) else { return Ok(Value::Null) };
         let is_found = !wanted.is_null() && elements.iter().any(|element| ordering::compare(element, wanted).is_eq());

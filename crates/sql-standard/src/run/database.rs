@@ -10,11 +10,12 @@ use rusqlite::functions::{self, Context, FunctionFlags, WindowAggregate};
 use rusqlite::types::Value as Stored;
 use rusqlite::{Connection, ErrorCode};
 
-use super::reading::{CANCELLED, Store};
+use super::reading::{CANCELLED, Store, emit};
 use crate::aggregates::{Accumulator, Aggregate};
 use crate::encoding::{from_sqlite, to_sqlite};
 use crate::evaluation::Frame;
 use crate::function::{Failure, Outcome};
+use crate::plan::Program;
 use crate::planned::Limits;
 use crate::tables::Host;
 use crate::types::Type;
@@ -114,14 +115,15 @@ impl Database {
         Ok((filled, count))
     }
 
-    pub(super) fn each_row(&self, statement: &str, types: &[&Type], host: &mut dyn Host) -> anyhow::Result<()> {
+    pub(super) fn each_row(&self, statement: &str, program: &Program, host: &mut dyn Host) -> anyhow::Result<()> {
         let mut statement = self.checked(self.connection.prepare(statement))?;
-        let mut rows = statement.raw_query();
+        let (mut rows, mut frame) = (statement.raw_query(), Frame::default());
         while let Some(row) = self.checked(rows.next())? {
-            let values = types.iter().enumerate().map(|(index, ty)| Ok(from_sqlite(self.checked(row.get_ref(index))?, ty)));
-            let values = values.collect::<anyhow::Result<_>>()?;
+            for (index, id) in program.outputs.iter().enumerate() {
+                frame.set(*id, from_sqlite(self.checked(row.get_ref(index))?, &program.types[id.0]));
+            }
             self.report_failures(host);
-            if !host.emit(values)? {
+            if !emit(&program.shown, &mut frame, host)? {
                 break;
             }
         }

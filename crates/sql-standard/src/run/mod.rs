@@ -25,14 +25,11 @@ pub(crate) fn run(program: &Program, host: &mut dyn Host, limits: &Limits) -> an
     if let Op::Read(read) = &program.root.op
         && read.is_in(&program.order)
     {
-        return reader.stream(read, &program.outputs);
+        return reader.stream(read, &program.shown);
     }
     let database = Database::open(limits)?;
     let mut writer = Writer { program, database: &database, reader, shared: HashMap::new(), subqueries: HashMap::new(), names: 0 };
-    let outcome = writer.result().and_then(|statement| {
-        let types: Vec<_> = program.outputs.iter().map(|id| &program.types[id.0]).collect();
-        database.each_row(&statement, &types, writer.reader.host)
-    });
+    let outcome = writer.result().and_then(|statement| database.each_row(&statement, program, writer.reader.host));
     database.report_failures(writer.reader.host);
     outcome
 }

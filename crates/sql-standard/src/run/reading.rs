@@ -11,7 +11,7 @@ use ottla_sql_language::{Row, Value};
 use crate::aggregates::Accumulator;
 use crate::encoding::{append_key, bytes_of};
 use crate::evaluation::Frame;
-use crate::expression::ColumnId;
+use crate::expression::Expr;
 use crate::ordering::compare;
 use crate::plan::{AggregateCall, Grouping, Read, SortKey, Step};
 use crate::planned::Limits;
@@ -65,8 +65,8 @@ impl<'a> Reader<'a> {
         Ok(sequence)
     }
 
-    pub(super) fn stream(&mut self, read: &Read, outputs: &[ColumnId]) -> anyhow::Result<()> {
-        self.each(read, &mut |frame, host| host.emit(outputs.iter().map(|id| frame.get(*id).clone()).collect())).map(drop)
+    pub(super) fn stream(&mut self, read: &Read, shown: &[Expr]) -> anyhow::Result<()> {
+        self.each(read, &mut |frame, host| emit(shown, frame, host)).map(drop)
     }
 
     pub(super) fn store_all(&mut self, read: &Read, store: Store<'_>) -> anyhow::Result<()> {
@@ -122,6 +122,11 @@ impl<'a> Reader<'a> {
         }
         Ok(true)
     }
+}
+
+/// Gives the host a row of the result, and returns whether it wants another.
+pub(super) fn emit(shown: &[Expr], frame: &mut Frame, host: &mut dyn Host) -> anyhow::Result<bool> {
+    host.emit(shown.iter().map(|value| frame.evaluate(value)).collect::<Result<_, _>>().map_err(|fatal| anyhow!(fatal))?)
 }
 
 fn passes(steps: &[Step], counts: &mut [u64], frame: &mut Frame, wants_more: &mut bool) -> Result<bool, String> {

@@ -87,7 +87,7 @@ fn with_and_sets() {
         ("WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 4) SELECT SUM(i) FROM n", "10"),
         ("WITH RECURSIVE n AS (SELECT 10 AS k UNION SELECT km FROM n JOIN trips ON km = k + 10) SELECT MAX(k) FROM n", "50"),
         ("SELECT city FROM trips UNION SELECT city FROM weather ORDER BY 1 DESC", "-; Rome; Oslo; Bern"),
-        ("SELECT km FROM trips WHERE km > 30 UNION ALL SELECT rain * 0.5 FROM weather", "40; 50; 3.5; 10"),
+        ("SELECT km FROM trips WHERE km > 30 UNION ALL SELECT rain * 0.5 FROM weather", "40.0; 50.0; 3.5; 10.0"),
         ("SELECT city FROM trips EXCEPT ALL SELECT city FROM weather ORDER BY city", "Oslo; Oslo; Rome; -"),
         ("SELECT city FROM trips INTERSECT SELECT city FROM weather", "Oslo"),
         ("SELECT COUNT(*) FROM (SELECT city FROM trips UNION ALL SELECT city FROM weather)", "7"),
@@ -105,6 +105,7 @@ fn window_functions() {
         ("SELECT COUNT(*) OVER (ORDER BY ROWTIME RANGE INTERVAL '1' SECOND PRECEDING) FROM trips", "1; 2; 2; 2; 2"),
         ("SELECT city, 100 * SUM(km) / SUM(SUM(km)) OVER () > 35 FROM trips GROUP BY city", "Oslo true; Rome false; - false"),
         ("SELECT km FROM trips QUALIFY ROW_NUMBER() OVER (PARTITION BY city ORDER BY km DESC) = 1", "40; 50; 30"),
+        ("SELECT COUNT(*) OVER (ORDER BY km * 0.1 RANGE BETWEEN 1 PRECEDING AND 1.0 FOLLOWING) FROM trips", "2; 3; 3; 2; 3"),
         ("SELECT n FROM (SELECT km, COUNT(*) OVER () AS n FROM trips) WHERE km = 10", "5"),
     ]);
 }
@@ -118,8 +119,23 @@ fn nested_values_and_times() {
         ("SELECT SUM(i) FROM GENERATE_SERIES(1, 4) AS s (i)", "10"),
         ("SELECT user.id FROM events ORDER BY t", "3; 2; 1"),
         ("SELECT MIN(t), MAX(t) FROM events", "2026-01-01T11:00:00+02:00 2026-01-01T10:00:00.5Z"),
+        ("SELECT 1.50, MAX(km * 0.10), ARRAY[1] || CAST(NULL AS ARRAY<INT>) FROM trips", "1.50 5.00 [1]"),
         ("SELECT COUNT(*) FROM events WHERE t >= '2026-01-01 10:00:00'", "2"),
         ("SELECT DATE_TRUNC('minute', ROWTIME), COUNT(*) FROM trips GROUP BY 1", "1970-01-01T00:00:00.000 5"),
+    ]);
+}
+
+#[test]
+fn two_texts_of_one_time_are_one_value() {
+    check(&[
+        ("SELECT t, COUNT(*) FROM noon GROUP BY t HAVING t > '2026-01-01'", "2026-01-01T12:00:00Z 2"),
+        ("SELECT COUNT(DISTINCT t) FROM noon", "1"),
+        ("SELECT DISTINCT t FROM noon", "2026-01-01T12:00:00Z"),
+        ("SELECT COUNT(*) OVER (PARTITION BY t) FROM noon", "2; 2"),
+        ("SELECT COUNT(*) FROM (SELECT t FROM noon UNION SELECT t FROM events)", "4"),
+        ("SELECT COUNT(*) FROM (SELECT t FROM noon WHERE ROWOFFSET = 0 INTERSECT SELECT t FROM noon WHERE ROWOFFSET = 1)", "1"),
+        ("SELECT COUNT(*) FROM (SELECT t FROM noon EXCEPT SELECT t FROM noon WHERE ROWOFFSET = 1)", "0"),
+        ("SELECT COUNT(*) FROM (SELECT t FROM noon EXCEPT ALL SELECT t FROM noon WHERE ROWOFFSET = 1)", "1"),
     ]);
 }
 

@@ -120,6 +120,8 @@ fn sample() -> Memory {
     let columns =
         [("T", Type::TimeText), ("TAGS", Type::array(Type::String)), ("USER", Type::Struct([("ID".into(), Type::BigInt)].into()))];
     memory.add("EVENTS", SourceKind::Stream, &columns, events);
+    let noon = ["2026-01-01T14:00:00+02:00", "2026-01-01T12:00:00Z"].map(|text| vec![text.into()]);
+    memory.add("NOON", SourceKind::Stream, &[("T", Type::TimeText)], noon);
     memory
 }
 

@@ -7,8 +7,8 @@ cast to an integer rounds half of a DECIMAL away from zero, and half of a DOUBLE
 neighbour; texts are ordered by code point, as in the collation "C"; arrays count from 1.
 
 These are not generated, because they keep ksqlDB's meaning: LOG of one argument, a negative position in
-a subscript or in SUBSTRING(text, position), and the text of a DOUBLE or a TIMESTAMP. The data has
-no letter whose case depends on the locale, such as ß.
+a subscript or in SUBSTRING(text, position), ARRAY_LENGTH of an empty array, and the text of a DOUBLE
+or a TIMESTAMP. The data has no letter whose case depends on the locale, such as ß.
 """
 
 import re
@@ -36,15 +36,17 @@ RULES = [
     ("inexact", "(100.0 * {int} / {int})", "(100.0 * {0} / NULLIF({1}, 0))"),
     ("inexact", "({huge} / {int})", "({0} / NULLIF({1}, 0))"),
     ("decimal", "ROUND({decimal.} / {int}, 2)", "rounded_quotient({0}, {1})"),
-    # A DOUBLE becomes a DECIMAL by its first 15 digits, and a DECIMAL the nearest DOUBLE.
+    # A DOUBLE becomes a DECIMAL by the digits that it prints, of which PostgreSQL takes only 15.
+    # A DECIMAL becomes the nearest DOUBLE.
     (
         "decimal",
         "CAST({double} AS DECIMAL(20, 2))",
-        "CAST(CAST(printf('%.15g', {0}) AS DECIMAL(38, 18)) AS DECIMAL(20, 2))",
+        "CAST(CAST(CAST({0} AS VARCHAR) AS DECIMAL(38, 18)) AS DECIMAL(20, 2))",
     ),
     ("double", "CAST({decimal} AS DOUBLE)", "CAST(CAST({0} AS VARCHAR) AS DOUBLE)"),
-    # Half of a DOUBLE goes to the even neighbour.
-    ("exact", "ROUND({double})", "CAST({0} AS BIGINT)"),
+    # ROUND takes half of a DOUBLE away from zero, as released and as in DuckDB. PostgreSQL leaves
+    # that to the platform.
+    ("exact", "ROUND({double})", "CAST(ROUND({0}) AS BIGINT)"),
     # Outside its domain a function is NULL in ottla, and an error elsewhere.
     ("double", "SQRT({double})", "SQRT(CASE WHEN {0} >= 0 THEN {0} END)"),
     ("inexact", "LN({double})", "LN(CASE WHEN {0} > 0 THEN {0} END)"),
