@@ -84,6 +84,7 @@
 //! | `crates/record-tools` | none: it holds the tools that do work for each record |
 //! | `crates/registry` | not re-exported: the Schema Registry |
 //! | `crates/sql-cli`, `crates/sql-cases` | none: they hold `ottla sql`, and the runner of its tests |
+//! | `crates/sql-topics`, `crates/sql-standard` | not re-exported: topics as the tables of ad-hoc queries; standard SQL on SQLite |
 //! | `crates/sql-server` | not re-exported: ksqlDB's REST API, the command topic, the queries that run |
 //! | `crates/sql` | not re-exported: it checks statements and compiles them onto `streams` |
 //! | `crates/sql-functions`, `crates/sql-formats`, `crates/sql-language` | not re-exported: expressions; records as rows; types and grammar |

@@ -7,7 +7,7 @@ use ottla_wire::common::suggest::closest;
 
 use super::over::{POSITIONAL, PendingWindow};
 use super::rows::{Rows, then};
-use super::{Binder, function_names, refuse};
+use super::{Binder, refuse};
 use crate::aggregates::{self, Aggregate, is_aggregate};
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::function::Function;
@@ -126,7 +126,7 @@ impl Binder<'_> {
             return Ok(result);
         }
         if !is_table_function(name) && !self.scalar_names.contains(name) {
-            let near = closest(name, function_names());
+            let near = closest(name, crate::function_names());
             let advice = near.map_or_else(
                 || "The manual's page \"Functions in ad-hoc queries\" lists them.".to_owned(),
                 |near| format!("Did you mean {near}?"),

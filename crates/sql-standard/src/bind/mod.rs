@@ -26,7 +26,6 @@ use ottla_sql_language::{Column, LogicalSchema, Name, Place, SqlError, SqlResult
 use self::rows::Rows;
 use self::scope::Level;
 use self::with::CommonTable;
-use crate::aggregates;
 use crate::expression::{ColumnId, Expr};
 use crate::functions::{self, Context};
 use crate::operators::presented;
@@ -103,10 +102,6 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> SqlR
         schema,
         has_star,
     })
-}
-
-fn function_names() -> impl Iterator<Item = &'static str> {
-    functions::names().into_iter().chain(aggregates::names())
 }
 
 fn refuse<T>(place: Place, message: impl Into<String>) -> SqlResult<T> {
