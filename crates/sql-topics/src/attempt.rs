@@ -157,7 +157,7 @@ impl<'a> Attempt<'a> {
         Err(StartAgain.into())
     }
 
-    /// Deals with a record that is no plain row, or has a schema. Returns what the engine gets of it.
+    /// Deals with a record that is not a plain row, or has a schema. Returns what the engine gets of it.
     fn examine(&mut self, verdict: Verdict) -> anyhow::Result<Option<Entry>> {
         let Some(Scanning { task, table, reading, decoder, has_guessed_schemas, .. }) = &mut self.scanning else { return Ok(None) };
         let (record, mut news, output) = (reading.current(), decoder.take_news(), &mut self.output);

@@ -68,7 +68,7 @@ pub(crate) struct Decoder {
     news: News,
 }
 
-/// The values that are no rows of a stream.
+/// The values that are not rows of a stream.
 #[derive(Clone, Copy)]
 pub(crate) enum Blanks {
     None,
