@@ -1,6 +1,9 @@
 //! Topics that are missing, cut, grown or made again.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use ottla::client::admin::NewPartitions;
 use ottla::client::{ProducerRecord, TopicPartition};
@@ -62,6 +65,33 @@ async fn a_grown_input_gets_more_tasks_unless_state_is_partitioned_by_it() {
     kafka.send([ProducerRecord { topic: "words", partition: Some(1), value: Some(b"new"), ..Default::default() }]).await;
     assert_eq!(kafka.texts("out", 1).await, ["new"]);
     assert_says(&error_of(&counts).await, "If an input topic has grown");
+}
+
+#[tokio::test]
+async fn latest_skips_nothing_of_a_partition_that_is_added_while_the_application_runs() {
+    let kafka = Fixture::new(1).await;
+    kafka.create("out", 1, &[]).await;
+    kafka.say("old").await;
+    // The closure holds the thread, so that the record is written before its task is opened.
+    let (entered, gate) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
+    let hold = (Arc::clone(&entered), Arc::clone(&gate));
+    let copy = move |app: &Topology| {
+        let held = app.stream(WORDS).filter(move |_| {
+            hold.0.store(true, Ordering::SeqCst);
+            while !hold.1.load(Ordering::SeqCst) {
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            true
+        });
+        held.to(Topic::new("out"));
+    };
+    let _app = running(kafka.streams(copy).property("auto.offset.reset", "latest")).await;
+    kafka.say("first").await;
+    eventually("the closure", async || entered.load(Ordering::SeqCst)).await;
+    grow(&kafka, "words").await;
+    kafka.send([ProducerRecord { topic: "words", partition: Some(1), value: Some(b"new"), ..Default::default() }]).await;
+    gate.store(true, Ordering::SeqCst);
+    assert_eq!(kafka.texts("out", 2).await, ["first", "new"]);
 }
 
 #[tokio::test]

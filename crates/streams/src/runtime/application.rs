@@ -67,6 +67,8 @@ pub(super) struct Status {
     pub(super) counters: Counters,
     /// The number of partitions of each topic, as last seen.
     pub(super) partitions: BTreeMap<String, usize>,
+    /// The same as this process has first seen it. All records of a further partition are younger.
+    pub(super) first_partitions: BTreeMap<String, usize>,
     /// The active and the standby tasks at each `application.server`.
     pub(super) endpoints: Vec<(Endpoint, BTreeSet<TaskId>, BTreeSet<TaskId>)>,
     /// Where the inputs end, as the brokers have last said. A task knows only its last fetch.

@@ -51,6 +51,7 @@ pub(super) async fn topics(app: &Application, global: bool, must_be_fresh: bool)
             _ => failed(format_args!("cannot read the topic {name}"), &error),
         })?;
         app.status().partitions.insert(name.clone(), topic.partitions.len());
+        app.status().first_partitions.entry(name.clone()).or_insert(topic.partitions.len());
         topics.insert(name, topic);
     }
     patterns::note_partitions(app);
@@ -285,8 +286,11 @@ impl Opening {
         let app = &self.app;
         let problem = known.map(|it| format!("the committed offset {} of {partition} is outside its offsets {first} to {end}", it.offset));
         let listed = async |spec| app.list_offsets([(partition.clone(), spec)], self.isolation()).await.map(|it| offset_in(&it, partition));
+        let is_added = app.status().first_partitions.get(&partition.topic).is_some_and(|count| partition.partition as usize >= *count);
         let offset = match self.policy(id, input, partition) {
             OffsetReset::Earliest => first,
+            // Producers may write to a new partition before the group assigns it.
+            OffsetReset::Latest if known.is_none() && is_added => first,
             OffsetReset::Latest if self.seat.is_none() => end,
             OffsetReset::Latest => listed(OffsetSpec::Latest).await?,
             OffsetReset::ByDuration(age) => {
