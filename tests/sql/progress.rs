@@ -70,3 +70,17 @@ fn a_query_whose_topic_is_gone_is_not_running() {
     await_state(&server, &id, "RUNNING", "");
     server.await_rows("SELECT room FROM copies;", &json!([["attic"], ["hall"], ["hall"]]));
 }
+
+#[test]
+fn the_brokers_do_not_create_the_deleted_topic_of_a_table() {
+    let broker = Broker::start();
+    let server = broker.server(&["ksql.query.retry.backoff.max.ms=500"]);
+    server.run(READINGS);
+    let id = start(&server, "CREATE TABLE counts AS SELECT room, COUNT(*) n FROM readings GROUP BY room;");
+    broker.tool("topics --delete --topic COUNTS", "");
+    send_readings(&broker);
+    await_state(&server, &id, "ERROR", "with cleanup.policy=compact");
+
+    broker.tool("topics --create --topic COUNTS --config cleanup.policy=compact --config message.timestamp.type=LogAppendTime", "");
+    server.await_rows("SELECT * FROM counts;", &json!([["attic", 1], ["hall", 2]]));
+}

@@ -131,6 +131,40 @@ async fn a_refusal_that_only_the_broker_can_make_costs_no_other_record() {
 }
 
 #[tokio::test]
+async fn a_chosen_topic_that_refuses_or_is_deleted_costs_the_others_no_record() {
+    for guarantee in GUARANTEES {
+        let kafka = Fixture::new(1).await;
+        for topic in ["out-0", "out-1", "out-2", "dead"] {
+            kafka.create(topic, 1, &[]).await;
+        }
+        let route = |app: &Topology| {
+            let words = app.stream(Topic::<Option<String>, String>::new("words"));
+            words.route(|word| Topic::named(format!("out-{}", word.parse::<i32>().unwrap_or(1) % 4)));
+        };
+        let streams = kafka.streams(route).property("processing.guarantee", guarantee);
+        let streams = streams.property("production.exception.handler", "resume").property("errors.dead.letter.queue.topic.name", "dead");
+        let app = running(streams).await;
+        kafka.say("0 1 2").await;
+        await_commit(&app, 3).await;
+
+        kafka.configure("out-1", "cleanup.policy", "compact").await;
+        say(&kafka, &["4", "5", "keyless", "3", "7", "8", "9"].map(|word| (word, now_ms()))).await;
+        await_commit(&app, 10).await;
+        assert_eq!(kafka.texts("out-0", 3).await, ["0", "4", "8"], "{guarantee}");
+        let (mut compacted, mut dead) = (kafka.texts("out-1", 3).await, kafka.texts("dead", 3).await);
+        compacted.sort();
+        dead.sort();
+        assert_eq!((compacted.join(" "), dead.join(" ")), ("1 5 9".into(), "3 7 keyless".into()), "{guarantee}");
+
+        kafka.delete("out-2").await;
+        kafka.say("6").await;
+        await_commit(&app, 11).await;
+        assert_eq!(kafka.texts("dead", 4).await[3..], ["6"], "{guarantee}");
+        assert!(!kafka.topics().await.contains(&"out-2".to_owned()));
+    }
+}
+
+#[tokio::test]
 async fn the_broker_judges_the_size_of_compressed_results() {
     for guarantee in GUARANTEES {
         let kafka = Fixture::new(1).await;

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ottla_budget::{Job, aside};
+use ottla_sql::Source;
+use ottla_sql_language::ast::SourceKind;
 use ottla_streams::internal::Host;
 use ottla_wire::common::uuid::Uuid;
 
@@ -19,6 +21,8 @@ pub(crate) struct Confinement {
     /// `None` for a query that ends with its client, and so with the server.
     job: Option<Job>,
     first_offsets: OnceLock<Ends>,
+    /// That of the topic of a table that the query writes.
+    table_policy: OnceLock<&'static str>,
     may_be_costly: bool,
     has_given_up: AtomicBool,
     leaves_repeats: AtomicBool,
@@ -30,6 +34,7 @@ impl Confinement {
             config: Arc::clone(config),
             job,
             first_offsets: OnceLock::new(),
+            table_policy: OnceLock::new(),
             may_be_costly: statement.len() >= SHORT_STATEMENT || statement.contains("=>"),
             has_given_up: AtomicBool::new(false),
             leaves_repeats: AtomicBool::new(false),
@@ -39,6 +44,14 @@ impl Confinement {
     /// Makes the query begin at these offsets, where its group has none.
     pub(crate) fn begin_at(&self, ends: Ends) {
         self.first_offsets.get_or_init(|| ends);
+    }
+
+    /// Keeps the brokers from creating a table's deleted topic again. Without compaction it would
+    /// lose each row that stays the same for longer than their retention.
+    pub(crate) fn guard_sink(&self, sink: Option<&Source>) {
+        if let Some(table) = sink.filter(|sink| sink.kind == SourceKind::Table) {
+            self.table_policy.get_or_init(|| table.cleanup_policy());
+        }
     }
 
     /// Returns whether the query has written rows that its next start would write again.
@@ -73,6 +86,10 @@ impl Host for Confinement {
 
     fn first_offset(&self, topic_id: Uuid, partition: i32) -> Option<i64> {
         self.first_offsets.get()?.get(&topic_id.to_string())?.get(usize::try_from(partition).ok()?).copied()
+    }
+
+    fn output_policy(&self) -> Option<&str> {
+        self.table_policy.get().copied()
     }
 
     fn screen(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>> {

@@ -374,6 +374,7 @@ async fn attempt(
     workshop.take_files(files, query).await.map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
     let unknown = |error| StreamsError::Unavailable(format!("cannot find where the query begins: {error}"));
     confinement.begin_at(first_offsets::at_start(&workshop.kafka, query).await.map_err(unknown)?);
+    confinement.guard_sink(query.sink.as_deref());
     let streams = Arc::new(hosted(aside(|| workshop.application(query)), confinement.clone()).start().await?);
     info!("Started the query {}", query.id);
     loop {

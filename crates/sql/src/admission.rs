@@ -257,5 +257,5 @@ fn complete(create: &mut CreateSource, source: &Source) {
             create.properties.set(&of_part(part, "FORMAT"), part_of(source, part).0.format.name());
         }
     }
-    create.properties.set("CLEANUP_POLICY", topic_settings::cleanup_policy(source));
+    create.properties.set("CLEANUP_POLICY", source.cleanup_policy());
 }

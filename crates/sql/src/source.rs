@@ -65,6 +65,15 @@ pub struct Source {
 }
 
 impl Source {
+    /// The `cleanup.policy` that its topic needs.
+    pub fn cleanup_policy(&self) -> &'static str {
+        match self.kind {
+            SourceKind::Stream => "delete",
+            SourceKind::Table if self.window.is_some() => "compact,delete",
+            SourceKind::Table => "compact",
+        }
+    }
+
     pub(crate) fn has_kafka_value(&self) -> bool {
         self.value_format.format == Format::Kafka
     }

@@ -1,6 +1,6 @@
 //! The partitions, replicas and configs of the topic of a new stream or table.
 
-use ottla_sql_language::ast::{CreateSource, Properties, SourceKind, Statement, Window};
+use ottla_sql_language::ast::{CreateSource, Properties, Statement, Window};
 use ottla_sql_language::{Place, SqlError, SqlResult};
 use ottla_wire::common::topic_name;
 
@@ -25,17 +25,9 @@ pub(crate) struct Wanted<'a> {
     place: Place,
 }
 
-pub(crate) fn cleanup_policy(source: &Source) -> &'static str {
-    match source.kind {
-        SourceKind::Stream => "delete",
-        SourceKind::Table if source.window.is_some() => "compact,delete",
-        SourceKind::Table => "compact",
-    }
-}
-
 /// A statement may repeat the policy that it gets anyway, as the one that DESCRIBE prints does.
 fn check_cleanup_policy(with: WithClause<'_>, source: &Source) -> SqlResult<()> {
-    let inferred = cleanup_policy(source);
+    let inferred = source.cleanup_policy();
     if with.text("CLEANUP_POLICY")?.is_none_or(|stated| stated.eq_ignore_ascii_case(inferred)) {
         return Ok(());
     }
@@ -51,7 +43,7 @@ fn check_cleanup_policy(with: WithClause<'_>, source: &Source) -> SqlResult<()> 
 
 fn stated_retention(with: WithClause<'_>, source: &Source) -> SqlResult<Option<i64>> {
     let retention_ms = with.number("RETENTION_MS", -1)?;
-    if retention_ms.is_none() || cleanup_policy(source) != "compact" {
+    if retention_ms.is_none() || source.cleanup_policy() != "compact" {
         return Ok(retention_ms);
     }
     // As in ksqlDB, DESCRIBE prints a retention for every query, which compaction ignores.
@@ -92,7 +84,7 @@ impl<'a> Wanted<'a> {
     }
 
     fn new_topic(&self, partitions: i32) -> NewTopic {
-        let policy = cleanup_policy(self.source);
+        let policy = self.source.cleanup_policy();
         let mut configs = vec![("cleanup.policy".to_owned(), policy.to_owned())];
         configs
             .extend(self.retention_ms.filter(|_| policy != "compact").map(|retention| ("retention.ms".to_owned(), retention.to_string())));
@@ -142,7 +134,7 @@ pub(crate) fn for_derived(
     // -1 keeps records for ever, which is more than any window asks for.
     let retention = if retention < 0 || actual.is_some() { retention } else { retention.max(wanted.least_retention_ms.unwrap_or(0)) };
     wanted.retention_ms = Some(retention);
-    properties.set("CLEANUP_POLICY", cleanup_policy(wanted.source));
+    properties.set("CLEANUP_POLICY", wanted.source.cleanup_policy());
     properties.set("KAFKA_TOPIC", wanted.source.topic.as_str());
     properties.set("PARTITIONS", partitions);
     properties.set("REPLICAS", i32::from(wanted.replicas.unwrap_or(-1)));

@@ -15,6 +15,10 @@ pub trait Host: Send + Sync {
     /// had been committed.
     fn first_offset(&self, topic_id: Uuid, partition: i32) -> Option<i64>;
 
+    /// Returns the `cleanup.policy` that the outputs need, if the brokers' defaults will not do.
+    /// The brokers must then not create one.
+    fn output_policy(&self) -> Option<&str>;
+
     /// Returns another value for a record that operators must not see as it is.
     fn screen(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>>;
 

@@ -235,6 +235,8 @@ impl Writer {
         // The index and the number of partitions of each destination's topic.
         let mut known: Vec<(_, (usize, usize))> = Vec::new();
         let (mut entries, mut renewed) = (Vec::with_capacity(outputs.len()), BTreeSet::new());
+        // The client does not remember a missing topic, and would ask a broker for each record.
+        let mut missing = BTreeSet::new();
         let mut now_ms = self.app.clock.now_ms();
         for (index, output) in outputs.iter().enumerate().filter(|(_, output)| goes(output.destination)) {
             let address = (output.destination, output.chosen);
@@ -242,8 +244,9 @@ impl Writer {
                 Some((_, facts)) => *facts,
                 None => {
                     if let Some(topic) = output.chosen
-                        && self.is_missing(topic).await
+                        && (missing.contains(topic) || self.is_missing(topic).await)
                     {
+                        missing.insert(topic);
                         work.task.refused(
                             topic,
                             &output,
@@ -332,10 +335,17 @@ impl Writer {
         if index == self.topics.len() {
             app.status().stalls.note_output(self.thread, name, None);
         }
-        let topic = app.cluster.topic(name, if is_internal { AutoCreate::Never } else { AutoCreate::Allowed }).await;
+        let host = app.settings.host.as_ref().filter(|_| matches!(destination, Destination::Sink(_)));
+        let policy = host.and_then(|host| host.output_policy());
+        let must_exist = is_internal || chosen.is_some() || policy.is_some();
+        let topic = app.cluster.topic(name, if must_exist { AutoCreate::Never } else { AutoCreate::Allowed }).await;
         let topic = topic.map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if !is_internal => {
-                StreamsError::Cluster(format!("the output topic {name} does not exist; create it, and start the application again"))
+                let cure = match policy {
+                    Some(policy) => format!("create it with as many partitions as it had, and with cleanup.policy={policy}"),
+                    None => "create it, and start the application again".to_owned(),
+                };
+                StreamsError::Cluster(format!("the output topic {name} does not exist; {cure}"))
             }
             Some(ErrorCode::UnknownTopicOrPartition) => StreamsError::Unavailable(format!("the internal topic {name} does not exist")),
             _ => failed(format_args!("cannot write to {name}"), &error),
