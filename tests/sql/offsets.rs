@@ -11,6 +11,8 @@ const SOURCE: &str = "CREATE STREAM s (v STRING) WITH (KAFKA_TOPIC='s', VALUE_FO
                       INSERT INTO s VALUES ('old');";
 const GROUP: &str = "_confluent-ksql-default_query_CSAS_COPY_0";
 const COPY: &str = "CREATE STREAM copy AS SELECT * FROM s;";
+const COUNTS: &str = "CREATE STREAM s (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONS=1);\
+                      CREATE TABLE counts AS SELECT k, COUNT(*) FROM s GROUP BY k;";
 
 /// Gives the source one more partition, and writes a record to it at once.
 fn add_partition(broker: &Broker, partition: usize, value: &str) {
@@ -56,6 +58,19 @@ fn a_query_whose_next_record_or_group_is_gone_skips_nothing_that_is_left() {
     std::fs::write(&file, json!({ "version": 1, "partitions": [{ "topic": "s", "partition": 0, "offset": 3 }] }).to_string()).unwrap();
     broker.tool(&format!("delete-records --offset-json-file {}", file.display()), "");
     start(&broker).await_rows("SELECT * FROM copy;", &json!([["a"], ["b"]]));
+}
+
+#[test]
+fn a_query_that_has_state_and_no_offsets_says_so() {
+    let broker = Broker::start();
+    let server = start(&broker);
+    server.run(&format!("{COUNTS} INSERT INTO s VALUES ('k', 'v');"));
+    server.await_rows("SELECT * FROM counts;", &json!([["k", 1]]));
+    stop(server);
+    broker.tool("streams-groups --delete-offsets --all-input-topics --group _confluent-ksql-default_query_CTAS_COUNTS_0", "");
+    let log = broker.dir.path().join("server.log");
+    let _server = Server::start(broker.server_command(&LATEST).stderr(std::fs::File::create(&log).unwrap()));
+    eventually("the warning", || std::fs::read_to_string(&log).unwrap().contains("has state but no committed offset").then_some(()));
 }
 
 #[test]

@@ -177,6 +177,9 @@ impl Opening {
                 log.position = offset_in(&firsts, &log.partition);
                 log.end = source.map_or(offset_in(&ends, &log.partition), |input| input.committed.offset);
             }
+            if self.seat.is_some() && work.role != TaskRole::Standby {
+                self.warn_of_lost_offsets(work, |partition| committed.contains_key(partition) || spare.contains_key(partition));
+            }
         }
         let epoch_ends = offsets::epoch_ends(app, &checkpoints_of(&works)).await?;
         if self.seat.is_some() {
@@ -252,6 +255,23 @@ impl Opening {
                 OffsetReset::Earliest
             }
             own => own.copied().unwrap_or(self.app.config.offset_reset),
+        }
+    }
+
+    /// Warns if a task has state and no offset at all, as after its offsets have expired. Nothing tells
+    /// then which records the state already contains.
+    fn warn_of_lost_offsets(&self, work: &Work, has_offset: impl Fn(&TopicPartition) -> bool) {
+        let has_state = work.logs.iter().any(|log| !log.is_source && log.position < log.end);
+        if has_state && !work.inputs.iter().any(|input| has_offset(&input.partition)) {
+            let starts: Vec<String> =
+                work.inputs.iter().map(|input| format!("{} at {}", input.partition, input.committed.offset)).collect();
+            tracing::warn!(
+                application = self.app.id,
+                "task {} has state but no committed offset, so records may be counted again or missed: going on with {}. To start \
+                 over, reset the application or create the query again",
+                work.id,
+                starts.join(", ")
+            );
         }
     }
 
