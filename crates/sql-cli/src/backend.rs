@@ -4,18 +4,16 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 use ottla_sql::Properties;
-use ottla_sql_language::ast::Statement;
-use ottla_sql_language::lexer::tokens;
 use ottla_sql_language::standard::parse_query;
-use ottla_sql_language::{Grammar, Name, NoTypes, SqlError, SqlResult, SqlType, TypeRegistry, parse_statement, split};
+use ottla_sql_language::{Grammar, SqlError, SqlResult, split};
 use ottla_sql_server::DEFAULT_PORT;
-use ottla_sql_topics::{is_ad_hoc, with_quoted_topics};
+use ottla_sql_topics::{AnyType, for_topics, is_ad_hoc, sources_in, terminated};
 
 use crate::direct::Direct;
 use crate::options::{DIRECT_FLAGS, REMOTE_FLAGS};
+use crate::refusal;
 use crate::remote::Remote;
 use crate::screen::Screen;
-use crate::{refusal, stand_in};
 
 const WAY_TO_TOPICS: &str = "Without a server, a query on topics may use all of standard SQL: ottla sql -b HOST:PORT";
 
@@ -50,35 +48,28 @@ impl Backend {
         Ok(Backend::Direct(Box::new(Direct::connect(session, options).await?)))
     }
 
-    /// Returns the topics, if the user has named no server and asks only about topics that the one
-    /// on this machine does not know. So starting a server breaks no query that worked before.
-    ///
-    /// A name that the server knows always means its stream or table, and in any doubt the server answers.
+    /// Returns the topics, if the user has named no server, and the one on this machine leaves the
+    /// statement to them.
     pub(crate) async fn topics_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
         let Backend::Remote(server) = self else { return None };
-        let (options, names) = (server.found_with.as_ref()?, asked_about(statement).filter(|names| !names.is_empty())?);
-        let known = server.sources().await.ok()?;
-        if names.iter().any(|name| known.iter().any(|(known, _)| known.eq_ignore_ascii_case(name))) {
-            return None;
-        }
+        let options = server.found_with.as_ref().filter(|_| sources_in(statement).is_some())?;
+        let catalog = server.catalog().await.ok().filter(|catalog| catalog.knows_no_source_of(statement))?;
         let direct = Direct::connect(session, options).await.ok()?;
-        direct.has_sources(&server.cluster_id().await.ok()?, &names).await.ok()?.then(|| Backend::Direct(Box::new(direct)))
+        catalog.leaves_to(&direct.topics, statement).await.then(|| Backend::Direct(Box::new(direct)))
     }
 
     /// Returns the topics with the server's columns, for a query that the server has refused, if
     /// the user has not named that server.
     pub(crate) async fn stand_in_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
         let Backend::Remote(server) = self else { return None };
-        let (options, names) = (server.found_with.as_ref().filter(|_| is_ad_hoc(statement))?, asked_about(statement)?);
-        let (descriptions, cluster_id) = (server.descriptions().await.ok()?, server.cluster_id().await.ok()?);
-        let mut direct = Direct::connect(session, options).await.ok()?;
-        let is_safe = stand_in::declare(&mut direct, &names, &descriptions).await && direct.has_sources(&cluster_id, &names).await.ok()?;
-        is_safe.then(|| Backend::Direct(Box::new(direct)))
+        let options = server.found_with.as_ref().filter(|_| is_ad_hoc(statement))?;
+        let (catalog, mut direct) = (server.catalog().await.ok()?, Direct::connect(session, options).await.ok()?);
+        catalog.stand_in(&mut direct.topics, statement).await.then(|| Backend::Direct(Box::new(direct)))
     }
 
     /// Returns a statement in the form whose syntax can be checked before it is known who will answer.
     pub(crate) fn as_checked(&self, statement: &str) -> String {
-        if self.is_undecided() && asked_about(statement).is_some() { for_topics(statement) } else { self.as_sent(statement) }
+        if self.is_undecided() && sources_in(statement).is_some() { for_topics(statement) } else { self.as_sent(statement) }
     }
 
     /// Refuses a statement that nobody who may answer it can parse.
@@ -134,41 +125,6 @@ impl Backend {
             },
             Backend::Direct(direct) => direct.execute(screen, statement, properties).await,
         }
-    }
-}
-
-/// Adds the semicolon that the last statement may lack.
-fn terminated(statement: &str) -> String {
-    let end = tokens(statement).filter(|token| !token.is_trivia() && !token.is(";")).last();
-    format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)])
-}
-
-/// The grammar of ad-hoc queries reads the names of topics itself.
-fn for_topics(statement: &str) -> String {
-    if is_ad_hoc(statement) { terminated(statement) } else { with_quoted_topics(&terminated(statement)) }
-}
-
-/// Takes any name for that of a type, because a statement before the query may create it.
-struct AnyType;
-
-impl TypeRegistry for AnyType {
-    fn resolve(&self, _: &str) -> Option<SqlType> {
-        Some(SqlType::String)
-    }
-}
-
-/// Returns the sources of a query or a `DESCRIBE`.
-fn asked_about(statement: &str) -> Option<Vec<Name>> {
-    if is_ad_hoc(statement) {
-        return Some(parse_query(&terminated(statement), &AnyType).ok()?.tables().into_iter().map(|table| table.name).collect());
-    }
-    match parse_statement(&for_topics(statement), &NoTypes).ok()? {
-        Statement::Query(query) => {
-            let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
-            Some(relations.map(|relation| relation.source.name.clone()).collect())
-        }
-        Statement::Describe { name, .. } => Some(vec![name.name]),
-        _ => None,
     }
 }
 

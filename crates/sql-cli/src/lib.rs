@@ -2,7 +2,7 @@
 //!
 //! `options` defines the command. `server` runs a server and `cases` runs tests. Otherwise the
 //! `shell` takes statements from a `script` or the `prompt`, and gives them to a server (`remote`)
-//! or answers them from the topics by itself (`direct`), also as a `stand_in` for a local server.
+//! or answers them from the topics by itself (`direct`), also in the place of a local server.
 //! Results reach the `screen` as `cell`s or `entities`.
 //!
 //! Invariant: without a server, no statement changes anything on the cluster or in the registry.
@@ -24,7 +24,6 @@ mod screen;
 mod script;
 mod server;
 mod shell;
-mod stand_in;
 #[cfg(test)]
 mod tests;
 

@@ -20,6 +20,7 @@ use ottla_security::internal::http_client::{HttpClient, HttpError, HttpErrorKind
 use ottla_security::tls::ClientTls;
 use ottla_sql::Properties;
 use ottla_sql_language::{NoTypes, SqlError, parse_schema};
+use ottla_sql_topics::ServerCatalog;
 use serde_json::{Value, json};
 
 use crate::cell::{self, Cell, member};
@@ -151,8 +152,8 @@ impl Remote {
         Ok(format!("Statements go to the server {}, of the service {}.", self.url, text(&info["ksqlServiceId"])))
     }
 
-    pub(crate) async fn cluster_id(&self) -> anyhow::Result<String> {
-        Ok(text(&self.ask("/info", None, "").await?["KsqlServerInfo"]["kafkaClusterId"]))
+    pub(crate) async fn catalog(&self) -> anyhow::Result<ServerCatalog> {
+        Ok(ServerCatalog::new(&self.ask("/info", None, "").await?, &self.describe_all().await?))
     }
 
     pub(crate) async fn check_property(&self, name: &str) -> anyhow::Result<()> {
@@ -165,13 +166,13 @@ impl Remote {
     /// Returns each stream and table with its columns.
     pub(crate) async fn sources(&self) -> anyhow::Result<Vec<(String, Vec<String>)>> {
         let columns = |source: &Value| items(&source["fields"]).iter().map(|field| text(&field["name"])).collect();
-        Ok(self.descriptions().await?.iter().map(|source| (text(&source["name"]), columns(source))).collect())
+        let described = self.describe_all().await?;
+        let sources = items(&described).iter().flat_map(|entity| items(&entity["sourceDescriptions"]));
+        Ok(sources.map(|source| (text(&source["name"]), columns(source))).collect())
     }
 
-    /// Returns what `DESCRIBE` says about each stream and table.
-    pub(crate) async fn descriptions(&self) -> anyhow::Result<Vec<Value>> {
-        let answer = self.ask("/ksql", self.body("DESCRIBE STREAMS; DESCRIBE TABLES;", &Properties::new()), "").await?;
-        Ok(items(&answer).iter().flat_map(|entity| items(&entity["sourceDescriptions"])).cloned().collect())
+    async fn describe_all(&self) -> anyhow::Result<Value> {
+        self.ask("/ksql", self.body(ServerCatalog::STATEMENTS, &Properties::new()), "").await
     }
 
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<()> {

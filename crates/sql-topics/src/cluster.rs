@@ -8,6 +8,8 @@ use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::{Admin, Consumer, ConsumerRecord, TopicPartition};
 
+use crate::confinement::Confinement;
+
 pub(crate) const POLL: Duration = Duration::from_millis(100);
 /// A look for new partitions keeps records waiting for no longer than this.
 const LOOK: Duration = Duration::from_secs(1);
@@ -30,6 +32,7 @@ pub(crate) struct Snapshot {
 pub(crate) struct Cluster {
     pub(crate) admin: Admin,
     pub(crate) consumer: Consumer,
+    pub(crate) confinement: Confinement,
 }
 
 impl Cluster {
@@ -99,7 +102,12 @@ impl Cluster {
     }
 
     pub(crate) async fn poll(&self) -> anyhow::Result<Vec<ConsumerRecord>> {
-        Ok(self.consumer.poll(POLL).await?)
+        let mut records = self.consumer.poll(POLL).await?;
+        for record in &mut records {
+            let [key, value] = self.confinement.masked(&record.topic, record.key.as_deref(), record.value.as_deref());
+            (record.key, record.value) = (key.or(record.key.take()), value.or(record.value.take()));
+        }
+        Ok(records)
     }
 
     /// Stops fetching.

@@ -4,6 +4,7 @@
 //! [`Sink`]. A topic that nobody has declared is an `offer`, whose columns are guessed. `answer` plans
 //! the query, and each `attempt` feeds the engine with the records of a `reading`, through a
 //! `decoder`. A query with `EMIT CHANGES` runs on the stream plan in `follow`.
+//! Where a server runs too, its [`ServerCatalog`] tells who answers.
 //!
 //! Invariant: nothing here changes the cluster or the registry.
 //!
@@ -13,6 +14,7 @@ mod answer;
 mod attempt;
 mod cell;
 mod cluster;
+mod confinement;
 mod coverage;
 mod decoder;
 mod follow;
@@ -22,6 +24,8 @@ mod mentions;
 mod offer;
 mod output;
 mod reading;
+mod server_catalog;
+mod stand_in;
 mod statement;
 mod table;
 #[cfg(test)]
@@ -30,7 +34,9 @@ mod topics;
 mod worker;
 
 pub use self::cell::{Cell, cell_of, cell_text};
+pub use self::confinement::{Confinement, DiskLimit, Mask};
 pub use self::links::without_links;
-pub use self::statement::{is_ad_hoc, source_words, with_quoted_topics};
+pub use self::server_catalog::ServerCatalog;
+pub use self::statement::{AnyType, for_topics, is_ad_hoc, source_words, sources_in, terminated, with_quoted_topics};
 pub use self::topics::{Description, READING, Request, Topics, consumer_config};
 pub use self::worker::{Progress, Sink};

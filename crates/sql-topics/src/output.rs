@@ -76,7 +76,8 @@ impl<'a> Output<'a> {
 
     /// Returns whether rows have been held for so long that they should be released.
     pub(crate) fn is_overdue(&self) -> bool {
-        !self.rows.is_empty() && self.held.as_ref().is_some_and(|held| held.since.elapsed() > HELD_FOR)
+        let may_be_released = !self.rows.is_empty() && !self.run.cluster().confinement.holds_rows;
+        may_be_released && self.held.as_ref().is_some_and(|held| held.since.elapsed() > HELD_FOR)
     }
 
     pub(crate) fn show(&mut self, columns: Row, tombstone: bool) -> anyhow::Result<()> {

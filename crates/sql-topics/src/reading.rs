@@ -16,6 +16,7 @@ use ottla_client::{ConsumerRecord, RecordHeader, TopicPartition};
 use ottla_sql_formats::Part;
 
 use crate::cluster::{Cluster, POLL, Spans, size_of_spans};
+use crate::confinement::Confinement;
 use crate::worker::{Progress, Worker};
 
 /// A partition with so many bytes of waiting records is not fetched, until the others have caught up in time.
@@ -104,18 +105,20 @@ impl Lane {
         self.waiting.is_empty() && !self.is_fetched()
     }
 
-    fn push(&mut self, lent: &LentRecord<'_>, keeps_headers: bool) {
+    fn push(&mut self, lent: &LentRecord<'_>, keeps_headers: bool, confinement: &Confinement) {
         let record = &lent.record;
+        let [key, value] = confinement.masked(&self.topic, record.key, record.value);
+        let (key, value) = (key.as_deref().or(record.key), value.as_deref().or(record.value));
         if self.front > self.bytes.len() / 4 {
             self.bytes.drain(..std::mem::take(&mut self.front));
         }
-        self.bytes.extend_from_slice(record.key.unwrap_or_default());
-        self.bytes.extend_from_slice(record.value.unwrap_or_default());
+        self.bytes.extend_from_slice(key.unwrap_or_default());
+        self.bytes.extend_from_slice(value.unwrap_or_default());
         self.waiting.push_back(Slot {
             offset: record.offset,
             timestamp: record.timestamp,
-            key_bytes: record.key.map(<[u8]>::len),
-            value_bytes: record.value.map(<[u8]>::len),
+            key_bytes: key.map(<[u8]>::len),
+            value_bytes: value.map(<[u8]>::len),
             headers: if keeps_headers && record.header_count() > 0 { record.to_record().headers } else { Vec::new() },
         });
     }
@@ -232,7 +235,7 @@ impl<'a> Reading<'a> {
                     index = found;
                 }
                 if lent.record.offset < lanes[index].span.end {
-                    lanes[index].push(lent, keeps_headers);
+                    lanes[index].push(lent, keeps_headers, &self.cluster.confinement);
                 }
             };
             self.cluster.consumer.poll_visit(POLL, visit).await?;

@@ -1,8 +1,9 @@
-//! What the words of a statement tell before it is parsed.
+//! What a statement tells before it is planned.
 
+use ottla_sql_language::ast::Statement;
 use ottla_sql_language::lexer::{Token, TokenKind, tokens};
-use ottla_sql_language::quoted;
-use ottla_sql_language::standard::is_query;
+use ottla_sql_language::standard::{is_query, parse_query};
+use ottla_sql_language::{Name, NoTypes, SqlType, TypeRegistry, parse_statement, quoted};
 
 /// Returns whether this is a query without EMIT, which has the grammar of standard SQL.
 pub fn is_ad_hoc(statement: &str) -> bool {
@@ -38,4 +39,39 @@ pub fn with_quoted_topics(statement: &str) -> String {
         }
     }
     statement
+}
+
+/// Adds the semicolon that the last statement may lack.
+pub fn terminated(statement: &str) -> String {
+    let end = tokens(statement).filter(|token| !token.is_trivia() && !token.is(";")).last();
+    format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)])
+}
+
+/// Returns a statement as the topics take it. The grammar of ad-hoc queries reads their names itself.
+pub fn for_topics(statement: &str) -> String {
+    if is_ad_hoc(statement) { terminated(statement) } else { with_quoted_topics(&terminated(statement)) }
+}
+
+/// Takes any name for that of a type, because a statement before the query may create it.
+pub struct AnyType;
+
+impl TypeRegistry for AnyType {
+    fn resolve(&self, _: &str) -> Option<SqlType> {
+        Some(SqlType::String)
+    }
+}
+
+/// Returns the sources of a query or a `DESCRIBE`.
+pub fn sources_in(statement: &str) -> Option<Vec<Name>> {
+    if is_ad_hoc(statement) {
+        return Some(parse_query(&terminated(statement), &AnyType).ok()?.tables().into_iter().map(|table| table.name).collect());
+    }
+    match parse_statement(&for_topics(statement), &NoTypes).ok()? {
+        Statement::Query(query) => {
+            let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
+            Some(relations.map(|relation| relation.source.name.clone()).collect())
+        }
+        Statement::Describe { name, .. } => Some(vec![name.name]),
+        _ => None,
+    }
 }

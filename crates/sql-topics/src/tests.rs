@@ -50,3 +50,19 @@ fn a_name_is_uncast_if_it_stands_anywhere_outside_a_cast() {
     let mentions = Mentions::of(text, ["A", "B", "C", "D"].map(String::from).into());
     assert_eq!(Vec::from_iter(mentions.uncast), ["B", "C"]);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_query_that_writes_too_much_is_stopped() {
+    use crate::worker::{Worker, run};
+
+    let job = |worker: &Worker| {
+        std::fs::write("/dev/null", [0; 4096])?;
+        worker.wait(std::future::pending::<anyhow::Result<()>>())
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let work = async {
+        tokio::time::timeout(std::time::Duration::from_secs(60), run(Box::new(job), Some(4000), &mut crate::topics::Unheard)).await
+    };
+    assert!(runtime.block_on(work).expect("it is stopped").unwrap_err().is::<crate::DiskLimit>());
+}

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_client::cluster::AutoCreate;
+use ottla_client::consumer::CLOSE_TIMEOUT;
 use ottla_client::{Admin, ClientConfig, ClientConfigBuilder, ConfigError, Consumer};
 use ottla_sql::{AdHocSettings, Engine, MemoryTopics, Properties, Source};
 use ottla_sql_formats::SchemaRegistry;
@@ -13,6 +14,7 @@ use tokio::sync::Mutex;
 
 use crate::answer::answer;
 use crate::cluster::{Cluster, Spans};
+use crate::confinement::Confinement;
 use crate::follow::follow;
 use crate::links::without_links;
 use crate::offer::Offer;
@@ -69,8 +71,25 @@ pub struct Description {
 impl Topics {
     /// A query's groups, joins and sorts take about `max_bytes` of memory at most.
     pub fn new(admin: Admin, consumer: Consumer, registry: Option<Arc<dyn SchemaRegistry>>, max_bytes: usize) -> SqlResult<Topics> {
-        let engine = Engine::new(&Properties::new(), registry.clone())?;
-        Ok(Topics { shared: Arc::new(Shared { cluster: Cluster { admin, consumer }, registry, max_bytes, turn: Arc::default() }), engine })
+        Topics::confined(admin, consumer, registry, max_bytes, Confinement::default())
+    }
+
+    pub fn confined(
+        admin: Admin,
+        consumer: Consumer,
+        registry: Option<Arc<dyn SchemaRegistry>>,
+        max_bytes: usize,
+        confinement: Confinement,
+    ) -> SqlResult<Topics> {
+        let (engine, cluster) = (Engine::new(&Properties::new(), registry.clone())?, Cluster { admin, consumer, confinement });
+        Ok(Topics { shared: Arc::new(Shared { cluster, registry, max_bytes, turn: Arc::default() }), engine })
+    }
+
+    /// Waits until the thread of a cancelled query has ended, and closes the consumer.
+    pub async fn close(self) {
+        let _turn = self.shared.turn.lock().await;
+        // Without a group, it has no commit that could fail.
+        let _ = self.shared.cluster.consumer.close(CLOSE_TIMEOUT).await;
     }
 
     pub fn admin(&self) -> &Admin {
@@ -152,7 +171,7 @@ impl Topics {
             drop(turn);
             outcome
         };
-        worker::run(Box::new(job), sink).await.map_err(|mut error| {
+        worker::run(Box::new(job), self.shared.cluster.confinement.max_written_bytes, sink).await.map_err(|mut error| {
             if let Some(refusal) = error.downcast_mut::<SqlError>() {
                 refusal.message = without_links(&refusal.message);
             }
@@ -176,7 +195,7 @@ fn futures_are_send<'a>(topics: &'a Topics, request: Request<'a>, name: &'a Iden
 }
 
 /// The sink of work that gives no rows.
-struct Unheard;
+pub(crate) struct Unheard;
 
 impl Sink for Unheard {
     fn begin(&mut self, _: &LogicalSchema) -> anyhow::Result<()> {

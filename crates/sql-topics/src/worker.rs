@@ -8,7 +8,7 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -18,6 +18,8 @@ use ottla_sql_language::{LogicalSchema, Value};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
+
+use crate::confinement::{DiskLimit, Writes};
 
 const STACK_BYTES: usize = 64 << 20;
 /// Progress is told only after this time, because it would only flicker during a short query.
@@ -74,6 +76,7 @@ struct Shared {
     /// The thread holds this lock while it polls.
     waker: Mutex<Option<Waker>>,
     progress: Mutex<Option<Progress>>,
+    writes: OnceLock<Writes>,
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -133,18 +136,28 @@ impl Drop for Leash {
 
 pub(crate) type Job<T> = Box<dyn FnOnce(&Worker) -> anyhow::Result<T> + Send>;
 
-pub(crate) async fn run<T: Send + 'static>(job: Job<T>, sink: &mut impl Sink) -> anyhow::Result<T> {
+pub(crate) async fn run<T: Send + 'static>(job: Job<T>, max_written_bytes: Option<u64>, sink: &mut impl Sink) -> anyhow::Result<T> {
     let ((events, mut received), (finished, outcome)) = (mpsc::channel(2), oneshot::channel());
     let leash = Leash(Arc::default());
     let worker = Worker { runtime: Handle::current(), shared: Arc::clone(&leash.0), events };
     let thread = std::thread::Builder::new().name("sql-query".to_owned()).stack_size(STACK_BYTES);
-    thread.spawn(move || drop(finished.send(job(&worker)))).context("cannot start a thread for the query")?;
+    let work = move || {
+        if let Some(writes) = max_written_bytes.and_then(|_| Writes::of_this_thread()) {
+            worker.shared.writes.get_or_init(|| writes);
+        }
+        drop(finished.send(job(&worker)));
+    };
+    thread.spawn(work).context("cannot start a thread for the query")?;
     let mut ticks = interval_at(Instant::now() + PROGRESS_AFTER, PROGRESS_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             biased;
             _ = ticks.tick() => {
+                let written = leash.0.writes.get().and_then(Writes::bytes).unwrap_or(0);
+                if let Some(most) = max_written_bytes.filter(|most| written > *most) {
+                    return Err(DiskLimit(most).into());
+                }
                 let progress = locked(&leash.0.progress).clone();
                 sink.progress(progress.as_ref());
             }

@@ -13,7 +13,7 @@ use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::ast::{Identifier, Listing, Statement};
 use ottla_sql_language::lexer::is_reserved;
 use ottla_sql_language::standard::is_query;
-use ottla_sql_language::{Name, Place, SqlError, SqlResult, quoted, quoted_if_needed};
+use ottla_sql_language::{Place, SqlError, SqlResult, quoted, quoted_if_needed};
 use ottla_sql_server::SUBSTITUTION;
 use ottla_sql_topics::{READING, Request, Topics, consumer_config, source_words};
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ use crate::screen::Screen;
 const MAX_MEMORY_MB: u32 = 1024;
 
 pub(crate) struct Direct {
-    topics: Topics,
+    pub(crate) topics: Topics,
     servers: String,
 }
 
@@ -49,23 +49,6 @@ impl Direct {
 
     fn engine(&self) -> &Engine {
         self.topics.engine()
-    }
-
-    /// Returns whether this is the cluster with that id, and has a source or a topic for each name.
-    pub(crate) async fn has_sources(&self, cluster_id: &str, names: &[Name]) -> anyhow::Result<bool> {
-        let (id, topics) = (self.topics.admin().describe_cluster(false).await?.cluster_id, self.topics.names().await?);
-        let is_there = |name: &Name| self.engine().source(name).is_some() || topics.iter().any(|topic| Topics::stands_for(name, topic));
-        Ok(id.as_deref() == Some(cluster_id) && names.iter().all(is_there))
-    }
-
-    /// Carries out a `CREATE STREAM` or `CREATE TABLE`.
-    pub(crate) async fn declare(&mut self, text: &str, properties: &Properties) -> anyhow::Result<()> {
-        self.topics.declare(&self.engine().parse(text)?, text, properties).await
-    }
-
-    /// Returns a declared source as a server describes it.
-    pub(crate) fn description_of(&self, name: &str) -> Option<Value> {
-        self.engine().source(name).map(|source| listings::description(source)["sourceDescription"].take())
     }
 
     /// Refuses a property that a query would not obey.

@@ -36,6 +36,12 @@ impl HttpRegistry {
         Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new(), notices: Notices::logged() })
     }
 
+    /// Runs the requests on a runtime that others drive. A client that others use too needs that,
+    /// because its connections end with the runtime that has opened them.
+    pub fn on_runtime(registry: Registry, runtime: Handle) -> HttpRegistry {
+        HttpRegistry { thread: OnceLock::from(Ok((runtime, oneshot::channel().0))), ..HttpRegistry::from(registry) }
+    }
+
     /// Returns the asynchronous client that this registry calls.
     pub fn client(&self) -> &Registry {
         &self.registry

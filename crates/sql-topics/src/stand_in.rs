@@ -1,14 +1,13 @@
 //! Declares a server's streams and tables for the topics, so that they can answer a query which
 //! that server refuses.
 
-use ottla_sql::Properties;
-use ottla_sql_language::ast::Statement;
+use ottla_java::json::Json;
+use ottla_sql::{Properties, Source};
+use ottla_sql_language::ast::{SourceKind, Statement};
 use ottla_sql_language::lexer::{TokenKind, tokens};
-use ottla_sql_language::{Name, NoTypes, parse_statement, quoted};
-use serde_json::Value;
+use ottla_sql_language::{Column, Name, Namespace, NoTypes, SqlType, parse_statement, quoted};
 
-use crate::direct::Direct;
-use crate::entities::{items, text};
+use crate::topics::Topics;
 
 /// What a derived source may have in its statement or inherit, although its description does not show it.
 const UNDESCRIBED: [&str; 6] =
@@ -19,16 +18,17 @@ const OF_THE_TOPIC: [&str; 4] = ["CLEANUP_POLICY", "PARTITIONS", "REPLICAS", "RE
 
 /// Declares each of the `names` that is among the server's `descriptions`. Returns false unless it
 /// is certain that all are then read as the server reads them.
-pub(crate) async fn declare(direct: &mut Direct, names: &[Name], descriptions: &[Value]) -> bool {
+pub(crate) async fn declare(topics: &mut Topics, names: &[Name], descriptions: &[Json<'_>]) -> bool {
     for description in descriptions {
         let name = text(&description["name"]);
         if !names.iter().any(|named| named.eq_ignore_ascii_case(&name)) {
             continue;
         }
         let Some(statement) = declaration(description).filter(|_| names.iter().any(|named| **named == name)) else { return false };
+        let Ok(parsed) = topics.engine().parse(&statement) else { return false };
         // The server's defaults may differ from ours, and ALTER may have added columns.
-        if direct.declare(&statement, &Properties::new()).await.is_err()
-            || !direct.description_of(&name).is_some_and(|own| is_alike(&own, description))
+        if topics.declare(&parsed, &statement, &Properties::new()).await.is_err()
+            || !topics.engine().source(&name).is_some_and(|own| is_alike(own, description))
         {
             return false;
         }
@@ -36,11 +36,40 @@ pub(crate) async fn declare(direct: &mut Direct, names: &[Name], descriptions: &
     true
 }
 
-fn is_alike(own: &Value, theirs: &Value) -> bool {
-    ["type", "topic", "keyFormat", "valueFormat"].iter().all(|member| own[member] == theirs[member]) && columns(own) == columns(theirs)
+fn is_alike(own: &Source, theirs: &Json<'_>) -> bool {
+    let facts = [own.kind.keyword(), &own.topic, own.key_format.format.name(), own.value_format.format.name()];
+    facts == ["type", "topic", "keyFormat", "valueFormat"].map(|member| text(&theirs[member])) && own_columns(own) == columns(theirs)
 }
 
-pub(crate) fn declaration(description: &Value) -> Option<String> {
+/// Returns the columns of a source as [`columns`] returns those of a description.
+fn own_columns(source: &Source) -> Vec<String> {
+    let column = |column: &Column| {
+        let role = match column.namespace {
+            Namespace::Key if source.kind == SourceKind::Table => " PRIMARY KEY",
+            Namespace::Key => " KEY",
+            Namespace::Headers(_) => " HEADERS",
+            Namespace::Value => "",
+        };
+        format!("{} {}{role}", quoted(&column.name), own_type_sql(&column.sql_type))
+    };
+    source.schema.key().chain(source.schema.value()).chain(source.schema.headers()).map(column).collect()
+}
+
+/// A description does not have the type of a map's keys.
+fn own_type_sql(sql_type: &SqlType) -> String {
+    match sql_type {
+        SqlType::Decimal { precision, scale } => format!("DECIMAL({precision}, {scale})"),
+        SqlType::Array(item) => format!("ARRAY<{}>", own_type_sql(item)),
+        SqlType::Map(_, value) => format!("MAP<STRING, {}>", own_type_sql(value)),
+        SqlType::Struct(fields) => {
+            let fields = fields.iter().map(|field| format!("{} {}", quoted(&field.name), own_type_sql(&field.sql_type)));
+            format!("STRUCT<{}>", fields.collect::<Vec<_>>().join(", "))
+        }
+        other => other.base_name().to_owned(),
+    }
+}
+
+fn declaration(description: &Json<'_>) -> Option<String> {
     let statement = text(&description["statement"]);
     match parse_statement(&statement, &NoTypes).ok()? {
         Statement::CreateSource(mut create) => {
@@ -63,31 +92,44 @@ pub(crate) fn declaration(description: &Value) -> Option<String> {
     }
 }
 
-fn columns(description: &Value) -> Vec<String> {
-    let column = |field: &Value| {
+fn columns(description: &Json<'_>) -> Vec<String> {
+    let column = |field: &Json<'_>| {
         let role = match field["type"].as_str() {
-            Some("KEY") if description["type"] == "TABLE" => " PRIMARY KEY",
+            Some("KEY") if description["type"].as_str() == Some("TABLE") => " PRIMARY KEY",
             Some("KEY") => " KEY",
             Some("HEADER") => " HEADERS",
             _ => "",
         };
         format!("{}{role}", field_sql(field))
     };
-    let mut fields: Vec<&Value> = items(&description["fields"]).iter().collect();
-    fields.sort_by_key(|field| (field["type"] != "KEY", field["type"] == "HEADER"));
+    let mut fields: Vec<&Json<'_>> = items(&description["fields"]).iter().collect();
+    fields.sort_by_key(|field| (field["type"].as_str() != Some("KEY"), field["type"].as_str() == Some("HEADER")));
     fields.into_iter().map(column).collect()
 }
 
-fn field_sql(field: &Value) -> String {
+fn field_sql(field: &Json<'_>) -> String {
     format!("{} {}", quoted(&text(&field["name"])), type_sql(&field["schema"]))
 }
 
-fn type_sql(schema: &Value) -> String {
+fn type_sql(schema: &Json<'_>) -> String {
     match schema["type"].as_str().unwrap_or_default() {
         "DECIMAL" => format!("DECIMAL({}, {})", text(&schema["parameters"]["precision"]), text(&schema["parameters"]["scale"])),
         "ARRAY" => format!("ARRAY<{}>", type_sql(&schema["memberSchema"])),
         "MAP" => format!("MAP<STRING, {}>", type_sql(&schema["memberSchema"])),
         "STRUCT" => format!("STRUCT<{}>", items(&schema["fields"]).iter().map(field_sql).collect::<Vec<_>>().join(", ")),
         other => other.to_owned(),
+    }
+}
+
+pub(crate) fn items<'a, 'j>(value: &'a Json<'j>) -> &'a [Json<'j>] {
+    if let Json::Array(items) = value { items } else { &[] }
+}
+
+/// Returns a string or a number without quotes, and nothing for null.
+pub(crate) fn text(value: &Json<'_>) -> String {
+    match value {
+        Json::Null => String::new(),
+        Json::String(text) => text.to_string(),
+        other => other.to_string(),
     }
 }

@@ -1,0 +1,55 @@
+//! Decides whether a server or the topics answer a statement, for a user who has chosen neither.
+//!
+//! A name that the server knows always means its stream or table, and in any doubt the server answers.
+
+use ottla_java::json::Json;
+use ottla_sql_language::Name;
+
+use crate::stand_in::{self, items, text};
+use crate::statement::{is_ad_hoc, sources_in};
+use crate::topics::Topics;
+
+/// What a server has said about its cluster, and about its streams and tables.
+pub struct ServerCatalog {
+    cluster_id: String,
+    descriptions: Vec<Json<'static>>,
+}
+
+impl ServerCatalog {
+    pub const STATEMENTS: &str = "DESCRIBE STREAMS; DESCRIBE TABLES;";
+
+    /// Takes the server's answers to `/info` and to [`ServerCatalog::STATEMENTS`].
+    pub fn new<'a>(info: impl Into<Json<'a>>, described: impl Into<Json<'a>>) -> ServerCatalog {
+        let (info, described) = (info.into(), described.into());
+        let descriptions =
+            items(&described).iter().flat_map(|entity| items(&entity["sourceDescriptions"])).cloned().map(Json::into_owned).collect();
+        ServerCatalog { cluster_id: text(&info["KsqlServerInfo"]["kafkaClusterId"]), descriptions }
+    }
+
+    /// Returns whether a query or a `DESCRIBE` has sources, and the server none of them. Unless so,
+    /// [`ServerCatalog::leaves_to`] is false, and nobody needs to connect to the brokers for it.
+    pub fn knows_no_source_of(&self, statement: &str) -> bool {
+        let is_known = |name: &Name| self.descriptions.iter().any(|known| text(&known["name"]).eq_ignore_ascii_case(name));
+        sources_in(statement).is_some_and(|names| !names.is_empty() && !names.iter().any(is_known))
+    }
+
+    /// Returns whether a statement names only topics. So starting a server breaks no query that
+    /// worked before.
+    pub async fn leaves_to(&self, topics: &Topics, statement: &str) -> bool {
+        self.knows_no_source_of(statement) && self.has_sources(topics, &sources_in(statement).unwrap_or_default()).await
+    }
+
+    /// Gives the server's columns to the topics, for a query that the server has refused. Returns
+    /// whether they can answer in its place.
+    pub async fn stand_in(&self, topics: &mut Topics, statement: &str) -> bool {
+        let Some(names) = sources_in(statement).filter(|_| is_ad_hoc(statement)) else { return false };
+        stand_in::declare(topics, &names, &self.descriptions).await && self.has_sources(topics, &names).await
+    }
+
+    /// Returns whether this is the server's cluster, and has a source or a topic for each name.
+    async fn has_sources(&self, topics: &Topics, names: &[Name]) -> bool {
+        let (Ok(cluster), Ok(all)) = (topics.admin().describe_cluster(false).await, topics.names().await) else { return false };
+        let is_there = |name: &Name| topics.engine().source(name).is_some() || all.iter().any(|topic| Topics::stands_for(name, topic));
+        cluster.cluster_id.as_deref() == Some(&self.cluster_id) && names.iter().all(is_there)
+    }
+}
