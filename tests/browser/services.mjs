@@ -103,7 +103,24 @@ export const serviceSteps = {
   async sql({ visitor, page, client }) {
     await client.create('readings');
     await client.send('readings', [{ value: `{"n":${LARGEST},"note":"${MARKUP}\\u202e"}` }]);
-    await visitor.open('sql');
+    await visitor.open('topics/readings');
+    await visitor.click('Query');
+    await visitor.click('Run');
+    await visitor.row(LARGEST).getByText(`${MARKUP}\\u202e`).waitFor();
+    await visitor.sees('1 row from the topics');
+    await visitor.fill({ SQL: "SELECT '🙂',\n  '🙂', nope FROM readings" });
+    await visitor.click('Run');
+    await page.locator('mark').getByText(/^nope$/).waitFor();
+    await visitor.look('sql-mistake');
+    const numbers = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)';
+    await visitor.fill({ SQL: `${numbers} SELECT i FROM n` });
+    await visitor.click('Run');
+    await visitor.sees('Only the first 1,000 rows');
+    await visitor.fill({ SQL: `${numbers} SELECT COUNT(*) FROM n a, n b, n c, n d` });
+    await visitor.click('Run');
+    await visitor.sees('0 rows from the topics');
+    await visitor.click('Stop');
+    await visitor.sees('ended without a result');
     await visitor.fill({ SQL: "CREATE STREAM readings (n BIGINT, note STRING) WITH (kafka_topic='readings', value_format='JSON');" });
     await visitor.change('Run', { command: /ottla sql .*CREATE STREAM/ });
     await visitor.click('READINGS');

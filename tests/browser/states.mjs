@@ -16,10 +16,14 @@ export const stateSteps = {
     await visitor.refused(async () => {
       await visitor.open('topics/orders?do=delete');
       await visitor.dialog.getByRole('alert').getByText('read-only').first().waitFor();
-      for (const [page, flag] of [['schemas', '--schema-registry'], ['connectors', '--connect'], ['sql', '--sql']]) {
+      for (const [page, flag] of [['schemas', '--schema-registry'], ['connectors', '--connect']]) {
         await visitor.open(page);
         await visitor.sees('Not set up', flag);
       }
+      await visitor.open('sql');
+      await visitor.fill({ SQL: 'SELECT COUNT(*) AS n FROM orders' });
+      await visitor.click('Run');
+      await visitor.sees('1 row from the topics', '--sql URL');
       await visitor.open('topics/no-such-topic');
       await visitor.sees('Not found');
     });

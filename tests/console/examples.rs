@@ -11,7 +11,7 @@ use crate::fixture::{Browser, Ksql, Process, eventually, ottla};
 pub(crate) const SECRET: &str = "hunter2";
 pub(crate) const MARKUP: &str = "<img src=x onerror=alert(1)>\u{202e}\u{1b}[2J";
 
-fn acl(name: &str) -> Value {
+pub(crate) fn acl(name: &str) -> Value {
     json!([{"principal": "User:ann", "host": "*", "resourceType": "TOPIC", "name": name, "pattern": "LITERAL", "operation": "READ", "permission": "ALLOW"}])
 }
 

@@ -1,5 +1,6 @@
 //! The web console through its API, on real processes.
 
+mod ad_hoc;
 mod clusters;
 mod examples;
 mod fixture;

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_console::{Kind, ROUTES};
 use serde_json::{Value, json};
 
-use crate::examples::{MARKUP, SECRET, Stage, admin_file, example, fill, guarded, password_in};
+use crate::examples::{MARKUP, SECRET, Stage, acl, admin_file, example, fill, guarded, password_in};
 use crate::fixture::{Browser, Ksql, Process, eventually, ottla};
 
 fn with(mut request: Value, field: &str, value: impl Into<Value>) -> Value {
@@ -144,11 +144,14 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
         command.args(["--connect", &serve.address("connect"), "--connect-ca", authority, "--command-config"]).arg(&file);
         Process::start(command.args(["--schema-registry", &serve.address("schema-registry"), "--schema-registry-ca", authority]))
     });
+    let record = STANDARD.encode(MARKUP);
     for (mut ann, has_own_sql) in
         [(admin.clone(), false), (Browser::open(&console, None), true), (Browser::open(&with_open_sql, None), false)]
     {
         assert_eq!(ann.log_in(&json!({"user": "ann", "password": SECRET})).json()["user"], "ann");
         assert!(admin.ask("topics", json!({})).to_string().contains("orders"));
+        let ad_hoc = ann.post("sql/query", &json!({"sql": "SELECT * FROM orders"}));
+        assert!(!ad_hoc.body.contains(&record), "{}", ad_hoc.body);
         for (route, request) in guarded() {
             let preview =
                 if route.kind() == Kind::Change { ann.post(route.name, &with(request.clone(), "preview", true)).json() } else { json!({}) };
@@ -174,6 +177,17 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
                 assert!(problem == "denied" || is_hidden || (problem == "absent" && name.starts_with("sql/")), "{name}: {}", reply.body);
             }
         }
+    }
+    // A user who may describe a topic finds it, and still cannot read it.
+    let mut ann = Browser::open(&with_open_sql, None);
+    ann.log_in(&json!({"user": "ann", "password": SECRET}));
+    let query = json!({"sql": "SELECT * FROM orders"});
+    for (operation, problem) in [("DESCRIBE", "denied"), ("READ", "")] {
+        let mut acls = acl("orders");
+        acls[0]["operation"] = operation.into();
+        admin.change("acls/create", json!({"acls": acls}));
+        let reply = eventually("the ACL holds", || Some(ann.post("sql/query", &query)).filter(|it| it.problem() == problem));
+        assert_eq!(reply.body.contains(&record), operation == "READ", "{}", reply.body);
     }
     assert_eq!(Browser::open(&console, None).log_in(&json!({"user": "admin", "password": SECRET})).problem(), "login");
     let (requests, anns) = (ksql.requests(), format!("authorization: Basic {}", STANDARD.encode(format!("ann:{SECRET}"))));

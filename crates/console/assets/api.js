@@ -15,7 +15,10 @@
  * @typedef {'login'|'denied'|'readOnly'|'unreachable'|'absent'|'unsupported'|'notFound'|'limit'|'invalid'|'failed'} ProblemKind
  */
 
-/** @typedef {{kind: ProblemKind, message: string, advice: string}} Problem What happened, and what to do. */
+/**
+ * What happened, and what to do. `place` is the part of a SQL script that is to blame.
+ * @typedef {{kind: ProblemKind, message: string, advice: string, place?: {start: number, end: number}}} Problem
+ */
 
 export class ApiError extends Error {
   /** @param {Problem} problem */
@@ -23,6 +26,7 @@ export class ApiError extends Error {
     super(problem.message);
     this.kind = problem.kind;
     this.advice = problem.advice;
+    this.place = problem.place;
   }
 }
 
@@ -229,7 +233,7 @@ export const topics = route('topics');
  * `skew` is the largest partition's records divided by the mean.
  * @typedef {{partition: number, leader: number|null, replicas: number[], isr: number[], start: Long|null, end: Long|null, bytes: number|null}} Partition
  * @type {Route<{topic: string}, Freshness & {
- *   topic: TopicRow, partitions: Partition[], skew: number|null, groups: GroupRow[],
+ *   topic: TopicRow, partitions: Partition[], skew: number|null, groups: GroupRow[], query: string,
  *   history: {times: number[], rates: (number|null)[]}}>}
  */
 export const topic = route('topic');
@@ -606,16 +610,27 @@ export const sqlCatalog = route('sql/catalog');
 
 /**
  * Tells which function takes the text: `sqlQuery` for one statement that only reads (SELECT, SHOW,
- * DESCRIBE, EXPLAIN), and `sqlExecute` for anything else. A syntax error throws.
- * @type {Route<{sql: string}, {isChange: boolean}>}
+ * DESCRIBE, EXPLAIN), and `sqlExecute` for anything else. Without a server, declarations may precede
+ * that statement. A query with EMIT is endless, and runs until it is aborted. A syntax error throws.
+ * @type {Route<{sql: string}, {isChange: boolean, isEndless: boolean}>}
  */
 export const sqlKind = route('sql/kind');
 
 /**
- * `columns` comes in the first event. Cells are text, and null is NULL. `skipped` counts rows that
- * came too fast. A query with EMIT CHANGES runs until it is aborted.
- * @type {Stream<{sql: string, fromStart?: boolean}, {columns: {name: string, type: string}[]|null, rows: (string|null)[][], skipped: Long, isLast: boolean}>}
+ * Each event adds rows, warnings and notices to those before.
+ * @typedef {object} SqlEvent
+ * @property {'server'|'topics'|'standIn'} origin Who answers. The topics stand in for a server that has refused, with its columns.
+ * @property {{name: string, type: string}[]|null} columns They come once, no later than the first row.
+ * @property {(string|null)[][]} rows Cells are text, and null is NULL.
+ * @property {string[]} warnings Why the result may be wrong or incomplete.
+ * @property {string[]} notices
+ * @property {string|null} progress
+ * @property {Long} skipped The rows of an endless query that came too fast.
+ * @property {boolean} isCut The result has more rows than the console shows.
+ * @property {boolean} isLast
  */
+
+/** @type {Stream<{sql: string, fromStart?: boolean}, SqlEvent>} */
 export const sqlQuery = stream('sql/query');
 
 /** @type {Change<{sql: string, fromStart?: boolean}>} */

@@ -106,6 +106,11 @@ impl Call {
 pub(crate) struct Events(pub(crate) mpsc::Sender<Bytes>);
 
 impl Events {
+    /// Returns whether an event can be sent without waiting.
+    pub(crate) fn has_room(&self) -> bool {
+        self.0.capacity() > 0
+    }
+
     pub(crate) async fn send(&self, event: Value) -> Result<()> {
         let sent = self.0.send_timeout(format!("data: {event}\n\n").into(), STALL_TIMEOUT).await;
         sent.map_err(|_| Cause::Limit.because("the browser has stopped reading"))

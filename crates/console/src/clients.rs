@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use ottla_client::cluster::AutoCreate;
 use ottla_client::conn::AuthenticationError;
-use ottla_client::{Admin, ChangeGuard, ClientConfig, ClientError, ClientKind, Cluster, Producer, Profile};
+use ottla_client::{Admin, ChangeGuard, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Cluster, Consumer, Producer, Profile};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Registry, RegistryConfig, URL, USER_INFO};
 use ottla_service::cluster_users::{LOGIN_HOLDS, mechanisms, with_login};
+use ottla_sql_topics::consumer_config;
 use ottla_wire::common::clock::SystemClock;
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::{Mutex, OnceCell, Semaphore};
 
 use crate::problem::{Cause, Problem, Result};
 use crate::rest::{Changing, Rest};
@@ -24,11 +25,15 @@ const CLIENT_ID: &str = "ottla-console";
 const READ_ONLY: &str = "this console is read-only";
 /// How long a request waits for their next word. It must not hang while they are away.
 const LOGIN_PATIENCE: Duration = Duration::from_secs(1);
+/// So many ad-hoc queries of one principal read the topics at once.
+const MAX_QUERIES: usize = 2;
 
 pub(crate) struct Clients {
     pub(crate) settings: Arc<Settings>,
     /// `None` if these are the console's own.
     pub(crate) login: Option<Credentials>,
+    /// The turns of its ad-hoc queries.
+    pub(crate) queries: Arc<Semaphore>,
     properties: Properties,
     admin: OnceCell<Admin>,
     login_checked: Mutex<Instant>,
@@ -70,6 +75,7 @@ impl Clients {
             connect: settings.connect.as_ref().map(|service| rest("Kafka Connect", service)),
             sql: settings.sql.as_ref().map(|service| rest("the SQL server", service)),
             settings: Arc::clone(settings),
+            queries: Arc::new(Semaphore::new(MAX_QUERIES)),
             admin: OnceCell::new(),
             login_checked: Mutex::new(Instant::now()),
             is_revoked: Arc::default(),
@@ -127,20 +133,30 @@ impl Clients {
 
     /// Returns the configuration of a client. `own` are properties that the console decides.
     pub(crate) fn config(&self, kind: ClientKind, own: &[(&str, &str)]) -> Result<ClientConfig> {
+        let config = self.builder(kind, own).build().map_err(ClientError::from)?;
+        Ok(if kind == ClientKind::Producer { config } else { config.with_call_timeout(self.settings.call_timeout) })
+    }
+
+    fn builder(&self, kind: ClientKind, own: &[(&str, &str)]) -> ClientConfigBuilder {
         let refusing = self.settings.is_read_only.then(|| ChangeGuard::new(|_| Err(READ_ONLY.to_owned())));
         let profile = Profile { guard: refusing.or_else(|| self.settings.guard.clone()), ..Profile::default() };
         let mut properties = self.properties.clone();
         properties.retain(|key, _| key != "group.id" && key != "transactional.id");
-        let builder = own
-            .iter()
-            .fold(ClientConfig::builder(kind).profile(profile).file(properties), |builder, (key, value)| builder.flag(*key, *value));
-        let config = builder.build().map_err(ClientError::from)?;
-        Ok(if kind == ClientKind::Producer { config } else { config.with_call_timeout(self.settings.call_timeout) })
+        own.iter().fold(ClientConfig::builder(kind).profile(profile).file(properties), |builder, (key, value)| builder.flag(*key, *value))
     }
 
     pub(crate) async fn admin(&self) -> Result<&Admin> {
         let connect = || async { Ok(Admin::new(Cluster::connect(&self.config(ClientKind::Admin, &[])?, CLIENT_ID).await?)) };
         self.admin.get_or_try_init(connect).await
+    }
+
+    /// Returns the consumer of an ad-hoc query. It has no group.
+    pub(crate) async fn consumer(&self) -> Result<Consumer> {
+        let client_id = self.properties.get("client.id").map_or(CLIENT_ID, String::as_str);
+        // It has a response of each broker in memory.
+        let builder = self.builder(ClientKind::Consumer, &[("client.id", client_id), ("fetch.max.bytes", "8388608")]);
+        let config = consumer_config(builder).map_err(ClientError::from)?;
+        Ok(Consumer::new(&config.with_call_timeout(self.settings.call_timeout)).await?)
     }
 
     /// Returns a producer that creates no topic.

@@ -6,7 +6,7 @@
 //! | `command`, `beside`, `settings` | `ottla ui`, `ottla serve --with ui`, and what they choose |
 //! | `server`, `assets`, `sessions` | who gets an answer |
 //! | `routes`, `dispatch`, `pins`, `turns` | the table of routes, and the rules that hold for all of them |
-//! | `api` | one file for each page |
+//! | `api` | one module for each page |
 //! | `call`, `fields`, `list`, `plan`, `problem` | what a route gets, and what it answers |
 //! | `snapshot` | the lists of one principal, renewed in the background |
 //! | `records` | scans, filters, records as text, and where new ones belong |

@@ -1,5 +1,7 @@
 //! Why a request has failed, and what the user can do.
 
+use std::ops::Range;
+
 use hyper::StatusCode;
 use ottla_cli::exit::{Failure, Usage, one_line};
 use ottla_client::conn::RequestError;
@@ -42,7 +44,7 @@ impl Cause {
     }
 
     pub(crate) fn because(self, message: impl AsRef<str>) -> Problem {
-        Problem { cause: self, message: sentence(message.as_ref()), advice: self.facts().2.to_owned() }
+        Problem { cause: self, message: sentence(message.as_ref()), advice: self.facts().2.to_owned(), place: None }
     }
 }
 
@@ -51,6 +53,8 @@ pub(crate) struct Problem {
     pub(crate) cause: Cause,
     pub(crate) message: String,
     advice: String,
+    /// The part of the request's text that is to blame, in the UTF-16 units that a page counts.
+    pub(crate) place: Option<Range<usize>>,
 }
 
 /// Turns a clause of a tool into a sentence. A first word that may be a name keeps its case.
@@ -85,7 +89,11 @@ impl Problem {
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        json!({"kind": self.cause.facts().0, "message": self.message, "advice": self.advice})
+        let mut json = json!({"kind": self.cause.facts().0, "message": self.message, "advice": self.advice});
+        if let Some(place) = &self.place {
+            json["place"] = json!({"start": place.start, "end": place.end});
+        }
+        json
     }
 }
 
@@ -151,7 +159,7 @@ impl From<Failure> for Problem {
 
 impl From<anyhow::Error> for Problem {
     fn from(error: anyhow::Error) -> Problem {
-        if let Some(cause) = error.chain().find_map(|cause| cause.downcast_ref::<ClientError>()) {
+        if let Some(cause) = error.chain().find_map(client_error) {
             let problem = Problem::from(cause.clone());
             return if error.to_string() == cause.to_string() { problem } else { problem.of(&error.to_string()) };
         }
@@ -162,6 +170,13 @@ impl From<anyhow::Error> for Problem {
             Ok(error) => error.into(),
             Err(error) => error.downcast::<Failure>().unwrap_or_else(|error| Failure::new(one_line(&error))).into(),
         }
+    }
+}
+
+fn client_error<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a ClientError> {
+    match cause.downcast_ref() {
+        Some(ConsumerError::Client(error)) => Some(error),
+        _ => cause.downcast_ref(),
     }
 }
 

@@ -100,6 +100,7 @@ export function Topic({ name, tab }) {
     return it.groups.length === 0 ? empty('No group reads this topic', 'A group appears here when it commits an offset.') : pagedTable('Groups', it.groups, groupColumns(false));
   };
   const actions = html`
+    <a class="button" href=${href(['sql'], { sql: load.data?.query })}>Query</a>
     ${action('truncate', 'Delete records')}${action('delete', 'Delete topic')}${action('import', 'Import')}${action('produce', 'Produce', { kind: 'primary' })}`;
   return html`
     ${heading(html`${name}${load.data && topicBadges(load.data.topic)}`, load.data && actions, 'Topics')}

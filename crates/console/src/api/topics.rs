@@ -61,6 +61,7 @@ pub(crate) async fn one(call: &Call) -> Result<Value> {
         .map(|(largest, all)| largest as f64 * topic.partitions.len() as f64 / all as f64);
     let mut answer = json!({"topic": topic.row(), "skew": skew, "history": {"times": snapshot.times, "rates": topic.rates.to_json()}});
     answer["partitions"] = partitions.collect();
+    answer["query"] = super::sql::first_rows_of(name).into();
     answer["groups"] = snapshot.groups.iter().filter(|group| group.reads(name)).take(MAX_ROWS).map(Group::row).collect();
     Ok(view.dated(answer))
 }

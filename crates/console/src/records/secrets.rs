@@ -1,6 +1,6 @@
 //! Hides the secrets in the records that Connect and SQL write for themselves.
 //!
-//! Invariant: a filter sees a record only after this, so a search cannot guess a secret.
+//! Invariant: a filter or a query sees a record only after this, so neither can guess a secret.
 
 use bytes::Bytes;
 use ottla_cli::secret_text::HIDDEN;
@@ -30,25 +30,26 @@ pub(crate) fn hide_in(value: &mut Value, name: &str) -> bool {
     }
 }
 
-fn of_json(json: &[u8]) -> Option<Value> {
+fn of_json(json: &[u8]) -> Option<Bytes> {
     let mut value = serde_json::from_slice(json).ok()?;
-    hide_in(&mut value, "").then_some(value)
+    hide_in(&mut value, "").then(|| value.to_string().into())
+}
+
+/// Returns what replaces the key and what replaces the value, or `None` if they have no secrets.
+pub(crate) fn hidden_parts(topic: &str, key: &[u8], value: &[u8]) -> Option<[Option<Bytes>; 2]> {
+    let keeper = if is_sql_commands(topic) { Keeper::SqlCommands } else { Keeper::by_record(key, value)? };
+    match keeper {
+        Keeper::ConnectConfigs => Some([None, Some(without_stored_secrets(key, value)?.into())]),
+        Keeper::ConnectOffsets => Some([Some(of_json(key)?), None]),
+        Keeper::ConnectStates | Keeper::SqlCommands => Some([None, Some(of_json(value)?)]),
+        Keeper::Brokers | Keeper::Registry | Keeper::SqlQueries => None,
+    }
 }
 
 /// Returns the record without its secrets, or `None` if it has none.
 pub(crate) fn hidden(record: &ConsumerRecord) -> Option<ConsumerRecord> {
-    let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or_default());
-    let keeper = if is_sql_commands(&record.topic) { Keeper::SqlCommands } else { Keeper::by_record(key, value)? };
-    let (key, value) = match keeper {
-        Keeper::ConnectConfigs => {
-            return Some(ConsumerRecord { value: Some(without_stored_secrets(key, value)?.into()), ..record.clone() });
-        }
-        Keeper::ConnectOffsets => (Some(of_json(key)?), None),
-        Keeper::ConnectStates | Keeper::SqlCommands => (None, Some(of_json(value)?)),
-        Keeper::Brokers | Keeper::Registry | Keeper::SqlQueries => return None,
-    };
-    let part = |shown: Option<Value>, stored: &Option<Bytes>| shown.map(|json| json.to_string().into()).or_else(|| stored.clone());
-    Some(ConsumerRecord { key: part(key, &record.key), value: part(value, &record.value), ..record.clone() })
+    let [key, value] = hidden_parts(&record.topic, record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or_default())?;
+    Some(ConsumerRecord { key: key.or_else(|| record.key.clone()), value: value.or_else(|| record.value.clone()), ..record.clone() })
 }
 
 /// A copy would show the secrets, or store their hidden form in their place.

@@ -1,0 +1,89 @@
+//! Previews a script that changes something, and has the server run it.
+
+use hyper::Method;
+use ottla_connect_cli::internal::without_logins;
+use ottla_sql_language::mask_secrets;
+use ottla_wire::common::inert::shell_word;
+use serde_json::{Value, json};
+
+use super::server::{catalog, properties};
+use super::statements::{Does, Step, steps, tidied};
+use crate::api::dependents;
+use crate::api::kept::{self, Touch};
+use crate::call::Call;
+use crate::fields::{Fields, items_in};
+use crate::plan::{Plan, counted, flag};
+use crate::problem::{Cause, Result};
+
+pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
+    let (statements, properties) = (steps(call.text("sql")?)?, properties(call)?);
+    let (mut dropped, mut warnings) = (Vec::<String>::new(), Vec::<String>::new());
+    let (mut kept, mut written) = (Vec::new(), Vec::new());
+    let needs_catalog = statements.iter().any(|step| matches!(step.does, Does::DropWithTopic(_) | Does::Insert(_)));
+    if statements.iter().any(|step| matches!(step.does, Does::Connector(_))) {
+        call.clients().require_connectors_allowed()?;
+    }
+    let known = if needs_catalog { catalog(call).await? } else { Value::Null };
+    let topic_of = |name: &str| items_in(&known["sources"]).iter().find(|source| source["name"] == name)?["topic"].as_str();
+    for (at, Step { does, .. }) in statements.iter().enumerate() {
+        match does {
+            Does::Select | Does::Describe => return Err(Cause::Invalid.because("a statement that shows rows must run alone")),
+            Does::Drop(name) | Does::Connector(Some(name)) => dropped.push(name.clone()),
+            Does::DropWithTopic(name) => {
+                // The catalog would name no topic, or that of an older source with this name.
+                if statements[..at].iter().any(|earlier| matches!(&earlier.does, Does::Declare { source, .. } if source == name)) {
+                    let problem =
+                        Cause::Invalid.because(format!("the script creates {name}, so no preview can tell which topic it deletes"));
+                    return Err(problem.advise("run the statement with DELETE TOPIC alone"));
+                }
+                let topic = topic_of(name);
+                dropped.push(topic.unwrap_or(name).to_owned());
+                let named = topic.map(|topic| format!(", which is '{topic}'")).unwrap_or_default();
+                warnings.push(format!("DELETE TOPIC deletes all records of the topic of {name}{named}, and any schemas of that topic"));
+                if let Some(topic) = topic {
+                    kept.push((topic.to_owned(), kept::guard(call, topic, Touch::Alter).await?));
+                    warnings.extend(dependents::of(call, topic).await?);
+                }
+            }
+            Does::Declare { topic, .. } => kept.push((topic.clone(), kept::guard(call, topic, Touch::Declare).await?)),
+            Does::Insert(name) => written.extend(topic_of(name)),
+            Does::Change | Does::Connector(None) => {}
+        }
+    }
+    let rest = call.clients().sql().await.map_err(|problem| match problem.cause {
+        Cause::Absent if statements.iter().all(|step| step.is_declaration()) => {
+            problem.advise("put a SELECT after the declarations, which then hold for it, or run 'ottla serve --with all'")
+        }
+        _ => problem,
+    })?;
+    let changing = call.clients().changing(rest).await?;
+    let shown: Vec<String> = statements.iter().map(|step| without_logins(&mask_secrets(&step.text))).collect();
+    let setting = if call.flag("fromStart")? { "SET 'auto.offset.reset'='earliest'; " } else { "" };
+    let mut command = format!("ottla sql{} --execute {}", flag("url", rest.url()), shell_word(&format!("{setting}{}", shown.join(" "))));
+    command.extend(call.clients().login.as_ref().map(|login| flag("user", &login.user) + " --password-file password"));
+    // The log gets only the first words, because the rest may be the content of a record.
+    let beginning = |text: &String| {
+        let words = text.split(['(', '\'', ';']).next().unwrap_or_default().split_whitespace();
+        let is_told = |word: &&str| !["OR", "REPLACE", "IF", "NOT", "EXISTS"].iter().any(|filler| word.eq_ignore_ascii_case(filler));
+        words.filter(is_told).take(3).collect::<Vec<_>>().join(" ")
+    };
+    let effect = format!("{} will run: {}.", counted(shown.len(), "statement"), shown.iter().map(beginning).collect::<Vec<_>>().join(", "));
+    let names = (!dropped.is_empty()).then(|| dropped.join(", "));
+    let apply = async move {
+        let mut messages = Vec::new();
+        for (done, Step { text, .. }) in statements.iter().enumerate() {
+            let answer = changing.send(Method::POST, "/ksql", Some(&json!({"ksql": text, "streamsProperties": properties}))).await;
+            let answer = answer
+                .and_then(|answer| answer[0]["errorMessage"].as_str().map_or(Ok(answer.clone()), |text| Err(Cause::Failed.because(text))));
+            let answer = answer
+                .map_err(tidied)
+                .map_err(|problem| if done == 0 { problem } else { problem.of(&format!("only {} ran", counted(done, "statement"))) })?;
+            messages.push(crate::problem::sentence(answer[0]["commandStatus"]["message"].as_str().unwrap_or("done")));
+        }
+        Ok(messages.join(" "))
+    };
+    let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Statement"], shown.into_iter().map(|text| vec![text]).collect());
+    Ok(kept
+        .iter()
+        .fold(plan.warn(warnings).about(written).confirmed_by(names.as_deref()), |plan, (topic, keeper)| plan.touching(topic, *keeper)))
+}

@@ -1,0 +1,18 @@
+//! The SQL editor. A script is cut into `statements`. A `query` is answered by the `server` or from
+//! the `topics`, in the form of `rows`, and only a server makes `changes`.
+//!
+//! Invariant: the console parses each statement and sends it alone. So a statement cannot do what
+//! the console's own routes refuse: a change while it is read-only, a connector without
+//! `--allow-connectors`, or a client setting.
+
+mod changes;
+mod query;
+mod rows;
+mod server;
+mod statements;
+mod topics;
+
+pub(crate) use self::changes::execute;
+pub(crate) use self::query::{kind, query};
+pub(crate) use self::server::catalog;
+pub(crate) use self::statements::first_rows_of;

@@ -1,0 +1,89 @@
+//! Gives a statement that only reads to the server or to the topics, by the rule of `ottla sql`.
+
+use ottla_sql_language::ast::{Listing, Statement};
+use ottla_sql_language::parse_statement;
+use ottla_sql_topics::{AnyType, ServerCatalog, is_ad_hoc};
+use serde_json::{Value, json};
+
+use super::rows::{Answer, Origin};
+use super::server;
+use super::statements::{Does, Step, described_topic, steps, tidied};
+use super::topics::Reader;
+use crate::call::{Call, Events};
+use crate::fields::{Fields, wrong};
+use crate::problem::{Cause, Result};
+use crate::rest::Rest;
+
+/// Returns the statement that gives rows and the declarations before it, unless the script is a
+/// change. Without a server to store them, declarations hold only for the query that follows.
+fn as_query<'a>(call: &Call, steps: &'a [Step]) -> Option<(&'a Step, &'a [Step])> {
+    let (last, before) = steps.split_last()?;
+    let only_declares = || call.clients().settings.sql.is_none() && before.iter().all(Step::is_declaration);
+    (matches!(last.does, Does::Select | Does::Describe) && (before.is_empty() || only_declares())).then_some((last, before))
+}
+
+pub(crate) async fn kind(call: &Call) -> Result<Value> {
+    let steps = steps(call.text("sql")?)?;
+    let query = as_query(call, &steps).map(|(query, _)| query);
+    Ok(json!({"isChange": query.is_none(), "isEndless": query.is_some_and(|it| it.does == Does::Select && !is_ad_hoc(&it.text))}))
+}
+
+pub(crate) async fn query(call: &Call, events: &Events) -> Result<()> {
+    let steps = steps(call.text("sql")?)?;
+    let (query, declarations) = as_query(call, &steps).ok_or_else(|| wrong("sql", "one statement that only reads"))?;
+    answer(call, query, declarations, events).await.map_err(tidied)
+}
+
+async fn answer(call: &Call, query: &Step, declarations: &[Step], events: &Events) -> Result<()> {
+    let (text, has_server) = (&query.text, call.clients().settings.sql.is_some());
+    if !has_server && let Ok(Statement::List(Listing::Topics { all, .. })) = parse_statement(text, &AnyType) {
+        return Reader::connect(call).await?.send_names(all, events).await;
+    }
+    if !is_ad_hoc(text) && described_topic(text).is_none() {
+        return from_server(call, call.clients().sql().await?, query, events).await;
+    }
+    let mut answer = Answer::new(Origin::Topics);
+    let (rest, catalog) = match server_with_catalog(call).await {
+        Ok(known) => known,
+        Err(problem) => {
+            if has_server {
+                answer.warn(&format!("{} So each name means a topic, and none a stream or table of that server.", problem.message));
+            }
+            let mut reader = Reader::connect(call).await?;
+            reader.declare(declarations).await?;
+            return reader.send(query, answer, events).await;
+        }
+    };
+    if catalog.knows_no_source_of(text) {
+        let reader = Reader::connect(call).await?;
+        if catalog.leaves_to(reader.topics(), text).await {
+            return reader.send(query, answer, events).await;
+        }
+    }
+    if query.does == Does::Describe {
+        return server::send_description(rest, text, events).await;
+    }
+    match server::start(call, rest, text).await {
+        Ok(lines) => server::send_rows(lines, text, events).await,
+        Err(refusal) if matches!(refusal.cause, Cause::Invalid | Cause::NotFound | Cause::Failed) => {
+            let mut reader = Reader::connect(call).await?;
+            match catalog.stand_in(reader.topics_mut(), text).await {
+                true => reader.send(query, Answer::new(Origin::StandIn), events).await,
+                false => Err(refusal),
+            }
+        }
+        Err(problem) => Err(problem),
+    }
+}
+
+async fn from_server(call: &Call, rest: &Rest, query: &Step, events: &Events) -> Result<()> {
+    match query.does {
+        Does::Describe => server::send_description(rest, &query.text, events).await,
+        _ => server::send_rows(server::start(call, rest, &query.text).await?, &query.text, events).await,
+    }
+}
+
+async fn server_with_catalog(call: &Call) -> Result<(&Rest, ServerCatalog)> {
+    let rest = call.clients().sql().await?;
+    Ok((rest, server::sources(rest).await?))
+}

@@ -1,0 +1,164 @@
+//! The rows of a result as the page gets them. Each cell is text, so that no number loses a digit.
+
+use std::time::Duration;
+
+use ottla_connect_cli::internal::without_logins;
+use ottla_sql_language::names_a_secret;
+use ottla_wire::common::inert;
+use serde_json::{Value, json};
+
+use crate::call::Events;
+use crate::fields::text_in;
+use crate::problem::Result;
+
+/// The time between two events.
+pub(super) const TICK: Duration = Duration::from_millis(200);
+pub(super) const MAX_ROWS: usize = 1000;
+/// For the cells of a result, each with [`CELL_OVERHEAD`].
+const MAX_BYTES: usize = 4 << 20;
+const CELL_OVERHEAD: usize = 64;
+const MAX_CELL_BYTES: usize = 2000;
+const MAX_REMARKS: usize = 50;
+
+/// Who answers a statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Server,
+    Topics,
+    /// The topics, with the columns of the server, which has refused the query.
+    StandIn,
+}
+
+/// Gathers a result until its next event.
+pub(super) struct Answer {
+    origin: Origin,
+    pub(super) columns: Value,
+    rows: Vec<Value>,
+    warnings: Vec<Value>,
+    notices: Vec<Value>,
+    /// What all events so far have had.
+    row_count: usize,
+    bytes: usize,
+    remark_count: usize,
+    /// The number of a push query's rows that came too fast.
+    pub(super) skipped: usize,
+    pub(super) is_cut: bool,
+    /// What the query is busy with.
+    pub(super) progress: Option<String>,
+}
+
+impl Answer {
+    pub(super) fn new(origin: Origin) -> Answer {
+        Answer {
+            origin,
+            columns: Value::Null,
+            rows: Vec::new(),
+            warnings: Vec::new(),
+            notices: Vec::new(),
+            row_count: 0,
+            bytes: 0,
+            remark_count: 0,
+            skipped: 0,
+            is_cut: false,
+            progress: None,
+        }
+    }
+
+    /// Adds a row of a result that has an end. `cells` is called only while there is room.
+    pub(super) fn add(&mut self, cells: impl FnOnce() -> Vec<Value>) {
+        self.is_cut |= self.row_count == MAX_ROWS || self.bytes >= MAX_BYTES;
+        if !self.is_cut {
+            let cells = cells();
+            self.bytes += cells.iter().map(|cell| text_in(cell).len() + CELL_OVERHEAD).sum::<usize>();
+            self.add_live(cells);
+        }
+    }
+
+    /// Adds a row of a push query, of which the page keeps only the newest.
+    pub(super) fn add_live(&mut self, cells: Vec<Value>) {
+        self.row_count += 1;
+        self.rows.push(cells.into());
+    }
+
+    pub(super) fn row_count(&self) -> usize {
+        self.row_count
+    }
+
+    /// Adds the answer to SHOW, DESCRIBE or EXPLAIN.
+    pub(super) fn add_entity(&mut self, entity: &Value) {
+        let (columns, rows) = tabulate(entity);
+        self.columns = columns.iter().map(|name| json!({"name": name, "type": "STRING"})).collect();
+        rows.into_iter().for_each(|row| self.add(|| row));
+    }
+
+    pub(super) fn warn(&mut self, text: &str) {
+        let warning = self.remark(text);
+        self.warnings.extend(warning);
+    }
+
+    pub(super) fn notice(&mut self, text: &str) {
+        let notice = self.remark(text);
+        self.notices.extend(notice);
+    }
+
+    fn remark(&mut self, text: &str) -> Option<Value> {
+        self.remark_count += 1;
+        match self.remark_count {
+            ..MAX_REMARKS => Some(cell(text)),
+            MAX_REMARKS => Some("further warnings are left out".into()),
+            _ => None,
+        }
+    }
+
+    /// Returns what is new since the last event.
+    pub(super) fn take_event(&mut self, is_last: bool) -> Value {
+        let origin = match self.origin {
+            Origin::Server => "server",
+            Origin::Topics => "topics",
+            Origin::StandIn => "standIn",
+        };
+        let mut event = json!({"origin": origin, "skipped": self.skipped.to_string(), "isCut": self.is_cut, "isLast": is_last});
+        (event["columns"], event["progress"]) = (self.columns.take(), self.progress.clone().filter(|_| !is_last).into());
+        for (name, items) in [("rows", &mut self.rows), ("warnings", &mut self.warnings), ("notices", &mut self.notices)] {
+            event[name] = std::mem::take(items).into();
+        }
+        event
+    }
+
+    pub(super) async fn send(&mut self, events: &Events, is_last: bool) -> Result<()> {
+        events.send(self.take_event(is_last)).await
+    }
+}
+
+pub(super) fn cell(text: &str) -> Value {
+    let kept = &text[..text.floor_char_boundary(MAX_CELL_BYTES)];
+    format!("{}{}", inert::escaped(kept, &['\n']), if kept.len() < text.len() { "…" } else { "" }).into()
+}
+
+/// Returns the columns and rows of the answer to SHOW, DESCRIBE or EXPLAIN.
+fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Value>>) {
+    let is_told = |(name, _): &(&String, &Value)| !["@type", "statementText", "warnings"].contains(&name.as_str());
+    let members: Vec<(&String, &Value)> = entity.as_object().into_iter().flatten().filter(is_told).collect();
+    let text = |value: &Value| match value {
+        Value::Null => Value::Null,
+        Value::String(text) => cell(&without_logins(text)),
+        other => cell(&without_logins(&other.to_string())),
+    };
+    let Some((name, first)) = members.first() else { return (Vec::new(), Vec::new()) };
+    if let Some(fields) = first["fields"].as_array().filter(|_| *name == "sourceDescription") {
+        let row = |it: &Value| vec![text(&it["name"]), text(&it["schema"]["type"]), text(&it["type"])];
+        return (["Column", "Type", "Role"].map(str::to_owned).into(), fields.iter().map(row).collect());
+    }
+    if let Some(items) = first.as_array().filter(|items| items.iter().all(Value::is_object)) {
+        let columns: Vec<String> =
+            items.first().and_then(Value::as_object).map_or_else(|| vec![(*name).clone()], |it| it.keys().cloned().collect());
+        let is_secret = |item: &Value, column: &str| column == "value" && names_a_secret(text_in(&item["name"]));
+        let row = |item: &Value| {
+            columns.iter().map(|column| if is_secret(item, column) { "[hidden]".into() } else { text(&item[column]) }).collect()
+        };
+        let rows = items.iter().map(row).collect();
+        return (columns, rows);
+    }
+    let pairs = first.as_object().filter(|_| members.len() == 1).map_or_else(|| members.clone(), |inner| inner.iter().collect());
+    (["Name", "Value"].map(str::to_owned).into(), pairs.into_iter().map(|(name, value)| vec![cell(name), text(value)]).collect())
+}

@@ -1,0 +1,152 @@
+//! Cuts a script into statements, and tells what each does.
+
+use ottla_sql_language::ast::{Identifier, Properties, Statement};
+use ottla_sql_language::standard::parse_query;
+use ottla_sql_language::{Grammar, Piece, SqlError, parse_statement, quoted, split};
+use ottla_sql_topics::{AnyType, Topics, is_ad_hoc, sources_in, with_quoted_topics, without_links};
+
+use crate::fields::wrong;
+use crate::problem::{Cause, Problem, Result};
+
+const MAX_STATEMENTS: usize = 100;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Does {
+    Select,
+    Describe,
+    Change,
+    /// It writes to the stream or table with this name.
+    Insert(String),
+    /// It creates a stream or a table on a topic.
+    Declare {
+        source: String,
+        topic: String,
+    },
+    /// It deletes what has this name.
+    Drop(String),
+    /// It deletes the stream or table with this name, and its topic.
+    DropWithTopic(String),
+    /// It creates a connector, or drops the one with this name.
+    Connector(Option<String>),
+}
+
+fn declares(name: &Identifier, properties: &Properties) -> Does {
+    let topic = match properties.get("KAFKA_TOPIC").map(|property| &property.value) {
+        // The servers trim the name: ottla's of white space, and ksqlDB's of control characters too.
+        Some(ottla_sql_language::Value::String(topic)) => topic.trim_matches(|it: char| !it.is_ascii_graphic()).to_owned(),
+        _ => name.name.to_string(),
+    };
+    Does::Declare { source: name.name.to_string(), topic }
+}
+
+fn judge(statement: &Statement) -> Result<Does> {
+    let refused = |what: &str, advice: &str| Err(Cause::Invalid.because(format!("the console does not run {what}")).advise(advice));
+    Ok(match statement {
+        Statement::Query(_) => Does::Select,
+        Statement::List(_)
+        | Statement::Describe { .. }
+        | Statement::DescribeAll { .. }
+        | Statement::DescribeFunction(_)
+        | Statement::DescribeConnector(_)
+        | Statement::ExplainQuery(_) => Does::Describe,
+        Statement::Explain { statement, .. } => match **statement {
+            Statement::Query(_) | Statement::CreateAsSelect(_) | Statement::InsertInto(_) => Does::Describe,
+            _ => return refused("EXPLAIN of this statement", "explain a query"),
+        },
+        Statement::CreateSource(it) => declares(&it.name, &it.properties),
+        Statement::CreateAsSelect(it) => declares(&it.name, &it.properties),
+        Statement::InsertInto(it) => Does::Insert(it.target.name.to_string()),
+        Statement::InsertValues(it) => Does::Insert(it.target.name.to_string()),
+        Statement::AlterSource { .. } | Statement::CreateType { .. } | Statement::Pause(_) | Statement::Resume(_) => Does::Change,
+        Statement::Terminate(query) => Does::Drop(query.as_ref().map_or_else(|| "ALL".to_owned(), |id| id.name.to_string())),
+        Statement::DropSource { name, delete_topic: true, .. } => Does::DropWithTopic(name.name.to_string()),
+        Statement::DropSource { name, .. } | Statement::DropType { name, .. } => Does::Drop(name.name.to_string()),
+        Statement::CreateConnector { .. } => Does::Connector(None),
+        Statement::DropConnector { name, .. } => Does::Connector(Some(name.name.to_string())),
+        Statement::Print(_) => return refused("PRINT", "open the topic's records"),
+        _ => return refused("settings, variables, scripts or assertions", "use 'ottla sql' for them"),
+    })
+}
+
+/// Puts a message on one line, and drops its copy of the statement, which the editor has.
+pub(super) fn tidied(mut problem: Problem) -> Problem {
+    let message = without_links(&problem.message);
+    let lines = message.lines().take_while(|line| !line.starts_with("Statement: "));
+    let ended = |line: &str| format!("{line}{}", if line.ends_with(['.', '?', '!', ':', ',', ';']) { "" } else { "." });
+    problem.message = lines.map(str::trim).filter(|line| !line.is_empty()).map(ended).collect::<Vec<_>>().join(" ");
+    problem
+}
+
+/// Returns the problem of a refusal whose place refers to the script.
+pub(super) fn refused(error: &SqlError, script: &str) -> Problem {
+    let units = |bytes: u32| script[..script.floor_char_boundary(bytes as usize)].encode_utf16().count();
+    let mut problem = tidied(Cause::Invalid.because(&error.message));
+    problem.place = error.place.map(|place| units(place.start)..units(place.end));
+    problem
+}
+
+/// One statement of a script.
+pub(super) struct Step {
+    /// With its semicolon.
+    pub(super) text: String,
+    pub(super) does: Does,
+    /// Where it begins in the script, in bytes.
+    start: usize,
+}
+
+impl Step {
+    /// Returns whether it only gives columns to a topic, or a name to a type.
+    pub(super) fn is_declaration(&self) -> bool {
+        matches!(parse_statement(&self.text, &AnyType), Ok(Statement::CreateSource(_) | Statement::CreateType { .. }))
+    }
+
+    /// Returns the text after blanks in the place of what precedes it, so that the place of an
+    /// error refers to the script.
+    pub(super) fn in_place(&self, script: &str) -> String {
+        in_place(&self.text, &script[..self.start])
+    }
+}
+
+fn in_place(text: &str, before: &str) -> String {
+    before.bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).chain(text.chars()).collect()
+}
+
+pub(super) fn steps(script: &str) -> Result<Vec<Step>> {
+    let pieces = |script| split(script).into_iter().filter(|piece| !piece.text.is_empty()).collect::<Vec<_>>();
+    let typed = pieces(script);
+    let Some(last) = typed.last().filter(|_| typed.len() <= MAX_STATEMENTS) else {
+        return Err(wrong("sql", &format!("1 to {MAX_STATEMENTS} statements")));
+    };
+    let terminated = format!("{}{}", &script[..last.place.end as usize], if last.terminated { "" } else { ";" });
+    let step = |piece: Piece<'_>| Ok(Step { does: does(&piece, script)?, text: piece.text.to_owned(), start: piece.place.start as usize });
+    pieces(&terminated).into_iter().map(step).collect()
+}
+
+fn does(piece: &Piece<'_>, script: &str) -> Result<Does> {
+    let error = match piece.parse(&AnyType, Grammar::Server) {
+        Ok(statement) => return judge(&statement),
+        Err(_) if is_ad_hoc(piece.text) => match parse_query(&in_place(piece.text, &script[..piece.place.start as usize]), &AnyType) {
+            Ok(_) => return Ok(Does::Select),
+            Err(error) => error,
+        },
+        // The name of a topic may have dots and hyphens.
+        Err(_) if described_topic(piece.text).is_some() => return Ok(Does::Describe),
+        Err(error) => error,
+    };
+    Err(refused(&error, script))
+}
+
+/// Returns the name in a `DESCRIBE`, with the text to which its place refers.
+pub(super) fn described_topic(statement: &str) -> Option<(Identifier, String)> {
+    let text = with_quoted_topics(statement);
+    let Statement::Describe { name, .. } = parse_statement(&text, &AnyType).ok()? else { return None };
+    Some((name, text))
+}
+
+/// Returns a query on a topic. The name has quotes only if it needs them, because a quoted name
+/// would not find a server's stream of the same name.
+pub(crate) fn first_rows_of(topic: &str) -> String {
+    let query = |name: &str| format!("SELECT * FROM {name} LIMIT 100;");
+    let is_read_whole = sources_in(&query(topic)).is_some_and(|names| matches!(&names[..], [name] if Topics::stands_for(name, topic)));
+    if is_read_whole { query(topic) } else { query(&quoted(topic)) }
+}

@@ -1,0 +1,233 @@
+//! Answers an ad-hoc query from the topics, in the console's own process.
+//!
+//! Invariant: a query reads with its visitor's login, and sees a record only without its secrets.
+//! Invariant: a query has limits on all that it shares with the console and a broker beside it.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use ottla_client::Admin;
+use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
+use ottla_sql_language::{Column, LogicalSchema, Namespace, SqlError, SqlType};
+use ottla_sql_topics::{Cell, Confinement, DiskLimit, Progress, Request, Sink, Topics, cell_of};
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use super::rows::{Answer, MAX_ROWS, Origin, TICK, cell};
+use super::statements::{Step, described_topic, refused};
+use crate::call::{Call, Events};
+use crate::fields::Fields;
+use crate::problem::{Cause, Problem, Result};
+use crate::records::secrets::hidden_parts;
+
+const MAX_MEMORY_BYTES: usize = 128 << 20;
+const MAX_WRITTEN_BYTES: u64 = 2 << 30;
+const MAX_TIME: Duration = Duration::from_secs(120);
+const BEYOND_LIMITS: &str = "choose fewer records with WHERE, or run the query with 'ottla sql'";
+
+/// The queries of all clusters and visitors. Each principal has a smaller limit in its `Clients`.
+static RUNNING: Semaphore = Semaphore::const_new(4);
+
+type Turn = (OwnedSemaphorePermit, SemaphorePermit<'static>);
+
+/// The topics for one statement. It has its own connections, and so knows each new partition.
+pub(super) struct Reader<'a> {
+    call: &'a Call,
+    /// Only `drop` takes them.
+    topics: Option<Topics>,
+    turn: Option<Turn>,
+    has_hidden: Arc<AtomicBool>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) async fn connect(call: &'a Call) -> Result<Reader<'a>> {
+        let consumer = call.clients().consumer().await?;
+        let registry = call.clients().registry().ok().map(|it| HttpRegistry::on_runtime(it.clone(), Handle::current()));
+        let registry = registry.map(|it| Arc::new(it) as Arc<dyn SchemaRegistry>);
+        let has_hidden = Arc::new(AtomicBool::new(false));
+        let notes_hiding = Arc::clone(&has_hidden);
+        let mask = move |topic: &str, key: &[u8], value: &[u8]| {
+            hidden_parts(topic, key, value).inspect(|_| notes_hiding.store(true, Ordering::Relaxed))
+        };
+        let confinement = Confinement { mask: Some(Box::new(mask)), max_written_bytes: Some(MAX_WRITTEN_BYTES), holds_rows: true };
+        let topics = Topics::confined(Admin::new(consumer.cluster().clone()), consumer, registry, MAX_MEMORY_BYTES, confinement);
+        Ok(Reader { call, topics: Some(topics.map_err(|error| refused(&error, ""))?), turn: None, has_hidden })
+    }
+
+    pub(super) fn topics(&self) -> &Topics {
+        self.topics.as_ref().expect("only drop takes them")
+    }
+
+    pub(super) fn topics_mut(&mut self) -> &mut Topics {
+        self.topics.as_mut().expect("only drop takes them")
+    }
+
+    pub(super) async fn declare(&mut self, declarations: &[Step]) -> Result<()> {
+        let script = self.call.text("sql")?;
+        for text in declarations.iter().map(|step| step.in_place(script)) {
+            let statement = self.topics().engine().parse(&text).map_err(|error| refused(&error, script))?;
+            self.topics_mut().declare(&statement, &text, &BTreeMap::new()).await.map_err(|error| problem_of(error, script))?;
+        }
+        Ok(())
+    }
+
+    /// Answers SHOW TOPICS, or SHOW ALL TOPICS.
+    pub(super) async fn send_names(self, shows_all: bool, events: &Events) -> Result<()> {
+        let (names, mut answer) = (self.topics().names().await?, Answer::new(Origin::Topics));
+        let listed: Value = names.iter().filter(|name| shows_all || !name.starts_with('_')).map(|name| json!({"name": name})).collect();
+        answer.add_entity(&json!({"topics": listed}));
+        answer.send(events, true).await
+    }
+
+    /// Answers a query or a DESCRIBE. Dropping the future cancels it.
+    pub(super) async fn send(mut self, query: &Step, mut answer: Answer, events: &Events) -> Result<()> {
+        self.turn = Some(self.wait_for_turn(&mut answer, events).await?);
+        let answer = RefCell::new(answer);
+        let outcome = {
+            let (mut work, mut deadline, mut ticks) = (pin!(self.run(query, &answer)), pin!(sleep(MAX_TIME)), interval(TICK));
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                tokio::select! {
+                    biased;
+                    () = &mut deadline => break Err(Cause::Limit.because("the query was stopped after 2 minutes").advise(BEYOND_LIMITS)),
+                    outcome = &mut work => break outcome,
+                    // Waiting for a page that is behind would also hold up the checks of the limits.
+                    _ = ticks.tick() => if events.has_room() {
+                        let event = answer.borrow_mut().take_event(false);
+                        events.send(event).await?;
+                    },
+                }
+            }
+        };
+        let mut answer = answer.into_inner();
+        if self.has_hidden.load(Ordering::Relaxed) {
+            answer.warn("some records are those of Connect or SQL, so the query has seen [hidden] in the place of their secrets");
+        }
+        drop(self);
+        answer.send(events, outcome.is_ok()).await?;
+        outcome
+    }
+
+    /// Queries wait in the order of their arrival, and none runs for long.
+    async fn wait_for_turn(&self, answer: &mut Answer, events: &Events) -> Result<Turn> {
+        let own = Arc::clone(&self.call.clients().queries);
+        let mut turn = pin!(async { Ok::<Turn, AcquireError>((own.acquire_owned().await?, RUNNING.acquire().await?)) });
+        // The events also keep proxies from closing the stream.
+        let mut ticks = interval(25 * TICK);
+        loop {
+            tokio::select! {
+                biased;
+                turn = &mut turn => {
+                    answer.progress = None;
+                    return turn.map_err(|_| Cause::Failed.because("the console takes no more queries"));
+                }
+                _ = ticks.tick() => {
+                    answer.progress = Some("waiting for other queries to end".to_owned());
+                    answer.send(events, false).await?;
+                }
+            }
+        }
+    }
+
+    async fn run(&self, query: &Step, answer: &RefCell<Answer>) -> Result<()> {
+        let script = self.call.text("sql")?;
+        if let Some((name, text)) = described_topic(&query.text) {
+            let described = self.topics().describe(&name, &text).await.map_err(|error| {
+                // Its place refers to a text with other quotes.
+                let mut problem = problem_of(error, script);
+                problem.place = None;
+                problem
+            })?;
+            let mut answer = answer.borrow_mut();
+            let fields: Value = described.source.schema.columns.iter().map(field_of).collect();
+            answer.add_entity(&json!({"sourceDescription": {"fields": fields}}));
+            described.hint.iter().for_each(|hint| answer.notice(hint));
+            return Ok(());
+        }
+        // One more row shows that the result is cut.
+        let request = Request { text: &query.in_place(script), properties: &BTreeMap::new(), row_limit: Some(MAX_ROWS as u64 + 1) };
+        let mut sink = ToPage { answer, types: Vec::new() };
+        self.topics().answer(request, &mut sink).await.map(drop).map_err(|error| problem_of(error, script))
+    }
+}
+
+/// The thread of a cancelled query takes a moment to end, and keeps the turn until then.
+impl Drop for Reader<'_> {
+    fn drop(&mut self) {
+        if let Some(topics) = self.topics.take() {
+            let turn = self.turn.take();
+            tokio::spawn(async move {
+                topics.close().await;
+                drop(turn);
+            });
+        }
+    }
+}
+
+/// Returns a column as a server describes it.
+fn field_of(column: &Column) -> Value {
+    let role = match column.namespace {
+        Namespace::Key => Some("KEY"),
+        Namespace::Headers(_) => Some("HEADER"),
+        Namespace::Value => None,
+    };
+    json!({"name": &*column.name, "schema": {"type": column.sql_type.base_name()}, "type": role})
+}
+
+fn problem_of(error: anyhow::Error, script: &str) -> Problem {
+    let message = error.to_string();
+    // The console has no such flag.
+    let needs_memory = message.split_once(" Raise --max-memory").map(|(cause, _)| cause);
+    match (needs_memory.or(error.is::<DiskLimit>().then_some(message.as_str())), error.downcast_ref::<SqlError>()) {
+        (Some(cause), _) => Cause::Limit.because(cause).advise(BEYOND_LIMITS),
+        (None, Some(refusal)) => refused(refusal, script),
+        (None, None) => error.into(),
+    }
+}
+
+struct ToPage<'a> {
+    answer: &'a RefCell<Answer>,
+    types: Vec<SqlType>,
+}
+
+impl Sink for ToPage<'_> {
+    fn begin(&mut self, schema: &LogicalSchema) -> anyhow::Result<()> {
+        self.types = schema.columns.iter().map(|column| column.sql_type.clone()).collect();
+        let columns = schema.columns.iter().map(|column| json!({"name": &*column.name, "type": column.sql_type.base_name()}));
+        self.answer.borrow_mut().columns = columns.collect();
+        Ok(())
+    }
+
+    fn row(&mut self, values: &[ottla_sql_language::Value], _: bool) -> anyhow::Result<()> {
+        let shown = |(value, sql_type)| match &cell_of(value, sql_type) {
+            Cell::Null => Value::Null,
+            Cell::String(text) | Cell::Number(text) => cell(text),
+            json => cell(&json.to_string()),
+        };
+        self.answer.borrow_mut().add(|| values.iter().zip(&self.types).map(shown).collect());
+        Ok(())
+    }
+
+    fn warn(&mut self, text: &str) -> anyhow::Result<()> {
+        self.answer.borrow_mut().warn(text);
+        Ok(())
+    }
+
+    fn notice(&mut self, text: &str) -> anyhow::Result<()> {
+        self.answer.borrow_mut().notice(text);
+        Ok(())
+    }
+
+    fn progress(&mut self, progress: Option<&Progress>) {
+        let told = |Progress { topic, read, total }: &Progress| {
+            format!("reading {topic}: {} %", u128::from(*read) * 100 / u128::from(*total).max(1))
+        };
+        self.answer.borrow_mut().progress = progress.map(told);
+    }
+}
