@@ -3,9 +3,13 @@
 use ottla_sql_language::Value;
 use ottla_sql_language::ast::ComparisonOperator;
 
+use crate::encoding::bytes_of;
 use crate::expression::{ColumnId, Expr, Iteration, Kind};
 use crate::function::Failure;
 use crate::ordering::compare;
+
+/// The most bytes that the expressions of one row may make, which also bounds the time of its lambdas.
+const MAX_ROW_BYTES: usize = 256 << 20;
 
 /// Why a query cannot go on.
 pub(crate) type Fatal = String;
@@ -17,6 +21,8 @@ pub(crate) struct Frame {
     /// The arguments of the calls that are being computed.
     stack: Vec<Value>,
     pub(crate) failures: Vec<String>,
+    /// What has been made for the present row. The caller resets it.
+    pub(crate) row_bytes: usize,
 }
 
 impl Frame {
@@ -29,6 +35,14 @@ impl Frame {
 
     pub(crate) fn get(&self, ColumnId(id): ColumnId) -> &Value {
         self.values.get(id).unwrap_or(&Value::Null)
+    }
+
+    fn charge(&mut self, bytes: usize) -> Result<(), Fatal> {
+        self.row_bytes += bytes;
+        if self.row_bytes > MAX_ROW_BYTES {
+            return Err(format!("One row needs more than {} MiB. Select smaller values, or fewer of them.", MAX_ROW_BYTES >> 20));
+        }
+        Ok(())
     }
 
     pub(crate) fn holds(&mut self, condition: &Expr) -> Result<bool, Fatal> {
@@ -61,7 +75,8 @@ impl Frame {
                 let outcome =
                     if !function.sees_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(values) };
                 self.stack.truncate(start);
-                self.settle(outcome)
+                let value = self.settle(outcome)?;
+                self.charge(bytes_of(&value)).map(|()| value)
             }
             (Kind::And, _) => self.connect(arguments, false),
             (Kind::Or, _) => self.connect(arguments, true),
@@ -102,6 +117,7 @@ impl Frame {
         let mut state = start.map_or(Ok(Value::Null), |start| self.evaluate(start))?;
         let Value::Array(items) = self.evaluate(array)? else { return Ok(state) };
         let mut results = Vec::new();
+        self.charge(size_of_val(&*items))?;
         for value in items.iter() {
             match iteration {
                 Iteration::Transform { item } => {

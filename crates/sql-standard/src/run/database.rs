@@ -1,5 +1,6 @@
 //! The temporary database of one query, and the functions through which SQLite has values computed.
 
+use std::cell::Cell;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anyhow::anyhow;
 use ottla_sql_language::Value;
 use rusqlite::functions::{self, Context, FunctionFlags, WindowAggregate};
-use rusqlite::types::Value as Stored;
+use rusqlite::types::{Value as Stored, ValueRef};
 use rusqlite::{Connection, ErrorCode};
 
 use super::reading::{CANCELLED, Store, emit};
@@ -119,6 +120,7 @@ impl Database {
         let mut statement = self.checked(self.connection.prepare(statement))?;
         let (mut rows, mut frame) = (statement.raw_query(), Frame::default());
         while let Some(row) = self.checked(rows.next())? {
+            frame.row_bytes = 0;
             for (index, id) in program.outputs.iter().enumerate() {
                 frame.set(*id, from_sqlite(self.checked(row.get_ref(index))?, &program.types[id.0]));
             }
@@ -146,8 +148,19 @@ impl Database {
         body: impl Fn(&Context<'_>, &mut Frame) -> Result<Stored, String> + Send + 'static,
     ) -> anyhow::Result<()> {
         let flags = FunctionFlags::default() | if is_deterministic { FunctionFlags::SQLITE_DETERMINISTIC } else { FunctionFlags::empty() };
-        let calling = self.calling.clone();
-        self.checked(self.connection.create_scalar_function(name, -1, flags, move |context| calling.compute(|frame| body(context, frame))))
+        let (calling, last_bytes) = (self.calling.clone(), Cell::new(0));
+        // SQLite keeps the last result of each function, so together those are the row.
+        let counted = move |context: &Context<'_>, frame: &mut Frame| {
+            frame.row_bytes -= last_bytes.take();
+            let others = frame.row_bytes;
+            let result = body(context, frame)?;
+            last_bytes.set(ValueRef::from(&result).as_bytes().map_or(0, <[u8]>::len));
+            frame.row_bytes = others + last_bytes.get();
+            Ok(result)
+        };
+        self.checked(
+            self.connection.create_scalar_function(name, -1, flags, move |context| calling.compute(|frame| counted(context, frame))),
+        )
     }
 
     pub(super) fn define_aggregate(&self, name: &str, aggregate: &Aggregate, types: Vec<Type>, is_sliding: bool) -> anyhow::Result<()> {

@@ -54,6 +54,7 @@ impl<'a> Reader<'a> {
                 bail!(CANCELLED);
             }
             read.columns.iter().zip(row.drain(..)).for_each(|(id, value)| frame.set(*id, value));
+            frame.row_bytes = 0;
             frame.set(read.sequence, Value::BigInt(sequence));
             frame.set(read.is_tombstone, Value::Boolean(entry == Entry::Tombstone));
             if passes(&read.steps, &mut counts, &mut frame, &mut wants_more).map_err(|fatal| anyhow!(fatal))? {

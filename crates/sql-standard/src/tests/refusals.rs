@@ -5,6 +5,7 @@ use super::sample;
 #[test]
 fn each_refusal_names_its_cause() {
     let doubling: String = (1..40).map(|n| format!(", a{m} + a{m} AS a{n}", m = n - 1)).collect();
+    let large = |column: &str| (0..20).map(|n| format!("REPEAT(city, 3900000 + {column} + {n})")).collect::<Vec<_>>().join(", ");
     for (query, expected) in [
         ("SELECT citty FROM trips", "Did you mean CITY?"),
         ("SELECT km FROM trips WHERE city = \"Trondheim\"", "single quotes"),
@@ -26,6 +27,8 @@ fn each_refusal_names_its_cause() {
         ("SELECT km * 1000000000000000000 FROM trips", "BIGINT"),
         ("SELECT km * rain * 1000000000000000000 FROM trips, weather", "BIGINT"),
         ("SELECT km FROM trips WHERE ROWTIME > 'yesterday'", "This is not a time"),
+        (&format!("SELECT {} FROM trips", large("km")), "One row needs more"),
+        (&format!("SELECT {} FROM trips JOIN weather USING (city)", large("km * rain")), "One row needs more"),
         (&format!("SELECT km AS a0{doubling} FROM trips"), "too large"),
     ] {
         let error = sample().answer_within(query, 1 << 30).expect_err(query).to_string();
