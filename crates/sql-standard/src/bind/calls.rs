@@ -249,7 +249,12 @@ impl Binder<'_> {
 /// An argument is not computed for the rows that FILTER leaves out, because it may fail for those.
 pub(super) fn only_if(filter: Option<&Expr>, value: &Expr) -> Expr {
     let Some(filter) = filter.filter(|_| !value.arguments.is_empty()) else { return value.clone() };
-    Expr::new(Kind::Case, value.ty.clone(), vec![filter.clone(), value.clone(), Expr::constant(Value::Null, value.ty.clone())])
+    only_where(filter.clone(), value)
+}
+
+/// Returns the value where the condition holds, and otherwise NULL.
+pub(super) fn only_where(condition: Expr, value: &Expr) -> Expr {
+    Expr::new(Kind::Case, value.ty.clone(), vec![condition, value.clone(), Expr::constant(Value::Null, value.ty.clone())])
 }
 
 pub(super) fn refuse_clauses_of_aggregates(call: &Call, place: Place) -> SqlResult<()> {

@@ -40,6 +40,9 @@ impl Binder<'_> {
     }
 
     pub(super) fn expression(&mut self, expression: &syntax::Expr) -> SqlResult<Expr> {
+        if let Some(key) = self.repeated_key(expression) {
+            return Ok(key);
+        }
         let value = at(expression.place, self.by_kind(expression))?;
         let may_repeat = matches!(expression.kind, ExprKind::Path(_) | ExprKind::Call(_) | ExprKind::Quantified { .. });
         self.parts += if may_repeat { value.walk().count() } else { 1 };

@@ -4,13 +4,13 @@ use bigdecimal::ToPrimitive;
 use ottla_sql_language::standard::{self as syntax, Call, Frame, FrameBound, FrameUnit, Over};
 use ottla_sql_language::{Place, SqlResult, Value};
 
-use super::calls::{Sorting, Stage, only_if, refuse_clauses_of_aggregates};
+use super::calls::{Sorting, Stage, only_if, only_where, refuse_clauses_of_aggregates};
 use super::rows::{Rows, then};
 use super::{Binder, refuse};
 use crate::aggregates::is_aggregate;
-use crate::expression::{ColumnId, Expr};
+use crate::expression::{ColumnId, Expr, Kind};
 use crate::function::Failure;
-use crate::operators::{cast, coerce, sort_key, unify};
+use crate::operators::{cast, coerce, sign, sort_key, unify};
 use crate::plan::{Op, SortKey, WindowCall, WindowFrame, WindowFunction};
 use crate::types::Type;
 
@@ -47,6 +47,7 @@ impl Binder<'_> {
             refuse_clauses_of_aggregates(call, place)?;
             let arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<_>>()?;
             let (ty, arguments) = positional(name, arguments, place)?;
+            let (own, arguments) = with_any_offset(own, arguments)?;
             (WindowFunction::Positional(own), ty, arguments, None)
         } else if is_aggregate(name) {
             let pending = self.pending(call, Stage::Window, place)?;
@@ -190,6 +191,22 @@ fn in_units(decimal: Expr, scale: u32) -> Expr {
         let advice = "Cast what ORDER BY has to a DECIMAL of up to 18 digits, or to DOUBLE.";
         units.flatten().map(Value::BigInt).ok_or_else(|| Failure::Fatal(format!("RANGE cannot measure from {number}. {advice}")))
     })
+}
+
+/// SQLite's `lag` misses the rows that a negative offset names, but its `lead` sees the whole
+/// partition. Both would give the default for an offset that is NULL.
+fn with_any_offset(name: &'static str, mut arguments: Vec<Expr>) -> SqlResult<(&'static str, Vec<Expr>)> {
+    let is_plain = |offset: &Expr| offset.as_constant().and_then(Value::as_i64).is_some_and(|count| count >= 0);
+    if !matches!(name, "lag" | "lead") || arguments.get(1).is_none_or(is_plain) {
+        return Ok((name, arguments));
+    }
+    if let [_, offset, default] = &mut arguments[..] {
+        *default = only_where(Expr::test(Kind::IsNull, vec![offset.clone()]).negated(), default);
+    }
+    if name == "lag" {
+        arguments[1] = sign(true, arguments[1].clone())?;
+    }
+    Ok(("lead", arguments))
 }
 
 /// Returns the type of the result, and the arguments as SQLite needs them.

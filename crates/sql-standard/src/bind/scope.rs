@@ -44,6 +44,10 @@ pub(super) struct Level {
     pub(super) aliases: Vec<(Name, Expr)>,
     /// After GROUP BY only these columns exist, so an alias goes before any other.
     pub(super) grouped: Option<Columns>,
+    /// The expressions of GROUP BY that use a column whose name is also an alias.
+    pub(super) shadowed_keys: Vec<Expr>,
+    /// Whether an expression is bound only to compare it with those.
+    pub(super) is_trial: bool,
     /// The parameters of the lambdas around the present expression.
     pub(super) parameters: Vec<(Name, Expr)>,
     pub(super) calls: Calls,

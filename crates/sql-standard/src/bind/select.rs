@@ -7,7 +7,7 @@ use super::calls::{Calls, Sorting};
 use super::items::Item;
 use super::relations::derived;
 use super::rows::{Rows, then};
-use super::scope::{matching, unqualified};
+use super::scope::{Level, is_alike, matching, unqualified};
 use super::{Binder, Output, Relation, refuse};
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::operators::sort_key;
@@ -58,6 +58,7 @@ impl Binder<'_> {
         let has_groups = !matches!(select.group_by, GroupBy::None) || select.having.is_some() || bounds.is_some();
         if has_groups || !self.level.calls.aggregates.is_empty() {
             self.level.grouped = Some(keys.iter().filter_map(Expr::as_column).chain(bounds.into_iter().flatten()).collect());
+            self.level.shadowed_keys = keys.iter().filter(|key| self.is_shadowed(key)).cloned().collect();
         }
         let mut late = self.late(select, items, order_by)?;
         let mut calls = std::mem::take(&mut self.level.calls);
@@ -114,6 +115,26 @@ impl Binder<'_> {
             }
             GroupBy::Keys(keys) => keys.iter().map(|each| key(self, each)).collect(),
         }
+    }
+
+    fn is_shadowed(&self, key: &Expr) -> bool {
+        let (Level { columns, aliases, .. }, used) = (&self.level, key.columns());
+        let mut names = columns.iter().filter(|column| used.contains(&column.id)).map(|column| &column.name);
+        key.as_column().is_none() && names.any(|name| aliases.iter().any(|(alias, _)| is_alike(alias, name)))
+    }
+
+    /// Returns the key of GROUP BY that a later clause repeats. In `x / 2 AS x … HAVING x / 2 > 1`
+    /// the name is the column's although an alias has it too.
+    pub(super) fn repeated_key(&mut self, expression: &syntax::Expr) -> Option<Expr> {
+        if self.level.shadowed_keys.is_empty() {
+            return None;
+        }
+        let grouped = self.level.grouped.take()?;
+        let calls = std::mem::take(&mut self.level.calls);
+        self.level.is_trial = true;
+        let value = self.expression(expression);
+        (self.level.grouped, self.level.calls, self.level.is_trial) = (Some(grouped), calls, false);
+        value.ok().filter(|value| self.level.shadowed_keys.contains(value))
     }
 
     fn late(&mut self, select: &Select, items: Vec<Item>, order_by: &[OrderItem]) -> SqlResult<Late> {

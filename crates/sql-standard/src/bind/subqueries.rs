@@ -25,6 +25,9 @@ impl Binder<'_> {
         if !self.level.parameters.is_empty() {
             return Err(SqlError::new("A subquery cannot stand in a lambda. Select its result in a WITH, and use that column."));
         }
+        if self.level.is_trial {
+            return Err(SqlError::new("A subquery equals no other expression."));
+        }
         let relation = self.query(query)?;
         match (width, relation.outputs.len()) {
             (Some(wanted), found) if wanted != found => {

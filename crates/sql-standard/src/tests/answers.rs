@@ -30,6 +30,24 @@ fn groups_come_in_the_order_of_their_first_rows() {
 }
 
 #[test]
+fn a_repeated_key_has_the_column_and_not_its_alias() {
+    check(&[
+        ("SELECT km / 20 AS km, COUNT(*) FROM trips GROUP BY km / 20 HAVING km / 20 > 1", "2 2"),
+        ("SELECT -km AS km FROM trips GROUP BY 1 ORDER BY -km LIMIT 2", "-50; -40"),
+        ("SELECT -km AS km FROM trips GROUP BY 1 QUALIFY RANK() OVER (ORDER BY -km) = 1", "-50"),
+        ("SELECT km / 20 AS km FROM trips GROUP BY 1 HAVING km > (SELECT COUNT(*) - 1 FROM weather) AND MAX(km) = 50", "2"),
+    ]);
+}
+
+#[test]
+fn an_offset_may_be_negative_or_null() {
+    check(&[
+        ("SELECT LAG(km, -2) OVER (), LEAD(km, -2, 0) OVER () FROM trips", "20 0; 50 0; 30 10; - 40; - 20"),
+        ("SELECT LAG(km, delay / 10 - 4, 0) OVER (), LEAD(km, delay, 0) OVER () FROM trips", "50 0; - -; 50 0; 0 0; 50 0"),
+    ]);
+}
+
+#[test]
 fn order_and_limits() {
     check(&[
         ("SELECT km FROM trips ORDER BY delay", "10; 50; 20; 30; 40"),
