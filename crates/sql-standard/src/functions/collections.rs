@@ -132,8 +132,11 @@ fn chained(arrays: &[Value]) -> Outcome {
     collected(&mut arrays.iter().flat_map(items).cloned().map(Ok))
 }
 
-/// `||` of two arrays.
-pub(super) fn concatenation(call: Call) -> SqlResult<Expr> {
+/// `||` of two arrays, or of an array and an element.
+pub(super) fn concatenation(mut call: Call) -> SqlResult<Expr> {
+    for element in call.arguments.iter_mut().filter(|side| !matches!(side.ty, Type::Array(_) | Type::Null)) {
+        *element = array(vec![element.clone()])?;
+    }
     let (ty, arrays) = unify(call.takes(&[List, List])?.arguments)?;
     // As in PostgreSQL, an array that is NULL counts as empty.
     let body = |arrays: &[Value]| {

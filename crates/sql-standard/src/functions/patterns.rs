@@ -1,6 +1,6 @@
 //! `LIKE` and regular expressions. Matching never backtracks, so its time is linear in the text.
 
-use ottla_sql_language::{SqlResult, Value};
+use ottla_sql_language::{SqlError, SqlResult, Value};
 use regex::{Captures, Regex, RegexBuilder};
 
 use super::binding::Takes::Text;
@@ -8,7 +8,7 @@ use super::binding::{Call, Definition, Prepared};
 use super::fallback;
 use crate::expression::Expr;
 use crate::function::Outcome;
-use crate::operators::values::{check_bytes, excerpt, text};
+use crate::operators::values::{check_bytes, constant_text, excerpt, text};
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
@@ -16,7 +16,12 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["ILIKE"], |call| like(call, true)),
     (&["REGEXP_LIKE", "REGEXP_MATCHES"], |call| search(call, Type::Boolean, |pattern, text| pattern.is_match(text).into())),
     (&["REGEXP_SUBSTR"], |call| search(call, Type::String, |pattern, text| pattern.find(text).map(|found| found.as_str()).into())),
-    (&["REGEXP_REPLACE"], |call| if call.arguments.len() == 3 { fallback::call(call) } else { replace(call) }),
+    (
+        &["REGEXP_REPLACE"],
+        |call| if call.arguments.len() == 3 && !names_group(&call.arguments[2]) { fallback::call(call) } else { replace(call) },
+    ),
+    (&["REGEXP_EXTRACT"], extract),
+    (&["REGEXP_EXTRACT_ALL"], extract),
 ];
 
 enum Like {
@@ -105,10 +110,32 @@ fn search(call: Call, ty: Type, body: fn(&Regex, &str) -> Value) -> SqlResult<Ex
     call.gives(ty, move |values| patterns.with(&values[1], |pattern| Ok(body(pattern, text(&values[0])))))
 }
 
-/// With flags it is PostgreSQL's function, which replaces the first match unless one of them is `g`.
+/// DuckDB, Spark and BigQuery take the text first, and ksqlDB's function would then find nothing.
+fn extract(call: Call) -> SqlResult<Expr> {
+    let is_pattern = |argument: &Expr| constant_text(argument).is_some_and(|text| text.contains(['\\', '(', '[', '^', '*', '+']));
+    match &call.arguments[..] {
+        [first, second, ..] if first.as_constant().is_none() && is_pattern(second) => {
+            Err(SqlError::new(format!("{} takes the pattern first, and then the text. Swap the two.", call.name)))
+        }
+        _ => fallback::call(call),
+    }
+}
+
+/// Returns whether a replacement has PostgreSQL's `\1`, which ksqlDB's function reads as a digit.
+fn names_group(replacement: &Expr) -> bool {
+    let mut characters = constant_text(replacement).unwrap_or("").chars();
+    while characters.any(|character| character == '\\') {
+        if matches!(characters.next(), Some('1'..='9')) {
+            return true;
+        }
+    }
+    false
+}
+
+/// PostgreSQL's function, which replaces the first match unless one of the flags is `g`.
 fn replace(call: Call) -> SqlResult<Expr> {
     let call = call.takes_at_least(3, &[Text, Text, Text, Text])?;
-    let flags = call.constant(3, "flags")?;
+    let flags = if call.arguments.len() == 4 { call.constant(3, "flags")? } else { "" };
     let (patterns, most) = (expression(&call, flags)?, if flags.contains('g') { usize::MAX } else { 1 });
     call.gives(Type::String, move |values| {
         patterns.with(&values[1], |pattern| {

@@ -123,6 +123,9 @@ fn patterns_match_as_in_postgresql() {
         REGEXP_LIKE('a', COL('(')) ==> WARNS
         REGEXP_SUBSTR('a12b', '\d+') ==> 12
         REGEXP_REPLACE('aXbX', '(X)', '<$1>') ==> a<X>b<X>
+        REGEXP_REPLACE('aXbX', '(X)', '<\1>') ==> a<X>bX
+        REGEXP_EXTRACT('[0-9]+', COL('a12')) ==> 12
+        REGEXP_EXTRACT(COL('a12'), '[0-9]+') ==> REFUSED takes the pattern first
         REGEXP_REPLACE('aXbX', '(x)', '<\1\\>', 'i') ==> a<X\>bX
         REGEXP_REPLACE('aXbX', 'X', '\&\&', 'g') ==> aXXbXX",
     );
@@ -187,6 +190,8 @@ fn times_are_made_shifted_printed_and_read() {
         TIMEZONE('-02:00', NOW()) ==> 2024-03-07T08:20:30.456
         TIMEZONE('Atlantis', NOW()) ==> REFUSED Unknown time zone
         DATEADD(HOURS, -1, '1970-01-01') ==> 1969-12-31 :: DATE
+        DATEADD(HOURS, 5, ISO('2024-01-29T04:24:40')) ==> 2024-01-29T09:24:40.000
+        DATEADD(DAYS, 5, ISO('2024-01-29')) ==> 2024-02-03
         DATEADD('month', 1, NOW()) ==> 2024-04-07T10:20:30.456
         TIMESTAMPADD(HOURS, COL(CAST(36 AS BIGINT)), '2026-03-07') ==> 2026-03-08T12:00:00.000
         TIMESUB(MINUTES, 30, '00:10') ==> 23:40
@@ -219,6 +224,7 @@ fn collections_compare_their_elements_by_value() {
         ARRAY_POSITION(ARRAY[1, NULL], NULL) ==> 2
         ARRAY_TO_STRING(ARRAY[1, NULL, 2], '-') ==> 1-2
         ARRAY_APPEND(NULL, 1) ==> [1]
+        CARDINALITY(`||`(`||`(0, ARRAY[1]), COL(2))) ==> 3
         ARRAY_UNION(ARRAY[1], ARRAY[1.0, 2.5]) ==> [1.0, 2.5]
         ARRAY_SORT(ARRAY[1, NULL, 2], 'desc') ==> [2, 1, null]
         ARRAY_MAX(ARRAY_DISTINCT(ARRAY[ISO('2024-01-01T09:00Z'), ISO('2024-01-01T10:00+02')])) ==> 2024-01-01T09:00Z

@@ -13,7 +13,7 @@ use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::operators::decimals::{exact, nearest_integer};
 use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, out_of_range};
-use crate::operators::values::{double, excerpt, integer, literal, no_value, spelled_number};
+use crate::operators::values::{constant_text, double, excerpt, integer, literal, no_value, spelled_number, text};
 use crate::operators::{arithmetic, cast_to, coerce, to_date, to_timestamp};
 use crate::types::Type;
 
@@ -82,11 +82,15 @@ fn shift(call: Call, operator: ArithmeticOperator, ty: &Type) -> SqlResult<Expr>
     arithmetic(operator, time, amount_of(unit, amount)?)
 }
 
-/// The result is a date, as in ksqlDB, unless the call shifts a TIMESTAMP.
+/// A date stays a date, as in ksqlDB, and so does the text of one. Other times keep their hours.
 fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
     let (name, is_timestamp) = (call.name, *call.ty(2) == Type::Timestamp);
+    let is_date = |spelled: &str| spelled.trim().len() <= "2026-01-31".len();
+    let spelled = call.arguments.get(2).filter(|time| time.ty.is_text() && !constant_text(time).is_some_and(is_date)).cloned();
     let shifted = shift(call, operator, &Type::Timestamp)?;
-    if is_timestamp { Ok(shifted) } else { to_date(shifted, name) }
+    let Some(spelled) = spelled else { return if is_timestamp { Ok(shifted) } else { to_date(shifted, name) } };
+    let forms = vec![spelled, cast_to(to_date(shifted.clone(), name)?, &Type::String)?, cast_to(shifted, &Type::String)?];
+    Ok(Expr::strict("IN THE FORM OF", Type::TimeText, forms, move |forms| Ok(forms[if is_date(text(&forms[0])) { 1 } else { 2 }].clone())))
 }
 
 /// Reads a year, a month and a day.
