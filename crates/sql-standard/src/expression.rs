@@ -113,7 +113,11 @@ impl Expr {
 
     /// Returns whether it depends on nothing but the values of its columns.
     pub(crate) fn is_pure(&self) -> bool {
-        !self.has_subquery() && !self.walk().any(|node| matches!(&node.kind, Kind::Call(function) if function.is_volatile))
+        !self.has_subquery() && !self.is_volatile()
+    }
+
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.walk().any(|node| matches!(&node.kind, Kind::Call(function) if function.is_volatile))
     }
 
     pub(crate) fn as_constant(&self) -> Option<&Value> {

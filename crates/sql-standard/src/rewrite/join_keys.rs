@@ -10,8 +10,11 @@ use crate::types::Type;
 pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
     plan.inputs.iter_mut().for_each(|input| compute_keys(input, types));
     let Plan { op: Op::Join { conditions, .. } | Op::Filter(conditions), inputs } = plan else { return };
+    // Both ends of a range must name one column, or only one of them would limit the search.
+    let mut known: Vec<(Expr, ColumnId)> = Vec::new();
     for condition in conditions {
-        if !matches!(condition.kind, Kind::Compare(ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom)) {
+        let Kind::Compare(operator) = condition.kind else { continue };
+        if matches!(operator, ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom) {
             continue;
         }
         let owner = |side: &Expr| {
@@ -25,9 +28,14 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
         for (side, owner) in condition.arguments.iter_mut().zip(owners) {
             let Some(input) = owner.map(|owner| &mut inputs[owner]) else { continue };
             if side.as_column().is_none() && side.is_pure() && !input.is_working() {
-                let id = ColumnId(types.len());
-                types.push(side.ty.clone());
-                compute_low(input, id, std::mem::replace(side, Expr::column(id, types[id.0].clone())));
+                let id = known.iter().find(|(value, _)| value == side).map(|(_, id)| *id).unwrap_or_else(|| {
+                    let id = ColumnId(types.len());
+                    types.push(side.ty.clone());
+                    compute_low(input, id, side.clone());
+                    known.push((side.clone(), id));
+                    id
+                });
+                *side = Expr::column(id, side.ty.clone());
             }
         }
     }

@@ -27,6 +27,9 @@ const MAX_CACHE_BYTES: usize = 16 << 20;
 const CHECK_EVERY: i32 = 10_000;
 /// So many messages wait for the host. Further failures are only counted.
 const KEPT_FAILURES: usize = 16;
+/// SQLite wants the step of a recursion to be one SELECT.
+const NESTED_STEP: &str = "The step of a recursion can only join, filter and select its rows. \
+    Move DISTINCT, GROUP BY, UNNEST, window functions and subqueries of FROM to a WITH before it, or to the query after it.";
 
 /// What the functions share.
 #[derive(Default)]
@@ -61,7 +64,7 @@ impl Calling {
 pub(super) struct Database {
     connection: Connection,
     calling: Calling,
-    max_bytes: usize,
+    pub(super) max_bytes: usize,
 }
 
 impl Database {
@@ -88,6 +91,9 @@ impl Database {
             _ => {
                 // The statement that SQLite would add is not the user's.
                 let cause = if let rusqlite::Error::SqlInputError { msg, .. } = error { msg } else { error.to_string() };
+                if cause == "circular reference: working" {
+                    return anyhow!(NESTED_STEP);
+                }
                 anyhow!("SQLite cannot run a query of this shape or size: {cause}. Split it into simpler steps with WITH.")
             }
         })

@@ -8,6 +8,7 @@ mod blocks;
 mod database;
 mod inputs;
 mod reading;
+mod remembered;
 mod scalars;
 mod statements;
 

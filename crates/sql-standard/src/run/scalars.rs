@@ -85,7 +85,7 @@ impl Writer<'_> {
         let select = self.subqueries[&index].clone();
         Ok(match usage {
             Usage::Exists => format!("(EXISTS ({select}))"),
-            Usage::Value => format!("(SELECT only({}) FROM ({select} LIMIT 2))", name(outputs[0])),
+            Usage::Value => self.remembered(plan, format!("(SELECT only({}) FROM ({select} LIMIT 2))", name(outputs[0])))?,
             Usage::In => format!("(({}) IN ({select}))", self.scalars(&arguments[..outputs.len()])?.join(", ")),
         })
     }

@@ -69,6 +69,33 @@ fn the_shortcuts_give_the_rows_that_sqlite_gives() {
     assert_eq!(memory.scans.len(), 2, "the groups should have outgrown the memory");
 }
 
+/// Each division by zero is reported, so the reports count how often an expression is computed.
+fn divisions_by_zero(query: &str) -> usize {
+    let mut memory = sample();
+    memory.answer_within(query, 1 << 30).unwrap();
+    memory.reports.len()
+}
+
+#[test]
+fn a_subquery_runs_once_for_equal_values_from_outside() {
+    assert_eq!(divisions_by_zero("SELECT (SELECT LENGTH(t.city) / 0) FROM trips t WHERE city = 'Oslo'"), 1);
+    let random = "SELECT COUNT(DISTINCT (SELECT RANDOM() + LENGTH(t.city))) FROM trips t WHERE city = 'Oslo'";
+    assert_eq!(sample().answer_within(random, 1 << 30).unwrap(), "3");
+}
+
+#[test]
+fn both_ends_of_a_range_are_looked_up_in_one_column() {
+    let key = "COALESCE(b.km / 0, b.km)";
+    assert_eq!(divisions_by_zero(&format!("SELECT COUNT(*) FROM trips a JOIN trips b ON {key} BETWEEN a.km AND a.km + 10")), 5);
+}
+
+#[test]
+fn a_recursion_says_what_its_step_can_do() {
+    let query = "WITH RECURSIVE r (i) AS (SELECT 1 UNION ALL SELECT DISTINCT i + 1 FROM r WHERE i < 3) SELECT * FROM r";
+    let error = sample().answer_within(query, 1 << 30).unwrap_err().to_string();
+    assert!(error.starts_with("The step of a recursion can only"), "{error}");
+}
+
 #[test]
 fn a_cancelled_query_ends_inside_sqlite() {
     let mut memory = numbers();
