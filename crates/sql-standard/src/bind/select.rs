@@ -102,6 +102,12 @@ impl Binder<'_> {
 
     fn group_keys(&mut self, group_by: &GroupBy, items: &[Item]) -> SqlResult<Vec<Expr>> {
         let key = |binder: &mut Self, key: &syntax::Expr| {
+            // `SELECT COUNT(*) … GROUP BY 1` is how ksqlDB puts all rows into one group.
+            if matches!(key.kind, ExprKind::Literal(Value::Integer(_)))
+                && position_among(key, items, "GROUP BY")?.is_some_and(|place| binder.level.calls.first_in(&items[place].value).is_some())
+            {
+                return binder.expression(key);
+            }
             let is_column =
                 matches!(&key.kind, ExprKind::Path(path) if unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
             let value = if is_column { binder.expression(key)? } else { binder.selected_or_own(key, items, "GROUP BY")? };

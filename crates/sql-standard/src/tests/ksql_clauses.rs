@@ -12,6 +12,16 @@ fn a_table_has_the_last_row_of_each_key() {
 }
 
 #[test]
+fn the_number_of_an_aggregate_groups_as_a_constant() {
+    check(&[
+        ("SELECT COUNT(*), MAX(km) FROM trips GROUP BY 1", "5 50"),
+        ("SELECT COUNT(*) FROM trips WHERE km > 50 GROUP BY 1", ""),
+        ("SELECT SUM(km) FROM trips WINDOW TUMBLING (SIZE 2 SECONDS) GROUP BY 1", "50; 70; 30"),
+    ]);
+    assert!(sample().plan("SELECT city, COUNT(*) FROM trips GROUP BY 2").is_err());
+}
+
+#[test]
 fn windows_of_time() {
     check(&[
         ("SELECT WINDOWSTART, WINDOWEND, SUM(km) FROM trips WINDOW TUMBLING (SIZE 2 SECONDS)", "0 2000 50; 2000 4000 70; 4000 6000 30"),
