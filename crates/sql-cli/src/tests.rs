@@ -82,6 +82,7 @@ fn a_servers_source_is_declared_again_only_if_its_layout_is_known() {
     let expected = "CREATE TABLE `T` (`K` STRING PRIMARY KEY, `n` BIGINT) WITH (KAFKA_TOPIC='t', KEY_FORMAT='KAFKA', VALUE_FORMAT='JSON');";
     assert_eq!(declared(derived, "JSON").unwrap(), expected);
     assert_eq!(declared(derived, "DELIMITED"), None);
+    assert_eq!(declared(derived, "PROTOBUF_NOSR"), None);
     assert_eq!(declared(&derived.replace(" AS ", " WITH (WRAP_SINGLE_VALUE=false) AS "), "JSON"), None);
 }
 

@@ -13,6 +13,9 @@ use crate::topics::Topics;
 const UNDESCRIBED: [&str; 6] =
     ["WRAP_SINGLE_VALUE", "KEY_SCHEMA_ID", "VALUE_SCHEMA_ID", "KEY_SCHEMA_FULL_NAME", "VALUE_SCHEMA_FULL_NAME", "TIMESTAMP_FORMAT"];
 
+/// A derived source may inherit its delimiter or its way to write NULL, and no schema tells of either.
+const FORMATS_WITH_OPTIONS: [&str; 2] = ["DELIMITED", "PROTOBUF_NOSR"];
+
 /// These say nothing about the records, and the topic may differ from them by now.
 const OF_THE_TOPIC: [&str; 4] = ["CLEANUP_POLICY", "PARTITIONS", "REPLICAS", "RETENTION_MS"];
 
@@ -85,7 +88,8 @@ fn declaration(description: &Json<'_>) -> Option<String> {
             let has_times =
                 !description["windowType"].is_null() || description["timestamp"].as_str().is_some_and(|column| !column.is_empty());
             let with = format!("KAFKA_TOPIC='{topic}', KEY_FORMAT='{key}', VALUE_FORMAT='{value}'");
-            (!is_undescribed && !has_times && key != "DELIMITED" && value != "DELIMITED")
+            let has_options = [&key, &value].iter().any(|format| FORMATS_WITH_OPTIONS.contains(&format.as_str()));
+            (!is_undescribed && !has_times && !has_options)
                 .then(|| format!("CREATE {kind} {} ({}) WITH ({with});", quoted(&name), columns(description).join(", ")))
         }
         _ => None,
