@@ -97,7 +97,7 @@ impl Sample {
     }
 
     fn add_line(&mut self, bytes: &[u8]) {
-        let Some(line) = str::from_utf8(bytes).ok().filter(|line| !line.starts_with(['{', '['])) else { return };
+        let Some(line) = text(bytes).filter(|line| !line.starts_with(['{', '['])) else { return };
         let fields = |delimiter: char| 1 + line.split('"').step_by(2).map(|unquoted| unquoted.matches(delimiter).count()).sum::<usize>();
         let likeliest = || ['|', '\t', ';', ','].into_iter().map(|delimiter| (delimiter, fields(delimiter))).max_by_key(|found| found.1);
         self.first_line = self.first_line.or_else(likeliest);

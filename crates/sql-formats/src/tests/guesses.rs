@@ -106,6 +106,7 @@ fn lines_with_as_many_delimiters_look_like_csv() {
     assert_eq!(delimiter(&[b"a,1,x", b"\"b, c\",2,y"]), Some((',', 3)));
     assert_eq!(delimiter(&[b"a;1,5;x", b"b;2;y"]), Some((';', 3)));
     assert_eq!(delimiter(&[b"well, yes", b"no"]), None);
+    assert_eq!(delimiter(&[b"\0\0\0\0\x01{\"a\":1,\"b\":2}"]), None);
 }
 
 #[test]
