@@ -36,6 +36,7 @@ fn records_outside_the_sample_decide_the_types_too() {
     let usual = r#"{"n":1,"r":null,"t":"2024-01-01T10:00:00","o":{"x":1}}"#;
     with_middle(&place, "t", usual, &[r#"{"n":2.0,"r":9,"late":5,"o":{"x":1,"y":2}}"#, r#"{"r":10,"t":"soon"}"#]);
     assert_eq!(place.rows("SELECT MAX(r) r, COUNT(late) l, SUM(o.y) y FROM t"), ["{R:10,L:1,Y:2}"]);
+    assert_eq!(place.rows("SELECT SUM(y) y FROM (SELECT o.* FROM t) fields"), ["{Y:2}"]);
     assert_eq!(place.rows("SELECT MIN(n / 2) h FROM t"), ["{H:0.5}"]);
     let ran = place.ask("SELECT MAX(t) t FROM t");
     assert!(ran.out == "{\"T\":\"soon\"}\n" && ran.err.contains("TRY_CAST(T AS TIMESTAMP)"), "{ran:?}");
@@ -119,6 +120,23 @@ fn bounds_leave_records_unread_and_lose_none_that_is_out_of_order() {
     assert_eq!(place.rows("SELECT n FROM t WHERE ROWTIME > 9000"), [""; 0]);
     let timed = "CREATE STREAM s (n BIGINT, h BYTES HEADER('h')) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON', TIMESTAMP='n');";
     assert_eq!(place.rows(&format!("{timed} SELECT * FROM s WHERE ROWTIME > 2500 AND ROWPARTITION = 1")), ["{N:3000,H:dg==}"]);
+}
+
+#[test]
+fn records_that_are_deleted_ahead_of_a_query_are_not_lost_in_silence() {
+    let place = Place::with(&[]);
+    place.topic("t", 1, &vec!["x".repeat(1_000); MANY]);
+    // The query waits for its pipe, far from the end of the topic, until the records are gone.
+    let ran = place.run(
+        r#"echo '{"version": 1, "partitions": [{"topic": "t", "partition": 0, "offset": 20900}]}' >offsets.json
+        ottla sql --output json 'SELECT * FROM t LIMIT 30000' | {
+            read -r first
+            kafka-delete-records --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --offset-json-file offsets.json >&2
+            wc -l
+        }"#,
+    );
+    assert!(ran.out.trim().parse::<usize>().unwrap() < MANY - 1 && ran.err.contains("were deleted while the query ran"), "{ran:?}");
+    assert_eq!(place.ask("SELECT COUNT(*) FROM t").err, "");
 }
 
 #[test]

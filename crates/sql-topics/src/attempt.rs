@@ -198,7 +198,15 @@ impl<'a> Attempt<'a> {
         self.output.flush()?;
         let Some(scanning) = &mut self.scanning else { return Ok(false) };
         let has_more = scanning.reading.fetch()?;
-        self.tasks[scanning.task].is_done |= !has_more;
+        let task = &mut self.tasks[scanning.task];
+        task.is_done |= !has_more;
+        // The consumer passes over deleted records as it does over the gaps of compaction. A sink
+        // that blocks can make this request time out, which must not fail a query that has ended.
+        let has_gaps = !has_more && scanning.reading.count < size_of_spans(&task.spans);
+        if has_gaps && self.run.worker.wait(self.run.cluster().has_deleted(&task.spans)).unwrap_or(false) {
+            let topic = &self.tables[scanning.table].source().topic;
+            self.output.warn(format!("the result may be incomplete, because records of {topic} were deleted while the query ran"))?;
+        }
         if self.output.is_overdue() {
             self.release()?;
         }

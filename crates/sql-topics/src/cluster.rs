@@ -58,6 +58,13 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns whether a partition now starts later than its span.
+    pub(crate) async fn has_deleted(&self, spans: &Spans) -> anyhow::Result<bool> {
+        let partitions: Vec<_> = spans.keys().cloned().collect();
+        let starts = self.offsets(&partitions, OffsetSpec::Earliest, IsolationLevel::ReadCommitted).await?;
+        Ok(starts.values().zip(spans.values()).any(|(start, span)| *start > span.start))
+    }
+
     async fn offsets(
         &self,
         partitions: &[TopicPartition],

@@ -32,8 +32,11 @@ pub(crate) fn names_in(text: &str) -> BTreeSet<String> {
 
 impl Mentions {
     /// `names` are those of the query's columns and fields, in upper case.
-    pub(crate) fn of(text: &str, names: BTreeSet<String>) -> Mentions {
+    pub(crate) fn of(text: &str, mut names: BTreeSet<String>) -> Mentions {
         let words: Vec<Token<'_>> = tokens(text).filter(|token| !token.is_trivia()).collect();
+        // The name in `a.*` may be that of a struct, and not of a table.
+        let starred = words.windows(3).filter(|three| is_name(&three[0]) && three[1].is(".") && three[2].is("*"));
+        names.extend(starred.map(|three| three[0].unquoted().to_uppercase()));
         let (mut opened, mut whole, mut uncast) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (index, word) in words.iter().enumerate().filter(|(_, word)| is_name(word)) {
             let (name, before, after) = (word.unquoted().to_uppercase(), &words[..index], &words[index + 1..]);
