@@ -38,7 +38,8 @@ impl fmt::Display for DiskLimit {
 
 impl std::error::Error for DiskLimit {}
 
-/// The kernel's count of what one thread has written. SQLite neither counts nor limits the files of its sorts.
+/// The kernel's count of what one thread has written. SQLite neither counts nor limits the files of
+/// its sorts.
 pub(crate) struct Writes(File);
 
 impl Writes {

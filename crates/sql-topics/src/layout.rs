@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_sql::Source;
+use ottla_sql::{Source, WindowType};
 use ottla_sql_formats::{Guess, Kind, Member, Omissions};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Column, PSEUDO_COLUMNS, WINDOWEND, WINDOWSTART};
@@ -23,8 +23,10 @@ impl Layout {
         let Source { name, kind, schema, window, .. } = &*self.source;
         let [keys, values] = self.guesses.as_ref().map_or([&[][..]; 2], |[key, value]| [&key.members[..], &value.members[..]]);
         let mut columns = typed(schema.key(), keys, Role::Key);
-        let bounds = window.iter().flat_map(|_| [WINDOWSTART, WINDOWEND]);
-        columns.extend(bounds.map(|name| TableColumn { name: name.into(), ty: Type::BigInt, role: Role::Key }));
+        // Only the key of a session has its end.
+        let of_end = |kind| if kind == WindowType::Session { Role::Key } else { Role::Value };
+        let bounds = window.iter().flat_map(|window| [(WINDOWSTART, Role::Key), (WINDOWEND, of_end(window.kind))]);
+        columns.extend(bounds.map(|(name, role)| TableColumn { name: name.into(), ty: Type::BigInt, role }));
         columns.extend(typed(schema.value().chain(schema.headers()), values, Role::Value));
         columns.extend(PSEUDO_COLUMNS.map(|(name, sql_type)| TableColumn {
             name: name.into(),

@@ -3,7 +3,7 @@
 use ottla_sql_language::aliases::{Aliases, SYNTHETIC_KEY};
 use ottla_sql_language::ast::{ComparisonOperator, Identifier, Within};
 use ottla_sql_language::standard::{self as syntax, ExprKind, Join, JoinCondition, JoinKind};
-use ottla_sql_language::{Place, SqlResult, Value};
+use ottla_sql_language::{Place, SqlResult, Value, is_window_bound};
 
 use super::relations::Source;
 use super::rows::Rows;
@@ -33,9 +33,12 @@ impl Binder<'_> {
             conditions.push(at(name.place, compare(ComparisonOperator::Equal, sides[0].clone(), sides[1].clone()))?);
             merged.push((name, sides));
         }
+        let windows = if is_of_keys(join) { self.same_windows(&left, &right)? } else { Vec::new() };
         let mut columns = [left.columns, right.columns].concat();
         if let JoinCondition::On(condition) = &join.condition {
             conditions.push(self.within(&columns, |binder| binder.scalar_condition(condition, "ON"))?);
+            let is_of_bounds = columns.iter().any(|it| is_window_bound(&it.name) && conditions[0].columns().contains(&it.id));
+            conditions.extend(windows.into_iter().filter(|_| !is_of_bounds));
         }
         if let Some(within) = join.within {
             conditions.extend(at(join.place, near_in_time(within, join.kind, &left.rows, &right.rows))?);
@@ -52,6 +55,13 @@ impl Binder<'_> {
         }
         first.append(&mut columns);
         Ok(Source { rows, columns: first })
+    }
+
+    /// In ksqlDB a window is part of its key, so two keys match only in the same window.
+    fn same_windows(&self, left: &Source, right: &Source) -> SqlResult<Vec<Expr>> {
+        let bounds = right.columns.iter().filter(|column| column.role == Role::Key && is_window_bound(&column.name));
+        let pairs = bounds.filter_map(|own| Some((left.columns.iter().find(|it| it.role == Role::Key && it.name == own.name)?, own)));
+        pairs.map(|(left, right)| compare(ComparisonOperator::Equal, self.column(left.id), self.column(right.id))).collect()
     }
 
     fn joined(&mut self, kind: JoinKind, mut left: Rows, mut right: Rows, conditions: Vec<Expr>) -> SqlResult<Rows> {
@@ -114,6 +124,19 @@ impl Binder<'_> {
         let is_of_tables = key.is_pure() && key.arguments.iter().all(|side| !side.columns().is_empty());
         is_of_tables.then(|| Visible { reach: Reach::Synthetic, ..Visible::new(None, name, self.column_for(rows, key), Role::Key) })
     }
+}
+
+/// Returns whether ksqlDB could run the join: it has one equality, and adds another source.
+fn is_of_keys(join: &Join) -> bool {
+    fn names(relation: &syntax::Relation, wanted: &Identifier) -> bool {
+        match relation {
+            syntax::Relation::Named { name, .. } => name == wanted,
+            syntax::Relation::Join(join) => names(&join.left, wanted) || names(&join.right, wanted),
+            _ => false,
+        }
+    }
+    let is_equality = |on: &syntax::Expr| matches!(on.kind, ExprKind::Comparison { operator: ComparisonOperator::Equal, .. });
+    matches!((&join.condition, &join.right), (JoinCondition::On(on), syntax::Relation::Named { name, .. }) if is_equality(on) && !names(&join.left, name))
 }
 
 fn has_source(source: &Source, name: &str) -> bool {

@@ -52,7 +52,7 @@ impl Writer<'_> {
 }
 
 impl Values {
-    /// Starts anew when it is full, because rows that are close together tend to share their keys.
+    /// Starts again when it is full, because rows that are close together tend to share their keys.
     fn keep(&mut self, key: Vec<u8>, value: Stored, max_bytes: usize) -> Stored {
         if self.bytes > max_bytes {
             *self = Values::default();

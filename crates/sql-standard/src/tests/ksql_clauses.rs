@@ -1,6 +1,9 @@
 //! What ksqlDB adds to SQL keeps its meaning and its column names.
 
-use super::{check, sample};
+use ottla_sql_language::ast::SourceKind;
+
+use super::{Memory, check, sample};
+use crate::{Role, Type};
 
 #[test]
 fn a_table_has_the_last_row_of_each_key() {
@@ -37,6 +40,19 @@ fn windows_of_time() {
         ("SELECT km FROM trips t JOIN weather w WITHIN (2 SECONDS, 0 SECONDS) ON t.city = w.city", "10; 20"),
         ("SELECT km FROM trips WHERE ROWTIME BETWEEN '1970-01-01T00:00:01' AND TIMESTAMP '1970-01-01 00:00:02'", "40; 20"),
     ]);
+}
+
+#[test]
+fn the_keys_of_windowed_sources_match_in_the_same_window() {
+    for (join, expected) in [("b ON a.k = b.k", "2"), ("b ON a.k = b.k AND TRUE", "4"), ("a b ON a.k = b.k", "4")] {
+        let mut memory = Memory::default();
+        for name in ["A", "B"] {
+            let rows = [0_i64, 10].map(|start| vec!["k".into(), start.into()]);
+            memory.add(name, SourceKind::Stream, &[("K", Type::String), ("WINDOWSTART", Type::BigInt)], rows);
+        }
+        memory.tables.iter_mut().for_each(|table| table.columns[1].role = Role::Key);
+        assert_eq!(memory.answer_within(&format!("SELECT COUNT(*) FROM a JOIN {join}"), 1 << 30).unwrap(), expected, "{join}");
+    }
 }
 
 #[test]
