@@ -3,7 +3,6 @@
 use ottla_sql_language::{NoTypes, SqlError, parse_statement};
 use ottla_sql_topics::with_quoted_topics;
 use proptest::prelude::*;
-use serde_json::json;
 use unicode_width::UnicodeWidthStr;
 
 use crate::cell;
@@ -12,7 +11,6 @@ use crate::history::without_logins;
 use crate::prompt::completions;
 use crate::refusal::{place_in, show};
 use crate::script::{Step, is_complete, steps};
-use crate::stand_in::declaration;
 
 #[test]
 fn a_command_ends_with_its_line_and_a_statement_with_its_semicolon() {
@@ -66,24 +64,6 @@ fn a_syntax_error_keeps_its_explanation() {
         shown.starts_with("line 1:") && shown.contains("Syntax Error\nThe query cannot go on") && !shown.contains("Statement:"),
         "{shown}"
     );
-}
-
-#[test]
-fn a_servers_source_is_declared_again_only_if_its_layout_is_known() {
-    let declared = |statement: &str, format: &str| {
-        let fields = json!([{"name": "K", "schema": {"type": "STRING"}, "type": "KEY"}, {"name": "n", "schema": {"type": "BIGINT"}}]);
-        declaration(&json!({
-            "name": "T", "type": "TABLE", "topic": "t", "keyFormat": "KAFKA", "valueFormat": format, "fields": fields, "statement": statement,
-        }))
-    };
-    let own = declared("CREATE STREAM S (N INTEGER) WITH (CLEANUP_POLICY='delete', KAFKA_TOPIC='t', VALUE_DELIMITER=';');", "DELIMITED");
-    assert_eq!(own.unwrap(), "CREATE STREAM S (N INTEGER) WITH (KAFKA_TOPIC='t', VALUE_DELIMITER=';');");
-    let derived = "CREATE TABLE T AS SELECT K, COUNT(*) FROM S GROUP BY K;";
-    let expected = "CREATE TABLE `T` (`K` STRING PRIMARY KEY, `n` BIGINT) WITH (KAFKA_TOPIC='t', KEY_FORMAT='KAFKA', VALUE_FORMAT='JSON');";
-    assert_eq!(declared(derived, "JSON").unwrap(), expected);
-    assert_eq!(declared(derived, "DELIMITED"), None);
-    assert_eq!(declared(derived, "PROTOBUF_NOSR"), None);
-    assert_eq!(declared(&derived.replace(" AS ", " WITH (WRAP_SINGLE_VALUE=false) AS "), "JSON"), None);
 }
 
 #[test]

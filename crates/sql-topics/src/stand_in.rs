@@ -72,7 +72,7 @@ fn own_type_sql(sql_type: &SqlType) -> String {
     }
 }
 
-fn declaration(description: &Json<'_>) -> Option<String> {
+pub(crate) fn declaration(description: &Json<'_>) -> Option<String> {
     let statement = text(&description["statement"]);
     match parse_statement(&statement, &NoTypes).ok()? {
         Statement::CreateSource(mut create) => {

@@ -1,6 +1,10 @@
 //! The parts that need no cluster.
 
+use ottla_data::json::DIALECT;
+use ottla_java::json::Parser;
+
 use crate::mentions::{Mentions, names_in};
+use crate::stand_in::declaration;
 use crate::{is_ad_hoc, with_quoted_topics, without_links};
 
 #[test]
@@ -65,4 +69,22 @@ fn a_query_that_writes_too_much_is_stopped() {
         tokio::time::timeout(std::time::Duration::from_secs(60), run(Box::new(job), Some(4000), &mut crate::topics::Unheard)).await
     };
     assert!(runtime.block_on(work).expect("it is stopped").unwrap_err().is::<crate::DiskLimit>());
+}
+
+#[test]
+fn a_servers_source_is_declared_again_only_if_its_layout_is_known() {
+    let declared = |statement: &str, format: &str| {
+        let fields = r#"[{"name": "K", "schema": {"type": "STRING"}, "type": "KEY"}, {"name": "n", "schema": {"type": "BIGINT"}}]"#;
+        let source = r#""name": "T", "type": "TABLE", "topic": "t", "keyFormat": "KAFKA""#;
+        let description = format!(r#"{{{source}, "valueFormat": "{format}", "fields": {fields}, "statement": "{statement}"}}"#);
+        declaration(&Parser::new(&description, DIALECT).value().unwrap())
+    };
+    let own = declared("CREATE STREAM S (N INTEGER) WITH (CLEANUP_POLICY='delete', KAFKA_TOPIC='t', VALUE_DELIMITER=';');", "DELIMITED");
+    assert_eq!(own.unwrap(), "CREATE STREAM S (N INTEGER) WITH (KAFKA_TOPIC='t', VALUE_DELIMITER=';');");
+    let derived = "CREATE TABLE T AS SELECT K, COUNT(*) FROM S GROUP BY K;";
+    let expected = "CREATE TABLE `T` (`K` STRING PRIMARY KEY, `n` BIGINT) WITH (KAFKA_TOPIC='t', KEY_FORMAT='KAFKA', VALUE_FORMAT='JSON');";
+    assert_eq!(declared(derived, "JSON").unwrap(), expected);
+    assert_eq!(declared(derived, "DELIMITED"), None);
+    assert_eq!(declared(derived, "PROTOBUF_NOSR"), None);
+    assert_eq!(declared(&derived.replace(" AS ", " WITH (WRAP_SINGLE_VALUE=false) AS "), "JSON"), None);
 }
