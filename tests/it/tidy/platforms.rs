@@ -17,6 +17,7 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
     ("crates/node/src/broker/node/missing_disk/mounts.rs", "the mounts are unknown, and only a hard link is evidence"),
     ("crates/service/src/companion/child.rs", "only Linux takes these steps"),
     ("crates/simulator", "it is built only for Linux"),
+    ("crates/sql-topics/src/confinement.rs", "only time limits the temporary files of a query in the console"),
     ("crates/tools/src/environment/volumes.rs", "it runs in the image"),
     ("crates/tools/src/server/processes.rs", "ps lists the processes"),
     ("crates/wire/src/common/process.rs", "a child shows whether SIGHUP is ignored"),
