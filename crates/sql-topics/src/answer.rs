@@ -9,9 +9,10 @@ use ottla_sql_standard::{Limits, Planned, plan};
 
 use crate::attempt::{Attempt, StartAgain};
 use crate::mentions::Mentions;
+use crate::naming::tables_of;
 use crate::offer::Offer;
+use crate::run::Run;
 use crate::table::Table;
-use crate::topics::Run;
 use crate::worker::Event;
 
 /// Returns false if records could not be read.
@@ -20,7 +21,7 @@ pub(crate) fn answer(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
     if let Some(arrow) = tokens(text).find(|token| token.is("=>") && !run.settings.allows_lambdas) {
         return Err(SqlError::new("Lambdas are not enabled at this time.").at(arrow.place).into());
     }
-    let mut tables = run.tables(&query.tables(), text)?;
+    let mut tables = tables_of(run, &query.tables(), text)?;
     tell_of_open_transactions(run, &tables)?;
     let mentions = Mentions::of(text, query.names().iter().map(|name| name.to_uppercase()).collect());
     let limits = Limits { max_bytes: run.max_bytes(), is_cancelled: run.worker.is_cancelled() };

@@ -18,8 +18,8 @@ use crate::layout::Layout;
 use crate::offer::SMALL_TOPIC;
 use crate::output::Output;
 use crate::reading::Reading;
+use crate::run::Run;
 use crate::table::{Table, Until};
-use crate::topics::Run;
 
 /// Before it shows rows, a query compares its guess with the records that it has yet to read, if
 /// they are no more than these. More would keep the first row waiting for seconds.

@@ -14,7 +14,7 @@ use ottla_sql_standard::is_time_text;
 
 use crate::layout::Layout;
 use crate::reading::Record;
-use crate::topics::Run;
+use crate::run::Run;
 
 /// What a record is to its table.
 pub(crate) enum Verdict {

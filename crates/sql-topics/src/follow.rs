@@ -23,10 +23,11 @@ use crate::coverage::Coverage;
 use crate::decoder::Blanks;
 use crate::layout::Layout;
 use crate::mentions::names_in;
+use crate::naming::tables_of;
 use crate::output::Output;
 use crate::reading::Record;
+use crate::run::Run;
 use crate::table::Table;
-use crate::topics::Run;
 
 /// The window of a join of two streams that states none.
 const ALL_TIME: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
@@ -37,7 +38,7 @@ const PARTITION_CHECK: Duration = Duration::from_secs(5);
 pub(crate) fn follow(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
     let mut query = parse(run, text)?;
     let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
-    let mut tables = run.tables(&Vec::from_iter(relations.map(|relation| relation.source.clone())), text)?;
+    let mut tables = tables_of(run, &Vec::from_iter(relations.map(|relation| relation.source.clone())), text)?;
     let is_stream = |name: &Identifier| run.engine.source(&name.name).is_none_or(|source| source.kind == SourceKind::Stream);
     for join in query.joins.iter_mut().filter(|join| is_stream(&query.from.source) && is_stream(&join.relation.source)) {
         join.within.get_or_insert(Within { before: ALL_TIME, after: ALL_TIME, grace: None });

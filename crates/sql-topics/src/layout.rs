@@ -10,7 +10,7 @@ use ottla_sql_language::{Column, PSEUDO_COLUMNS, WINDOWEND, WINDOWSTART};
 use ottla_sql_standard::{Role, TableColumn, Type};
 
 use crate::reading::Record;
-use crate::topics::Run;
+use crate::run::Run;
 
 pub(crate) struct Layout {
     pub(crate) source: Arc<Source>,

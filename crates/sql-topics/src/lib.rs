@@ -1,9 +1,10 @@
 //! Answers ad-hoc queries with topics as their tables. It knows no terminal.
 //!
 //! [`Topics`] takes the text of a query, and runs it on a `worker` thread, whose `output` reaches a
-//! [`Sink`]. A topic that nobody has declared is an `offer`, whose columns are guessed. `answer` plans
-//! the query, and each `attempt` feeds the engine with the records of a `reading`, through a
-//! `decoder`. A query with `EMIT CHANGES` runs on the stream plan in `follow`.
+//! [`Sink`]. Every step works with the query's `run`. `naming` finds the `table` for each name; a
+//! topic that nobody has declared is an `offer`, whose columns are guessed. `answer` plans the
+//! query, and each `attempt` feeds the engine with the records of a `reading`, through a `decoder`.
+//! A query with `EMIT CHANGES` runs on the stream plan in `follow`.
 //! Where a server runs too, its [`ServerCatalog`] tells who answers.
 //!
 //! Invariant: nothing here changes the cluster or the registry.
@@ -21,9 +22,11 @@ mod follow;
 mod layout;
 mod links;
 mod mentions;
+mod naming;
 mod offer;
 mod output;
 mod reading;
+mod run;
 mod server_catalog;
 mod stand_in;
 mod statement;

@@ -12,7 +12,7 @@ use ottla_sql_standard::is_time_text;
 use crate::cluster::{Spans, size_of_spans};
 use crate::mentions::Mentions;
 use crate::reading::Record;
-use crate::topics::Run;
+use crate::run::Run;
 
 /// So many records are taken from the start of a topic, and as many from its end.
 const SAMPLE: i64 = 500;

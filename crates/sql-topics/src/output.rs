@@ -9,8 +9,8 @@ use ottla_sql::OutputRow;
 use ottla_sql_language::{LogicalSchema, Row};
 
 use crate::reading::Record;
+use crate::run::Run;
 use crate::table::Table;
-use crate::topics::Run;
 use crate::worker::Event;
 
 /// Rows are held back until one of these is reached.

@@ -12,7 +12,7 @@ use crate::decoder::Decoder;
 use crate::layout::Layout;
 use crate::offer::Offer;
 use crate::reading::{Reading, Record};
-use crate::topics::Run;
+use crate::run::Run;
 
 /// After so many records that did not fit, the columns stay as they are.
 const MAX_GUESSES: usize = 50;

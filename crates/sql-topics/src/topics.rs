@@ -5,22 +5,20 @@ use std::sync::Arc;
 use ottla_client::cluster::AutoCreate;
 use ottla_client::consumer::CLOSE_TIMEOUT;
 use ottla_client::{Admin, ClientConfig, ClientConfigBuilder, ConfigError, Consumer};
-use ottla_sql::{AdHocSettings, Engine, MemoryTopics, Properties, Source};
+use ottla_sql::{Engine, MemoryTopics, Properties, Source};
 use ottla_sql_formats::SchemaRegistry;
 use ottla_sql_language::ast::{Identifier, Statement};
 use ottla_sql_language::{LogicalSchema, SqlError, SqlResult, Value};
-use ottla_wire::common::suggest::closest;
-use tokio::sync::Mutex;
 
 use crate::answer::answer;
-use crate::cluster::{Cluster, Spans};
+use crate::cluster::Cluster;
 use crate::confinement::Confinement;
 use crate::follow::follow;
 use crate::links::without_links;
+use crate::naming::{self, tables_of};
 use crate::offer::Offer;
-use crate::reading::Reading;
+use crate::run::{Run, Shared};
 use crate::statement::{is_ad_hoc, with_quoted_topics};
-use crate::table::{Columns, Table};
 use crate::worker::{self, Sink, Worker};
 
 /// How a query reads its topics, which no session can change.
@@ -44,14 +42,6 @@ pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, Con
 pub struct Topics {
     shared: Arc<Shared>,
     engine: Engine,
-}
-
-struct Shared {
-    cluster: Cluster,
-    registry: Option<Arc<dyn SchemaRegistry>>,
-    max_bytes: usize,
-    /// A query's thread holds it, and may outlive the query's future for a moment.
-    turn: Arc<Mutex<()>>,
 }
 
 pub struct Request<'a> {
@@ -108,7 +98,7 @@ impl Topics {
 
     /// Returns whether a name in a query can stand for this topic.
     pub fn stands_for(name: &str, topic: &str) -> bool {
-        topic.replace('.', "_").eq_ignore_ascii_case(name)
+        naming::stands_for(name, topic)
     }
 
     /// Carries out a CREATE or DROP of a source or a type. It creates no topic and registers no schema.
@@ -141,7 +131,7 @@ impl Topics {
         }
         let (name, text) = (name.clone(), text.to_owned());
         let describe = move |run: &Run<'_>| {
-            let table = run.tables(&[name], &text)?.remove(0);
+            let table = tables_of(run, &[name], &text)?.remove(0);
             Ok(Description { source: Arc::clone(table.source()), hint: table.offer().and_then(Offer::hint) })
         };
         self.run(&Properties::new(), None, describe, &mut Unheard).await
@@ -180,14 +170,6 @@ impl Topics {
     }
 }
 
-impl Shared {
-    async fn names(&self) -> anyhow::Result<Vec<String>> {
-        let mut names = self.cluster.consumer.list_topics().await?;
-        names.sort();
-        Ok(names)
-    }
-}
-
 /// A server needs to move these futures between its threads.
 #[expect(dead_code, reason = "the compiler checks it")]
 fn futures_are_send<'a>(topics: &'a Topics, request: Request<'a>, name: &'a Identifier, sink: &'a mut Unheard) -> impl Send + 'a {
@@ -212,70 +194,5 @@ impl Sink for Unheard {
 
     fn notice(&mut self, _: &str) -> anyhow::Result<()> {
         Ok(())
-    }
-}
-
-/// What one query works with, on its thread.
-pub(crate) struct Run<'a> {
-    shared: &'a Shared,
-    pub(crate) worker: &'a Worker,
-    pub(crate) engine: &'a Engine,
-    pub(crate) properties: &'a Properties,
-    pub(crate) settings: AdHocSettings,
-    pub(crate) row_limit: Option<u64>,
-}
-
-impl<'a> Run<'a> {
-    pub(crate) fn cluster(&self) -> &'a Cluster {
-        &self.shared.cluster
-    }
-
-    pub(crate) fn registry(&self) -> Option<&'a dyn SchemaRegistry> {
-        self.shared.registry.as_deref()
-    }
-
-    pub(crate) fn max_bytes(&self) -> usize {
-        self.shared.max_bytes
-    }
-
-    /// Begins a reading, and gives up the one before.
-    pub(crate) fn read(&self, spans: &Spans, keeps_headers: bool) -> anyhow::Result<Reading<'a>> {
-        Reading::new(self.cluster(), self.worker, spans, keeps_headers)
-    }
-
-    /// Returns a table for each distinct name. Those of one topic have the same snapshot.
-    pub(crate) fn tables(&self, names: &[Identifier], text: &str) -> anyhow::Result<Vec<Table>> {
-        let (topics, mut tables) = (self.worker.wait(self.shared.names())?, Vec::<Table>::new());
-        for name in names {
-            if tables.iter().any(|table| table.source().name == name.name) {
-                continue;
-            }
-            let declared = self.engine.source(&name.name);
-            let topic = declared.map_or_else(|| topic_of(name, text, &topics), |source| Ok(&source.topic))?;
-            let snapshot = match tables.iter().find(|table| table.source().topic == *topic) {
-                Some(table) => table.snapshot.clone(),
-                None => self.worker.wait(self.cluster().snapshot(topic))?,
-            };
-            let columns = match declared {
-                Some(source) => Columns::Declared(Arc::clone(source)),
-                None => Columns::Guessed(Offer::sample(self, name.name.clone(), topic, &snapshot.spans)?.into()),
-            };
-            tables.push(Table::new(columns, snapshot));
-        }
-        Ok(tables)
-    }
-}
-
-fn topic_of<'a>(name: &Identifier, text: &str, topics: &'a [String]) -> SqlResult<&'a String> {
-    let typed = text.get(name.place.start as usize..name.place.end as usize).filter(|typed| !typed.is_empty());
-    let typed = typed.unwrap_or(&name.name).trim_matches(['`', '"']);
-    let alike: Vec<&String> = topics.iter().filter(|topic| Topics::stands_for(&name.name, topic)).collect();
-    match (alike.iter().find(|topic| topic.replace('.', "_") == typed.replace('.', "_")), &alike[..]) {
-        (Some(topic), _) | (None, [topic]) => Ok(topic),
-        (None, _) => {
-            let near = alike.first().map(|topic| topic.as_str()).or_else(|| closest(typed, topics.iter().map(String::as_str)));
-            let hint = near.map_or_else(|| "SHOW TOPICS; lists them.".to_owned(), |near| format!("Did you mean {near}?"));
-            Err(SqlError::new(format!("There is no topic {typed}. {hint}")).at(name.place))
-        }
     }
 }

@@ -1,0 +1,57 @@
+//! What a query works with while it runs: the cluster, the registry, its thread and its settings.
+
+use std::sync::Arc;
+
+use ottla_sql::{AdHocSettings, Engine, Properties};
+use ottla_sql_formats::SchemaRegistry;
+use tokio::sync::Mutex;
+
+use crate::cluster::{Cluster, Spans};
+use crate::reading::Reading;
+use crate::worker::Worker;
+
+/// What all queries of one user have in common.
+pub(crate) struct Shared {
+    pub(crate) cluster: Cluster,
+    pub(crate) registry: Option<Arc<dyn SchemaRegistry>>,
+    pub(crate) max_bytes: usize,
+    /// A query's thread holds it, and may outlive the query's future for a moment.
+    pub(crate) turn: Arc<Mutex<()>>,
+}
+
+impl Shared {
+    pub(crate) async fn names(&self) -> anyhow::Result<Vec<String>> {
+        let mut names = self.cluster.consumer.list_topics().await?;
+        names.sort();
+        Ok(names)
+    }
+}
+
+/// What one query works with, on its thread.
+pub(crate) struct Run<'a> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) worker: &'a Worker,
+    pub(crate) engine: &'a Engine,
+    pub(crate) properties: &'a Properties,
+    pub(crate) settings: AdHocSettings,
+    pub(crate) row_limit: Option<u64>,
+}
+
+impl<'a> Run<'a> {
+    pub(crate) fn cluster(&self) -> &'a Cluster {
+        &self.shared.cluster
+    }
+
+    pub(crate) fn registry(&self) -> Option<&'a dyn SchemaRegistry> {
+        self.shared.registry.as_deref()
+    }
+
+    pub(crate) fn max_bytes(&self) -> usize {
+        self.shared.max_bytes
+    }
+
+    /// Begins a reading, and gives up the one before.
+    pub(crate) fn read(&self, spans: &Spans, keeps_headers: bool) -> anyhow::Result<Reading<'a>> {
+        Reading::new(self.cluster(), self.worker, spans, keeps_headers)
+    }
+}
