@@ -17,9 +17,8 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::json::read_row;
-use crate::look_up::unavailable;
 use crate::plans::Pull;
-use crate::refusal::{Refusal, Result, SERVER_ERROR};
+use crate::refusal::{Refusal, Result, SERVER_ERROR, unavailable};
 
 /// Reading so many bytes of rows does not hold up other requests.
 const QUICK_BYTES: usize = 64 << 10;

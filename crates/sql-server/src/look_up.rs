@@ -16,17 +16,13 @@ use crate::config::Config;
 use crate::forwarded::Forwarded;
 use crate::json::for_server;
 use crate::outbox::Outbox;
-use crate::refusal::{NOT_READY, Refusal, Result, SERVER_ERROR};
+use crate::refusal::{Refusal, Result, SERVER_ERROR, unavailable};
 
 /// The first rows go out in one piece, up to this number and size.
 pub(crate) const FIRST_ROWS: usize = 64;
 const FIRST_BYTES: usize = 256 << 10;
 /// How long they may keep a thread that answers requests.
 const FIRST_TIME: Duration = Duration::from_millis(20);
-
-pub(crate) fn unavailable(cause: impl std::fmt::Display) -> Refusal {
-    Refusal::new(NOT_READY, format!("Unable to execute pull query: {cause}. Try again in a moment."))
-}
 
 pub(crate) fn refusal(error: StreamsError) -> Refusal {
     if matches!(error, StreamsError::Unavailable(_)) { unavailable(error) } else { Refusal::new(SERVER_ERROR, error) }

@@ -19,11 +19,11 @@ use tokio::task::JoinSet;
 use crate::answer::{Answer, DELIMITED, Event};
 use crate::config::PULL_LIMIT;
 use crate::forwarded::{Forwarded, Peer};
-use crate::look_up::{FIRST_ROWS, LookUp, refusal, unavailable};
+use crate::look_up::{FIRST_ROWS, LookUp, refusal};
 use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::plans::Pull;
-use crate::refusal::{BAD_REQUEST, Refusal, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking};
+use crate::refusal::{BAD_REQUEST, Refusal, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking, unavailable};
 use crate::rights;
 use crate::session::Arguments;
 

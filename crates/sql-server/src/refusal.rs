@@ -102,3 +102,8 @@ pub(crate) fn json_response(body: &Value) -> Response<Bytes> {
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(Refusal::new(SERVER_ERROR, "Internal Server Error")))
 }
+
+/// Refuses a pull query that may succeed a moment later.
+pub(crate) fn unavailable(cause: impl Display) -> Refusal {
+    Refusal::new(NOT_READY, format!("Unable to execute pull query: {cause}. Try again in a moment."))
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::properties::Properties;
+use crate::property_map::Properties;
 
 /// The rules by which this release turns a command into names and bytes. A release that changes
 /// them raises this number, and keeps the old rules for the commands that have the old one.

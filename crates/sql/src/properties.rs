@@ -1,6 +1,5 @@
 //! The properties of a server and of a session.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_sql_formats::Format;
@@ -8,9 +7,7 @@ use ottla_sql_functions::Budget;
 use ottla_sql_language::{SqlError, SqlResult};
 
 use crate::command::{Command, Start};
-
-/// Properties by name, as `SET` or a server's file gives them.
-pub type Properties = BTreeMap<String, String>;
+use crate::property_map::Properties;
 
 const STREAMS_PREFIX: &str = "ksql.streams.";
 const FUNCTION_PROPERTIES: [&str; 2] = ["ksql.functions.collect_list.limit", "ksql.functions.collect_set.limit"];

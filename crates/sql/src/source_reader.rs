@@ -5,7 +5,8 @@ use ottla_sql_language::{Row, Value};
 use ottla_streams::{BoxError, Format, Unavailable};
 
 use crate::properties::{LAMBDAS, Settings, THROW_ON_TIMESTAMP};
-use crate::run::records::{Key, key_format};
+use crate::run::data::Key;
+use crate::run::records::key_format;
 use crate::step::{Reading, TimeColumn};
 
 /// What a session's properties mean to an ad-hoc query.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use ottla_sql_language::Row;
 use ottla_streams::{BoxError, Hopping, Sessions};
 
+use super::data::{Key, Values};
 use super::flow::{Flow, through};
-use super::records::{self, Key, Values, duration};
+use super::records::{self, duration};
 use super::room::{Room, can_grow};
 use super::rows::or_unwind;
 use crate::processing_log::Logger;

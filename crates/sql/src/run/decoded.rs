@@ -12,7 +12,7 @@ use ottla_sql_functions::row_bytes;
 use ottla_sql_language::Column;
 use ottla_streams::{BoxError, Format};
 
-use super::records::Values;
+use super::data::Values;
 
 /// A smaller state is decoded about as fast as it is found.
 const LEAST_BYTES: usize = 1 << 10;

@@ -2,7 +2,8 @@
 
 use ottla_streams::{Stream, Table, Windowed};
 
-use super::records::{self, Key, Values};
+use super::data::{Key, Values};
+use super::records;
 use crate::processing_log::Logger;
 use crate::step::Channel;
 

@@ -5,8 +5,9 @@ use ottla_sql_language::Value;
 use ottla_sql_language::ast::JoinKind;
 use ottla_streams::Within;
 
+use super::data::{Key, Values};
 use super::flow::{Flow, formatted};
-use super::records::{Key, Values, duration};
+use super::records::duration;
 use super::rows::or_unwind;
 use crate::planner::context::ENDLESS;
 use crate::processing_log::Logger;

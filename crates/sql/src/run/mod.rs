@@ -3,6 +3,7 @@
 
 mod aggregate;
 mod capacity;
+pub(crate) mod data;
 mod decoded;
 mod flow;
 mod join;
@@ -18,8 +19,8 @@ use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Name, Row, Value};
 use ottla_streams::{Topic, Topology};
 
+use self::data::{Key, Values};
 use self::flow::{Flow, Rows, through};
-use self::records::{Key, Values};
 use self::room::Room;
 use crate::analysis::scope::column_name;
 use crate::processing_log::Logger;

@@ -3,8 +3,9 @@
 use ottla_sql_language::ast::SourceKind;
 use ottla_streams::{RecordContext, Topic, Topology};
 
+use super::data::{Key, Values};
 use super::flow::Rows;
-use super::records::{self, Key, Values};
+use super::records;
 use super::rows::Widening;
 use crate::processing_log::Logger;
 use crate::step::{Reading, TimeColumn};

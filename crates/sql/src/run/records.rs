@@ -1,4 +1,4 @@
-//! Keys and rows as Streams carries them, and their formats.
+//! The formats of keys and rows, and the stores that have them.
 
 use std::time::Duration;
 
@@ -7,43 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_sql_formats::{Format as SqlFormat, RecordError, Serde};
 use ottla_sql_functions::{at_scale, has_decimals};
 use ottla_sql_language::{Column, Row, Value};
-use ottla_streams::{BoxError, Data, Format, Store, Unavailable, Windowed};
+use ottla_streams::{BoxError, Format, Store, Unavailable, Windowed};
 
+use super::data::{Key, Values};
 use super::{capacity, decoded};
 use crate::processing_log::{IncidentKind, Logger, row_text};
 use crate::step::Channel;
-
-/// The columns of a key, and its window's start and end.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Key {
-    pub(crate) columns: Row,
-    pub(crate) window: Option<(i64, i64)>,
-}
-
-/// The columns of a row.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Values(pub(crate) Row);
-
-impl Data for Key {}
-
-impl Data for Values {}
-
-impl From<Windowed<Key>> for Key {
-    fn from(windowed: Windowed<Key>) -> Key {
-        Key { columns: windowed.key.columns, window: Some((windowed.start, windowed.end)) }
-    }
-}
-
-impl Key {
-    pub(crate) fn of(columns: Row) -> Key {
-        Key { columns, window: None }
-    }
-
-    pub(crate) fn append_to(&self, row: &mut Row) {
-        row.extend_from_slice(&self.columns);
-        row.extend(self.window.iter().flat_map(|(start, end)| [Value::BigInt(*start), Value::BigInt(*end)]));
-    }
-}
 
 pub(crate) fn duration(millis: i64) -> Duration {
     Duration::from_millis(millis.unsigned_abs())

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use ottla_sql_functions::row_bytes;
 use ottla_sql_language::{Column, Row, SqlType, Value};
 
-use super::records::Key;
+use super::data::Key;
 use super::rows::since_store;
 use crate::processing_log::{Logger, ProcessingLog};
-use crate::properties::Properties;
+use crate::property_map::Properties;
 use crate::step::{Aggregation, Channel, Sink, Step};
 
 const LIMIT: &str = "max.request.size";

@@ -11,7 +11,7 @@ use ottla_streams::{BoxError, RecordContext};
 use ottla_wire::protocol::batch::RecordHeader;
 
 use super::capacity;
-use super::records::Key;
+use super::data::Key;
 use crate::processing_log::Logger;
 use crate::source::Source;
 use crate::step::{Aggregation, KeyPart, Op, Step, Term, TimeColumn};

@@ -8,7 +8,8 @@ use crate::catalog::Catalog;
 use crate::command::Facts;
 use crate::persistent::PersistentQuery;
 use crate::planner::context::Registry;
-use crate::properties::{Properties, Settings};
+use crate::properties::Settings;
+use crate::property_map::Properties;
 use crate::source::Source;
 
 /// All from which a statement's change follows. None of it does any I/O.

@@ -1,0 +1,36 @@
+//! Keys and rows as Streams carries them.
+
+use ottla_sql_language::{Row, Value};
+use ottla_streams::{Data, Windowed};
+
+/// The columns of a key, and its window's start and end.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Key {
+    pub(crate) columns: Row,
+    pub(crate) window: Option<(i64, i64)>,
+}
+
+/// The columns of a row.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Values(pub(crate) Row);
+
+impl Data for Key {}
+
+impl Data for Values {}
+
+impl From<Windowed<Key>> for Key {
+    fn from(windowed: Windowed<Key>) -> Key {
+        Key { columns: windowed.key.columns, window: Some((windowed.start, windowed.end)) }
+    }
+}
+
+impl Key {
+    pub(crate) fn of(columns: Row) -> Key {
+        Key { columns, window: None }
+    }
+
+    pub(crate) fn append_to(&self, row: &mut Row) {
+        row.extend_from_slice(&self.columns);
+        row.extend(self.window.iter().flat_map(|(start, end)| [Value::BigInt(*start), Value::BigInt(*end)]));
+    }
+}
