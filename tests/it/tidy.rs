@@ -311,6 +311,11 @@ const CIRCLES: &[(&str, &[&str], &str)] = &[
     ("node", &["broker/dispatch", "broker/handlers/envelope"], "an Envelope carries a request of another API"),
     ("coordinator", &["group"], "one state machine: each kind of group can become another"),
     ("record-tools", &["console_consumer"], "formatters name each other's errors"),
+    (
+        "sql-language",
+        &["parser", "standard/parser"],
+        "a grammar is recursive, and the two grammars share one cursor and the rules for types",
+    ),
     ("tools", &["topics/change", "topics/configs"], "a change of configs is a change of a topic"),
     ("wire", &["protocol/api_key", "protocol/codec"], "the versions of an API are a range that the codec defines"),
     ("wire", &["protocol/batch"], "a batch is its header, and its records, and the view of both"),
