@@ -19,6 +19,7 @@ mod evaluation;
 mod expression;
 mod function;
 mod functions;
+mod limits;
 mod operators;
 mod ordering;
 mod plan;
@@ -30,8 +31,9 @@ mod tables;
 mod tests;
 mod types;
 
+pub use self::limits::Limits;
 pub use self::operators::is_time_text;
-pub use self::planned::{Limits, Planned, plan};
+pub use self::planned::{Planned, plan};
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::Type;
 

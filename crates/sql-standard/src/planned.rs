@@ -1,13 +1,11 @@
 //! A query that is ready to run.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
 use ottla_sql_functions::Settings;
 use ottla_sql_language::standard::Query;
 use ottla_sql_language::{LogicalSchema, SqlResult};
 
 use crate::bind::{Bound, bind};
+use crate::limits::Limits;
 use crate::plan::Program;
 use crate::rewrite::rewrite;
 use crate::run::run;
@@ -20,13 +18,6 @@ pub struct Planned {
     pub has_star: bool,
     program: Program,
     scans: Vec<Scan>,
-}
-
-#[derive(Clone, Debug)]
-pub struct Limits {
-    /// What exceeds a share of this goes to disk. The state of one aggregate cannot, and must fit.
-    pub max_bytes: usize,
-    pub is_cancelled: Arc<AtomicBool>,
 }
 
 /// Checks a query against the tables that it names.

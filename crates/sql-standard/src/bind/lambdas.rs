@@ -3,7 +3,7 @@
 use ottla_sql_language::standard::{self as syntax, Call, ExprKind};
 use ottla_sql_language::{Place, SqlResult};
 
-use super::calls::refuse_clauses_of_aggregates;
+use super::pending::refuse_clauses_of_aggregates;
 use super::{Binder, at, refuse};
 use crate::expression::{Expr, Iteration, Kind};
 use crate::functions::call;

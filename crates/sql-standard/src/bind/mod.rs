@@ -8,6 +8,7 @@ mod items;
 mod joins;
 mod lambdas;
 mod over;
+mod pending;
 mod relations;
 mod rows;
 mod scope;

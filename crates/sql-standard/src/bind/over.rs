@@ -4,7 +4,7 @@ use bigdecimal::ToPrimitive;
 use ottla_sql_language::standard::{self as syntax, Call, Frame, FrameBound, FrameUnit, Over};
 use ottla_sql_language::{Place, SqlResult, Value};
 
-use super::calls::{Sorting, Stage, only_if, only_where, refuse_clauses_of_aggregates};
+use super::pending::{POSITIONAL, PendingWindow, Sorting, Stage, only_if, only_where, refuse_clauses_of_aggregates};
 use super::rows::{Rows, then};
 use super::{Binder, refuse};
 use crate::aggregates::is_aggregate;
@@ -13,32 +13,6 @@ use crate::function::Failure;
 use crate::operators::{cast, coerce, sign, sort_key, unify};
 use crate::plan::{Op, SortKey, WindowCall, WindowFrame, WindowFunction};
 use crate::types::Type;
-
-/// The window functions that are not aggregates, as SQLite names them.
-pub(super) const POSITIONAL: [&str; 11] =
-    ["cume_dist", "dense_rank", "first_value", "lag", "last_value", "lead", "nth_value", "ntile", "percent_rank", "rank", "row_number"];
-
-pub(super) struct PendingWindow {
-    pub(super) id: ColumnId,
-    function: WindowFunction,
-    arguments: Vec<Expr>,
-    filter: Option<Expr>,
-    partition: Vec<Expr>,
-    order: Vec<Sorting>,
-    frame: Option<WindowFrame>,
-}
-
-impl PendingWindow {
-    pub(super) fn inputs(&mut self) -> impl Iterator<Item = &mut Expr> {
-        let order = self.order.iter_mut().map(|key| &mut key.value);
-        self.arguments.iter_mut().chain(&mut self.filter).chain(&mut self.partition).chain(order)
-    }
-
-    fn is_like(&self, other: &PendingWindow) -> bool {
-        (&self.function, &self.arguments, &self.filter) == (&other.function, &other.arguments, &other.filter)
-            && (&self.partition, &self.order, &self.frame) == (&other.partition, &other.order, &other.frame)
-    }
-}
 
 impl Binder<'_> {
     pub(super) fn window_call(&mut self, call: &Call, over: &Over, place: Place) -> SqlResult<Expr> {

@@ -4,7 +4,7 @@ use ottla_sql_language::ast::Identifier;
 use ottla_sql_language::{Name, SqlError, SqlResult, quoted_if_needed};
 use ottla_wire::common::suggest::closest;
 
-use super::calls::Calls;
+use super::pending::Calls;
 use super::{Binder, at, refuse};
 use crate::expression::{ColumnId, Expr};
 use crate::operators::field;

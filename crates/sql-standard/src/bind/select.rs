@@ -3,8 +3,8 @@
 use ottla_sql_language::standard::{self as syntax, Distinct, ExprKind, GroupBy, OrderItem, Select};
 use ottla_sql_language::{Place, SqlResult, Value, quoted_if_needed};
 
-use super::calls::{Calls, Sorting};
 use super::items::Item;
+use super::pending::{Calls, Sorting};
 use super::relations::derived;
 use super::rows::{Rows, then};
 use super::scope::{Level, is_alike, matching, unqualified};

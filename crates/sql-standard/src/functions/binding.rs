@@ -8,8 +8,9 @@ use ottla_sql_language::{SqlError, SqlResult, Value};
 use super::Context;
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
+use crate::operators::constants::{constant_text, spelled_number};
 use crate::operators::interval::Interval;
-use crate::operators::values::{constant_text, excerpt, spelled_number, text};
+use crate::operators::values::{excerpt, text};
 use crate::operators::{cast_to, coerce, to_integer, to_timestamp};
 use crate::types::Type;
 

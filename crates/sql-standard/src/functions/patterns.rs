@@ -8,7 +8,8 @@ use super::binding::{Call, Definition, Prepared};
 use super::fallback;
 use crate::expression::Expr;
 use crate::function::Outcome;
-use crate::operators::values::{check_bytes, constant_text, excerpt, text};
+use crate::operators::constants::constant_text;
+use crate::operators::values::{check_bytes, excerpt, text};
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use bytes::Bytes;
 use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Takes::{Any, Text, Whole};
@@ -10,7 +9,7 @@ use super::binding::{Call, Definition};
 use super::{collections, fallback};
 use crate::expression::{Expr, Kind};
 use crate::function::{Function, Outcome};
-use crate::operators::values::{check_bytes, collected, integer, no_value, null_of, text, weighed};
+use crate::operators::values::{check_bytes, collected, count, integer, joined, no_value, null_of, raw, text, weighed};
 use crate::operators::{cast_to, coerce};
 use crate::types::Type;
 
@@ -48,15 +47,6 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["CONTAINS"], |call| if call.ty(0).is_text() { test(call, |text, part| text.contains(part)) } else { collections::contains(call) }),
 ];
 
-pub(super) fn count(number: usize) -> Value {
-    Value::Integer(i32::try_from(number).unwrap_or(i32::MAX))
-}
-
-/// Returns the bytes of BYTES or of a text.
-fn raw(value: &Value) -> &[u8] {
-    if let Value::Bytes(bytes) = value { bytes } else { text(value).as_bytes() }
-}
-
 fn takes_text_or_bytes(call: Call) -> SqlResult<Call> {
     let first = if *call.ty(0) == Type::Bytes { Any } else { Text };
     call.takes(&[first])
@@ -68,17 +58,6 @@ fn joinable(arguments: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
     let convert = |argument| if ty == Type::Bytes { coerce(argument, &ty) } else { cast_to(argument, &ty) };
     let converted = arguments.into_iter().map(convert).collect::<SqlResult<_>>()?;
     Ok((ty, converted))
-}
-
-/// Joins the parts that are not NULL.
-pub(super) fn joined(parts: &[Value], separator: &Value, is_binary: bool) -> Outcome {
-    let present = || parts.iter().filter(|part| !part.is_null());
-    let separator_bytes = raw(separator).len();
-    check_bytes(present().map(|part| raw(part).len() + separator_bytes).sum::<usize>().saturating_sub(separator_bytes))?;
-    if is_binary {
-        return Ok(Bytes::from(present().map(raw).collect::<Vec<_>>().join(raw(separator))).into());
-    }
-    Ok(present().map(text).collect::<Vec<_>>().join(text(separator)).into())
 }
 
 fn concatenation(call: Call) -> SqlResult<Expr> {

@@ -10,7 +10,8 @@ use super::binding::{Call, Definition, Prepared};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::operators::cast_to;
-use crate::operators::values::{check_bytes, constant_text, excerpt, integer, text};
+use crate::operators::constants::constant_text;
+use crate::operators::values::{check_bytes, excerpt, integer, text};
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[

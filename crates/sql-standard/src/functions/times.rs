@@ -11,9 +11,10 @@ use super::binding::{Call, Definition, Prepared};
 use super::{calendar, fallback, time_formats};
 use crate::expression::Expr;
 use crate::function::Outcome;
+use crate::operators::constants::{constant_text, literal, spelled_number};
 use crate::operators::decimals::{exact, nearest_integer};
 use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, out_of_range};
-use crate::operators::values::{constant_text, double, excerpt, integer, literal, no_value, spelled_number, text};
+use crate::operators::values::{double, excerpt, integer, no_value, text};
 use crate::operators::{arithmetic, cast_to, coerce, to_date, to_timestamp};
 use crate::types::Type;
 

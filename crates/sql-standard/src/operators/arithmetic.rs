@@ -4,10 +4,12 @@ use bigdecimal::{BigDecimal, Zero};
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::{SqlError, SqlResult, Value};
 
+use super::constants::spelled_number;
 use super::decimals::{self, exact};
 use super::interval::Interval;
+use super::mismatch::unsupported;
 use super::time_arithmetic;
-use super::values::{check_bytes, double, fitted, integer, no_value, null_of, spelled_number, text};
+use super::values::{check_bytes, double, fitted, integer, no_value, null_of, text};
 use crate::expression::{Expr, Kind};
 use crate::function::Outcome;
 use crate::types::Type;
@@ -34,10 +36,6 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
         return Err(unsupported(operator, &left.ty, &right.ty, "Cast both sides to numbers or times."));
     }
     Ok(numbers(operator, left, right))
-}
-
-pub(super) fn unsupported(operator: ArithmeticOperator, left: &Type, right: &Type, advice: &str) -> SqlError {
-    SqlError::new(format!("Cannot compute {left} {} {right}. {advice}", operator.symbol()))
 }
 
 /// The name of a call has the kind of its arithmetic, because a coercion may change the call's type.

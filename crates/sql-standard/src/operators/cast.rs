@@ -12,8 +12,8 @@ use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value, double_text}
 use ottla_wire::internal::java::{number, trim};
 
 use super::decimals::{self, ANY_DECIMAL, exact, nearest_integer};
+use super::field_names::position_of;
 use super::interval::{Interval, out_of_range};
-use super::nested::position_of;
 use super::presentation::{present, presented_type};
 use super::stream_plan;
 use super::time_text::{instant, time_of_day};

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use ottla_sql_language::{Name, SqlError, SqlResult};
 
 use super::cast::{Digits, cast_to, keeps_values};
+use super::constants::{constant_text, spelled_number};
 use super::decimals::widened;
 use super::time_text::instant;
-use super::values::{constant_text, excerpt, spelled_number};
+use super::values::excerpt;
 use crate::expression::Expr;
 use crate::types::Type;
 

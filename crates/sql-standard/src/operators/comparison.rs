@@ -5,11 +5,13 @@ use ottla_sql_language::{SqlError, SqlResult, Value};
 
 use super::cast::{Digits, cast_to, conversion};
 use super::common_type::{advice, coerce, common_type, unify};
+use super::constants::{constant_text, spelled_number};
 use super::decimals::ANY_DECIMAL;
 use super::interval::Interval;
-use super::nested::{self, with_leaf_types, with_leaves};
+use super::leaves::{with_leaf_types, with_leaves};
+use super::nested;
 use super::time_text::instant;
-use super::values::{constant_text, excerpt, integer, items, spelled_number, text};
+use super::values::{excerpt, integer, items, text};
 use crate::expression::{Expr, Kind};
 use crate::function::{Failure, Function, Outcome};
 use crate::ordering;

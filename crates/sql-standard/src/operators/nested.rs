@@ -8,10 +8,12 @@ use ottla_wire::common::suggest::closest;
 
 use super::cast::{cast_to, to_integer};
 use super::common_type::{coerce, common_type, unify};
+use super::constants::{constant_text, spelled_number};
 use super::decimals::padded;
-use super::values::{constant_text, integer, items, null_of, spelled_number, text, weighed};
+use super::field_names::{only, position_of, same_but_for_case};
+use super::values::{integer, items, null_of, text, weighed};
 use crate::expression::Expr;
-use crate::function::{Function, Outcome};
+use crate::function::Function;
 use crate::ordering::compare;
 use crate::types::Type;
 
@@ -107,20 +109,6 @@ pub(crate) fn field(base: Expr, name: &str) -> SqlResult<Expr> {
     }
 }
 
-/// Finds the field with exactly this name, or else the only one that has it in another case.
-pub(super) fn position_of(fields: &[(Name, Type)], name: &str) -> Option<usize> {
-    let similar = || only((0..fields.len()).filter(|position| same_but_for_case(&fields[*position].0, name)));
-    fields.iter().position(|(own, _)| &**own == name).or_else(similar)
-}
-
-fn same_but_for_case(left: &str, right: &str) -> bool {
-    left.chars().flat_map(char::to_uppercase).eq(right.chars().flat_map(char::to_uppercase))
-}
-
-fn only<T>(mut candidates: impl Iterator<Item = T>) -> Option<T> {
-    candidates.next().filter(|_| candidates.next().is_none())
-}
-
 fn unknown_field(fields: &[(Name, Type)], name: &str) -> SqlError {
     let names = || fields.iter().map(|(own, _)| &**own);
     let advice = match names().find(|own| same_but_for_case(own, name)).or_else(|| closest(name, names())) {
@@ -164,37 +152,4 @@ fn entry(map: Expr, key_type: &Type, value_type: Arc<Type>, key: Expr) -> SqlRes
         let search = || entries.iter().find(|(key, _)| compare(key, &values[1]).is_eq()).map(|(_, value)| value);
         Ok(if has_one_form { entries.get(&values[1]) } else { search() }.cloned().unwrap_or_default())
     }))
-}
-
-/// Replaces each type that holds no other.
-pub(super) fn with_leaf_types(ty: &Type, replace: &dyn Fn(&Type) -> Type) -> Type {
-    match ty {
-        Type::Array(item) => Type::array(with_leaf_types(item, replace)),
-        Type::Map(key, value) => Type::Map(Arc::new(with_leaf_types(key, replace)), Arc::new(with_leaf_types(value, replace))),
-        Type::Struct(fields) => Type::Struct(fields.iter().map(|(name, field)| (name.clone(), with_leaf_types(field, replace))).collect()),
-        leaf => replace(leaf),
-    }
-}
-
-/// Replaces each value that holds no other and is not NULL.
-pub(super) fn with_leaves(value: &Value, ty: &Type, sorts_maps: bool, replace: &dyn Fn(&Value, &Type) -> Outcome) -> Outcome {
-    let inner = |value: &Value, ty: &Type| with_leaves(value, ty, sorts_maps, replace);
-    Ok(match (value, ty) {
-        (Value::Null, _) => Value::Null,
-        (Value::Array(elements), Type::Array(item)) => {
-            Value::Array(elements.iter().map(|element| inner(element, item)).collect::<Outcome<_>>()?)
-        }
-        (Value::Struct(values), Type::Struct(fields)) => {
-            Value::Struct(values.iter().zip(fields.iter()).map(|(value, (_, field))| inner(value, field)).collect::<Outcome<_>>()?)
-        }
-        (Value::Map(entries), Type::Map(key_type, value_type)) => {
-            let entries = entries.iter().map(|(key, value)| Ok((inner(key, key_type)?, inner(value, value_type)?)));
-            let mut entries = entries.collect::<Outcome<Vec<_>>>()?;
-            if sorts_maps {
-                entries.sort_by(|left, right| compare(&left.0, &right.0));
-            }
-            Value::map(entries)
-        }
-        _ => replace(value, ty)?,
-    })
 }

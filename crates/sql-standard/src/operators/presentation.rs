@@ -4,7 +4,7 @@ use ottla_sql_language::Value;
 
 use super::decimals::padded;
 use super::interval::Interval;
-use super::nested::{with_leaf_types, with_leaves};
+use super::leaves::{with_leaf_types, with_leaves};
 use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::types::Type;

@@ -5,13 +5,14 @@ use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::ast::ArithmeticOperator::{Add, Divide, Multiply, Subtract};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::arithmetic::unsupported;
 use super::cast::{to_integer, to_timestamp};
 use super::common_type::coerce;
+use super::constants::{constant_text, spelled_number};
 use super::decimals::{self, exact};
 use super::interval::{Interval, out_of_range};
+use super::mismatch::unsupported;
 use super::time_text;
-use super::values::{constant_text, fitted, integer, spelled_number};
+use super::values::{fitted, integer};
 use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::types::Type;

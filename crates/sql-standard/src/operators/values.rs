@@ -1,13 +1,10 @@
-//! Types constants, reads the values that bodies get, and limits the size of those that they make.
+//! Reads the values that bodies get, and limits the size of those that they make.
 
-use std::sync::Arc;
-
-use ottla_java::decimal::{self, double_value};
+use bytes::Bytes;
+use ottla_java::decimal::double_value;
 use ottla_sql_functions::MAX_VALUE_BYTES;
-use ottla_sql_language::{Name, Value};
-use ottla_wire::internal::java::trim;
+use ottla_sql_language::Value;
 
-use super::decimals;
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::types::Type;
@@ -16,49 +13,6 @@ use crate::types::Type;
 const ELEMENT_BYTES: usize = 16;
 /// A message quotes at most this many characters of a value.
 const QUOTED_CHARACTERS: usize = 100;
-
-pub(crate) fn literal(value: Value) -> Expr {
-    let ty = type_of(&value);
-    Expr::constant(value, ty)
-}
-
-fn type_of(value: &Value) -> Type {
-    fn first_type<'a>(mut values: impl Iterator<Item = &'a Value>) -> Arc<Type> {
-        Arc::new(values.find(|value| !value.is_null()).map_or(Type::Null, type_of))
-    }
-    match value {
-        Value::Null => Type::Null,
-        Value::Boolean(_) => Type::Boolean,
-        Value::Integer(_) => Type::Integer,
-        Value::BigInt(_) => Type::BigInt,
-        Value::Double(_) => Type::Double,
-        Value::Decimal(number) => decimals::type_with(decimal::whole_digits(number).max(1), number.fractional_digit_count()),
-        Value::String(_) => Type::String,
-        Value::Bytes(_) => Type::Bytes,
-        Value::Date(_) => Type::Date,
-        Value::Time(_) => Type::Time,
-        Value::Timestamp(_) => Type::Timestamp,
-        Value::Array(items) => Type::Array(first_type(items.iter())),
-        Value::Map(entries) => Type::Map(first_type(entries.keys()), first_type(entries.values())),
-        Value::Struct(fields) => {
-            Type::Struct((1..).zip(fields.iter()).map(|(at, field)| (Name::from(format!("F{at}")), type_of(field))).collect())
-        }
-    }
-}
-
-/// Returns the text of a constant. As in PostgreSQL, its context may give it another type.
-pub(crate) fn constant_text(expression: &Expr) -> Option<&str> {
-    expression.as_constant().filter(|_| expression.ty.is_text())?.as_str()
-}
-
-/// Reads a constant text that holds a number as that number, and leaves all else as it is.
-pub(crate) fn spelled_number(expression: Expr) -> Expr {
-    let number = constant_text(&expression).map(trim).and_then(|text| match text.parse::<i64>() {
-        Ok(number) => Some(i32::try_from(number).map_or(Value::BigInt(number), Value::Integer)),
-        Err(_) => decimals::parse(text).map(Value::from),
-    });
-    number.map_or(expression, literal)
-}
 
 /// Returns the result of an operation on a value whose type is NULL.
 pub(crate) fn null_of(operands: Vec<Expr>) -> Expr {
@@ -89,6 +43,26 @@ pub(crate) fn double(value: &Value) -> f64 {
 /// Returns the elements of an array or the fields of a struct.
 pub(crate) fn items(value: &Value) -> &[Value] {
     if let Value::Array(items) | Value::Struct(items) = value { items } else { &[] }
+}
+
+pub(crate) fn count(number: usize) -> Value {
+    Value::Integer(i32::try_from(number).unwrap_or(i32::MAX))
+}
+
+/// Returns the bytes of BYTES or of a text.
+pub(crate) fn raw(value: &Value) -> &[u8] {
+    if let Value::Bytes(bytes) = value { bytes } else { text(value).as_bytes() }
+}
+
+/// Joins the parts that are not NULL.
+pub(crate) fn joined(parts: &[Value], separator: &Value, is_binary: bool) -> Outcome {
+    let present = || parts.iter().filter(|part| !part.is_null());
+    let separator_bytes = raw(separator).len();
+    check_bytes(present().map(|part| raw(part).len() + separator_bytes).sum::<usize>().saturating_sub(separator_bytes))?;
+    if is_binary {
+        return Ok(Bytes::from(present().map(raw).collect::<Vec<_>>().join(raw(separator))).into());
+    }
+    Ok(present().map(text).collect::<Vec<_>>().join(text(separator)).into())
 }
 
 /// Returns an INT or a BIGINT. `None` stands for a number that has overflowed already.

@@ -16,8 +16,8 @@ use crate::aggregates::{Accumulator, Aggregate};
 use crate::encoding::{from_sqlite, to_sqlite};
 use crate::evaluation::Frame;
 use crate::function::{Failure, Outcome};
+use crate::limits::Limits;
 use crate::plan::Program;
-use crate::planned::Limits;
 use crate::tables::Host;
 use crate::types::Type;
 

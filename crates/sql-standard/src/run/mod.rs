@@ -17,8 +17,8 @@ use std::collections::HashMap;
 use self::database::Database;
 use self::reading::Reader;
 use self::statements::Writer;
+use crate::limits::Limits;
 use crate::plan::{Op, Program};
-use crate::planned::Limits;
 use crate::tables::Host;
 
 pub(crate) fn run(program: &Program, host: &mut dyn Host, limits: &Limits) -> anyhow::Result<()> {

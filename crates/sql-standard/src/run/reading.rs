@@ -12,9 +12,9 @@ use crate::aggregates::Accumulator;
 use crate::encoding::{append_key, bytes_of};
 use crate::evaluation::Frame;
 use crate::expression::Expr;
+use crate::limits::Limits;
 use crate::ordering::compare;
 use crate::plan::{AggregateCall, Grouping, Read, SortKey, Step};
-use crate::planned::Limits;
 use crate::tables::{Entry, Host};
 
 pub(super) const CANCELLED: &str = "The query was cancelled.";

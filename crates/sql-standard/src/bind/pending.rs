@@ -1,0 +1,129 @@
+//! The calls that wait for their SELECT to compute them, and the rules that their kinds share.
+
+use ottla_sql_language::standard::{Call, OrderItem};
+use ottla_sql_language::{Place, SqlResult, Value};
+
+use super::refuse;
+use crate::aggregates::Aggregate;
+use crate::expression::{ColumnId, Expr, Kind};
+use crate::plan::{WindowFrame, WindowFunction};
+
+/// The window functions that are not aggregates, as SQLite names them.
+pub(super) const POSITIONAL: [&str; 11] =
+    ["cume_dist", "dense_rank", "first_value", "lag", "last_value", "lead", "nth_value", "ntile", "percent_rank", "rank", "row_number"];
+
+#[derive(Default)]
+pub(super) struct Calls {
+    pub(super) aggregates: Vec<(ColumnId, PendingAggregate)>,
+    pub(super) windows: Vec<PendingWindow>,
+    /// The column of each table function, and the array of its values.
+    pub(super) tables: Vec<(ColumnId, Expr)>,
+}
+
+#[derive(PartialEq)]
+pub(super) struct PendingAggregate {
+    pub(super) aggregate: Aggregate,
+    pub(super) arguments: Vec<Expr>,
+    pub(super) is_distinct: bool,
+    pub(super) filter: Option<Expr>,
+    pub(super) order: Vec<Sorting>,
+}
+
+pub(super) struct PendingWindow {
+    pub(super) id: ColumnId,
+    pub(super) function: WindowFunction,
+    pub(super) arguments: Vec<Expr>,
+    pub(super) filter: Option<Expr>,
+    pub(super) partition: Vec<Expr>,
+    pub(super) order: Vec<Sorting>,
+    pub(super) frame: Option<WindowFrame>,
+}
+
+impl PendingWindow {
+    pub(super) fn inputs(&mut self) -> impl Iterator<Item = &mut Expr> {
+        let order = self.order.iter_mut().map(|key| &mut key.value);
+        self.arguments.iter_mut().chain(&mut self.filter).chain(&mut self.partition).chain(order)
+    }
+
+    pub(super) fn is_like(&self, other: &PendingWindow) -> bool {
+        (&self.function, &self.arguments, &self.filter) == (&other.function, &other.arguments, &other.filter)
+            && (&self.partition, &self.order, &self.frame) == (&other.partition, &other.order, &other.frame)
+    }
+}
+
+#[derive(Clone, PartialEq)]
+pub(super) struct Sorting {
+    pub(super) value: Expr,
+    pub(super) is_descending: bool,
+    pub(super) nulls_first: bool,
+    /// The position of the selected expression that it names.
+    pub(super) item: Option<usize>,
+}
+
+impl Sorting {
+    /// As in PostgreSQL, NULL is above all values.
+    pub(super) fn of(item: &OrderItem, value: Expr) -> Sorting {
+        Sorting { value, is_descending: item.is_descending, nulls_first: item.nulls_first.unwrap_or(item.is_descending), item: None }
+    }
+}
+
+/// The kinds of calls, in the order in which a SELECT computes them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Aggregate,
+    Window,
+    Table,
+}
+
+impl Calls {
+    fn stages_in(&self, value: &Expr) -> impl Iterator<Item = Stage> {
+        value.columns().into_iter().filter_map(|id| match () {
+            () if self.aggregates.iter().any(|(own, _)| *own == id) => Some(Stage::Aggregate),
+            () if self.windows.iter().any(|window| window.id == id) => Some(Stage::Window),
+            () => self.tables.iter().any(|(own, _)| *own == id).then_some(Stage::Table),
+        })
+    }
+
+    pub(super) fn first_in(&self, value: &Expr) -> Option<Stage> {
+        self.stages_in(value).min()
+    }
+
+    /// Refuses an expression that has a call of stage `first`, or of a later one.
+    pub(super) fn refuse_from(&self, first: Stage, value: &Expr, clause: &str, place: Place) -> SqlResult<()> {
+        let (what, advice) = match self.stages_in(value).filter(|stage| *stage >= first).min() {
+            None => return Ok(()),
+            Some(Stage::Aggregate) if clause == "WHERE" => ("An aggregate", "Use HAVING to choose groups."),
+            Some(Stage::Window) if clause == "WHERE" => ("A window function", "Use QUALIFY, or select it in a subquery."),
+            Some(Stage::Aggregate) => ("An aggregate", "Select it in a subquery."),
+            Some(Stage::Window) => ("A window function", "Select it in a subquery."),
+            Some(Stage::Table) => ("A table function", "Join it instead: FROM topic, UNNEST(array) AS item."),
+        };
+        refuse(place, format!("{what} cannot stand in {clause}. {advice}"))
+    }
+
+    pub(super) fn refuse_in(&self, value: &Expr, clause: &str, place: Place) -> SqlResult<()> {
+        self.refuse_from(Stage::Aggregate, value, clause, place)
+    }
+
+    pub(super) fn refuse_later_in(&self, value: &Expr, clause: &str, place: Place) -> SqlResult<()> {
+        self.refuse_from(if clause == "HAVING" { Stage::Window } else { Stage::Table }, value, clause, place)
+    }
+}
+
+/// An argument is not computed for the rows that FILTER leaves out, because it may fail for those.
+pub(super) fn only_if(filter: Option<&Expr>, value: &Expr) -> Expr {
+    let Some(filter) = filter.filter(|_| !value.arguments.is_empty()) else { return value.clone() };
+    only_where(filter.clone(), value)
+}
+
+/// Returns the value where the condition holds, and otherwise NULL.
+pub(super) fn only_where(condition: Expr, value: &Expr) -> Expr {
+    Expr::new(Kind::Case, value.ty.clone(), vec![condition, value.clone(), Expr::constant(Value::Null, value.ty.clone())])
+}
+
+pub(super) fn refuse_clauses_of_aggregates(call: &Call, place: Place) -> SqlResult<()> {
+    if call.is_distinct || call.filter.is_some() || !call.order_by.is_empty() || !call.within_group.is_empty() {
+        return refuse(place, format!("{} is not an aggregate, so it takes no DISTINCT, ORDER BY or FILTER.", call.name.name));
+    }
+    Ok(())
+}

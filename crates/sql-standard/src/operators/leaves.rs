@@ -1,0 +1,42 @@
+//! Walks through nested types and values, and replaces the parts that hold no others.
+
+use std::sync::Arc;
+
+use ottla_sql_language::Value;
+
+use crate::function::Outcome;
+use crate::ordering::compare;
+use crate::types::Type;
+
+/// Replaces each type that holds no other.
+pub(super) fn with_leaf_types(ty: &Type, replace: &dyn Fn(&Type) -> Type) -> Type {
+    match ty {
+        Type::Array(item) => Type::array(with_leaf_types(item, replace)),
+        Type::Map(key, value) => Type::Map(Arc::new(with_leaf_types(key, replace)), Arc::new(with_leaf_types(value, replace))),
+        Type::Struct(fields) => Type::Struct(fields.iter().map(|(name, field)| (name.clone(), with_leaf_types(field, replace))).collect()),
+        leaf => replace(leaf),
+    }
+}
+
+/// Replaces each value that holds no other and is not NULL.
+pub(super) fn with_leaves(value: &Value, ty: &Type, sorts_maps: bool, replace: &dyn Fn(&Value, &Type) -> Outcome) -> Outcome {
+    let inner = |value: &Value, ty: &Type| with_leaves(value, ty, sorts_maps, replace);
+    Ok(match (value, ty) {
+        (Value::Null, _) => Value::Null,
+        (Value::Array(elements), Type::Array(item)) => {
+            Value::Array(elements.iter().map(|element| inner(element, item)).collect::<Outcome<_>>()?)
+        }
+        (Value::Struct(values), Type::Struct(fields)) => {
+            Value::Struct(values.iter().zip(fields.iter()).map(|(value, (_, field))| inner(value, field)).collect::<Outcome<_>>()?)
+        }
+        (Value::Map(entries), Type::Map(key_type, value_type)) => {
+            let entries = entries.iter().map(|(key, value)| Ok((inner(key, key_type)?, inner(value, value_type)?)));
+            let mut entries = entries.collect::<Outcome<Vec<_>>>()?;
+            if sorts_maps {
+                entries.sort_by(|left, right| compare(&left.0, &right.0));
+            }
+            Value::map(entries)
+        }
+        _ => replace(value, ty)?,
+    })
+}
