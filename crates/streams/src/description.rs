@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::fmt;
 
+use ottla_wire::common::pattern::Pattern;
+
 use crate::error::StreamsError;
 use crate::format::Shape;
-use crate::naming::Naming;
 use crate::partitioner::AnyPartitioner;
 
 /// The sub-topologies, topics and stores of an application. All topic names are complete.
@@ -49,6 +50,16 @@ pub(crate) struct TopicDescription {
     pub shape: Shape,
     /// What has placed the keys of an input, if not murmur2.
     pub partitioner: Option<AnyPartitioner>,
+}
+
+/// What the name in a `TopicDescription` is. Only a fixed one is valid for a topic.
+#[derive(Clone, Debug)]
+pub(crate) enum Naming {
+    Fixed,
+    /// An input that stands for all topics that match. A task has one more input for each of them.
+    Pattern(Pattern),
+    /// A sink whose records each name their topic.
+    Chosen,
 }
 
 impl Subtopology {

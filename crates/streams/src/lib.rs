@@ -48,6 +48,7 @@ mod byte_store;
 mod context;
 mod description;
 mod host;
+mod key_range;
 mod layout;
 mod naming;
 mod offset_metadata;

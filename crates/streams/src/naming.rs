@@ -5,18 +5,8 @@ use ottla_wire::common::inert;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_name;
 
-use crate::description::{Description, TopicDescription};
+use crate::description::{Description, Naming, TopicDescription};
 use crate::error::StreamsError;
-
-/// What the name in a `TopicDescription` is. Only a fixed one is valid for a topic.
-#[derive(Clone, Debug)]
-pub(crate) enum Naming {
-    Fixed,
-    /// An input that stands for all topics that match. A task has one more input for each of them.
-    Pattern(Pattern),
-    /// A sink whose records each name their topic.
-    Chosen,
-}
 
 /// The indexes of a sub-topology, and of its input that is a pattern.
 pub(crate) type PatternInput = (usize, usize);

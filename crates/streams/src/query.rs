@@ -9,8 +9,8 @@ use crate::codec::Data;
 use crate::description::{Description, StoreKind};
 use crate::error::{BoxError, StreamsError};
 use crate::format::{Format, Windowed};
+use crate::key_range::{Stretch, encoded};
 use crate::layout::{INDEX, ROW, TimedKey, between, leading_time, prefixed, rows_of, unstamped};
-use crate::order::{Stretch, encoded};
 use crate::topic::Store;
 
 /// An iterator reads so many rows at once, and holds no lock between them.

@@ -5,10 +5,9 @@ use super::rows::require;
 use super::stream::Stream;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
-use crate::description::TopicDescription;
+use crate::description::{Naming, TopicDescription};
 use crate::error::{BoxError, Stage};
 use crate::format::{Format, Shape};
-use crate::naming::Naming;
 use crate::record::{RecordContext, Route};
 use crate::topic::Topic;
 

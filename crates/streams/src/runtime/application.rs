@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::config::{Config, OffsetReset};
 use super::directory::Directory;
 use super::fault::failed;
-use super::patterns::Patterns;
+use super::matched::Patterns;
 use super::pool::Pool;
 use super::stalls::{Restarts, Stalls};
 use super::state::TaskState;

@@ -1,8 +1,7 @@
-//! Sets up an application, starts its members, and cleans up after them.
+//! Sets up an application, and starts it.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use std::ops::Range;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
@@ -25,13 +24,13 @@ use super::directory::Directory;
 use super::fault::failed;
 use super::group_topology::group_topology;
 use super::handle::RunningStreams;
-use super::member;
+use super::matched::Patterns;
 #[cfg(feature = "metrics")]
 use super::metrics::MetricsPort;
-use super::patterns::{self, Patterns};
 use super::pool::{Pool, StreamsPool};
 use super::state::TaskState;
 use super::status::StreamsState;
+use super::supervisor::supervise;
 use super::watch::watch_inputs;
 use crate::error::{Stage, StreamsError};
 use crate::host::Host;
@@ -341,31 +340,4 @@ async fn configure_group(admin: &Admin, group: &str, configs: &Properties) -> Re
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     Ok(())
-}
-
-/// Runs some of the members to their ends.
-pub(super) async fn run_members(app: &Arc<Application>, numbers: Range<usize>, are_global: bool) {
-    let members = numbers.map(|number| {
-        let own = Arc::clone(app);
-        let member = app.pool.spawn_work(app.settings.host.clone(), async move {
-            member::run(Arc::clone(&own), number, are_global).await.unwrap_or_else(|error| own.fail(error));
-        });
-        async { member.await.unwrap_or_else(|error| app.fail(StreamsError::State(format!("a thread has ended: {error}")))) }
-    });
-    futures_util::future::join_all(members).await;
-}
-
-/// Runs the members, of which the first `workers` are not for global tables, and then closes the
-/// state. The tasks in `beside` run for as long.
-async fn supervise(app: Arc<Application>, workers: usize, mut beside: JoinSet<()>) {
-    tokio::join!(patterns::run_workers(&app, workers), run_members(&app, workers..app.wakes.len(), true));
-    let mut global = app.global.as_ref().map_or(Ok(()), |global| global.close());
-    // Once the log has grown again, the next start could not tell that the file does not fit it.
-    if app.status().is_global_truncated {
-        global = global.and(app.global.as_ref().map_or(Ok(()), |global| global.clear()));
-    }
-    app.close_parked(Duration::ZERO).and(global).unwrap_or_else(|error| app.fail(error));
-    app.directory.unlock();
-    beside.shutdown().await;
-    app.state.send_replace(if app.ending.borrow().error.is_some() { StreamsState::Failed } else { StreamsState::Stopped });
 }

@@ -4,9 +4,10 @@
 //! |---|---|
 //! | `builder`, `config`, `handle`, `status` | what a program sets, and what it can ask |
 //! | `pool`, `application` | what applications share, and what the threads of one share |
+//! | `supervisor` | the start and the end of the threads |
 //! | `member`, `commit` | a thread's loop over its tasks, and how it commits them |
 //! | `membership`, `group_topology`, `topology_change`, `offsets` | the streams group |
-//! | `patterns` | the topics that match a pattern, as they come and go |
+//! | `patterns`, `matched` | the topics that match a pattern, as they come and go |
 //! | `internal_topics`, `leftovers` | the internal topics that an earlier version has left |
 //! | `opening`, `restore`, `work`, `writer` | a task's start, its restore, its input and its output |
 //! | `topic_rules` | which records a topic refuses |
@@ -27,6 +28,7 @@ mod group_topology;
 mod handle;
 mod internal_topics;
 mod leftovers;
+mod matched;
 mod member;
 mod membership;
 #[cfg(feature = "metrics")]
@@ -41,6 +43,7 @@ mod stalls;
 mod state;
 mod state_file;
 mod status;
+mod supervisor;
 mod topic_rules;
 mod topology_change;
 mod watch;

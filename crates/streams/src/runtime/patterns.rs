@@ -6,23 +6,19 @@
 //!
 //! Invariant: the topics of an application with a group change only while none of its threads runs.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::protocol::messages::streams_group_heartbeat_request::Topology;
-use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::application::{Application, Mode};
-use super::builder::run_members;
 use super::fault::failed;
+use super::matched::Found;
 use crate::description::TopicDescription;
 use crate::error::StreamsError;
-use crate::naming::PatternInput;
 use crate::task::Task;
 
 /// The longest time between two looks at the cluster's topics.
@@ -32,77 +28,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How long the group may miss a topic, which gives the application time to stop reading it.
 pub(super) const MISSING_FOR: Duration = Duration::from_secs(20);
 
-/// What one look at the cluster has found.
-#[derive(Default)]
-struct Found {
-    matched: BTreeMap<String, PatternInput>,
-    /// The number of partitions of each topic in the cluster.
-    partitions: HashMap<String, usize>,
-}
-
-#[derive(Default)]
-pub(super) struct Patterns {
-    found: Mutex<Found>,
-    is_changing: AtomicBool,
-    must_look: Notify,
-    /// Since the last change, the group was seen to have other matching topics.
-    has_waited: AtomicBool,
-    /// Since the last change, the group has refused the process for no reason that patterns
-    /// explain.
-    was_refused: AtomicBool,
-}
-
-impl Patterns {
-    fn found(&self) -> MutexGuard<'_, Found> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn topics(&self) -> Vec<String> {
-        self.found().matched.keys().cloned().collect()
-    }
-
-    /// Returns whether the threads must commit and end, so that they can start with other topics.
-    pub(super) fn is_changing(&self) -> bool {
-        self.is_changing.load(Ordering::SeqCst)
-    }
-
-    /// Asks for a look at the topics. Returns false if no pattern has any.
-    pub(super) fn look_soon(&self) -> bool {
-        self.must_look.notify_one();
-        !self.found().matched.is_empty()
-    }
-}
-
-/// Runs the members that are not for global tables, again after each change, until the application
-/// ends.
-pub(super) async fn run_workers(app: &Arc<Application>, workers: usize) {
-    if app.description().patterns().next().is_none() {
-        return run_members(app, 0..workers, false).await;
-    }
-    let mut ending = app.ending.subscribe();
-    loop {
-        let started = tokio::select! {
-            biased;
-            _ = ending.wait_for(|ending| ending.is_stopping || ending.error.is_some()) => return,
-            started = start(app) => started,
-        };
-        if let Err(error) = started {
-            return app.fail(error);
-        }
-        let mut members = pin!(run_members(app, 0..workers, false));
-        tokio::select! {
-            () = &mut members => return,
-            changed = await_change(app) => changed.unwrap_or_else(|error| app.fail(error)),
-        }
-        app.patterns.is_changing.store(true, Ordering::SeqCst);
-        app.wake_members();
-        members.await;
-        app.patterns.is_changing.store(false, Ordering::SeqCst);
-    }
-}
-
 /// Finds the topics to start with. A group needs one for each sub-topology, so this may wait.
-async fn start(app: &Application) -> Result<(), StreamsError> {
+pub(super) async fn start(app: &Application) -> Result<(), StreamsError> {
     let (description, mut warned) = (app.description(), BTreeSet::new());
     loop {
         let found = look(app).await?;
@@ -128,7 +55,7 @@ async fn start(app: &Application) -> Result<(), StreamsError> {
 }
 
 /// Returns when the threads must start again. Without a group they take new topics as they run.
-async fn await_change(app: &Application) -> Result<(), StreamsError> {
+pub(super) async fn await_change(app: &Application) -> Result<(), StreamsError> {
     if app.mode == Mode::UntilEnd {
         return std::future::pending().await;
     }

@@ -1,0 +1,75 @@
+//! Where a range of keys is in a store.
+//!
+//! The bytes of negative numbers come after all others, so a range of numbers may be two spans.
+
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+
+use crate::buffer::Span;
+use crate::layout::{INDEX, prefixed, rows_of};
+use crate::order::{Order, SIGN};
+
+/// A part of a range of keys.
+#[derive(Clone)]
+pub(crate) struct Stretch {
+    pub span: Span,
+    /// The keys ascend when the span is read from its end.
+    pub reverse: bool,
+}
+
+type KeyBound = Bound<Vec<u8>>;
+
+impl Order {
+    /// The parts of a store that hold the keys between two bounds, with the smallest keys first. A
+    /// range without any bound is the whole store, in the order of its bytes.
+    pub(crate) fn stretches(self, from: KeyBound, to: KeyBound, versioned: bool) -> Vec<Stretch> {
+        let stretch = |(from, to, reverse)| Stretch { span: span(from, to, versioned), reverse };
+        self.split_at_zero(from, to).into_iter().map(stretch).filter(|stretch| !stretch.span.is_empty()).collect()
+    }
+
+    fn split_at_zero(self, from: KeyBound, to: KeyBound) -> Vec<(KeyBound, KeyBound, bool)> {
+        let (Order::Signed(width) | Order::Float(width)) = self else { return vec![(from, to, false)] };
+        // A bound of `None` has no bytes.
+        let has_null = [&from, &to].into_iter().any(|bound| matches!(bound, Included(key) | Excluded(key) if key.len() != width));
+        if has_null || (from == Unbounded && to == Unbounded) {
+            return vec![(from, to, false)];
+        }
+        let is_negative = |bound: &KeyBound| matches!(bound, Included(key) | Excluded(key) if key[0] >= SIGN);
+        let or = |bound: KeyBound, limit: KeyBound| if bound == Unbounded { limit } else { bound };
+        let (starts_negative, ends_negative) = (from == Unbounded || is_negative(&from), is_negative(&to));
+        let mut parts = Vec::new();
+        if starts_negative {
+            let (smallest, largest) = (from.clone(), if ends_negative { to.clone() } else { Unbounded });
+            let reverse = matches!(self, Order::Float(_));
+            let (first, last) = if reverse { (largest, smallest) } else { (smallest, largest) };
+            parts.push((or(first, Included(vec![SIGN])), last, reverse));
+        }
+        if !ends_negative {
+            parts.push((if starts_negative { Unbounded } else { from }, or(to, Excluded(vec![SIGN])), false));
+        }
+        parts
+    }
+}
+
+fn span(from: KeyBound, to: KeyBound, versioned: bool) -> Span {
+    let rows = |key: Vec<u8>| if versioned { prefixed(rows_of(&key)) } else { Span { to: Some([&key[..], &[0]].concat()), from: key } };
+    let from = match from {
+        Included(key) => rows(key).from,
+        Excluded(key) => rows(key).to.unwrap_or_default(),
+        Unbounded => Vec::new(),
+    };
+    let to = match to {
+        Included(key) => rows(key).to,
+        Excluded(key) => Some(rows(key).from),
+        Unbounded => versioned.then(|| vec![INDEX]),
+    };
+    Span { from, to }
+}
+
+/// Turns a bound of keys into one of their bytes.
+pub(crate) fn encoded<K, E>(bound: Bound<&K>, encode: impl FnOnce(&K) -> Result<Vec<u8>, E>) -> Result<KeyBound, E> {
+    Ok(match bound {
+        Included(key) => Included(encode(key)?),
+        Excluded(key) => Excluded(encode(key)?),
+        Unbounded => Unbounded,
+    })
+}

@@ -1,0 +1,50 @@
+//! What the threads of an application know of the topics that match its patterns.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use crate::naming::PatternInput;
+
+/// What one look at the cluster has found.
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) matched: BTreeMap<String, PatternInput>,
+    /// The number of partitions of each topic in the cluster.
+    pub(super) partitions: HashMap<String, usize>,
+}
+
+#[derive(Default)]
+pub(super) struct Patterns {
+    pub(super) found: Mutex<Found>,
+    pub(super) is_changing: AtomicBool,
+    pub(super) must_look: Notify,
+    /// Since the last change, the group was seen to have other matching topics.
+    pub(super) has_waited: AtomicBool,
+    /// Since the last change, the group has refused the process for no reason that patterns
+    /// explain.
+    pub(super) was_refused: AtomicBool,
+}
+
+impl Patterns {
+    pub(super) fn found(&self) -> MutexGuard<'_, Found> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn topics(&self) -> Vec<String> {
+        self.found().matched.keys().cloned().collect()
+    }
+
+    /// Returns whether the threads must commit and end, so that they can start with other topics.
+    pub(super) fn is_changing(&self) -> bool {
+        self.is_changing.load(Ordering::SeqCst)
+    }
+
+    /// Asks for a look at the topics. Returns false if no pattern has any.
+    pub(super) fn look_soon(&self) -> bool {
+        self.must_look.notify_one();
+        !self.found().matched.is_empty()
+    }
+}

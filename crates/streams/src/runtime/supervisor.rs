@@ -1,0 +1,69 @@
+//! Runs the members of an application, and cleans up after them.
+
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use super::application::Application;
+use super::status::StreamsState;
+use super::{member, patterns};
+use crate::error::StreamsError;
+
+/// Runs the members, of which the first `workers` are not for global tables, and then closes the
+/// state. The tasks in `beside` run for as long.
+pub(super) async fn supervise(app: Arc<Application>, workers: usize, mut beside: JoinSet<()>) {
+    tokio::join!(run_workers(&app, workers), run_members(&app, workers..app.wakes.len(), true));
+    let mut global = app.global.as_ref().map_or(Ok(()), |global| global.close());
+    // Once the log has grown again, the next start could not tell that the file does not fit it.
+    if app.status().is_global_truncated {
+        global = global.and(app.global.as_ref().map_or(Ok(()), |global| global.clear()));
+    }
+    app.close_parked(Duration::ZERO).and(global).unwrap_or_else(|error| app.fail(error));
+    app.directory.unlock();
+    beside.shutdown().await;
+    app.state.send_replace(if app.ending.borrow().error.is_some() { StreamsState::Failed } else { StreamsState::Stopped });
+}
+
+/// Runs the members that are not for global tables, again after each change, until the application
+/// ends.
+async fn run_workers(app: &Arc<Application>, workers: usize) {
+    if app.description().patterns().next().is_none() {
+        return run_members(app, 0..workers, false).await;
+    }
+    let mut ending = app.ending.subscribe();
+    loop {
+        let started = tokio::select! {
+            biased;
+            _ = ending.wait_for(|ending| ending.is_stopping || ending.error.is_some()) => return,
+            started = patterns::start(app) => started,
+        };
+        if let Err(error) = started {
+            return app.fail(error);
+        }
+        let mut members = pin!(run_members(app, 0..workers, false));
+        tokio::select! {
+            () = &mut members => return,
+            changed = patterns::await_change(app) => changed.unwrap_or_else(|error| app.fail(error)),
+        }
+        app.patterns.is_changing.store(true, Ordering::SeqCst);
+        app.wake_members();
+        members.await;
+        app.patterns.is_changing.store(false, Ordering::SeqCst);
+    }
+}
+
+/// Runs some of the members to their ends.
+async fn run_members(app: &Arc<Application>, numbers: Range<usize>, are_global: bool) {
+    let members = numbers.map(|number| {
+        let own = Arc::clone(app);
+        let member = app.pool.spawn_work(app.settings.host.clone(), async move {
+            member::run(Arc::clone(&own), number, are_global).await.unwrap_or_else(|error| own.fail(error));
+        });
+        async { member.await.unwrap_or_else(|error| app.fail(StreamsError::State(format!("a thread has ended: {error}")))) }
+    });
+    futures_util::future::join_all(members).await;
+}
