@@ -1,12 +1,11 @@
 //! `JsonConverter`: JSON, alone or in an envelope with its schema.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
 use ottla_connect_api::{Bytes, Config, ConfigKey, ConfigType, ConnectError, Data, HeaderConverter, Importance, Result, SchemaRef};
-use ottla_data::json::{DIALECT, Decimals, Reader, Style, Times, schemas, text_of};
+use ottla_data::json::{DIALECT, Decimals, Reader, Style, Times, leading_text, schemas};
 use ottla_java::json::{Json, Parser};
 
 use crate::schema_cache::SchemaCache;
@@ -118,18 +117,6 @@ impl JsonConverter {
     }
 }
 
-/// Returns the text of a record. The bytes behind its first value need not be UTF-8, as those of a
-/// key's window are not.
-fn leading_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
-    text_of(bytes).or_else(|error| {
-        let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        // The last character makes a value fail that does not end before it.
-        let text = format!("{}\u{fffd}", valid.trim_start_matches('\u{feff}'));
-        let is_whole = document(&text).is_ok();
-        if is_whole { Ok(text.into()) } else { Err(not_json(error)) }
-    })
-}
-
 /// Reads the first value, and leaves what follows it. An empty document is null.
 fn document(text: &str) -> Result<Json<'_>> {
     let mut parser = Parser::new(text, DIALECT);
@@ -164,7 +151,7 @@ impl HeaderConverter for JsonConverter {
 
     fn decode(&mut self, bytes: Option<&Bytes>) -> Result<Data> {
         let Some(bytes) = bytes else { return Ok(Data::default()) };
-        let text = leading_text(bytes)?;
+        let text = leading_text(bytes, |text| document(text).is_ok()).map_err(not_json)?;
         let (schema, node) = if self.has_schemas && self.content.is_none() {
             self.envelope(&text)?
         } else {

@@ -48,6 +48,17 @@ pub fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>> {
     String::from_utf16(&units).map(Cow::Owned).map_err(|_| ConnectError::data("the bytes are neither UTF-8 nor UTF-16"))
 }
 
+/// As [`text_of`], but the bytes behind the first value need not be UTF-8, as those of a key's window
+/// are not. `is_document` says whether the caller can read a text.
+pub fn leading_text(bytes: &[u8], is_document: impl FnOnce(&str) -> bool) -> Result<Cow<'_, str>> {
+    text_of(bytes).or_else(|error| {
+        let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        // The last character makes a value fail that does not end before it.
+        let text = format!("{}\u{fffd}", valid.trim_start_matches('\u{feff}'));
+        if is_document(&text) { Ok(text.into()) } else { Err(error) }
+    })
+}
+
 /// Reads one JSON document into a value without a schema. Unlike `JsonConverter`, it loses nothing:
 /// members keep their order, a number that neither `Int64` nor `Float64` can hold is a `Decimal`,
 /// and text after the document is an error.

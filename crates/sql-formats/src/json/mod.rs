@@ -3,10 +3,9 @@
 mod read;
 mod write;
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use ottla_data::json::{DIALECT, text_of};
+use ottla_data::json::{DIALECT, leading_text};
 use ottla_java::json::{self, Parser};
 use ottla_sql_language::{Column, Field, Row, Value};
 
@@ -45,24 +44,12 @@ pub(crate) fn document(text: &str, is_strict: bool) -> Result<json::Json<'_>, Re
     Ok(document)
 }
 
-/// Returns the text of a record. The bytes behind its first value need not be UTF-8, as those of a
-/// key's window are not.
-fn leading_text(bytes: &[u8], is_strict: bool) -> Result<Cow<'_, str>, RecordError> {
-    text_of(bytes).or_else(|error| {
-        let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        // The last character makes a value fail that does not end before it.
-        let text = format!("{}\u{fffd}", valid.trim_start_matches('\u{feff}'));
-        let is_whole = document(&text, is_strict).is_ok();
-        if is_whole { Ok(text.into()) } else { Err(RecordError::record(error)) }
-    })
-}
-
 impl Layout for Json {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
         if input.bytes.starts_with(&[0, 0]) {
             return Err(RecordError::record("It begins as a Schema Registry's records do; use the format JSON_SR, AVRO or PROTOBUF"));
         }
-        let text = leading_text(input.bytes, self.reader.is_strict)?;
+        let text = leading_text(input.bytes, |text| document(text, self.reader.is_strict).is_ok()).map_err(RecordError::record)?;
         let document = document(&text, self.reader.is_strict)?;
         let row = match (&*self.fields, &document) {
             ([field], _) if self.is_unwrapped => self.reader.value(&document, &field.sql_type, input.uses(0)).map(|value| vec![value]),
