@@ -50,7 +50,6 @@ pub use self::explain::Explanation;
 pub use self::insert::{Inserter, NewRecord};
 pub use self::persistent::PersistentQuery;
 pub use self::plan::Plan;
-pub use self::planner::aggregation::MAX_WINDOWS_PER_ROW;
 pub use self::processing_log::{Incident, IncidentKind, ProcessingLog};
 pub use self::properties::{SYSTEM_TOPICS, check_property, default_properties, session_property};
 pub use self::property_map::Properties;

@@ -3,6 +3,9 @@
 use super::expression::{Expr, Identifier, TimeUnit};
 use crate::error::Place;
 
+/// The most hopping windows that one row may fall into.
+pub const MAX_WINDOWS_PER_ROW: i64 = 100_000;
+
 /// A place that equals every other, so that a node can derive its equality.
 #[derive(Clone, Copy, Debug, Default, Eq)]
 pub struct At(pub Place);

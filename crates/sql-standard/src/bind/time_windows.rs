@@ -1,6 +1,6 @@
 //! ksqlDB's WINDOW clause. It gives each row the bounds of its windows, and GROUP BY takes those as keys.
 
-use ottla_sql_language::ast::{Window, WindowKind};
+use ottla_sql_language::ast::{MAX_WINDOWS_PER_ROW, Window, WindowKind};
 use ottla_sql_language::{SqlResult, Value, WINDOWEND, WINDOWSTART, is_window_bound};
 
 use super::rows::{Rows, then};
@@ -11,9 +11,6 @@ use crate::function::Function;
 use crate::plan::{Op, SortKey, WindowFunction};
 use crate::tables::Role;
 use crate::types::Type;
-
-/// The most hopping windows that one row may fall into.
-const MAX_WINDOWS_PER_ROW: i64 = 100_000;
 
 impl Binder<'_> {
     /// Makes WINDOWSTART and WINDOWEND known, also after the name of each table, as they are in ksqlDB.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use indexmap::IndexSet;
 use ottla_sql_formats::{Format, FormatSpec};
 use ottla_sql_functions::{FunctionKind, function};
-use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, SourceKind, Window, WindowKind};
+use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, MAX_WINDOWS_PER_ROW, SourceKind, Window, WindowKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, ROWTIME, SqlError, SqlResult, Value, is_window_bound, quoted};
 
 use super::context::{Context, ENDLESS, changes_key, keeping_nulls, key_columns, term, type_of, value_format};
@@ -17,9 +17,6 @@ use crate::step::{Aggregation, Op, Step, Windowing};
 use crate::wording::{commas, plural, refuse, series};
 
 const DAY_MS: i64 = 86_400_000;
-
-/// The most hopping windows that one row may fall into.
-pub const MAX_WINDOWS_PER_ROW: i64 = 100_000;
 
 /// What the clauses of an aggregation use.
 struct Uses<'a> {
