@@ -21,7 +21,7 @@ use ottla_service::exposition::{Exposition, Labels};
 use tracing::{error, info, warn};
 
 use self::topic::ValidatedTopic;
-use crate::broker::config::schema_validation::URL;
+use crate::broker::config::schema_validation::{URL, settings};
 use crate::controller::schema_validation::{ADVICE, FEATURE, Rules, is_exempt};
 use crate::controller::validation_backup;
 use crate::metadata::delta::MetadataDelta;
@@ -83,13 +83,11 @@ impl SchemaValidation {
         self.topics().iter().find(|(_, topic)| !topic.is_off()).map(|(name, _)| name.clone())
     }
 
-    /// Returns the topics whose configs a controller has lost while it was Apache Kafka, if one has just
-    /// returned. They have no backup, because an older ottla set them, and it has not sent them again.
+    /// Returns the topics that have no backup although a controller has just registered, and that it has
+    /// not sent again. A current controller backs up all that it has, so it has lost these. Nothing tells
+    /// it from an older one, because a controller without a registry registers no feature.
     fn lost_topics(&self, delta: &MetadataDelta) -> Vec<String> {
-        let is_able =
-            |image: &MetadataImage, id: &i32| image.cluster.controllers.get(id).map(|it| it.supported_features.contains_key(FEATURE));
-        let has_returned = |id: &i32| is_able(delta.image(), id) == Some(false) && is_able(delta.next(), id) == Some(true);
-        if !delta.changed_controllers().iter().any(has_returned) {
+        if delta.changed_controllers().is_empty() {
             return Vec::new();
         }
         let is_lost = |name: &str| {
@@ -142,7 +140,7 @@ fn unable_brokers(image: &MetadataImage) -> impl Iterator<Item = i32> {
 pub(crate) fn warn_of_missing_registry(image: &MetadataImage, properties: &BTreeMap<String, String>) {
     let validates = |name: &&str| !Rules::of(&validation_backup::topic_configs(image, name)).is_ok_and(|rules| rules.is_empty());
     let topics: Vec<&str> = image.topics.iter().map(|topic| topic.name.as_str()).filter(validates).collect();
-    if let Some(first) = topics.first().filter(|_| !properties.contains_key(URL)) {
+    if let Some(first) = topics.first().filter(|_| !settings(properties).contains_key(URL)) {
         warn!(
             "topics that validate schemas ({} in all, such as {first}) would take no records on this broker; set {URL}, start with \
              --with schema-registry, or delete those configs while the active controller is ottla",
@@ -167,8 +165,8 @@ impl Publisher for SchemaValidation {
         self.forget_idle_topics();
         for topic in self.lost_topics(delta) {
             error!(
-                "the controllers have lost the schema validation of {topic} while they were Apache Kafka, so other brokers may append \
-                 its records unchecked: set its configs again"
+                "the schema validation of {topic} has no backup, so if Apache Kafka has run on a controller, other brokers may append \
+                 its records unchecked: upgrade the controllers, and set its configs again"
             );
         }
         if !was_used {
@@ -216,6 +214,7 @@ mod tests {
             ottla_service::loggers::warnings_of(&mut || warn_of_missing_registry(&apaches_snapshot(1, backup), &properties)).len()
         };
         assert_eq!([warnings(&[SWITCH], None), warnings(&[SWITCH], Some("http://localhost:8081")), warnings(&[], None)], [1, 0, 0]);
+        assert_eq!(warnings(&[SWITCH], Some("")), 1);
     }
 
     #[test]
@@ -244,6 +243,7 @@ mod tests {
             validation.lost_topics(&delta)
         };
         assert_eq!(lost(&[], &[controller(&[FEATURE])]), ["a"]);
+        assert_eq!(lost(&[], &[controller(&[])]), ["a"], "it has returned without a registry");
         assert!(lost(&[SWITCH], &[controller(&[FEATURE])]).is_empty());
         assert!(lost(&[], &[own.clone(), controller(&[FEATURE])]).is_empty(), "an older controller has sent them again");
     }
