@@ -231,7 +231,10 @@ def idle_filters(rig):
     rig.worker.delete("idle")
     keys |= {"snapshot.collection.filter.overrides": "idle.users", "topic.prefix": "again"}
     keys |= {"snapshot.collection.filter.overrides.idle.users": "{}"}
+    keys |= {"collection.include.list": "idle.users, idle.fs.files"}
     rig.worker.run("again", capture(rig.mongo, "idle", keys))
+    events(rig, "again.idle.fs.files", 1)
+    assert "list idle.fs.files in snapshot.collection.filter.overrides" in rig.worker.said()
     assert rig.read_again("again", "idle.users")["state"] == "DONE"
     rig.worker.delete("again")
 

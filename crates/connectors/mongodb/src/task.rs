@@ -45,6 +45,9 @@ pub(crate) trait Format: Send + 'static {
         Ok(())
     }
 
+    /// Warns if a copy of everything would do that.
+    fn warn_of_copy(&mut self, _namespaces: &[Namespace]) {}
+
     /// Returns whether a drop is a record of its own.
     fn publishes_drops(&self) -> bool;
 
@@ -134,6 +137,7 @@ impl<F: Format> Task<F> {
             }
         }
         wanted.sort_by(|left, right| (&left.collection, &left.database).cmp(&(&right.collection, &right.database)));
+        self.format.warn_of_copy(&wanted);
         self.begin_copy(wanted).await
     }
 

@@ -237,6 +237,11 @@ impl Envelopes {
         }
     }
 
+    /// Returns whether a snapshot of a collection may send what `cursor.pipeline` leaves out.
+    fn evades_pipeline(&self, namespace: &Namespace) -> bool {
+        config::has_pipeline(&self.config) && !self.overrides.contains_key(namespace)
+    }
+
     fn emit(&self, collection: &Collection, id: String, op: &str, change: Change, source: Value, out: &mut Vec<Record>) {
         let key = Data::new(collection.key.clone(), structure(&collection.key, vec![id.into()]));
         let values = vec![change.before, change.after, change.update, source, op.into(), (now_nanos() / 1_000_000).into(), Value::Null];
@@ -285,10 +290,17 @@ impl Format for Envelopes {
     }
 
     fn check_reread(&self, namespace: &Namespace) -> Result<()> {
-        if config::has_pipeline(&self.config) && !self.overrides.contains_key(namespace) {
+        if self.evades_pipeline(namespace) {
             return Err(ConnectError::config(config::pipeline_advice(&namespace.to_string())));
         }
         Ok(())
+    }
+
+    fn warn_of_copy(&mut self, namespaces: &[Namespace]) {
+        let unfiltered = Vec::from_iter(namespaces.iter().filter(|namespace| self.evades_pipeline(namespace)));
+        let Some((first, others)) = unfiltered.split_first() else { return };
+        let more = if others.is_empty() { String::new() } else { format!(". Other collections without a filter: {}", others.len()) };
+        self.events.warn_once(&format!("{}{more}", config::pipeline_advice(&first.to_string())));
     }
 
     fn publishes_drops(&self) -> bool {

@@ -58,9 +58,6 @@ impl SourceConnector for MongoDbConnector {
                 "run ottla connect snapshot for its collections",
             ));
         }
-        if plan.copies_first && config::has_pipeline(config) && config.list(config::OVERRIDES).iter().all(String::is_empty) {
-            context.warn(&config::pipeline_advice("DATABASE.COLLECTION"));
-        }
         let stream = Stream::new(config::connect(config).await?, request, token);
         Task::start(Envelopes::new(config, &context)?, plan, stream, context).await
     }
