@@ -4,6 +4,8 @@
 //!
 //! Differs: a header marks a whole document, so that a sink can clear the fields that it has lost.
 
+use std::collections::HashMap;
+
 use mongodb::bson::{Bson, Document, doc};
 use ottla_connect_api::ConfigType::{Boolean, String as Text};
 use ottla_connect_api::internal::{Discrepancy, is_envelope};
@@ -45,6 +47,8 @@ pub(super) struct ExtractNewDocumentState {
     /// `Flatten`, and its delimiter.
     flatten: Option<(Box<dyn Transformation>, String)>,
     schemas: RecentSchemas,
+    /// For each collection, whether its first id that gives 24 hex digits was an ObjectId.
+    has_object_ids: HashMap<String, bool>,
     discrepancies: Vec<Discrepancy>,
 }
 
@@ -66,6 +70,7 @@ impl ExtractNewDocumentState {
             headers: Reference::all(config, "add.headers"),
             flatten: if config.boolean("flatten.struct") { Some((flatten()?, delimiter)) } else { None },
             schemas: RecentSchemas::default(),
+            has_object_ids: HashMap::new(),
             discrepancies: Vec::new(),
         })
     }
@@ -100,7 +105,26 @@ impl ExtractNewDocumentState {
         })
     }
 
+    /// Notes a collection that has both ObjectIds and their digits as strings, which get equal keys.
+    fn check_id(&mut self, id: &Bson, table: &str) {
+        let is_object_id = match id {
+            Bson::ObjectId(_) => true,
+            Bson::String(text) if text.len() == 24 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) => false,
+            _ => return,
+        };
+        match self.has_object_ids.get(table) {
+            None => drop(self.has_object_ids.insert(table.to_owned(), is_object_id)),
+            Some(first) if *first == is_object_id => {}
+            Some(_) => {
+                let problem = "some ids are ObjectIds and others are strings of the same form, so two documents may share a key and a row";
+                let cure = "give all ids one type, or read the events without the transform";
+                self.discrepancies.push(Discrepancy::new("ambiguous-id", table, problem, cure));
+            }
+        }
+    }
+
     fn key(&mut self, id: Bson, table: &str) -> Result<Data> {
+        self.check_id(&id, table);
         // Debezium's key has no name, which Java writes as null into the names of inner structs.
         let (fields, values) = self.structs.convert(doc! {"id": id}, "null", table, &mut self.discrepancies)?;
         Ok(self.data(Schema::structure(fields), values))

@@ -60,6 +60,21 @@ fn what_a_struct_lacks_goes_into_the_ledger() {
 }
 
 #[test]
+fn an_object_id_and_its_digits_as_a_string_go_into_the_ledger() {
+    let (object_id, digits) = (r#"{"$oid": "5f15aab12435743f9bd126a4"}"#, r#""5f15aab12435743f9bd126a4""#);
+    let kinds = |ids: &[&str]| {
+        let mut extract = transform(EXTRACT, &[]);
+        for id in ids {
+            let key = texts("p.d.c.Key", &[("id", Some(id))]);
+            extract.apply(Record::new("p.d.c", key, event("c", Some("{}")).value), None).unwrap();
+        }
+        Vec::from_iter(extract.take_discrepancies().iter().map(|found| found.kind))
+    };
+    assert_eq!([kinds(&[object_id, digits]), kinds(&[digits, object_id])], [["ambiguous-id"]; 2]);
+    assert!(kinds(&[object_id, r#""name""#, "7", object_id]).is_empty() && kinds(&[digits, digits]).is_empty());
+}
+
+#[test]
 fn only_a_whole_document_is_marked_as_one() {
     let is_marked = |record: Record| {
         let record = transform(EXTRACT, &[("delete.tombstone.handling.mode", "rewrite")]).apply(record, None).unwrap().unwrap();
