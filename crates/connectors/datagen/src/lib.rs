@@ -30,6 +30,10 @@ impl Connector for Datagen {
         Vec::from_iter(Records::load(config).await.err())
     }
 
+    fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
+        Vec::from_iter(Records::problem_without_file(config))
+    }
+
     async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
         Ok((0..max_tasks).map(|id| Properties::from([(TASK_ID.to_owned(), id.to_string())])).collect())
     }

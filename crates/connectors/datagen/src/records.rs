@@ -28,12 +28,13 @@ impl Records {
         loaded.unwrap_or_else(|error| Err(ConfigProblem::new(QUICKSTART, format!("The schema cannot be loaded: {error}"))))
     }
 
+    /// Returns what is wrong on any machine. A schema's file is on the worker's, so it is not read.
+    pub(crate) fn problem_without_file(config: &Config) -> Option<ConfigProblem> {
+        if matches!(source_of_schema(config), Ok(SCHEMA_FILENAME)) { None } else { Records::of(config).err() }
+    }
+
     fn of(config: &Config) -> Result<Records, ConfigProblem> {
-        let given: Vec<_> = [QUICKSTART, SCHEMA_STRING, SCHEMA_FILENAME].into_iter().filter(|key| config.optional(key).is_some()).collect();
-        let [source] = given[..] else {
-            let message = format!("Must set exactly one of {SCHEMA_STRING}, {SCHEMA_FILENAME}, {QUICKSTART}");
-            return Err(ConfigProblem::new(given.last().copied().unwrap_or(QUICKSTART), message));
-        };
+        let source = source_of_schema(config)?;
         let problem = |reason: String| ConfigProblem::new(source, format!("Invalid value for configuration {source}: {reason}"));
         let value = config.string(source);
         let (text, usual_key) = match source {
@@ -90,6 +91,16 @@ impl Records {
         };
         Ok((key, value, json.len()))
     }
+}
+
+/// Returns the one key that gives the schema.
+fn source_of_schema(config: &Config) -> Result<&'static str, ConfigProblem> {
+    let given: Vec<_> = [QUICKSTART, SCHEMA_STRING, SCHEMA_FILENAME].into_iter().filter(|key| config.optional(key).is_some()).collect();
+    let [source] = given[..] else {
+        let message = format!("Must set exactly one of {SCHEMA_STRING}, {SCHEMA_FILENAME}, {QUICKSTART}");
+        return Err(ConfigProblem::new(given.last().copied().unwrap_or(QUICKSTART), message));
+    };
+    Ok(source)
 }
 
 /// Reads a regular file, or else the schema that the original's jar has under this name.

@@ -73,6 +73,8 @@ async fn validation_names_the_key_and_quotes_no_file() {
     for (properties, key, reason) in cases {
         let problems = Datagen.validate(&config(properties)).await;
         assert!(problems[0].key == key && problems[0].message.contains(reason) && !problems[0].message.contains("hunter2"), "{problems:?}");
+        // `ottla connect check` finds the same, but reads no file.
+        assert_eq!(Datagen.problems(&config(properties)), if key == "schema.filename" { Vec::new() } else { problems });
     }
     assert_eq!(Datagen.validate(&config(&[("schema.filename", "users_schema.avro")])).await, []);
 }
