@@ -115,9 +115,21 @@ impl Plugins {
         self.search(name, &|it| it == ty, ty.suffix())
     }
 
+    /// Returns whether a name is that of no connector here, and not even a mistake for one.
+    pub(crate) fn is_unlike_any_connector(&self, name: &str) -> bool {
+        let (name, accepts) = (name.trim(), &PluginType::is_connector);
+        !self.of_types(accepts).any(|plugin| has_short_name(plugin, name))
+            && self.connector(name).is_err()
+            && matches!(self.lack(name, accepts), Lack::Class { similar: None })
+    }
+
+    fn of_types<'a>(&'a self, accepts: &dyn Fn(PluginType) -> bool) -> impl Iterator<Item = &'a PluginFacts> {
+        self.iter().filter(move |plugin| accepts(PluginType::of(plugin)))
+    }
+
     fn search(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool, interface: &str) -> Result<&PluginFacts> {
         let name = name.trim();
-        let candidates = || self.iter().filter(|plugin| accepts(PluginType::of(plugin)));
+        let candidates = || self.of_types(accepts);
         if let Some(plugin) = candidates().find(|plugin| classes(plugin).any(|class| class == name)) {
             return Ok(plugin);
         }
@@ -125,7 +137,7 @@ impl Plugins {
         let list = |plugins: &[&PluginFacts]| plugins.iter().map(|plugin| plugin.class).collect::<Vec<_>>().join(", ");
         let advice = match found[..] {
             [plugin] => return Ok(plugin),
-            [] => self.advice(name, candidates().flat_map(classes).flat_map(|class| [class, without_package(class)]).collect()),
+            [] => self.lack(name, accepts).advice(),
             _ => return Err(ConnectError::config(format!("More than one class is called {name}. Name one of {}", list(&found)))),
         };
         let all = list(&candidates().collect::<Vec<_>>());
@@ -134,22 +146,50 @@ impl Plugins {
         )))
     }
 
-    fn advice(&self, name: &str, known: Vec<&str>) -> String {
+    fn lack(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool) -> Lack {
         let is_built = |feature: &str| {
             let mut beginnings = FEATURES.iter().filter(|(_, it)| *it == feature);
             beginnings.any(|(beginning, _)| self.iter().flat_map(classes).any(|class| class.starts_with(beginning)))
         };
         if let Some((_, feature)) = FEATURES.iter().find(|(beginning, feature)| name.starts_with(beginning) && !is_built(feature)) {
-            return format!(
-                "This build of ottla lacks the Cargo feature `{feature}`: install it again with `cargo install --locked --path . --features {feature}`."
-            );
+            return Lack::Feature(feature);
         }
+        let known = Vec::from_iter(self.of_types(accepts).flat_map(classes).flat_map(|class| [class, without_package(class)]));
         // A shell takes `$Value` for a variable. The closest class would be the one for keys.
         if let Some(class) = known.iter().filter_map(|class| class.strip_suffix("$Value")).find(|class| is_named(class, name)) {
-            return format!("Did you mean {class}$Value for values, or {class}$Key for keys? In a shell, put it in single quotes.");
+            return Lack::Suffix(class);
         }
-        let similar = closest(name, known).map(|similar| format!("Did you mean {similar}? ")).unwrap_or_default();
-        format!("{similar}A jar needs plugin.path and java.kafka.libs, and a stored connector then `ottla connect move NAME --java`.")
+        Lack::Class { similar: closest(name, known) }
+    }
+}
+
+/// Why no plugin has a name.
+enum Lack {
+    /// The program was built without this feature.
+    Feature(&'static str),
+    /// The name is this class without `$Key` or `$Value`.
+    Suffix(&'static str),
+    Class {
+        similar: Option<&'static str>,
+    },
+}
+
+impl Lack {
+    fn advice(self) -> String {
+        match self {
+            Lack::Feature(feature) => format!(
+                "This build of ottla lacks the Cargo feature `{feature}`: install it again with `cargo install --locked --path . --features {feature}`."
+            ),
+            Lack::Suffix(class) => {
+                format!("Did you mean {class}$Value for values, or {class}$Key for keys? In a shell, put it in single quotes.")
+            }
+            Lack::Class { similar } => {
+                let similar = similar.map(|similar| format!("Did you mean {similar}? ")).unwrap_or_default();
+                format!(
+                    "{similar}A jar needs plugin.path and java.kafka.libs, and a stored connector then `ottla connect move NAME --java`."
+                )
+            }
+        }
     }
 }
 

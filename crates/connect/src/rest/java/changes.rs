@@ -41,18 +41,11 @@ impl Both<'_> {
                 "This config needs Java's worker, which lacks the class {connector}. A connector runs there as a whole, so add its jar \
                  to plugin.path."
             ))),
-            (false, false) if self.is_unlike_any_class(connector) => Err(Refusal::bad_request(format!(
+            (false, false) if self.plugins.is_unlike_any_connector(connector) => Err(Refusal::bad_request(format!(
                 "Neither ottla nor Java's worker has the class {connector}. Put its jars into a folder below plugin.path, and restart."
             ))),
             (has_connector, _) => Ok(has_connector && (is_needed || lacking.is_empty())),
         }
-    }
-
-    fn is_unlike_any_class(&self, connector: &str) -> bool {
-        self.plugins.connector(connector).is_err_and(|error| {
-            let advice = error.to_string();
-            advice.contains("A jar needs") && !advice.contains("Did you mean")
-        })
     }
 
     /// Returns a refusal for each old name that ottla obeys and Java ignores, because it may be that
