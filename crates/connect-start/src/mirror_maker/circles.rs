@@ -16,7 +16,8 @@ pub(super) struct Edge<'a> {
 pub(super) fn refuse(edges: &[Edge<'_>], file: &Properties) -> anyhow::Result<()> {
     refuse_shared_aliases(edges, file)?;
     refuse_growing_names(edges)?;
-    refuse_hidden_origins(edges)
+    refuse_hidden_origins(edges)?;
+    refuse_unknown_prefixes(edges)
 }
 
 /// Keeps the flows from whose target the records can go on for ever.
@@ -40,7 +41,7 @@ fn refuse_shared_aliases(edges: &[Edge<'_>], file: &Properties) -> anyhow::Resul
             ensure!(
                 shared.trim() == *alias,
                 "{key} would also rename a cluster of {source}->{target}, so the flows could copy their copies in a circle; give the key \
-                 the prefix of the flow that it is meant for"
+                 the prefix of the flow that it is meant for, and each cluster the same alias in all flows"
             );
         }
     }
@@ -78,6 +79,27 @@ fn refuse_hidden_origins(edges: &[Edge<'_>]) -> anyhow::Result<()> {
              without end; give each flow other topics, or use the default policy with its aliases and separator",
             names.join(", ")
         );
+    }
+    Ok(())
+}
+
+/// Refuses opposite flows of which neither knows the prefix that the other adds. Each round would
+/// make one more topic in both clusters.
+fn refuse_unknown_prefixes(edges: &[Edge<'_>]) -> anyhow::Result<()> {
+    for Edge { source, target, flow } in edges {
+        let Some(back) = edges.iter().find(|it| it.source == *target && it.target == *source) else { continue };
+        // The flow back writes them to this source, and they have a prefix under both policies.
+        let heartbeats = back.flow.config.boolean("emit.heartbeats.enabled").then_some("heartbeats");
+        for topic in flow.config.list("topics").iter().map(String::as_str).chain(heartbeats) {
+            // A name that has gone around twice stands for one that never stops.
+            let mut way = [&back.flow, flow, &back.flow, flow].into_iter();
+            let last = way.try_fold(flow.remote_topic(topic), |name, next| next.copies(&name).then(|| next.remote_topic(&name)));
+            ensure!(
+                last.is_none_or(|last| last == topic),
+                "{source}->{target} and {target}->{source} do not know each other's prefixes, so they would copy the topics {topic} in \
+                 a circle without end; give each cluster the same alias in both flows, and both flows one separator"
+            );
+        }
     }
     Ok(())
 }

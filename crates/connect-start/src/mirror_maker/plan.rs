@@ -334,6 +334,18 @@ mod tests {
     }
 
     #[test]
+    fn opposite_flows_must_know_the_prefixes_of_each_other() {
+        let refusal = |lines: &str| plan(&format!("B->A.enabled=true {lines}"), &[]).err().map(|error| error.to_string());
+        let is_refused = |lines: &str| refusal(lines).is_some_and(|error| error.contains("each other's prefixes"));
+        let renamed = "A->B.source.cluster.alias=prod A->B.target.cluster.alias=dr";
+        assert!(is_refused(renamed) && is_refused("A->B.replication.policy.separator=_"));
+        assert_eq!(refusal(&format!("{renamed} B->A.source.cluster.alias=dr B->A.target.cluster.alias=prod")), None);
+        // Only the heartbeats go around.
+        assert!(is_refused(&format!("{renamed} topics=t")));
+        assert_eq!(refusal(&format!("{renamed} topics=t emit.heartbeats.enabled=false")), None);
+    }
+
+    #[test]
     fn the_old_names_of_keys_are_obeyed_with_a_warning() {
         assert_eq!(old_keys::successor("topics.blacklist"), Some("topics.exclude"));
         for (prefix, (old, new)) in
