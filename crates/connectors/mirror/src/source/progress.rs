@@ -221,12 +221,28 @@ impl Gauges for Progress {
 pub(super) struct Coverage {
     aliases: [String; 2],
     uncopied: AtomicUsize,
+    /// When the look for new topics counts as stalled. `None` if the flow looks only once.
+    stalls_at: Mutex<Option<Instant>>,
 }
 
 impl Coverage {
+    fn new(aliases: [String; 2]) -> Coverage {
+        Coverage { aliases, uncopied: AtomicUsize::new(0), stalls_at: Mutex::new(None) }
+    }
+
+    /// Notes a look at the topics that has succeeded.
     pub(super) fn set(flow: &Flow, context: &Context, uncopied: usize) {
-        let coverage = context.gauges(|| Coverage { aliases: flow.aliases(), uncopied: AtomicUsize::new(0) });
+        let coverage = context.gauges(|| Coverage::new(flow.aliases()));
         coverage.uncopied.store(uncopied, Ordering::Relaxed);
+        coverage.expect_look(flow.interval(super::TOPICS).map(|pause| Instant::now() + pause));
+    }
+
+    fn expect_look(&self, due: Option<Instant>) {
+        *self.stalls_at.lock().unwrap_or_else(PoisonError::into_inner) = due.map(|due| due + STALL);
+    }
+
+    fn has_stalled(&self, now: Instant) -> bool {
+        self.stalls_at.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|stalls_at| now >= stalls_at)
     }
 }
 
@@ -235,11 +251,27 @@ impl Gauges for Coverage {
         let [source, target] = &self.aliases;
         report(UNCOPIED, &[("source", source), ("target", target)], self.uncopied.load(Ordering::Relaxed) as f64);
     }
+
+    /// Each look makes new connections, so it can fail while the tasks go on with their old ones.
+    fn stall(&self) -> Option<&'static str> {
+        self.has_stalled(Instant::now()).then_some("for two minutes it has failed to look for new topics; the log has the cause")
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_look_for_topics_that_is_long_overdue_is_a_stall() {
+        let (coverage, due) = (Coverage::new(Default::default()), Instant::now());
+        coverage.expect_look(Some(due));
+        assert_eq!([due, due + STALL].map(|now| coverage.has_stalled(now)), [false, true]);
+        coverage.expect_look(Some(due + STALL));
+        assert!(!coverage.has_stalled(due + STALL));
+        coverage.expect_look(None);
+        assert!(!coverage.has_stalled(due + 10 * STALL));
+    }
 
     #[test]
     fn a_task_that_begins_behind_is_as_stale_as_its_first_record_is_old() {
