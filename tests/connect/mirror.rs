@@ -450,3 +450,20 @@ fn an_empty_alias_continues_from_its_offsets_and_another_alias_warns() {
     assert!(log.contains("t-0 has no stored offset, but its copy t-0 has records") && log.contains("for source.cluster.alias=, so"));
     assert!(log.contains("IdentityReplicationPolicy runs as org.apache"));
 }
+
+#[test]
+fn a_group_that_has_left_its_only_checkpoint_counts_as_untranslated() {
+    let mirror = Mirror::new(&["metrics.listener=127.0.0.1:0"]);
+    let (a, b) = (&mirror.a, &mirror.b);
+    a.tool(&["topics", "--create", "--topic", "t"]);
+    // No sync fits.
+    a.tool(&["topics", "--create", "--topic", "mm2-offset-syncs.B.internal", "--config", "max.message.bytes=70"]);
+    commit(a, "readers", "t", 0);
+    let _process = mirror.start();
+    mirror.wait_for_metric("mirror_mirrorcheckpointconnector_checkpoint_latency_ms", r#"group="readers""#, |value| value >= 0.0);
+    produce(a, "t", 0..5);
+    assert_eq!(mirror.copies("A.t", 5), numbers(0..5));
+    commit(a, "readers", "t", 3);
+    mirror.wait_for_metric("mirror_mirrorcheckpointconnector_untranslated_partitions", r#"group="readers""#, |value| value == 1.0);
+    assert_eq!(committed(b, "readers"), Some(0));
+}

@@ -45,7 +45,7 @@ type Positions = BTreeMap<TopicPartition, OffsetAndMetadata>;
 #[derive(Default)]
 struct Outcome {
     checkpoints: Vec<Checkpoint>,
-    /// The partitions for which it has no checkpoint, and had none before.
+    /// The partitions in which its present offset has no checkpoint, not even an earlier one.
     untranslated: usize,
     has_error: bool,
 }
@@ -209,7 +209,7 @@ impl Rounds {
                     let offsets = Pair { upstream: offset, downstream };
                     outcome.checkpoints.push(Checkpoint { group: group.to_owned(), partition, offsets, metadata });
                 }
-                None => outcome.untranslated += usize::from(last.is_none()),
+                None => outcome.untranslated += usize::from(last.is_none_or(|last| last.upstream != offset)),
             }
         }
         outcome
