@@ -467,3 +467,27 @@ fn a_group_that_has_left_its_only_checkpoint_counts_as_untranslated() {
     mirror.wait_for_metric("mirror_mirrorcheckpointconnector_untranslated_partitions", r#"group="readers""#, |value| value == 1.0);
     assert_eq!(committed(b, "readers"), Some(0));
 }
+
+#[test]
+fn a_marker_that_is_deleted_after_the_last_copied_record_is_no_loss() {
+    let (a, b) = (Broker::start(), Broker::start());
+    let bytes = "org.apache.kafka.connect.converters.ByteArrayConverter";
+    let (keys, values) = (format!("key.converter={bytes}"), format!("value.converter={bytes}"));
+    let worker = Worker::standalone(&b, &[&keys, &values, "offset.flush.interval.ms=100"]);
+    a.tool(&["topics", "--create", "--topic", "t"]);
+    transact(&a, &[&["a", "b"]]);
+    let config =
+        json!({"connector.class": "MirrorSourceConnector", "source.cluster.alias": "A", "source.cluster.bootstrap.servers": a.address});
+    worker.put("m", &config);
+    worker.wait_for_state("m", "RUNNING", 1);
+    eventually("the marker's offset", || (worker.get("/connectors/m/offsets")["offsets"][0]["offset"]["offset"] == 2).then_some(()));
+    worker.ask("PUT", "/connectors/m/stop", None);
+    worker.wait_for_state("m", "STOPPED", 0);
+    let file = worker.path("delete.json");
+    std::fs::write(&file, json!({"version": 1, "partitions": [{"topic": "t", "partition": 0, "offset": 3}]}).to_string()).expect("written");
+    a.tool(&["delete-records", "--offset-json-file", file.to_str().expect("UTF-8")]);
+    a.produce("t", &["c"]);
+    worker.ask("PUT", "/connectors/m/resume", None);
+    assert_eq!(b.consume("A.t", 3), ["a", "b", "c"]);
+    assert!(!worker.log().contains("before they were copied"));
+}

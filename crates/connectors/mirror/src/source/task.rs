@@ -4,7 +4,7 @@
 //! Source: `MirrorSourceTask`.
 //!
 //! Differs: a stored offset also has the id of its topic, so a task notices a topic that was made
-//! again while it was down. Java reads only `offset`.
+//! again while it was down. Java reads only `offset`. That may be of a marker after the last record.
 
 mod held;
 
@@ -47,6 +47,8 @@ struct Partition {
     topic_id: Option<String>,
     /// The offset after the last record that was read, or where reading began.
     next: i64,
+    /// The last position after `next` that needs no further offset stored.
+    passed: i64,
     /// Whether reading began at the end of the log, and no copy has been noted since.
     skips_old: bool,
 }
@@ -96,7 +98,7 @@ impl Task {
         let partition = |id: &TopicPartition| {
             let topic = topics.get(&id.topic).and_then(|topic| topic.as_ref().ok());
             let topic_id = topic.filter(|topic| !topic.id.is_zero()).map(|topic| topic.id.to_string());
-            Partition { id: id.clone(), remote_topic: flow.remote_topic(&id.topic).into(), topic_id, next: 0, skips_old: false }
+            Partition { id: id.clone(), remote_topic: flow.remote_topic(&id.topic).into(), topic_id, next: 0, passed: 0, skips_old: false }
         };
         let (partitions, indexes) = (ids.iter().map(partition).collect(), ids.iter().cloned().zip(0..).collect());
         consumer.assign(ids);
@@ -159,6 +161,13 @@ impl Task {
     fn source_partition(&self, index: usize) -> JsonMap {
         let (id, cluster) = (&self.partitions[index].id, self.flow.alias(Side::Source));
         json_map(&[("cluster", cluster.into()), ("partition", id.partition.into()), ("topic", id.topic.as_str().into())])
+    }
+
+    /// Returns the offset to store, from which a task continues at `position`.
+    fn source_offset(&self, index: usize, position: i64) -> JsonMap {
+        let mut offset = json_map(&[("offset", (position - 1).into())]);
+        offset.extend(self.partitions[index].topic_id.as_deref().map(|id| (TOPIC_ID.to_owned(), id.into())));
+        offset
     }
 
     fn begin_again(&mut self, index: usize) -> Result<(), ConsumerError> {
@@ -261,9 +270,7 @@ impl Task {
             batch.records.push(copy);
         }
         for index in spans.chunk_by(|one, next| one.index == next.index).map(|spans| spans[0].index) {
-            let mut offset = json_map(&[("offset", (self.partitions[index].next - 1).into())]);
-            offset.extend(self.partitions[index].topic_id.as_deref().map(|id| (TOPIC_ID.to_owned(), id.into())));
-            batch.offsets.insert(self.source_partition(index), offset);
+            batch.offsets.insert(self.source_partition(index), self.source_offset(index, self.partitions[index].next));
         }
         if !spans.is_empty() {
             self.note_read(&spans);
@@ -291,17 +298,23 @@ impl Task {
     }
 
     /// Only the consumer knows of the markers and aborted records that it has passed, which would
-    /// otherwise count as lag.
-    async fn note_positions(&mut self) -> Result<(), ConsumerError> {
+    /// otherwise count as lag, and as lost once retention has taken them. `offsets` gets those after
+    /// them.
+    async fn note_positions(&mut self, offsets: &mut Offsets) -> Result<(), ConsumerError> {
         self.positions_due = Instant::now() + POSITIONS_PAUSE;
         let busy: BTreeSet<usize> = self.in_flight.iter().flatten().map(|span| span.index).collect();
-        for (index, Partition { id, .. }) in self.partitions.iter().enumerate() {
+        for index in 0..self.partitions.len() {
+            let id = &self.partitions[index].id;
             // A partition that has a lag also has a position, so this does not wait.
             if !busy.contains(&index)
                 && self.consumer.current_lag(id).is_some()
                 && let Ok(position) = timeout(Duration::ZERO, self.consumer.position(id)).await
             {
-                self.progress.lanes()[index].advance(position?, Instant::now());
+                let (position, partition) = (position?, &mut self.partitions[index]);
+                self.progress.lanes()[index].advance(position, Instant::now());
+                if 0 < partition.next && partition.next < position && std::mem::replace(&mut partition.passed, position) != position {
+                    offsets.insert(self.source_partition(index), self.source_offset(index, position));
+                }
             }
         }
         Ok(())
@@ -335,10 +348,14 @@ impl SourceTask for Task {
             syncs.flush_if_due().await;
         }
         self.release_due();
+        let mut passed = SourceBatch::default();
         if Instant::now() >= self.positions_due
-            && let Err(error) = self.note_positions().await
+            && let Err(error) = self.note_positions(&mut passed.offsets).await
         {
             self.handle(error).await?;
+        }
+        if !passed.offsets.is_empty() {
+            return Ok(passed);
         }
         // The worker reports copies only between polls, and their syncs should not wait for that.
         let longest = if self.in_flight.is_empty() { LONGEST_POLL } else { LONGEST_POLL / 10 };

@@ -22,7 +22,8 @@ impl Task {
         }
         for (&index, &(offset, from)) in &firsts {
             let partition = &mut self.partitions[index];
-            partition.next = from;
+            // An offset without records would tell the worker that the partition has been released.
+            (partition.next, partition.passed) = (from, offset);
             // Both calls fail only for a partition that is not assigned, and the assignment is fixed.
             let _ = self.consumer.pause(std::slice::from_ref(&partition.id));
             let _ = self.consumer.seek(&partition.id, offset);
