@@ -13,7 +13,7 @@ pub const HEARTBEAT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorHeartbe
 pub(crate) const IDENTITY_POLICY: &str = "org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
 /// The classes with which others kept the names of topics before Kafka had a policy for that.
 const STRIMZI_POLICY: &str = "io.strimzi.kafka.connect.mirror.IdentityReplicationPolicy";
-const AWS_POLICY: &str = "com.amazonaws.kafka.samples.CustomMM2ReplicationPolicy";
+pub(crate) const AWS_POLICY: &str = "com.amazonaws.kafka.samples.CustomMM2ReplicationPolicy";
 pub const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 pub(crate) const DEFAULT_POLICY: &str = "org.apache.kafka.connect.mirror.DefaultReplicationPolicy";
 

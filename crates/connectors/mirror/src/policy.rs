@@ -5,12 +5,14 @@
 
 use ottla_connect_api::Config;
 
-use crate::keys::DEFAULT_POLICY;
+use crate::keys::{AWS_POLICY, DEFAULT_POLICY};
 
 pub(crate) const HEARTBEATS: &str = "heartbeats";
 
 pub struct Policy {
     pub is_identity: bool,
+    /// Under AWS's policy, a name that only ends like that of heartbeats is any other topic's.
+    is_aws: bool,
     separator: String,
     internal_separator: String,
 }
@@ -23,7 +25,8 @@ impl Policy {
         // An empty alias and separator kept the names before there was a policy for that.
         let has_empty_prefix = separator.is_empty() && config.string("source.cluster.alias").is_empty();
         let is_identity = has_empty_prefix || config.string("replication.policy.class") != DEFAULT_POLICY;
-        Policy { is_identity, separator, internal_separator }
+        let is_aws = config.string("replication.policy.class") == AWS_POLICY;
+        Policy { is_identity, is_aws, separator, internal_separator }
     }
 
     /// Without a separator, no name tells where its records have been.
@@ -33,7 +36,11 @@ impl Policy {
 
     /// Heartbeats have a prefix under both policies, because their names tell the way they took.
     fn has_prefix(&self, topic: &str) -> bool {
-        !self.is_identity || topic.ends_with(HEARTBEATS)
+        !self.is_identity || self.before_heartbeats(topic).is_some()
+    }
+
+    fn before_heartbeats<'a>(&self, topic: &'a str) -> Option<&'a str> {
+        topic.strip_suffix(HEARTBEATS).filter(|way| way.is_empty() || !self.is_aws)
     }
 
     pub(crate) fn remote_topic(&self, source: &str, topic: &str) -> String {
@@ -51,7 +58,7 @@ impl Policy {
     }
 
     pub(crate) fn is_heartbeats(&self, topic: &str) -> bool {
-        topic.strip_suffix(HEARTBEATS).is_some_and(|way| way.is_empty() || (self.has_separator() && way.ends_with(&self.separator)))
+        self.before_heartbeats(topic).is_some_and(|way| way.is_empty() || (self.has_separator() && way.ends_with(&self.separator)))
     }
 
     pub(crate) fn is_internal(&self, topic: &str) -> bool {
@@ -73,7 +80,7 @@ mod tests {
     use super::*;
 
     fn policy(is_identity: bool, separator: &str) -> Policy {
-        Policy { is_identity, separator: separator.to_owned(), internal_separator: separator.to_owned() }
+        Policy { is_identity, is_aws: false, separator: separator.to_owned(), internal_separator: separator.to_owned() }
     }
 
     #[test]
@@ -92,6 +99,17 @@ mod tests {
         assert!(!policy(false, ".").has_passed("a..b", ""));
         assert!(bare.is_heartbeats("heartbeats") && !bare.is_heartbeats("myheartbeats"));
         assert_eq!([bare.offset_syncs_topic(""), bare.checkpoints_topic("")], ["mm2-offset-syncsinternal", "checkpointsinternal"]);
+    }
+
+    #[test]
+    fn the_policy_of_aws_keeps_the_names_that_only_end_like_heartbeats() {
+        let properties = [("source.cluster.alias", "A"), ("replication.policy.class", AWS_POLICY)];
+        let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let aws = Policy::new(&crate::keys::definition().parse(&properties.into()).unwrap());
+        for name in ["device-heartbeats", "sensor.heartbeats"] {
+            assert!(aws.remote_topic("A", name) == name && !aws.is_heartbeats(name), "{name}");
+        }
+        assert_eq!(aws.remote_topic("A", "heartbeats"), "A.heartbeats");
     }
 
     #[test]

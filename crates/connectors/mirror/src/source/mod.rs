@@ -23,7 +23,7 @@ use self::target::{Clusters, Memory, PartitionCounts};
 use self::task::{ASSIGNED, Task};
 use crate::flow::{Flow, interval};
 use crate::formats::check_offsets;
-use crate::keys::{BYTES, DEFAULT_POLICY, IDENTITY_POLICY};
+use crate::keys::{AWS_POLICY, BYTES, DEFAULT_POLICY, IDENTITY_POLICY};
 use crate::topics::ensure_offset_syncs;
 
 const TOPICS: &str = "refresh.topics";
@@ -83,7 +83,8 @@ impl Connector for MirrorSource {
         if self.topics.is_none() {
             clusters.check_worker(context).await?;
             let policy = config.string("replication.policy.class");
-            if ![DEFAULT_POLICY, IDENTITY_POLICY].contains(&policy) {
+            // Apache's class would rename topics such as device-heartbeats, whose names that of AWS keeps.
+            if ![DEFAULT_POLICY, IDENTITY_POLICY, AWS_POLICY].contains(&policy) {
                 context.warn(&format!("{policy} runs as {IDENTITY_POLICY}; write that in replication.policy.class"));
             }
         }
