@@ -134,3 +134,25 @@ fn a_letter_that_is_too_large_has_a_substitute_in_a_narrow_and_compacted_queue()
     worker.put("s", &config);
     assert_eq!(broker.consume("dead", 1), ["null"]);
 }
+
+#[test]
+fn a_sink_makes_its_queue_again_if_that_is_deleted() {
+    let broker = Broker::with(&["auto.create.topics.enable=false"]);
+    let worker = Worker::standalone(&broker, &["value.converter=JsonConverter", "value.converter.schemas.enable=false"]);
+    broker.tool(&["topics", "--create", "--topic", "in"]);
+    let config = json!({
+        "connector.class": "FileStreamSink", "topics": "in", "file": "out", "errors.tolerance": "all",
+        "errors.deadletterqueue.topic.name": "dead",
+    });
+    worker.put("s", &config);
+    let wait_for_offset = |offset: i64| {
+        eventually("the commit", || (worker.get("/connectors/s/offsets")["offsets"][0]["offset"]["kafka_offset"] == offset).then_some(()));
+    };
+    broker.produce("in", &["bad"]);
+    wait_for_offset(1);
+    broker.tool(&["topics", "--delete", "--topic", "dead"]);
+    eventually("it is gone", || (!broker.tool(&["topics", "--list"]).contains("dead")).then_some(()));
+    broker.produce("in", &["worse"]);
+    wait_for_offset(2);
+    assert_eq!(broker.consume("dead", 1), ["worse"]);
+}

@@ -9,13 +9,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_client::admin::{ConfigResource, NewTopic};
+use ottla_client::cluster::AutoCreate;
 use ottla_client::producer::Delivery;
 use ottla_client::{Admin, ClientError, ClientKind, ConsumerRecord, ErrorCode, Producer, ProducerRecord};
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, ErrorKind, Origin, RecordHeader, Result, TopicPartition};
 use ottla_wire::common::clock::{Clock, SystemClock};
+use tokio::time::timeout;
 
 use super::counts::Count;
 use super::errors::StageError;
@@ -28,6 +31,8 @@ use crate::config::ConnectorConfig;
 use crate::storage::failure;
 
 const MAX_UNCONFIRMED: usize = 1000;
+/// How long a letter may take before the task looks for the queue, and its status says so.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// The limit of a new queue and of its producer. That of the sink's topics would not do, because a
 /// letter has more headers, and its record may have been compressed.
 const MAX_LETTER_BYTES: &str = "67108864";
@@ -163,11 +168,30 @@ impl DeadLetters {
     /// Waits until the brokers have all dead letters. After an error, nothing may be committed.
     pub(super) async fn confirm(&mut self) -> Result<()> {
         for (delivery, facts) in std::mem::take(&mut self.unconfirmed) {
-            if let Err(error) = delivery.wait().await {
+            if let Err(error) = self.arrival(delivery).await {
                 self.substitute(facts, &error).await?;
             }
         }
         Ok(())
+    }
+
+    /// Waits for a letter. The producer would wait for ever if the queue has been deleted, which only
+    /// a new task creates again.
+    async fn arrival(&self, delivery: Delivery) -> Result<(), ClientError> {
+        let (mut delivered, cluster) = (std::pin::pin!(delivery.wait()), self.producer.cluster());
+        loop {
+            if let Ok(result) = timeout(PATIENCE, &mut delivered).await {
+                return result.map(drop);
+            }
+            self.reporter.warn(&format!("it waits until the brokers take a dead letter in {}", self.topic));
+            cluster.expire_topic(&self.topic);
+            let found = timeout(PATIENCE, cluster.topic(&self.topic, AutoCreate::Never)).await;
+            if let Ok(Err(error)) = found
+                && error.is(ErrorCode::UnknownTopicOrPartition)
+            {
+                return Err(error);
+            }
+        }
     }
 
     /// Replaces a letter that is too large with one that has only the facts, or else only its
@@ -199,7 +223,8 @@ impl DeadLetters {
         // A compacted queue takes no letter without a key.
         let key = format!("{}@{}", facts.origin.partition, facts.origin.offset);
         let letter = ProducerRecord { topic: &self.topic, key: Some(key.as_bytes()), headers: &headers, ..ProducerRecord::default() };
-        self.producer.send(letter).await?.wait().await.map(drop)
+        let delivery = self.producer.send(letter).await?;
+        self.arrival(delivery).await
     }
 
     fn enter(&self, kind: &'static str, facts: &Facts, problem: String, cure: String) {
