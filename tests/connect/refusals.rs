@@ -39,17 +39,19 @@ fn a_source_keeps_refused_records_and_repeats_no_others() {
 
 #[test]
 fn good_records_that_are_refused_beside_a_bad_one_arrive_without_a_restart() {
-    let stage = Stage::new(&[]);
-    stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "cleanup.policy=compact"]);
-    let mut mixed = batch(&["a", "no key", "b"], Some(3));
-    for place in [0, 2] {
-        mixed.records[place].key = Data::schemaless(place.to_string());
+    for restarts in ["true", "false"] {
+        let stage = Stage::new(&[("errors.restart.enable", restarts)]);
+        stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "cleanup.policy=compact"]);
+        let mut mixed = batch(&["a", "no key", "b"], Some(3));
+        for place in [0, 2] {
+            mixed.records[place].key = Data::schemaless(place.to_string());
+        }
+        stage.script().steps.push_back(Step::Batch(mixed));
+        stage.create(json!({"errors.tolerance": "all", "producer.override.linger.ms": "200"}));
+        stage.wait_until("it is through", |script| script.committed == Some(3));
+        assert_eq!(stage.broker.consume("out", 2), ["a", "b"]);
+        assert_eq!(stage.script().starts, 1);
     }
-    stage.script().steps.push_back(Step::Batch(mixed));
-    stage.create(json!({"errors.tolerance": "all", "producer.override.linger.ms": "200"}));
-    stage.wait_until("it is through", |script| script.committed == Some(3));
-    assert_eq!(stage.broker.consume("out", 2), ["a", "b"]);
-    assert_eq!(stage.script().starts, 1);
 }
 
 #[test]

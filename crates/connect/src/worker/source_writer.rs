@@ -224,6 +224,10 @@ impl<'a> Writer<'a> {
     /// Differs: Java then skips after any error, such as a missing right to write.
     fn keeps(&mut self, topic: &str, error: &ClientError) -> Result<bool> {
         let is_bad = is_of_bad_record(error);
+        // It has only shared a batch with a bad record, so it arrives at its next try without a pause.
+        if !is_bad && error.is(ErrorCode::InvalidRecord) {
+            return Ok(true);
+        }
         // Only a new task reads its secrets again.
         if !is_bad && self.keeps_refused && error.authentication().is_none() {
             return Ok(true);
