@@ -1,5 +1,7 @@
 //! Sources whose records the brokers refuse for one topic, and take for the others.
 
+use std::io::Write;
+
 use ottla::connect::{Data, Record};
 use serde_json::json;
 
@@ -110,4 +112,21 @@ fn a_source_that_had_no_right_at_all_goes_on_when_it_gets_one() {
     assert!(worker.wait_for_failure("f").contains("Cluster authorization failed"));
     allow(&["--topic", "*", "--operation", "Write"]);
     assert_eq!(broker.consume("out", 2), ["a", "b"]);
+}
+
+#[test]
+fn a_source_with_few_records_tells_that_they_wait_for_a_deleted_topic() {
+    let broker = Broker::with(&["auto.create.topics.enable=false"]);
+    let worker = Worker::standalone(&broker, &["producer.request.timeout.ms=2000"]);
+    broker.tool(&["topics", "--create", "--topic", "out"]);
+    std::fs::write(worker.path("in"), "a\n").expect("a file");
+    worker.put("f", &json!({"connector.class": "FileStreamSource", "file": "in", "topic": "out"}));
+    eventually("the commit", || (!worker.get("/connectors/f/offsets")["offsets"][0].is_null()).then_some(()));
+    broker.tool(&["topics", "--delete", "--topic", "out"]);
+    eventually("it is gone", || broker.tool(&["topics", "--list"]).lines().all(|topic| topic != "out").then_some(()));
+    let mut file = std::fs::OpenOptions::new().append(true).open(worker.path("in")).expect("the file");
+    file.write_all(b"b\n").expect("written");
+    worker.wait_for_status("f", |status| status["tasks"][0]["last_error"].to_string().contains("have not acknowledged a record"));
+    broker.tool(&["topics", "--create", "--topic", "out"]);
+    assert_eq!(broker.consume("out", 1), ["b"]);
 }

@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::time::{Duration, Instant};
 
 use ottla_client::ClientError;
 use ottla_client::producer::Delivery;
@@ -79,6 +80,8 @@ pub(super) struct Acknowledged {
 struct Batch {
     results: Pin<Box<dyn Future<Output = Acknowledged> + Send>>,
     bytes: usize,
+    /// When it was sent, or last found late.
+    since: Instant,
 }
 
 #[derive(Default)]
@@ -92,7 +95,7 @@ impl InFlight {
         let bytes = sent.bytes + sent.records.len() * RECORD_BYTES + BATCH_BYTES;
         self.bytes += bytes;
         let results = async move { Acknowledged { outcome: sent.outcome().await, offsets, record_ms } };
-        self.batches.push_back(Batch { results: Box::pin(results), bytes });
+        self.batches.push_back(Batch { results: Box::pin(results), bytes, since: Instant::now() });
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -101,6 +104,13 @@ impl InFlight {
 
     pub(super) fn is_full(&self) -> bool {
         self.bytes >= MAX_BYTES
+    }
+
+    /// Returns whether the oldest batch has waited so long, once for each such time.
+    pub(super) fn is_late(&mut self, patience: Duration) -> bool {
+        let Some(oldest) = self.batches.front_mut().filter(|oldest| oldest.since.elapsed() >= patience) else { return false };
+        oldest.since = Instant::now();
+        true
     }
 
     /// Waits for the oldest batch, if there is one. Dropping the future loses nothing.

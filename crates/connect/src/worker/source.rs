@@ -28,8 +28,6 @@ use crate::storage::keyed;
 
 /// The least time between two polls that return nothing, for a task that does not wait itself.
 const SHORTEST_IDLE: Duration = Duration::from_millis(5);
-/// How long the brokers may take before the status says so.
-const PATIENCE: Duration = Duration::from_secs(30);
 const ABORT_LIMIT: Duration = Duration::from_secs(1);
 /// The records after which a transaction ends before its interval, which bounds the task's memory.
 const MAX_TRANSACTION_RECORDS: usize = 500_000;
@@ -247,18 +245,25 @@ impl Source<'_> {
     /// Handles the batches that the brokers have acknowledged. It waits for more while `must_wait`
     /// holds, unless the task is overdue.
     async fn collect(&mut self, must_wait: fn(&InFlight) -> bool) -> Result<()> {
+        let patience = self.writer.patience;
         loop {
             let next = match must_wait(&self.in_flight) {
-                true => self.run.control.unless_overdue(timeout(PATIENCE, self.in_flight.next())).await,
+                true => self.run.control.unless_overdue(timeout(patience, self.in_flight.next())).await,
                 false => self.in_flight.next().now_or_never().map(Ok),
             };
             let acknowledged = match next {
                 Some(Ok(Some(acknowledged))) => acknowledged,
                 Some(Err(_)) => {
-                    self.run.reporter.warn(&format!("the brokers have acknowledged no record for {} seconds", PATIENCE.as_secs()));
+                    self.warn_of_delay();
                     continue;
                 }
-                Some(Ok(None)) | None => return Ok(()),
+                Some(Ok(None)) | None => {
+                    // A source with few records never has to wait for them.
+                    if self.in_flight.is_late(patience) {
+                        self.warn_of_delay();
+                    }
+                    return Ok(());
+                }
             };
             if acknowledged.outcome.refusals.is_empty() {
                 self.accept(acknowledged).await?;
@@ -266,6 +271,13 @@ impl Source<'_> {
                 Box::pin(self.recover(acknowledged)).await?;
             }
         }
+    }
+
+    fn warn_of_delay(&self) {
+        self.run.reporter.warn(&format!(
+            "the brokers have not acknowledged a record within {} ms; check that its topic exists and is available",
+            self.writer.patience.as_millis()
+        ));
     }
 
     fn count_written(&self, batch: &Acknowledged) {

@@ -20,11 +20,14 @@ use crate::config::ConnectorConfig;
 use crate::storage::failure;
 
 const PRODUCER: &str = "org.apache.kafka.clients.producer.KafkaProducer";
+const LEAST_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) struct Writer<'a> {
     run: &'a Run,
     pub(super) producer: Producer,
     pub(super) errors: Errors,
+    /// How long the brokers may take before the status says so.
+    pub(super) patience: Duration,
     stages: Stages,
     new_topics: Option<NewTopics>,
     client: ClientConfig,
@@ -49,6 +52,7 @@ impl<'a> Writer<'a> {
             run,
             producer: Producer::connect(&client).await.map_err(|error| failure("cannot connect to the brokers", &error))?,
             errors: Errors::new(&config.values, run.reporter.clone()),
+            patience: client.millis("request.timeout.ms").max(LEAST_PATIENCE),
             stages,
             new_topics: NewTopics::open(run, config).await?,
             max_request_size: client.size("max.request.size"),
