@@ -1,5 +1,6 @@
 //! The numbers that show a task whose work has stopped.
 
+use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::connect::ConnectError;
 use serde_json::{Value, json};
 
@@ -28,6 +29,26 @@ fn the_lag_of_a_sink_grows_while_it_is_stuck() {
     stage.script().judge = None;
     wait_for_lag(0.0);
     assert_eq!(times(), [true; 2]);
+}
+
+#[test]
+fn a_partition_that_has_only_aborted_records_leaves_no_lag() {
+    let stage = Stage::new(&[]);
+    let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", &stage.broker.address).flag("transactional.id", "t");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let producer = runtime.block_on(async {
+        let producer = Producer::connect(&config.build().expect("valid")).await.expect("connected");
+        producer.init_transactions().await.expect("begun");
+        producer.begin_transaction().expect("begun");
+        let record = ProducerRecord { topic: "in", value: Some(b"a".as_slice()), ..ProducerRecord::default() };
+        producer.send(record).await.expect("sent").wait().await.expect("written");
+        producer
+    });
+    let wait_for_lag = |lag: f64| eventually("the lag", || of_task(&stage, "sink_task_sink_record_lag").filter(|now| *now == lag));
+    stage.create(json!({"topics": "in", "consumer.override.isolation.level": "read_committed"}));
+    wait_for_lag(1.0);
+    runtime.block_on(producer.abort_transaction()).expect("aborted");
+    wait_for_lag(0.0);
 }
 
 #[test]

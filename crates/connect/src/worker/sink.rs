@@ -312,10 +312,8 @@ impl Sink<'_> {
     /// Notes where the task begins to read. With `auto.offset.reset=latest` it commits that at
     /// once, because the next task would skip all records of a partition that has no offset.
     async fn note_beginnings(&mut self, raw: &[ConsumerRecord]) -> Result<()> {
-        let mut beginnings = self.member.find_beginnings(self.consumer, raw)?;
-        if self.member.resets.policy == Policy::Earliest {
-            beginnings.retain(|_, offset| *offset > 0);
-        } else {
+        let beginnings = self.member.find_beginnings(self.consumer, raw)?;
+        if self.member.resets.policy != Policy::Earliest {
             self.member.store(self.consumer, &beginnings).await?;
         }
         self.member.beginnings.extend(beginnings);

@@ -313,6 +313,10 @@ impl<'a> Member<'a> {
     /// partition expire by its age, and the next task would read the whole partition again.
     fn earlier_offsets(&mut self, consumer: &Consumer) -> SinkOffsets {
         let mut offsets = self.beginnings.clone();
+        if self.resets.policy == Policy::Earliest {
+            // The next task begins there without a commit.
+            offsets.retain(|_, offset| *offset > 0);
+        }
         offsets.extend(self.committed.clone());
         // The consumer is before such an offset if the topic was deleted and created again.
         offsets.retain(|partition, offset| matches!(self.resets.position(consumer, partition), Ok(Some(now)) if now >= *offset));
