@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use ottla::connect::{Data, Record};
+use ottla::connect::{ConnectError, Data, Record};
 use serde_json::json;
 
 use crate::fixture::{Broker, Worker, eventually, metric};
@@ -54,6 +54,21 @@ fn good_records_that_are_refused_beside_a_bad_one_arrive_without_a_restart() {
         assert_eq!(stage.broker.consume("out", 2), ["a", "b"]);
         assert_eq!(stage.script().starts, 1);
     }
+}
+
+#[test]
+fn a_source_that_fails_right_after_a_tolerated_record_restarts_behind_it() {
+    let stage = Stage::new(&[("offset.flush.timeout.ms", "60000")]);
+    stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "cleanup.policy=compact"]);
+    let mut mixed = batch(&["a", "no key", "b"], Some(3));
+    for place in [0, 2] {
+        mixed.records[place].key = Data::schemaless(place.to_string());
+    }
+    stage.script().steps.extend([Step::Batch(mixed), Step::Fail(ConnectError::failed("down"))]);
+    stage.create(json!({"errors.tolerance": "all", "producer.override.linger.ms": "200"}));
+    stage.wait_until("it has restarted", |script| script.starts == 2);
+    assert_eq!(stage.script().started_at, Some(3));
+    assert_eq!(stage.broker.consume("out", 2), ["a", "b"]);
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ottla_client::Producer;
+use ottla_client::{ErrorCode, Producer};
 use ottla_connect_api::internal::is_envelope;
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Offsets, Record, Result, SourceBatch, SourceConnector, SourceTask, Value};
 use tokio::time::{Instant, sleep, timeout};
@@ -448,22 +448,40 @@ impl Source<'_> {
             }
             return is_committed || !has_records;
         }
-        let arrivals = async {
-            while let Some(acknowledged) = self.in_flight.next().await {
-                if !acknowledged.outcome.refusals.is_empty() {
-                    return false;
-                }
-                self.count_written(&acknowledged);
-                self.unstored.extend(acknowledged.offsets);
-            }
-            true
-        };
-        let has_arrived = timeout(limit, arrivals).await.unwrap_or(false);
+        let has_arrived = timeout(limit, Box::pin(self.drain())).await.unwrap_or(false);
+        self.run.ledger.settle().await;
         let is_stored = self.unstored.is_empty() || self.store.write(&self.unstored).await.is_ok();
         if is_stored && !self.unstored.is_empty() {
             self.run.reporter.counts.progress.committed();
             self.copy_to_worker().await;
         }
         has_arrived && is_stored && self.is_covered
+    }
+
+    /// Takes the offsets of the batches in flight, without a call of the task, which has failed.
+    /// Returns whether each record has arrived or is skipped.
+    async fn drain(&mut self) -> bool {
+        let mut waiting = Vec::new();
+        while let Some(mut batch) = self.in_flight.next().await {
+            let is_tolerated = self.writer.sort_out(&mut batch.outcome).is_ok();
+            // Only those that were refused beside a bad record will arrive at another try.
+            if !is_tolerated || batch.outcome.refusals.iter().any(|refusal| !refusal.error.is(ErrorCode::InvalidRecord)) {
+                return false;
+            }
+            if waiting.is_empty() && batch.outcome.refusals.is_empty() {
+                self.count_written(&batch);
+                self.unstored.extend(batch.offsets);
+            } else {
+                waiting.push(batch);
+            }
+        }
+        if !self.refusals.resend(&mut self.writer, &mut waiting).await.unwrap_or(false) {
+            return false;
+        }
+        for batch in waiting {
+            self.count_written(&batch);
+            self.unstored.extend(batch.offsets);
+        }
+        true
     }
 }
