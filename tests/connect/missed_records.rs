@@ -156,3 +156,20 @@ fn a_sink_makes_its_queue_again_if_that_is_deleted() {
     wait_for_offset(2);
     assert_eq!(broker.consume("dead", 1), ["worse"]);
 }
+
+#[test]
+fn a_sink_tells_that_its_topic_was_made_again() {
+    let broker = Broker::with(&["auto.create.topics.enable=false"]);
+    let worker = Worker::standalone(&broker, &["consumer.metadata.max.age.ms=200"]);
+    broker.tool(&["topics", "--create", "--topic", "in"]);
+    broker.produce("in", &["a", "b"]);
+    worker.put("s", &json!({"connector.class": "FileStreamSink", "topics": "in", "file": "out"}));
+    eventually("the commit", || (worker.get("/connectors/s/offsets")["offsets"][0]["offset"]["kafka_offset"] == 2).then_some(()));
+    assert!(!worker.log().contains("made again"));
+    broker.tool(&["topics", "--delete", "--topic", "in"]);
+    eventually("it is gone", || broker.tool(&["topics", "--list"]).lines().all(|topic| topic != "in").then_some(()));
+    broker.tool(&["topics", "--create", "--topic", "in"]);
+    worker.wait_for_status("s", |status| status["tasks"][0]["last_error"].to_string().contains("made again"));
+    broker.produce("in", &["c"]);
+    assert_eq!(wait_for_lines(&worker.path("out"), 3), ["a", "b", "c"]);
+}

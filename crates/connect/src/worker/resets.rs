@@ -5,7 +5,7 @@
 //!
 //! Differs: Java only logs that it resets the position.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -63,12 +63,18 @@ struct Stray {
 
 pub(super) struct Resets {
     pub(super) policy: Policy,
+    /// The assigned partitions that have had a position.
+    pub(super) placed: BTreeSet<TopicPartition>,
+    /// The partitions in which this task has committed. Like a position, that offset ends only with its topic.
+    pub(super) stored: BTreeSet<TopicPartition>,
     strays: BTreeMap<TopicPartition, Stray>,
+    /// The topics that were made again, until the user has been told.
+    replaced: BTreeSet<String>,
 }
 
 impl Resets {
     pub(super) fn new(policy: Policy) -> Resets {
-        Resets { policy, strays: BTreeMap::new() }
+        Resets { policy, placed: BTreeSet::new(), stored: BTreeSet::new(), strays: BTreeMap::new(), replaced: BTreeSet::new() }
     }
 
     /// Takes an error of the consumer that calls for a reset, and returns any other.
@@ -76,6 +82,8 @@ impl Resets {
         match error {
             error if self.policy == Policy::None => return Err(error),
             ConsumerError::NoOffsetForPartition(partitions) => {
+                let known = partitions.iter().filter(|it| self.placed.contains(*it) || self.stored.contains(*it));
+                self.replaced.extend(known.map(|it| it.topic.to_string()));
                 for partition in partitions.chunks(1) {
                     // A partition that has been lost since needs no position.
                     let _ = match self.policy.spec() {
@@ -106,6 +114,10 @@ impl Resets {
     /// Moves the positions that the logs do not have, and returns the new ones. All records that the
     /// consumer has returned must have been handled.
     pub(super) async fn apply(&mut self, consumer: &Consumer, run: &Run) -> Vec<(TopicPartition, i64)> {
+        for topic in std::mem::take(&mut self.replaced) {
+            let skipped = if self.policy == Policy::Earliest { "" } else { ", and auto.offset.reset may skip some of the new one" };
+            run.reporter.warn(&format!("{topic} was deleted and made again; any unread records of the old topic are gone{skipped}"));
+        }
         let mut moved = Vec::new();
         for (partition, Stray { offset, common_end }) in std::mem::take(&mut self.strays) {
             if self.position(consumer, &partition) != Ok(Some(offset)) {

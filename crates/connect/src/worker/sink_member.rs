@@ -244,6 +244,7 @@ impl<'a> Member<'a> {
             }
         }
         self.run.reporter.counts.progress.place(&found);
+        self.resets.placed.extend(found.keys().cloned());
         Ok(found)
     }
 
@@ -303,6 +304,7 @@ impl<'a> Member<'a> {
         all.extend(offsets.clone());
         if self.store(consumer, &all).await? {
             self.run.reporter.counts.progress.sink_committed(&offsets);
+            self.resets.stored.extend(offsets.keys().cloned());
             self.committed.extend(offsets);
             self.task.committed();
         }
@@ -376,7 +378,8 @@ impl<'a> Member<'a> {
         }
     }
 
-    fn unassign(&self, partitions: &[TopicPartition]) {
+    fn unassign(&mut self, partitions: &[TopicPartition]) {
+        partitions.iter().for_each(|partition| _ = self.resets.placed.remove(partition));
         let mut standing = self.run.reporter.counts.progress.lock();
         partitions.iter().for_each(|partition| _ = standing.partitions.remove(partition));
     }
