@@ -26,6 +26,15 @@ fn a_panic_fails_the_task_which_continues_after_what_has_arrived() {
 }
 
 #[test]
+fn only_the_place_where_a_source_begins_is_stored_at_once() {
+    let stage = Stage::new(&[("offset.flush.interval.ms", "600000")]);
+    play(&stage, &[(&["definition"], None), (&[], Some(1)), (&[], Some(2)), (&["a"], Some(3)), (&[], Some(4)), (&["b"], Some(5))]);
+    stage.create(json!({}));
+    assert_eq!(stage.broker.consume("out", 3), ["definition", "a", "b"]);
+    assert_eq!(stage.offset(), json!({"position": 1}));
+}
+
+#[test]
 fn no_offset_is_stored_past_a_record_that_the_broker_refuses() {
     let stage = Stage::new(&[]);
     stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "max.message.bytes=500"]);

@@ -48,8 +48,9 @@ pub trait SourceConnector: Connector {
 pub struct SourceBatch {
     pub records: Vec<Record>,
     /// The worker stores these after the brokers have this batch and all before it. A batch may
-    /// have offsets and no records. With exactly-once, a transaction ends only after a batch that
-    /// has offsets, or else a new task would repeat the records after the last one that had.
+    /// have offsets and no records. If a task begins with such a batch, its offsets are stored before
+    /// the next poll. With exactly-once, a transaction ends only after a batch that has offsets, or
+    /// else a new task would repeat the records after the last one that had.
     pub offsets: Offsets,
     /// With `transaction.boundary=connector`, whether the transaction ends after this batch.
     pub ends_transaction: bool,

@@ -7,6 +7,7 @@
 
 mod aborts;
 mod admission;
+mod beginnings;
 mod connector;
 mod control;
 mod counts;

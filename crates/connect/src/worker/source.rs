@@ -12,6 +12,7 @@ use ottla_connect_api::{Config, ConnectError, ErrorKind, Offsets, Record, Result
 use tokio::time::{Instant, sleep, timeout};
 
 use super::aborts;
+use super::beginnings::Beginnings;
 use super::control::Order;
 use super::counts::Count;
 use super::errors::Tries;
@@ -28,6 +29,8 @@ use crate::storage::keyed;
 
 /// The least time between two polls that return nothing, for a task that does not wait itself.
 const SHORTEST_IDLE: Duration = Duration::from_millis(5);
+/// The pause before another try to store where the task begins.
+const BEGINNING_PAUSE: Duration = Duration::from_secs(1);
 const ABORT_LIMIT: Duration = Duration::from_secs(1);
 /// The records after which a transaction ends before its interval, which bounds the task's memory.
 const MAX_TRANSACTION_RECORDS: usize = 500_000;
@@ -162,6 +165,7 @@ struct Source<'a> {
 impl Source<'_> {
     async fn work(&mut self) -> Result<()> {
         let (run, mut tries) = (self.run, Tries::of_task());
+        let (mut beginnings, mut must_store) = (Beginnings::new(), false);
         loop {
             let order = run.control.order();
             match order {
@@ -174,10 +178,18 @@ impl Source<'_> {
                 }
                 Order::Have(_) => run.reporter.enter(RunState::Running),
             }
+            if must_store {
+                self.settle().await?;
+                must_store = !self.unstored.is_empty() && self.may_commit();
+                if must_store {
+                    let _ = timeout(BEGINNING_PAUSE, run.control.other_than(order)).await;
+                }
+                continue;
+            }
             let began = Instant::now();
             match self.task.poll().await {
                 Ok(batch) => {
-                    tries = Tries::of_task();
+                    (tries, must_store) = (Tries::of_task(), beginnings.has_new(&batch));
                     if batch.records.is_empty() && batch.offsets.is_empty() && began.elapsed() < SHORTEST_IDLE {
                         sleep(SHORTEST_IDLE).await;
                     }

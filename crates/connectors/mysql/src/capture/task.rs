@@ -176,6 +176,8 @@ impl Reader {
         // Without offsets the whole snapshot is one transaction, so a kill leaves none of its rows.
         let unfinished = (!self.settings.context.exactly_once).then(|| Offset { is_in_snapshot: true, ..start.offset.clone() });
         if unfinished.is_some() {
+            // The worker stores a first offset before it goes on, but only one without records.
+            self.output.flush(None).await?;
             self.output.send(unfinished.as_ref()).await?;
             self.wants_snapshot = false;
         }
