@@ -147,8 +147,27 @@ class Case:
 
         wait_for(all_have_tasks, "tasks for every instance", PATIENCE_SECONDS, pause=0.3)
 
-    def kill_broker(self):
+    def kill_between_commits(self):
+        """Apache's broker may load a prepared commit while its partitions have no leader. It then
+        writes no markers, and the producer's next abort takes the acknowledged records back."""
+
+        def has_no_prepared():
+            return "Prepare" not in sh(*self.words("transactions", "list"))
+
+        for instance in self.instances:
+            instance.process.send_signal(signal.SIGSTOP)
+        # The second look follows the requests that were on their way during the first.
+        for _ in range(2):
+            wait_for(has_no_prepared, "the markers of all commits", PATIENCE_SECONDS)
         self.broker.stop(signal.SIGKILL)
+        for instance in self.instances:
+            instance.process.send_signal(signal.SIGCONT)
+
+    def kill_broker(self):
+        if self.kind is Ottla:
+            self.broker.stop(signal.SIGKILL)
+        else:
+            self.kill_between_commits()
         self.is_broker_down = True
         if self.kind is Ottla:
             self.broker.start()
