@@ -28,6 +28,8 @@ use crate::worker::{OffsetChanges, TargetState};
 /// Less than a request may take, so that the answer can say what is left to do.
 const LIMIT: Duration = Duration::from_secs(80);
 const STATE_LIMIT: Duration = Duration::from_secs(20);
+/// More than Java gives a task to stop, by default.
+const STOP_PAUSE: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
 
 type Offsets = Vec<(JsonMap, JsonMap)>;
@@ -268,9 +270,15 @@ impl Move<'_> {
         if self.from == Side::Native {
             return Ok(self.both.herder.stop_everywhere(self.name).await?);
         }
-        self.tell(Method::PUT, "/stop").await?;
-        // Java removes the statuses of tasks after the rebalance, which waits for their end.
+        // Java removes the statuses of tasks after the rebalance, which waits for their end. A task
+        // that it has given up while it started may write its status later, and only another
+        // rebalance removes that.
+        let mut next_stop = Instant::now();
         loop {
+            if Instant::now() >= next_stop {
+                self.tell(Method::PUT, "/stop").await?;
+                next_stop = Instant::now() + STOP_PAUSE;
+            }
             let status = self.status_in_java().await?;
             if status["tasks"] == json!([]) && matches!(status["connector"]["state"].as_str(), Some("STOPPED" | "FAILED")) {
                 return Ok(());
