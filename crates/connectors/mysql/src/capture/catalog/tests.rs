@@ -273,6 +273,8 @@ proptest! {
         clause in select(CLAUSES),
         forms in vec(select(vec!["`%`", ".%", "t.%", "d.t.%", "`t`.`%`", "`d` . t . %", "t./* */%"]), 1..3),
     ) {
+        // After another name a dot joins the two, so `CHANGE b .x` has only one.
+        prop_assume!(!clause.starts_with("CHANGE") || forms.last() != Some(&".%"));
         let plain = after(&format!("{TABLE}; ALTER TABLE t {}", spelled(clause, &["%"])));
         prop_assert!(plain.is_ok() && plain != after(TABLE));
         prop_assert_eq!(after(&format!("{TABLE}; ALTER TABLE {table} {}", spelled(clause, &forms))), plain);
