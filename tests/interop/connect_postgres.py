@@ -407,7 +407,7 @@ def own_queries(suite):
         it.worker.run("db", listing('public."Orders"'))
         it.wait_until_confirmed()
         assert [event["after"] for event in it.values("Orders")] == [{"id": 2}]
-        for words in ("shares the topic db.public._", "key is deferrable", "leaves out rows"):
+        for words in ("shares the topic db.public._", "key is deferrable", "some of its rows"):
             assert words in it.worker.said(), words
 
 
