@@ -419,6 +419,27 @@ def taking_over(rig: Rig) -> None:
     assert rig.consume("now-taken", 1)[0]["id"] == 50
 
 
+def joining_now(rig: Rig) -> None:
+    """Where a new table starts is stored before the rows of the task's other tables."""
+    for table in ("early", "late"):
+        rig.sql(f"CREATE TABLE {table} (id INT, at {rig.timestamp}(6) NOT NULL)")
+    rig.sql("INSERT INTO early VALUES (1, TIMESTAMP '2020-01-01 00:00:00')")
+    keys = PLAIN | {"timestamp.column.name": "at", "timestamp.initial": "-1"}
+    config = rig.source("early,late", "timestamp", keys)
+    table = {"protocol": "1", "table": "postgres.public.early" if rig.is_postgres else "shop.early"}
+    offsets = [{"partition": table, "offset": {"timestamp_nanos": 0, "timestamp": 1_000_000}}]
+    seldom = "offset.flush.interval.ms=600000"
+    worker = Worker(rig.suite, f"joining-{rig.kind}-worker", rig.broker, *CONVERTERS, seldom)
+    try:
+        worker.ask("POST", "/connectors", {"name": "j", "config": config, "initial_state": "STOPPED"})
+        worker.ask("PATCH", path_of("j", "offsets"), {"offsets": offsets})
+        worker.ask("PUT", path_of("j", "resume"))
+        assert rig.consume("early", 1)[0]["id"] == 1
+        assert len(worker.offsets("j")) == 2, worker.offsets("j")
+    finally:
+        worker.kill()
+
+
 def long_pause(rig: Rig) -> None:
     """A source that is paused in the middle of a table ends its query, and later skips no row."""
     rig.sql("CREATE TABLE paused (id SERIAL PRIMARY KEY, v TEXT)")
@@ -559,6 +580,7 @@ TESTS: list[Callable[[Rig], None]] = [
     unfit_tables,
     wrong_password,
     taking_over,
+    joining_now,
     long_pause,
     timestamps,
     outages,

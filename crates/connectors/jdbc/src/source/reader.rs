@@ -65,10 +65,14 @@ impl Reader {
     /// Runs until the task ends, or sends it the error that fails it.
     pub(super) async fn run(self, mut inputs: Vec<Input>) {
         let mut connection = None;
-        while let Some(input) = inputs.iter_mut().min_by_key(|input| input.due) {
+        // The worker stores at once only the offsets that come before the first rows of any table.
+        while let Some(input) = inputs.iter_mut().min_by_key(|input| (!input.starts_now, input.due)) {
             tokio::time::sleep_until(input.due).await;
+            let only_starts = input.starts_now;
             let result = self.poll(input, &mut connection).await;
-            input.due = Instant::now() + self.settings.interval;
+            if !only_starts || result.is_err() {
+                input.due = Instant::now() + self.settings.interval;
+            }
             let Err(error) = result else {
                 input.failures = 0;
                 continue;
@@ -113,6 +117,8 @@ impl Reader {
             let start = Position { timestamp: Some(query::now(&mut connection, settings.dialect).await?), ..input.position };
             input.starts_now = false;
             self.send(input, (Vec::new(), Some(start))).await;
+            *idle = Some(connection);
+            return Ok(());
         }
         let query = Query::after(input.position, input.table.as_ref(), settings, &mut connection).await?;
         let mut columns = connection.query(&query.sql).await?;
