@@ -639,6 +639,15 @@ def killed_in_snapshot_exactly_once(suite, kind):
     killed_in_snapshot(suite, kind, exactly_once=True)
 
 
+def begins_before_the_interval(suite, kind):
+    """Without rows, only the first offset keeps a kill from losing the changes that follow it."""
+    with Scene(suite, kind, exactly_once=True) as it:
+        keys = {"transaction_boundary": "interval", "transaction_boundary_interval_ms": 600_000}
+        keys["producer_override_transaction_timeout_ms"] = 900_000
+        it.worker.run("db", it.config(snapshot_mode="no_data", **keys))
+        wait_for(it.offset, "the first offset", pause=0.1)
+
+
 def killed_under_load(suite, kind):
     """With exactly-once, each event's `before` is the `after` of the one before it."""
     with Scene(suite, kind, exactly_once=True) as it:
@@ -791,6 +800,7 @@ def history_among_events(suite, kind):
 def connect_mysql(suite):
     tests = [first_run, tables_change, every_type, odd_transactions, binlog_is_gone, failover]
     tests += [server_trouble, snapshot_modes, killed_in_snapshot, killed_in_snapshot_exactly_once]
+    tests += [begins_before_the_interval]
     tests += [killed_under_load, flat_memory, tls, as_debezium, every_character]
     tests += [statements_that_mislead, logged_rollbacks, key_of_a_prefix, history_among_events]
     for kind in (MariaDb, MySql):

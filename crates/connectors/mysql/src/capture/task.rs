@@ -182,6 +182,10 @@ impl Reader {
             self.wants_snapshot = false;
         }
         snapshot.read(&mut self.output, unfinished.as_ref()).await?;
+        if unfinished.is_none() {
+            // This offset is then the first. With no_data, no new snapshot would make up for its loss.
+            self.output.flush(None).await?;
+        }
         start.offset.is_in_snapshot = false;
         self.output.send(Some(&start.offset)).await?;
         (self.wants_snapshot, self.is_in_snapshot) = (false, false);
