@@ -173,3 +173,28 @@ fn a_sink_tells_that_its_topic_was_made_again() {
     broker.produce("in", &["c"]);
     assert_eq!(wait_for_lines(&worker.path("out"), 3), ["a", "b", "c"]);
 }
+
+#[test]
+fn a_rebalance_does_not_tell_again_that_a_topic_was_made_again() {
+    let broker = Broker::with(&["auto.create.topics.enable=false"]);
+    let eager = "consumer.partition.assignment.strategy=org.apache.kafka.clients.consumer.RangeAssignor";
+    let worker = Worker::standalone(&broker, &["consumer.metadata.max.age.ms=200", eager]);
+    worker.put("s", &json!({"connector.class": "FileStreamSink", "topics.regex": "in.*", "file": "out"}));
+    let add = |topic: &str| {
+        broker.tool(&["topics", "--create", "--topic", topic]);
+        broker.produce(topic, &[topic]);
+        let has_arrived = |text: String| text.lines().any(|line| line == topic);
+        eventually("its record", || std::fs::read_to_string(worker.path("out")).is_ok_and(has_arrived).then_some(()));
+    };
+    let warnings = || worker.log().matches("was deleted and made again").count();
+    add("in");
+    eventually("the commit", || (worker.get("/connectors/s/offsets")["offsets"][0]["offset"]["kafka_offset"] == 1).then_some(()));
+    broker.tool(&["topics", "--delete", "--topic", "in"]);
+    eventually("it is gone", || broker.tool(&["topics", "--list"]).lines().all(|topic| topic != "in").then_some(()));
+    broker.tool(&["topics", "--create", "--topic", "in"]);
+    add("in1");
+    let told = eventually("the warning", || Some(warnings()).filter(|count| *count > 0));
+    add("in2");
+    add("in3");
+    assert_eq!(warnings(), told);
+}

@@ -115,6 +115,8 @@ impl Resets {
     /// consumer has returned must have been handled.
     pub(super) async fn apply(&mut self, consumer: &Consumer, run: &Run) -> Vec<(TopicPartition, i64)> {
         for topic in std::mem::take(&mut self.replaced) {
+            // Otherwise each rebalance would miss these offsets again.
+            self.stored.retain(|partition| partition.topic != topic);
             let skipped = if self.policy == Policy::Earliest { "" } else { ", and auto.offset.reset may skip some of the new one" };
             run.reporter.warn(&format!("{topic} was deleted and made again; any unread records of the old topic are gone{skipped}"));
         }
