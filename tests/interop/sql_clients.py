@@ -49,7 +49,7 @@ def default_ports(suite: Suite) -> None:
         ("SELECT * FROM web-orders", '{"N":1,"M":2}'),
         ("DEFINE x = 'm'; SELECT SUM(${x}) s FROM web-orders", '{"S":2}'),
         ("SELECT * FROM known", '{"N":1}'),
-        ("SELECT * FROM known a JOIN `web-orders` b ON a.n = b.n", "web-orders does not exist."),
+        ("SELECT * FROM known a JOIN `web-orders` b ON a.n = b.n", '{"A_N":1,"B_N":1,"B_M":2}'),
         ("SELECT * FROM nothing", "NOTHING does not exist."),
     ]
     home = Path(suite.folder("sql-default-ports"))
