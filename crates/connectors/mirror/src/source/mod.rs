@@ -43,8 +43,12 @@ pub(crate) struct MirrorSource {
 }
 
 impl MirrorSource {
-    fn is_due(&mut self, flow: &Flow, activity: &'static str) -> bool {
-        let is_due = flow.interval(activity).is_some_and(|pause| self.began.get(activity).is_none_or(|began| began.elapsed() >= pause));
+    fn is_due(&self, flow: &Flow, activity: &str) -> bool {
+        flow.interval(activity).is_some_and(|pause| self.began.get(activity).is_none_or(|began| began.elapsed() >= pause))
+    }
+
+    fn begin_if_due(&mut self, flow: &Flow, activity: &'static str) -> bool {
+        let is_due = self.is_due(flow, activity);
         if is_due {
             self.began.insert(activity, Instant::now());
         }
@@ -89,13 +93,16 @@ impl Connector for MirrorSource {
             }
         }
         if self.is_due(&flow, TOPICS) || self.topics.is_none() {
+            let began = Instant::now();
             let selected = clusters.selected_topics().await?;
             if config.boolean("emit.offset-syncs.enabled") {
                 ensure_offset_syncs(&flow, &clusters.source, &clusters.target).await?;
             }
             self.topics = Some(clusters.prepare(&selected, &mut self.memory, context).await?);
+            // A look that fails stays due, so it is repeated before it counts as a stall.
+            self.began.insert(TOPICS, began);
         }
-        let (has_configs, has_acls) = (self.is_due(&flow, CONFIGS), self.is_due(&flow, ACLS));
+        let (has_configs, has_acls) = (self.begin_if_due(&flow, CONFIGS), self.begin_if_due(&flow, ACLS));
         let topics = self.topics.get_or_insert_default();
         if has_configs {
             clusters.sync_configs(topics, &mut self.memory, context).await;
