@@ -233,6 +233,24 @@ fn members_share_the_records_of_one_partition() {
 }
 
 #[test]
+fn a_group_that_begins_at_the_end_keeps_that_place_without_an_acknowledgement() {
+    let (_keep, dir) = data_dir();
+    let broker = start(&dir);
+    let mut connection = prepare(&broker, 2);
+    set_group_config(&mut connection, "share.auto.offset.reset", "latest");
+    let mut a = Member::join(&broker, "a");
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while describe(&mut connection).is_none_or(|it| it.start_offset != 2) {
+        assert!(Instant::now() < deadline, "the start is not stored");
+        let request = ShareFetchRequest { max_wait_ms: 20, ..a.fetch_request(10) };
+        assert_eq!(a.connection.call(&request, 2).error_code, 0);
+    }
+    a.leave();
+    assert_eq!(connection.produce("t", 0, batch(&["meanwhile"]), -1).error_code, 0);
+    assert_eq!(Member::join(&broker, "b").fetch(10), [(2, 2, 1)]);
+}
+
+#[test]
 fn a_fetch_waits_for_records_that_come_or_come_back() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);

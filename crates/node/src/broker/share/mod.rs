@@ -391,22 +391,7 @@ type Answer = oneshot::Receiver<Result<(), ShareError>>;
 
 /// Reads a share partition's state and makes it active.
 async fn load(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
-    let leader_epoch = loaded.partition.leader_epoch();
-    let read = shares.persister.read(&loaded.key, leader_epoch).await;
-    let partition = read.map_err(ShareError::from).and_then(|read| {
-        let start_offset = match read.start_offset {
-            UNINITIALIZED_START_OFFSET => initial_offset(&shares, &loaded)?,
-            start_offset => start_offset,
-        };
-        SharePartition::new(leader_epoch, start_offset, &read).map_err(|problem| {
-            tracing::error!("the share group state of {} is damaged: {problem}", loaded.key);
-            ShareError {
-                code: ErrorCode::UnknownServerError,
-                message: Some(format!("Failed to initialize the share partition {}", loaded.key)),
-            }
-        })
-    });
-    match partition {
+    match restore(&shares, &loaded).await {
         Ok(partition) => {
             {
                 let mut inner = loaded.lock();
@@ -425,12 +410,38 @@ async fn load(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
     }
 }
 
-/// Returns the offset at which a group begins if it has none yet.
-fn initial_offset(shares: &SharePartitions, loaded: &Loaded) -> Result<i64, ShareError> {
+/// Returns the persisted state, with a start offset if the group has none yet.
+///
+/// Differs: a start that depends on the time is persisted before any record is handed out. Kafka
+/// waits for the first acknowledgement, so a new leader may choose a later start, and skip records.
+async fn restore(shares: &SharePartitions, loaded: &Loaded) -> Result<SharePartition, ShareError> {
+    let leader_epoch = loaded.partition.leader_epoch();
+    let read = shares.persister.read(&loaded.key, leader_epoch).await?;
+    let reset = (read.start_offset == UNINITIALIZED_START_OFFSET).then(|| offset_reset_of(shares, loaded));
+    let start_offset = reset.map_or(Ok(read.start_offset), |reset| initial_offset(shares, loaded, reset))?;
+    let partition = SharePartition::new(leader_epoch, start_offset, &read).map_err(|problem| {
+        tracing::error!("the share group state of {} is damaged: {problem}", loaded.key);
+        ShareError {
+            code: ErrorCode::UnknownServerError,
+            message: Some(format!("Failed to initialize the share partition {}", loaded.key)),
+        }
+    })?;
+    if reset.is_some_and(|reset| reset != OffsetReset::Earliest) {
+        shares.persister.write(&loaded.key, &partition.write_state(Vec::new())).await?;
+    }
+    Ok(partition)
+}
+
+fn offset_reset_of(shares: &SharePartitions, loaded: &Loaded) -> OffsetReset {
     let image = shares.replicas.image();
     let reset = image.configs.value(&ConfigResource::group(loaded.key.group_id.as_str()), "share.auto.offset.reset");
+    OffsetReset::parse(reset.unwrap_or("latest").trim())
+}
+
+/// Returns the offset at which a group begins if it has none yet.
+fn initial_offset(shares: &SharePartitions, loaded: &Loaded, reset: OffsetReset) -> Result<i64, ShareError> {
     let log = loaded.partition.leader_log(-1)?;
-    match OffsetReset::parse(reset.unwrap_or("latest").trim()) {
+    match reset {
         OffsetReset::Earliest => Ok(log.log_start_offset()),
         OffsetReset::Latest => Ok(log.high_watermark()),
         OffsetReset::ByDuration(duration_ms) => {
