@@ -65,7 +65,8 @@ pub(super) struct Resets {
     pub(super) policy: Policy,
     /// The assigned partitions that have had a position.
     pub(super) placed: BTreeSet<TopicPartition>,
-    /// The partitions in which this task has committed. Like a position, that offset ends only with its topic.
+    /// The partitions in which this task has committed. Like a position, that offset ends only with
+    /// its topic.
     pub(super) stored: BTreeSet<TopicPartition>,
     strays: BTreeMap<TopicPartition, Stray>,
     /// The topics that were made again, until the user has been told.
