@@ -15,12 +15,12 @@ use serde_json::{Value, json};
 
 use super::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, value};
 use super::exit::{Exit, Failure, Usage};
-use super::feature_levels::{self, Wording, release};
+use super::feature_levels::{self, KnownLevels, Wording};
 use super::output::{Format, Table, TableCell, Tone, number, print_json, text};
 use super::session::Session;
 use super::{Parser, Tool, connect, suggest};
 use crate::client::admin::{Admin, FeatureMetadata, FeatureUpdate, UpgradeType};
-use crate::metadata::features::{FEATURES, METADATA_VERSION, MetadataVersion};
+use crate::metadata::features::{FEATURES, METADATA_VERSION};
 
 pub(super) const TOOL: Tool = Tool { name: "kafka-features", parser: Parser::Argparse4j, command, run };
 
@@ -118,15 +118,15 @@ fn name_and_level(text: &str) -> Result<(String, i16), Failure> {
 fn name_and_any_level(text: &str) -> Result<(String, i16), Failure> {
     match text.split_once('=') {
         Some((name, level)) if name.trim() == METADATA_VERSION && level.contains('.') => {
-            Ok((METADATA_VERSION.to_owned(), release(level.trim(), true)?.0))
+            Ok((METADATA_VERSION.to_owned(), KnownLevels::ALL.release(level.trim(), true)?.0))
         }
         _ => name_and_level(text),
     }
 }
 
 /// Formats a level as users know it.
-fn level_text(feature: &str, level: i16) -> String {
-    match MetadataVersion(level).name_of_any() {
+fn level_text(known: KnownLevels, feature: &str, level: i16) -> String {
+    match known.name(level) {
         _ if feature != METADATA_VERSION => level.to_string(),
         Some(name) => name.to_owned(),
         None => format!("UNKNOWN {level}"),
@@ -158,12 +158,13 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
         epoch: finalized_epoch,
     });
     let features: Vec<Described<'_>> = features.collect();
+    let known = KnownLevels::of(session);
     match session.format() {
         Format::Json => print_json(session, &features)?,
         Format::Plain => {
             let epoch = finalized_epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string());
             for it in &features {
-                let level = |level| level_text(it.feature, level);
+                let level = |level| level_text(known, it.feature, level);
                 writeln!(
                     session.out,
                     "Feature: {:<40}  SupportedMinVersion: {:<15}  SupportedMaxVersion: {:<15}  FinalizedVersionLevel: {:<15}  Epoch: {epoch}",
@@ -177,7 +178,7 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
         Format::Table => {
             let mut table = Table::new([text("FEATURE"), text("LEVEL"), text("SUPPORTED"), number("EPOCH").optional()]);
             for it in &features {
-                let level = |level| level_text(it.feature, level);
+                let level = |level| level_text(known, it.feature, level);
                 let in_use = it.finalized_version_level;
                 // A cluster uses the features of a new release only after their levels are raised,
                 // so a lower level is highlighted.
@@ -206,21 +207,22 @@ impl Change {
             _ if options.has("unsafe") => UpgradeType::UnsafeDowngrade,
             _ => UpgradeType::SafeDowngrade,
         };
+        let known = KnownLevels::of(session);
         let mut levels: BTreeMap<String, i16> = BTreeMap::new();
         let (release_version, metadata) = (options.last("release-version"), options.last("metadata"));
         if release_version.is_some() && (metadata.is_some() || options.has("feature")) {
             return Err(Failure::new("Can not specify `release-version` with other feature flags.").into());
         }
         if let Some(text) = release_version {
-            let version = release(text, true)?;
+            let version = known.release(text, true)?;
             levels.insert(METADATA_VERSION.to_owned(), version.0);
-            let others = FEATURES.iter().map(|feature| (feature.name.to_owned(), feature.default_level(version)));
+            let others = FEATURES.iter().map(|feature| (feature.name.to_owned(), known.default_level(feature, version)));
             // An upgrade to level 0 does not exist.
             levels.extend(others.filter(|(_, level)| upgrade_type != UpgradeType::Upgrade || *level > 0));
         }
         if let Some(text) = metadata {
             session.deprecated(" `metadata` flag is deprecated and may be removed in a future release.")?;
-            levels.insert(METADATA_VERSION.to_owned(), release(text, true)?.0);
+            levels.insert(METADATA_VERSION.to_owned(), known.release(text, true)?.0);
         }
         let parse = if session.compat() { name_and_level } else { name_and_any_level };
         for text in options.values("feature") {
@@ -331,7 +333,7 @@ mod tests {
         assert_eq!(name_and_any_level("metadata.version=4.3"), Ok((METADATA_VERSION.to_owned(), 30)));
         assert_eq!(name_and_any_level("metadata.version=29"), Ok((METADATA_VERSION.to_owned(), 29)));
         assert!(name_and_any_level("group.version").unwrap_err().message.ends_with("equals sign not found."));
-        assert_eq!(level_text(METADATA_VERSION, 30), "4.3-IV0");
-        assert_eq!(level_text(METADATA_VERSION, 0), "UNKNOWN 0");
+        assert_eq!(level_text(KnownLevels::ALL, METADATA_VERSION, 30), "4.3-IV0");
+        assert_eq!(level_text(KnownLevels::ALL, METADATA_VERSION, 0), "UNKNOWN 0");
     }
 }

@@ -143,7 +143,7 @@ fn properties_that_ask_for_more_than_there_is_are_refused() {
 #[test]
 fn levels_of_a_later_release_are_refused() {
     for (name, level, said) in [
-        ("metadata.version", 31, "metadata.version level 31 is not supported: this build reads levels 7 to 30"),
+        ("metadata.version", 34, "metadata.version level 34 is not supported: this build reads levels 7 to 33"),
         ("group.version", 2, "group.version level 2 is not supported: this build reads levels 0 to 1"),
         ("of.the.future", 1, "feature of.the.future is at level 1, and this build does not know the feature: it is of a later release"),
     ] {
@@ -170,7 +170,7 @@ fn a_directory_formatted_for_a_later_release_is_refused() {
     formatting.write(&[NewDirectory { path: node.path("a"), id, is_metadata: true }]).expect("formatted");
     // Whoever opens the directory leaves this behind.
     std::fs::write(node.path("a/.lock"), "").expect("written");
-    assert_eq!(node.refuses(&[]), "feature share.version is at level 7, which is not supported: this build reads levels 0 to 1");
+    assert_eq!(node.refuses(&[]), "feature share.version is at level 7, which is not supported: this build reads levels 0 to 2");
 }
 
 #[test]

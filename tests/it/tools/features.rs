@@ -56,6 +56,6 @@ async fn levels_are_shown_and_changed() {
     );
     let described = session(&broker, &["kafka-features describe"]).await;
     let line = "Feature: metadata.version                          SupportedMinVersion: 3.3-IV3          \
-                SupportedMaxVersion: 4.3-IV0          FinalizedVersionLevel: 4.3-IV0          Epoch: ";
+                SupportedMaxVersion: 4.4-IV2          FinalizedVersionLevel: 4.3-IV0          Epoch: ";
     assert!(described.contains(line), "{described}");
 }

@@ -1,6 +1,6 @@
 //! The features of a cluster, and the levels of them that this build supports.
 //!
-//! Source: Kafka 4.3's `MetadataVersion` and `Feature`.
+//! Source: Kafka 4.4's `MetadataVersion` and `Feature`.
 
 use crate::protocol::codec::VersionRange;
 use crate::raft::voters::KRAFT_VERSIONS;
@@ -21,14 +21,14 @@ pub const SUPPORTED: [(&str, VersionRange); 7] = [
     (ELIGIBLE_LEADER_REPLICAS_VERSION, VersionRange::new(0, 1)),
     (GROUP_VERSION, VersionRange::new(0, 1)),
     (KRAFT_VERSION, VersionRange::new(KRAFT_VERSIONS.0, KRAFT_VERSIONS.1)),
-    (METADATA_VERSION, VersionRange::new(7, 30)),
-    (SHARE_VERSION, VersionRange::new(0, 1)),
+    (METADATA_VERSION, VersionRange::new(7, LATEST_METADATA_VERSION.0)),
+    (SHARE_VERSION, VersionRange::new(0, 2)),
     (STREAMS_VERSION, VersionRange::new(0, 1)),
     (TRANSACTION_VERSION, VersionRange::new(0, 2)),
 ];
 
 /// The levels of a new cluster, metadata.version first, as `kafka-storage format` of 4.3 writes
-/// them.
+/// them. They are not the highest, because a cluster cannot go back to Kafka 4.3 from those.
 pub const NEW_CLUSTER: [(&str, i16); 6] = [
     (METADATA_VERSION, 30),
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 1),
@@ -44,7 +44,7 @@ pub fn supported(name: &str) -> Option<VersionRange> {
 }
 
 /// The highest metadata.version of this build.
-pub const LATEST_METADATA_VERSION: MetadataVersion = MetadataVersion(30);
+pub const LATEST_METADATA_VERSION: MetadataVersion = MetadataVersion(33);
 
 /// A level of metadata.version, with the abilities that depend on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,19 +52,20 @@ pub struct MetadataVersion(pub i16);
 
 impl MetadataVersion {
     /// The names of the levels from 7 on.
-    const NAMES: [&'static str; 24] = [
+    const NAMES: [&'static str; 27] = [
         "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1", "3.7-IV2", "3.7-IV3",
         "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0", "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0",
+        "4.4-IV0", "4.4-IV1", "4.4-IV2",
     ];
 
     /// Returns the level's name, such as `4.3-IV0`, or `None` for a level that this build does not
     /// know.
     pub fn name(self) -> Option<&'static str> {
-        usize::try_from(self.0 - 7).ok().and_then(|index| MetadataVersion::NAMES.get(index)).copied()
+        usize::try_from(self.0.saturating_sub(7)).ok().and_then(|index| MetadataVersion::NAMES.get(index)).copied()
     }
 
     /// The level after the latest one. It has a name, but no release supports it yet.
-    const UNSTABLE: (MetadataVersion, &'static str) = (MetadataVersion(31), "4.4-IV0");
+    const UNSTABLE: (MetadataVersion, &'static str) = (MetadataVersion(34), "4.5-IV0");
 
     /// As [`MetadataVersion::name`], but also names the level that no release supports yet.
     pub fn name_of_any(self) -> Option<&'static str> {
@@ -117,12 +118,21 @@ impl MetadataVersion {
     /// `older` cannot read.
     pub fn changed_metadata_since(self, older: MetadataVersion) -> bool {
         /// The levels that introduced new records or fields.
-        const CHANGES: [i16; 9] = [7, 8, 11, 13, 14, 15, 17, 23, 30];
+        const CHANGES: [i16; 11] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
         CHANGES.iter().any(|level| (older.0 + 1..=self.0).contains(level))
     }
 
     pub fn has_cordoned_directories(self) -> bool {
         self.0 >= 30
+    }
+
+    /// Returns whether the host of an ACL may be a range of addresses (KIP-1276).
+    pub fn has_cidr_acls(self) -> bool {
+        self.0 >= 32
+    }
+
+    pub fn has_controller_unregistration(self) -> bool {
+        self.0 >= 33
     }
 
     /// Returns the version at which RegisterBrokerRecord is written.
@@ -174,7 +184,7 @@ pub const FEATURES: [Feature; 6] = [
         levels: &[(0, FIRST), (1, MetadataVersion(26))],
         dependencies: &[(1, METADATA_VERSION, MetadataVersion::FIRST_WITH_ELR.0)],
     },
-    Feature { name: SHARE_VERSION, levels: &[(0, FIRST), (1, MetadataVersion(28))], dependencies: &[] },
+    Feature { name: SHARE_VERSION, levels: &[(0, FIRST), (1, MetadataVersion(28)), (2, MetadataVersion(31))], dependencies: &[] },
     Feature { name: STREAMS_VERSION, levels: &[(0, FIRST), (1, MetadataVersion(29))], dependencies: &[] },
 ];
 
@@ -202,7 +212,7 @@ mod tests {
     fn a_new_cluster_has_the_default_levels() {
         for (name, level) in NEW_CLUSTER.into_iter().filter(|(name, _)| *name != METADATA_VERSION) {
             let feature = FEATURES.iter().find(|feature| feature.name == name).expect("known");
-            assert_eq!(feature.default_level(LATEST_METADATA_VERSION), level, "{name}");
+            assert_eq!(feature.default_level(MetadataVersion(NEW_CLUSTER[0].1)), level, "{name}");
             assert!(feature.has_level(level));
         }
     }
@@ -213,7 +223,8 @@ mod tests {
         assert_eq!(MetadataVersion::from_release("4.1.1"), Some(MetadataVersion(27)));
         assert_eq!(MetadataVersion::from_release("4.0-IV1"), Some(MetadataVersion(23)));
         assert_eq!(MetadataVersion::from_release("3.3"), Some(MetadataVersion(7)));
-        assert_eq!(MetadataVersion::from_release("4.4"), None, "not released");
+        assert_eq!(MetadataVersion::from_release("4.4"), Some(MetadataVersion(33)));
+        assert_eq!(MetadataVersion::from_release("4.5"), None, "not released");
         assert_eq!(MetadataVersion::from_release("4.4-IV0"), Some(MetadataVersion(31)));
         assert_eq!(MetadataVersion::from_release("0.7"), None);
     }

@@ -16,7 +16,7 @@ use crate::common::clock::{Clock, SystemClock};
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::exit::{Exit, Failure, Usage};
-use crate::feature_levels::release;
+use crate::feature_levels::{DEFAULT_RELEASE, KnownLevels};
 use crate::metadata::features::{FEATURES, KRAFT_VERSION, LATEST_METADATA_VERSION, METADATA_VERSION, MetadataVersion};
 use crate::metadata::format::{Formatting, NewDirectory};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
@@ -36,11 +36,12 @@ pub(super) fn run(session: &mut Session, options: &Options, config: &NodeConfig)
     }
     let mut random = Random::from_entropy();
     let cluster_id = options.last("cluster-id").unwrap_or_default().to_owned();
-    let asked_release = options.last("release-version").map(|text| release(text, config.unstable_features)).transpose()?;
+    let known = KnownLevels::of(session);
+    let asked_release = options.last("release-version").map(|text| known.release(text, config.unstable_features)).transpose()?;
     let asked_levels = levels(&options.values("feature"))?;
     let voters = voters(options, config, &mut random)?;
-    let version = effective_release(asked_release, &asked_levels, config.unstable_features)?;
-    let levels = effective_levels(version, asked_levels, !config.has_static_voters)?;
+    let version = effective_release(known, asked_release, &asked_levels, config.unstable_features)?;
+    let levels = effective_levels(known, version, asked_levels, !config.has_static_voters)?;
     let bootstrap = bootstrap_records(version, &levels, &options.values("add-scram"), &mut random)?;
 
     let states = Directories::look(config);
@@ -184,21 +185,27 @@ fn dynamic_voter(text: &str) -> Result<(i32, String, u16, Uuid), String> {
     Ok((id, host.to_owned(), port, directory))
 }
 
-fn effective_release(asked: Option<MetadataVersion>, levels: &BTreeMap<String, i16>, unstable: bool) -> Result<MetadataVersion, Failure> {
-    let newest = MetadataVersion::all().map(|(level, _)| level).last().unwrap_or(LATEST_METADATA_VERSION);
+fn effective_release(
+    known: KnownLevels,
+    asked: Option<MetadataVersion>,
+    levels: &BTreeMap<String, i16>,
+    unstable: bool,
+) -> Result<MetadataVersion, Failure> {
+    let newest = known.unstable();
     let version = match (levels.get(METADATA_VERSION), asked) {
         (Some(_), Some(_)) => {
             return fail(format!("Use --release-version instead of --feature {METADATA_VERSION}=X to avoid ambiguity."));
         }
-        (Some(&level), None) if MetadataVersion(level).name_of_any().is_some() => MetadataVersion(level),
+        (Some(&level), None) if known.name(level).is_some() => MetadataVersion(level),
         (Some(level), None) => {
             return fail(format!("No MetadataVersion with feature level {level}. Valid feature levels are from 7 to {}.", newest.0));
         }
         (None, Some(version)) => version,
-        (None, None) if unstable => newest,
-        (None, None) => LATEST_METADATA_VERSION,
+        // Kafka takes its unstable level, but no node of this build would start beyond the latest.
+        (None, None) if unstable => newest.min(LATEST_METADATA_VERSION),
+        (None, None) => DEFAULT_RELEASE,
     };
-    if version > LATEST_METADATA_VERSION && !unstable {
+    if version > known.stable && !unstable {
         return fail(format!("{METADATA_VERSION} {} is not yet stable.", version.name_of_any().unwrap_or_default()));
     }
     Ok(version)
@@ -207,12 +214,13 @@ fn effective_release(asked: Option<MetadataVersion>, levels: &BTreeMap<String, i
 /// Returns the levels of all features for a cluster that starts with `version`. They include the
 /// requested levels.
 fn effective_levels(
+    known: KnownLevels,
     version: MetadataVersion,
     asked: BTreeMap<String, i16>,
     has_dynamic_quorum: bool,
 ) -> Result<BTreeMap<String, i16>, Failure> {
-    let known = |name: &str| FEATURES.iter().find(|feature| feature.name == name);
-    if let Some(name) = asked.keys().find(|name| *name != METADATA_VERSION && known(name).is_none()) {
+    let named = |name: &str| FEATURES.iter().find(|feature| feature.name == name);
+    if let Some(name) = asked.keys().find(|name| *name != METADATA_VERSION && named(name).is_none()) {
         let mut supported: Vec<&str> = FEATURES.iter().map(|feature| feature.name).collect();
         supported.sort_unstable();
         return fail(format!("Unsupported feature: {name}. Supported features are: {}", supported.join(", ")));
@@ -237,11 +245,11 @@ fn effective_levels(
     let mut levels = asked;
     levels.insert(METADATA_VERSION.to_owned(), version.0);
     for feature in &FEATURES {
-        let default = if feature.name == KRAFT_VERSION { i16::from(has_dynamic_quorum) } else { feature.default_level(version) };
+        let default = if feature.name == KRAFT_VERSION { i16::from(has_dynamic_quorum) } else { known.default_level(feature, version) };
         levels.entry(feature.name.to_owned()).or_insert(default);
     }
     for (name, &level) in levels.iter().filter(|(name, _)| *name != METADATA_VERSION) {
-        let feature = known(name).filter(|feature| feature.has_level(level));
+        let feature = named(name).filter(|feature| known.has_level(feature, level));
         let Some(feature) = feature else { return fail(format!("No feature:{name} with feature level {level}")) };
         for (needed, lowest) in feature.dependencies_of(level) {
             if levels.get(needed).is_none_or(|level| *level < lowest) {
@@ -384,13 +392,14 @@ mod tests {
     #[test]
     fn levels_follow_the_release_and_each_other() {
         let asked = |pairs: &[&str]| levels(pairs).expect("parsed");
-        let all = effective_levels(MetadataVersion(27), asked(&["transaction.version=1"]), true).expect("levels");
+        let all = effective_levels(KnownLevels::ALL, MetadataVersion(27), asked(&["transaction.version=1"]), true).expect("levels");
         let others = [("eligible.leader.replicas.version", 1), ("group.version", 1), ("kraft.version", 1), ("transaction.version", 1)];
         for (name, level) in others.into_iter().chain([("share.version", 0), ("streams.version", 0), ("metadata.version", 27)]) {
             assert_eq!(all.get(name), Some(&level), "{name}");
         }
-        let error =
-            |version, pairs: &[&str]| effective_levels(MetadataVersion(version), asked(pairs), true).expect_err("refused").to_string();
+        let error = |version, pairs: &[&str]| {
+            effective_levels(KnownLevels::ALL, MetadataVersion(version), asked(pairs), true).expect_err("refused").to_string()
+        };
         assert_eq!(
             error(20, &["eligible.leader.replicas.version=1"]),
             "eligible.leader.replicas.version could not be set to 1 because it depends on metadata.version level 23"
