@@ -41,7 +41,7 @@ use std::time::{Duration, Instant};
 
 use compare::{Difference, Listed, Pairs, differences, show};
 use message::Messages;
-use ottla::protocol::api_key::ApiKey;
+use ottla::protocol::api_key::Api;
 use scenario::{Action, Request, Step, VersionChoice};
 use serde_json::Value;
 use side::{Side, api_key};
@@ -199,7 +199,7 @@ impl Test<'_> {
     }
 
     /// Returns the versions that both brokers serve.
-    fn common(&self, key: ApiKey) -> Option<(i16, i16)> {
+    fn common(&self, key: Api) -> Option<(i16, i16)> {
         let (ours, apache) = (self.ours.served.get(&key.code())?, self.apache.served.get(&key.code())?);
         Some((ours.0.max(apache.0), ours.1.min(apache.1)))
     }
@@ -333,7 +333,7 @@ impl Test<'_> {
     fn report(&self, partial: bool) -> bool {
         let unseen = if partial { Vec::new() } else { self.listed.unseen() };
         unseen.iter().for_each(|line| println!("{line}"));
-        let name = |key: i16| ApiKey::from_code(key).map_or_else(|| format!("API {key}"), |key| key.name().to_owned());
+        let name = |key: i16| Api::from_code(key).map_or_else(|| format!("API {key}"), |key| key.name().to_owned());
         for (key, (min, max)) in &self.ours.served {
             let asked = self.asked.get(key);
             let missing: Vec<String> = (*min..=*max)

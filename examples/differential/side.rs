@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla::protocol::api_key::ApiKey;
+use ottla::protocol::api_key::Api;
 use ottla::protocol::codec::{Message, Reader, Writer};
 use ottla::protocol::frame;
 use ottla::protocol::messages::RequestHeader;
@@ -33,7 +33,7 @@ pub(crate) struct Side<'a> {
 struct Connection {
     stream: TcpStream,
     /// The API and the version of the request that has no response yet.
-    waiting: Option<(ApiKey, i16)>,
+    waiting: Option<(Api, i16)>,
 }
 
 impl<'a> Side<'a> {
@@ -122,12 +122,12 @@ impl<'a> Side<'a> {
             }
         };
         let mut reader = Reader::new(frame);
-        frame::decode_response_header(&mut reader, key, version).map_err(|error| error.to_string())?;
+        frame::decode_response_header(&mut reader, key.key(), version).map_err(|error| error.to_string())?;
         let name = format!("{}Response", key.name());
         let body = reader.into_rest();
         // The broker responds in version 0 to a version of ApiVersions that it does not know.
         let known = self.messages.message(&name)?.versions;
-        let version = if key == ApiKey::ApiVersions && version > known.max { 0 } else { version };
+        let version = if key == Api::ApiVersions && version > known.max { 0 } else { version };
         self.messages.decode(&name, version, body).map_err(|error| format!("{name} version {version} of port {}: {error}", self.port))
     }
 
@@ -143,8 +143,8 @@ impl<'a> Side<'a> {
     }
 }
 
-pub(crate) fn api_key(name: &str) -> Option<ApiKey> {
-    (0..=i16::from(u8::MAX)).filter_map(ApiKey::from_code).find(|key| key.name() == name)
+pub(crate) fn api_key(name: &str) -> Option<Api> {
+    Api::all().find(|key| key.name() == name)
 }
 
 fn read_frame(stream: &mut TcpStream) -> std::io::Result<Bytes> {

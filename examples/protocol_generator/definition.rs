@@ -12,6 +12,10 @@
 //! The kinds are `request`, `response`, `header`, `metadata`, `coordinator-key`,
 //! `coordinator-value` and `data`. An `ignorable` field is dropped in versions that lack it, `key`
 //! marks the key of a map, and `flexible=none` keeps a field out of compact encoding.
+//!
+//! Two attributes keep released programs working. `as=Name` gives a field another name than Kafka's,
+//! in Rust and in JSON. `opt-in=N` marks a request whose version N replaces a field of it or of its
+//! response, so the client sends that version only if the caller names it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -61,6 +65,7 @@ pub(crate) struct Message {
     pub(crate) flexible: Versions,
     pub(crate) listeners: Vec<String>,
     pub(crate) unstable: bool,
+    pub(crate) opt_in: Option<i16>,
     pub(crate) fields: Vec<Field>,
     /// All structures by name, both shared ones and those of single fields.
     pub(crate) structs: BTreeMap<String, Vec<Field>>,
@@ -167,6 +172,7 @@ fn message(head: &Line<'_>, body: &[Line<'_>]) -> Result<Message, LineError> {
         flexible: Versions::NONE,
         listeners: Vec::new(),
         unstable: false,
+        opt_in: None,
         fields: Vec::new(),
         structs: BTreeMap::new(),
     };
@@ -176,6 +182,7 @@ fn message(head: &Line<'_>, body: &[Line<'_>]) -> Result<Message, LineError> {
             Some(("versions", versions)) => message.versions = Versions::parse(versions).map_err(at)?,
             Some(("flexible", versions)) => message.flexible = Versions::parse(versions).map_err(at)?,
             Some(("listeners", names)) => message.listeners = names.split(',').map(str::to_owned).collect(),
+            Some(("opt-in", version)) => message.opt_in = Some(Versions::parse(version).map_err(at)?.min),
             None if *attribute == "unstable" => message.unstable = true,
             _ => return Err(at(format!("unknown attribute {attribute}"))),
         }
@@ -230,6 +237,7 @@ fn field(line: &Line<'_>) -> Result<Field, String> {
                 field.tag = Some((number.parse().map_err(|_| "not a tag number")?, Versions::parse(versions)?));
             }
             Some(("default", text)) => field.default = Some(text.trim_matches('"').to_owned()),
+            Some(("as", name)) => field.name = name.to_owned(),
             Some(("flexible", "none")) => field.never_flexible = true,
             None if *attribute == "ignorable" => field.ignorable = true,
             None if *attribute == "key" => {}

@@ -1,5 +1,5 @@
-//! Generates `crates/wire/src/protocol/messages/` and `crates/wire/src/protocol/api_key.rs` from
-//! `crates/wire/src/protocol/definitions/`, with `cargo run --example protocol_generator`. A test
+//! Generates `messages/` and `api_key/table.rs` in `crates/wire/src/protocol/` from
+//! `definitions/` there, with `cargo run --example protocol_generator`. A test
 //! fails if the generated files are out of date.
 
 mod definition;

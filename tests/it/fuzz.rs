@@ -23,13 +23,13 @@ fn bytes(random: &mut Random, len: u64) -> Vec<u8> {
 #[test]
 fn no_bytes_make_a_served_request_panic_or_allocate_much() {
     for api in SERVED {
-        let mut random = Random::new(api.key.code() as u64);
+        let mut random = Random::new(api.api.code() as u64);
         for version in api.min..=api.max {
             for _ in 0..ROUNDS {
                 let body = Bytes::from(bytes(&mut random, 200));
                 let len = body.len() as u64;
                 let held = allocation_counter::measure(|| drop((api.check)(body, version))).bytes_max;
-                assert!(held <= 64 * len + 1024, "{} v{version}: {held} bytes held for {len}", api.key.name());
+                assert!(held <= 64 * len + 1024, "{} v{version}: {held} bytes held for {len}", api.api.name());
             }
         }
     }
@@ -58,7 +58,7 @@ fn no_bytes_make_a_batch_panic() {
 fn each_served_api_has_its_fuzz_target() {
     let manifest = include_str!("../../.ci/fuzz/Cargo.toml");
     for api in SERVED {
-        let target = format!("[[bin]]\nname = \"{0}\"\npath = \"fuzz_targets/request.rs\"\n", api.key.name());
-        assert!(manifest.contains(&target), ".ci/fuzz/Cargo.toml has no target {}", api.key.name());
+        let target = format!("[[bin]]\nname = \"{0}\"\npath = \"fuzz_targets/request.rs\"\n", api.api.name());
+        assert!(manifest.contains(&target), ".ci/fuzz/Cargo.toml has no target {}", api.api.name());
     }
 }

@@ -235,7 +235,7 @@ fn the_docs_list_what_is_served() {
     let page = std::fs::read_to_string(root().join("docs/reference/compatibility.md")).expect("the page");
     let listed: Vec<&str> =
         page.split("| API | Versions |").nth(1).expect("the table").lines().skip(2).take_while(|line| line.starts_with('|')).collect();
-    let mut served: Vec<String> = SERVED.iter().map(|api| format!("| {} | {}-{} |", api.key.name(), api.min, api.max)).collect();
+    let mut served: Vec<String> = SERVED.iter().map(|api| format!("| {} | {}-{} |", api.api.name(), api.min, api.max)).collect();
     // Brokers and controllers may each have a handler for an API.
     served.dedup();
     assert_eq!(listed, served);

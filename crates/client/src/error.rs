@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::config::ConfigError;
 use super::conn::{AuthenticationError, ConnectFailures, Disconnect, RequestError};
-use crate::protocol::error_code::ErrorCode;
+use crate::protocol::error_code::{ErrorCode, LaterErrorCode};
 
 /// Why a call failed. It is cheap to clone, because one failed request fails every item that was in
 /// it.
@@ -150,11 +150,16 @@ impl ApiError {
         self.message.as_deref().unwrap_or_else(|| self.code.message())
     }
 
-    /// Returns `Ok` if the code means success, otherwise the error.
+    /// Returns `Ok` if the code means success, otherwise the error. A [`LaterErrorCode`] becomes
+    /// `UnknownServerError`, but keeps its message.
     pub fn check(code: i16, message: Option<String>) -> Result<(), ClientError> {
         match ErrorCode::from_code(code) {
             ErrorCode::None => Ok(()),
-            code => Err(ClientError::Api(ApiError::new(code, message))),
+            known => {
+                let mut error = ApiError::new(known, message);
+                error.message = error.message.or_else(|| LaterErrorCode::from_code(code).map(|later| later.message().to_owned()));
+                Err(ClientError::Api(error))
+            }
         }
     }
 }

@@ -6,10 +6,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::{Api, ApiKey};
 use crate::protocol::codec::Request;
 
-type Ask = dyn Fn(ApiKey) -> Result<(), String> + Send + Sync;
+type Ask = dyn Fn(Api) -> Result<(), String> + Send + Sync;
 type Meet = dyn Fn(Option<&str>, Vec<String>) + Send + Sync;
 
 /// A function that is called before each request that changes something. If it returns an error,
@@ -29,7 +29,13 @@ impl fmt::Debug for ChangeGuard {
 }
 
 impl ChangeGuard {
+    /// `ask` gets [`ApiKey::LATER`] for an API that is newer than Kafka 4.3.
     pub fn new(ask: impl Fn(ApiKey) -> Result<(), String> + Send + Sync + 'static) -> ChangeGuard {
+        ChangeGuard::by_api(move |api| ask(api.key()))
+    }
+
+    /// As [`ChangeGuard::new`], for a function that tells all APIs apart.
+    pub fn by_api(ask: impl Fn(Api) -> Result<(), String> + Send + Sync + 'static) -> ChangeGuard {
         ChangeGuard { ask: Arc::new(ask), meet: None, purpose: None }
     }
 
@@ -54,68 +60,68 @@ impl ChangeGuard {
 
     /// Returns an error if a request of this kind, which changes something, must not be sent.
     pub(crate) fn allows(&self, api: ApiKey) -> Result<(), String> {
-        (self.ask)(api)
+        (self.ask)(api.api())
     }
 
     /// Returns an error if this request must not be sent.
     pub(crate) fn check<R: Request>(&self, request: &R, version: i16) -> Result<(), String> {
         // The constant keeps the compiler from generating `to_json` for all other requests.
-        if only_reads(R::KEY) || (const { may_only_validate(R::KEY) } && only_validates(request, version)) {
+        if only_reads(R::API) || (const { may_only_validate(R::API) } && only_validates(request, version)) {
             return Ok(());
         }
-        self.allows(R::KEY)
+        (self.ask)(R::API)
     }
 }
 
-fn only_reads(api: ApiKey) -> bool {
+fn only_reads(api: Api) -> bool {
     matches!(
         api,
-        ApiKey::ApiVersions
-            | ApiKey::ConsumerGroupDescribe
-            | ApiKey::DescribeAcls
-            | ApiKey::DescribeClientQuotas
-            | ApiKey::DescribeCluster
-            | ApiKey::DescribeConfigs
-            | ApiKey::DescribeDelegationToken
-            | ApiKey::DescribeGroups
-            | ApiKey::DescribeLogDirs
-            | ApiKey::DescribeProducers
-            | ApiKey::DescribeQuorum
-            | ApiKey::DescribeShareGroupOffsets
-            | ApiKey::DescribeTopicPartitions
-            | ApiKey::DescribeTransactions
-            | ApiKey::DescribeUserScramCredentials
-            | ApiKey::Fetch
-            | ApiKey::FetchSnapshot
-            | ApiKey::FindCoordinator
-            | ApiKey::GetTelemetrySubscriptions
-            | ApiKey::ListConfigResources
-            | ApiKey::ListGroups
-            | ApiKey::ListOffsets
-            | ApiKey::ListPartitionReassignments
-            | ApiKey::ListTransactions
-            | ApiKey::Metadata
-            | ApiKey::OffsetFetch
-            | ApiKey::OffsetForLeaderEpoch
-            | ApiKey::ReadShareGroupState
-            | ApiKey::ReadShareGroupStateSummary
-            | ApiKey::SaslAuthenticate
-            | ApiKey::SaslHandshake
-            | ApiKey::ShareGroupDescribe
-            | ApiKey::StreamsGroupDescribe
+        Api::ApiVersions
+            | Api::ConsumerGroupDescribe
+            | Api::DescribeAcls
+            | Api::DescribeClientQuotas
+            | Api::DescribeCluster
+            | Api::DescribeConfigs
+            | Api::DescribeDelegationToken
+            | Api::DescribeGroups
+            | Api::DescribeLogDirs
+            | Api::DescribeProducers
+            | Api::DescribeQuorum
+            | Api::DescribeShareGroupOffsets
+            | Api::DescribeTopicPartitions
+            | Api::DescribeTransactions
+            | Api::DescribeUserScramCredentials
+            | Api::Fetch
+            | Api::FetchSnapshot
+            | Api::FindCoordinator
+            | Api::GetTelemetrySubscriptions
+            | Api::ListConfigResources
+            | Api::ListGroups
+            | Api::ListOffsets
+            | Api::ListPartitionReassignments
+            | Api::ListTransactions
+            | Api::Metadata
+            | Api::OffsetFetch
+            | Api::OffsetForLeaderEpoch
+            | Api::ReadShareGroupState
+            | Api::ReadShareGroupStateSummary
+            | Api::SaslAuthenticate
+            | Api::SaslHandshake
+            | Api::ShareGroupDescribe
+            | Api::StreamsGroupDescribe
     )
 }
 
 /// Returns whether requests of this kind have a field for a dry run.
-const fn may_only_validate(api: ApiKey) -> bool {
+const fn may_only_validate(api: Api) -> bool {
     matches!(
         api,
-        ApiKey::AlterClientQuotas
-            | ApiKey::AlterConfigs
-            | ApiKey::CreatePartitions
-            | ApiKey::CreateTopics
-            | ApiKey::IncrementalAlterConfigs
-            | ApiKey::UpdateFeatures
+        Api::AlterClientQuotas
+            | Api::AlterConfigs
+            | Api::CreatePartitions
+            | Api::CreateTopics
+            | Api::IncrementalAlterConfigs
+            | Api::UpdateFeatures
     )
 }
 

@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use ottla::protocol::acls::ResourceType;
-use ottla::protocol::api_key::ApiKey;
+use ottla::protocol::api_key::Api;
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
 use ottla::protocol::records::Records;
@@ -21,7 +21,7 @@ const X: Resource = Resource { resource_type: ResourceType::TransactionalId, nam
 type Call = Box<dyn Fn(&mut Connection, i16) -> Vec<ErrorCode>>;
 
 pub(super) struct Case {
-    pub(super) key: ApiKey,
+    pub(super) key: Api,
     pub(super) versions: RangeInclusive<i16>,
     pub(super) is_on_brokers: bool,
     pub(super) rights: Vec<Right>,
@@ -45,9 +45,9 @@ impl Case {
 }
 
 fn case<R: Request + 'static>(rights: &[Right], request: R) -> Case {
-    let api = ottla::broker::dispatch::SERVED.iter().find(|api| api.key == R::KEY).expect("served");
+    let api = ottla::broker::dispatch::SERVED.iter().find(|api| api.api == R::API).expect("served");
     let call = Box::new(move |connection: &mut Connection, version| connection.errors(&request, version));
-    Case { key: R::KEY, versions: api.min..=api.max, is_on_brokers: api.is_on_brokers(), rights: rights.to_vec(), denial: None, call }
+    Case { key: R::API, versions: api.min..=api.max, is_on_brokers: api.is_on_brokers(), rights: rights.to_vec(), denial: None, call }
 }
 
 /// `id` is the id of the topic `t`.

@@ -57,8 +57,8 @@ fn every_version_of_every_api_has_a_case() {
     let cases = cases::all(Uuid::ZERO);
     for api in SERVED {
         for version in api.min..=api.max {
-            let covers = |case: &Case| case.key == api.key && case.is_on_brokers == api.is_on_brokers() && case.versions.contains(&version);
-            assert!(cases.iter().any(covers), "say in cases.rs which rights {:?} {version} needs", api.key);
+            let covers = |case: &Case| case.key == api.api && case.is_on_brokers == api.is_on_brokers() && case.versions.contains(&version);
+            assert!(cases.iter().any(covers), "say in cases.rs which rights {:?} {version} needs", api.api);
         }
     }
 }

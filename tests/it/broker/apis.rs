@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla::broker::dispatch;
-use ottla::protocol::api_key::ApiKey;
+use ottla::protocol::api_key::Api;
 use ottla::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use ottla::protocol::messages::describe_producers_request::TopicRequest;
 use ottla::protocol::messages::fetch_request::ForgottenTopic;
@@ -39,9 +39,9 @@ fn api_versions_is_the_table_of_served_apis() {
         assert_eq!(code(response.error_code), ErrorCode::None);
         let announced: BTreeSet<_> = response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
         // Produce is announced from version 0 on for the sake of old librdkafka.
-        let first = |api: &dispatch::ServedApi| if api.key == ApiKey::Produce { 0 } else { api.min };
+        let first = |api: &dispatch::ServedApi| if api.api == Api::Produce { 0 } else { api.min };
         let served: BTreeSet<_> =
-            dispatch::SERVED.iter().filter(|api| api.is_on_brokers()).map(|api| (api.key.code(), first(api), api.max)).collect();
+            dispatch::SERVED.iter().filter(|api| api.is_on_brokers()).map(|api| (api.api.code(), first(api), api.max)).collect();
         assert_eq!(announced, served);
         if version >= 3 {
             assert!(response.finalized_features.iter().any(|feature| feature.name == "metadata.version"));
@@ -56,10 +56,10 @@ fn api_versions_is_the_table_of_served_apis() {
 #[test]
 fn the_table_serves_only_versions_that_the_protocol_has() {
     for api in dispatch::SERVED {
-        let defined = api.key.versions();
-        assert!(defined.min <= api.min && api.min <= api.max && api.max <= defined.max, "{}", api.key.name());
+        let defined = api.api.versions();
+        assert!(defined.min <= api.min && api.min <= api.max && api.max <= defined.max, "{}", api.api.name());
     }
-    assert!(dispatch::SERVED.is_sorted_by_key(|api| api.key.name()));
+    assert!(dispatch::SERVED.is_sorted_by_key(|api| api.api.name()));
 }
 
 #[test]

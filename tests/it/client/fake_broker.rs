@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, Bytes};
-use ottla::protocol::api_key::ApiKey;
+use ottla::protocol::api_key::{Api, ApiKey};
 use ottla::protocol::codec::{Reader, Request, VersionRange};
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::frame::{decode_request_header, encode_response};
@@ -50,6 +50,7 @@ impl Gate {
 /// A request that came in.
 #[derive(Clone, Debug)]
 pub(crate) struct Seen {
+    pub(crate) api: Api,
     pub(crate) key: ApiKey,
     pub(crate) version: i16,
     /// Connections are counted from 0.
@@ -60,8 +61,8 @@ pub(crate) struct Seen {
 type Script = Box<dyn FnMut(i16, i32, Bytes) -> Action<Bytes> + Send>;
 
 struct State {
-    scripts: BTreeMap<ApiKey, Script>,
-    versions: BTreeMap<ApiKey, VersionRange>,
+    scripts: BTreeMap<Api, Script>,
+    versions: BTreeMap<Api, VersionRange>,
     features: Vec<(&'static str, i16)>,
     api_versions_max: i16,
     seen: Vec<Seen>,
@@ -112,14 +113,14 @@ impl Bound {
                 Action::Raw(bytes) => Action::Raw(bytes),
             }
         });
-        self.state.versions.entry(R::KEY).or_insert(R::KEY.versions());
-        self.state.scripts.insert(R::KEY, script);
+        self.state.versions.entry(R::API).or_insert(R::API.default_versions());
+        self.state.scripts.insert(R::API, script);
         self
     }
 
     /// Announces these versions of an API.
     pub(crate) fn versions(mut self, key: ApiKey, min: i16, max: i16) -> Bound {
-        self.state.versions.insert(key, VersionRange::new(min, max));
+        self.state.versions.insert(key.api(), VersionRange::new(min, max));
         self
     }
 
@@ -156,14 +157,14 @@ impl FakeBroker {
 
     /// The requests of one API, with their versions.
     pub(crate) fn requests<R: Request>(&self) -> Vec<(i16, R)> {
-        let seen = self.seen().into_iter().filter(|seen| seen.key == R::KEY);
+        let seen = self.seen().into_iter().filter(|seen| seen.api == R::API);
         seen.map(|seen| (seen.version, R::from_bytes(seen.body, seen.version).expect("well-formed"))).collect()
     }
 
     /// Waits until `count` requests of one API have come.
     pub(crate) async fn wait_for<R: Request>(&self, count: usize) {
         let mut changes = self.count.clone();
-        while self.seen().iter().filter(|seen| seen.key == R::KEY).count() < count {
+        while self.seen().iter().filter(|seen| seen.api == R::API).count() < count {
             changes.changed().await.expect("the broker runs");
         }
     }
@@ -217,10 +218,10 @@ fn answer(frame: Bytes, connection: usize, state: &Mutex<State>) -> Action<Bytes
     let version = frame.slice(2..4).get_i16();
     let mut reader = Reader::new(frame);
     let header = decode_request_header(&mut reader).expect("a request header");
-    let key = ApiKey::from_code(header.request_api_key).expect("a known API");
+    let key = Api::from_code(header.request_api_key).expect("a known API");
     let body = reader.into_rest();
-    state.seen.push(Seen { key, version, connection, body: body.clone() });
-    if key == ApiKey::ApiVersions && !state.scripts.contains_key(&key) {
+    state.seen.push(Seen { api: key, key: key.key(), version, connection, body: body.clone() });
+    if key == Api::ApiVersions && !state.scripts.contains_key(&key) {
         return Action::Answer(api_versions(&state, header.correlation_id, version));
     }
     match state.scripts.get_mut(&key) {
@@ -230,7 +231,7 @@ fn answer(frame: Bytes, connection: usize, state: &Mutex<State>) -> Action<Bytes
 }
 
 fn api_versions(state: &State, correlation_id: i32, version: i16) -> Bytes {
-    let range = |key: &ApiKey, range: &VersionRange| ApiVersion {
+    let range = |key: &Api, range: &VersionRange| ApiVersion {
         api_key: key.code(),
         min_version: range.min,
         max_version: range.max,

@@ -1,4 +1,4 @@
-//! Every message at every version, as Apache Kafka 4.3 serializes it: `tests/golden/wire/messages.jsonl` holds one sample each, made by
+//! Every message at every version, as Apache Kafka 4.4 serializes it: `tests/golden/wire/messages.jsonl` holds one sample each, made by
 //! `tests/interop/kafka wire-golden`. `WIRE_GOLDEN=FILE` checks a file of more of them.
 
 use std::collections::BTreeMap;
@@ -24,6 +24,22 @@ fn same(ours: &Value, theirs: &Value) -> bool {
     }
 }
 
+/// The fields that have `as=` in their definitions: the message, our name and Kafka's.
+const RENAMED: [(&str, &str, &str); 3] = [
+    ("StreamsGroupHeartbeatResponse", "acceptableRecoveryLag", "acceptableRecoveryLagLegacy"),
+    ("StreamsGroupHeartbeatResponse", "acceptableRecoveryLagV1", "acceptableRecoveryLag"),
+    ("TxnOffsetCommitRequest", "generationId", "generationIdOrMemberEpoch"),
+];
+
+fn with_kafkas_names(mut json: Value, message: &str) -> Value {
+    for (_, ours, kafkas) in RENAMED.into_iter().filter(|renamed| renamed.0 == message) {
+        if let Some(value) = json.as_object_mut().and_then(|fields| fields.remove(ours)) {
+            json[kafkas] = value;
+        }
+    }
+    json
+}
+
 /// Decodes, compares with the JSON form, encodes, compares with the bytes.
 fn check(entries: &BTreeMap<&str, &Entry>, sample: &Value) -> Result<(), String> {
     let name = sample["name"].as_str().ok_or("a name")?;
@@ -31,7 +47,7 @@ fn check(entries: &BTreeMap<&str, &Entry>, sample: &Value) -> Result<(), String>
     let bytes = unhex(sample["hex"].as_str().ok_or("hex")?);
     let entry = entries.get(name).ok_or_else(|| format!("{name}: unknown message"))?;
     let message = (entry.decode)(bytes.clone(), version).map_err(|error| format!("{name} v{version}: {error}"))?;
-    let json = message.to_json(version);
+    let json = with_kafkas_names(message.to_json(version), name);
     if !same(&json, &sample["json"]) {
         return Err(format!("{name} v{version}:\nours   {json}\ntheirs {}", sample["json"]));
     }
@@ -60,7 +76,7 @@ fn check_all(lines: impl Iterator<Item = String>) -> usize {
 #[test]
 fn every_message_and_version_is_kafkas_to_the_byte() {
     let text = include_str!("../../golden/wire/messages.jsonl");
-    assert_eq!(check_all(text.lines().map(str::to_owned)), 723);
+    assert_eq!(check_all(text.lines().map(str::to_owned)), 739);
     if let Ok(path) = std::env::var("WIRE_GOLDEN") {
         let file = std::fs::File::open(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
         let count = check_all(BufReader::new(file).lines().map(|line| line.expect("UTF-8")));

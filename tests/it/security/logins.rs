@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ottla::broker::dispatch::SERVED;
 use ottla::client::{Producer, ProducerRecord};
-use ottla::protocol::api_key::ApiKey;
+use ottla::protocol::api_key::Api;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
 
@@ -81,11 +81,11 @@ async fn a_scram_password_changes_at_once_and_survives_a_restart() {
 fn no_api_is_served_before_the_login_is_complete() {
     let node = Secured::start("connection.failed.authentication.delay.ms=0");
     let address = node.address("SASL_PLAINTEXT");
-    for api in SERVED.iter().filter(|api| ![ApiKey::ApiVersions, ApiKey::SaslHandshake].contains(&api.key)) {
+    for api in SERVED.iter().filter(|api| ![Api::ApiVersions, Api::SaslHandshake].contains(&api.api)) {
         let mut connection = Connection::to(address);
-        connection.write(&with_length(&[&api.key.code().to_be_bytes()[..], &api.min.to_be_bytes(), &[0; 100]].concat()));
+        connection.write(&with_length(&[&api.api.code().to_be_bytes()[..], &api.min.to_be_bytes(), &[0; 100]].concat()));
         assert!(connection.is_closed());
-        node.logged(&format!(": {} came before the login", api.key.name()));
+        node.logged(&format!(": {} came before the login", api.api.name()));
     }
     let mut halfway = Connection::to(address);
     assert_eq!(handshake(&mut halfway, "PLAIN", 1), ErrorCode::None);

@@ -1,6 +1,6 @@
 //! A dry run sends no request that changes anything, and nothing is changed without a yes.
 
-use ottla::protocol::api_key::ApiKey;
+use ottla::protocol::api_key::Api;
 use ottla::protocol::codec::Request;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::consumer_group_describe_response::DescribedGroup;
@@ -120,8 +120,8 @@ async fn broker() -> FakeBroker {
         .start()
 }
 
-fn asked(broker: &FakeBroker, key: ApiKey) -> bool {
-    broker.seen().iter().any(|seen| seen.key == key)
+fn asked(broker: &FakeBroker, key: Api) -> bool {
+    broker.seen().iter().any(|seen| seen.api == key)
 }
 
 /// The transcript without its first line, in which the port is.
@@ -151,12 +151,12 @@ async fn a_pattern_deletes_nothing_without_a_yes() {
         "! These topics match and will be deleted (2):\n!   a.b\n!   axb\n\
          ! kafka-topics: not done without a confirmation; add --yes to go on without a question\nexit code 1\n"
     );
-    assert!(!asked(&broker, DeleteTopicsRequest::KEY));
+    assert!(!asked(&broker, DeleteTopicsRequest::API));
     assert_eq!(
         run(&broker, "kafka-topics --delete --topic a.+ --yes").await,
         "! These topics match and will be deleted (2):\n!   a.b\n!   axb\n"
     );
-    assert!(asked(&broker, DeleteTopicsRequest::KEY));
+    assert!(asked(&broker, DeleteTopicsRequest::API));
 }
 
 #[tokio::test]
@@ -191,7 +191,7 @@ async fn a_dry_run_changes_nothing() {
         assert_eq!(run(&broker, line).await, expected, "{line}");
     }
     // The broker would have panicked at a request of any other kind.
-    assert!(!asked(&broker, DeleteTopicsRequest::KEY));
+    assert!(!asked(&broker, DeleteTopicsRequest::API));
     assert!(broker.requests::<CreateTopicsRequest>().iter().all(|(_, request)| request.validate_only));
 }
 
@@ -251,10 +251,10 @@ const CHANGES: &[&str] = &[
 
 /// Does the request change something? By the names of the APIs, so that a new one counts as a change.
 fn changes(request: &Recorded) -> bool {
-    let api = ApiKey::from_code(request.api_key).expect("a known API");
+    let api = Api::from_code(request.api_key).expect("a known API");
     let name = api.name();
     let reads = name.starts_with("Describe") || name.starts_with("List") || name.ends_with("Describe");
-    if reads || matches!(api, ApiKey::ApiVersions | ApiKey::Metadata | ApiKey::FindCoordinator | ApiKey::OffsetFetch) {
+    if reads || matches!(api, Api::ApiVersions | Api::Metadata | Api::FindCoordinator | Api::OffsetFetch) {
         return false;
     }
     let entry = MESSAGES.iter().find(|entry| entry.name == format!("{name}Request")).expect("a request");
@@ -317,8 +317,7 @@ async fn no_tools_dry_run_sends_a_change() {
         assert!(is_done || output.contains("No Authorizer is configured"), "{line}: {output}");
         let requests = proxy.take_requests();
         assert!(!requests.is_empty(), "{line} asks the cluster");
-        let sent: Vec<&str> =
-            requests.iter().filter(|it| changes(it)).map(|it| ApiKey::from_code(it.api_key).map_or("", ApiKey::name)).collect();
+        let sent: Vec<&str> = requests.iter().filter(|it| changes(it)).map(|it| Api::from_code(it.api_key).map_or("", Api::name)).collect();
         assert!(sent.is_empty(), "{line} sends {sent:?}");
     }
     assert!(run("kafka-topics --delete --topic t").await.0);

@@ -21,7 +21,7 @@ use super::store::{Entry, Profiles};
 use crate::client::{ChangeGuard, Profile, ProfileChooser};
 use crate::consent::Consent;
 use crate::local_broker::LocalBroker;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 use crate::session::Session;
 
 /// How the user has chosen a profile.
@@ -70,7 +70,7 @@ impl Known {
         format!("profile '{}' has no address; give it one, or name the brokers too", self.name)
     }
 
-    fn allows(&self, api: ApiKey, consent: &Consent) -> Result<(), String> {
+    fn allows(&self, api: Api, consent: &Consent) -> Result<(), String> {
         self.allows_change(format_args!("{} would change the cluster", api.name()), consent)
     }
 
@@ -275,7 +275,7 @@ impl Choice {
             .map(str::to_owned);
         let (profile, consent, clusters) = (profile.clone(), Arc::clone(&self.consent), self.clusters.clone());
         let met = OnceLock::new();
-        ChangeGuard::new(move |api| profile.allows(api, &consent)).meeting(move |id, nodes| {
+        ChangeGuard::by_api(move |api| profile.allows(api, &consent)).meeting(move |id, nodes| {
             if let Some(own) = &own {
                 met.get_or_init(|| clusters.remember(own, &seen(id, nodes)));
             }
@@ -304,9 +304,9 @@ impl Choice {
         let (answer, consent) = (Arc::clone(&met), Arc::clone(&self.consent));
         let is_unchosen = self.chosen.is_none();
         // The comparison waits for the first change, because it may have to resolve names.
-        let guard = ChangeGuard::new(move |api| {
+        let guard = ChangeGuard::by_api(move |api| {
             // A new topic takes nothing away, so a user who works without profiles may create one.
-            if is_unchosen && api == ApiKey::CreateTopics {
+            if is_unchosen && api == Api::CreateTopics {
                 return Ok(());
             }
             let profile = match answer.get() {

@@ -188,14 +188,14 @@ impl fmt::Display for ConnectFailures {
 pub enum RequestError {
     #[error("{peer} {reason}")]
     Disconnected { peer: SocketAddr, reason: Disconnect },
-    #[error("{peer} did not answer {} within {} ms", api.name(), timeout.as_millis())]
+    #[error("{peer} did not answer {} within {} ms", name(*api), timeout.as_millis())]
     TimedOut { peer: SocketAddr, api: ApiKey, timeout: Duration },
-    #[error("the broker {peer} does not support {} at any version this client speaks ({}){}", api.name(), Versions(*ours), Offered(*theirs))]
+    #[error("the broker {peer} does not support {} at any version this client speaks ({}){}", name(*api), Versions(*ours), Offered(*theirs))]
     UnsupportedVersion { peer: SocketAddr, api: ApiKey, ours: VersionRange, theirs: Option<VersionRange> },
     /// The request needs a field that the common version does not have.
-    #[error("the broker speaks {} version {version}, which {}", api.name(), Lacks(error))]
+    #[error("the broker speaks {} version {version}, which {}", name(*api), Lacks(error))]
     Encode { api: ApiKey, version: i16, error: EncodeError },
-    #[error("{peer} answered {} with something malformed: {error}", api.name())]
+    #[error("{peer} answered {} with something malformed: {error}", name(*api))]
     Decode { peer: SocketAddr, api: ApiKey, error: DecodeError },
     /// The client's own [`ChangeGuard`](crate::ChangeGuard) kept it from being sent.
     #[error("{reason}")]
@@ -207,6 +207,11 @@ impl RequestError {
     pub fn is_unsupported_version(&self) -> bool {
         matches!(self, RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. })
     }
+}
+
+/// Names a request in a message.
+fn name(api: ApiKey) -> &'static str {
+    if api == ApiKey::LATER { "this request" } else { api.name() }
 }
 
 /// Describes what the version lacks for a request.

@@ -46,7 +46,7 @@ use writer::Writer;
 use super::config::{ClientConfig, SETUP_TIMEOUT};
 pub use super::credentials::Credentials;
 use super::guard::ChangeGuard;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::{Api, ApiKey};
 use crate::protocol::codec::{Chunk, DecodeError, EncodeError, Message, Reader, Request, VersionRange};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::frame::{Frame, encode_request};
@@ -115,7 +115,12 @@ impl ServedApis {
     }
 
     pub fn range(&self, key: ApiKey) -> Option<VersionRange> {
-        self.ranges.get(&key.code()).copied()
+        self.range_of(key.api())
+    }
+
+    /// As [`ServedApis::range`], also for an API that is newer than Kafka 4.3.
+    pub fn range_of(&self, api: Api) -> Option<VersionRange> {
+        self.ranges.get(&api.code()).copied()
     }
 
     /// Every range that the broker named, by its API key.
@@ -129,10 +134,13 @@ impl ServedApis {
 
     /// Returns the highest version of `key` that is within `ours` and that the broker supports.
     pub fn highest_common(&self, key: ApiKey, ours: VersionRange) -> Option<i16> {
-        let theirs = self.range(key)?;
-        let highest = ours.max.min(theirs.max);
-        (highest >= ours.min.max(theirs.min)).then_some(highest)
+        highest_common(ours, self.range(key)?)
     }
+}
+
+fn highest_common(ours: VersionRange, theirs: VersionRange) -> Option<i16> {
+    let highest = ours.max.min(theirs.max);
+    (highest >= ours.min.max(theirs.min)).then_some(highest)
 }
 
 type ResponseBytes = Result<Bytes, Disconnect>;
@@ -611,21 +619,19 @@ impl Connection {
     }
 
     /// As [`Connection::version_of`], for a caller that cannot fill the fields of versions above
-    /// `max`.
+    /// `max`. Naming a version above [`Api::default_versions`] opts in to it.
     pub fn version_up_to<R: Request>(&self, max: i16) -> Result<i16, RequestError> {
-        self.common_version(R::KEY, max)
+        self.common_version(R::API, max)
     }
 
-    fn common_version(&self, api: ApiKey, max: i16) -> Result<i16, RequestError> {
-        let mut ours = api.versions();
-        ours.max = ours.max.min(max);
-        let served = &self.handle.served;
-        served.highest_common(api, ours).ok_or_else(|| RequestError::UnsupportedVersion {
-            peer: self.handle.shared.peer,
-            api,
-            ours,
-            theirs: served.range(api),
-        })
+    fn common_version(&self, api: Api, max: i16) -> Result<i16, RequestError> {
+        let mut ours = api.default_versions();
+        if max <= api.versions().max {
+            ours.max = max;
+        }
+        let theirs = self.handle.served.range_of(api);
+        let common = theirs.and_then(|theirs| highest_common(ours, theirs));
+        common.ok_or_else(|| RequestError::UnsupportedVersion { peer: self.peer(), api: api.key(), ours, theirs })
     }
 
     /// Sends a request in the highest common version and waits at most `request.timeout.ms` for its
@@ -747,7 +753,7 @@ pub fn api_versions_request() -> ApiVersionsRequest {
 /// supports.
 async fn negotiate(writer: &mut Writer) -> Result<ServedApis, ConnectError> {
     let request = api_versions_request();
-    let mut version = ApiVersionsRequest::VERSIONS.max;
+    let mut version = 4;
     loop {
         let bytes = writer.call(&request, version).await?;
         let code = Reader::new(bytes.clone()).i16().map_err(ConnectError::Malformed)?;

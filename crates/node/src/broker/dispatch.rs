@@ -27,7 +27,7 @@ use super::reply::{IntoReply, Reply};
 use super::request_context::{ListenerKind, Peer, RequestContext, Waited};
 use crate::controller::refusal::Refuse;
 use crate::protocol::acls::AclOperation;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::{Api, ApiKey};
 use crate::protocol::codec::{DecodeError, Message, Reader};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::frame;
@@ -51,6 +51,8 @@ type Outcome<'a> = Pin<Box<dyn Future<Output = Result<Reply, DispatchError>> + S
 
 /// One line of the table of served APIs.
 pub struct ServedApi {
+    pub api: Api,
+    /// The same as `api.key()`.
     pub key: ApiKey,
     /// The lowest and the highest version that is served.
     pub min: i16,
@@ -102,7 +104,8 @@ macro_rules! served_apis {
        needs $rights:ident $(($operation:ident))? => $handler:ident;)*) => {
         /// Every API that this broker serves, sorted by name.
         pub static SERVED: &[ServedApi] = &[$(ServedApi {
-            key: ApiKey::$name,
+            api: Api::$name,
+            key: Api::$name.key(),
             min: $min,
             max: $max,
             check: |body, version| decode::<crate::protocol::messages::$request>(body, version).map(drop),
@@ -115,7 +118,7 @@ macro_rules! served_apis {
                     let throttle_ms = context.quotas.settle(ctx, answer.has_response());
                     IntoReply::set_throttle_time_ms(&mut answer, throttle_ms);
                 }
-                context.metrics.requests.answered(ctx.api_key, |visit| answer.visit_error_codes(visit));
+                context.metrics.requests.answered(ctx.api, |visit| answer.visit_error_codes(visit));
                 if let Some(is_refused) = &ctx.forwarded {
                     answer.visit_error_codes(&mut |code| {
                         is_refused.fetch_or(code == ErrorCode::NotController.code(), Ordering::Relaxed);
@@ -249,7 +252,7 @@ pub(crate) fn versions_on(kind: ListenerKind) -> &'static [ApiVersion] {
 fn versions(kind: ListenerKind) -> Vec<ApiVersion> {
     let served = SERVED.iter().filter(|api| api.is_on(kind));
     let mut versions: Vec<ApiVersion> = served
-        .map(|api| ApiVersion { api_key: api.key.code(), min_version: api.min, max_version: api.max, ..Default::default() })
+        .map(|line| ApiVersion { api_key: line.api.code(), min_version: line.min, max_version: line.max, ..Default::default() })
         .collect();
     versions.sort_unstable_by_key(|api| api.api_key);
     versions
@@ -266,9 +269,9 @@ pub(crate) async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<Han
     let node = role.node();
     let (ctx, body) = read_header(node, peer, frame)?;
     let unsupported = || DispatchError::UnsupportedVersion { key: ctx.api_key, version: ctx.api_version };
-    let api = SERVED.iter().find(|api| api.key == ctx.api_key && api.is_on(role.listener_kind())).ok_or_else(unsupported)?;
+    let api = SERVED.iter().find(|line| line.api == ctx.api && line.is_on(role.listener_kind())).ok_or_else(unsupported)?;
     if !(api.min..=api.max).contains(&ctx.api_version) {
-        if ctx.api_key != ApiKey::ApiVersions {
+        if ctx.api != Api::ApiVersions {
             return Err(unsupported());
         }
         let ctx = RequestContext { api_version: 0, ..ctx };
@@ -287,7 +290,7 @@ pub(crate) async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<Han
             Measured::new(work, Arc::clone(account)).await.map(|reply| Handled { reply, throttle_ms: node.quotas.settle(&ctx, true) })
         }
     };
-    let kind = (ctx.api_key, ctx.connection.fetches_as_follower());
+    let kind = (ctx.api, ctx.connection.fetches_as_follower());
     node.metrics.requests.handled(kind, ctx.api_version, ctx.request_bytes, started.elapsed(), ctx.waited.duration());
     handled
 }
@@ -298,7 +301,7 @@ pub(crate) async fn handle_forwarded(node: &Node, client: &Peer, frame: Bytes) -
     let (ctx, body) = read_header(node, client, frame)?;
     let is_refused = Arc::<AtomicBool>::default();
     let ctx = RequestContext { forwarded: Some(Arc::clone(&is_refused)), ..ctx };
-    let api = SERVED.iter().find(|api| api.key == ctx.api_key && (api.min..=api.max).contains(&ctx.api_version));
+    let api = SERVED.iter().find(|line| line.api == ctx.api && (line.min..=line.max).contains(&ctx.api_version));
     let reply = match api.map(|api| &api.handler) {
         Some(Handler::Both(handle) | Handler::Controller(handle)) => handle(node, &ctx, body).await?,
         Some(Handler::Broker(_)) | None => {
@@ -314,10 +317,11 @@ fn read_header(node: &Node, peer: &Peer, frame: Bytes) -> Result<(RequestContext
     let mut reader = Reader::new(frame);
     let mut ahead = reader.clone();
     let (Ok(key), Ok(api_version)) = (ahead.i16(), ahead.i16()) else { return Err(DispatchError::Short { bytes: request_bytes }) };
-    let api_key = ApiKey::from_code(key).ok_or(DispatchError::UnknownKey { key, version: api_version })?;
+    let api = Api::from_code(key).ok_or(DispatchError::UnknownKey { key, version: api_version })?;
     let header = frame::decode_request_header(&mut reader).map_err(DispatchError::MalformedHeader)?;
     let ctx = RequestContext {
-        api_key,
+        api,
+        api_key: api.key(),
         api_version,
         correlation_id: header.correlation_id,
         client_id: header.client_id,
@@ -343,12 +347,12 @@ mod tests {
 
     #[test]
     fn only_brokers_serve_records() {
-        let serves = |kind, key: ApiKey| versions_on(kind).iter().any(|api| api.api_key == key.code());
-        for key in [ApiKey::Produce, ApiKey::Metadata] {
+        let serves = |kind, key: Api| versions_on(kind).iter().any(|api| api.api_key == key.code());
+        for key in [Api::Produce, Api::Metadata] {
             assert!(serves(ListenerKind::Broker, key) && !serves(ListenerKind::Controller, key), "{key:?}");
         }
         for kind in [ListenerKind::Broker, ListenerKind::Controller] {
-            assert!(serves(kind, ApiKey::CreateTopics), "{kind:?}");
+            assert!(serves(kind, Api::CreateTopics), "{kind:?}");
         }
     }
 }

@@ -23,14 +23,19 @@ pub enum DispatchError {
     Short { bytes: usize },
     #[error("unknown API key {key} (version {version})")]
     UnknownKey { key: i16, version: i16 },
-    #[error("{} version {version} is not served", key.name())]
+    #[error("{} version {version} is not served", name(*key))]
     UnsupportedVersion { key: ApiKey, version: i16 },
-    #[error("malformed {} request, version {version}: {source}", key.name())]
+    #[error("malformed {} request, version {version}: {source}", name(*key))]
     Malformed { key: ApiKey, version: i16, source: DecodeError },
     #[error("malformed request header: {0}")]
     MalformedHeader(DecodeError),
-    #[error("a response to {} version {version} could not be encoded: {source}", key.name())]
+    #[error("a response to {} version {version} could not be encoded: {source}", name(*key))]
     Unencodable { key: ApiKey, version: i16, source: EncodeError },
+}
+
+/// Names a request in a message.
+fn name(key: ApiKey) -> &'static str {
+    if key == ApiKey::LATER { "Envelope (or an API newer than Kafka 4.3)" } else { key.name() }
 }
 
 /// What a handler may return: a response, or a decision about the connection.

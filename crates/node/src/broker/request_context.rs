@@ -11,7 +11,7 @@ use tokio::task::AbortHandle;
 use super::access::remembered::RememberedRights;
 use super::quota::account::Account;
 use crate::common::uuid::Uuid;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::{Api, ApiKey};
 use crate::protocol::messages::api_versions_response::ApiVersion;
 use crate::replication::partition::succession::LeaderPatience;
 pub use crate::security::principal::Principal;
@@ -21,6 +21,8 @@ use crate::security::security_protocol::SecurityProtocol;
 /// connection are shared.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
+    pub(crate) api: Api,
+    /// It is [`ApiKey::LATER`] for an API that is newer than Kafka 4.3.
     pub api_key: ApiKey,
     pub api_version: i16,
     pub correlation_id: i32,

@@ -124,7 +124,10 @@ pub trait Message: Default + Clone + std::fmt::Debug + PartialEq + Send + Sync +
 
 /// A request and the type of its response.
 pub trait Request: Message {
+    /// It is [`LATER`](super::api_key::ApiKey::LATER) for an API that is newer than Kafka 4.3, so code
+    /// for all requests uses [`Request::API`].
     const KEY: super::api_key::ApiKey;
+    const API: super::api_key::Api = Self::KEY.api();
     type Response: Message;
 }
 

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::api_key::ApiKey;
+use super::api_key::{Api, ApiKey};
 use super::codec::{Chunk, DecodeError, EncodeError, Message, Reader, Request, Writer, concatenate};
 use super::messages::{RequestHeader, ResponseHeader};
 
@@ -31,13 +31,13 @@ impl Frame {
 
 /// Encodes a request as a frame.
 pub fn encode_request<R: Request>(correlation_id: i32, client_id: Option<&str>, request: &R, version: i16) -> Result<Frame, EncodeError> {
-    let mut writer = begin_request(correlation_id, client_id, R::KEY, version)?;
+    let mut writer = begin_request(correlation_id, client_id, R::API, version)?;
     request.encode(&mut writer, version)?;
     Ok(Frame { chunks: writer.finish_frame()? })
 }
 
 /// Returns the writer of a frame that holds a request's header.
-fn begin_request(correlation_id: i32, client_id: Option<&str>, key: ApiKey, version: i16) -> Result<Writer, EncodeError> {
+fn begin_request(correlation_id: i32, client_id: Option<&str>, key: Api, version: i16) -> Result<Writer, EncodeError> {
     let header = RequestHeader {
         request_api_key: key.code(),
         request_api_version: version,
@@ -64,7 +64,7 @@ pub fn encode_response<M: Message>(correlation_id: i32, key: ApiKey, response: &
 pub fn decode_request_header(reader: &mut Reader) -> Result<RequestHeader, DecodeError> {
     let mut ahead = reader.clone();
     let (key, version) = (ahead.i16()?, ahead.i16()?);
-    let header_version = ApiKey::from_code(key).map_or(1, |key| key.request_header_version(version));
+    let header_version = Api::from_code(key).map_or(1, |key| key.request_header_version(version));
     RequestHeader::decode(reader, header_version)
 }
 

@@ -34,7 +34,7 @@ pub(super) fn shows_allowed() -> bool {
 pub(super) fn log(ctx: &RequestContext, host: &str, action: &Action<'_>, decision: Decision<'_>) {
     let message = || {
         let Action { operation, resource: Resource { resource_type, name }, references, .. } = action;
-        let (principal, api, result) = (&ctx.principal, ctx.api_key.name(), if decision.is_allowed() { "Allowed" } else { "Denied" });
+        let (principal, api, result) = (&ctx.principal, ctx.api.name(), if decision.is_allowed() { "Allowed" } else { "Denied" });
         format!(
             "Principal = {principal} is {result} operation = {operation} from host = {host} on resource = \
              {resource_type:?}:LITERAL:{name} for request = {api} with resourceRefCount = {references} based on rule {decision}"

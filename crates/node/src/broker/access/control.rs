@@ -93,7 +93,7 @@ impl AccessControl {
     /// Returns the code that Kafka sends for its `AuthorizerNotReadyException`.
     fn refuse_early(&self, ctx: &RequestContext) -> ErrorCode {
         if self.early_requests.admit(self.clock.monotonic_ms()).is_some() {
-            let (api, principal, address) = (ctx.api_key.name(), &ctx.principal, ctx.client_address);
+            let (api, principal, address) = (ctx.api.name(), &ctx.principal, ctx.client_address);
             tracing::warn!(
                 "refused {api} of {principal} from {address}, because only super users are served until the ACLs are loaded; if that \
                  is a node of this cluster, add it to super.users"

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::broker::request_context::{Peer, Principal, RequestContext};
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 use crate::protocol::codec::{EncodeError, Message, Reader, Request, Writer};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::frame::{Frame, decode_response_header, encode_request};
@@ -18,32 +18,33 @@ use crate::protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeR
 const PRINCIPAL_VERSION: i16 = 0;
 
 /// The APIs that an Envelope may carry. Source: `ApiKeys.forwardable`.
-const FORWARDABLE: [ApiKey; 21] = [
-    ApiKey::AddRaftVoter,
-    ApiKey::AllocateProducerIds,
-    ApiKey::AlterClientQuotas,
-    ApiKey::AlterConfigs,
-    ApiKey::AlterPartitionReassignments,
-    ApiKey::AlterUserScramCredentials,
-    ApiKey::CreateAcls,
-    ApiKey::CreateDelegationToken,
-    ApiKey::CreatePartitions,
-    ApiKey::CreateTopics,
-    ApiKey::DeleteAcls,
-    ApiKey::DeleteTopics,
-    ApiKey::DescribeQuorum,
-    ApiKey::ElectLeaders,
-    ApiKey::ExpireDelegationToken,
-    ApiKey::IncrementalAlterConfigs,
-    ApiKey::ListPartitionReassignments,
-    ApiKey::RemoveRaftVoter,
-    ApiKey::RenewDelegationToken,
-    ApiKey::UnregisterBroker,
-    ApiKey::UpdateFeatures,
+const FORWARDABLE: &[Api] = &[
+    Api::AddRaftVoter,
+    Api::AllocateProducerIds,
+    Api::AlterClientQuotas,
+    Api::AlterConfigs,
+    Api::AlterPartitionReassignments,
+    Api::AlterUserScramCredentials,
+    Api::CreateAcls,
+    Api::CreateDelegationToken,
+    Api::CreatePartitions,
+    Api::CreateTopics,
+    Api::DeleteAcls,
+    Api::DeleteTopics,
+    Api::DescribeQuorum,
+    Api::ElectLeaders,
+    Api::ExpireDelegationToken,
+    Api::IncrementalAlterConfigs,
+    Api::ListPartitionReassignments,
+    Api::RemoveRaftVoter,
+    Api::RenewDelegationToken,
+    Api::UnregisterBroker,
+    Api::UnregisterController,
+    Api::UpdateFeatures,
 ];
 
 /// Returns whether brokers pass requests of this API on to the controller.
-pub(crate) fn is_forwardable(key: ApiKey) -> bool {
+pub(crate) fn is_forwardable(key: Api) -> bool {
     FORWARDABLE.contains(&key)
 }
 
@@ -68,12 +69,12 @@ fn seal_frame(ctx: &RequestContext, frame: Frame) -> Result<EnvelopeRequest, Enc
 
 /// Returns the controller's response to a request that was sealed in `version`.
 pub(crate) fn open_response<Q: Request>(response: EnvelopeResponse, version: i16) -> Result<Q::Response, ErrorCode> {
-    let mut reader = open_body(response, Q::KEY, version)?;
+    let mut reader = open_body(response, Q::API, version)?;
     Q::Response::decode(&mut reader, version).map_err(|_| ErrorCode::UnknownServerError)
 }
 
 /// Returns a reader at the body of the controller's response.
-fn open_body(response: EnvelopeResponse, api: ApiKey, version: i16) -> Result<Reader, ErrorCode> {
+fn open_body(response: EnvelopeResponse, api: Api, version: i16) -> Result<Reader, ErrorCode> {
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => {}
         code @ (ErrorCode::NotController | ErrorCode::UnsupportedVersion) => return Err(code),
@@ -81,7 +82,7 @@ fn open_body(response: EnvelopeResponse, api: ApiKey, version: i16) -> Result<Re
         _ => return Err(ErrorCode::UnknownServerError),
     }
     let mut reader = Reader::new(response.response_data.unwrap_or_default());
-    decode_response_header(&mut reader, api, version).map_err(|_| ErrorCode::UnknownServerError)?;
+    decode_response_header(&mut reader, api.key(), version).map_err(|_| ErrorCode::UnknownServerError)?;
     Ok(reader)
 }
 
@@ -92,7 +93,7 @@ pub(crate) fn client(ctx: &RequestContext, request: &EnvelopeRequest) -> Result<
     let ip = <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
     let ip = ip.map_err(|_| ErrorCode::InvalidRequest)?;
     // An unknown key cannot be parsed, which is another error than a known one that may not travel.
-    let key = request.request_data.first_chunk::<2>().map(|key| i16::from_be_bytes(*key)).and_then(ApiKey::from_code);
+    let key = request.request_data.first_chunk::<2>().map(|key| i16::from_be_bytes(*key)).and_then(Api::from_code);
     if !is_forwardable(key.ok_or(ErrorCode::UnsupportedVersion)?) {
         return Err(ErrorCode::InvalidRequest);
     }

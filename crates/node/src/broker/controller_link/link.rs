@@ -22,7 +22,7 @@ use crate::client::nodes::{NodeConnections, NodeError, Purpose};
 use crate::client::troubles::Troubles;
 use crate::common::topic_name::CLUSTER_METADATA;
 use crate::controller::refusal::Refuse;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 use crate::protocol::codec::{Message, Request, VersionRange};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
@@ -75,7 +75,7 @@ impl From<NodeError> for Unanswered {
     }
 }
 
-fn log_lost(api: ApiKey, leader: i32, reason: &str) {
+fn log_lost(api: Api, leader: i32, reason: &str) {
     tracing::debug!(api = api.name(), leader, reason, "the controller did not answer, trying again");
 }
 
@@ -185,7 +185,7 @@ impl ControllerLink {
                 match answered {
                     Ok(response) => return Some(response),
                     Err(Unanswered::Refused(code)) => return Some(request.refuse(code)),
-                    Err(Unanswered::Lost(reason)) => log_lost(Q::KEY, leader.id, &reason),
+                    Err(Unanswered::Lost(reason)) => log_lost(Q::API, leader.id, &reason),
                 }
             }
             if !search.wait().await {
@@ -251,28 +251,28 @@ impl ControllerLink {
 
     /// Returns the connection for a request. One that waits for long must not hold up heartbeats, nor
     /// what this broker needs for its work.
-    fn purpose(&self, api: ApiKey) -> Purpose {
+    fn purpose(&self, api: Api) -> Purpose {
         match api {
-            ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat => Purpose::Heartbeats,
-            key if self.client.is_none() => Purpose::Coordination(key),
+            Api::BrokerRegistration | Api::BrokerHeartbeat => Purpose::Heartbeats,
+            _ if self.client.is_none() => Purpose::Coordination(api.key()),
             _ => Purpose::Changes,
         }
     }
 
-    async fn connect(&self, api: ApiKey, (host, port): (&str, u16)) -> Result<Connection, Unanswered> {
+    async fn connect(&self, api: Api, (host, port): (&str, u16)) -> Result<Connection, Unanswered> {
         let connection = self.connections.connection(self.purpose(api), host, port).await.map_err(NodeError::from)?;
         *self.last_connection.lock().unwrap_or_else(PoisonError::into_inner) = Some(connection.clone());
         Ok(connection)
     }
 
     async fn exchange<Q: Request>(&self, address: (&str, u16), request: &Q) -> Result<Q::Response, Unanswered> {
-        let connection = self.connect(Q::KEY, address).await?;
+        let connection = self.connect(Q::API, address).await?;
         let Some(client) = &self.client else {
             return Ok(connection.send_within(request, self.response_limit).await.map_err(NodeError::from)?);
         };
         // What the client sent goes on as it came. A request that the broker made out of another
         // one has the highest common version.
-        let version = match client.api_key == Q::KEY {
+        let version = match client.api == Q::API {
             true => client.api_version,
             false => connection.version_of::<Q>().map_err(NodeError::from)?,
         };
@@ -286,10 +286,10 @@ impl ControllerLink {
 
     /// Returns the versions of an API that the active controller serves, or `None` if requests do not
     /// go to another node.
-    pub(crate) fn versions_at_controller(&self, key: ApiKey) -> Option<VersionRange> {
+    pub(crate) fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
         let connection = self.last_connection.lock().unwrap_or_else(PoisonError::into_inner);
         let connection = connection.as_ref().filter(|_| self.leader.borrow().id != self.node_id)?;
-        Some(connection.served().range(key).unwrap_or(VersionRange::new(0, -1)))
+        Some(connection.served().range_of(key).unwrap_or(VersionRange::new(0, -1)))
     }
 
     /// Waits until this node has published all that the active controller has committed by now, so

@@ -6,7 +6,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::link::QuorumLeader;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 use crate::protocol::codec::{Reader, Request};
 use crate::protocol::frame::{decode_request_header, encode_response};
 use crate::protocol::messages::api_versions_response::ApiVersion;
@@ -25,7 +25,7 @@ impl Asked {
     /// Answers the request if it is of this type.
     pub(crate) fn on<Q: Request>(&mut self, answer: impl FnOnce(Q) -> Q::Response) {
         let RequestHeader { request_api_key, request_api_version: version, correlation_id, .. } = self.header;
-        if request_api_key == Q::KEY.code() {
+        if request_api_key == Q::API.code() {
             let request = Q::decode(&mut self.body.clone(), version).expect("a request");
             let frame = encode_response(correlation_id, Q::KEY, &answer(request), version).expect("encodes");
             self.response = Some(frame.to_bytes());
@@ -74,8 +74,8 @@ async fn serve(mut stream: TcpStream, answer: impl Fn(&mut Asked)) -> std::io::R
 }
 
 fn served() -> Vec<ApiVersion> {
-    let controllers = ApiKey::all().filter(|key| key.on_controller_listener());
-    let version = |key: ApiKey| {
+    let controllers = Api::all().filter(|key| key.on_controller_listener());
+    let version = |key: Api| {
         let versions = key.versions();
         ApiVersion { api_key: key.code(), min_version: versions.min, max_version: versions.max, ..Default::default() }
     };

@@ -39,6 +39,7 @@ fn node(leader: &QuorumLeader) -> Node {
 
 fn context(listener_kind: ListenerKind) -> RequestContext {
     RequestContext {
+        api: ApiKey::CreateTopics.api(),
         api_key: ApiKey::CreateTopics,
         api_version: 5,
         correlation_id: 77,

@@ -12,7 +12,7 @@ use crate::broker::request_context::{ListenerKind, RequestContext};
 use crate::controller::schema_validation;
 use crate::metadata::features;
 use crate::metadata::image::MetadataImage;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
@@ -52,14 +52,14 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ApiVersio
 /// Returns the response to an unsupported version of ApiVersions. It is sent as version 0, which
 /// every client can read.
 pub(crate) fn unsupported_version(ctx: &RequestContext) -> ApiVersionsResponse {
-    let api_keys = announced(ctx.served_apis).into_iter().filter(|api| api.api_key == ApiKey::ApiVersions.code()).collect();
+    let api_keys = announced(ctx.served_apis).into_iter().filter(|api| api.api_key == Api::ApiVersions.code()).collect();
     ApiVersionsResponse { error_code: ErrorCode::UnsupportedVersion.code(), api_keys, ..Default::default() }
 }
 
 /// Returns the served APIs with the versions that clients are told.
 fn announced(served: &[ApiVersion]) -> Vec<ApiVersion> {
     let mut announced = served.to_vec();
-    if let Some(produce) = announced.iter_mut().find(|api| api.api_key == ApiKey::Produce.code()) {
+    if let Some(produce) = announced.iter_mut().find(|api| api.api_key == Api::Produce.code()) {
         produce.min_version = 0;
     }
     announced
@@ -68,7 +68,7 @@ fn announced(served: &[ApiVersion]) -> Vec<ApiVersion> {
 /// Limits an API to the versions that the active controller serves, if this broker forwards the
 /// requests to another node. Source: `ApiVersionsResponse.intersectForwardableApis`.
 fn as_forwarded(node: &Node, ctx: &RequestContext, api: ApiVersion) -> Option<ApiVersion> {
-    let key = ApiKey::from_code(api.api_key).filter(|&key| ctx.listener_kind == ListenerKind::Broker && is_forwardable(key));
+    let key = Api::from_code(api.api_key).filter(|&key| ctx.listener_kind == ListenerKind::Broker && is_forwardable(key));
     let Some(there) = key.and_then(|key| node.controller.versions_at_controller(key)) else { return Some(api) };
     let common = ApiVersion { min_version: api.min_version.max(there.min), max_version: api.max_version.min(there.max), ..api };
     (common.min_version <= common.max_version).then_some(common)
@@ -108,8 +108,8 @@ mod tests {
 
     #[test]
     fn produce_is_announced_from_version_0() {
-        let api = |key: ApiKey| ApiVersion { api_key: key.code(), min_version: 3, max_version: 13, ..Default::default() };
-        let announced = announced(&[api(ApiKey::Produce), api(ApiKey::Fetch)]);
+        let api = |key: Api| ApiVersion { api_key: key.code(), min_version: 3, max_version: 13, ..Default::default() };
+        let announced = announced(&[api(Api::Produce), api(Api::Fetch)]);
         assert_eq!(announced.iter().map(|api| (api.min_version, api.max_version)).collect::<Vec<_>>(), [(0, 13), (3, 13)]);
     }
 }

@@ -248,7 +248,7 @@ async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut Fetch
         // Records that arrived before the registration woke nobody, so they must be read now.
         if wake_ups(&partitions[registered..], is_follower) == seen {
             let asleep = Instant::now();
-            let _waiting = broker.metrics.requests.waits(ctx.api_key);
+            let _waiting = broker.metrics.requests.waits(ctx.api);
             is_over = tokio::time::timeout_at(*begun + Duration::from_millis(max_wait_ms.into()), waiter.woken()).await.is_err();
             ctx.waited.add(asleep.elapsed());
         }

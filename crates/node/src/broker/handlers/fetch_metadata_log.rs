@@ -42,7 +42,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchRequ
         max_bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(MAX_BYTES),
     };
     ctx.connection.set_fetches_as_follower(replica_id >= 0);
-    let (waiting, began) = (node.metrics.requests.waits(ctx.api_key), Instant::now());
+    let (waiting, began) = (node.metrics.requests.waits(ctx.api), Instant::now());
     let answered = node.controller.fetch_metadata_log(asked, partition.high_watermark, max_wait_ms).await;
     ctx.waited.add(began.elapsed());
     drop(waiting);

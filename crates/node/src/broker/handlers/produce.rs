@@ -124,7 +124,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     }
     if !pending.is_empty() {
         let started = Instant::now();
-        let _waiting = broker.metrics.requests.waits(ctx.api_key);
+        let _waiting = broker.metrics.requests.waits(ctx.api);
         ctx.connection.set_produce_waits(true);
         wait_for_partitions(&mut responses, pending, acks, request.timeout_ms).await;
         ctx.waited.add(started.elapsed());

@@ -160,7 +160,7 @@ async fn fetch(
         max_bytes,
         max_wait_ms,
     };
-    let _waiting = broker.metrics.requests.waits(ctx.api_key);
+    let _waiting = broker.metrics.requests.waits(ctx.api);
     fetched.extend(broker.shares.fetch(&fetch, known).await);
     fetched
 }

@@ -12,8 +12,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::common::histogram::{Histogram, Observations};
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::error_code::ErrorCode;
+use crate::protocol::api_key::Api;
+use crate::protocol::error_code::{ErrorCode, LaterErrorCode};
 
 /// Greater than any version of any API.
 const VERSIONS: usize = 24;
@@ -44,7 +44,7 @@ pub(crate) struct RequestMetrics {
 }
 
 /// A request's API, and whether its connection fetches as a follower.
-type Kind = (ApiKey, bool);
+type Kind = (Api, bool);
 
 /// The values of an API's counters at one moment.
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ pub(super) struct ApiReading {
     pub(super) request_bytes: u64,
     /// The number of responses for each error, including NONE. It is empty for FetchConsumer and
     /// FetchFollower, because the errors are only counted for Fetch as a whole.
-    pub(super) errors: Vec<(ErrorCode, u64)>,
+    pub(super) errors: Vec<(&'static str, u64)>,
     pub(super) total: Observations,
     pub(super) local: Observations,
     pub(super) remote: Observations,
@@ -76,18 +76,18 @@ impl Drop for Waiting<'_> {
 
 impl Default for RequestMetrics {
     fn default() -> RequestMetrics {
-        let keys = ApiKey::all().map(|key| usize::try_from(key.code()).unwrap_or(0) + 1).max().unwrap_or(0);
+        let keys = Api::all().map(|key| usize::try_from(key.code()).unwrap_or(0) + 1).max().unwrap_or(0);
         RequestMetrics { by_key: std::iter::repeat_with(ApiMetrics::default).take(keys).collect(), follower_fetches: ApiMetrics::default() }
     }
 }
 
 impl RequestMetrics {
-    fn of(&self, key: ApiKey) -> Option<&ApiMetrics> {
+    fn of(&self, key: Api) -> Option<&ApiMetrics> {
         self.by_key.get(usize::try_from(key.code()).ok()?)
     }
 
     fn of_kind(&self, kind: Kind) -> Option<&ApiMetrics> {
-        if kind == (ApiKey::Fetch, true) { Some(&self.follower_fetches) } else { self.of(kind.0) }
+        if kind == (Api::Fetch, true) { Some(&self.follower_fetches) } else { self.of(kind.0) }
     }
 
     /// Counts a request of `bytes` that was handled in `elapsed`. `waited` is the part of that time
@@ -116,20 +116,20 @@ impl RequestMetrics {
     }
 
     /// Counts a request as waiting until the returned value is dropped.
-    pub(crate) fn waits(&self, key: ApiKey) -> Option<Waiting<'_>> {
+    pub(crate) fn waits(&self, key: Api) -> Option<Waiting<'_>> {
         let waiting = &self.of(key)?.waiting;
         waiting.fetch_add(1, Ordering::Relaxed);
         Some(Waiting(waiting))
     }
 
     /// Returns the number of requests of an API that are waiting.
-    pub(super) fn waiting(&self, key: ApiKey) -> i64 {
+    pub(super) fn waiting(&self, key: Api) -> i64 {
         self.of(key).map_or(0, |api| api.waiting.load(Ordering::Relaxed))
     }
 
     /// Counts the error codes of a response, which `each` visits. Thousands of them may be NONE, so
     /// these are added together.
-    pub(crate) fn answered(&self, key: ApiKey, each: impl FnOnce(&mut dyn FnMut(i16))) {
+    pub(crate) fn answered(&self, key: Api, each: impl FnOnce(&mut dyn FnMut(i16))) {
         let Some(api) = self.of(key) else { return };
         let mut successes = 0;
         each(&mut |error_code| {
@@ -147,12 +147,12 @@ impl RequestMetrics {
     /// name, and once under the kind of its sender.
     pub(super) fn read(&self) -> Vec<ApiReading> {
         let mut readings = Vec::new();
-        for key in ApiKey::all() {
+        for key in Api::all() {
             let Some(api) = self.of(key) else { continue };
-            if key == ApiKey::Fetch {
+            if key == Api::Fetch {
                 readings.push(ApiReading { errors: api.errors(), ..sum(key.name(), &[api, &self.follower_fetches]) });
                 readings.extend([sum("FetchConsumer", &[api]), sum("FetchFollower", &[&self.follower_fetches])]);
-            } else if key == ApiKey::Produce || api.requests.iter().any(|count| count.load(Ordering::Relaxed) > 0) {
+            } else if key == Api::Produce || api.requests.iter().any(|count| count.load(Ordering::Relaxed) > 0) {
                 readings.push(ApiReading { errors: api.errors(), ..sum(key.name(), &[api]) });
             }
         }
@@ -161,10 +161,11 @@ impl RequestMetrics {
 }
 
 impl ApiMetrics {
-    fn errors(&self) -> Vec<(ErrorCode, u64)> {
-        let mut errors = vec![(ErrorCode::None, self.successes.load(Ordering::Relaxed))];
+    fn errors(&self) -> Vec<(&'static str, u64)> {
+        let mut errors = vec![(ErrorCode::None.name(), self.successes.load(Ordering::Relaxed))];
         let others = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
-        errors.extend(others.iter().map(|(&code, &count)| (ErrorCode::from_code(code), count)));
+        let name = |code| LaterErrorCode::from_code(code).map_or(ErrorCode::from_code(code).name(), LaterErrorCode::name);
+        errors.extend(others.iter().map(|(&code, &count)| (name(code), count)));
         errors
     }
 }
@@ -200,17 +201,16 @@ mod tests {
     #[test]
     fn an_api_that_nobody_asked_for_is_not_shown_unless_dashboards_do() {
         let metrics = RequestMetrics::default();
-        metrics.handled((ApiKey::Fetch, true), 18, 100, Duration::from_millis(510), Duration::from_millis(500));
-        metrics
-            .answered(ApiKey::Fetch, |visit| [ErrorCode::None, ErrorCode::OffsetOutOfRange].iter().for_each(|error| visit(error.code())));
-        metrics.sent((ApiKey::Fetch, true), Duration::from_millis(1), Duration::from_millis(511), Duration::ZERO);
+        metrics.handled((Api::Fetch, true), 18, 100, Duration::from_millis(510), Duration::from_millis(500));
+        metrics.answered(Api::Fetch, |visit| [ErrorCode::None, ErrorCode::OffsetOutOfRange].iter().for_each(|error| visit(error.code())));
+        metrics.sent((Api::Fetch, true), Duration::from_millis(1), Duration::from_millis(511), Duration::ZERO);
         let read = metrics.read();
         let counts: Vec<(&str, u64)> = read.iter().map(|api| (api.name, api.total.count())).collect();
         assert_eq!(counts, [("Produce", 0), ("Fetch", 1), ("FetchConsumer", 0), ("FetchFollower", 1)]);
         assert!(read[0].requests.is_empty());
         let fetch = &read[1];
         assert_eq!(fetch.requests, [(18, 1)]);
-        assert_eq!(fetch.errors, [(ErrorCode::None, 1), (ErrorCode::OffsetOutOfRange, 1)]);
+        assert_eq!(fetch.errors, [("NONE", 1), ("OFFSET_OUT_OF_RANGE", 1)]);
         assert_eq!((fetch.request_bytes, fetch.remote.count(), fetch.total.count()), (100, 1, 1));
         assert!((fetch.local.sum_ms() - 10.0).abs() < 1e-6);
     }
@@ -218,15 +218,15 @@ mod tests {
     #[test]
     fn a_request_waits_until_it_is_done_or_dropped() {
         let metrics = RequestMetrics::default();
-        let waiting = metrics.waits(ApiKey::Fetch);
-        assert_eq!((metrics.waiting(ApiKey::Fetch), metrics.waiting(ApiKey::Produce)), (1, 0));
+        let waiting = metrics.waits(Api::Fetch);
+        assert_eq!((metrics.waiting(Api::Fetch), metrics.waiting(Api::Produce)), (1, 0));
         drop(waiting);
-        assert_eq!(metrics.waiting(ApiKey::Fetch), 0);
+        assert_eq!(metrics.waiting(Api::Fetch), 0);
     }
 
     #[test]
     fn every_version_of_every_api_has_its_count() {
-        let highest = ApiKey::all().map(|key| usize::try_from(key.all_versions().max).unwrap_or(0)).max();
+        let highest = Api::all().map(|key| usize::try_from(key.all_versions().max).unwrap_or(0)).max();
         assert!(highest.is_some_and(|version| version < VERSIONS), "{highest:?}");
     }
 }

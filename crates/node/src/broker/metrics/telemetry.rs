@@ -381,6 +381,7 @@ mod tests {
         let connection = ConnectionFacts::default();
         connection.set_software("apache-kafka-java", "4.3.0");
         RequestContext {
+            api: ApiKey::GetTelemetrySubscriptions.api(),
             api_key: ApiKey::GetTelemetrySubscriptions,
             api_version: 0,
             correlation_id: 0,

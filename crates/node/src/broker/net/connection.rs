@@ -26,7 +26,7 @@ use crate::broker::dispatch::{self, DispatchError, Handled};
 use crate::broker::reply::Reply;
 use crate::broker::request_context::Peer;
 use crate::broker::tasks::is_stopping;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 use crate::security::transport::Transport;
 
 /// Removes what the rest of the broker remembers of a connection when it ends, even if its task is
@@ -141,7 +141,7 @@ async fn respond(
     node: &Node,
     socket: &mut Socket,
     peer: &Peer,
-    api_key: Option<ApiKey>,
+    api_key: Option<Api>,
     arrived: Instant,
     outcome: Result<Handled, DispatchError>,
 ) -> Option<u32> {

@@ -20,7 +20,7 @@ use crate::broker::context::Role;
 use crate::broker::dispatch;
 use crate::broker::reply::Reply;
 use crate::broker::request_context::Peer;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 use crate::protocol::codec::{Chunk, Reader, Request};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::frame::{self, Frame};
@@ -71,7 +71,7 @@ impl Session {
     pub(super) async fn admit(&mut self, role: &Role, socket: &mut Socket, peer: &Peer, request: Bytes) -> Result<Option<Bytes>, Failure> {
         let Some(ends_at) = self.ends_at else { return Ok(Some(request)) };
         let now = Instant::now();
-        if api_key(&request) == Some(ApiKey::SaslHandshake) && self.renewed_at.is_none_or(|last| now - last >= RENEWAL_INTERVAL) {
+        if api_key(&request) == Some(Api::SaslHandshake) && self.renewed_at.is_none_or(|last| now - last >= RENEWAL_INTERVAL) {
             self.renewed_at = Some(now);
             self.ends_at = Box::pin(Login::new(role, &self.gate, socket, peer).renew(self.mechanism, request)).await?;
             return Ok(None);
@@ -146,7 +146,7 @@ impl<'a> Login<'a> {
     /// Returns the first request of another API.
     async fn answer_api_versions(&mut self, mut request: Bytes) -> Result<Bytes, Failure> {
         for _ in 0..MAX_API_VERSIONS {
-            if api_key(&request) != Some(ApiKey::ApiVersions) {
+            if api_key(&request) != Some(Api::ApiVersions) {
                 break;
             }
             if let Reply::Frame(response) = dispatch::handle(self.role, self.peer, request).await.map_err(Failure::refused)?.reply {
@@ -243,11 +243,11 @@ impl<'a> Login<'a> {
     /// Decodes the request that must come next. The body of any other is not looked at.
     fn decode<R: Request>(&self, frame: Bytes) -> Result<(RequestHeader, R), Failure> {
         let key = api_key(&frame);
-        if key != Some(R::KEY) {
-            let (name, protocol) = (key.map_or("an unknown request", ApiKey::name), self.gate.protocol);
+        if key != Some(R::API) {
+            let (name, protocol) = (key.map_or("an unknown request", Api::name), self.gate.protocol);
             return Err(Failure::refused(format!("{name} came before the login (is security.protocol={protocol} set in the client?)")));
         }
-        let malformed = |error| Failure::refused(format!("malformed {} request: {error}", R::KEY.name()));
+        let malformed = |error| Failure::refused(format!("malformed {} request: {error}", R::API.name()));
         let mut reader = Reader::new(frame);
         let header = frame::decode_request_header(&mut reader).map_err(malformed)?;
         let request = R::decode(&mut reader, header.request_api_version).map_err(malformed)?;

@@ -24,7 +24,7 @@ use super::request_memory::RequestMemory;
 use super::sending::{PlainSender, send_encrypted};
 use crate::broker::config::connections_max_idle;
 use crate::broker::context::Node;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 use crate::protocol::frame::Frame;
 use crate::security::transport::Transport;
 
@@ -102,7 +102,7 @@ impl Socket {
     /// Returns the next frame if it is a request of this API. Returns `None` if it is not, and after
     /// an error; [`Socket::read_frame`] then finds the frame or the reason. No bytes are lost if the
     /// future is dropped.
-    pub(super) async fn read_frame_of(&mut self, api_key: ApiKey) -> Option<Bytes> {
+    pub(super) async fn read_frame_of(&mut self, api_key: Api) -> Option<Bytes> {
         while self.buffer.len() < 6 {
             self.read_first().await.ok().filter(|&bytes| bytes > 0)?;
         }
@@ -148,7 +148,7 @@ impl Socket {
         Ok(Some(match reserved {
             // The records of a produce request stay in its frame, so the frame keeps its memory
             // reserved. Every other request is decoded into memory of its own, as in Kafka.
-            Some(reserved) if frame.starts_with(&ApiKey::Produce.code().to_be_bytes()) => reserved.with(frame),
+            Some(reserved) if frame.starts_with(&Api::Produce.code().to_be_bytes()) => reserved.with(frame),
             _ => frame,
         }))
     }
@@ -184,10 +184,10 @@ impl Socket {
     /// Lets the node end the connection of a follower when one of several disks stalls. Called for each
     /// request.
     #[inline]
-    pub(super) fn note_client(&mut self, node: &Node, is_follower: bool, api_key: Option<ApiKey>) {
+    pub(super) fn note_client(&mut self, node: &Node, is_follower: bool, api_key: Option<Api>) {
         match (&self.handle, is_follower) {
             (Handle::Listed { .. }, _) | (Handle::None, false) => {}
-            (Handle::Spare(_), false) if api_key == Some(ApiKey::ApiVersions) => {}
+            (Handle::Spare(_), false) if api_key == Some(Api::ApiVersions) => {}
             (Handle::Spare(_), false) => self.handle = Handle::None,
             (_, true) => self.list_as_follower(node),
         }
@@ -203,9 +203,9 @@ impl Socket {
 }
 
 /// Returns the API that a frame names in its header.
-pub(super) fn api_key(frame: &Bytes) -> Option<ApiKey> {
+pub(super) fn api_key(frame: &Bytes) -> Option<Api> {
     let code = frame.first_chunk::<2>()?;
-    ApiKey::from_code(i16::from_be_bytes(*code))
+    Api::from_code(i16::from_be_bytes(*code))
 }
 
 /// Returns an error if nothing arrives for as long as a connection may be idle.

@@ -25,7 +25,7 @@ use crate::controller::PartitionChangeQuota;
 use crate::controller::operation::{AlterClientQuotasOperation, EndedBroker, Operation, OperationResponse};
 use crate::controller::refusal::Refuse;
 use crate::controller::tokens::TokenSweep;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 use crate::protocol::codec::{Message as _, VersionRange};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::*;
@@ -194,7 +194,7 @@ impl ControllerHandle {
 
     /// Returns the versions of an API that the active controller serves, or `None` if it is not known
     /// to be another node.
-    pub(crate) fn versions_at_controller(&self, key: ApiKey) -> Option<VersionRange> {
+    pub(crate) fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
         self.link.versions_at_controller(key)
     }
 

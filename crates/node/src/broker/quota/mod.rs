@@ -31,7 +31,7 @@ use crate::controller::{PartitionChangeQuota, quotas as names};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::publisher::Publisher;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 
 /// What a quota limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,8 +125,8 @@ impl Quotas {
             return decided_ms;
         }
         let now_ms = self.now_ms();
-        let bandwidth_ms = match ctx.api_key {
-            ApiKey::Produce => self.record(QuotaKind::Produce, ctx, ctx.request_bytes as f64, i64::MAX, now_ms),
+        let bandwidth_ms = match ctx.api {
+            Api::Produce => self.record(QuotaKind::Produce, ctx, ctx.request_bytes as f64, i64::MAX, now_ms),
             _ => 0,
         };
         let time_ms = if has_response { self.record_time(ctx, account, now_ms) } else { 0 };

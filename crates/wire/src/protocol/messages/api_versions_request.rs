@@ -3,11 +3,13 @@
 use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
-/// `ApiVersionsRequest` of Kafka's protocol, versions 0 to 4.
+/// `ApiVersionsRequest` of Kafka's protocol, versions 0 to 5.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ApiVersionsRequest {
     pub client_software_name: String,
     pub client_software_version: String,
+    pub cluster_id: Option<String>,
+    pub node_id: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -16,6 +18,8 @@ impl Default for ApiVersionsRequest {
         ApiVersionsRequest {
             client_software_name: String::default(),
             client_software_version: String::default(),
+            cluster_id: None,
+            node_id: -1,
             unknown_tagged_fields: TaggedFields::default(),
         }
     }
@@ -23,7 +27,7 @@ impl Default for ApiVersionsRequest {
 
 impl Message for ApiVersionsRequest {
     const NAME: &'static str = "ApiVersionsRequest";
-    const VERSIONS: VersionRange = VersionRange::new(0, 4);
+    const VERSIONS: VersionRange = VersionRange::new(0, 5);
     const FLEXIBLE_FROM: i16 = 3;
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
@@ -37,6 +41,12 @@ impl Message for ApiVersionsRequest {
         }
         if version >= 3 {
             this.client_software_version = reader.string(flexible, "client_software_version")?;
+        }
+        if version >= 5 {
+            this.cluster_id = reader.nullable_string(flexible)?;
+        }
+        if version >= 5 {
+            this.node_id = reader.i32()?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -55,6 +65,12 @@ impl Message for ApiVersionsRequest {
         if version >= 3 {
             writer.string(flexible, &self.client_software_version)?;
         }
+        if version >= 5 {
+            writer.nullable_string(flexible, self.cluster_id.as_deref())?;
+        }
+        if version >= 5 {
+            writer.i32(self.node_id);
+        }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -69,6 +85,12 @@ impl Message for ApiVersionsRequest {
         }
         if version >= 3 {
             map.insert("clientSoftwareVersion".to_owned(), Value::String(self.client_software_version.clone()));
+        }
+        if version >= 5 {
+            map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        }
+        if version >= 5 {
+            map.insert("nodeId".to_owned(), Value::from(self.node_id));
         }
         Value::Object(map)
     }

@@ -3,7 +3,7 @@
 use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
-/// `ApiVersionsResponse` of Kafka's protocol, versions 0 to 4.
+/// `ApiVersionsResponse` of Kafka's protocol, versions 0 to 5.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ApiVersionsResponse {
     pub error_code: i16,
@@ -33,7 +33,7 @@ impl Default for ApiVersionsResponse {
 
 impl Message for ApiVersionsResponse {
     const NAME: &'static str = "ApiVersionsResponse";
-    const VERSIONS: VersionRange = VersionRange::new(0, 4);
+    const VERSIONS: VersionRange = VersionRange::new(0, 5);
     const FLEXIBLE_FROM: i16 = 3;
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {

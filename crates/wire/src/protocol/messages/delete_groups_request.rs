@@ -3,7 +3,7 @@
 use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
-/// `DeleteGroupsRequest` of Kafka's protocol, versions 0 to 2.
+/// `DeleteGroupsRequest` of Kafka's protocol, versions 0 to 3.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DeleteGroupsRequest {
     pub groups_names: Vec<String>,
@@ -18,7 +18,7 @@ impl Default for DeleteGroupsRequest {
 
 impl Message for DeleteGroupsRequest {
     const NAME: &'static str = "DeleteGroupsRequest";
-    const VERSIONS: VersionRange = VersionRange::new(0, 2);
+    const VERSIONS: VersionRange = VersionRange::new(0, 3);
     const FLEXIBLE_FROM: i16 = 2;
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {

@@ -3,7 +3,7 @@
 use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
-/// `DeleteGroupsResponse` of Kafka's protocol, versions 0 to 2.
+/// `DeleteGroupsResponse` of Kafka's protocol, versions 0 to 3.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DeleteGroupsResponse {
     pub throttle_time_ms: i32,
@@ -23,7 +23,7 @@ impl Default for DeleteGroupsResponse {
 
 impl Message for DeleteGroupsResponse {
     const NAME: &'static str = "DeleteGroupsResponse";
-    const VERSIONS: VersionRange = VersionRange::new(0, 2);
+    const VERSIONS: VersionRange = VersionRange::new(0, 3);
     const FLEXIBLE_FROM: i16 = 2;
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
@@ -84,12 +84,18 @@ impl Message for DeleteGroupsResponse {
 pub struct DeletableGroupResult {
     pub group_id: String,
     pub error_code: i16,
+    pub error_message: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
 }
 
 impl Default for DeletableGroupResult {
     fn default() -> DeletableGroupResult {
-        DeletableGroupResult { group_id: String::default(), error_code: 0, unknown_tagged_fields: TaggedFields::default() }
+        DeletableGroupResult {
+            group_id: String::default(),
+            error_code: 0,
+            error_message: None,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -99,6 +105,9 @@ impl DeletableGroupResult {
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
         this.error_code = reader.i16()?;
+        if version >= 3 {
+            this.error_message = reader.nullable_string(flexible)?;
+        }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -109,6 +118,9 @@ impl DeletableGroupResult {
         let flexible = version >= 2;
         writer.string(flexible, &self.group_id)?;
         writer.i16(self.error_code);
+        if version >= 3 {
+            writer.nullable_string(flexible, self.error_message.as_deref())?;
+        }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -116,10 +128,13 @@ impl DeletableGroupResult {
     }
 
     #[inline]
-    pub(crate) fn to_json(&self, _version: i16) -> Value {
+    pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
+        if version >= 3 {
+            map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        }
         Value::Object(map)
     }
 

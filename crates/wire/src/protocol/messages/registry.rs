@@ -7,6 +7,7 @@ use super::super::registry::{Entry, entry};
 #[rustfmt::skip]
 pub const MESSAGES: &[Entry] = &[
     entry::<super::AbortTransactionRecord>(),
+    entry::<super::AbortedTxn>(),
     entry::<super::AccessControlEntryRecord>(),
     entry::<super::AddOffsetsToTxnRequest>(),
     entry::<super::AddOffsetsToTxnResponse>(),
@@ -252,6 +253,8 @@ pub const MESSAGES: &[Entry] = &[
     entry::<super::StreamsGroupTargetAssignmentMemberValue>(),
     entry::<super::StreamsGroupTargetAssignmentMetadataKey>(),
     entry::<super::StreamsGroupTargetAssignmentMetadataValue>(),
+    entry::<super::StreamsGroupTopologyDescriptionUpdateRequest>(),
+    entry::<super::StreamsGroupTopologyDescriptionUpdateResponse>(),
     entry::<super::StreamsGroupTopologyKey>(),
     entry::<super::StreamsGroupTopologyValue>(),
     entry::<super::SyncGroupRequest>(),
@@ -265,6 +268,9 @@ pub const MESSAGES: &[Entry] = &[
     entry::<super::UnregisterBrokerRecord>(),
     entry::<super::UnregisterBrokerRequest>(),
     entry::<super::UnregisterBrokerResponse>(),
+    entry::<super::UnregisterControllerRecord>(),
+    entry::<super::UnregisterControllerRequest>(),
+    entry::<super::UnregisterControllerResponse>(),
     entry::<super::UpdateFeaturesRequest>(),
     entry::<super::UpdateFeaturesResponse>(),
     entry::<super::UpdateRaftVoterRequest>(),

@@ -3,11 +3,12 @@
 use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
-/// `StreamsGroupDescribeRequest` of Kafka's protocol, versions 0 to 0.
+/// `StreamsGroupDescribeRequest` of Kafka's protocol, versions 0 to 1.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StreamsGroupDescribeRequest {
     pub group_ids: Vec<String>,
     pub include_authorized_operations: bool,
+    pub include_topology_description: bool,
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -16,6 +17,7 @@ impl Default for StreamsGroupDescribeRequest {
         StreamsGroupDescribeRequest {
             group_ids: Vec::<String>::default(),
             include_authorized_operations: false,
+            include_topology_description: false,
             unknown_tagged_fields: TaggedFields::default(),
         }
     }
@@ -23,7 +25,7 @@ impl Default for StreamsGroupDescribeRequest {
 
 impl Message for StreamsGroupDescribeRequest {
     const NAME: &'static str = "StreamsGroupDescribeRequest";
-    const VERSIONS: VersionRange = VersionRange::new(0, 0);
+    const VERSIONS: VersionRange = VersionRange::new(0, 1);
     const FLEXIBLE_FROM: i16 = 0;
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
@@ -34,6 +36,9 @@ impl Message for StreamsGroupDescribeRequest {
         let mut this = Self::default();
         this.group_ids = reader.array(flexible, "group_ids", |reader| reader.string(flexible, "element"))?;
         this.include_authorized_operations = reader.bool()?;
+        if version >= 1 {
+            this.include_topology_description = reader.bool()?;
+        }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -50,6 +55,12 @@ impl Message for StreamsGroupDescribeRequest {
             Ok(())
         })?;
         writer.bool(self.include_authorized_operations);
+        if version >= 1 {
+            writer.bool(self.include_topology_description);
+        }
+        if !(version >= 1) && !(!self.include_topology_description) {
+            return Err(EncodeError::FieldNotInVersion { field: "include_topology_description", version });
+        }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -57,10 +68,13 @@ impl Message for StreamsGroupDescribeRequest {
     }
 
     #[inline]
-    fn to_json(&self, _version: i16) -> Value {
+    fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupIds".to_owned(), json::array(&self.group_ids, |element| Value::String(element.clone())));
         map.insert("includeAuthorizedOperations".to_owned(), Value::from(self.include_authorized_operations));
+        if version >= 1 {
+            map.insert("includeTopologyDescription".to_owned(), Value::from(self.include_topology_description));
+        }
         Value::Object(map)
     }
 }

@@ -3,7 +3,7 @@
 use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
-/// `StreamsGroupDescribeResponse` of Kafka's protocol, versions 0 to 0.
+/// `StreamsGroupDescribeResponse` of Kafka's protocol, versions 0 to 1.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StreamsGroupDescribeResponse {
     pub throttle_time_ms: i32,
@@ -23,7 +23,7 @@ impl Default for StreamsGroupDescribeResponse {
 
 impl Message for StreamsGroupDescribeResponse {
     const NAME: &'static str = "StreamsGroupDescribeResponse";
-    const VERSIONS: VersionRange = VersionRange::new(0, 0);
+    const VERSIONS: VersionRange = VersionRange::new(0, 1);
     const FLEXIBLE_FROM: i16 = 0;
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
@@ -154,6 +154,9 @@ pub struct DescribedGroup {
     pub topology: Option<Topology>,
     pub members: Vec<Member>,
     pub authorized_operations: i32,
+    pub topology_description: Option<TopologyDescription>,
+    pub topology_description_status: i8,
+    pub assignor_name: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -169,6 +172,9 @@ impl Default for DescribedGroup {
             topology: None,
             members: Vec::<Member>::default(),
             authorized_operations: -2147483648,
+            topology_description: None,
+            topology_description_status: 0,
+            assignor_name: None,
             unknown_tagged_fields: TaggedFields::default(),
         }
     }
@@ -187,6 +193,15 @@ impl DescribedGroup {
         this.topology = if reader.i8()? < 0 { None } else { Some(Topology::decode(reader, version)?) };
         this.members = reader.array(flexible, "members", |reader| Member::decode(reader, version))?;
         this.authorized_operations = reader.i32()?;
+        if version >= 1 {
+            this.topology_description = if reader.i8()? < 0 { None } else { Some(TopologyDescription::decode(reader, version)?) };
+        }
+        if version >= 1 {
+            this.topology_description_status = reader.i8()?;
+        }
+        if version >= 1 {
+            this.assignor_name = reader.nullable_string(flexible)?;
+        }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -213,6 +228,27 @@ impl DescribedGroup {
             Ok(())
         })?;
         writer.i32(self.authorized_operations);
+        if version >= 1 {
+            match &self.topology_description {
+                None => writer.i8(-1),
+                Some(value) => {
+                    writer.i8(1);
+                    value.encode(writer, version)?;
+                }
+            }
+        }
+        if !(version >= 1) && !(self.topology_description.is_none()) {
+            return Err(EncodeError::FieldNotInVersion { field: "topology_description", version });
+        }
+        if version >= 1 {
+            writer.i8(self.topology_description_status);
+        }
+        if !(version >= 1) && !(self.topology_description_status == 0) {
+            return Err(EncodeError::FieldNotInVersion { field: "topology_description_status", version });
+        }
+        if version >= 1 {
+            writer.nullable_string(flexible, self.assignor_name.as_deref())?;
+        }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -231,6 +267,18 @@ impl DescribedGroup {
         map.insert("topology".to_owned(), self.topology.as_ref().map_or(Value::Null, |value| value.to_json(version)));
         map.insert("members".to_owned(), json::array(&self.members, |element| element.to_json(version)));
         map.insert("authorizedOperations".to_owned(), Value::from(self.authorized_operations));
+        if version >= 1 {
+            map.insert(
+                "topologyDescription".to_owned(),
+                self.topology_description.as_ref().map_or(Value::Null, |value| value.to_json(version)),
+            );
+        }
+        if version >= 1 {
+            map.insert("topologyDescriptionStatus".to_owned(), Value::from(self.topology_description_status));
+        }
+        if version >= 1 {
+            map.insert("assignorName".to_owned(), self.assignor_name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        }
         Value::Object(map)
     }
 
@@ -744,6 +792,350 @@ impl Topology {
             "subtopologies".to_owned(),
             self.subtopologies.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
         );
+        Value::Object(map)
+    }
+}
+
+/// A part of [`StreamsGroupDescribeResponse`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct TopologyDescription {
+    pub subtopologies: Vec<TopologyDescriptionSubtopology>,
+    pub global_stores: Vec<TopologyDescriptionGlobalStore>,
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Default for TopologyDescription {
+    fn default() -> TopologyDescription {
+        TopologyDescription {
+            subtopologies: Vec::<TopologyDescriptionSubtopology>::default(),
+            global_stores: Vec::<TopologyDescriptionGlobalStore>::default(),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
+    }
+}
+
+impl TopologyDescription {
+    pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let flexible = true;
+        let mut this = Self::default();
+        if version >= 1 {
+            this.subtopologies =
+                reader.array(flexible, "subtopologies", |reader| TopologyDescriptionSubtopology::decode(reader, version))?;
+        }
+        if version >= 1 {
+            this.global_stores =
+                reader.array(flexible, "global_stores", |reader| TopologyDescriptionGlobalStore::decode(reader, version))?;
+        }
+        if flexible {
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
+        }
+        Ok(this)
+    }
+
+    pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        let flexible = true;
+        if version >= 1 {
+            writer.array(flexible, &self.subtopologies, |writer, element| {
+                element.encode(writer, version)?;
+                Ok(())
+            })?;
+        }
+        if !(version >= 1) && !(self.subtopologies.is_empty()) {
+            return Err(EncodeError::FieldNotInVersion { field: "subtopologies", version });
+        }
+        if version >= 1 {
+            writer.array(flexible, &self.global_stores, |writer, element| {
+                element.encode(writer, version)?;
+                Ok(())
+            })?;
+        }
+        if !(version >= 1) && !(self.global_stores.is_empty()) {
+            return Err(EncodeError::FieldNotInVersion { field: "global_stores", version });
+        }
+        if flexible {
+            writer.tagged_fields(&[], &self.unknown_tagged_fields);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn to_json(&self, version: i16) -> Value {
+        let mut map = Map::new();
+        if version >= 1 {
+            map.insert("subtopologies".to_owned(), json::array(&self.subtopologies, |element| element.to_json(version)));
+        }
+        if version >= 1 {
+            map.insert("globalStores".to_owned(), json::array(&self.global_stores, |element| element.to_json(version)));
+        }
+        Value::Object(map)
+    }
+}
+
+/// A part of [`StreamsGroupDescribeResponse`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct TopologyDescriptionGlobalStore {
+    pub source: TopologyDescriptionNode,
+    pub processor: TopologyDescriptionNode,
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Default for TopologyDescriptionGlobalStore {
+    fn default() -> TopologyDescriptionGlobalStore {
+        TopologyDescriptionGlobalStore {
+            source: TopologyDescriptionNode::default(),
+            processor: TopologyDescriptionNode::default(),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
+    }
+}
+
+impl TopologyDescriptionGlobalStore {
+    pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let flexible = true;
+        let mut this = Self::default();
+        if version >= 1 {
+            this.source = TopologyDescriptionNode::decode(reader, version)?;
+        }
+        if version >= 1 {
+            this.processor = TopologyDescriptionNode::decode(reader, version)?;
+        }
+        if flexible {
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
+        }
+        Ok(this)
+    }
+
+    pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        let flexible = true;
+        if version >= 1 {
+            self.source.encode(writer, version)?;
+        }
+        if !(version >= 1) && !(self.source == TopologyDescriptionNode::default()) {
+            return Err(EncodeError::FieldNotInVersion { field: "source", version });
+        }
+        if version >= 1 {
+            self.processor.encode(writer, version)?;
+        }
+        if !(version >= 1) && !(self.processor == TopologyDescriptionNode::default()) {
+            return Err(EncodeError::FieldNotInVersion { field: "processor", version });
+        }
+        if flexible {
+            writer.tagged_fields(&[], &self.unknown_tagged_fields);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn to_json(&self, version: i16) -> Value {
+        let mut map = Map::new();
+        if version >= 1 {
+            map.insert("source".to_owned(), self.source.to_json(version));
+        }
+        if version >= 1 {
+            map.insert("processor".to_owned(), self.processor.to_json(version));
+        }
+        Value::Object(map)
+    }
+}
+
+/// A part of [`StreamsGroupDescribeResponse`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct TopologyDescriptionNode {
+    pub name: String,
+    pub node_type: i8,
+    pub source_topics: Vec<String>,
+    pub sink_topic: Option<String>,
+    pub stores: Vec<String>,
+    pub successors: Vec<String>,
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Default for TopologyDescriptionNode {
+    fn default() -> TopologyDescriptionNode {
+        TopologyDescriptionNode {
+            name: String::default(),
+            node_type: 0,
+            source_topics: Vec::<String>::default(),
+            sink_topic: None,
+            stores: Vec::<String>::default(),
+            successors: Vec::<String>::default(),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
+    }
+}
+
+impl TopologyDescriptionNode {
+    pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let flexible = true;
+        let mut this = Self::default();
+        if version >= 1 {
+            this.name = reader.string(flexible, "name")?;
+        }
+        if version >= 1 {
+            this.node_type = reader.i8()?;
+        }
+        if version >= 1 {
+            this.source_topics = reader.array(flexible, "source_topics", |reader| reader.string(flexible, "element"))?;
+        }
+        if version >= 1 {
+            this.sink_topic = reader.nullable_string(flexible)?;
+        }
+        if version >= 1 {
+            this.stores = reader.array(flexible, "stores", |reader| reader.string(flexible, "element"))?;
+        }
+        if version >= 1 {
+            this.successors = reader.array(flexible, "successors", |reader| reader.string(flexible, "element"))?;
+        }
+        if flexible {
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
+        }
+        Ok(this)
+    }
+
+    pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        let flexible = true;
+        if version >= 1 {
+            writer.string(flexible, &self.name)?;
+        }
+        if !(version >= 1) && !(self.name.is_empty()) {
+            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+        }
+        if version >= 1 {
+            writer.i8(self.node_type);
+        }
+        if !(version >= 1) && !(self.node_type == 0) {
+            return Err(EncodeError::FieldNotInVersion { field: "node_type", version });
+        }
+        if version >= 1 {
+            writer.array(flexible, &self.source_topics, |writer, element| {
+                writer.string(flexible, element)?;
+                Ok(())
+            })?;
+        }
+        if !(version >= 1) && !(self.source_topics.is_empty()) {
+            return Err(EncodeError::FieldNotInVersion { field: "source_topics", version });
+        }
+        if version >= 1 {
+            writer.nullable_string(flexible, self.sink_topic.as_deref())?;
+        }
+        if !(version >= 1) && !(self.sink_topic.is_none()) {
+            return Err(EncodeError::FieldNotInVersion { field: "sink_topic", version });
+        }
+        if version >= 1 {
+            writer.array(flexible, &self.stores, |writer, element| {
+                writer.string(flexible, element)?;
+                Ok(())
+            })?;
+        }
+        if !(version >= 1) && !(self.stores.is_empty()) {
+            return Err(EncodeError::FieldNotInVersion { field: "stores", version });
+        }
+        if version >= 1 {
+            writer.array(flexible, &self.successors, |writer, element| {
+                writer.string(flexible, element)?;
+                Ok(())
+            })?;
+        }
+        if !(version >= 1) && !(self.successors.is_empty()) {
+            return Err(EncodeError::FieldNotInVersion { field: "successors", version });
+        }
+        if flexible {
+            writer.tagged_fields(&[], &self.unknown_tagged_fields);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn to_json(&self, version: i16) -> Value {
+        let mut map = Map::new();
+        if version >= 1 {
+            map.insert("name".to_owned(), Value::String(self.name.clone()));
+        }
+        if version >= 1 {
+            map.insert("nodeType".to_owned(), Value::from(self.node_type));
+        }
+        if version >= 1 {
+            map.insert("sourceTopics".to_owned(), json::array(&self.source_topics, |element| Value::String(element.clone())));
+        }
+        if version >= 1 {
+            map.insert("sinkTopic".to_owned(), self.sink_topic.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        }
+        if version >= 1 {
+            map.insert("stores".to_owned(), json::array(&self.stores, |element| Value::String(element.clone())));
+        }
+        if version >= 1 {
+            map.insert("successors".to_owned(), json::array(&self.successors, |element| Value::String(element.clone())));
+        }
+        Value::Object(map)
+    }
+}
+
+/// A part of [`StreamsGroupDescribeResponse`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct TopologyDescriptionSubtopology {
+    pub subtopology_id: String,
+    pub nodes: Vec<TopologyDescriptionNode>,
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Default for TopologyDescriptionSubtopology {
+    fn default() -> TopologyDescriptionSubtopology {
+        TopologyDescriptionSubtopology {
+            subtopology_id: String::default(),
+            nodes: Vec::<TopologyDescriptionNode>::default(),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
+    }
+}
+
+impl TopologyDescriptionSubtopology {
+    pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let flexible = true;
+        let mut this = Self::default();
+        if version >= 1 {
+            this.subtopology_id = reader.string(flexible, "subtopology_id")?;
+        }
+        if version >= 1 {
+            this.nodes = reader.array(flexible, "nodes", |reader| TopologyDescriptionNode::decode(reader, version))?;
+        }
+        if flexible {
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
+        }
+        Ok(this)
+    }
+
+    pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        let flexible = true;
+        if version >= 1 {
+            writer.string(flexible, &self.subtopology_id)?;
+        }
+        if !(version >= 1) && !(self.subtopology_id.is_empty()) {
+            return Err(EncodeError::FieldNotInVersion { field: "subtopology_id", version });
+        }
+        if version >= 1 {
+            writer.array(flexible, &self.nodes, |writer, element| {
+                element.encode(writer, version)?;
+                Ok(())
+            })?;
+        }
+        if !(version >= 1) && !(self.nodes.is_empty()) {
+            return Err(EncodeError::FieldNotInVersion { field: "nodes", version });
+        }
+        if flexible {
+            writer.tagged_fields(&[], &self.unknown_tagged_fields);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn to_json(&self, version: i16) -> Value {
+        let mut map = Map::new();
+        if version >= 1 {
+            map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
+        }
+        if version >= 1 {
+            map.insert("nodes".to_owned(), json::array(&self.nodes, |element| element.to_json(version)));
+        }
         Value::Object(map)
     }
 }

@@ -3,7 +3,7 @@
 use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
-/// `StreamsGroupHeartbeatRequest` of Kafka's protocol, versions 0 to 0.
+/// `StreamsGroupHeartbeatRequest` of Kafka's protocol, versions 0 to 1.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StreamsGroupHeartbeatRequest {
     pub group_id: String,
@@ -53,7 +53,7 @@ impl Default for StreamsGroupHeartbeatRequest {
 
 impl Message for StreamsGroupHeartbeatRequest {
     const NAME: &'static str = "StreamsGroupHeartbeatRequest";
-    const VERSIONS: VersionRange = VersionRange::new(0, 0);
+    const VERSIONS: VersionRange = VersionRange::new(0, 1);
     const FLEXIBLE_FROM: i16 = 0;
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {

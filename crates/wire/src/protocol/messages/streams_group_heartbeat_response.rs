@@ -3,7 +3,7 @@
 use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
-/// `StreamsGroupHeartbeatResponse` of Kafka's protocol, versions 0 to 0.
+/// `StreamsGroupHeartbeatResponse` of Kafka's protocol, versions 0 to 1.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StreamsGroupHeartbeatResponse {
     pub throttle_time_ms: i32,
@@ -14,10 +14,12 @@ pub struct StreamsGroupHeartbeatResponse {
     pub heartbeat_interval_ms: i32,
     pub acceptable_recovery_lag: i32,
     pub task_offset_interval_ms: i32,
+    pub acceptable_recovery_lag_v1: i64,
     pub status: Option<Vec<Status>>,
     pub active_tasks: Option<Vec<TaskIds>>,
     pub standby_tasks: Option<Vec<TaskIds>>,
     pub warmup_tasks: Option<Vec<TaskIds>>,
+    pub topology_description_required: bool,
     pub endpoint_information_epoch: i32,
     pub partitions_by_user_endpoint: Option<Vec<EndpointToPartitions>>,
     pub unknown_tagged_fields: TaggedFields,
@@ -34,10 +36,12 @@ impl Default for StreamsGroupHeartbeatResponse {
             heartbeat_interval_ms: 0,
             acceptable_recovery_lag: 0,
             task_offset_interval_ms: 0,
+            acceptable_recovery_lag_v1: -1,
             status: Some(Vec::<Status>::default()),
             active_tasks: None,
             standby_tasks: None,
             warmup_tasks: None,
+            topology_description_required: false,
             endpoint_information_epoch: 0,
             partitions_by_user_endpoint: None,
             unknown_tagged_fields: TaggedFields::default(),
@@ -47,7 +51,7 @@ impl Default for StreamsGroupHeartbeatResponse {
 
 impl Message for StreamsGroupHeartbeatResponse {
     const NAME: &'static str = "StreamsGroupHeartbeatResponse";
-    const VERSIONS: VersionRange = VersionRange::new(0, 0);
+    const VERSIONS: VersionRange = VersionRange::new(0, 1);
     const FLEXIBLE_FROM: i16 = 0;
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
@@ -62,12 +66,20 @@ impl Message for StreamsGroupHeartbeatResponse {
         this.member_id = reader.string(flexible, "member_id")?;
         this.member_epoch = reader.i32()?;
         this.heartbeat_interval_ms = reader.i32()?;
-        this.acceptable_recovery_lag = reader.i32()?;
+        if version <= 0 {
+            this.acceptable_recovery_lag = reader.i32()?;
+        }
         this.task_offset_interval_ms = reader.i32()?;
+        if version >= 1 {
+            this.acceptable_recovery_lag_v1 = reader.i64()?;
+        }
         this.status = reader.nullable_array(flexible, |reader| Status::decode(reader, version))?;
         this.active_tasks = reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
         this.standby_tasks = reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
         this.warmup_tasks = reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
+        if version >= 1 {
+            this.topology_description_required = reader.bool()?;
+        }
         this.endpoint_information_epoch = reader.i32()?;
         this.partitions_by_user_endpoint = reader.nullable_array(flexible, |reader| EndpointToPartitions::decode(reader, version))?;
         if flexible {
@@ -87,8 +99,16 @@ impl Message for StreamsGroupHeartbeatResponse {
         writer.string(flexible, &self.member_id)?;
         writer.i32(self.member_epoch);
         writer.i32(self.heartbeat_interval_ms);
-        writer.i32(self.acceptable_recovery_lag);
+        if version <= 0 {
+            writer.i32(self.acceptable_recovery_lag);
+        }
+        if !(version <= 0) && !(self.acceptable_recovery_lag == 0) {
+            return Err(EncodeError::FieldNotInVersion { field: "acceptable_recovery_lag", version });
+        }
         writer.i32(self.task_offset_interval_ms);
+        if version >= 1 {
+            writer.i64(self.acceptable_recovery_lag_v1);
+        }
         writer.nullable_array(flexible, self.status.as_deref(), |writer, element| {
             element.encode(writer, version)?;
             Ok(())
@@ -105,6 +125,12 @@ impl Message for StreamsGroupHeartbeatResponse {
             element.encode(writer, version)?;
             Ok(())
         })?;
+        if version >= 1 {
+            writer.bool(self.topology_description_required);
+        }
+        if !(version >= 1) && !(!self.topology_description_required) {
+            return Err(EncodeError::FieldNotInVersion { field: "topology_description_required", version });
+        }
         writer.i32(self.endpoint_information_epoch);
         writer.nullable_array(flexible, self.partitions_by_user_endpoint.as_deref(), |writer, element| {
             element.encode(writer, version)?;
@@ -125,8 +151,13 @@ impl Message for StreamsGroupHeartbeatResponse {
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
         map.insert("heartbeatIntervalMs".to_owned(), Value::from(self.heartbeat_interval_ms));
-        map.insert("acceptableRecoveryLag".to_owned(), Value::from(self.acceptable_recovery_lag));
+        if version <= 0 {
+            map.insert("acceptableRecoveryLag".to_owned(), Value::from(self.acceptable_recovery_lag));
+        }
         map.insert("taskOffsetIntervalMs".to_owned(), Value::from(self.task_offset_interval_ms));
+        if version >= 1 {
+            map.insert("acceptableRecoveryLagV1".to_owned(), Value::from(self.acceptable_recovery_lag_v1));
+        }
         map.insert(
             "status".to_owned(),
             self.status.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
@@ -143,6 +174,9 @@ impl Message for StreamsGroupHeartbeatResponse {
             "warmupTasks".to_owned(),
             self.warmup_tasks.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
         );
+        if version >= 1 {
+            map.insert("topologyDescriptionRequired".to_owned(), Value::from(self.topology_description_required));
+        }
         map.insert("endpointInformationEpoch".to_owned(), Value::from(self.endpoint_information_epoch));
         map.insert(
             "partitionsByUserEndpoint".to_owned(),

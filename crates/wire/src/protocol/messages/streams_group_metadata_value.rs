@@ -10,6 +10,8 @@ pub struct StreamsGroupMetadataValue {
     pub metadata_hash: i64,
     pub validated_topology_epoch: i32,
     pub last_assignment_configs: Option<Vec<LastAssignmentConfig>>,
+    pub stored_description_topology_epoch: i32,
+    pub failed_description_topology_epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -20,6 +22,8 @@ impl Default for StreamsGroupMetadataValue {
             metadata_hash: 0,
             validated_topology_epoch: -1,
             last_assignment_configs: Some(Vec::<LastAssignmentConfig>::default()),
+            stored_description_topology_epoch: -1,
+            failed_description_topology_epoch: -1,
             unknown_tagged_fields: TaggedFields::default(),
         }
     }
@@ -46,6 +50,8 @@ impl Message for StreamsGroupMetadataValue {
                         this.last_assignment_configs =
                             reader.nullable_array(true, |reader| LastAssignmentConfig::decode(reader, version))?
                     }
+                    2 => this.stored_description_topology_epoch = reader.i32()?,
+                    3 => this.failed_description_topology_epoch = reader.i32()?,
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -78,6 +84,18 @@ impl Message for StreamsGroupMetadataValue {
                     Ok(())
                 })?);
             }
+            if !(self.stored_description_topology_epoch == -1) {
+                fields.push(tagged(2, |writer| {
+                    writer.i32(self.stored_description_topology_epoch);
+                    Ok(())
+                })?);
+            }
+            if !(self.failed_description_topology_epoch == -1) {
+                fields.push(tagged(3, |writer| {
+                    writer.i32(self.failed_description_topology_epoch);
+                    Ok(())
+                })?);
+            }
             writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         }
         Ok(())
@@ -96,6 +114,12 @@ impl Message for StreamsGroupMetadataValue {
                 "lastAssignmentConfigs".to_owned(),
                 self.last_assignment_configs.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
             );
+        }
+        if !(self.stored_description_topology_epoch == -1) {
+            map.insert("storedDescriptionTopologyEpoch".to_owned(), Value::from(self.stored_description_topology_epoch));
+        }
+        if !(self.failed_description_topology_epoch == -1) {
+            map.insert("failedDescriptionTopologyEpoch".to_owned(), Value::from(self.failed_description_topology_epoch));
         }
         Value::Object(map)
     }

@@ -171,6 +171,7 @@ impl Session<'_> {
 
     fn prepare(&self, request: FetchRequest) -> (RequestContext, FetchRequest) {
         let ctx = RequestContext {
+            api: ApiKey::Fetch.api(),
             api_key: ApiKey::Fetch,
             // Only the partitions know the topic, so a consumer must ask by its name.
             api_version: if self.replica_id == FOLLOWER { 15 } else { 12 },

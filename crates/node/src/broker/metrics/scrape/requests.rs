@@ -9,7 +9,7 @@ use crate::broker::metrics::requests::ApiReading;
 use crate::broker::metrics::topics;
 use crate::common::histogram::Observations;
 use crate::metadata::image::MetadataImage;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 
 pub(super) fn requests(out: &mut Exposition, now: &Readings, earlier: &Readings) {
     let labels = |api: &ApiReading| Labels::one("request", api.name);
@@ -19,7 +19,7 @@ pub(super) fn requests(out: &mut Exposition, now: &Readings, earlier: &Readings)
     });
     out.counter("kafka_network_requestmetrics_requests", "Requests, by API and version.", by_version);
     let by_error = now.requests.iter().flat_map(|api| {
-        api.errors.iter().map(move |&(code, count)| (Labels::new([("request", api.name), ("error", code.name())]), count as f64))
+        api.errors.iter().map(move |&(error, count)| (Labels::new([("request", api.name), ("error", error)]), count as f64))
     });
     out.counter("kafka_network_requestmetrics_errors", "Error codes in responses, NONE among them, by API.", by_error);
     let bytes = now.requests.iter().map(|api| (labels(api), api.request_bytes as f64));
@@ -52,7 +52,7 @@ pub(super) fn requests(out: &mut Exposition, now: &Readings, earlier: &Readings)
 }
 
 pub(super) fn waiting(out: &mut Exposition, broker: &Broker) {
-    let waiting = [ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch]
+    let waiting = [Api::Produce, Api::Fetch, Api::ShareFetch]
         .map(|key| (Labels::one("delayedOperation", key.name()), broker.metrics.requests.waiting(key) as f64));
     for name in ["kafka_server_delayedoperationpurgatory_purgatorysize", "kafka_server_delayedoperationpurgatory_numdelayedoperations"] {
         out.gauge(name, "Requests that wait for other replicas or for data.", waiting.iter().map(|(labels, count)| (labels, *count)));

@@ -18,7 +18,7 @@ use crate::broker::dispatch::{self, DispatchError, Handled};
 use crate::broker::net::login::Session;
 use crate::broker::net::socket::Socket;
 use crate::broker::request_context::Peer;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::Api;
 
 /// The most requests of a connection that wait at the same time. Kafka's producers send five.
 const MAX_WAITING: usize = 8;
@@ -55,11 +55,11 @@ pub(super) async fn serve<'a>(
         let frame = tokio::select! {
             biased;
             outcome = oldest => {
-                throttle_ms = throttle_ms.max(respond(role.node(), socket, peer, Some(ApiKey::Produce), *arrived, outcome).await?);
+                throttle_ms = throttle_ms.max(respond(role.node(), socket, peer, Some(Api::Produce), *arrived, outcome).await?);
                 waiting.pop_front();
                 continue;
             }
-            frame = socket.read_frame_of(ApiKey::Produce), if reads_ahead && has_room && throttle_ms == 0 => frame,
+            frame = socket.read_frame_of(Api::Produce), if reads_ahead && has_room && throttle_ms == 0 => frame,
         };
         let Some(mut frame) = frame else {
             reads_ahead = false;
