@@ -156,6 +156,7 @@ pub(crate) const TOOLS: &[Tool] = &[
     streams_application_reset::TOOL,
     streams_groups::TOOL,
     topics::TOOL,
+    verifiable::COPIER,
     transactions::TOOL,
     verifiable::CONSUMER,
     verifiable::PRODUCER,

@@ -77,6 +77,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "verifiable-producer",
             "verifiable-consumer",
             "verifiable-share-consumer",
+            "transactional-message-copier",
             "client-compatibility",
         ],
     ),

@@ -55,6 +55,7 @@ pub(crate) const CLASSES: &[(&str, &str, &[&str])] = &[
     ("kafka-streams-application-reset", "org.apache.kafka.tools.StreamsResetter", &["kafka.tools.StreamsResetter"]),
     ("kafka-streams-groups", "org.apache.kafka.tools.streams.StreamsGroupCommand", &[]),
     ("kafka-topics", "org.apache.kafka.tools.TopicCommand", &["kafka.admin.TopicCommand"]),
+    ("kafka-transactional-message-copier", "org.apache.kafka.tools.TransactionalMessageCopier", &[]),
     ("kafka-transactions", "org.apache.kafka.tools.TransactionsCommand", &[]),
     ("kafka-verifiable-consumer", "org.apache.kafka.tools.VerifiableConsumer", &[]),
     ("kafka-verifiable-producer", "org.apache.kafka.tools.VerifiableProducer", &[]),

@@ -60,6 +60,7 @@ mod streams_groups;
 mod terminal;
 mod test_data;
 mod topics;
+mod transactional_message_copier;
 mod transactions;
 mod verifiable;
 mod waiting;

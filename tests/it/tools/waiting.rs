@@ -15,7 +15,7 @@ use crate::client::proxy::{Mood, Proxy};
 const OFFLINE: [&str; 6] = ["dump-log", "metadata-shell", "run-class", "server-start", "server-stop", "storage"];
 
 /// A call of each of the other tools.
-const CALLS: [&str; 32] = [
+const CALLS: [&str; 33] = [
     "acls --list",
     "broker-api-versions --timeout 60000",
     "client-compatibility --topic compatibility",
@@ -44,6 +44,7 @@ const CALLS: [&str; 32] = [
     "streams-application-reset --application-id a --dry-run",
     "streams-groups --list",
     "topics --list",
+    "transactional-message-copier --input-topic t --input-partition 0 --output-topic copy --transactional-id c",
     "transactions list",
     "verifiable-consumer --topic t --group-id g",
     "verifiable-producer --topic t --max-messages 1",

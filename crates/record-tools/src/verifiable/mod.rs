@@ -1,11 +1,13 @@
 //! `kafka-verifiable-producer`, `kafka-verifiable-consumer` and `kafka-verifiable-share-consumer`
 //! print everything that a client does as events, so that a test can check it.
+//! `kafka-transactional-message-copier` serves the same tests.
 //!
 //! Invariant: standard output contains only events. Each is one line of JSON, and is written as
 //! soon as it happens. Source: `VerifiableProducer`, `VerifiableConsumer`,
 //! `VerifiableShareConsumer`.
 
 mod consumer;
+mod copier;
 mod events;
 mod producer;
 mod share_consumer;
@@ -21,6 +23,7 @@ use super::session::Session;
 use crate::client::consumer::ConsumerRecord;
 
 pub use consumer::TOOL as CONSUMER;
+pub use copier::TOOL as COPIER;
 pub use producer::TOOL as PRODUCER;
 pub use share_consumer::TOOL as SHARE_CONSUMER;
 

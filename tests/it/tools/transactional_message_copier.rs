@@ -1,0 +1,38 @@
+//! `kafka-transactional-message-copier` against a broker, called as Kafka's system tests call it.
+
+use serde_json::Value;
+
+use super::{at, call, done};
+use crate::broker::Broker;
+
+/// Returns how many records a run has copied, by its last line.
+async fn copy(broker: &Broker, more: &str) -> Value {
+    let line = format!(
+        "kafka-run-class org.apache.kafka.tools.TransactionalMessageCopier --broker-list {} --transactional-id c --consumer-group g \
+         --input-partition 0 --transaction-size 3 --enable-random-aborts {more}",
+        broker.address
+    );
+    let printed = done(call(&line).variable("KAFKA_CLI_COMPAT", "4.3")).await;
+    let last: Value = serde_json::from_str(printed.lines().last().expect("a line")).expect("JSON");
+    assert!(last["stage"] == "ShutdownComplete" && last["remaining"] == 0, "{last}");
+    last["totalProcessed"].clone()
+}
+
+#[tokio::test]
+async fn each_record_is_copied_once_across_runs_and_aborts() {
+    let broker = Broker::start();
+    for topic in ["a", "b", "c"] {
+        broker.connect().create_topic(topic, 1);
+    }
+    let numbers: String = (0..40).map(|number| format!("{number}\n")).collect();
+    done(at(&broker, "kafka-console-producer|--topic|a").input(numbers.as_bytes())).await;
+    assert_eq!(copy(&broker, "--input-topic a --output-topic b --max-messages 10").await, 10);
+    assert_eq!(copy(&broker, "--input-topic a --output-topic b").await, 30);
+    let read = |topic: &str| {
+        at(&broker, &format!("kafka-console-consumer|--topic|{topic}|--from-beginning|--isolation-level|read_committed|--max-messages|40"))
+    };
+    assert_eq!(done(read("b")).await, numbers);
+    // This input has markers and aborted records.
+    assert_eq!(copy(&broker, "--input-topic b --output-topic c --group-mode --use-group-metadata").await, 40);
+    assert_eq!(done(read("c")).await, numbers);
+}
