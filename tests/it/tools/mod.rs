@@ -59,6 +59,7 @@ mod streams_application_reset;
 mod streams_groups;
 mod terminal;
 mod test_data;
+mod topic_policy;
 mod topics;
 mod transactional_message_copier;
 mod transactions;

@@ -245,11 +245,15 @@ impl Controller {
             };
         }
         self.schema.validate(resource, &configs, existing)?;
+        let set = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect_map();
         if resource.type_ == ConfigResourceType::Topic {
-            let set = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect_map();
             self.check_schema_validation(&resource.name, &set, existing)?;
         }
-        if is_new { Ok(()) } else { self.validate_existence(resource) }
+        if is_new {
+            return Ok(());
+        }
+        self.validate_existence(resource)?;
+        self.check_policy_of_change(resource, &set)
     }
 
     /// Checks that the resource exists whose configs will change.

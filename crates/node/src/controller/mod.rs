@@ -16,6 +16,7 @@ pub mod activation;
 pub mod alter_partition;
 pub mod api_error;
 pub mod brokers;
+mod config_policy;
 pub mod configs;
 pub(crate) mod decision;
 pub mod directories;
@@ -32,6 +33,7 @@ pub(crate) mod schema_validation;
 pub mod scram;
 pub mod sessions;
 pub mod tokens;
+pub(crate) mod topic_policy;
 pub mod topics;
 pub(crate) mod validation_backup;
 
@@ -115,6 +117,7 @@ pub struct Controller {
     collisions: BTreeMap<String, BTreeSet<String>>,
     /// Whether two names must also differ in more than case.
     ignores_case: bool,
+    topic_policy: Arc<topic_policy::TopicPolicy>,
     /// The offset of each broker's last registration.
     registration_offsets: BTreeMap<i32, i64>,
     sessions: sessions::Sessions,
@@ -157,6 +160,7 @@ impl Controller {
             transaction: None,
             collisions: BTreeMap::new(),
             ignores_case: false,
+            topic_policy: Arc::default(),
             registration_offsets: BTreeMap::new(),
             sessions: sessions::Sessions::new(options.node_id, options.session_timeout_ms),
             kraft_version: 0,
@@ -173,6 +177,10 @@ impl Controller {
     /// file system ignores case, since the brokers' probably do too.
     pub(crate) fn set_ignores_case(&mut self, ignores_case: bool) {
         self.ignores_case = ignores_case;
+    }
+
+    pub(crate) fn set_topic_policy(&mut self, policy: Arc<topic_policy::TopicPolicy>) {
+        self.topic_policy = policy;
     }
 
     /// Replaces everything by the image in a snapshot. `next_offset` is the offset after the

@@ -67,7 +67,7 @@ impl Controller {
         let change = self.change_of(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic));
         match &wanted.replicas {
             None => self.cancel(topic, change),
-            Some(replicas) => self.change_replicas(replicas, allow_replication_factor_change, change),
+            Some(replicas) => self.change_replicas(name, replicas, allow_replication_factor_change, change),
         }
     }
 
@@ -104,6 +104,7 @@ impl Controller {
 
     fn change_replicas(
         &self,
+        topic: &str,
         replicas: &[i32],
         allow_replication_factor_change: bool,
         change: PartitionChange<'_>,
@@ -114,6 +115,9 @@ impl Controller {
         if !allow_replication_factor_change && current != replicas.len() {
             let text = format!("The replication factor is changed from {current} to {}", replicas.len());
             return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
+        }
+        if replicas.len() < current {
+            self.topic_policy.check_replicas(topic, replicas.len())?;
         }
         let sorted = |mut ids: Vec<i32>| {
             ids.sort_unstable();

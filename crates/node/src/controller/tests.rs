@@ -1,6 +1,7 @@
 mod decisions;
 mod handover;
 mod invariants;
+mod policy;
 mod sim;
 mod tokens;
 mod validation_backup;

@@ -167,6 +167,10 @@ impl Controller {
         let resource = ConfigResource::topic(&topic.name);
         let config_records = self.new_topic_config_records(&resource, &configs)?;
         let partitions = self.new_partitions(topic)?;
+        self.topic_policy.check_name(&topic.name)?;
+        self.topic_policy.check_partitions(&topic.name, partitions.len())?;
+        self.topic_policy.check_replicas(&topic.name, partitions.first().map_or(0, |partition| partition.replicas.len()))?;
+        self.check_policy_of_new_configs(&topic.name, &configs)?;
         apply_quota(quota, partitions.len())?;
 
         let topic_id = Uuid::random(&mut self.random);
@@ -395,6 +399,7 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
         }
+        self.topic_policy.check_partitions(&wanted.name, wanted.count as usize)?;
         if additional > MAX_RECORDS_PER_OPERATION {
             return Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE));
         }
@@ -486,7 +491,7 @@ impl Controller {
         for (name, id) in &doomed {
             let partitions = self.image.topics.topic_by_id(*id).map_or(0, |topic| topic.partition_count());
             let allowed = match records.len() < MAX_RECORDS_PER_OPERATION {
-                true => apply_quota(quota, partitions),
+                true => self.topic_policy.check_loss(name, "it cannot be deleted").and_then(|()| apply_quota(quota, partitions)),
                 false => Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE)),
             };
             if allowed.is_ok() {

@@ -168,7 +168,14 @@ async fn delete(session: &mut Session, admin: &Admin, rows: &[Row]) -> anyhow::R
         return Ok(Exit::SUCCESS);
     }
     let failure = Failure::new(format!("{failed} of {} partitions failed", results.len()));
-    Ok(session.report(&failure.advise("the same call can be repeated for them").into()))
+    let is_forbidden = results.values().any(|result| result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::PolicyViolation)));
+    let advice = match is_forbidden {
+        true => {
+            "a topic keeps its records if it matches the brokers' topic.policy.protected.pattern, or if its cleanup.policy lacks delete"
+        }
+        false => "the same call can be repeated for them",
+    };
+    Ok(session.report(&failure.advise(advice).into()))
 }
 
 fn plan_table(rows: &[Row]) -> Table {

@@ -85,7 +85,7 @@ mod tests {
             refusal("create.topic.policy.class.name", "com.example.Policy").as_deref(),
             Some(
                 "create.topic.policy.class.name=com.example.Policy: topics would be created without asking it, since ottla loads no Java \
-                 classes; remove the setting to go on without it"
+                 classes (its topic.policy.* settings have the usual rules); remove the setting to go on without it"
             )
         );
         for name in ["alter.config.policy.class.name", "client.quota.callback.class"] {

@@ -300,6 +300,7 @@ fn is_static(name: &str) -> bool {
         || super::metrics::is_known(name)
         || super::schema_validation::is_known(name)
         || super::scrub::NAMES.contains(&name)
+        || crate::controller::topic_policy::NAMES.contains(&name)
         || name == super::HANG_TIMEOUT
         || config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
 }

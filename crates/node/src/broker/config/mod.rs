@@ -37,8 +37,9 @@ pub(crate) use scrub::ScrubConfig;
 pub(crate) use structured::connection_overrides;
 
 use crate::broker::access::settings as access_settings;
-use crate::common::config_providers;
 use crate::common::properties::BEYOND_KAFKA;
+use crate::common::{config_providers, suggest};
+use crate::controller::topic_policy::{self, TopicPolicy};
 use crate::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, directory_names, synonyms, variables};
 use crate::security::acl::Authorizer;
 use crate::security::settings::Settings;
@@ -184,6 +185,7 @@ pub struct BrokerConfig {
     warnings: Vec<String>,
     /// The authorizer with which the node begins, before it has loaded any ACL.
     pub(crate) authorizer: Option<Authorizer>,
+    pub(crate) topic_policy: Arc<TopicPolicy>,
 }
 
 impl BrokerConfig {
@@ -231,6 +233,7 @@ impl BrokerConfig {
         if !unresolved.is_empty() {
             config.warnings.push(unresolved.join("; "));
         }
+        config.warnings.extend(config.topic_policy.warning_for_roles(config.is_broker(), config.is_controller()));
         // A dynamic config may belong to a listener that a later change adds, and one that is stored
         // must not keep all others from being applied. So only the properties are checked for these.
         config.warnings.extend(prefixes::check(&config)?);
@@ -371,6 +374,7 @@ impl BrokerConfig {
             metadata_log_max_record_bytes_between_snapshots: long("metadata.log.max.record.bytes.between.snapshots"),
             metadata_log_max_snapshot_interval_ms: long("metadata.log.max.snapshot.interval.ms"),
             authorizer: access_settings::authorizer(&originals).map_err(|error| ConfigError::Config(error.0))?,
+            topic_policy: Arc::new(TopicPolicy::of(&originals)?),
             warnings: warnings(&originals),
             roles_are_given,
             protocols,
@@ -615,6 +619,7 @@ fn is_known(name: &str) -> bool {
         || metrics::is_known(name)
         || schema_validation::is_known(name)
         || scrub::NAMES.contains(&name)
+        || topic_policy::NAMES.contains(&name)
         || variables::is_known(name)
         || access_settings::OF_AUTHORIZER.contains(&name)
         || definition(name).is_some()
@@ -622,9 +627,13 @@ fn is_known(name: &str) -> bool {
         || prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
+fn similar_config(name: &str) -> Option<&'static str> {
+    config::suggestion(name, config::broker()).or_else(|| suggest::closest(name, topic_policy::NAMES))
+}
+
 /// Returns the warning about a setting that a node does not know.
 fn unknown_config(name: &str) -> String {
-    let hint = config::suggestion(name, config::broker()).map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
+    let hint = similar_config(name).map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
     format!("unknown configuration '{name}' is ignored{hint}")
 }
 
@@ -633,12 +642,11 @@ fn unknown_config(name: &str) -> String {
 fn warnings(originals: &BTreeMap<String, String>) -> Vec<String> {
     let mut warnings = Vec::new();
     let unknown: Vec<&String> = originals.keys().filter(|name| !is_known(name)).collect();
-    let near = |name: &str| config::suggestion(name, config::broker());
     match unknown[..] {
         [] => {}
         [name] => warnings.push(unknown_config(name)),
         _ => {
-            let hint = |name: &str| near(name).map(|near| format!(" (did you mean '{near}'?)")).unwrap_or_default();
+            let hint = |name: &str| similar_config(name).map(|near| format!(" (did you mean '{near}'?)")).unwrap_or_default();
             let names: Vec<String> = unknown.iter().map(|name| format!("'{name}'{}", hint(name))).collect();
             warnings.push(format!("unknown configurations are ignored: {}", names.join(", ")));
         }

@@ -1,10 +1,10 @@
 //! DeleteRecords, versions 0-2: moves the start of partitions' logs forward (KIP-107). Sources:
 //! `KafkaApis.handleDeleteRecordsRequest`, `ReplicaManager.deleteRecords`.
 //!
-//! Offset -1 means the high watermark. The broker refuses topics that are only compacted with
-//! POLICY_VIOLATION, and internal topics with INVALID_TOPIC_EXCEPTION, because coordinators prune
-//! their own topics. The broker answers when all replicas whose brokers are alive have moved their
-//! log's start, or with REQUEST_TIMED_OUT.
+//! Offset -1 means the high watermark. The broker refuses topics that are only compacted or
+//! protected with POLICY_VIOLATION, and internal topics with INVALID_TOPIC_EXCEPTION, because
+//! coordinators prune their own topics. The broker answers when all replicas whose brokers are alive
+//! have moved their log's start, or with REQUEST_TIMED_OUT.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,11 +35,13 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     for topic in request.topics {
         let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
         let is_allowed = broker.access(ctx).may(Delete, Resource::topic(&result.name));
+        let is_protected = is_allowed && image.topics.topic(&result.name).is_some() && is_protected(broker, &result.name);
         for wanted in topic.partitions {
             let deleted = match image.topics.partition(&result.name, wanted.partition_index) {
                 _ if !is_allowed => Err(ErrorCode::TopicAuthorizationFailed),
                 None => Err(ErrorCode::UnknownTopicOrPartition),
                 Some(_) if topic_name::is_internal(&result.name) => Err(ErrorCode::InvalidTopicException),
+                Some(_) if is_protected => Err(ErrorCode::PolicyViolation),
                 Some(_) => broker.replicas.partition(&result.name, wanted.partition_index).and_then(|partition| {
                     let offset = partition.delete_records(wanted.offset)?;
                     let low_watermark = partition.low_watermark()?;
@@ -57,6 +59,12 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         wait_for_replicas(&mut topics, pending, request.timeout_ms).await;
     }
     DeleteRecordsResponse { topics, ..Default::default() }
+}
+
+/// Also logs the rule, because the response has no place for a message.
+fn is_protected(broker: &Broker, topic: &str) -> bool {
+    let checked = broker.config().topic_policy.check_loss(topic, "its records cannot be deleted");
+    checked.map_err(|refusal| tracing::warn!("refused DeleteRecords: {}", refusal.message.unwrap_or_default())).is_err()
 }
 
 fn result_of(partition_index: i32, low_watermark: Result<i64, ErrorCode>) -> DeleteRecordsPartitionResult {

@@ -15,6 +15,7 @@ use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::controller::decision::Decision;
 use crate::controller::operation::{Operation, OperationResponse, PeriodicTask};
+use crate::controller::topic_policy::TopicPolicy;
 use crate::controller::{Controller, ControllerOptions, ControllerResult, unlimited};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
@@ -54,6 +55,7 @@ pub(super) struct ControllerParameters {
     pub(super) intervals: Intervals,
     /// Whether the file system of the metadata log ignores case.
     pub(super) ignores_case: bool,
+    pub(super) topic_policy: Arc<TopicPolicy>,
     /// The first records of a new cluster.
     pub(super) bootstrap: Vec<VersionedRecord>,
     pub(super) registration: ControllerRegistrationRequest,
@@ -89,6 +91,7 @@ impl ControllerParameters {
         controller.set_time(clock.monotonic_ms());
         controller.set_kraft_version(leadership.kraft_version);
         controller.set_ignores_case(self.ignores_case);
+        controller.set_topic_policy(Arc::clone(&self.topic_policy));
         controller.load_snapshot(image, log.end_offset());
         if in_transaction {
             controller.resume_transaction();

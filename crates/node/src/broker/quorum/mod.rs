@@ -71,6 +71,7 @@ use crate::client::nodes::NodeConnections;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
+use crate::controller::topic_policy::TopicPolicy;
 pub use crate::metadata::cache::MetadataCache;
 use crate::metadata::features;
 use crate::metadata::image::{Endpoint, MetadataImage, ScramImage};
@@ -282,6 +283,11 @@ impl Quorum {
         Ok(StoredMetadata { users: stored::users(&image, &bootstrap), image, is_alone })
     }
 
+    /// Sets the rules that this node enforces while it is the active controller.
+    pub(crate) fn set_topic_policy(&mut self, policy: Arc<TopicPolicy>) {
+        self.parts.controller.topic_policy = policy;
+    }
+
     /// Loads the metadata log and recovers it.
     pub fn open(options: QuorumOptions) -> Result<Quorum, QuorumError> {
         let log_dirs = [options.metadata_log_dir.clone()];
@@ -385,6 +391,7 @@ impl Quorum {
                         max_idle_ms: options.max_idle_interval_ms,
                     },
                     ignores_case: ottla_log::internal::ignores_case(dir),
+                    topic_policy: Arc::default(),
                     bootstrap,
                     registration,
                 },

@@ -1,0 +1,125 @@
+//! Holds configs against the [topic policy](super::topic_policy). It judges the values that topics
+//! end up with, so a deleted config or a lower default of the brokers counts like a lower value.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Controller;
+use super::api_error::ApiError;
+use super::brokers::MIN_ISR;
+use crate::metadata::image::{ConfigResource, ConfigResourceType};
+use crate::metadata::schema::EffectiveConfig;
+
+type Configs = BTreeMap<String, String>;
+
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const JUDGED: [&str; 4] = [MIN_ISR, "retention.ms", "retention.bytes", CLEANUP_POLICY];
+/// The source of a value that nobody has set, as DescribeConfigs numbers it.
+const DEFAULT_CONFIG: i8 = 5;
+
+/// A change of a config that a rule may forbid.
+enum Risk {
+    MinIsr(usize),
+    /// Records may be deleted sooner. The text says what a protected topic cannot do.
+    Loss(String),
+}
+
+impl Controller {
+    pub(super) fn check_policy_of_new_configs(&self, topic: &str, configs: &Configs) -> Result<(), ApiError> {
+        if !self.topic_policy.has_rules_for_configs() {
+            return Ok(());
+        }
+        let cluster = self.configs_of(&ConfigResource::broker_default());
+        self.distinct_broker_configs().into_iter().try_for_each(|broker| {
+            let min_isr = self.schema.effective_topic_value(MIN_ISR, configs, broker, cluster);
+            self.topic_policy.check_min_isr(topic, replicas(min_isr.as_deref().unwrap_or_default()))
+        })
+    }
+
+    /// Checks the configs that `resource` has `after` a change.
+    pub(super) fn check_policy_of_change(&self, resource: &ConfigResource, after: &Configs) -> Result<(), ApiError> {
+        if !self.topic_policy.has_rules_for_configs() {
+            return Ok(());
+        }
+        let none = &Configs::new();
+        let before = self.configs_of(resource);
+        let cluster = self.configs_of(&ConfigResource::broker_default());
+        let mut brokers = self.distinct_broker_configs().into_iter();
+        match resource.type_ {
+            ConfigResourceType::Topic => brokers
+                .flat_map(|broker| self.risks([before, broker, cluster], [after, broker, cluster]))
+                .try_for_each(|(_, risk)| self.check_risk(&resource.name, &risk)),
+            ConfigResourceType::Broker if resource.name.is_empty() => {
+                brokers.try_for_each(|broker| self.check_defaults(self.risks([none, broker, before], [none, broker, after])))
+            }
+            ConfigResourceType::Broker => self.check_defaults(self.risks([none, before, cluster], [none, after, cluster])),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the brokers' own dynamic configs. A topic may move to any broker.
+    fn distinct_broker_configs(&self) -> BTreeSet<&Configs> {
+        let mut distinct = BTreeSet::new();
+        distinct.extend(self.image.cluster.brokers.keys().map(|&id| self.configs_of(&ConfigResource::broker(id))));
+        if distinct.is_empty() {
+            distinct.insert(self.configs_of(&ConfigResource::broker(self.node_id)));
+        }
+        distinct
+    }
+
+    /// Checks new defaults for each topic that has no value of its own.
+    fn check_defaults(&self, risks: Vec<(String, Risk)>) -> Result<(), ApiError> {
+        for (config, risk) in risks {
+            for topic in self.image.topics.iter() {
+                if !self.configs_of(&ConfigResource::topic(&topic.name)).contains_key(&config) {
+                    self.check_risk(&topic.name, &risk)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_risk(&self, topic: &str, risk: &Risk) -> Result<(), ApiError> {
+        match risk {
+            Risk::MinIsr(min_isr) => self.topic_policy.check_min_isr(topic, *min_isr),
+            Risk::Loss(consequence) => self.topic_policy.check_loss(topic, consequence),
+        }
+    }
+
+    /// Compares the configs of a topic, a broker and the cluster before and after a change.
+    fn risks(&self, before: [&Configs; 3], after: [&Configs; 3]) -> Vec<(String, Risk)> {
+        let judged = |[topic, broker, cluster]: [&Configs; 3]| {
+            self.schema.effective_topic_configs(topic, broker, cluster).into_iter().filter(|config| JUDGED.contains(&config.name.as_str()))
+        };
+        judged(before).zip(judged(after)).filter_map(|(before, after)| self.risk(&before, &after).map(|risk| (after.name, risk))).collect()
+    }
+
+    fn risk(&self, before: &EffectiveConfig, after: &EffectiveConfig) -> Option<Risk> {
+        if before.value == after.value && before.source == after.source {
+            return None;
+        }
+        let name = after.name.as_str();
+        let [old, new] = [before, after].map(|config| config.value.as_deref().unwrap_or_default().trim());
+        // The brokers' files may have a default that a separate controller's file lacks.
+        let is_unknown = |config: &EffectiveConfig| config.source == DEFAULT_CONFIG && self.image.cluster.broker(self.node_id).is_none();
+        if name == MIN_ISR {
+            return (is_unknown(before) || replicas(new) < replicas(old)).then(|| Risk::MinIsr(replicas(new)));
+        }
+        let (keeps_all, keeps_less) = match name {
+            CLEANUP_POLICY => (new.is_empty(), new.split(',').any(|policy| !old.contains(policy.trim()))),
+            _ => (limit(new) == u64::MAX, limit(new) < limit(old)),
+        };
+        if is_unknown(after) || (is_unknown(before) && !keeps_all) {
+            return Some(Risk::Loss(format!("its {name} cannot change until the controllers' properties have the brokers' log.{name}")));
+        }
+        keeps_less.then(|| Risk::Loss(format!("its {name} cannot change from {old} to {new}")))
+    }
+}
+
+fn replicas(min_isr: &str) -> usize {
+    min_isr.trim().parse().unwrap_or(1)
+}
+
+/// A negative retention is unlimited.
+fn limit(retention: &str) -> u64 {
+    retention.parse::<i64>().map_or(0, |limit| u64::try_from(limit).unwrap_or(u64::MAX))
+}

@@ -1,0 +1,123 @@
+//! The topic policy on a separate controller with several brokers.
+
+use super::*;
+use crate::protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use crate::protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+
+const REFUSED: ErrorCode = ErrorCode::PolicyViolation;
+
+type Configs = BTreeMap<String, String>;
+
+/// Resolves two configs, which have the same name in every layer.
+struct Layers {
+    file: Configs,
+}
+
+impl ConfigSchema for Layers {
+    fn is_list(&self, _: ConfigResourceType, _: &str) -> bool {
+        false
+    }
+
+    fn default_value(&self, _: ConfigResourceType, _: &str) -> Option<String> {
+        None
+    }
+
+    fn validate(&self, _: &ConfigResource, _: &BTreeMap<String, Option<String>>, _: &Configs) -> Result<(), InvalidConfig> {
+        Ok(())
+    }
+
+    fn effective_topic_value(&self, name: &str, topic: &Configs, broker: &Configs, cluster: &Configs) -> Option<String> {
+        self.effective_topic_configs(topic, broker, cluster).into_iter().find(|config| config.name == name)?.value
+    }
+
+    fn effective_topic_configs(&self, topic: &Configs, broker: &Configs, cluster: &Configs) -> Vec<EffectiveConfig> {
+        let resolve = |name: &str| {
+            let set = [topic, broker, cluster, &self.file]
+                .into_iter()
+                .zip(1..)
+                .find_map(|(layer, source)| Some((layer.get(name)?.as_str(), source)));
+            let (value, source) = set.unwrap_or(("1", 5));
+            EffectiveConfig { name: name.to_owned(), value: Some(value.to_owned()), read_only: false, source, is_sensitive: false }
+        };
+        vec![resolve(brokers::MIN_ISR), resolve("retention.ms")]
+    }
+
+    fn static_min_insync_replicas(&self) -> i32 {
+        1
+    }
+
+    fn default_num_partitions(&self) -> i32 {
+        1
+    }
+
+    fn default_replication_factor(&self) -> i16 {
+        1
+    }
+}
+
+fn restart_with(cluster: &mut Cluster, properties: &[(&str, &str)]) {
+    let properties = properties.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect_map();
+    cluster.controller.set_topic_policy(Arc::new(topic_policy::TopicPolicy::of(&properties).expect("valid")));
+    cluster.controller.schema = Arc::new(Layers { file: properties });
+}
+
+/// Replaces all configs of the resource by one.
+fn replace(cluster: &mut Cluster, resource: ConfigResource, name: &str, value: &str) -> ErrorCode {
+    let configs = vec![AlterableConfig { name: name.to_owned(), value: Some(value.to_owned()), ..Default::default() }];
+    let resource =
+        AlterConfigsResource { resource_type: resource.type_.code(), resource_name: resource.name, configs, ..Default::default() };
+    let request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    ErrorCode::from_code(cluster.run(|controller| controller.alter_configs(&request)).responses[0].error_code)
+}
+
+fn move_to(cluster: &mut Cluster, name: &str, replicas: &[i32]) -> ErrorCode {
+    let partitions = vec![ReassignablePartition { replicas: Some(replicas.to_vec()), ..Default::default() }];
+    let topics = vec![ReassignableTopic { name: name.to_owned(), partitions, ..Default::default() }];
+    let request = AlterPartitionReassignmentsRequest { topics, allow_replication_factor_change: true, ..Default::default() };
+    ErrorCode::from_code(cluster.run(|controller| controller.alter_partition_reassignments(&request)).responses[0].partitions[0].error_code)
+}
+
+#[test]
+fn replicas_cannot_fall_below_the_rule_but_an_older_topic_can_move() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    cluster.create_one(assigned("old", &[(0, &[1])]));
+    restart_with(&mut cluster, &[("topic.policy.min.replication.factor", "3")]);
+    for wanted in [topic("a", 1, 2), topic("a", 1, -1), assigned("a", &[(0, &[1, 2])])] {
+        let (code, message) = cluster.create_one(wanted);
+        assert_eq!(code, REFUSED);
+        assert!(message.expect("a message").contains("topic.policy.min.replication.factor=3"));
+    }
+    assert_eq!(cluster.create_one(topic("a", 1, 3)).0, ErrorCode::None);
+    assert_eq!(move_to(&mut cluster, "a", &[1, 2]), REFUSED);
+    assert_eq!(move_to(&mut cluster, "old", &[2]), ErrorCode::None);
+}
+
+#[test]
+fn min_insync_replicas_counts_wherever_it_comes_from() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    cluster.create_one(topic("old", 1, 3));
+    restart_with(&mut cluster, &[("topic.policy.min.insync.replicas", "2")]);
+    assert_eq!(cluster.create_one(topic("a", 1, 3)).0, REFUSED);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("old"), "retention.ms", "5"), ErrorCode::None);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("old"), brokers::MIN_ISR, "2"), ErrorCode::None);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("old"), "retention.ms", "5"), REFUSED);
+    assert_eq!(replace(&mut cluster, ConfigResource::broker_default(), brokers::MIN_ISR, "2"), ErrorCode::None);
+    assert_eq!(cluster.create_one(topic("a", 1, 1)).0, REFUSED);
+    assert_eq!(cluster.create_one(topic("a", 1, 3)).0, ErrorCode::None);
+    for resource in [ConfigResource::topic("a"), ConfigResource::broker_default()] {
+        assert_eq!(replace(&mut cluster, resource, brokers::MIN_ISR, "1"), REFUSED);
+    }
+}
+
+#[test]
+fn a_separate_controller_does_not_guess_the_retention_of_the_brokers() {
+    const MONTH: &str = "2592000000";
+    let protected = ("topic.policy.protected.pattern", ".*");
+    let mut cluster = Cluster::new(&[1]);
+    cluster.create(vec![topic("a", 1, 1), topic("b", 1, 1)]);
+    restart_with(&mut cluster, &[protected]);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", MONTH), REFUSED);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("b"), "retention.ms", "-1"), ErrorCode::None);
+    restart_with(&mut cluster, &[protected, ("retention.ms", "1000")]);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", MONTH), ErrorCode::None);
+}

@@ -1,0 +1,163 @@
+//! An operator's rules for topics, which take the place of Kafka's `CreateTopicPolicy` and
+//! `AlterConfigPolicy` classes.
+//!
+//! Like those classes, the rules come from a node's properties. So no client can lift them, and the
+//! metadata log has nothing that a node of Apache Kafka could refuse or drop.
+//!
+//! Invariant: a topic that is older than a rule may change in any way that takes it no further
+//! from that rule.
+
+use std::collections::BTreeMap;
+
+use super::api_error::ApiError;
+use crate::common::pattern::Pattern;
+use crate::common::topic_name;
+use crate::metadata::config::ConfigError;
+use crate::protocol::error_code::ErrorCode;
+
+const MIN_REPLICAS: &str = "topic.policy.min.replication.factor";
+const MIN_ISR: &str = "topic.policy.min.insync.replicas";
+const MAX_PARTITIONS: &str = "topic.policy.max.partitions";
+const NAME: &str = "topic.policy.name.pattern";
+const EXEMPT: &str = "topic.policy.exempt.pattern";
+const PROTECTED: &str = "topic.policy.protected.pattern";
+pub(crate) const NAMES: [&str; 6] = [MIN_REPLICAS, MIN_ISR, MAX_PARTITIONS, NAME, EXEMPT, PROTECTED];
+
+/// A setting's value, and its line for refusals.
+#[derive(Clone, Debug)]
+struct Rule<T> {
+    value: T,
+    line: String,
+}
+
+impl<T> Rule<T> {
+    fn read(properties: &BTreeMap<String, String>, name: &str, parse: fn(&str) -> Result<T, String>) -> Result<Option<Self>, ConfigError> {
+        let Some(text) = properties.get(name).map(|text| text.trim()).filter(|text| !text.is_empty()) else { return Ok(None) };
+        let line = format!("{name}={text}");
+        let value = parse(text).map_err(|reason| ConfigError::Config(format!("{line}: {reason}")))?;
+        Ok(Some(Rule { value, line }))
+    }
+
+    fn refuse(&self, topic: &str, why: &str) -> Result<(), ApiError> {
+        Err(ApiError::new(ErrorCode::PolicyViolation, format!("Topic '{topic}' {why} ({}).", self.line)))
+    }
+}
+
+/// The rules of one node. A pattern that takes too long on a name decides against the request.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TopicPolicy {
+    min_replicas: Option<Rule<usize>>,
+    min_isr: Option<Rule<usize>>,
+    max_partitions: Option<Rule<usize>>,
+    name: Option<Rule<Pattern>>,
+    exempt: Option<Rule<Pattern>>,
+    protected: Option<Rule<Pattern>>,
+}
+
+impl TopicPolicy {
+    pub(crate) fn of(properties: &BTreeMap<String, String>) -> Result<TopicPolicy, ConfigError> {
+        Ok(TopicPolicy {
+            min_replicas: Rule::read(properties, MIN_REPLICAS, count)?,
+            min_isr: Rule::read(properties, MIN_ISR, count)?,
+            max_partitions: Rule::read(properties, MAX_PARTITIONS, count)?,
+            name: Rule::read(properties, NAME, pattern)?,
+            exempt: Rule::read(properties, EXEMPT, pattern)?,
+            protected: Rule::read(properties, PROTECTED, pattern)?,
+        })
+    }
+
+    /// Returns a warning if a node with only one of the two roles cannot enforce all its rules.
+    pub(crate) fn warning_for_roles(&self, is_broker: bool, is_controller: bool) -> Option<String> {
+        let has_rules = self.has_rules_for_configs() || self.min_replicas.is_some() || self.max_partitions.is_some() || self.name.is_some();
+        if has_rules && !is_controller {
+            return Some(
+                "topic.policy.* stops only the deletion of records on this node; every controller needs these settings too".to_owned(),
+            );
+        }
+        (self.protected.is_some() && !is_broker)
+            .then(|| format!("{PROTECTED} does not stop the deletion of records on this node; every broker needs the setting too"))
+    }
+
+    /// Returns a warning if no topic is protected, as happens with a shell's pattern like `prod-*`.
+    pub(crate) fn warning_for_topics<'a>(&self, topics: impl Iterator<Item = &'a str>) -> Option<String> {
+        let rule = self.protected.as_ref()?;
+        let mut topics = topics.peekable();
+        (topics.peek().is_some() && !topics.any(|topic| self.protection_of(topic).is_some()))
+            .then(|| format!("{} protects no topic; it is a regular expression that must match the whole name", rule.line))
+    }
+
+    pub(super) fn has_rules_for_configs(&self) -> bool {
+        self.min_isr.is_some() || self.protected.is_some()
+    }
+
+    /// The coordinators' topics have settings of their own, and groups cannot work without them.
+    fn is_exempt(&self, topic: &str) -> bool {
+        topic_name::is_internal(topic) || self.exempt.as_ref().is_some_and(|rule| rule.value.is_match(topic).unwrap_or(false))
+    }
+
+    fn protection_of(&self, topic: &str) -> Option<&Rule<Pattern>> {
+        self.protected.as_ref().filter(|rule| rule.value.is_match(topic).unwrap_or(true))
+    }
+
+    pub(super) fn check_name(&self, topic: &str) -> Result<(), ApiError> {
+        match &self.name {
+            Some(rule) if !rule.value.is_match(topic).unwrap_or(false) && !self.is_exempt(topic) => {
+                rule.refuse(topic, "needs a name that matches the cluster's pattern")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn check_partitions(&self, topic: &str, partitions: usize) -> Result<(), ApiError> {
+        match &self.max_partitions {
+            Some(rule) if partitions > rule.value && !self.is_exempt(topic) => {
+                rule.refuse(topic, &format!("needs fewer partitions than {partitions}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A leader caps `min.insync.replicas` at the number of replicas, so that rule applies too.
+    pub(super) fn check_replicas(&self, topic: &str, replicas: usize) -> Result<(), ApiError> {
+        match [&self.min_isr, &self.min_replicas].into_iter().flatten().max_by_key(|rule| rule.value) {
+            Some(rule) if replicas < rule.value && !self.is_exempt(topic) => {
+                rule.refuse(topic, &format!("needs a higher replication factor than {replicas}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn check_min_isr(&self, topic: &str, min_isr: usize) -> Result<(), ApiError> {
+        match &self.min_isr {
+            Some(rule) if min_isr < rule.value && !self.is_exempt(topic) => {
+                rule.refuse(topic, &format!("needs a higher min.insync.replicas than {min_isr}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a change that loses records if the topic is protected, and says its `consequence`.
+    pub(crate) fn check_loss(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
+        self.protection_of(topic).map_or(Ok(()), |rule| rule.refuse(topic, &format!("is protected, so {consequence}")))
+    }
+}
+
+fn count(text: &str) -> Result<usize, String> {
+    text.parse().ok().filter(|&count| count > 0).ok_or_else(|| "expected a whole number above 0".to_owned())
+}
+
+/// Refuses a list, quotes and a trailing comment, with which a pattern would match no topic.
+fn pattern(text: &str) -> Result<Pattern, String> {
+    let mut depth = 0;
+    for character in text.chars() {
+        match character {
+            '[' | '{' => depth += 1,
+            ']' | '}' => depth -= 1,
+            ',' | ';' | ' ' | '\t' | '"' | '\'' | '/' | '#' if depth == 0 => {
+                return Err(format!("no topic's name has {character:?}; expected one regular expression, such as orders|audit-.*"));
+            }
+            _ => {}
+        }
+    }
+    Pattern::whole(text).map_err(|error| error.to_string())
+}

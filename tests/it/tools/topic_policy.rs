@@ -1,0 +1,71 @@
+//! The `topic.policy.*` settings of a node, as the tools meet them.
+
+use super::{at, call, done, refused};
+use crate::broker::{Broker, batch};
+
+fn broker(rules: &[&str]) -> Broker {
+    let settings: Vec<String> = rules.iter().map(|rule| format!("--override=topic.policy.{rule}")).collect();
+    // The records of `batch` are older than the default retention.
+    let mut options = vec!["--ephemeral", "--override=log.initial.task.delay.ms=3600000"];
+    options.extend(settings.iter().map(String::as_str));
+    Broker::start_with(&options)
+}
+
+#[tokio::test]
+async fn names_and_partitions_are_held_against_their_rules() {
+    let broker = broker(&["name.pattern=team-[a-z]{1,9}", "max.partitions=3", "exempt.pattern=free"]);
+    let topics = |words: &str| at(&broker, &format!("kafka-topics|{words}"));
+    refused(topics("--create|--topic|my-team-a"), "topic.policy.name.pattern=team-[a-z]{1,9}").await;
+    refused(topics("--create|--topic|team-a|--partitions|4"), "topic.policy.max.partitions=3").await;
+    refused(topics("--create|--topic|team-a|--replica-assignment|1,1,1,1"), "topic.policy.max.partitions=3").await;
+    done(topics("--create|--topic|team-a|--partitions|3")).await;
+    refused(topics("--alter|--topic|team-a|--partitions|4"), "topic.policy.max.partitions=3").await;
+    done(topics("--create|--topic|free|--partitions|4")).await;
+    broker.connect().await_coordinator(0, "a group");
+    assert_eq!(done(topics("--list")).await, "__consumer_offsets\nfree\nteam-a\n");
+}
+
+#[tokio::test]
+async fn no_request_deletes_or_empties_a_protected_topic() {
+    let broker = broker(&["protected.pattern=kept-.*", "exempt.pattern=.*"]);
+    let mut connection = broker.connect();
+    connection.create_topic("kept-a", 1);
+    connection.create_topic("other", 1);
+    connection.create_topic_with("kept-b", 1, &[("retention.ms", "-1"), ("cleanup.policy", "compact")]);
+    connection.produce("kept-a", 0, batch(&["a"]), -1);
+    for words in [
+        "kafka-topics|--delete|--topic|kept-a",
+        "kafka-delete-records|--topic|kept-a|--all|--yes",
+        "kafka-configs|--alter|--topic|kept-a|--add-config|retention.ms=1",
+        "kafka-configs|--alter|--topic|kept-a|--add-config|retention.bytes=1",
+        "kafka-configs|--alter|--topic|kept-a|--add-config|cleanup.policy=compact",
+        "kafka-configs|--alter|--topic|kept-b|--add-config|cleanup.policy=[compact,delete]",
+        "kafka-configs|--alter|--topic|kept-b|--delete-config|cleanup.policy",
+        "kafka-configs|--alter|--topic|kept-b|--delete-config|retention.ms",
+        "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=1",
+        "kafka-configs|--alter|--broker|1|--add-config|log.retention.bytes=1",
+        "kafka-configs|--alter|--broker-defaults|--add-config|topic.policy.protected.pattern=none",
+    ] {
+        refused(at(&broker, words), "topic.policy.protected.pattern").await;
+    }
+    for words in [
+        "kafka-configs|--alter|--topic|kept-a|--add-config|retention.ms=-1,max.message.bytes=9999",
+        "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=60000",
+        "kafka-topics|--delete|--topic|other",
+    ] {
+        done(at(&broker, words)).await;
+    }
+    assert_eq!(connection.everything("kept-a"), [(0, "a".to_owned())]);
+}
+
+#[tokio::test]
+async fn a_rule_that_cannot_be_meant_stops_the_start() {
+    for (rule, words) in [
+        ("max.partitions=0", "above 0"),
+        ("protected.pattern=orders,payments", "one regular expression"),
+        ("protected.pattern=\"orders\"", "one regular expression"),
+        ("name.pattern=*", "topic.policy.name.pattern=*"),
+    ] {
+        refused(call("ottla serve --ephemeral --listen 127.0.0.1:0 --override").argument(&format!("topic.policy.{rule}")), words).await;
+    }
+}
