@@ -377,9 +377,10 @@ async fn a_cooperative_member_keeps_what_stays_its_own_and_joins_again_for_the_r
     let expected = [
         RebalanceEvent::Assigned(partitions(&[0, 1])),
         RebalanceEvent::Revoked(partitions(&[0])),
+        RebalanceEvent::Assigned(Vec::new()),
         RebalanceEvent::Assigned(partitions(&[2])),
     ];
-    assert_eq!(hear(&consumer, &events, 3).await, expected);
+    assert_eq!(hear(&consumer, &events, 4).await, expected);
     assert_eq!(consumer.assignment(), partitions(&[1, 2]));
 }
 

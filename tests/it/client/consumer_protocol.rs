@@ -133,6 +133,7 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
     let expected = [
         RebalanceEvent::Assigned(partitions(&[0, 1])),
         RebalanceEvent::Revoked(partitions(&[0])),
+        RebalanceEvent::Assigned(Vec::new()),
         RebalanceEvent::Assigned(partitions(&[2])),
     ];
     hear(&consumer, &events, 1).await;
@@ -140,7 +141,7 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
         assert_eq!(consumer.position(&partition).await, Ok(5));
     }
     positioned.store(true, Ordering::Relaxed);
-    assert_eq!(hear(&consumer, &events, 3).await, expected);
+    assert_eq!(hear(&consumer, &events, 4).await, expected);
     assert_eq!(consumer.assignment(), partitions(&[1, 2]));
     let member = consumer.group_member().expect("in the group");
     consumer.close(LONG).await.expect("commits");

@@ -191,3 +191,46 @@ async fn a_transaction_that_the_hook_commits_is_where_the_next_member_starts() {
         timeout(LONG, hand_over_in_a_transaction(protocol)).await.unwrap_or_else(|_| panic!("{protocol:?} did not finish"));
     }
 }
+
+/// Notes how many partitions each rebalance has added.
+#[derive(Default)]
+struct Ends(Vec<usize>);
+
+impl RebalanceHook for Ends {
+    type Error = ConsumerError;
+
+    async fn on_partitions_revoked(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+        Ok(())
+    }
+
+    async fn on_partitions_lost(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+        Ok(())
+    }
+
+    async fn on_partitions_assigned(&mut self, _: &Consumer, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
+        self.0.push(partitions.len());
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_rebalance_that_adds_nothing_ends_for_the_hook_too() {
+    let broker = Broker::start_with(&["--ephemeral", "--override", "group.initial.rebalance.delay.ms=0"]);
+    broker.connect().create_topic("t", 1);
+    let strategy = "partition.assignment.strategy";
+    for (key, value) in [(strategy, "range"), (strategy, "cooperative-sticky"), ("group.protocol", "consumer")] {
+        let builder = ClientConfig::builder(ClientKind::Consumer).property("bootstrap.servers", broker.address.to_string());
+        let config = builder.property("group.id", value).property("allow.auto.create.topics", "false").property(key, value).build();
+        let (consumer, mut ends) = (Consumer::new(&config.expect("valid")).await.expect("connects"), Ends::default());
+        // The member joins with nothing, gets a partition, and only gives it up.
+        for (topic, added) in [("none", 0), ("t", 1), ("none", 0)] {
+            consumer.subscribe([topic]).expect("a group");
+            let polling = async {
+                while ends.0.last() != Some(&added) {
+                    consumer.poll_with_hook(MOMENT, &mut ends).await.expect("no error");
+                }
+            };
+            timeout(LONG, polling).await.unwrap_or_else(|_| panic!("{value}: no end with {added} partitions"));
+        }
+    }
+}

@@ -301,7 +301,7 @@ impl ConsumerProtocol {
             if !state.is_subscribed() {
                 return Err(Next::Wait.into());
             }
-            state.assign(assigned.iter().cloned());
+            state.end_rebalance(assigned.clone());
         }
         self.shared.wake.notify_one();
         self.shared.ready.notify_waiters();

@@ -15,7 +15,7 @@ use crate::common::topic_partition::TopicPartition;
 ///
 /// The methods run on the caller's task and may use the consumer, except to poll. The rebalance
 /// waits for them while heartbeats continue; like the work on records, they have to finish within
-/// `max.poll.interval.ms`. The list of partitions is never empty.
+/// `max.poll.interval.ms`. Only the list of assigned partitions may be empty.
 ///
 /// If a method fails or the poll's future is dropped, the next poll calls the method again, unless
 /// the partitions are lost by then. So a hook that wants the rebalance to continue after an error
@@ -119,8 +119,9 @@ pub trait RebalanceHook {
         partitions: &[TopicPartition],
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Called with newly assigned partitions, before anything is fetched from them. A partition for
-    /// which this does not seek starts at its committed offset. By default this does nothing.
+    /// Called at the end of each rebalance with the new partitions, also if there are none, and
+    /// before anything is fetched from them. A partition for which this does not seek starts at its
+    /// committed offset. By default this does nothing.
     fn on_partitions_assigned(
         &mut self,
         _consumer: &Consumer,

@@ -104,9 +104,10 @@ impl ConsumerGroupMetadata {
     }
 }
 
-/// What a rebalance did. The list of partitions is never empty.
+/// What a rebalance did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RebalanceEvent {
+    /// Ends each rebalance, with the partitions that it has added. Only this list may be empty.
     Assigned(Vec<TopicPartition>),
     /// Removed in a regular way: their positions could be committed first.
     Revoked(Vec<TopicPartition>),
@@ -157,8 +158,7 @@ impl Shared {
     }
 
     fn tell(&self, event: RebalanceEvent) {
-        let (RebalanceEvent::Assigned(partitions) | RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions)) = &event;
-        if partitions.is_empty() {
+        if matches!(&event, RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) if partitions.is_empty()) {
             return;
         }
         tracing::info!(?event, "rebalanced");

@@ -49,9 +49,16 @@ impl State {
     pub(super) fn end_subscription(&mut self, next: Subscription) {
         if self.subscription.is_by_group() {
             self.must_leave = true;
+            self.rebalance_end = None;
             self.assign([]);
         }
         self.subscription = next;
+    }
+
+    /// Ends a rebalance with this assignment. The hook is told of it even if no partition is new.
+    pub(super) fn end_rebalance(&mut self, assigned: BTreeSet<TopicPartition>) {
+        self.assign(assigned);
+        self.rebalance_end = self.has_hook.then_some(Handover::Untold);
     }
 
     /// Returns whether the group's task may assign partitions.
@@ -99,7 +106,8 @@ impl State {
             assigned.handover = Handover::Begun;
             added.push(partition.clone());
         }
-        if !added.is_empty() {
+        if !added.is_empty() || self.rebalance_end.is_some() {
+            self.rebalance_end = Some(Handover::Begun);
             return Some(RebalanceEvent::Assigned(added));
         }
         let (Permission::Requested(taken) | Permission::Announced(taken)) = &self.permission else { return None };
@@ -117,7 +125,11 @@ impl State {
     pub(super) fn hook_succeeded(&mut self, event: &RebalanceEvent) {
         match event {
             RebalanceEvent::Lost(_) => self.lost.clear(),
-            RebalanceEvent::Assigned(partitions) => self.hand_over(partitions, Handover::Begun, Handover::Done),
+            RebalanceEvent::Assigned(partitions) => {
+                // Another rebalance may have ended while the hook ran.
+                self.rebalance_end.take_if(|end| *end == Handover::Begun);
+                self.hand_over(partitions, Handover::Begun, Handover::Done);
+            }
             RebalanceEvent::Revoked(partitions) if matches!(self.permission, Permission::Announced(_)) => {
                 self.hand_over(partitions, Handover::Done, Handover::Untold);
                 self.permission = Permission::Granted(self.positions());
@@ -178,6 +190,7 @@ impl Shared {
             let mut state = self.state();
             state.member.generation = -1;
             state.permission = Permission::NotNeeded;
+            state.rebalance_end = None;
             state.require_poll();
             if state.subscription.is_by_group() {
                 lost.extend(state.assigned().keys().cloned());

@@ -227,6 +227,8 @@ pub(super) struct State {
     pub(super) has_hook: bool,
     /// The partitions whose loss the hook has yet to handle.
     pub(super) lost: Vec<TopicPartition>,
+    /// How far the hook is with the end of the last rebalance; `None` if nothing is left to tell.
+    pub(super) rebalance_end: Option<Handover>,
     /// Whether a poll has run since the member lost its partitions or failed to join.
     pub(super) has_polled: bool,
     /// Whether partitions were lost since the last poll.

@@ -326,7 +326,7 @@ impl Membership {
                 return;
             }
             let added = assigned.iter().filter(|partition| !state.assigned().contains_key(partition)).cloned().collect();
-            state.assign(assigned);
+            state.end_rebalance(assigned);
             state.next_auto_commit = None;
             added
         };
