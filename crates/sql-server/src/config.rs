@@ -232,10 +232,14 @@ fn ports(keys: &mut Keys, lent: &Lent, brokers_have_tls: bool, warnings: &mut Ve
     if let Some(logins) = logins.as_mut().filter(|logins| !logins.are_of_cluster()) {
         logins.kept_topics = lent.kept_topics.as_slice().into();
     }
+    let advertised: Option<Uri> = advertised.transpose()?;
+    let host = advertised.as_ref().zip(listeners::default_port(keys, DEFAULT_PORT)).map_or("localhost", |(url, port)| {
+        listeners::default_host(ADVERTISED, url.host(), url.scheme_str() == Some("http") && url.port_u16() == Some(port))
+    });
     Ok(Ports {
-        listeners: listeners::read(keys, "localhost", DEFAULT_PORT, warnings)?,
+        listeners: listeners::read(keys, host, DEFAULT_PORT, warnings)?,
         options: Options { name: "sql", names: Names { key: "host.name", ..Names::default() }, logins, cors: access::cors(keys)?, limits },
-        advertised: advertised.transpose()?,
+        advertised,
         host_name: keys.text("host.name"),
     })
 }

@@ -1,6 +1,6 @@
 //! The ports of a worker, their TLS, and who may use them.
 //!
-//! Differs: without `listeners` Java listens on all addresses. Source: `RestServerConfig`,
+//! Differs: without `listeners` Java always listens on all addresses. Source: `RestServerConfig`,
 //! `RestServer`, `SSLUtils`, `BasicAuthSecurityRestExtension`.
 
 use std::net::IpAddr;
@@ -19,6 +19,7 @@ use ottla_security::settings::Settings;
 use ottla_security::tls::{ClientTls, ServerTls};
 use ottla_service::http_server::{self, Cors, Listener};
 use ottla_service::logins::{Logins, Users};
+use ottla_service::rest_config::listeners::default_host;
 use ottla_wire::common::properties;
 use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::address::{Brackets, split_host_port};
@@ -144,12 +145,20 @@ impl RestConfig<'_> {
 
     /// Binds the ports of `listeners`, of which there is at least one.
     pub(super) async fn listeners(&self) -> anyhow::Result<Vec<Endpoint>> {
-        let (default, given) = (url("http", "localhost", DEFAULT_PORT), self.list("listeners"));
-        let endpoints = self.bind("listeners", if given.is_empty() { vec![&default] } else { given }, TLS_PREFIX).await?;
+        let given = self.list("listeners");
+        let default = given.is_empty().then(|| self.default_listener());
+        let endpoints = self.bind("listeners", default.as_deref().map_or(given, |url| vec![url]), TLS_PREFIX).await?;
         if self.0.keys().any(|key| key.starts_with(TLS_PREFIX)) && endpoints.iter().all(|endpoint| endpoint.listener.tls.is_none()) {
             warn!("the REST API has no TLS in spite of {TLS_PREFIX}*, because no listener begins with https://");
         }
         Ok(endpoints)
+    }
+
+    fn default_listener(&self) -> String {
+        const KEY: &str = "rest.advertised.host.name";
+        let is_direct = self.text("rest.advertised.port").is_none_or(|port| port.parse() == Ok(DEFAULT_PORT))
+            && self.text("rest.advertised.listener").is_none_or(|scheme| scheme.eq_ignore_ascii_case("http"));
+        format!("http://{}:{DEFAULT_PORT}", default_host(KEY, self.text(KEY), is_direct))
     }
 
     /// Binds the ports of `admin.listeners`. Without that key, the usual ports have `/admin`.
@@ -223,9 +232,6 @@ impl RestConfig<'_> {
             }
             None => own.host.clone(),
         };
-        if self.text("listeners").is_none() && !["localhost", "127.0.0.1"].contains(&host.as_str()) {
-            warn!("this worker advertises {host} but listens only on localhost; for other machines, set listeners=http://:{DEFAULT_PORT}");
-        }
         Ok(url(scheme, &host, port.transpose()?.unwrap_or(own.port)) + "/")
     }
 
@@ -284,6 +290,18 @@ fn read_users(file: &str) -> anyhow::Result<Users> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_worker_listens_where_it_advertises() {
+        let listener = |pairs: &[(&str, &str)]| {
+            let properties = pairs.iter().map(|(key, value)| (format!("rest.advertised.{key}"), (*value).to_owned())).collect();
+            RestConfig(&properties).default_listener()
+        };
+        let name = ("host.name", "worker-1");
+        assert_eq!([listener(&[name]), listener(&[name, ("port", "8083")])], ["http://:8083"; 2]);
+        let local = [listener(&[]), listener(&[name, ("port", "80")]), listener(&[name, ("listener", "https")])];
+        assert_eq!(local, ["http://localhost:8083"; 3]);
+    }
 
     #[test]
     fn only_certificates_that_are_required_stand_for_a_login() {

@@ -58,7 +58,15 @@ impl Config {
         let mut warnings = config_providers::resolve_strictly(&mut properties, |_| true)?;
         properties.retain(|key, _| !key.starts_with("config.providers"));
         let mut keys = Keys(properties);
-        let listeners = listeners::read(&mut keys, if is_deployed { "0.0.0.0" } else { "localhost" }, DEFAULT_PORT, &mut warnings)?;
+        let host_port: Option<u16> = keys.number("host.port")?;
+        let host = match listeners::default_port(&keys, DEFAULT_PORT) {
+            _ if is_deployed => "0.0.0.0",
+            Some(port) => {
+                listeners::default_host("host.name", keys.0.get("host.name").map(String::as_str), host_port.is_none_or(|it| it == port))
+            }
+            None => "localhost",
+        };
+        let listeners = listeners::read(&mut keys, host, DEFAULT_PORT, &mut warnings)?;
         let inter_instance = inter_instance(&mut keys, &listeners)?;
         let own = &listeners[inter_instance];
         let machine = || rustix::system::uname().nodename().to_string_lossy().into_owned();
@@ -77,7 +85,7 @@ impl Config {
         let names = listeners.iter().map(|listener| listener.host.clone()).chain([host_name.clone()]).collect();
         let mut config = Config {
             host_name,
-            host_port: keys.number("host.port")?,
+            host_port,
             http: http(&mut keys, users, names)?,
             forwarding: http_client::Limits {
                 connect_timeout: keys.millis("leader.connect.timeout.ms", 3000)?,

@@ -91,6 +91,29 @@ pub fn on_port(properties: &BTreeMap<String, String>, port: u16) -> String {
     format!("{name}://localhost:{port}")
 }
 
+/// Returns the host on which a server without `listeners` listens. That is localhost, unless `key`
+/// tells other machines to call the server by another name. `is_direct` is false if they are told
+/// another port or scheme than the server's: a proxy is in front then, which may check logins.
+pub fn default_host(key: &str, advertised: Option<&str>, is_direct: bool) -> &'static str {
+    let is_local = |host: &str| ["", "localhost", "127.0.0.1", "::1"].contains(&host) || host.ends_with(".localhost");
+    let host = advertised.unwrap_or_default().trim().trim_matches(['[', ']']).to_ascii_lowercase();
+    if is_local(&host) {
+        "localhost"
+    } else if is_direct {
+        tracing::warn!("listening on all addresses, because {key} names {host}; set listeners to choose others");
+        if host.contains(':') { "[::]" } else { "" }
+    } else {
+        tracing::warn!("{key} names {host}, but only a proxy on this machine reaches localhost; for other machines, set listeners");
+        "localhost"
+    }
+}
+
+/// Returns the port that [`read`] takes, or `None` if `listeners` names the ports.
+pub fn default_port(keys: &Keys, usual: u16) -> Option<u16> {
+    let given = |key: &str| keys.0.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
+    if given("listeners").is_some() { None } else { given("port").map_or(Some(usual), |port| port.parse().ok()) }
+}
+
 /// Reads `listeners`, of which there is at least one. The defaults are for a missing key.
 pub fn read(keys: &mut Keys, default_host: &str, default_port: u16, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Endpoint>> {
     let port = keys.text("port").unwrap_or_else(|| default_port.to_string());
@@ -146,6 +169,14 @@ fn tls_settings(mut properties: BTreeMap<String, String>) -> anyhow::Result<Sett
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_name_for_other_machines_opens_the_port() {
+        for local in [None, Some(" "), Some("LocalHost"), Some("a.localhost"), Some("127.0.0.1"), Some("[::1]")] {
+            assert_eq!(default_host("key", local, true), "localhost");
+        }
+        assert_eq!([true, false].map(|is_direct| default_host("key", Some("worker-1"), is_direct)), ["", "localhost"]);
+    }
 
     #[test]
     fn another_port_keeps_the_listener_with_tls() {
