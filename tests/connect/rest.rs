@@ -39,6 +39,9 @@ fn a_secret_is_never_shown_and_stays_with_its_address() {
         assert!(!answer.to_string().contains("hunter2"), "{answer}");
     }
 
+    // Programs compare the keys of a validation with Kafka's.
+    assert!(!validate(&read).to_string().contains("errors.restart."));
+
     // A stored mask would be refused here.
     read["file"] = json!("other");
     assert_eq!(validate(&read)["error_count"], 0);

@@ -106,6 +106,8 @@ impl ConfigInfos {
 
     /// Adds the values as they may be shown, and takes secrets out of the errors.
     pub(super) fn finish(&mut self, shown: &Properties, redactor: &Redactor) {
+        // Programs compare the list with Kafka's, so it has our own keys only if they are set.
+        self.infos.retain(|name, info| !name.starts_with("errors.restart.") || shown.contains_key(name) || !info.errors.is_empty());
         for (name, info) in &mut self.infos {
             // The value of an unknown key may be a password whose key is misspelt.
             let is_known = info.key.is_some() || (info.errors.is_empty() && info.warnings.is_empty());

@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use ottla_connect_api::{
     Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, Importance, JsonMap, Offsets, Record, Result, Schema,
@@ -213,6 +213,9 @@ impl Task {
                 Ok(None) | Err(_) => break,
             }
         }
+        // The producer would add a time too, but only after the transforms.
+        let now = SystemTime::UNIX_EPOCH.elapsed().ok().map(|since| since.as_millis() as i64);
+        records.iter_mut().for_each(|record| record.timestamp = now);
         Ok(records)
     }
 
@@ -257,6 +260,7 @@ mod tests {
     async fn next(task: &mut dyn SourceTask) -> (Vec<String>, Offsets) {
         for _ in 0..5 {
             let batch = task.poll().await.expect("polled");
+            assert!(batch.records.iter().all(|record| record.timestamp.is_some()), "transforms need the time");
             if !batch.records.is_empty() {
                 return (batch.records.iter().map(|record| record.value.value.to_string()).collect(), batch.offsets);
             }
