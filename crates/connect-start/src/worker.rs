@@ -66,7 +66,7 @@ fn start(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_ka
         [first, others @ ..] if !is_of_connector(first) => (Some(first.as_str()), others),
         files => (None, files),
     };
-    let mut properties = properties(session, options, own_file)?;
+    let mut properties = properties(session, options, own_file, like_kafka)?;
     let connectors = connectors_of(session, files)?;
     let is_standalone = options.value("mode")?.map_or_else(|| defaults::is_standalone(&properties), |mode| mode == "standalone");
     defaults::complete(&mut properties, is_standalone);
@@ -85,7 +85,7 @@ fn is_of_connector(path: &str) -> bool {
     json_in_file(&bytes).is_some() || properties::read(&bytes).is_ok_and(|file| file.properties.contains_key("connector.class"))
 }
 
-fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<Properties> {
+fn properties(session: &mut Session, options: &Options, file: Option<&str>, like_kafka: bool) -> anyhow::Result<Properties> {
     let mut all = Properties::new();
     if let Some(path) = file {
         all = properties_file(session, path)?;
@@ -93,7 +93,9 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
     let everywhere = format!("http://:{DEFAULT_PORT}");
     if options.has("from-environment") {
         securing::overlay(&mut all, Container::of_process().complete(variables::properties(VARIABLES))?)?;
-        // Nobody outside a container reaches its loopback address.
+    }
+    // This is Java's default, and nobody outside a container reaches its loopback address.
+    if options.has("from-environment") || (like_kafka && file.is_some()) {
         all.entry("listeners".to_owned()).or_insert_with(|| everywhere.clone());
     }
     securing::overlay(&mut all, securing::of_java_options(|_| false)?)?;
@@ -128,21 +130,30 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
 async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector], until_stdin_ends: bool) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(until_stdin_ends)?;
     let mut server = Server::start(settings, connectors).await?;
+    // Programs that start and stop a worker wait for these lines of Kafka's.
+    tracing::info!("Kafka version: {KAFKA_VERSION}");
+    tracing::info!("Kafka Connect starting");
     let work = async {
         server.ready().await?;
+        tracing::info!("Herder started");
+        tracing::info!("REST resources initialized; server is started and ready to handle requests");
         for (path, connector) in files.iter().zip(connectors) {
             server.apply(connector).await.map_err(|error| OfFile(format!("{path}: {}", one_line(&error))))?;
         }
         let ready = server.ready_line().await;
         let _ = writeln!(std::io::stdout(), "{ready}");
+        tracing::info!("Kafka Connect started");
         Err(server.failed().await)
     };
     let result = tokio::select! {
         result = work => result,
         () = stop.received() => Ok(()),
     };
+    if result.is_ok() {
+        tracing::info!("Kafka Connect stopping");
+    }
     tokio::select! {
-        () = server.stop() => result,
+        () = server.stop() => result.inspect(|()| tracing::info!("Kafka Connect stopped")),
         () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
     }
 }

@@ -14,7 +14,7 @@ use ottla_streams::StreamsPool;
 use ottla_wire::common::errors::one_line;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::commands::Commands;
 use crate::config::{Config, Lent, Ports};
@@ -64,7 +64,8 @@ impl Server {
     #[inline(never)]
     pub(crate) fn start_with(properties: Properties, lent: Lent) -> Pending<'static, Result<Server, StartError>> {
         Box::pin(async {
-            start(properties, lent).await.map_err(|error| {
+            // Programs that start ksqlDB wait for this line.
+            start(properties, lent).await.inspect(|_| info!("Server up and running")).map_err(|error| {
                 let port_in_use = if let Some(BindError::InUse(port)) = error.downcast_ref() { Some(*port) } else { None };
                 StartError { message: one_line(&error), port_in_use }
             })
@@ -95,6 +96,7 @@ impl Server {
 
     /// Commits, leaves the groups and closes the ports.
     pub async fn stop(mut self) {
+        info!("Server shutting down");
         if let Some(Served { node, following, serving, close_ports }) = &mut self.served {
             end_requests(node);
             drop(close_ports.take());

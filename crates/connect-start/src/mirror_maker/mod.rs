@@ -115,14 +115,19 @@ async fn serve(
     let work = async {
         flows.ready().await?;
         let _ = writeln!(std::io::stdout(), "mirror-maker ready for {}", names.join(", "));
+        // Programs that start and stop MirrorMaker wait for these lines of Kafka's.
+        tracing::info!("Kafka MirrorMaker started");
         Err(flows.failed().await)
     };
     let result = tokio::select! {
         result = work => result,
         () = stop.received() => Ok(()),
     };
+    if result.is_ok() {
+        tracing::info!("Kafka MirrorMaker stopping");
+    }
     tokio::select! {
-        () = flows.stop() => result,
+        () = flows.stop() => result.inspect(|()| tracing::info!("Kafka MirrorMaker stopped.")),
         () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
     }
 }

@@ -165,7 +165,11 @@ impl<'a> Member<'a> {
         if !(assigned.is_empty() && revoked.is_empty()) {
             info!("generation {generation}: {} connectors and tasks come to this worker, and {} go", assigned.len(), revoked.len());
         }
+        // Programs that start a worker wait for these lines of Kafka's.
+        info!("Joined group at generation {generation}");
+        info!("Starting connectors and tasks using config offset {revision}");
         self.core.reschedule(&mut |schedule| schedule.assign(assigned.clone(), revision));
+        info!("Finished starting connectors and tasks");
         self.rejoin_at = (!delay.is_zero()).then(|| Instant::now() + delay);
         if self.rejoin_at.is_some() {
             info!("a worker has left; its connectors and tasks wait {} ms for its return", delay.as_millis());

@@ -199,13 +199,13 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
         reason = server.failed() => Some(reason),
         () = stop.received() => None,
     };
-    info!("shutting down");
+    info!("[BrokerServer id={id}] shutting down");
     let shutdown = async {
         companions.stop().await;
         server.shutdown().await;
     };
     tokio::select! {
-        () = shutdown => info!("shut down"),
+        () = shutdown => info!("[BrokerServer id={id}] shut down completed"),
         () = stop.interrupted() => bail!("interrupted again: stopped without a clean shutdown"),
     }
     match failure {
