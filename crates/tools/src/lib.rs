@@ -64,6 +64,7 @@ mod counts;
 mod decisions;
 mod feature_levels;
 mod group_tools;
+mod java_class;
 mod json_file;
 mod keeper;
 mod losses;
@@ -284,7 +285,12 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
     let mut args = args.into_iter();
     let called = args.next().unwrap_or_default();
     let mut args: Vec<OsString> = args.collect();
+    let shows_class = java_class::strip(&mut args);
     if let Some(tool) = by_program_name(&called) {
+        // A program that only embeds the tools may not expect to be started again.
+        if !shows_class && check_start.is_some() {
+            java_class::show(tool.name, &called, &args);
+        }
         return run(tool, tool.name.to_owned(), Exit::FAILURE, args).into();
     }
     // This handles `ottla help topics` and `ottla help topics create`.

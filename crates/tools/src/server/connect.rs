@@ -51,7 +51,7 @@ fn standalone(session: &mut Session, options: &Options) -> anyhow::Result<Exit> 
         return Err(options.mistake("USAGE: [-daemon] connect-standalone.properties", "name the worker's properties file").into());
     }
     let files = options.stray().iter().map(String::as_str);
-    WORKER.start(session, options, ["--mode", "standalone"].into_iter().chain(files).collect())
+    WORKER.start(session, STANDALONE.name, options, ["--mode", "standalone"].into_iter().chain(files).collect())
 }
 
 fn distributed(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
@@ -61,7 +61,7 @@ fn distributed(session: &mut Session, options: &Options) -> anyhow::Result<Exit>
     for other in others {
         session.warn(format_args!("{other} is ignored, as in Kafka; 'ottla connect apply' sends a connector to the cluster"));
     }
-    WORKER.start(session, options, vec!["--mode", "distributed", file])
+    WORKER.start(session, DISTRIBUTED.name, options, vec!["--mode", "distributed", file])
 }
 
 fn mirror(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
@@ -69,5 +69,5 @@ fn mirror(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return Err(options.mistake("USAGE: [-daemon] mm2.properties", "name one properties file").into());
     };
     let clusters = options.has("clusters").then_some("--clusters").into_iter().chain(options.values("clusters"));
-    MIRROR.start(session, options, [file.as_str()].into_iter().chain(clusters).collect())
+    MIRROR.start(session, MIRROR_MAKER.name, options, [file.as_str()].into_iter().chain(clusters).collect())
 }

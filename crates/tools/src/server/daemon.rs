@@ -13,6 +13,7 @@ use serde_json::json;
 use super::{MARK, Mark};
 use crate::args::Options;
 use crate::exit::{Exit, Failure};
+use crate::java_class;
 use crate::output::{Format, print_json};
 use crate::session::Session;
 
@@ -40,12 +41,14 @@ pub(super) struct Left {
 }
 
 impl Daemon {
-    /// Becomes the server, or with `-daemon` leaves it running. `arguments` follow its command.
-    pub(super) fn start(&self, session: &mut Session, options: &Options, arguments: Vec<&str>) -> anyhow::Result<Exit> {
+    /// Becomes the server, or with `-daemon` leaves it running. `arguments` follow its command,
+    /// and `tool` is the name of the tool that starts it.
+    pub(super) fn start(&self, session: &mut Session, tool: &str, options: &Options, arguments: Vec<&str>) -> anyhow::Result<Exit> {
         let program = ottla_wire::internal::process::program().context("cannot find this program")?;
         let (mut words, mark) = ([vec![self.command], arguments].concat(), Mark::default());
+        let class = java_class::words(tool, options.stray().first().map(String::as_str));
         if options.has("daemon") {
-            let Some(left) = self.leave_running(session, &program, &words, &mark)? else { return Ok(Exit::SUCCESS) };
+            let Some(left) = self.leave_running(session, &program, &[words, class].concat(), &mark)? else { return Ok(Exit::SUCCESS) };
             if session.format() == Format::Json {
                 print_json(session, &json!({"process": left.process, "log": left.log.display().to_string(), "ready": left.is_ready}))?;
             }
@@ -54,7 +57,7 @@ impl Daemon {
         if options.has("output") && session.format() == Format::Json {
             words.extend(["--log-format", "json"]);
         }
-        let error = process::Command::new(&program).arg0("ottla").args(words).env(MARK, mark.text()).exec();
+        let error = process::Command::new(&program).arg0("ottla").args(words).args(class).env(MARK, mark.text()).exec();
         Err(error).with_context(|| format!("cannot run the {}", self.noun))
     }
 

@@ -36,7 +36,7 @@ fn start(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let [file] = options.stray() else {
         return Err(options.mistake("USAGE: [-daemon] schema-registry.properties", "name one properties file").into());
     };
-    REGISTRY.start(session, options, vec![file])
+    REGISTRY.start(session, START.name, options, vec![file])
 }
 
 fn stop_command() -> Command {

@@ -13,7 +13,7 @@ use super::stop::stop_all;
 use crate::args::{self, Options, file, flag, value};
 use crate::exit::{Exit, Usage};
 use crate::session::Session;
-use crate::{Parser, Tool};
+use crate::{Parser, Tool, java_class};
 
 pub(crate) const KSQL: Tool = Tool { name: "ksql", parser: Parser::JoptWithRequired, command: shell_command, run: shell };
 pub(crate) const KSQL_START: Tool = Tool { name: "ksql-server-start", parser: Parser::Jopt, command: start_command, run: start };
@@ -26,7 +26,7 @@ pub(crate) const KSQL_STOP: Tool = Tool {
 pub(crate) const KSQL_TEST_RUNNER: Tool = Tool { name: "ksql-test-runner", parser: Parser::Jopt, command: runner_command, run: runner };
 pub(crate) const RUN_KSQL_TEST: Tool = Tool { name: "run-ksql-test", parser: Parser::Jopt, command: folder_command, run: folder };
 
-const SERVER: Daemon = Daemon { noun: "server", command: "sql", ready: "sql ready", output: "ksql.out" };
+const SERVER: Daemon = Daemon { noun: "server", command: "sql", ready: "sql ", output: "ksql.out" };
 
 fn shell_command() -> Command {
     let command = args::command(KSQL.name, "Run SQL on a server, as ksqlDB's shell does")
@@ -61,11 +61,11 @@ fn shell(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     // Other users of this machine can read a command line, but not an environment.
     let secrets = [("KSQL_PASSWORD", options.value("password")?), ("KSQL_TOKEN", options.value("token")?)];
-    become_sql(options, words, &secrets)
+    become_sql(KSQL.name, options, words, &secrets)
 }
 
 /// Replaces this process with `ottla sql`. Returns only if that fails.
-fn become_sql(options: &Options, mut words: Vec<String>, secrets: &[(&str, Option<&str>)]) -> anyhow::Result<Exit> {
+fn become_sql(tool: &str, options: &Options, mut words: Vec<String>, secrets: &[(&str, Option<&str>)]) -> anyhow::Result<Exit> {
     let format = options.last("output").map(|format| format.to_ascii_lowercase().replace("tabular", "plain"));
     words.extend(format.map(|format| format!("--output={format}")));
     words.extend(options.last("color").map(|when| format!("--color={when}")));
@@ -73,7 +73,7 @@ fn become_sql(options: &Options, mut words: Vec<String>, secrets: &[(&str, Optio
     words.extend(options.has("quiet").then(|| "--quiet".to_owned()));
     let mut command = process::Command::new(ottla_wire::internal::process::program().context("cannot find this program")?);
     command.arg0("ottla").args(["sql", "--as-ksql"]).args(words).envs(secrets.iter().filter_map(|(name, value)| Some((name, (*value)?))));
-    Err(command.exec()).context("cannot run ottla sql")
+    Err(command.args(java_class::words(tool, None)).exec()).context("cannot run ottla sql")
 }
 
 fn start_command() -> Command {
@@ -93,7 +93,7 @@ fn start(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return Err(options.mistake("USAGE: [-daemon] ksql-server.properties", "name one properties file").into());
     };
     let queries = options.value("queries-file")?.into_iter().flat_map(|path| ["--queries-file", path]);
-    SERVER.start(session, options, ["server", file].into_iter().chain(queries).collect())
+    SERVER.start(session, KSQL_START.name, options, ["server", file].into_iter().chain(queries).collect())
 }
 
 fn stop_command() -> Command {
@@ -120,7 +120,7 @@ fn runner(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         words.extend(options.value(name)?.map(|path| format!("--{flag}={path}")));
     }
     words.extend(options.value("sql-file")?.map(as_operand));
-    become_sql(options, words, &[])
+    become_sql(KSQL_TEST_RUNNER.name, options, words, &[])
 }
 
 fn folder_command() -> Command {
@@ -136,7 +136,12 @@ fn folder_command() -> Command {
 
 fn folder(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     options.require("test-directory")?;
-    become_sql(options, ["test".to_owned()].into_iter().chain(options.value("test-directory")?.map(as_operand)).collect(), &[])
+    become_sql(
+        RUN_KSQL_TEST.name,
+        options,
+        ["test".to_owned()].into_iter().chain(options.value("test-directory")?.map(as_operand)).collect(),
+        &[],
+    )
 }
 
 /// Keeps a path from being read as a flag.

@@ -19,7 +19,7 @@ use crate::connect;
 use crate::exit::Exit;
 use crate::output::{Format, print_json};
 use crate::session::Session;
-use crate::{Parser, Tool};
+use crate::{Parser, Tool, java_class};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-server-start", parser: Parser::Jopt, command, run };
 
@@ -74,14 +74,15 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let program = ottla_wire::internal::process::program().context("cannot find this program")?;
     let mut words = vec!["serve", "--config", file.as_str()];
     words.extend(overrides.iter().flat_map(|text| ["--override", *text]));
+    let class = java_class::words(TOOL.name, Some(file.as_str()));
     if options.has("daemon") {
-        let left = BROKER.leave_running(session, &program, &words, &mark)?;
+        let left = BROKER.leave_running(session, &program, &[words, class].concat(), &mark)?;
         return left.map_or(Ok(Exit::SUCCESS), |left| started(session, &mark, left.process, &left.log, left.is_ready));
     }
     if options.has("output") && session.format() == Format::Json {
         words.extend(["--log-format", "json"]);
     }
-    let error = process::Command::new(&program).arg0("ottla").args(words).env(MARK, mark.text()).exec();
+    let error = process::Command::new(&program).arg0("ottla").args(words).args(class).env(MARK, mark.text()).exec();
     Err(error).context("cannot run the broker")
 }
 
