@@ -137,9 +137,7 @@ pub fn admin_config(session: &mut Session, options: &Options, timeout_ms: Option
     if let Some(timeout_ms) = timeout_ms {
         config = config.with_call_timeout(Duration::from_millis(timeout_ms));
     }
-    for warning in config.warnings() {
-        session.warn(warning);
-    }
+    session.warn_of_config(config.warnings());
     Ok(config)
 }
 
@@ -247,6 +245,6 @@ pub fn in_words_of_an_exception(session: &Session, error: anyhow::Error, call: &
     match error.downcast_ref::<ClientError>() {
         _ if !session.compat() || is_broken_pipe(&error) => error,
         Some(cause) if is_unreached(cause) => Failure::new(java_exception::exception(&no_node_assignment(call))).into(),
-        _ => Failure::new(java_exception::message(&error)).into(),
+        _ => java_exception::caught(&error),
     }
 }

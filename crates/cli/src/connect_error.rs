@@ -50,6 +50,11 @@ impl ConnectError {
         }
     }
 
+    /// Returns the Java class of an I/O error or of a wrong property.
+    pub(crate) fn kafka_class(&self) -> Option<&'static str> {
+        self.kafka_exception().or(matches!(self, ConnectError::Config(_)).then_some(CONFIG_EXCEPTION))
+    }
+
     /// Returns the error with advice for the user.
     pub fn explained(&self) -> Failure {
         let failure = Failure::new(self.to_string());
@@ -67,13 +72,15 @@ impl ConnectError {
     }
 }
 
+pub(crate) const CONFIG_EXCEPTION: &str = "org.apache.kafka.common.config.ConfigException";
+
 /// What Kafka's tools print if none of the addresses can be resolved.
 pub const NO_ADMIN_CLIENT: &str = "Failed to create new KafkaAdminClient";
 
 /// Returns a [`ConnectError`] in the words of Kafka's exception.
 pub fn in_kafkas_words(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ConnectError>() {
-        Some(connect) => Failure::new(connect.kafka_message()).into(),
+        Some(connect) => Failure::new(connect.kafka_message()).thrown_as(connect.kafka_class().map(str::to_owned)).into(),
         None => error,
     }
 }

@@ -56,11 +56,18 @@ pub struct Failure {
     pub message: String,
     /// What the user can do next, in one clause.
     pub advice: Option<String>,
+    /// What Kafka's tool throws here, as Java prints it: the class, and after a colon its message.
+    pub exception: Option<String>,
 }
 
 impl Failure {
     pub fn new(message: impl Into<String>) -> Failure {
-        Failure { message: message.into(), advice: None }
+        Failure { message: message.into(), advice: None, exception: None }
+    }
+
+    pub fn thrown_as(mut self, exception: impl Into<Option<String>>) -> Failure {
+        self.exception = exception.into();
+        self
     }
 
     pub fn advise(mut self, advice: impl Into<String>) -> Failure {

@@ -4,9 +4,31 @@
 use crate::client::ClientError;
 use crate::client::admin::Results;
 use crate::client::conn::AuthenticationError;
+use crate::client::consumer::ConsumerError;
 use crate::common::topic_partition::TopicPartition;
-use crate::connect_error::{ConnectError, NO_ADMIN_CLIENT, is_unresolvable};
-use crate::exit::one_line;
+use crate::connect_error::{CONFIG_EXCEPTION, ConnectError, NO_ADMIN_CLIENT, has_no_address, is_unresolvable};
+use crate::exit::{Failure, one_line};
+use crate::protocol::error_code::ErrorCode;
+
+/// The package of most of Kafka's exceptions.
+const ERRORS: &str = "org.apache.kafka.common.errors";
+
+impl Failure {
+    /// Keeps the exception of the error that this failure puts in other words.
+    pub fn caused_by(self, error: &ClientError) -> Failure {
+        self.thrown_as(of_client(error))
+    }
+
+    /// Names the exception of a refusal that the tool has foreseen.
+    pub fn with_code(self, code: ErrorCode) -> Failure {
+        self.thrown_as(of_code(code))
+    }
+
+    /// Names the exception with which Kafka's tools refuse a request themselves.
+    pub fn illegal_argument(self) -> Failure {
+        self.thrown_as("java.lang.IllegalArgumentException".to_owned())
+    }
+}
 
 /// A failed call.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +54,11 @@ pub fn message(error: &anyhow::Error) -> String {
     error.downcast_ref::<ConnectError>().map_or_else(|| one_line(error), ConnectError::kafka_message)
 }
 
+/// Returns an error in the words of [`message`].
+pub fn caught(error: &anyhow::Error) -> anyhow::Error {
+    Failure::new(message(error)).thrown_as(behind(error)).into()
+}
+
 /// Returns the text of a Java exception, which is its class and its message.
 pub fn exception(error: &ClientError) -> String {
     if let Some(refusal) = error.authentication() {
@@ -41,6 +68,58 @@ pub fn exception(error: &ClientError) -> String {
         ClientError::Api(error) => format!("org.apache.kafka.common.errors.{}: {}", error.code.exception(), error.message()),
         other => format!("org.apache.kafka.common.errors.TimeoutException: {other}"),
     }
+}
+
+/// Returns the exception behind an error, by which scripts tell errors apart. It has a message only
+/// if Kafka's is known.
+pub fn behind(error: &anyhow::Error) -> Option<String> {
+    let typed = error.chain().find_map(|cause| {
+        (cause.downcast_ref::<Failure>().and_then(|failure| failure.exception.clone()))
+            .or_else(|| of_client(cause.downcast_ref()?))
+            .or_else(|| of_consumer(cause.downcast_ref()?))
+            .or_else(|| cause.downcast_ref::<ConnectError>()?.kafka_class().map(str::to_owned))
+    });
+    // A summary of several failures has only their texts.
+    typed.or_else(|| {
+        let text = one_line(error);
+        let is_quoted = |code: &&ErrorCode| !code.message().is_empty() && text.contains(code.message().trim_end_matches('.'));
+        of_client(&(*ErrorCode::ALL.iter().find(is_quoted)?).into())
+    })
+}
+
+/// As [`behind`], for the error of a client.
+pub fn of_client(error: &ClientError) -> Option<String> {
+    match error {
+        ClientError::Api(_) => Some(exception(error)),
+        _ if error.authentication().is_some() => Some(exception(error)),
+        _ if error.is_unsupported_version() => Some(of_code(ErrorCode::UnsupportedVersion)),
+        ClientError::Config(_) => Some(CONFIG_EXCEPTION.to_owned()),
+        ClientError::Connect(failures) if has_no_address(failures) => Some(CONFIG_EXCEPTION.to_owned()),
+        ClientError::Connect(_) | ClientError::Request(_) | ClientError::TimedOut { .. } => {
+            let cause = error.code().filter(|code| *code != ErrorCode::RequestTimedOut).map(|code| format!(": {}", of_code(code)));
+            Some(of_code(ErrorCode::RequestTimedOut) + &cause.unwrap_or_default())
+        }
+        _ => error.code().map(of_code),
+    }
+}
+
+fn of_consumer(error: &ConsumerError) -> Option<String> {
+    let name = match error {
+        ConsumerError::Client(error) => return of_client(error),
+        ConsumerError::NoOffsetForPartition(_) => "NoOffsetForPartitionException",
+        ConsumerError::OffsetOutOfRange { .. } => "OffsetOutOfRangeException",
+        ConsumerError::LogTruncation { .. } => "LogTruncationException",
+        ConsumerError::CommitFailed => "CommitFailedException",
+        _ => return None,
+    };
+    Some(format!("org.apache.kafka.clients.consumer.{name}"))
+}
+
+/// Returns the class of the exception for a code.
+pub fn of_code(code: ErrorCode) -> String {
+    // Java has this one in another package.
+    let package = if code == ErrorCode::InvalidRecord { "org.apache.kafka.common" } else { ERRORS };
+    format!("{package}.{}", code.exception())
 }
 
 /// Returns the failure of a call for which Kafka's tool waits, and whose exception it wraps once

@@ -4,7 +4,8 @@ use std::io::{self, Write};
 
 use serde_json::Value;
 
-use super::exit::Exit;
+use super::exit::{Exit, Failure};
+use super::java_exception;
 use super::output::{Format, print_json};
 use super::session::Session;
 
@@ -40,7 +41,7 @@ impl Outcome {
         if !self.several || session.compat() {
             return Err(error);
         }
-        self.exit = session.report(&anyhow::anyhow!("{name}: {error}"));
+        self.exit = session.report(&Failure::new(format!("{name}: {error}")).thrown_as(java_exception::behind(&error)).into());
         Ok(())
     }
 

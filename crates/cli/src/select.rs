@@ -135,9 +135,9 @@ pub async fn is_hidden(admin: &Admin, name: &str) -> bool {
 /// similar name.
 fn does_not_exist(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
     if kafkas_words {
-        return Failure::new(format!("Topic '{name}' does not exist as expected"));
+        return Failure::new(format!("Topic '{name}' does not exist as expected")).illegal_argument();
     }
-    let failure = Failure::new(format!("topic '{name}' does not exist"));
+    let failure = Failure::new(format!("topic '{name}' does not exist")).illegal_argument();
     match suggest::closest(name, all.iter().map(|candidate| candidate.name.as_str())) {
         Some(near) => failure.advise(format!("did you mean '{near}'?")),
         None => failure,

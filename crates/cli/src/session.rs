@@ -23,7 +23,7 @@ use super::format::{Format, wants_color};
 use super::local_broker::{self, LocalBroker};
 use super::progress::{self, Accompanied, Boxed};
 use super::terminal::{Guarded, printable};
-use super::{denied, secret_text};
+use super::{denied, java_exception, secret_text};
 use crate::client::ClientError;
 use crate::common::{inert, loggers};
 
@@ -287,11 +287,46 @@ impl Session {
     /// Returns a message on one line and without secrets. The first one about a missing right gets
     /// advice.
     fn for_user(&mut self, message: String) -> Failure {
-        let message = self.secrets.iter().fold(message, |message, (secret, hidden)| message.replace(secret, hidden));
+        let message = self.without_secrets(message);
         let message = self.wording.iter().fold(message, |message, (phrase, ours)| message.replace(phrase, ours));
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
-        Failure { message: if self.compat { message } else { inert::line(&message).into_owned() }, advice }
+        Failure { message: if self.compat { message } else { inert::line(&message).into_owned() }, advice, exception: None }
+    }
+
+    fn without_secrets(&self, message: String) -> String {
+        self.secrets.iter().fold(message, |message, (secret, hidden)| message.replace(secret, hidden))
+    }
+
+    /// Returns the line for an error. A tool that stands in for Kafka's ends it with the exception,
+    /// which scripts search for. A terminal gets only the exception's name.
+    fn with_exception(&mut self, message: String, error: &anyhow::Error) -> String {
+        let line = self.for_user(message).to_string();
+        let stands_in = self.compat || self.program.starts_with("kafka-");
+        let Some(exception) = java_exception::behind(error).filter(|_| stands_in) else { return line };
+        let exception = self.without_secrets(exception);
+        let name = exception.split(':').next().and_then(|class| class.rsplit('.').next()).unwrap_or_default();
+        if line.contains(name) {
+            return line;
+        }
+        format!("{line} ({})", inert::line(if self.terminals.stderr && !self.compat { name } else { &exception }))
+    }
+
+    /// Prints an error after which the tool goes on, or ends with success.
+    pub fn warn_of(&mut self, error: &anyhow::Error) {
+        let line = self.with_exception(super::exit::one_line(error), error);
+        let _ = writeln!(self.err, "{}: {line}", self.program);
+    }
+
+    /// Prints the warnings of a client's configuration. The compatible mode leaves out those about
+    /// which Kafka's tools are silent although they do the same, because scripts count the lines.
+    pub fn warn_of_config<'a>(&mut self, warnings: impl IntoIterator<Item = &'a String>) {
+        const ONLY_ADVICE: [&str; 2] = ["are not known and have no effect", "and other users can read it"];
+        for warning in warnings {
+            if !self.compat || self.terminals.stderr || !ONLY_ADVICE.iter().any(|words| warning.contains(words)) {
+                self.warn(warning);
+            }
+        }
     }
 
     /// Prints a line on standard error that is not an error.
@@ -312,7 +347,7 @@ impl Session {
         if let Some(advice) = advice.filter(|_| !self.compat) {
             line = format!("{line}; {advice}");
         }
-        let line = self.for_user(line);
+        let line = self.with_exception(line, error);
         let usage = error.downcast_ref::<Usage>().is_some();
         // Kafka's tools print the message without a prefix, and programs that read their standard
         // error may look for that.

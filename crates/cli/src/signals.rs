@@ -1,4 +1,7 @@
 //! The signals that end a tool which runs until it is stopped.
+//!
+//! Invariant: a signal cancels a wait for work, but not work that has begun. A tool selects between
+//! [`Signals::next`] and the wait, and gives the work to [`Signals::let_finish`].
 
 use std::io::{self, Write};
 use std::pin::pin;
@@ -26,6 +29,8 @@ pub struct Signals {
     terminate: Signal,
     /// `None` if the tool must continue after its terminal is closed.
     hangup: Option<Signal>,
+    /// A signal that came during [`Signals::let_finish`].
+    deferred: Option<Exit>,
 }
 
 impl Signals {
@@ -34,17 +39,39 @@ impl Signals {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
             hangup: may_listen_for_hang_up().then(|| signal(SignalKind::hangup())).transpose()?,
+            deferred: None,
         })
     }
 
     /// Waits for the next signal. Returns its exit code, which is 128 plus the signal's number.
     pub async fn next(&mut self) -> Exit {
+        if let Some(exit) = self.deferred.take() {
+            return exit;
+        }
         let hangup = async { self.hangup.as_mut()?.recv().await };
         tokio::select! {
             _ = self.interrupt.recv() => Exit::INTERRUPTED,
             _ = self.terminate.recv() => Exit(143),
             Some(()) = hangup => HUNG_UP,
         }
+    }
+
+    /// Runs work to its end, and keeps a signal that comes meanwhile for [`Signals::next`]. Fails
+    /// with the exit code at a second signal, or when `patience` has passed since the first.
+    pub async fn let_finish<T>(&mut self, patience: Duration, work: impl Future<Output = T>) -> Result<T, Exit> {
+        let mut work = pin!(work);
+        let exit = tokio::select! {
+            biased;
+            done = &mut work => return Ok(done),
+            exit = self.next() => exit,
+        };
+        let done = tokio::select! {
+            biased;
+            done = tokio::time::timeout(patience, work) => done.map_err(|_| exit)?,
+            _ = self.next() => return Err(exit),
+        };
+        self.deferred = Some(exit);
+        Ok(done)
     }
 }
 

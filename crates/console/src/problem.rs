@@ -71,7 +71,7 @@ pub(crate) fn sentence(clause: &str) -> String {
 
 impl Problem {
     /// Returns a tool's failure that is the user's mistake.
-    pub(crate) fn invalid(Failure { message, advice }: Failure) -> Problem {
+    pub(crate) fn invalid(Failure { message, advice, .. }: Failure) -> Problem {
         advice.into_iter().fold(Cause::Invalid.because(message), Problem::advise)
     }
 
@@ -149,7 +149,7 @@ impl From<SerdesError> for Problem {
 }
 
 impl From<Failure> for Problem {
-    fn from(Failure { message, advice }: Failure) -> Problem {
+    fn from(Failure { message, advice, .. }: Failure) -> Problem {
         // Some tools have turned the brokers' refusal into text.
         let lower = message.to_lowercase();
         let cause = if lower.contains("authorization failed") || lower.contains("not authorized") { Cause::Denied } else { Cause::Failed };

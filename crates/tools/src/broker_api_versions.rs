@@ -122,7 +122,7 @@ async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
                 writeln!(session.out, "{} -> ERROR: {}", node(&broker), java_exception::exception(&error))?;
             }
             Err(error) => {
-                exit = session.report(&Failure::new(format!("broker {id} could not be asked: {error}")).into());
+                exit = session.report(&Failure::new(format!("broker {id} could not be asked: {error}")).caused_by(&error).into());
             }
         }
     }

@@ -209,9 +209,10 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
             let kafkas = "The target cluster does not support the broker unregistration API.";
             return match too_old(session, &error, kafkas)? {
                 Some(exit) => Ok(exit),
-                None if error.is(ErrorCode::BrokerIdNotRegistered) && !session.compat() => {
-                    Err(Failure::new(error.to_string()).advise("list-endpoints --include-fenced-brokers shows those that are").into())
-                }
+                None if error.is(ErrorCode::BrokerIdNotRegistered) && !session.compat() => Err(Failure::new(error.to_string())
+                    .caused_by(&error)
+                    .advise("list-endpoints --include-fenced-brokers shows those that are")
+                    .into()),
                 None => Err(error.into()),
             };
         }

@@ -179,7 +179,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     result.map_err(|error| match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::DelegationTokenRequestNotAllowed => {
-            Failure::new(api.message()).advise("say in the --command-config file how to authenticate").into()
+            Failure::new(api.message()).with_code(api.code).advise("say in the --command-config file how to authenticate").into()
         }
         _ => error,
     })

@@ -301,7 +301,7 @@ impl Change {
                     } else {
                         let known = FEATURES.iter().map(|feature| feature.name).chain([METADATA_VERSION]);
                         let near = suggest::closest(&feature, known).filter(|near| *near != feature);
-                        let failure = Failure::new(message);
+                        let failure = Failure::new(message).caused_by(&error);
                         let failure = near.map_or(failure.clone(), |near| failure.advise(format!("did you mean {near}?")));
                         session.report(&failure.into());
                     }

@@ -75,7 +75,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     match work(session, options) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             let words = java_exception::message(&error);
-            Err(Failure::new(format!("Error occurred: {words}")).into())
+            Err(Failure::new(format!("Error occurred: {words}")).thrown_as(java_exception::behind(&error)).into())
         }
         other => other,
     }
@@ -102,7 +102,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                     let cause = java_exception::exception(&error);
                     writeln!(session.err, "Skip getting offsets for topic-partition {partition} due to error: {cause}")?;
                 }
-                Err(error) => exit = session.report(&anyhow::anyhow!("{partition}: {error}")),
+                Err(error) => exit = session.report(&Failure::new(format!("{partition}: {error}")).caused_by(&error).into()),
             }
         }
         print(session, offsets)?;

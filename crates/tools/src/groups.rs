@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::args::{self, Options, connection_args, flag, value};
 use super::connect::{self, ConnectError};
-use super::exit::{Exit, Usage, is_broken_pipe, one_line};
+use super::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
 use super::group_tools::TIMEOUT_MS;
 use super::group_tools::list::state_tone;
 use super::output::{Cut, Format, Table, TableCell, pad, print_json, text, widest};
@@ -159,7 +159,7 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
         if session.compat() {
             return Err(error.into());
         }
-        exit = session.report(&anyhow::anyhow!("broker {broker} could not be asked: {error}"));
+        exit = session.report(&Failure::new(format!("broker {broker} could not be asked: {error}")).caused_by(&error).into());
     }
     let rows: Vec<Row> = listed.groups.into_iter().filter(|group| filter.passes(group)).map(Row::from).collect();
     match session.format() {

@@ -270,7 +270,8 @@ async fn elect(
             let exception = java_exception::exception(error);
             writeln!(session.out, "Error completing leader election ({election}) for partition: {partition}: {exception}")?;
         } else if let Some((_, id)) = down.iter().find(|(it, _)| it == partition && error.is(ErrorCode::PreferredLeaderNotAvailable)) {
-            session.report(&Failure::new(format!("{partition}: {error}")).advise(crate::brokers::down(*id).message).into());
+            session
+                .report(&Failure::new(format!("{partition}: {error}")).caused_by(error).advise(crate::brokers::down(*id).message).into());
         } else {
             session.report(&explained(partition, error).into());
         }
@@ -296,7 +297,7 @@ async fn down_preferred(admin: &Admin, partitions: impl Iterator<Item = &TopicPa
 }
 
 fn explained(partition: &TopicPartition, error: &ClientError) -> Failure {
-    let failure = Failure::new(format!("{partition}: {error}"));
+    let failure = Failure::new(format!("{partition}: {error}")).caused_by(error);
     match error.code() {
         Some(ErrorCode::PreferredLeaderNotAvailable) => failure.advise("the first replica is down or not in sync"),
         Some(ErrorCode::EligibleLeadersNotAvailable) => failure.advise("no replica is alive"),

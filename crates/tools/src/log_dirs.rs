@@ -50,7 +50,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         options.require("describe")?;
     }
     match work(session, options) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(Failure::new(java_exception::message(&error)).into()),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::caught(&error)),
         other => other,
     }
 }
@@ -134,7 +134,7 @@ fn answered(session: &mut Session, results: Results<i32, BTreeMap<String, LogDir
                 brokers.insert(broker, directories);
             }
             Err(error) if session.compat() => return Err(error.into()),
-            Err(error) => exit = session.report(&anyhow::anyhow!("broker {broker}: {error}")),
+            Err(error) => exit = session.report(&Failure::new(format!("broker {broker}: {error}")).caused_by(&error).into()),
         }
     }
     Ok((brokers, exit))

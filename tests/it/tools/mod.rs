@@ -42,6 +42,7 @@ mod perf;
 mod profile;
 mod queries;
 mod reassign_partitions;
+mod recognition;
 mod regular_expressions;
 mod replica_verification;
 mod run_class;
@@ -53,6 +54,7 @@ mod serve_secure;
 mod server;
 mod share_groups;
 mod short;
+mod stopping;
 mod storage;
 mod strangers;
 mod streams_application_reset;
@@ -161,7 +163,9 @@ impl Call {
         let output = self.output().await;
         let mut text = format!("$ {}\n{}", self.line, String::from_utf8_lossy(&output.stdout));
         for line in String::from_utf8_lossy(&output.stderr).lines() {
-            text.push_str(&format!("! {line}\n"));
+            // `recognition` tests the exception at the end of an error.
+            let end = [" (org.apache.kafka.", " (java."].iter().find_map(|start| line.find(start)).unwrap_or(line.len());
+            text.push_str(&format!("! {}\n", &line[..end]));
         }
         if let Some(code) = output.status.code().filter(|code| *code != 0) {
             text.push_str(&format!("exit code {code}\n"));

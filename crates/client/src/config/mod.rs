@@ -521,7 +521,16 @@ fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
     // One file usually serves both a client and its serializers.
     let is_of_registry =
         |key: &str| ["schema.registry.", "basic.auth.", "bearer.auth.", "rule.executors."].iter().any(|prefix| key.starts_with(prefix));
-    let unknown: Vec<String> = keys.filter(|key| !is_known(key) && !is_of_registry(key)).map(with_hint).collect();
+    // Brokers and their tools often share a file of security settings.
+    const OF_BROKERS: [&str; 5] = [
+        "sasl.enabled.mechanisms",
+        "sasl.mechanism.controller.protocol",
+        "sasl.mechanism.inter.broker.protocol",
+        "security.inter.broker.protocol",
+        "ssl.client.auth",
+    ];
+    let unknown: Vec<String> =
+        keys.filter(|key| !is_known(key) && !is_of_registry(key) && !OF_BROKERS.contains(key)).map(with_hint).collect();
     (!unknown.is_empty()).then(|| format!("These configurations are not known and have no effect: {}", unknown.join(", ")))
 }
 

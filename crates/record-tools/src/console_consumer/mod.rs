@@ -47,12 +47,13 @@ use writer::Writer;
 
 use super::args::Options;
 use super::connect::{self, ConnectError};
-use super::exit::Exit;
+use super::exit::{Exit, Failure};
 use super::session::Session;
 use super::signals::end_if_stuck;
 use super::{Parser, Tool};
 use crate::client::ClientConfig;
 use crate::client::consumer::Consumer;
+use crate::protocol::error_code::ErrorCode;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-console-consumer",
@@ -185,6 +186,11 @@ pub(crate) fn unreached(session: &mut Session, systest_events: bool, error: anyh
 /// Prints the closing messages and returns the exit code.
 pub(crate) fn conclude(session: &mut Session, systest_events: bool, count: u64, end: End) -> anyhow::Result<Exit> {
     let compat = session.compat();
+    if compat && matches!(end, End::Idle) {
+        // Scripts tell by this exception that --timeout-ms has ended Kafka's tool.
+        session
+            .report(&Failure::new("Error processing message, terminating consumer process").with_code(ErrorCode::RequestTimedOut).into());
+    }
     // If nothing was read, the error message is enough.
     let failed_at_once = matches!(end, End::Failed(_)) && count == 0;
     if !session.quiet() && (compat || !failed_at_once) {

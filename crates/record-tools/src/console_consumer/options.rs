@@ -379,9 +379,7 @@ fn config(
     for (key, value) in [("client.id", "console-consumer"), ("allow.auto.create.topics", creates), ("max.poll.records", "2000")] {
         config = config.or_default(key, value).map_err(ConnectError::from)?;
     }
-    for warning in config.warnings() {
-        session.warn(warning);
-    }
+    session.warn_of_config(config.warnings());
     Ok((config, group.is_some()))
 }
 

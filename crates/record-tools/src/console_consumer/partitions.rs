@@ -158,7 +158,7 @@ impl Finder {
     /// Returns the error for a topic that does not exist.
     pub(super) async fn does_not_exist(&self, consumer: &Consumer) -> anyhow::Error {
         let (topic, near) = self.missing(consumer).await;
-        let failure = Failure::new(format!("topic '{topic}' does not exist"));
+        let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
         match near {
             Some(near) => failure.advise(format!("did you mean '{near}'?")).into(),
             None => failure.into(),

@@ -135,7 +135,10 @@ impl<'a> Destination<'a> {
                     Some(near) => format!("did you mean '{near}'? If not, add --create"),
                     None => "add --create, or create it with 'ottla topics create'".to_owned(),
                 };
-                Err(Failure::new(format!("topic '{topic}' does not exist")).advise(advice).into())
+                Err(Failure::new(format!("topic '{topic}' does not exist"))
+                    .with_code(ErrorCode::UnknownTopicOrPartition)
+                    .advise(advice)
+                    .into())
             }
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(false),
             // The next request would create the topic if it is missing.
@@ -156,7 +159,10 @@ impl<'a> Destination<'a> {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
                 let limit = self.max_block.as_millis();
                 let message = format!("topic '{topic}' does not exist, and was not created within {limit} ms");
-                return Err(Failure::new(message).advise(format!("create it with kafka-topics --create --topic {topic}")).into());
+                return Err(Failure::new(message)
+                    .with_code(ErrorCode::RequestTimedOut)
+                    .advise(format!("create it with kafka-topics --create --topic {topic}"))
+                    .into());
             }
             Err(error) => return Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
         };

@@ -147,7 +147,7 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     drop(producer);
     let failed = outcomes.summary(accepted, request.input.unit());
     if let Some(failure) = &failed {
-        session.report(&anyhow::anyhow!("{failure}"));
+        session.report(failure);
     }
     if session.format() == Format::Json {
         print_json(session, &serde_json::json!({"records": accepted, "failed": outcomes.failed()}))?;
@@ -180,7 +180,7 @@ impl Outcomes {
     }
 
     /// Returns how many records were lost and why the first one was, or `None` if none was lost.
-    fn summary(&self, offered: u64, unit: &str) -> Option<String> {
+    fn summary(&self, offered: u64, unit: &str) -> Option<anyhow::Error> {
         let first = self.first.lock().unwrap_or_else(PoisonError::into_inner);
         let (line, error) = first.as_ref()?;
         let mut why = match error {
@@ -192,10 +192,11 @@ impl Outcomes {
                 if why.contains("max.request.size") { "raise it with --command-property" } else { "raise the topic's max.message.bytes" };
             why = format!("{}; {limit}", why.trim_end_matches('.'));
         }
-        Some(match self.failed() {
+        let summary = match self.failed() {
             1 => format!("{unit} {line} was not delivered: {why}"),
             failed => format!("{failed} of {offered} records were not delivered, beginning with {unit} {line}: {why}"),
-        })
+        };
+        Some(Failure::new(summary).caused_by(error).into())
     }
 }
 
@@ -339,7 +340,7 @@ impl<'a> Sending<'a> {
 
     fn report_failures(&self, session: &mut Session) {
         if let Some(summary) = self.outcomes.summary(self.accepted, self.request.input.unit()) {
-            session.report(&anyhow::anyhow!("{summary}"));
+            session.report(&summary);
         }
     }
 
@@ -620,7 +621,7 @@ impl<'a> Sending<'a> {
                 Ok(delivery) => delivery.wait().await,
                 Err(error) => Err(error),
             };
-            sent.map_err(|error| Failure::new(format!("{unit} {line} was not delivered: {error}")))?;
+            sent.map_err(|error| Failure::new(format!("{unit} {line} was not delivered: {error}")).caused_by(&error))?;
             return Ok(());
         }
         match self.producer.send_tagged(record, line).await {

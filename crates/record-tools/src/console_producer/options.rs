@@ -413,9 +413,7 @@ pub(super) fn producer_config(session: &mut Session, options: &Options) -> anyho
         // time.
         config = config.or_default("linger.ms", "0").map_err(ConnectError::from)?;
     }
-    for warning in config.warnings() {
-        session.warn(warning);
-    }
+    session.warn_of_config(config.warnings());
     Ok(config)
 }
 

@@ -201,7 +201,7 @@ impl Reading<'_> {
         let near = suggest::closest(topic, known.iter().map(|listing| listing.name.as_str()));
         let near = near.map(|near| format!("did you mean '{near}'?"));
         if self.request.timeout.is_some() {
-            let failure = Failure::new(format!("topic '{topic}' does not exist"));
+            let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
             return Err(End::Failed(near.map_or(failure.clone(), |near| failure.advise(near)).into()));
         }
         let near = near.map(|near| format!("; {near}")).unwrap_or_default();

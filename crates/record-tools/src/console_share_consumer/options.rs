@@ -186,9 +186,7 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
             config = config.or_default(key, value).map_err(ConnectError::from)?;
         }
     }
-    for warning in config.warnings() {
-        session.warn(warning);
-    }
+    session.warn_of_config(config.warnings());
     Ok((config, group))
 }
 

@@ -73,6 +73,8 @@ impl Joining {
                 if self.assigned.is_empty() {
                     self.total += self.since.elapsed();
                     self.window += self.since.elapsed();
+                    // The member may still have no partitions, and this time must not count again.
+                    self.since = Instant::now();
                 }
                 self.assigned.extend(partitions.iter().cloned());
             }
@@ -242,7 +244,7 @@ async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Con
         match consumer.partitions_for(topic).await.map_err(connect::unwrapped) {
             Ok(_) => {}
             Err(error) if error.downcast_ref().is_some_and(|it: &crate::client::ClientError| it.is(ErrorCode::UnknownTopicOrPartition)) => {
-                return Err(Failure::new(format!("topic '{topic}' does not exist")).into());
+                return Err(Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition).into());
             }
             Err(error) => return Err(error.context(format!("topic '{topic}'"))),
         }

@@ -168,9 +168,7 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
         // Reading must not create a topic.
         config = config.or_default("allow.auto.create.topics", "false").map_err(ConnectError::from)?;
     }
-    for warning in config.warnings() {
-        session.warn(warning);
-    }
+    session.warn_of_config(config.warnings());
     Ok(config)
 }
 

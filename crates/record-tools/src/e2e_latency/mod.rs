@@ -59,9 +59,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 async fn test(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     // Both clients read the same file, so most of their warnings are the same.
     let warnings: BTreeSet<&String> = request.producer.warnings().iter().chain(request.consumer.warnings()).collect();
-    for warning in warnings {
-        session.warn(warning);
-    }
+    session.warn_of_config(warnings);
     let consumer = connect::reach::<Consumer>(session, &request.consumer).await.map_err(connect::unwrapped)?;
     let producer = connect::reach::<Producer>(session, &request.producer).await?;
     let _printing = session.tell_of_lost_brokers(producer.cluster());

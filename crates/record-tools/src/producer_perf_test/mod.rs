@@ -34,7 +34,7 @@ use super::session::Session;
 use super::signals::Signals;
 use super::{Parser, Tool, connect};
 use crate::client::producer::{Producer, ProducerRecord};
-use crate::client::{ClientConfig, ClientError};
+use crate::client::{ClientConfig, ClientError, TransactionError};
 use crate::common::clock::{Clock, SystemClock};
 use crate::protocol::error_code::ErrorCode;
 
@@ -137,8 +137,20 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
     };
     let is_interrupted = matches!(ended, Ok(Some(_)));
     if is_interrupted {
+        let finishing = async {
+            producer.flush().await;
+            // The result counts the records of the open transaction as sent.
+            match request.transaction {
+                Some(_) => producer.commit_transaction().await,
+                None => Ok(()),
+            }
+        };
         tokio::select! {
-            () = producer.flush() => {}
+            finished = finishing => match finished {
+                // The signal may have come between two transactions.
+                Ok(()) | Err(ClientError::Transaction(TransactionError::InvalidState(_))) => {}
+                Err(error) => session.warn_of(&anyhow::Error::from(error).context("a transaction was not committed")),
+            },
             () = tokio::time::sleep(HURRY) => {}
             // A second Ctrl-C ends the tool immediately.
             _ = signals.next() => {}
@@ -168,7 +180,10 @@ async fn start(session: &mut Session, request: &Request, config: &ClientConfig) 
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
                 let limit = config.millis("max.block.ms").as_millis();
                 let message = format!("topic '{topic}' does not exist, and was not created within {limit} ms");
-                return Err(Failure::new(message).advise(format!("create it with kafka-topics --create --topic {topic}")).into());
+                return Err(Failure::new(message)
+                    .with_code(ErrorCode::RequestTimedOut)
+                    .advise(format!("create it with kafka-topics --create --topic {topic}"))
+                    .into());
             }
             Err(error) => return Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
         }
@@ -399,7 +414,7 @@ fn conclude(
     if let Some(error) = &failures.first {
         let were = if failures.count == 1 { "was" } else { "were" };
         let message = format!("{} of {offered} records {were} not delivered, the first because: {error}", failures.count);
-        session.report(&Failure::new(message).into());
+        session.report(&Failure::new(message).caused_by(error).into());
     }
     match ended? {
         Some(interrupted) => Ok(interrupted),

@@ -258,9 +258,7 @@ fn config(session: &mut Session, options: &Options, wants_transactions: bool) ->
         let id = format!("{TRANSACTIONAL_ID_PREFIX}{}", Uuid::random(&mut Random::from_entropy()));
         config = config.or_default("transactional.id", &id).map_err(ConnectError::from)?;
     }
-    for warning in config.warnings() {
-        session.warn(warning);
-    }
+    session.warn_of_config(config.warnings());
     Ok(config)
 }
 

@@ -113,7 +113,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     connect::check_addresses(session, options, "broker-list")?;
     match work(session, options) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(Failure::new(java_exception::message(&error)).into()),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::caught(&error)),
         other => other,
     }
 }
@@ -192,13 +192,13 @@ async fn offsets(
     let mut offsets = BTreeMap::new();
     let mut missing = false;
     for (partition, listed) in ask(spec).await {
-        let offset = listed.map_err(|error| anyhow::anyhow!("{partition}: {error}"))?.offset;
+        let offset = listed.map_err(|error| Failure::new(format!("{partition}: {error}")).caused_by(&error))?.offset;
         missing |= offset < 0;
         offsets.insert(partition, offset);
     }
     if missing {
         for (partition, listed) in ask(OffsetSpec::Latest).await {
-            let end = listed.map_err(|error| anyhow::anyhow!("{partition}: {error}"))?.offset;
+            let end = listed.map_err(|error| Failure::new(format!("{partition}: {error}")).caused_by(&error))?.offset;
             offsets.entry(partition).and_modify(|offset| *offset = if *offset < 0 { end } else { *offset });
         }
     }

@@ -132,7 +132,8 @@ async fn test(session: &mut Session, request: Request, signals: &mut Signals) ->
     }
     drop(windows);
     let mut counts = vec![Count::default(); consumers.len()];
-    let interrupted = loop {
+    let mut interrupted = None;
+    loop {
         tokio::select! {
             biased;
             Some(window) = reports.recv() => {
@@ -153,12 +154,15 @@ async fn test(session: &mut Session, request: Request, signals: &mut Signals) ->
                     counts[number] = count;
                 }
                 Some(Err(error)) => return Err(error.into()),
-                None => break None,
+                None => break,
             },
-            exit = signals.next() => break Some(exit),
+            exit = signals.next() => {
+                // This ends the readers after their poll, so that all their records count.
+                total.fetch_max(request.records, Ordering::Relaxed);
+                interrupted = Some(exit);
+            }
         }
-    };
-    reading.abort_all();
+    }
     let elapsed = started.elapsed();
     if interrupted.is_none() {
         for consumer in &consumers {
@@ -166,6 +170,8 @@ async fn test(session: &mut Session, request: Request, signals: &mut Signals) ->
                 outcome.with_context(|| format!("the last records of {partition} were not accepted"))?;
             }
         }
+    } else {
+        consumers.iter().for_each(|consumer| consumer.commit_async());
     }
     let timed_out = interrupted.is_none() && counts.iter().map(|count| count.records).sum::<u64>() < request.records;
     conclude(session, &request, &counts, &Stretch { from: started_at, elapsed, count: Count::default() }, timed_out)?;
@@ -232,7 +238,9 @@ async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Vec
         match consumers[0].cluster().topic(&request.topic, AutoCreate::Never).await {
             Ok(_) => {}
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                return Err(Failure::new(format!("topic '{}' does not exist", request.topic)).into());
+                return Err(Failure::new(format!("topic '{}' does not exist", request.topic))
+                    .with_code(ErrorCode::UnknownTopicOrPartition)
+                    .into());
             }
             Err(error) => return Err(anyhow::Error::from(error).context(format!("topic '{}'", request.topic))),
         }
@@ -273,7 +281,7 @@ impl Reader {
                 let read = Count { records: count.records - before.records, bytes: count.bytes - before.bytes };
                 let now = Zoned::now();
                 let stretch = Stretch { from: std::mem::replace(&mut reported_at, now), elapsed, count: read };
-                // This fails if the test was interrupted.
+                // This fails if another reader has failed.
                 let _ = windows.send(Window { consumer: self.number, stretch, all: count });
                 (reported, before) = (last_read, count);
             }

@@ -154,9 +154,7 @@ fn configs(session: &mut Session, options: &Options, consumers: u32) -> anyhow::
         }
         configs.push(config);
     }
-    for warning in configs[0].warnings() {
-        session.warn(warning);
-    }
+    session.warn_of_config(configs[0].warnings());
     Ok(configs)
 }
 

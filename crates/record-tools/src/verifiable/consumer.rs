@@ -2,8 +2,7 @@
 //! as events.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if an error ends the tool, the exit
-//! code is 1. If a rebalance leaves a member without partitions, the tool prints no event, while
-//! Kafka's tool prints one with an empty list.
+//! code is 1.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -97,9 +96,7 @@ impl Request {
             builder = builder.flag(name, value);
         }
         let config = builder.build().map_err(ConnectError::from)?;
-        for warning in config.warnings() {
-            session.warn(warning);
-        }
+        session.warn_of_config(config.warnings());
         Ok(Request {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             max_messages: usize::try_from(max_messages).ok(),
@@ -144,10 +141,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         // Listeners without a separate method for lost partitions get them as revoked ones.
         RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => listening.tell("partitions_revoked", places(partitions)),
     }));
-    let outcome = tokio::select! {
-        outcome = read(request, &consumer, &teller, || events.is_broken()) => outcome.map(|()| None),
-        exit = signals.next() => Ok(Some(exit)),
-    };
+    let outcome = read(request, &consumer, &events, &mut signals).await;
     let requested = || teller.tell("shutdown_requested", json!({}));
     let is_interrupted = matches!(outcome, Ok(Some(_)));
     if is_interrupted {
@@ -173,7 +167,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         Ok(exit) => Ok(exit.unwrap_or(Exit::SUCCESS)),
         // Kafka's tool logs the error and exits with success.
         Err(error) if session.compat() => {
-            session.warn(error);
+            session.warn_of(&connect::unwrapped(error));
             Ok(Exit::SUCCESS)
         }
         Err(error) => Err(connect::unwrapped(error)),
@@ -193,18 +187,36 @@ fn place<const N: usize>(partition: &TopicPartition, more: [(&str, i64); N]) -> 
     place
 }
 
-/// Reads until there are enough records, or until the reader of the events is gone.
-async fn read(request: &Request, consumer: &Consumer, teller: &Teller, is_broken: impl Fn() -> bool) -> Result<(), ConsumerError> {
+/// Reads until there are enough records, the reader of the events is gone, or a signal comes.
+/// Returns the exit code of that signal.
+async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: &mut Signals) -> Result<Option<Exit>, ConsumerError> {
+    let teller = events.teller();
     consumer.subscribe([request.topic.as_str()])?;
     let mut left = request.max_messages.unwrap_or(usize::MAX);
-    while left > 0 && !is_broken() {
-        let records = consumer.poll(POLL).await?;
+    loop {
+        let records = tokio::select! {
+            biased;
+            exit = signals.next() => return Ok(Some(exit)),
+            () = std::future::ready(()), if left == 0 || events.is_broken() => return Ok(None),
+            records = consumer.poll(POLL) => records?,
+        };
         if records.is_empty() {
             continue;
         }
+        let wanted = left;
         let offsets = tell_records(teller, &records, request.verbose, &mut left);
-        if request.commits {
-            let committed = consumer.commit_sync_offsets(&offsets).await;
+        if !request.commits {
+            // An automatic commit takes the positions, so they must not be past what was printed.
+            let printed = if events.is_broken() { 0 } else { wanted - left };
+            for run in records[printed..].chunk_by(are_of_one_partition).rev() {
+                // This fails only for a partition that is lost, which is not committed either.
+                let _ = consumer.seek(&TopicPartition::new(&*run[0].topic, run[0].partition), run[0].offset);
+            }
+        } else if !events.is_broken() {
+            let committed = match signals.let_finish(CLOSE_WITHIN, consumer.commit_sync_offsets(&offsets)).await {
+                Ok(committed) => committed,
+                Err(exit) => return Ok(Some(exit)),
+            };
             let offsets: Vec<Value> = offsets.iter().map(|(partition, next)| place(partition, [("offset", next.offset)])).collect();
             teller.tell(
                 "offsets_committed",
@@ -215,7 +227,10 @@ async fn read(request: &Request, consumer: &Consumer, teller: &Teller, is_broken
             );
         }
     }
-    Ok(())
+}
+
+fn are_of_one_partition(one: &ConsumerRecord, other: &ConsumerRecord) -> bool {
+    one.partition == other.partition && one.topic == other.topic
 }
 
 /// Prints events for at most `left` records. Returns the offsets after them.
@@ -227,7 +242,7 @@ fn tell_records(
 ) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
     let mut offsets = BTreeMap::new();
     let mut partitions = Vec::new();
-    for run in records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
+    for run in records.chunk_by(are_of_one_partition) {
         let run = &run[..run.len().min(*left)];
         let (Some(first), Some(last)) = (run.first(), run.last()) else { break };
         *left -= run.len();

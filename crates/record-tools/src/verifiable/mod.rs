@@ -80,7 +80,7 @@ fn or_go_on<T>(session: &mut Session, connected: Result<T, impl Into<anyhow::Err
     match connected.map_err(Into::into) {
         Ok(client) => Ok(Some(client)),
         Err(error) if session.compat() && !connect::is_unresolvable(&error) => {
-            session.warn(crate::exit::one_line(&error));
+            session.warn_of(&error);
             Ok(None)
         }
         Err(error) => Err(error),

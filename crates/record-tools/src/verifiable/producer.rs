@@ -101,9 +101,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     // Without retries a test sees each failure. The file may set another value.
     let config = builder.set(Source::Environment, "retries", "0").build().map_err(ConnectError::from)?;
-    for warning in config.warnings() {
-        session.warn(warning);
-    }
+    session.warn_of_config(config.warnings());
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(produce(session, &request, &config));
     // This does not wait for names that are still being resolved.

@@ -91,9 +91,7 @@ impl Request {
         let group = options.value("group-id")?.unwrap_or_default().to_owned();
         let builder = connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
         let consumer = builder.of_share_group().flag("group.id", &group).build().map_err(ConnectError::from)?;
-        for warning in consumer.warnings() {
-            session.warn(warning);
-        }
+        session.warn_of_config(consumer.warnings());
         Ok(Request {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             group,
@@ -153,10 +151,11 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         }
         counting.news.notify_one();
     })));
-    let outcome = tokio::select! {
-        outcome = read(request, &consumer, &teller, &acknowledged, || events.is_broken()) => outcome.map(|()| None),
-        exit = signals.next() => Ok(Some(exit)),
-    };
+    let outcome = read(request, &consumer, &events, &acknowledged, &mut signals).await;
+    if !events.is_broken() && outcome.is_ok() {
+        // No further poll acknowledges the records that were printed last.
+        consumer.commit_async();
+    }
     tokio::select! {
         () = consumer.close(CLOSE_WITHIN) => {}
         // A second Ctrl-C ends the tool immediately.
@@ -169,28 +168,36 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         Ok(exit) => Ok(exit.unwrap_or(Exit::SUCCESS)),
         // Kafka's tool logs the error and exits with success.
         Err(error) if session.compat() => {
-            session.warn(error);
+            session.warn_of(&unwrapped(error));
             Ok(Exit::SUCCESS)
         }
         Err(error) => Err(unwrapped(error)),
     }
 }
 
-/// Reads until enough records are acknowledged, or until the reader of the events is gone.
+/// Reads until enough records are acknowledged, the reader of the events is gone, or a signal
+/// comes. Returns the exit code of that signal.
 async fn read(
     request: &Request,
     consumer: &ShareConsumer,
-    teller: &Teller,
+    events: &Events,
     acknowledged: &Acknowledged,
-    is_broken: impl Fn() -> bool,
-) -> Result<(), ShareConsumerError> {
+    signals: &mut Signals,
+) -> Result<Option<Exit>, ShareConsumerError> {
+    let teller = events.teller();
     if let Some(reset) = &request.reset {
-        set_reset(request, consumer, reset).await?;
+        match signals.let_finish(Duration::from_secs(1), set_reset(request, consumer, reset)).await {
+            Ok(set) => set?,
+            Err(exit) => return Ok(Some(exit)),
+        }
         teller.tell("offset_reset_strategy_set", json!({"offsetResetStrategy": reset}));
     }
     consumer.subscribe([request.topic.as_str()]);
-    while !request.is_enough(acknowledged) && !is_broken() {
+    loop {
         let records = tokio::select! {
+            biased;
+            exit = signals.next() => return Ok(Some(exit)),
+            () = std::future::ready(()), if request.is_enough(acknowledged) || events.is_broken() => return Ok(None),
             records = consumer.poll(POLL) => records?,
             // The acknowledgement that this poll sent may have been the last one needed.
             () = acknowledged.news.notified() => continue,
@@ -200,9 +207,13 @@ async fn read(
         }
         tell_records(teller, &records, request.verbose);
         match request.mode {
+            _ if events.is_broken() => return Ok(None),
             Mode::Auto => {}
             Mode::Sync => {
-                let outcomes = consumer.commit_sync(CLOSE_WITHIN).await;
+                let outcomes = match signals.let_finish(CLOSE_WITHIN, consumer.commit_sync(CLOSE_WITHIN)).await {
+                    Ok(outcomes) => outcomes,
+                    Err(exit) => return Ok(Some(exit)),
+                };
                 for partition in outcomes.iter().filter(|(_, outcome)| outcome.is_err()).map(|(partition, _)| partition) {
                     tracing::error!("Failed to commit offset synchronously for topic partition: {partition}");
                 }
@@ -210,7 +221,6 @@ async fn read(
             Mode::Async => consumer.commit_async(),
         }
     }
-    Ok(())
 }
 
 async fn set_reset(request: &Request, consumer: &ShareConsumer, reset: &str) -> Result<(), ClientError> {

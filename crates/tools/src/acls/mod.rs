@@ -54,7 +54,7 @@ fn is_usage_for_kafka(error: &anyhow::Error) -> bool {
 fn explained(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::SecurityDisabled => {
-            Failure::new(api.message()).advise("without one every client may do everything").into()
+            Failure::new(api.message()).with_code(api.code).advise("without one every client may do everything").into()
         }
         _ => error,
     }

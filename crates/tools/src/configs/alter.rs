@@ -144,7 +144,7 @@ async fn check_loggers(session: &Session, resource: &ConfigResource, changes: &m
 /// Adds advice to an error if there is any.
 fn explained(session: &Session, type_: EntityType, changes: &Changes, error: ClientError) -> anyhow::Error {
     if error.is_unsupported_version() {
-        return Failure::new(TOO_OLD).into();
+        return Failure::new(TOO_OLD).caused_by(&error).into();
     }
     if session.compat() {
         return java_exception::thrown(error);
@@ -159,7 +159,7 @@ fn explained(session: &Session, type_: EntityType, changes: &Changes, error: Cli
         _ => None,
     };
     match advice {
-        Some(advice) => Failure::new(error.to_string()).advise(advice).into(),
+        Some(advice) => Failure::new(error.to_string()).caused_by(&error).advise(advice).into(),
         None => error.into(),
     }
 }

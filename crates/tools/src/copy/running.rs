@@ -13,7 +13,7 @@ use crate::session::Session;
 use crate::signals::Signals;
 
 /// How long the current round may still take after a signal. If it ends, no record is in doubt.
-const LAST_ROUND: Duration = Duration::from_secs(1);
+pub(super) const LAST_ROUND: Duration = Duration::from_secs(1);
 
 pub(super) enum Outcome {
     /// The records are copied. The exit code tells whether the groups have their offsets too.

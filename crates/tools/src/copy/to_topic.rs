@@ -300,9 +300,9 @@ pub(super) async fn copy(
         target::restore(&mut sink).await?;
         groups::commit(&mut sink, &mut plan.groups, options.has("overwrite-offsets")).await
     };
-    let (skipped, refused) = tokio::select! {
-        finished = finishing => finished.context("the records are copied, and the same command does the rest")?,
-        exit = signals.next() => {
+    let (skipped, refused) = match signals.let_finish(running::LAST_ROUND, finishing).await {
+        Ok(finished) => finished.context("the records are copied, and the same command does the rest")?,
+        Err(exit) => {
             session.warn("stopped after the last record; the same command does the rest");
             return Ok(Outcome::Interrupted(exit));
         }

@@ -68,7 +68,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         options.require("offset-json-file")?;
     }
     match work(session, options) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(Failure::new(java_exception::message(&error)).into()),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::caught(&error)),
         other => other,
     }
 }

@@ -60,7 +60,7 @@ pub(super) async fn make(session: &mut Session, admin: &Admin, request: &Request
             Ok((start.offset, end, before))
         });
         match found {
-            Err(error) => failures.push(Failure::new(format!("{partition}: {error}"))),
+            Err(error) => failures.push(Failure::new(format!("{partition}: {error}")).caused_by(&error)),
             Ok((_, _, before)) if before < 0 => failures.push(Failure::new(format!("{partition}: {before} is not an offset"))),
             Ok((_, end, before)) if before > end => {
                 failures.push(Failure::new(format!("{partition} ends at {end}, before offset {before}")));

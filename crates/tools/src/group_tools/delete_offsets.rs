@@ -15,7 +15,7 @@ use crate::args::Options;
 use crate::client::ClientError;
 use crate::client::admin::{Admin, Results};
 use crate::common::topic_partition::TopicPartition;
-use crate::exit::Exit;
+use crate::exit::{Exit, Failure};
 use crate::java_exception::{exception, thrown};
 use crate::output::{Cut, Format, MISSING, Table, TableCell, Tone, number, pad, print_json, text, widest};
 use crate::protocol::error_code::ErrorCode;
@@ -165,7 +165,9 @@ async fn preview(
     }
     let mut exit = Exit::SUCCESS;
     for partition in missing.keys() {
-        exit = session.report(&anyhow::anyhow!("topic '{}' does not exist", partition.topic));
+        exit = session.report(
+            &Failure::new(format!("topic '{}' does not exist", partition.topic)).with_code(ErrorCode::UnknownTopicOrPartition).into(),
+        );
     }
     Ok(exit)
 }

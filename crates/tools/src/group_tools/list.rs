@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::Kind;
 use crate::args::Options;
 use crate::client::admin::{Admin, GroupState, GroupType, ListGroupsFilter};
-use crate::exit::Exit;
+use crate::exit::{Exit, Failure};
 use crate::java_exception;
 use crate::output::{Cut, Format, Table, TableCell, Tone, pad, print_json, text, widest};
 use crate::session::Session;
@@ -30,7 +30,7 @@ pub(crate) async fn groups(session: &mut Session, admin: &Admin, filter: &ListGr
         if session.compat() {
             return Err(java_exception::thrown(error));
         }
-        exit = session.report(&anyhow::anyhow!("broker {broker} could not be asked: {error}"));
+        exit = session.report(&Failure::new(format!("broker {broker} could not be asked: {error}")).caused_by(&error).into());
     }
     let mut groups: Vec<GroupListing> = listed
         .groups

@@ -175,10 +175,10 @@ pub(crate) fn stop_members(members: usize) -> String {
 pub(crate) async fn explain(admin: &Admin, kind: Kind, id: &str, error: ClientError) -> anyhow::Error {
     if error.is(ErrorCode::NonEmptyGroup) {
         let members = kind.members(admin, &[id.to_owned()]).await.remove(id).and_then(Result::ok).unwrap_or(0);
-        return Failure::new(format!("group '{id}' is not empty")).advise(stop_members(members)).into();
+        return Failure::new(format!("group '{id}' is not empty")).caused_by(&error).advise(stop_members(members)).into();
     }
     if !error.is(ErrorCode::GroupIdNotFound) {
-        return anyhow::anyhow!("group '{id}': {error}");
+        return Failure::new(format!("group '{id}': {error}")).caused_by(&error).into();
     }
     let listed = admin.list_groups(&ListGroupsFilter::default()).await.unwrap_or_default().groups;
     if let Some(other) = listed.iter().find(|group| group.group_id == id) {
@@ -191,7 +191,7 @@ pub(crate) async fn explain(admin: &Admin, kind: Kind, id: &str, error: ClientEr
             return Failure::new(format!("group '{id}' is a {noun} group")).advise(format!("use {tool}")).into();
         }
     }
-    let failure = Failure::new(format!("group '{id}' does not exist"));
+    let failure = Failure::new(format!("group '{id}' does not exist")).caused_by(&error);
     let filter = kind.filter();
     let same_kind = listed.iter().filter(|group| {
         let by_type = group.type_.is_none_or(|type_| filter.types.contains(&type_));

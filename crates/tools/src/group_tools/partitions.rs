@@ -68,7 +68,7 @@ pub(crate) async fn no_such_topic(session: &Session, admin: &Admin, topic: &str,
     if session.compat() || !error.is(ErrorCode::UnknownTopicOrPartition) {
         return java_exception::unwrapped(error);
     }
-    let failure = Failure::new(format!("topic '{topic}' does not exist"));
+    let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
     let known = admin.list_topics().await.unwrap_or_default();
     match suggest::closest(topic, known.iter().map(|listing| listing.name.as_str())) {
         Some(near) => failure.advise(format!("did you mean '{near}'?")).into(),

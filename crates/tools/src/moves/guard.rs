@@ -66,7 +66,11 @@ pub(crate) async fn may_lack_topics(admin: &Admin) -> bool {
 /// Returns the error for a partition that only `usable` brokers can hold. `obstacle` says why
 /// another one cannot.
 pub(crate) fn too_few_brokers(partition: &TopicPartition, count: usize, usable: usize, obstacle: Option<String>) -> Failure {
-    Failure { message: format!("{partition} cannot have {count} replicas: there are {usable} brokers for it"), advice: obstacle }
+    Failure {
+        message: format!("{partition} cannot have {count} replicas: there are {usable} brokers for it"),
+        advice: obstacle,
+        exception: None,
+    }
 }
 
 /// Returns an error if a move needs a broker that is down. Such a broker may keep its replicas, as

@@ -98,8 +98,8 @@ async fn check_subject(options: &Options, registry: &Registry, subject: Option<&
     }
     let Some(subject) = subject.filter(|subject| !has_settings && !options.has("allow-new") && !is_context(subject)) else { return Ok(()) };
     if numbers(registry, subject, true).await?.is_empty() {
-        let Failure { message, advice } = unknown_subject(registry, subject).await;
-        return Err(Failure { message: format!("{message} (--allow-new accepts that)"), advice }.into());
+        let Failure { message, advice, exception } = unknown_subject(registry, subject).await;
+        return Err(Failure { message: format!("{message} (--allow-new accepts that)"), advice, exception }.into());
     }
     Ok(())
 }

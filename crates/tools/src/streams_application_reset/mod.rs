@@ -75,9 +75,7 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
     };
     let config = config.map_err(ConnectError::from)?;
     session.set_cluster(config.profile());
-    for warning in config.warnings() {
-        session.warn(warning);
-    }
+    session.warn_of_config(config.warnings());
     Ok(config)
 }
 
@@ -159,7 +157,7 @@ async fn reset(
         for (topic, outcome) in admin.delete_topics(&plan.internal_topics).await {
             if let Err(error) = outcome {
                 failed = true;
-                exit = session.report(&anyhow::anyhow!("topic '{topic}' could not be deleted: {error}"));
+                exit = session.report(&Failure::new(format!("topic '{topic}' could not be deleted: {error}")).caused_by(&error).into());
             }
         }
         if failed && compat {

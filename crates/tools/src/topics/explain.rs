@@ -31,7 +31,7 @@ pub(super) async fn explain(error: &ClientError, request: &Request, admin: &Admi
         _ => None,
     };
     match advice {
-        Some(advice) => Failure::new(error.to_string().trim_end_matches('.')).advise(advice).into(),
+        Some(advice) => Failure::new(error.to_string().trim_end_matches('.')).caused_by(error).advise(advice).into(),
         None => error.clone().into(),
     }
 }

@@ -52,7 +52,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return match result {
             Ok(exit) => Ok(exit),
             // Kafka's tool cannot create its client if no bootstrap address can be resolved.
-            Err(error) if connect::is_unresolvable(&error) => Err(Failure::new(connect::NO_ADMIN_CLIENT).into()),
+            Err(error) if connect::is_unresolvable(&error) => Err(crate::java_exception::caught(&error)),
             Err(error) if super::exit::is_broken_pipe(&error) => Err(error),
             Err(error) => {
                 writeln!(session.out, "Error while executing topic command : {}", super::exit::one_line(&error))?;
@@ -167,7 +167,7 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
             let known = listings.iter().any(|topic| topic.topic_id == id && !(request.exclude_internal && topic.is_internal));
             if !known && !request.if_exists {
                 return Err(match session.compat() {
-                    true => Failure::new(format!("TopicId '{id}' does not exist as expected")),
+                    true => Failure::new(format!("TopicId '{id}' does not exist as expected")).illegal_argument(),
                     false => Failure::new(format!("no topic has the id {id}")).advise("--describe shows the ids of all topics"),
                 }
                 .into());

@@ -13,6 +13,7 @@ use crate::common::uuid::Uuid;
 use crate::connect;
 use crate::exit::{Failure, Usage};
 use crate::metadata::config::{self, ConfigError};
+use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
 use crate::units;
 
@@ -349,7 +350,7 @@ fn parse_replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
 fn parse_configs(texts: &[&str], kafkas_words: bool) -> Result<BTreeMap<String, String>, Failure> {
     let mut configs = parse_pairs(texts, kafkas_words)?;
     if kafkas_words {
-        check_as_kafka(&configs).map_err(|error| Failure::new(error.to_string()))?;
+        check_as_kafka(&configs).map_err(|error| Failure::new(error.to_string()).with_code(ErrorCode::InvalidConfig))?;
     } else {
         for (name, value) in &mut configs {
             *value = units::resolve(name, value)?;

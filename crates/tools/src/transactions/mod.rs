@@ -133,7 +133,7 @@ fn uncaught(error: &anyhow::Error) -> anyhow::Error {
         Some(ConnectError::File { .. }) => format!("Failed to load admin client properties: {message}. {MORE}"),
         _ => format!("Exception in thread \"main\" org.apache.kafka.common.KafkaException: {message}"),
     };
-    Failure::new(text).into()
+    Failure::new(text).thrown_as(java_exception::behind(error)).into()
 }
 
 const MORE: &str = "Enable debug logging for additional detail.";
@@ -265,7 +265,7 @@ async fn list(session: &mut Session, admin: &Admin, filter: &ListTransactionsFil
                 let words = format!("ListTransactions request sent to broker {broker} failed with an unexpected exception");
                 return Err(failed(session, what, error, words));
             }
-            Err(error) => exit = session.report(&anyhow::anyhow!("broker {broker}: {error}")),
+            Err(error) => exit = session.report(&Failure::new(format!("broker {broker}: {error}")).caused_by(&error).into()),
         }
     }
     report::print(session, &LIST, rows)?;
