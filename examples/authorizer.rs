@@ -1,7 +1,7 @@
 //! Reads ACLs and questions from standard input, and prints our authorizer's decisions.
 //!
 //! `tests/interop/security_acls.py` describes the lines. It gives the same ones to Apache Kafka's
-//! `StandardAuthorizer` and compares the answers.
+//! `StandardAuthorizer` and compares the answers. With `--networks` hosts match as in Kafka 4.4.
 
 use std::io::{self, BufWriter, Write};
 
@@ -19,6 +19,7 @@ fn main() -> anyhow::Result<()> {
         match line.split('\t').collect::<Vec<_>>()[..] {
             ["new", users, is_open] => {
                 authorizer = Authorizer::new(&Settings::from_iter([(SUPER_USERS, users), (ALLOW_EVERYONE_IF_NO_ACL_FOUND, is_open)]))?;
+                authorizer.set_matches_networks(std::env::args().any(|word| word == "--networks"));
             }
             ["add", id, resource_type, name, pattern_type, principal, host, operation, permission_type] => {
                 let acl = Acl {

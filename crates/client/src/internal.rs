@@ -1,6 +1,7 @@
 //! What ottla's other crates need from the client. It is not part of the API, and may change in any
 //! release.
 
+use crate::admin::{AclBinding, Admin};
 pub use crate::committed::offset_commit_topics_by_id;
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
 pub use crate::config::choices::properties;
@@ -10,6 +11,7 @@ use crate::conn::{ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::consumer::offsets::fetch_committed;
 pub use crate::consumer::partition_reader::{Batches, PartitionReader, Taken};
 pub use crate::consumer::peek::{Peek, Peeked, peek};
+use crate::error::ClientError;
 pub use crate::fetch_order::FetchOrder;
 pub use crate::group::Woken;
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
@@ -20,4 +22,15 @@ pub async fn connect(host: &str, port: u16, options: &ConnectionOptions, credent
     let servers = [(host.to_owned(), port)];
     let (connection, _) = crate::pool::connect_any(&servers, options, credentials).await?;
     Ok(connection)
+}
+
+/// Returns whether one of these ACLs has a network as its host, and the cluster matches networks.
+pub async fn matches_networks(admin: &Admin, acls: &[AclBinding]) -> Result<bool, ClientError> {
+    /// The level 4.4-IV1 of metadata.version.
+    const FIRST_WITH_NETWORKS: i16 = 32;
+    if !acls.iter().any(|acl| acl.entry.host.contains('/')) {
+        return Ok(false);
+    }
+    let levels = admin.describe_features(None).await?.finalized;
+    Ok(levels.get("metadata.version").is_some_and(|level| level.max >= FIRST_WITH_NETWORKS))
 }

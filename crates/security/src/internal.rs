@@ -12,6 +12,7 @@ pub use crate::command::words::split_command;
 pub use crate::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, is_command, take_commands};
 pub use crate::http::proxy::is_no_proxy_host;
 use crate::jaas::LoginModule;
+pub use crate::network::Network;
 pub use crate::oauth::assertion::sign_jwt;
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
@@ -72,6 +73,16 @@ pub fn lacks_mechanism(settings: &Settings) -> Result<bool, SettingError> {
 /// file or the section is missing.
 pub fn jaas_section(name: &str) -> Result<Vec<LoginModule>, SettingError> {
     crate::jaas::section(name)
+}
+
+/// Returns why an ACL's host that is written as a network matches no client. `has_networks` says
+/// whether the cluster's metadata.version knows networks.
+pub fn why_network_is_inert(host: &str, has_networks: bool) -> Option<String> {
+    match host.contains('/').then(|| Network::parse(host))? {
+        Err(_) => Some(format!("'{host}' is not a network such as 10.0.0.0/8")),
+        Ok(_) if has_networks => None,
+        Ok(_) => Some(format!("the network {host} matches no client until 'kafka-features upgrade --release-version 4.4'")),
+    }
 }
 
 /// Reads a small text file in any encoding in which editors save one.

@@ -26,6 +26,7 @@ pub mod internal;
 pub mod jaas;
 mod java_class;
 mod java_properties;
+mod network;
 pub mod oauth;
 mod os_random;
 mod percent;

@@ -159,6 +159,7 @@ impl ClusterUsers {
             Err(error) if error.is(ErrorCode::SecurityDisabled) => Vec::new(),
             bindings => bindings?,
         };
+        acls.set_matches_networks(ottla_client::internal::matches_networks(admin, &bindings).await?);
         for binding in bindings {
             let (pattern, entry) = (binding.pattern, binding.entry);
             let acl = Acl {

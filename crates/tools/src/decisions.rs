@@ -176,8 +176,8 @@ pub async fn check_moves(admin: &Admin, moves: &[(TopicPartition, TopicPartition
 }
 
 /// Returns what `kafka-acls --explain --output json` prints about the access that `asked` would allow.
-pub fn explain_access(acls: Vec<AclBinding>, asked: AclBinding, program: &str) -> anyhow::Result<Value> {
-    Ok(explain::answer(acls, asked, program)?)
+pub fn explain_access(acls: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> anyhow::Result<Value> {
+    Ok(explain::answer(acls, has_networks, asked, program)?)
 }
 
 /// Returns the arguments with which `--add` and `--remove` name exactly this ACL.

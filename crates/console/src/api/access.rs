@@ -6,7 +6,9 @@ use ottla_client::admin::{
     AccessControlEntry, AclBinding, AclBindingFilter, ClientQuotaAlteration, ClientQuotaFilter, ResourcePattern,
     UserScramCredentialAlteration,
 };
+use ottla_client::internal::matches_networks;
 use ottla_security::acl::host_text;
+use ottla_security::internal::why_network_is_inert;
 use ottla_security::principal::Principal;
 use ottla_tools::internal::{acl_arguments, acl_is_about_topic, explain_access};
 use ottla_wire::common::scram::Mechanism;
@@ -100,13 +102,15 @@ fn described(acls: &[AclBinding]) -> String {
 }
 
 /// Returns why an ACL that brokers accept will not match what its author most likely means.
-fn slip(AclBinding { pattern, entry }: &AclBinding) -> Option<String> {
+fn slip(AclBinding { pattern, entry }: &AclBinding, has_networks: bool) -> Option<String> {
     let address = entry.host.parse().ok().map(host_text);
     let (kind, user) = entry.principal.split_once(':').unwrap_or_default();
     let names = [pattern.name.as_str(), user];
     if kind != "User" && kind.eq_ignore_ascii_case("user") {
         Some(format!("'{}' will match nobody: the type is written User", entry.principal))
-    } else if entry.host != "*" && address.as_ref() != Some(&entry.host) {
+    } else if let Some(reason) = why_network_is_inert(&entry.host, has_networks) {
+        Some(format!("The ACL has no effect: {reason}"))
+    } else if entry.host != "*" && !entry.host.contains('/') && address.as_ref() != Some(&entry.host) {
         let wanted = address.unwrap_or_else(|| "one IP address".to_owned());
         Some(format!("Brokers compare the host '{}' as text with a client's address, so write {wanted}", entry.host))
     } else if pattern.pattern_type == PatternType::Prefixed && pattern.name.ends_with('*') {
@@ -125,7 +129,8 @@ pub(crate) async fn create_acls(call: &Call) -> Result<Plan<'_>> {
         is_first.then_some("If the brokers have allow.everyone.if.no.acl.found=true, a resource's first ACL shuts out all other users"),
         acls.iter().any(|acl| acl.entry.permission_type == AclPermissionType::Deny).then_some("DENY wins over every ALLOW"),
     ];
-    let slips: Vec<String> = acls.iter().filter_map(slip).collect();
+    let has_networks = matches_networks(admin, &acls).await?;
+    let slips: Vec<String> = acls.iter().filter_map(|acl| slip(acl, has_networks)).collect();
     let count = counted(acls.len(), "ACL");
     let effect = format!("{count} will be added: {}.", described(&acls));
     let apply = async move { all(admin.create_acls(&acls).await).map(|()| format!("Added {count}.")) };
@@ -159,7 +164,9 @@ pub(crate) async fn may(call: &Call) -> Result<Value> {
         return Err(wrong("operation", "one operation, and not ALL"));
     }
     let [principal, _, resource_type, name, _, operation, _] = cells(&asked);
-    let answer = explain_access(existing(call).await?, asked.clone(), &call.tool("kafka-acls"))?;
+    let (acls, admin) = (existing(call).await?, call.admin().await?);
+    let has_networks = matches_networks(admin, &acls).await?;
+    let answer = explain_access(acls, has_networks, asked.clone(), &call.tool("kafka-acls"))?;
     let (is_allowed, rule) = (answer["allowed"] == true, &answer["decidedBy"]);
     let cells = |acl: &Value| {
         ["principal", "host", "resourceType", "name", "patternType", "operation", "permissionType"].map(|it| text_in(&acl[it]).to_owned())

@@ -2,9 +2,12 @@
 //!
 //! Differs: Kafka closes the connection if a request has the code of UNKNOWN, and fails all of a
 //! CreateAcls that has a code for filters, such as ANY. Here that ACL or filter gets
-//! INVALID_REQUEST.
+//! INVALID_REQUEST. Below metadata.version 4.4-IV1 any host is accepted, as in Kafka 4.3 and in
+//! earlier releases of ottla, where Kafka 4.4 refuses networks. Nodes and tools warn of those.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use ottla_security::internal::Network;
 
 use super::api_error::ApiError;
 use super::topics::TOO_LARGE;
@@ -28,13 +31,14 @@ const MAX_MATCHES: usize = 10 * MAX_RECORDS_PER_OPERATION;
 impl Controller {
     /// Answers CreateAcls. An ACL that exists already is not an error.
     pub fn create_acls(&mut self, request: &CreateAclsRequest) -> ControllerResult<CreateAclsResponse> {
+        let has_networks = self.metadata_version().has_cidr_acls();
         let existing = self.image.acls.entries.values();
         let mut known: HashSet<_> = existing
             .map(|it| (it.resource_type, &it.resource_name, it.pattern_type, &it.principal, &it.host, it.operation, it.permission_type))
             .collect();
         let (mut records, mut results) = (Vec::new(), Vec::new());
         for it in &request.creations {
-            if let Err(text) = validate(it) {
+            if let Err(text) = validate(it, has_networks) {
                 results.push(creation_failed(ApiError::new(ErrorCode::InvalidRequest, text)));
                 continue;
             }
@@ -118,7 +122,7 @@ pub(crate) fn acl_of(entry: &AccessControlEntry) -> Acl {
     }
 }
 
-fn validate(acl: &AclCreation) -> Result<(), String> {
+fn validate(acl: &AclCreation, has_networks: bool) -> Result<(), String> {
     let (resource_type, pattern_type) = (ResourceType::from_code(acl.resource_type), PatternType::from_code(acl.resource_pattern_type));
     let (operation, permission_type) = (AclOperation::from_code(acl.operation), AclPermissionType::from_code(acl.permission_type));
     if resource_type == ResourceType::Cluster && acl.resource_name != Resource::CLUSTER.name {
@@ -136,6 +140,10 @@ fn validate(acl: &AclCreation) -> Result<(), String> {
     } else if !acl.principal.contains(':') {
         let reason = "no colon is present separating the principal type from the principal name";
         Err(format!("Could not parse principal from `{}` ({reason})", acl.principal))
+    } else if has_networks && acl.host.is_empty() {
+        Err("Host pattern cannot be null or empty".to_owned())
+    } else if has_networks && acl.host.contains('/') {
+        Network::parse(&acl.host).map(drop).map_err(|reason| format!("Invalid CIDR notation '{}': {reason}", acl.host))
     } else {
         Ok(())
     }

@@ -73,6 +73,7 @@ impl Acl {
         self.principal == "User:*" || self.principal.split_once(':') == Some((&principal.principal_type, &principal.name))
     }
 
+    /// Knows no networks, unlike [`Authorizer::matches_host`](super::Authorizer::matches_host).
     pub fn is_for_host(&self, host: &str) -> bool {
         self.host == WILDCARD || self.host == host
     }

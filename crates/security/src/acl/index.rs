@@ -93,8 +93,8 @@ impl Patterns {
 pub(super) struct Pattern(Vec<Arc<Acl>>);
 
 impl Pattern {
-    pub(super) fn acls_for(&self, principal: &Principal, host: &str) -> impl Iterator<Item = &Acl> + Clone {
-        self.acls_of(&principal.name).chain(self.acls_of(WILDCARD)).filter(move |acl| acl.is_for_host(host) && acl.is_for(principal))
+    pub(super) fn acls_for(&self, principal: &Principal) -> impl Iterator<Item = &Acl> + Clone {
+        self.acls_of(&principal.name).chain(self.acls_of(WILDCARD)).filter(move |acl| acl.is_for(principal))
     }
 
     fn acls_of(&self, name: &str) -> impl Iterator<Item = &Acl> + Clone {

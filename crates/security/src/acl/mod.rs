@@ -6,7 +6,9 @@
 //! `Authorizer.authorizeByResourceType`.
 //!
 //! Differs: Kafka reads any misspelt value of `allow.everyone.if.no.acl.found` as false. Here it is
-//! an error.
+//! an error. And a network matches only from the metadata.version that introduces networks, but in
+//! Kafka 4.4 at every level. Earlier releases stored such ACLs without effect, and a new program
+//! alone must not change who has access.
 
 mod entry;
 mod index;
@@ -23,6 +25,7 @@ use ottla_wire::protocol::acls::{AclOperation, PatternType, ResourceType};
 
 pub use self::entry::{Acl, Resource, WILDCARD};
 use self::index::Index;
+use crate::network::Network;
 use crate::principal::Principal;
 use crate::settings::{SettingError, Settings};
 
@@ -65,6 +68,7 @@ impl fmt::Display for Decision<'_> {
 pub struct Authorizer {
     super_users: Arc<[Principal]>,
     allows_if_no_acl_found: bool,
+    matches_networks: bool,
     index: Index,
 }
 
@@ -77,6 +81,7 @@ impl Authorizer {
         Ok(Authorizer {
             super_users: names.map(parse).collect::<Result<_, _>>()?,
             allows_if_no_acl_found: settings.boolean(ALLOW_EVERYONE_IF_NO_ACL_FOUND, false)?,
+            matches_networks: false,
             index: Index::default(),
         })
     }
@@ -91,6 +96,22 @@ impl Authorizer {
         self.index.remove(id);
     }
 
+    /// Sets whether a host such as `10.0.0.0/8` stands for its addresses, as it does from
+    /// metadata.version 4.4-IV1 on. At first it matches no client.
+    pub fn set_matches_networks(&mut self, matches_networks: bool) {
+        self.matches_networks = matches_networks;
+    }
+
+    pub fn matches_networks(&self) -> bool {
+        self.matches_networks
+    }
+
+    /// Returns whether an ACL applies to a client with this address.
+    pub fn matches_host(&self, acl: &Acl, host: &str) -> bool {
+        let contains_host = |network: Network| host.parse().is_ok_and(|address| network.contains(address));
+        acl.is_for_host(host) || self.matches_networks && acl.host.contains('/') && Network::parse(&acl.host).is_ok_and(contains_host)
+    }
+
     pub fn is_super_user(&self, principal: &Principal) -> bool {
         self.super_users.contains(principal)
     }
@@ -102,7 +123,7 @@ impl Authorizer {
         }
         let mut decision = if self.allows_if_no_acl_found { Decision::DefaultAllow } else { Decision::DefaultDeny };
         for pattern in self.index.patterns_of(resource) {
-            let matching = pattern.acls_for(principal, host).filter(|acl| acl.covers(operation));
+            let matching = pattern.acls_for(principal).filter(|acl| acl.covers(operation) && self.matches_host(acl, host));
             // Of several ACLs, Kafka names the first that denies or the last that allows.
             match matching.clone().max_by_key(|acl| (acl.permission_type != Allow, acl.rank())) {
                 Some(acl) if acl.permission_type == Allow => decision = Decision::MatchingAcl(acl),
@@ -126,11 +147,11 @@ impl Authorizer {
         }
         let is_overruled = |allow: &Acl| {
             let patterns = self.index.patterns_of(Resource { resource_type, name: &allow.resource_name });
-            let mut acls = patterns.flat_map(|pattern| pattern.acls_for(principal, host));
+            let mut acls = patterns.flat_map(|pattern| pattern.acls_for(principal)).filter(|acl| self.matches_host(acl, host));
             acls.any(|acl| acl.permission_type == Deny && acl.names(operation) && includes(acl, allow))
         };
         let allows = |acl: &&Acl| acl.resource_type == resource_type && acl.permission_type == Allow && acl.names(operation);
-        self.index.acls().filter(allows).any(|acl| acl.is_for(principal) && acl.is_for_host(host) && !is_overruled(acl))
+        self.index.acls().filter(allows).any(|acl| acl.is_for(principal) && self.matches_host(acl, host) && !is_overruled(acl))
     }
 }
 

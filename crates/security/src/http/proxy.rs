@@ -156,10 +156,6 @@ pub fn is_no_proxy_host(list: &str, host: &str, port: u16) -> bool {
 
 fn is_in_network(address: IpAddr, network: &str) -> bool {
     let (start, length) = network.split_once('/').unwrap_or((network, "128"));
-    let same_bits = match (address, start.parse()) {
-        (IpAddr::V4(address), Ok(IpAddr::V4(start))) => (u128::from(address.to_bits() ^ start.to_bits()) << 96).leading_zeros(),
-        (IpAddr::V6(address), Ok(IpAddr::V6(start))) => (address.to_bits() ^ start.to_bits()).leading_zeros(),
-        _ => return false,
-    };
-    length.parse().is_ok_and(|length: u32| same_bits >= length)
+    let (Ok(start), Ok(prefix_bits)) = (start.parse(), length.parse()) else { return false };
+    crate::network::Network { address: start, prefix_bits }.contains(address)
 }

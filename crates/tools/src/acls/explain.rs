@@ -7,7 +7,9 @@
 use std::io::{self, Write};
 use std::net::IpAddr;
 
+use ottla_client::internal::matches_networks;
 use ottla_security::acl::{Acl, Authorizer, Decision, Resource, WILDCARD, host_text};
+use ottla_security::internal::why_network_is_inert;
 use ottla_security::principal::Principal;
 use serde_json::{Value, json};
 
@@ -60,8 +62,8 @@ impl Question {
     }
 
     /// Returns whether the resource, the principal, the host and the operation of an ACL fit.
-    fn fits(&self, acl: &Acl) -> [bool; 4] {
-        [acl.is_about(self.resource()), acl.is_for(&self.principal), acl.is_for_host(&self.host), acl.covers(self.operation)]
+    fn fits(&self, authorizer: &Authorizer, acl: &Acl) -> [bool; 4] {
+        [acl.is_about(self.resource()), acl.is_for(&self.principal), authorizer.matches_host(acl, &self.host), acl.covers(self.operation)]
     }
 
     /// Returns the narrowest ACL that allows what is asked.
@@ -72,12 +74,14 @@ impl Question {
     }
 
     /// Returns why an ACL does not apply, if its author may have expected that it does.
-    fn near_miss(&self, acl: &Acl) -> Option<String> {
-        match self.fits(acl) {
+    fn near_miss(&self, authorizer: &Authorizer, acl: &Acl) -> Option<String> {
+        match self.fits(authorizer, acl) {
             [false, true, true, true] if acl.resource_type == self.pattern.resource_type => other_name(acl, &self.pattern.name),
             [true, false, true, true] => other_principal(&acl.principal, &self.principal.to_string()),
             [true, true, false, true] => Some(match acl.host.parse::<IpAddr>().map(host_text) {
-                Err(_) => "a host must be one IP address or *, not a name or a network".to_owned(),
+                Err(_) if acl.host.contains('/') => why_network_is_inert(&acl.host, authorizer.matches_networks())
+                    .unwrap_or_else(|| format!("it applies only with a --host in {}", acl.host)),
+                Err(_) => "a host must be an IP address, a network or *, not a name".to_owned(),
                 Ok(address) if address != acl.host => format!("the address must be written {address}"),
                 Ok(address) => format!("it applies only with --host {address}"),
             }),
@@ -124,7 +128,8 @@ impl<'a> Answer<'a> {
     fn new(question: &'a Question, authorizer: &'a Authorizer, acls: &'a [Acl], program: &str) -> Answer<'a> {
         let decision = authorizer.decide(&question.principal, &question.host, question.operation, question.resource());
         let opposing = acls.iter().filter(|acl| (acl.permission_type == Allow) != decision.is_allowed());
-        let matching = |permission| acls.iter().filter(move |acl| acl.permission_type == permission && question.fits(acl) == [true; 4]);
+        let matching =
+            |permission| acls.iter().filter(move |acl| acl.permission_type == permission && question.fits(authorizer, acl) == [true; 4]);
         let mut commands: Vec<String> = matching(Deny).map(|acl| format!("{program} --remove {}", arguments(acl))).collect();
         if matching(Allow).next().is_none() {
             commands.push(format!("{program} --add {}", arguments(&question.acl())));
@@ -133,7 +138,7 @@ impl<'a> Answer<'a> {
             question,
             decision,
             resource_has_acls: acls.iter().any(|acl| acl.is_about(question.resource())),
-            near_misses: opposing.filter_map(|acl| Some((acl, question.near_miss(acl)?))).collect(),
+            near_misses: opposing.filter_map(|acl| Some((acl, question.near_miss(authorizer, acl)?))).collect(),
             commands,
         }
     }
@@ -170,7 +175,8 @@ impl<'a> Answer<'a> {
 
 pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Admin, questions: &[Question]) -> anyhow::Result<Exit> {
     let bindings = session.with_progress("Listing ACLs", admin.describe_acls(&AclBindingFilter::ANY)).await?;
-    let (acls, authorizer) = authorizer_of(bindings);
+    let has_networks = matches_networks(admin, &bindings).await?;
+    let (acls, authorizer) = authorizer_of(bindings, has_networks);
     let connection = options.occurrences(&["bootstrap-server", "bootstrap-controller", "command-config", "profile"]);
     let program =
         connection.iter().fold(session.program().to_owned(), |line, (flag, value)| format!("{line} --{flag} {}", shell_word(value)));
@@ -187,10 +193,11 @@ pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Ad
     Ok(Exit::SUCCESS)
 }
 
-fn authorizer_of(bindings: Vec<AclBinding>) -> (Vec<Acl>, Authorizer) {
+fn authorizer_of(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>, Authorizer) {
     let mut acls: Vec<Acl> = bindings.into_iter().map(acl_of).collect();
     acls.sort();
     let mut authorizer = Authorizer::default();
+    authorizer.set_matches_networks(has_networks);
     for (id, acl) in (0..).zip(&acls) {
         authorizer.insert(Uuid::from_u128(id), acl.clone());
     }
@@ -199,14 +206,14 @@ fn authorizer_of(bindings: Vec<AclBinding>) -> (Vec<Acl>, Authorizer) {
 
 /// Returns what `--output json` prints about the access that `asked` would allow. `program` begins
 /// the commands.
-pub(crate) fn answer(bindings: Vec<AclBinding>, asked: AclBinding, program: &str) -> Result<Value, Usage> {
+pub(crate) fn answer(bindings: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> Result<Value, Usage> {
     let AclBinding { pattern, entry: AccessControlEntry { principal, host, operation, .. } } = asked;
     let principal = Principal::parse(&principal).ok_or_else(|| Usage::new("a principal is written as in User:alice"))?;
     let host = match host.as_str() {
         WILDCARD => host,
         text => host_text(text.parse().map_err(|_| Usage::new("the host is the client's IP address"))?),
     };
-    let (acls, authorizer) = authorizer_of(bindings);
+    let (acls, authorizer) = authorizer_of(bindings, has_networks);
     Ok(Answer::new(&Question { principal, host, operation, pattern }, &authorizer, &acls, program).json())
 }
 

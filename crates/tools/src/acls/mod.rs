@@ -13,6 +13,8 @@ use std::io::{self, Write};
 
 use entries::Entries;
 use options::Action;
+use ottla_client::internal::matches_networks;
+use ottla_security::internal::why_network_is_inert;
 use ottla_wire::internal::Collect;
 use serde_json::Value;
 
@@ -112,6 +114,19 @@ fn warn_of_types(session: &mut Session, entries: &Entries) {
             session.warn(format_args!("{principal} will match nobody: the type is written User, as in User:{name}"));
         }
     }
+}
+
+/// Warns about networks that brokers may accept although they match no client.
+async fn warn_of_networks(session: &mut Session, admin: &Admin, entries: &Entries) -> Result<(), ClientError> {
+    let mut acls = Vec::new();
+    for (pattern, entries) in entries {
+        acls.extend(entries.iter().map(|entry| AclBinding { pattern: pattern.clone(), entry: entry.clone() }));
+    }
+    let has_networks = matches_networks(admin, &acls).await?;
+    for reason in acls.iter().filter_map(|acl| why_network_is_inert(&acl.entry.host, has_networks)).collect_set() {
+        session.warn(reason);
+    }
+    Ok(())
 }
 
 /// Formats a resource as Java prints a `ResourcePattern`.
@@ -243,6 +258,9 @@ async fn list(
 
 async fn add(session: &mut Session, admin: &Admin, entries: &Entries, dry_run: bool) -> anyhow::Result<Exit> {
     let is_text = session.format() != Format::Json;
+    if !session.compat() {
+        warn_of_networks(session, admin, entries).await?;
+    }
     let mut added = Entries::new();
     for (resource, entries) in entries {
         let existing = session.with_progress("Listing ACLs", admin.describe_acls(&entries::filter(resource, None))).await?;

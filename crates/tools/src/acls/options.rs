@@ -38,8 +38,8 @@ pub(super) fn command() -> Command {
         .args([
             value("allow-principal", "PRINCIPAL", "Who is allowed, as in User:alice; 'User:*' is everyone. May be repeated"),
             value("deny-principal", "PRINCIPAL", "Who is denied, which goes before what is allowed; may be repeated"),
-            value("allow-host", "HOST", "With --allow-principal: from this address only; may be repeated [default: *]"),
-            value("deny-host", "HOST", "With --deny-principal: from this address only; may be repeated [default: *]"),
+            value("allow-host", "HOST", "With --allow-principal: from this address or network only; may be repeated [default: *]"),
+            value("deny-host", "HOST", "With --deny-principal: from this address or network only; may be repeated [default: *]"),
             value("operation", "OPERATION", "What is allowed or denied; may be repeated [default: All]")
                 .long_help(format!("What is allowed or denied; may be repeated [default: All]. One of {}", operation_names().join(", "))),
             optional_value("principal", "PRINCIPAL", "With --list: only ACLs of this principal. With --explain: who asks. May be repeated"),

@@ -2,6 +2,7 @@
 
 use clap::Arg;
 use ottla_security::acl::host_text;
+use ottla_security::internal::Network;
 
 use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
@@ -98,7 +99,7 @@ fn prefixed() -> Arg {
 }
 
 fn host() -> Arg {
-    value("host", "ADDRESS", "From this IP address only; may be repeated [default: *]").help_heading(HEADING)
+    value("host", "ADDRESS", "From this IP address or network only; may be repeated [default: *]").help_heading(HEADING)
 }
 
 /// Translates `USER OPERATIONS RESOURCE...`. `side` is `allow` or `deny`.
@@ -123,11 +124,11 @@ fn rule(sentence: &mut Sentence, side: &str) -> Result<(), Usage> {
         return Err(Usage::new("OPERATIONS is missing after the user, such as read, write or all"));
     }
     for host in sentence.take("host") {
-        // Brokers compare the text, so a name, a network or `::1` would match no client.
+        // Brokers compare the text, so a name or `::1` would match no client.
         let text = match host.parse() {
             Ok(address) => host_text(address),
-            Err(_) if host == "*" => host,
-            Err(_) => return Err(Usage(format!("--host takes one IP address, not '{host}'; repeat it for each address"))),
+            Err(_) if host == "*" || Network::parse(&host).is_ok() => host,
+            Err(_) => return Err(Usage(format!("--host takes one IP address or network, not '{host}'; repeat it for each"))),
         };
         sentence.add(&format!("{side}-host"), text);
     }

@@ -77,7 +77,7 @@ fn a_sentence_that_would_not_do_what_it_says_is_refused() {
         ("acls deny bob read topic *.dlq", "no topic can have the name '*.dlq'"),
         ("acls deny bob read topic * --prefixed", "'*' means all names only without --prefixed"),
         ("acls deny alice,bob read topic t", "'alice,bob' would be the name of one user"),
-        ("acls deny bob read topic t --host 10.0.0.0/8", "--host takes one IP address"),
+        ("acls deny bob read topic t --host 10.0.0.0/33", "--host takes one IP address"),
         ("acls allow bob produce topic t group g", "'produce' does not apply to a group"),
         ("acls allow CN=a,O=b produce,consume topic * group g", "--allow-principal=User:CN=a,O=b --producer --consumer"),
     ] {

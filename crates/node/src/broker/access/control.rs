@@ -9,13 +9,16 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use ottla_security::internal::why_network_is_inert;
+
 use super::audit::{self, Action, Logged};
 use crate::broker::net::complaints::Complaints;
 use crate::broker::request_context::{Principal, RequestContext};
 use crate::common::clock::Clock;
 use crate::controller::acls::acl_of;
 use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::MetadataImage;
+use crate::metadata::features::MetadataVersion;
+use crate::metadata::image::{AccessControlEntry, MetadataImage};
 use crate::metadata::publisher::Publisher;
 use crate::protocol::acls::{AclOperation, ResourceType};
 use crate::protocol::error_code::ErrorCode;
@@ -120,6 +123,22 @@ fn denial(resource_type: ResourceType) -> ErrorCode {
     }
 }
 
+fn has_networks(image: &MetadataImage) -> bool {
+    image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_cidr_acls())
+}
+
+/// Warns once of the ACLs among `is_news` whose host is a network that matches no client.
+pub(crate) fn warn_of_inert_networks(image: &MetadataImage, is_news: impl Fn(&AccessControlEntry) -> bool) {
+    let entries = image.acls.entries.values();
+    let mut reasons = entries.filter_map(|entry| why_network_is_inert(&entry.host, has_networks(image)).filter(|_| is_news(entry)));
+    if let Some(reason) = reasons.next() {
+        match reasons.count() {
+            0 => tracing::warn!("an ACL has no effect: {reason}"),
+            more => tracing::warn!("{} ACLs have no effect; for one, {reason}", more + 1),
+        }
+    }
+}
+
 impl Publisher for AccessControl {
     fn name(&self) -> &str {
         "AccessControl"
@@ -127,11 +146,13 @@ impl Publisher for AccessControl {
 
     /// All changes take effect together, so no request finds an ALLOW without the DENY before it.
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        if self.is_loaded() && !delta.acls_changed() {
+        if self.is_loaded() && !delta.acls_changed() && !delta.features_changed() {
             return;
         }
         let (before, after) = (&delta.image().acls.entries, &image.acls.entries);
         let mut authorizer = Authorizer::clone(&self.authorizer());
+        authorizer.set_matches_networks(has_networks(image));
+        warn_of_inert_networks(image, |entry| !before.contains_key(&entry.id));
         for id in before.keys().filter(|id| !after.contains_key(*id)) {
             authorizer.remove(*id);
         }

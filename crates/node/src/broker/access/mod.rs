@@ -20,7 +20,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use self::audit::{Action, Logged};
-pub(crate) use self::control::AccessControl;
+pub(crate) use self::control::{AccessControl, warn_of_inert_networks};
 use super::request_context::RequestContext;
 use crate::metadata::image::ConfigResourceType;
 use crate::protocol::acls::{AclOperation, ResourceType};

@@ -18,6 +18,7 @@ use tracing::warn;
 
 use super::command_line::{Options, Stop};
 use super::{advice, check_properties, parse_config, stays_secure};
+use crate::broker::access::warn_of_inert_networks;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::metrics::endpoint::Observed;
 use crate::broker::net::endpoints;
@@ -229,6 +230,9 @@ fn metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_runn
     parts.dynamic_config().mention_all(&stored.image);
     if config.is_broker() {
         warn_of_missing_registry(&stored.image, config.originals());
+    }
+    if config.authorizer.is_some() {
+        warn_of_inert_networks(&stored.image, |_| true);
     }
     Ok(stored)
 }

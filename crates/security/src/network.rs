@@ -1,0 +1,57 @@
+//! A range of IP addresses in CIDR notation, such as `10.0.0.0/8`.
+//!
+//! The syntax and the errors are those of an ACL's host. Source: Kafka's `CidrUtils` (KIP-1276).
+
+use std::net::{IpAddr, Ipv6Addr};
+
+/// The addresses that share their first bits with one address.
+#[derive(Clone, Copy, Debug)]
+pub struct Network {
+    pub(crate) address: IpAddr,
+    pub(crate) prefix_bits: u32,
+}
+
+impl Network {
+    /// Parses `ADDRESS/BITS`. The address may have more bits set.
+    pub fn parse(text: &str) -> Result<Network, String> {
+        let malformed = |part: &str, detail: &str| format!("Could not parse [{part}]{detail}");
+        let (address, bits) = text.split_once('/').ok_or_else(|| malformed(text, ""))?;
+        if !text.contains(':') {
+            let [a, b, c, d, bits] = ipv4_numbers(address, bits).ok_or_else(|| malformed(text, ""))?;
+            let up_to = |number: u16, most: u8| {
+                u8::try_from(number).ok().filter(|it| *it <= most).ok_or_else(|| format!("Value [{number}] not in range [0,{most}]"))
+            };
+            let address = IpAddr::from([up_to(a, 255)?, up_to(b, 255)?, up_to(c, 255)?, up_to(d, 255)?]);
+            return Ok(Network { address, prefix_bits: up_to(bits, 32)?.into() });
+        }
+        let bits: i32 = bits.parse().map_err(|_| malformed(text, " - invalid prefix length"))?;
+        if !(0..=128).contains(&bits) {
+            return Err(malformed(text, " - prefix length must be between 0 and 128"));
+        }
+        // Java takes brackets and a zone, and compares neither.
+        let bare = address.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(address);
+        let bare = bare.split_once('%').filter(|(_, zone)| !zone.is_empty()).map_or(bare, |(bare, _)| bare);
+        match bare.parse::<Ipv6Addr>().map_err(|_| malformed(address, ""))?.to_canonical() {
+            IpAddr::V4(_) => Err(malformed(address, " - not an IPv6 address")),
+            address => Ok(Network { address, prefix_bits: bits.unsigned_abs() }),
+        }
+    }
+
+    /// No network of IPv6 contains an address of IPv4, not even `::/0`.
+    pub(crate) fn contains(self, address: IpAddr) -> bool {
+        let differing = match (self.address, address) {
+            (IpAddr::V4(one), IpAddr::V4(other)) => u128::from(one.to_bits() ^ other.to_bits()) << 96,
+            (IpAddr::V6(one), IpAddr::V6(other)) => one.to_bits() ^ other.to_bits(),
+            _ => return false,
+        };
+        differing.leading_zeros() >= self.prefix_bits
+    }
+}
+
+/// Returns the four parts of an address, and the bits. Unlike Rust, Kafka allows leading zeros.
+fn ipv4_numbers(address: &str, bits: &str) -> Option<[u16; 5]> {
+    let number = |text: &str, digits: usize| text.parse::<u16>().ok().filter(|_| text.len() <= digits && !text.starts_with('+'));
+    let mut parts = address.splitn(4, '.');
+    let mut part = || number(parts.next()?, 3);
+    Some([part()?, part()?, part()?, part()?, number(bits, 2)?])
+}
