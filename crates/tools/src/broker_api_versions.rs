@@ -111,7 +111,7 @@ fn apis(served: BTreeMap<i16, VersionRange>) -> Vec<Api> {
     all.into_iter().map(|(key, versions)| Api::new(key, versions)).collect()
 }
 
-async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
+pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
     let mut exit = Exit::SUCCESS;
     let mut answers = Vec::new();
     for (id, answer) in session.with_progress("Asking the brokers", admin.describe_api_versions()).await {
@@ -128,6 +128,7 @@ async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
     }
     // Health checks run this tool, so a failure of this extra request must not fail it.
     if !session.compat()
+        && !admin.cluster().is_of_controllers()
         && let Ok(registered) = Registered::of(admin).await
     {
         registered.warn_of_left_out(session);

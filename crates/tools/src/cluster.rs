@@ -1,4 +1,4 @@
-//! `kafka-cluster` prints the cluster's id and the addresses of its nodes, and unregisters brokers
+//! `kafka-cluster` prints the cluster's id and the addresses of its nodes, and unregisters nodes
 //! that will not come back.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: it is an error if a broker is too
@@ -11,6 +11,7 @@ mod plan;
 mod resize;
 mod scrub;
 mod throttles;
+mod unregister_controller;
 
 use std::io::Write;
 
@@ -22,7 +23,7 @@ use super::args::{self, Commands, Options, ToolCommand, bootstrap_controller, co
 use super::exit::{Exit, Failure, Usage};
 use super::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
 use super::session::Session;
-use super::{Parser, Tool, connect};
+use super::{Parser, Tool, broker_api_versions, connect};
 use crate::client::ClientError;
 use crate::client::admin::{Admin, DescribedBroker};
 use crate::moves::{self, guard};
@@ -53,6 +54,11 @@ const COMMANDS: Commands = Commands {
         ToolCommand { name: "drain", options: &RESIZING },
         ToolCommand { name: "decommission", options: &RESIZING },
         ToolCommand { name: "scrub", options: &[CONNECTION[0], CONNECTION[2], CONNECTION[3], "id"] },
+        ToolCommand {
+            name: "unregister-controller",
+            options: &[CONNECTION[0], CONNECTION[1], CONNECTION[2], CONNECTION[3], "id", "dry-run"],
+        },
+        ToolCommand { name: "api-versions", options: &CONNECTION },
     ],
 };
 
@@ -61,7 +67,7 @@ fn command() -> Command {
     let command = args::command("kafka-cluster", "Show a cluster's id and nodes; add, drain or remove a broker")
         .arg(COMMANDS.arg())
         .args([
-            value("id", "ID", "The broker (-i); add-broker, drain, decommission and scrub take several, as in 4,5").alias("i"),
+            value("id", "ID", "The node (-i); add-broker, drain, decommission and scrub take several, as in 4,5").alias("i"),
             value("throttle", "BYTES", "The most bytes a second that each broker copies, such as 50m [default: no limit]"),
             flag("disable-rack-aware", "Do not look at the brokers' racks"),
             flag("dry-run", "Show what would be done, and do nothing"),
@@ -71,13 +77,15 @@ fn command() -> Command {
         .args([server.alias("b"), bootstrap_controller().alias("C"), config.alias("c"), former_command_config("config")])
         .after_help(
             "Commands:\n  \
-             cluster-id      Show the cluster's id\n  \
-             list-endpoints  List the brokers, or with --bootstrap-controller the controllers\n  \
-             add-broker      Give a broker that runs its share of the replicas and leaders\n  \
-             drain           Cordon a broker, and move all its replicas to the others\n  \
-             decommission    Drain a broker, wait until it has stopped, and unregister it\n  \
-             unregister      Forget a broker that will not come back\n  \
-             scrub           Have brokers verify every batch on their disks now, and repair the damage\n\n\
+             cluster-id             Show the cluster's id\n  \
+             list-endpoints         List the brokers, or with --bootstrap-controller the controllers\n  \
+             api-versions           Show which requests those nodes take, and at which versions\n  \
+             add-broker             Give a broker that runs its share of the replicas and leaders\n  \
+             drain                  Cordon a broker, and move all its replicas to the others\n  \
+             decommission           Drain a broker, wait until it has stopped, and unregister it\n  \
+             unregister             Forget a broker that will not come back\n  \
+             unregister-controller  Forget a controller that will not come back\n  \
+             scrub                  Have brokers verify every batch on their disks now, and repair the damage\n\n\
              Examples:\n  \
              kafka-cluster cluster-id --bootstrap-server localhost:9092\n  \
              kafka-cluster add-broker --bootstrap-server localhost:9092 --id 4 --throttle 50m\n  \
@@ -90,15 +98,20 @@ fn command() -> Command {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let command = COMMANDS.chosen(options)?;
     options.one_kind_of_server()?;
+    // Kafka 4.3 lacks the other commands, and the compatible mode would answer their questions
+    // with yes.
+    if options.is_worded_by_kafka() && !matches!(command, "cluster-id" | "unregister" | "list-endpoints") {
+        return Err(Usage(format!("invalid choice: '{command}' (choose from 'cluster-id', 'unregister', 'list-endpoints')")).into());
+    }
     let request = match command {
-        "add-broker" => Some(resizing(options, command, Goal::Add)?),
-        "drain" => Some(resizing(options, command, Goal::Drain)?),
-        "decommission" => Some(resizing(options, command, Goal::Decommission)?),
+        "add-broker" => Some(resizing(options, Goal::Add)?),
+        "drain" => Some(resizing(options, Goal::Drain)?),
+        "decommission" => Some(resizing(options, Goal::Decommission)?),
         _ => None,
     };
-    let scrubbed = (command == "scrub").then(|| broker_ids(options, command)).transpose()?;
-    let broker = match command {
-        "unregister" => Some(broker_id(options)?),
+    let scrubbed = (command == "scrub").then(|| broker_ids(options)).transpose()?;
+    let node = match command {
+        "unregister" | "unregister-controller" => Some(node_id(options)?),
         _ => None,
     };
     connect::require_servers_or(session, options, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")?;
@@ -107,26 +120,23 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if fenced && options.has("bootstrap-controller") {
         return Err(Failure::new("The option --include-fenced-brokers is only supported with --bootstrap-server option").into());
     }
-    connect::with_admin(session, options, call, async |session, admin| match (command, broker, &request) {
+    connect::with_admin(session, options, call, async |session, admin| match (command, node, &request) {
         ("cluster-id", ..) => cluster_id(session, admin).await,
         ("unregister", Some(broker), _) => unregister(session, admin, broker, options.has("dry-run"), options.has("force")).await,
+        ("unregister-controller", Some(id), _) => unregister_controller::run(session, admin, id, options.has("dry-run")).await,
+        ("api-versions", ..) => broker_api_versions::show(session, admin).await,
         (.., Some(request)) => Box::pin(resize::run(session, admin, request)).await,
         ("scrub", ..) => Box::pin(scrub::run(session, admin, scrubbed.as_deref().unwrap_or_default())).await,
         _ => list_endpoints(session, admin, fenced).await,
     })
 }
 
-fn broker_id(options: &Options) -> Result<i32, Usage> {
+fn node_id(options: &Options) -> Result<i32, Usage> {
     options.integer("id", "/-i")?.ok_or_else(|| options.mistake("argument --id/-i is required", "--id is missing"))
 }
 
 /// Reads the brokers of a command that takes several.
-fn broker_ids(options: &Options, command: &str) -> Result<Vec<i32>, Usage> {
-    // Kafka's tool lacks these commands, and the compatible mode would answer their question with
-    // yes.
-    if options.is_worded_by_kafka() {
-        return Err(Usage(format!("invalid choice: '{command}' (choose from 'cluster-id', 'unregister', 'list-endpoints')")));
-    }
+fn broker_ids(options: &Options) -> Result<Vec<i32>, Usage> {
     let mut ids: Vec<i32> = Vec::new();
     for text in options.values("id").into_iter().flat_map(|text| text.split(',')) {
         let id = text.trim().parse().map_err(|_| options.not_a_number("id", text))?;
@@ -138,8 +148,8 @@ fn broker_ids(options: &Options, command: &str) -> Result<Vec<i32>, Usage> {
 }
 
 /// Reads the options of a command that moves replicas.
-fn resizing(options: &Options, command: &str, goal: Goal) -> Result<Request, Usage> {
-    let ids = broker_ids(options, command)?;
+fn resizing(options: &Options, goal: Goal) -> Result<Request, Usage> {
+    let ids = broker_ids(options)?;
     if ids.is_empty() {
         return Err(Usage::new("--id is missing"));
     }

@@ -4,6 +4,7 @@ use std::io::Write;
 
 use serde_json::{Map, Value, json};
 
+use crate::client::admin::Admin;
 use crate::exit::{Exit, Failure};
 use crate::metadata::features::{FEATURES, Feature, LATEST_METADATA_VERSION, METADATA_VERSION, MetadataVersion, NEW_CLUSTER};
 use crate::output::{Format, print_json};
@@ -53,6 +54,16 @@ impl KnownLevels {
     pub(crate) fn has_level(self, feature: &Feature, level: i16) -> bool {
         feature.levels.iter().any(|&(known, first)| known == level && first <= self.stable)
     }
+}
+
+/// Fails unless the cluster's metadata.version lets it unregister controllers.
+pub(crate) async fn require_controller_unregistration(admin: &Admin) -> anyhow::Result<()> {
+    let levels = admin.describe_features(None).await?.finalized;
+    if levels.get(METADATA_VERSION).is_some_and(|level| MetadataVersion(level.max).has_controller_unregistration()) {
+        return Ok(());
+    }
+    let failure = Failure::new("unregistering a controller needs metadata.version 4.4-IV2");
+    Err(failure.advise("'kafka-features upgrade --release-version 4.4' raises it for good").into())
 }
 
 pub(crate) fn version_mapping(session: &mut Session, asked: Option<&str>) -> anyhow::Result<Exit> {

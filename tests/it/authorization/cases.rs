@@ -135,6 +135,7 @@ fn of_operators() -> Vec<Case> {
         case(&[(Alter, C)], request!(AddRaftVoterRequest {})),
         case(&[(Alter, C)], request!(RemoveRaftVoterRequest {})),
         case(&[(Alter, C)], request!(UnregisterBrokerRequest {})),
+        case(&[(Alter, C)], request!(UnregisterControllerRequest {})),
         case(&[(Alter, C)], request!(UpdateFeaturesRequest {})),
         case(&[(Alter, C)], request!(AlterPartitionReassignmentsRequest { topics[{ name: "t", partitions[{}] }] })),
         case(&[(Alter, C)], request!(AlterReplicaLogDirsRequest { dirs[{ topics[{ name: "t", partitions = vec![0] }] }] })),

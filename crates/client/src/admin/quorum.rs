@@ -1,4 +1,4 @@
-//! Describes the controllers' quorum, and unregisters brokers. Source: `KafkaAdminClient`; KIP-500,
+//! Describes the controllers' quorum, and unregisters nodes. Source: `KafkaAdminClient`; KIP-500,
 //! KIP-595, KIP-853.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,9 @@ use crate::error::{ApiError, ClientError};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use crate::protocol::messages::describe_quorum_response::ReplicaState;
-use crate::protocol::messages::{DescribeQuorumRequest, UnregisterBrokerRequest};
+use crate::protocol::messages::{
+    DescribeQuorumRequest, UnregisterBrokerRequest, UnregisterControllerRequest, UnregisterControllerResponse,
+};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -96,6 +98,16 @@ impl Admin {
             })
         })
         .await
+    }
+
+    /// Removes the registration of a controller that will not come back. It needs metadata.version
+    /// 4.4-IV2, and does not change the voters.
+    pub async fn unregister_controller(&self, controller_id: i32) -> Result<(), ClientError> {
+        let call = &self.call();
+        let build = |_, _| Ok(UnregisterControllerRequest { controller_id, ..Default::default() });
+        let code = |response: &UnregisterControllerResponse| ErrorCode::from_code(response.error_code);
+        let response = call.on_controller("unregisterController", build, code).await?;
+        ApiError::check(response.error_code, response.error_message)
     }
 
     /// Removes the registration of a broker that will not come back.

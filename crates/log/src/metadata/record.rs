@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use crate::protocol::codec::{DecodeError, EncodeError, Message, Reader, VersionRange, Writer};
+use crate::protocol::codec::{DecodeError, EncodeError, Message, Reader, TaggedField, VersionRange, Writer};
 use crate::protocol::messages::*;
 
 /// The version of the frame around each record.
@@ -29,58 +29,55 @@ pub enum RecordError {
 /// The versions of a record type that this build reads.
 pub type KnownVersions = VersionRange;
 
+/// What all records of one type have in common.
+struct RecordType {
+    key: u16,
+    name: &'static str,
+    highest_version: i16,
+}
+
 macro_rules! records {
-    ($($variant:ident $message:ident $key:literal $name:literal),* $(,)?) => {
-        /// A record of the metadata log, by type.
+    ($(#[$attribute:meta])* enum $enum:ident; $($variant:ident $message:ident $key:literal $name:literal),* $(,)?) => {
+        $(#[$attribute])*
         #[derive(Debug, Clone, PartialEq)]
-        pub enum MetadataRecord {
+        pub enum $enum {
             $($variant($message),)*
         }
 
         $(
-            impl From<$message> for MetadataRecord {
-                fn from(record: $message) -> MetadataRecord {
-                    MetadataRecord::$variant(record)
+            impl From<$message> for $enum {
+                fn from(record: $message) -> $enum {
+                    $enum::$variant(record)
                 }
             }
         )*
 
-        impl MetadataRecord {
-            /// Returns the number of the record's type.
-            pub fn key(&self) -> u16 {
+        impl $enum {
+            fn variant_type(&self) -> RecordType {
                 match self {
-                    $(MetadataRecord::$variant(_) => $key,)*
+                    $($enum::$variant(_) => RecordType { key: $key, name: $name, highest_version: $message::VERSIONS.max },)*
                 }
             }
 
-            /// Returns the type's name as Kafka's tools print it, such as `TOPIC_RECORD`.
-            pub fn type_name(&self) -> &'static str {
+            fn variant_json(&self, version: i16) -> serde_json::Value {
                 match self {
-                    $(MetadataRecord::$variant(_) => $name,)*
+                    $($enum::$variant(record) => record.to_json(version),)*
                 }
             }
 
-            /// Returns the highest version of the record's type.
-            pub fn highest_version(&self) -> i16 {
+            fn variant_value(&self, version: i16) -> Result<Bytes, EncodeError> {
+                let mut writer = Writer::new();
+                writer.uvarint(FRAME_VERSION);
+                writer.uvarint(u32::from(self.variant_type().key));
+                writer.uvarint(version.max(0) as u32);
                 match self {
-                    $(MetadataRecord::$variant(_) => $message::VERSIONS.max,)*
+                    $($enum::$variant(record) => record.encode(&mut writer, version)?,)*
                 }
+                Ok(writer.into_bytes())
             }
 
-            /// Returns the record's body as Kafka's tools print it.
-            pub fn to_json(&self, version: i16) -> serde_json::Value {
-                match self {
-                    $(MetadataRecord::$variant(record) => record.to_json(version),)*
-                }
-            }
-
-            fn encode_body(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
-                match self {
-                    $(MetadataRecord::$variant(record) => record.encode(writer, version),)*
-                }
-            }
-
-            fn decode_body(key: u32, version: u32, body: Bytes) -> Result<(MetadataRecord, i16), RecordError> {
+            fn read_variant(value: Bytes) -> Result<($enum, i16), RecordError> {
+                let (key, version, body) = read_frame(value)?;
                 match key {
                     $($key => decode::<$message>(version, body).map(|(record, version)| (record.into(), version)),)*
                     _ => Err(RecordError::UnknownType(key)),
@@ -91,6 +88,12 @@ macro_rules! records {
 }
 
 records! {
+    /// A record of the metadata log, by type.
+    ///
+    /// The variants end with Kafka 4.3, because programs match on all of them. `NoOp` also carries
+    /// the records of later types: [`MetadataRecord::later`] returns them, and all other methods
+    /// answer for the carried record.
+    enum MetadataRecord;
     RegisterBroker RegisterBrokerRecord 0 "REGISTER_BROKER_RECORD",
     UnregisterBroker UnregisterBrokerRecord 1 "UNREGISTER_BROKER_RECORD",
     Topic TopicRecord 2 "TOPIC_RECORD",
@@ -119,6 +122,30 @@ records! {
     ClearElr ClearElrRecord 28 "CLEAR_ELR_RECORD",
 }
 
+records! {
+    /// A record of a type that came after Kafka 4.3.
+    #[non_exhaustive]
+    enum LaterRecord;
+    UnregisterController UnregisterControllerRecord 29 "UNREGISTER_CONTROLLER_RECORD",
+}
+
+/// The tag under which a `NoOp` carries the value of a [`LaterRecord`]. It exists only in memory,
+/// and Kafka's own tags end at `i32::MAX`.
+const LATER_TAG: u32 = u32::MAX;
+
+/// Returns the type, the version and the body of a record.
+fn read_frame(value: Bytes) -> Result<(u32, u32, Bytes), RecordError> {
+    let malformed = |source| RecordError::Malformed { name: "metadata record frame", source };
+    let mut reader = Reader::new(value);
+    let frame_version = reader.uvarint().map_err(malformed)?;
+    if frame_version != FRAME_VERSION {
+        return Err(RecordError::UnknownFrameVersion(frame_version));
+    }
+    let key = reader.uvarint().map_err(malformed)?;
+    let version = reader.uvarint().map_err(malformed)?;
+    Ok((key, version, reader.into_rest()))
+}
+
 fn decode<M: Message>(version: u32, body: Bytes) -> Result<(M, i16), RecordError> {
     let unknown = RecordError::UnknownVersion { name: M::NAME, version, known: M::VERSIONS };
     let version = i16::try_from(version).ok().filter(|&version| M::VERSIONS.contains(version)).ok_or(unknown)?;
@@ -131,25 +158,61 @@ fn decode<M: Message>(version: u32, body: Bytes) -> Result<(M, i16), RecordError
 impl MetadataRecord {
     /// Reads a record's value. Returns the record and the version of its body.
     pub fn from_value(value: Bytes) -> Result<(MetadataRecord, i16), RecordError> {
-        let malformed = |source| RecordError::Malformed { name: "metadata record frame", source };
-        let mut reader = Reader::new(value);
-        let frame_version = reader.uvarint().map_err(malformed)?;
-        if frame_version != FRAME_VERSION {
-            return Err(RecordError::UnknownFrameVersion(frame_version));
+        match MetadataRecord::read_variant(value.clone()) {
+            Err(RecordError::UnknownType(_)) => {
+                let (_, version) = LaterRecord::read_variant(value.clone())?;
+                Ok((MetadataRecord::carrying(value), version))
+            }
+            read => read,
         }
-        let key = reader.uvarint().map_err(malformed)?;
-        let version = reader.uvarint().map_err(malformed)?;
-        MetadataRecord::decode_body(key, version, reader.into_rest())
+    }
+
+    fn carrying(value: Bytes) -> MetadataRecord {
+        let mut carrier = NoOpRecord::default();
+        carrier.unknown_tagged_fields.push(TaggedField { tag: LATER_TAG, data: value });
+        MetadataRecord::NoOp(carrier)
+    }
+
+    /// Returns the record if its type came after Kafka 4.3.
+    pub fn later(&self) -> Option<LaterRecord> {
+        let MetadataRecord::NoOp(carrier) = self else { return None };
+        let [TaggedField { tag: LATER_TAG, data }] = carrier.unknown_tagged_fields.as_slice() else { return None };
+        LaterRecord::read_variant(data.clone()).ok().map(|(record, _)| record)
     }
 
     /// Returns the record's value, with its body at `version`.
     pub fn to_value(&self, version: i16) -> Result<Bytes, EncodeError> {
-        let mut writer = Writer::new();
-        writer.uvarint(FRAME_VERSION);
-        writer.uvarint(u32::from(self.key()));
-        writer.uvarint(version.max(0) as u32);
-        self.encode_body(&mut writer, version)?;
-        Ok(writer.into_bytes())
+        self.later().map_or_else(|| self.variant_value(version), |later| later.variant_value(version))
+    }
+
+    /// Returns the record's body as Kafka's tools print it.
+    pub fn to_json(&self, version: i16) -> serde_json::Value {
+        self.later().map_or_else(|| self.variant_json(version), |later| later.variant_json(version))
+    }
+
+    /// Returns the number of the record's type.
+    pub fn key(&self) -> u16 {
+        self.record_type().key
+    }
+
+    /// Returns the type's name as Kafka's tools print it, such as `TOPIC_RECORD`.
+    pub fn type_name(&self) -> &'static str {
+        self.record_type().name
+    }
+
+    /// Returns the highest version of the record's type.
+    pub fn highest_version(&self) -> i16 {
+        self.record_type().highest_version
+    }
+
+    fn record_type(&self) -> RecordType {
+        self.later().map_or_else(|| self.variant_type(), |later| later.variant_type())
+    }
+}
+
+impl From<UnregisterControllerRecord> for MetadataRecord {
+    fn from(record: UnregisterControllerRecord) -> MetadataRecord {
+        MetadataRecord::carrying(LaterRecord::from(record).variant_value(0).expect("version 0 holds any id and tagged fields"))
     }
 }
 
@@ -174,8 +237,8 @@ impl VersionedRecord {
 mod tests {
     use super::*;
 
-    /// Values written by Apache Kafka 4.1.1.
-    const GOLDEN: [(&str, &str); 17] = [
+    /// Values written by Apache Kafka 4.1.1. The last follows the schema of 4.4.
+    const GOLDEN: [(&str, &str); 18] = [
         ("NO_OP_RECORD", "01140000"),
         ("BEGIN_TRANSACTION_RECORD", "01170001001212426f6f747374726170207265636f726473"),
         ("END_TRANSACTION_RECORD", "01180000"),
@@ -199,6 +262,7 @@ mod tests {
         ("ACCESS_CONTROL_ENTRY_RECORD", "011200a9df2b9b3ee34588a1e8d24d07d085c802046b722d040b557365723a616c696365022a030300"),
         ("CLEAR_ELR_RECORD", "011c000675782d726f00"),
         ("REMOVE_DELEGATION_TOKEN_RECORD", "011a00027400"),
+        ("UNREGISTER_CONTROLLER_RECORD", "011d000000000700"),
     ];
 
     fn bytes(hex: &str) -> Bytes {

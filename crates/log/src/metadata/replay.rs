@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::delta::MetadataDelta;
 use super::features;
 use super::image::*;
-use super::record::MetadataRecord;
+use super::record::{LaterRecord, MetadataRecord};
 use crate::common::uuid::Uuid;
 use crate::protocol::messages::*;
 
@@ -80,10 +80,14 @@ impl MetadataDelta {
             MetadataRecord::RegisterController(record) => self.register_controller(record),
             MetadataRecord::ClearElr(record) => return self.clear_elr(record),
             MetadataRecord::ZkMigrationState(record) => self.next.features.zk_migration_state = record.zk_migration_state,
-            MetadataRecord::NoOp(_)
-            | MetadataRecord::BeginTransaction(_)
-            | MetadataRecord::EndTransaction(_)
-            | MetadataRecord::AbortTransaction(_) => {}
+            MetadataRecord::NoOp(_) => match record.later() {
+                Some(LaterRecord::UnregisterController(record)) => {
+                    self.controllers.insert(record.controller_id);
+                    self.next.cluster.controllers.remove(&record.controller_id);
+                }
+                None => {}
+            },
+            MetadataRecord::BeginTransaction(_) | MetadataRecord::EndTransaction(_) | MetadataRecord::AbortTransaction(_) => {}
         }
         Ok(())
     }

@@ -216,6 +216,7 @@ served_apis! {
     SyncGroup(SyncGroupRequest): 0..=5 on Broker needs PerItem => sync_group;
     TxnOffsetCommit(TxnOffsetCommitRequest): 0..=5 on Broker needs PerItem => txn_offset_commit;
     UnregisterBroker(UnregisterBrokerRequest): 0..=0 on Both needs Cluster(Alter) => unregister_broker;
+    UnregisterController(UnregisterControllerRequest): 0..=0 on Both needs Cluster(Alter) => unregister_controller;
     UpdateFeatures(UpdateFeaturesRequest): 0..=2 on Both needs Cluster(Alter) => update_features;
     UpdateRaftVoter(UpdateRaftVoterRequest): 0..=0 on Controller needs Cluster(ClusterAction) => update_raft_voter;
     Vote(VoteRequest): 0..=2 on Controller needs Cluster(ClusterAction) => vote;

@@ -22,7 +22,7 @@ use crate::common::uuid::Uuid;
 use crate::metadata::features;
 use crate::metadata::image::{PartitionRegistration, TopicImage, directory};
 use crate::metadata::record::VersionedRecord;
-use crate::protocol::error_code::ErrorCode;
+use crate::protocol::error_code::{ErrorCode, LaterErrorCode};
 use crate::protocol::messages::*;
 
 /// `min.insync.replicas`.
@@ -233,6 +233,25 @@ impl Controller {
             ..Default::default()
         };
         ControllerResult { records: vec![VersionedRecord::new(record, 0)], response: ControllerRegistrationResponse::default() }
+    }
+
+    /// Answers UnregisterController. A controller that still runs will register again.
+    pub(super) fn unregister_controller(&self, request: &UnregisterControllerRequest) -> ControllerResult<UnregisterControllerResponse> {
+        let controller_id = request.controller_id;
+        let (error_code, text) = if controller_id == self.node_id {
+            (ErrorCode::InvalidRequest.code(), "Controller cannot unregister itself while it is active.".to_owned())
+        } else if !self.metadata_version().has_controller_unregistration() {
+            (
+                ErrorCode::UnsupportedVersion.code(),
+                "The current MetadataVersion is too old to support controller unregistration.".to_owned(),
+            )
+        } else if !self.image.cluster.controllers.contains_key(&controller_id) {
+            (LaterErrorCode::ControllerIdNotRegistered.code(), format!("Controller ID {controller_id} is not currently registered."))
+        } else {
+            let record = UnregisterControllerRecord { controller_id, ..Default::default() };
+            return ControllerResult { records: vec![VersionedRecord::new(record, 0)], response: UnregisterControllerResponse::default() };
+        };
+        ControllerResult::without_records(UnregisterControllerResponse { error_code, error_message: Some(text), ..Default::default() })
     }
 
     /// Answers BrokerHeartbeat.

@@ -109,6 +109,7 @@ operations! {
     RenewDelegationToken(TokenOperation<RenewDelegationTokenRequest>) -> RenewDelegationTokenResponse,
     SweepTokens(TokenSweep) -> usize,
     UnregisterBroker(UnregisterBrokerRequest) -> UnregisterBrokerResponse,
+    UnregisterController(UnregisterControllerRequest) -> UnregisterControllerResponse,
     UpdateFeatures(UpdateFeaturesRequest) -> UpdateFeaturesResponse,
 }
 
@@ -168,6 +169,7 @@ impl Controller {
             Operation::RenewDelegationToken(operation) => self.renew_token(operation).map(Response::RenewDelegationToken),
             Operation::SweepTokens(sweep) => self.sweep_tokens(*sweep).map(Response::SweepTokens),
             Operation::UnregisterBroker(request) => self.unregister_broker(request).map(Response::UnregisterBroker),
+            Operation::UnregisterController(request) => self.unregister_controller(request).map(Response::UnregisterController),
             Operation::UpdateFeatures(request) => self.update_features(request).map(Response::UpdateFeatures),
         }
     }

@@ -195,5 +195,6 @@ refuse_at_the_top! {
     RemoveRaftVoterRequest RemoveRaftVoterResponse error_message,
     RenewDelegationTokenRequest RenewDelegationTokenResponse,
     UnregisterBrokerRequest UnregisterBrokerResponse error_message,
+    UnregisterControllerRequest UnregisterControllerResponse error_message,
     UpdateFeaturesRequest UpdateFeaturesResponse error_message,
 }

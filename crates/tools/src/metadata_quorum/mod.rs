@@ -25,7 +25,7 @@ const COMMANDS: Commands = Commands {
     commands: &[
         ToolCommand { name: "describe", options: &["status", "replication", "human-readable"] },
         ToolCommand { name: "add-controller", options: &["dry-run", "force"] },
-        ToolCommand { name: "remove-controller", options: &["controller-id", "controller-directory-id", "dry-run", "force"] },
+        ToolCommand { name: "remove-controller", options: &["controller-id", "controller-directory-id", "unregister", "dry-run", "force"] },
     ],
 };
 
@@ -39,6 +39,7 @@ fn command() -> Command {
             value("controller-id", "ID", "The controller to remove (remove-controller; -i)").alias("i"),
             value("controller-directory-id", "ID", "The id of its metadata directory, as describe shows it (remove-controller; -d)")
                 .alias("d"),
+            flag("unregister", "Also forget the controller; one that still runs registers again (remove-controller)"),
             flag("dry-run", "Only say what would be done (add-controller, remove-controller)"),
             flag("force", "Change the voters even if no majority of them runs afterwards (add-controller, remove-controller)"),
         ])

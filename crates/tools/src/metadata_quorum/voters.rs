@@ -13,7 +13,8 @@ use crate::client::admin::{Admin, QuorumInfo, QuorumListener, QuorumReplica};
 use crate::common::config_providers;
 use crate::common::uuid::Uuid;
 use crate::connect::{self, ConnectError};
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, Usage};
+use crate::feature_levels::require_controller_unregistration;
 use crate::output::{Format, print_json};
 use crate::session::Session;
 use crate::storage::{Meta, listener};
@@ -169,6 +170,10 @@ fn said(session: &mut Session, controller: &Controller, dry_run: bool) -> anyhow
 }
 
 pub(super) fn remove(session: &mut Session, options: &Options, id: i32, directory: &str) -> anyhow::Result<Exit> {
+    let unregisters = options.has("unregister");
+    if unregisters && session.compat() {
+        return Err(Usage::new("unrecognized arguments: '--unregister'").into());
+    }
     if id < 0 {
         return Err(Failure::new(format!("Invalid negative --controller-id: {id}")).into());
     }
@@ -176,16 +181,27 @@ pub(super) fn remove(session: &mut Session, options: &Options, id: i32, director
     let directory_id: Uuid = directory.parse().map_err(malformed)?;
     let dry_run = options.has("dry-run");
     if dry_run && session.compat() {
-        return removed(session, id, directory_id, true);
+        return removed(session, id, directory_id, true, false);
     }
     connect::with_admin(session, options, "removeRaftVoter", async |session, admin| {
+        if unregisters {
+            require_controller_unregistration(admin).await?;
+        }
         if !session.compat() && !is_meant(session, admin, id, directory_id, options).await? {
             return Ok(Exit::FAILURE);
         }
         if !dry_run {
             session.with_progress("Removing the controller", admin.remove_raft_voter(id, directory_id)).await?;
         }
-        removed(session, id, directory_id, dry_run)
+        if unregisters
+            && !dry_run
+            && let Err(error) = session.with_progress("Unregistering the controller", admin.unregister_controller(id)).await
+        {
+            removed(session, id, directory_id, false, false)?;
+            let failure = Failure::new(format!("Failed to unregister controller {id}: {error}"));
+            return Err(failure.advise(format!("run 'kafka-cluster unregister-controller --id {id}'")).into());
+        }
+        removed(session, id, directory_id, dry_run, unregisters)
     })
 }
 
@@ -196,7 +212,11 @@ async fn is_meant(session: &mut Session, admin: &Admin, id: i32, directory_id: U
     let voters = &quorum.voters;
     let ids = voters.iter().map(|voter| voter.replica_id.to_string()).collect::<Vec<_>>().join(", ");
     match voters.iter().find(|voter| voter.replica_id == id) {
-        None => return Err(Failure::new(format!("controller {id} is not a voter; the voters are {ids}")).into()),
+        None => {
+            let failure = Failure::new(format!("controller {id} is not a voter; the voters are {ids}"));
+            let advice = format!("'kafka-cluster unregister-controller --id {id}' only unregisters it");
+            return Err(if options.has("unregister") { failure.advise(advice) } else { failure }.into());
+        }
         Some(voter) if voter.replica_directory_id != directory_id => {
             let actual = voter.replica_directory_id;
             return Err(Failure::new(format!("the directory id of controller {id} is {actual}, not {directory_id}")).into());
@@ -217,17 +237,21 @@ async fn is_meant(session: &mut Session, admin: &Admin, id: i32, directory_id: U
     session.confirm(&format!("Remove controller {id}{leads} from the quorum of {ids}?"), false)
 }
 
-fn removed(session: &mut Session, id: i32, directory_id: Uuid, dry_run: bool) -> anyhow::Result<Exit> {
+fn removed(session: &mut Session, id: i32, directory_id: Uuid, dry_run: bool, is_unregistered: bool) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
-        print_json(
-            session,
-            &json!({"id": id, "nodeId": id, "directoryId": directory_id.to_string(), "change": "removed", "dryRun": dry_run}),
-        )?;
+        let mut change = json!({"id": id, "nodeId": id, "directoryId": directory_id.to_string(), "change": "removed", "dryRun": dry_run});
+        if is_unregistered {
+            change["unregistered"] = true.into();
+        }
+        print_json(session, &change)?;
         return Ok(Exit::SUCCESS);
     }
     // Kafka's tool prints two blanks here too.
     let begin = if dry_run { "DRY RUN of removing " } else { "Removed " };
     writeln!(session.out, "{begin} KRaft controller {id} with directory id {directory_id}")?;
+    if is_unregistered {
+        writeln!(session.out, "{} KRaft controller {id}", if dry_run { "DRY RUN of unregistering" } else { "Unregistered" })?;
+    }
     Ok(Exit::SUCCESS)
 }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::broker::context::Node;
@@ -42,7 +42,8 @@ async fn keep_registered(Node { controller, metadata, .. }: &Node, registration:
             pause = (2 * pause).min(LONGEST_PAUSE);
         } else {
             info!("registered as controller {}", registration.controller_id);
-            metadata.wait_for(|image| !is_missing(image, &registration)).await;
+            // No image shows a registration that somebody removes at once.
+            let _ = timeout(LONGEST_PAUSE, metadata.wait_for(|image| !is_missing(image, &registration))).await;
             pause = FIRST_PAUSE;
         }
     }

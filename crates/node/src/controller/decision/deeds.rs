@@ -10,7 +10,7 @@ use crate::common::uuid::Uuid;
 use crate::controller::validation_backup;
 use crate::metadata::config;
 use crate::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
+use crate::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
 use crate::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use crate::protocol::messages::{BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, PartitionChangeRecord};
 
@@ -37,6 +37,7 @@ macro_rules! deeds {
 
 deeds! {
     RegisteredController "registered controller",
+    UnregisteredController "unregistered controller",
     Registered "registered broker",
     Unfenced "unfenced broker",
     BeganShutdown "began the controlled shutdown of broker",
@@ -198,11 +199,15 @@ impl Deeds {
                 self.add(deed, format_args!("{} of {}", token.token_id, token.owner));
             }
             MetadataRecord::RemoveDelegationToken(token) => self.add(Deed::RemovedToken, format_args!("{}", token.token_id)),
+            MetadataRecord::NoOp(_) => {
+                if let Some(LaterRecord::UnregisterController(controller)) = record.later() {
+                    self.add(Deed::UnregisteredController, format_args!("{}", controller.controller_id));
+                }
+            }
             // The caller sums these up.
             MetadataRecord::Topic(_) | MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => {}
             // These are bookkeeping, or only older controllers write them.
             MetadataRecord::ProducerIds(_)
-            | MetadataRecord::NoOp(_)
             | MetadataRecord::BeginTransaction(_)
             | MetadataRecord::EndTransaction(_)
             | MetadataRecord::AbortTransaction(_)

@@ -129,6 +129,7 @@ fn topics_and_configs_change(log: &mut Logged) {
     let feature = FeatureLevelRecord { name: "share.version".to_owned(), feature_level: 0, ..Default::default() };
     log.expect(feature, "changed the feature share.version from 1 to 0");
     log.expect(RegisterControllerRecord { controller_id: 100, ..Default::default() }, "registered controller 100");
+    log.expect(UnregisterControllerRecord { controller_id: 100, ..Default::default() }, "unregistered controller 100");
 }
 
 fn rights_change(log: &mut Logged) {
