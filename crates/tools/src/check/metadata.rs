@@ -99,7 +99,8 @@ impl Metadata<'_> {
                 Err(error) => self.found(path, None, error.to_string()),
             }
         }
-        if let Some((id, records)) = newest {
+        // The snapshot at offset 0 holds no state, only what a new cluster would begin with.
+        if let Some((id, records)) = newest.filter(|(id, _)| id.end_offset > 0) {
             self.loaded_to = id.end_offset;
             let provenance = Provenance { offset: id.end_offset - 1, epoch: id.epoch, timestamp_ms: 0 };
             self.is_whole &= self.loader.load_snapshot(&records, provenance).is_ok();

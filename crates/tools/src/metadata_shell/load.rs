@@ -41,7 +41,8 @@ fn load_directory(session: &mut Session, loader: &mut MetadataLoader, dir: &Path
         return Err(failure.advise("name a data directory (log.dirs) of a broker or controller").into());
     }
     let mut from = 0;
-    if let Some((id, path)) = newest {
+    // The snapshot at offset 0 holds no state, only what a new cluster would begin with.
+    if let Some((id, path)) = newest.filter(|(id, _)| id.end_offset > 0) {
         let snapshot =
             Snapshot::parse(&Bytes::from(fs::read(path)?)).map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
         let records: Vec<MetadataRecord> = snapshot

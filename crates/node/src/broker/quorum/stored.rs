@@ -129,10 +129,9 @@ impl StoredQuorum {
         if !options.joins_others {
             sole_node::check_brokers(dir, whole.loader.next(), node_id)?;
         }
-        let bootstrap_path = dir.join(format::BOOTSTRAP);
-        let bootstrap = match fs::exists(&bootstrap_path) && whole.loader.next().features.metadata_version.is_none() {
-            true => bootstrap_records(&bootstrap_path)?,
-            false => format::bootstrap_records(),
+        let bootstrap = match whole.loader.next().features.metadata_version {
+            None => bootstrap_records(dir)?,
+            Some(_) => format::bootstrap_records(),
         };
         refusal::check_bootstrap(&bootstrap)?;
         Ok(StoredQuorum {
@@ -211,8 +210,20 @@ fn check_voters(options: &QuorumOptions, local: ReplicaKey, metadata: &Recovered
     }
 }
 
-/// Returns the records that the format step wrote for a new cluster.
-fn bootstrap_records(path: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
+/// Returns the records that the format step wrote for a new cluster. Kafka 4.4 puts them into
+/// the snapshot at offset 0 (KIP-1170). Earlier releases and ottla give them a file of their own,
+/// which every release reads.
+fn bootstrap_records(dir: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
+    let first_snapshot = dir.join(METADATA_DIR).join(SnapshotId { end_offset: 0, epoch: 0 }.file_name());
+    let records = if fs::exists(&first_snapshot) { records_in(&first_snapshot)? } else { Vec::new() };
+    if !records.is_empty() {
+        return Ok(records);
+    }
+    let own_file = dir.join(format::BOOTSTRAP);
+    if fs::exists(&own_file) { records_in(&own_file) } else { Ok(format::bootstrap_records()) }
+}
+
+fn records_in(path: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
     let file = || path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let values = read_snapshot(path)?.values.into_iter();
     let records = values.map(|value| match MetadataRecord::from_value(value) {
