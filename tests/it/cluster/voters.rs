@@ -54,3 +54,38 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
     let new = NewTopic { name: "t".to_owned(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
     cluster.admin().await.create_topics(&[new], false).await.remove("t").expect("an outcome").expect("created");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn later_levels_wait_for_all_voters_and_let_one_be_unregistered() {
+    let mut cluster = Cluster::planned();
+    (1..=3).for_each(|id| cluster.format(id));
+    cluster.start_nodes(&[1, 2]);
+    let servers = cluster.bootstrap();
+    let early = run("kafka-features", &["--bootstrap-server", &servers, "upgrade", "--feature", "metadata.version=33"]);
+    assert!(String::from_utf8_lossy(&early.stderr).contains("controller 3 has not registered"), "{early:?}");
+    let refusal = refused_removal(&servers, "2", "AAAAAAAAAAAAAAAAAAAABw", &["--unregister"]);
+    assert!(refusal.contains("needs metadata.version 4.4-IV2"), "{refusal}");
+    cluster.start_nodes(&[3]);
+    eventually("kafka-features", &["--bootstrap-server", &servers, "upgrade", "--release-version", "4.4"]);
+    cluster.spread_metadata();
+
+    let quorum = cluster.admin().await.describe_metadata_quorum().await.expect("described");
+    let leaving = quorum.voters.iter().find(|voter| voter.replica_id != quorum.leader_id).expect("a follower");
+    let (id, directory) = (leaving.replica_id.to_string(), leaving.replica_directory_id.to_string());
+    let leader = format!("127.0.0.1:{}", quorum.nodes[&quorum.leader_id][0].port);
+    let wait_for_controllers = |count: usize| {
+        let listed = || eventually("kafka-cluster", &["list-endpoints", "--bootstrap-controller", &leader]).lines().count() - 1;
+        crate::broker::hung_disks::wait_until("the controllers are listed", || listed() == count);
+    };
+    wait_for_controllers(3);
+    // A controller that runs registers again.
+    tool("kafka-cluster", &["unregister-controller", "--id", &id, "--bootstrap-server", &servers]);
+    cluster.spread_metadata();
+    wait_for_controllers(3);
+
+    assert_eq!(cluster.take(leaving.replica_id).terminate(), Some(0));
+    let words = ["--bootstrap-server", &servers, "remove-controller", "-i", &id, "-d", &directory, "--unregister"];
+    let said = tool("kafka-metadata-quorum", &words);
+    assert_eq!(said, format!("Removed  KRaft controller {id} with directory id {directory}\nUnregistered KRaft controller {id}\n"));
+    wait_for_controllers(2);
+}

@@ -31,6 +31,7 @@ mod groups;
 mod guesses;
 mod health;
 mod leader_election;
+mod levels;
 mod log_dirs;
 mod looking;
 mod lost_brokers;

@@ -108,6 +108,9 @@ impl Controller {
         if let Some(reason) = self.reason_not_supported(name, level) {
             return refuse(&reason);
         }
+        if let Some(id) = self.voter_in_doubt(name, level).filter(|_| level > current) {
+            return refuse(&format_args!("controller {id} has not registered, and may not support this feature"));
+        }
         if level < current && upgrade_type == UPGRADE {
             return refuse(
                 &"Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.",
@@ -146,6 +149,15 @@ impl Controller {
         }
         let controllers = self.image.cluster.controllers.values().filter(|controller| controller.id != self.node_id);
         controllers.into_iter().find_map(|other| reason(format!("Controller {}", other.id), of(&other.supported_features)))
+    }
+
+    /// Returns a voter that has not said which levels it supports. Differs: Kafka asks this for every
+    /// level. Here those of a new cluster pass, because every release of ottla supports them.
+    fn voter_in_doubt(&self, name: &str, level: i16) -> Option<i32> {
+        let is_later = features::NEW_CLUSTER.iter().any(|&(known, usual)| known == name && level > usual);
+        let cluster = &self.image.cluster;
+        let unknown = self.other_voters.iter().copied().find(|id| !cluster.controllers.contains_key(id) && cluster.broker(*id).is_none());
+        unknown.filter(|_| is_later && self.metadata_version().has_controller_registration())
     }
 
     fn validate_metadata_version(&self, level: i16, upgrade_type: i8) -> Result<(), ApiError> {

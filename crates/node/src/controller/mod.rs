@@ -125,7 +125,7 @@ pub struct Controller {
     kraft_version: i16,
     /// Whether the Raft layer can upgrade kraft.version now, or why not.
     kraft_upgrade: Result<(), String>,
-    /// As they were before the last change of configs.
+    /// As they were before the last change of configs or features.
     other_voters: Vec<i32>,
     /// The topic and partition with which the next pass of each periodic election goes on. Without
     /// them every pass would read all partitions that the earlier ones have done.

@@ -377,19 +377,21 @@ impl QuorumThread {
         }
     }
 
-    /// Whether a topic may validate schemas depends on the voters, which only the Raft engine knows.
+    /// Schema validation and feature levels depend on the voters, which only the Raft engine knows.
     fn maybe_tell_of_voters(&mut self, operation: &Operation) {
-        let sets_configs =
-            matches!(operation, Operation::CreateTopics(_) | Operation::AlterConfigs(_) | Operation::IncrementalAlterConfigs(_));
-        if sets_configs && let Controlling::Active(active) = &mut self.controlling {
+        let needs_voters = matches!(
+            operation,
+            Operation::CreateTopics(_) | Operation::AlterConfigs(_) | Operation::IncrementalAlterConfigs(_) | Operation::UpdateFeatures(_)
+        );
+        if needs_voters && let Controlling::Active(active) = &mut self.controlling {
             active.controller.set_other_voters(self.engine.other_voters().iter().map(|voter| voter.id).collect());
         }
     }
 
     fn receive(&mut self, message: Message) -> Result<(), QuorumError> {
         if let Message::Operation(submitted) = &message {
-            self.maybe_upgrade_kraft_version(&submitted.operation)?;
             self.maybe_tell_of_voters(&submitted.operation);
+            self.maybe_upgrade_kraft_version(&submitted.operation)?;
         }
         match message {
             Message::Operation(submitted) => match &mut self.controlling {
