@@ -14,7 +14,7 @@ import urllib.request
 from contextlib import contextmanager
 from pathlib import Path
 
-from harness import HERE, Ottla, sh, wait_for
+from harness import HERE, KAFKA_VERSION, Ottla, sh, wait_for
 from harness.connect import STRINGS, ApacheWorker, Worker, path_of
 
 BROKER = ["group.min.session.timeout.ms=1000", "offsets.topic.num.partitions=1"]
@@ -30,9 +30,8 @@ SLOW = 240
 
 
 def apaches_jars():
-    version = re.search("<kafka>(.*)</kafka>", Path(HERE, "pom.xml").read_text())[1]
     home = os.environ.get("KAFKA_JARS", Path.home() / ".cache/ottla-interop/kafka")
-    return Path(home, version)
+    return Path(home, KAFKA_VERSION)
 
 
 def plugin_path(suite, name):

@@ -285,7 +285,7 @@ def program(cluster):
     assert cluster.level("metadata.version").startswith("4.1")
     cluster.wait_for_reports()
     cluster.run("Raise the feature levels")
-    wait_for(lambda: cluster.level("metadata.version").startswith("4.3"), "the new level", 5)
+    wait_for(lambda: cluster.level("metadata.version").startswith("4.4"), "the new level", 5)
     wait_for(lambda: cluster.level("kraft.version") == "1", "kraft.version 1", 5)
 
 

@@ -14,9 +14,10 @@ import subprocess
 import termios
 import threading
 import time
+from functools import partial
 from pathlib import Path
 
-from harness import KAFKA, Broker, Skip, sh, wait_for
+from harness import KAFKA_VERSIONS, Broker, Skip, sh, wait_for
 from secured import Keys, eventually, properties_file
 
 IDS = (1, 2, 3)
@@ -35,9 +36,10 @@ def soon(condition, what):
 class Node(Broker):
     """One server.properties and its directory, on which the programs take turns."""
 
-    def __init__(self, suite, folder, id):
+    def __init__(self, suite, folder, id, kafka):
         super().__init__(suite, str(folder / f"node-{id}"))
         self.id, self.kind, self.config = id, None, f"{self.dir}.properties"
+        self.kafka = kafka
         self.controller = f"localhost:{self.port + 1}"
 
     def format(self, nodes, keys):
@@ -65,7 +67,7 @@ class Node(Broker):
         Path(self.config).write_text("".join(f"{k}={v}\n" for k, v in properties.items()))
         voters = ",".join(f"{it.id}@{it.controller}:{str(it.id) * 21}A" for it in nodes)
         words = ["--cluster-id", CLUSTER_ID, "--initial-controllers", voters]
-        sh(KAFKA, "storage", "format", "--config", self.config, *words)
+        sh(*self.kafka, "storage", "format", "--config", self.config, *words)
 
     def check(self):
         sh(self.suite.tool("ottla"), "check", "--config", self.config)
@@ -75,15 +77,16 @@ class Node(Broker):
         with open(self.log_path, "a") as log:
             log.write(f"---- {kind}\n")
         ours = [self.suite.tool("ottla"), "serve", "--config"]
-        self.launch([*(ours if kind == "ottla" else [KAFKA, "serve"]), self.config])
+        self.launch([*(ours if kind == "ottla" else [*self.kafka, "serve"]), self.config])
 
 
 class Cluster:
-    def __init__(self, suite, name):
+    def __init__(self, suite, name, kafka):
+        self.kafka = kafka
         self.suite, self.folder = suite, Path(suite.folder(name))
         (self.folder / "keys").mkdir(parents=True)
         keys = Keys(self.folder / "keys")
-        self.nodes = [Node(suite, self.folder, id) for id in IDS]
+        self.nodes = [Node(suite, self.folder, id, kafka) for id in IDS]
         self.bootstrap = ",".join(node.bootstrap for node in self.nodes)
         client = {
             "security.protocol": "SSL",
@@ -117,8 +120,8 @@ class Cluster:
             ("configs", "--describe --topic lines"),
             ("configs", "--describe --entity-type brokers --entity-default"),
         ]
-        # The epoch of the features is an offset of the metadata log.
-        return [re.sub(r"Epoch: \d+", "", self.tool(*line)) for line in lines]
+        # The epoch of the features is an offset of the metadata log, and ottla may support more.
+        return [re.sub(r"(Epoch|SupportedMaxVersion): \S+ *", "", self.tool(*line)) for line in lines]
 
     def is_whole(self, node):
         """Returns whether all replicas are in sync, and the quorum's voters have caught up."""
@@ -156,7 +159,8 @@ class Writer:
 
     def __init__(self, suite, cluster):
         self.log, self.lines = cluster.folder / "writer.log", []
-        words = [KAFKA, "client", "transact", cluster.bootstrap, "lines", str(LINES_A_TRANSACTION)]
+        words = [*cluster.kafka, "client", "transact", cluster.bootstrap]
+        words += ["lines", str(LINES_A_TRANSACTION)]
         with open(self.log, "w") as log:
             self.process = subprocess.Popen(
                 words + cluster.client_settings, stdin=subprocess.PIPE, stderr=log, bufsize=0
@@ -193,7 +197,8 @@ class Application:
 
     def __init__(self, suite, cluster, protocol):
         self.suite, self.log = suite, cluster.folder / "application.log"
-        self.words = [KAFKA, "streams-app", "run", cluster.bootstrap, str(cluster.folder / "state")]
+        state = str(cluster.folder / "state")
+        self.words = [*cluster.kafka, "streams-app", "run", cluster.bootstrap, state]
         self.words += ["processing.guarantee=exactly_once_v2", f"group.protocol={protocol}"]
         self.words += ["commit.interval.ms=1000", *cluster.client_settings]
         self.process = suite.start(self.words, self.log)
@@ -275,12 +280,13 @@ def there_and_back(suite, cluster, protocol):
 
 
 def migration(suite):
-    def body(protocol):
+    def body(name, version, protocol):
         if not suite.only.pattern:
             raise Skip("runs on request: --only migration")
-        suite.need_java()
         suite.need("openssl", "keytool")
-        there_and_back(suite, Cluster(suite, f"migration-{protocol}"), protocol)
+        there_and_back(suite, Cluster(suite, name, suite.kafka(version)), protocol)
 
-    for protocol in ("classic", "streams"):
-        suite.test(f"migration-{protocol}-protocol", lambda protocol=protocol: body(protocol))
+    for version in KAFKA_VERSIONS:
+        for protocol in ("classic", "streams"):
+            name = f"migration-{protocol}-protocol-with-{version}"
+            suite.test(name, partial(body, name, version, protocol))

@@ -1,11 +1,13 @@
 """Our authorizer beside Apache Kafka's: first the rule alone, then every API of two running brokers. SEED in the environment selects other ACLs."""
 import collections, os, random, re, subprocess
 
-from harness import DIFFERENTIAL_SETTINGS, HERE, KAFKA, sh
+from harness import DIFFERENTIAL_SETTINGS, HERE, sh
 from secured import Node, eventually
 
 SEED = int(os.environ.get("SEED", 1))
 SETS, QUESTIONS = 10_000, 12
+NETWORKS = """192.0.2.0/24 192.0.2.0/31 192.0.2.0/32 192.0.2.1/32 192.0.2.2/31 192.000.02.77/08 0.0.0.0/0 192.0.2.0/33 192.0.2/24 192.0.2.0/+8
+    ::/0 ::/127 ::/128 ::1/128 ::2/127 [::]/+64 ::%1/64 2001:db8::/32 ::/129 ::ffff:192.0.2.0/120""".split()
 OPERATIONS = {
     "TOPIC": "READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS".split(),
     "GROUP": "READ DELETE DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS".split(),
@@ -32,7 +34,7 @@ def random_set(dice):
 
     def acl(type):
         pattern = dice.choices([("*", "LITERAL"), (name(3), "LITERAL"), (name(3), "PREFIXED")], [1, 4, 5])[0]
-        host = dice.choice(["*"] * 6 + ["192.0.2.1", "0:0:0:0:0:0:0:1", "::1", "192.0.2.0/24"])
+        host = dice.choice(["*"] * 6 + ["192.0.2.1", "0:0:0:0:0:0:0:1", "::1", dice.choice(NETWORKS), dice.choice(NETWORKS)])
         principal = dice.choice([*principals, "User:*", "User:*", "Group:*"])
         return type, *pattern, principal, host, dice.choice([*OPERATIONS[type], "ALL"]), dice.choice(["ALLOW", "ALLOW", "DENY"])
 
@@ -44,11 +46,11 @@ def random_set(dice):
         yield "ask", dice.choice(principals), dice.choice(["192.0.2.1", "::ffff:192.0.2.1", "::1"]), dice.choice(OPERATIONS[type]), type, name(4)
 
 
-def rule(suite):
-    suite.need_java()
+def rule(suite, version, *flags):
+    kafka = suite.kafka(version)
     dice = random.Random(SEED)
     sets = ["".join("\t".join(fields) + "\n" for fields in random_set(dice)) for _ in range(SETS)]
-    judges = [suite.example("authorizer")], [KAFKA, "program", os.path.join(HERE, "AclJudge.java")]
+    judges = [suite.example("authorizer"), *flags], [*kafka, "program", os.path.join(HERE, "AclJudge.java")]
     ours, apache = (sh(*judge, input="".join(sets).encode()).splitlines() for judge in judges)
     assert len(ours) == len(apache) == SETS * QUESTIONS, f"{len(ours)} and {len(apache)} answers"
     for at, (our, their) in enumerate(zip(ours, apache)):
@@ -96,5 +98,6 @@ def requests(suite):
 
 
 def security_acls(suite):
-    suite.test("security-acls-rule", lambda: rule(suite))
+    suite.test("security-acls-rule", lambda: rule(suite, "4.3.0"))
+    suite.test("security-acls-rule-with-networks", lambda: rule(suite, "4.4.0", "--networks"))
     suite.test("security-acls-requests", lambda: requests(suite))

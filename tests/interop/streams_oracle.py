@@ -8,17 +8,16 @@ import os
 import subprocess
 from pathlib import Path
 
-from harness import HERE, KAFKA, sh
+from harness import HERE, KAFKA, KAFKA_VERSION, sh
 
-VERSION = "4.3.0"
 
 
 def install_test_driver(suite):
     """Returns the folder with its jar."""
     suite.need_java()
-    jar = Path(suite.cache, "streams-test-utils", f"kafka-streams-test-utils-{VERSION}.jar")
+    jar = Path(suite.cache, "streams-test-utils", f"kafka-streams-test-utils-{KAFKA_VERSION}.jar")
     if not jar.exists():
-        artifact = f"-Dartifact=org.apache.kafka:kafka-streams-test-utils:{VERSION}"
+        artifact = f"-Dartifact=org.apache.kafka:kafka-streams-test-utils:{KAFKA_VERSION}"
         sh("mvn", "-q", "-B", "dependency:copy", artifact, f"-DoutputDirectory={jar.parent}", cwd=HERE)
     return str(jar.parent)
 

@@ -1,6 +1,6 @@
 """One data directory and one server.properties, with Apache Kafka and this project's broker in turn, as `ottla serve --config` lets one do."""
 import glob, hashlib, itertools, json, os, resource, shutil, signal, subprocess, tempfile, time
-from harness import HERE, KAFKA, Broker, OttlaTools, free_port, sh, wait_for
+from harness import HERE, KAFKA_VERSION, KAFKA_VERSIONS, Broker, OttlaTools, free_port, sh, wait_for
 
 # How the broker that is there goes: do clients work meanwhile, and with which signal. In four rounds each happens to both brokers.
 ENDS = [(False, signal.SIGTERM), (False, signal.SIGKILL), (True, signal.SIGKILL), (True, signal.SIGKILL),
@@ -10,30 +10,29 @@ SETTINGS = ["offsets.topic.num.partitions=3", "transaction.state.log.num.partiti
             "transaction.partition.verification.enable=true", "log.flush.start.offset.checkpoint.interval.ms=500"]
 # Access control lists are to outlive a broker that does not enforce them.
 APACHES = ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"]
-LATEST = "4.3"
 
 
 class Node(Broker):
     """The directory, and whichever broker runs on it."""
 
-    def __init__(self, suite, name):
-        suite.need_java()
+    def __init__(self, suite, name, version=KAFKA_VERSION):
+        self.kafka, self.release = suite.kafka(version), version.rsplit(".", 1)[0]
         super().__init__(suite, suite.folder(name))
         self.settings = [f"log.dirs={self.dir}/data,{self.dir}/more", *SETTINGS]
 
     def format(self, by, release):
         """As a release would begin a cluster, by the one or the other `kafka-storage`."""
-        sh(KAFKA, "properties", self.dir, str(self.port), *self.settings)
-        tool = [KAFKA, "storage"] if by == "apache" else [self.suite.tool("kafka-storage")]
+        sh(*self.kafka, "properties", self.dir, str(self.port), *self.settings)
+        tool = [*self.kafka, "storage"] if by == "apache" else [self.suite.tool("kafka-storage")]
         sh(*tool, "format", "--standalone", "-t", sh(*tool, "random-uuid").strip(), "-c", os.path.join(self.dir, "server.properties"),
            "--release-version", release)
 
     def start(self, kind):
         with open(self.log_path, "a") as log:
             log.write(f"---- {kind}\n")
-        words = [KAFKA, "broker", self.dir, str(self.port), *self.settings, *APACHES]
+        words = [*self.kafka, "broker", self.dir, str(self.port), *self.settings, *APACHES]
         if kind == "ottla":
-            sh(KAFKA, "properties", self.dir, str(self.port), *self.settings)
+            sh(*self.kafka, "properties", self.dir, str(self.port), *self.settings)
             words = [self.suite.tool("ottla"), "serve", "--config", os.path.join(self.dir, "server.properties")]
         self.launch(words)
         self.wait_until_listening()
@@ -174,7 +173,7 @@ def validation_after_apache(suite):
             with open(max(glob.glob(f"{node.dir}/*/__cluster_metadata-0/*.checkpoint"), key=os.path.basename), "rb") as file:
                 return file.read()
 
-        node.format("ottla", LATEST)
+        node.format("ottla", node.release)
         node.start("ottla")
         for topic in ("kept", "replaced"):
             run("kafka-topics", "--create", "--topic", topic, "--config", f"{switch}=true", "--config", f"{mode}=full")
@@ -199,8 +198,9 @@ def validation_after_apache(suite):
 
 
 def swap(suite):
-    def body(name, first, rounds, formatted_by=None, release=LATEST):
-        node = Node(suite, name)
+    def body(name, first, rounds, formatted_by=None, release=None, version=KAFKA_VERSION):
+        node = Node(suite, name, version)
+        release = release or node.release
         kinds = itertools.cycle(["apache", "ottla"] if first == "apache" else ["ottla", "apache"])
         if formatted_by:
             node.format(formatted_by, release)
@@ -235,9 +235,9 @@ def swap(suite):
             seen, records = records, complete(after)
             assert records >= seen, f"{what}: {records} records, {seen} before"
             suite.note(f"{what}: {digest(after)} over {len(after)} lines")
-            if number == 0 and release != LATEST:
-                sh(KAFKA, "features", "--bootstrap-server", node.bootstrap, "upgrade", "--release-version", LATEST)
-                suite.note(f"upgraded from {release} to {LATEST} on {now}")
+            if number == 0 and release != node.release:
+                sh(*node.kafka, "features", "--bootstrap-server", node.bootstrap, "upgrade", "--release-version", node.release)
+                suite.note(f"upgraded from {release} to {node.release} on {now}")
         load.say("end")
         node.stop(signal.SIGTERM)
         assert viewer.acls or first != "apache", "no access control lists were seen"
@@ -255,3 +255,7 @@ def swap(suite):
         name = f"swap-from-{first}-{release}"
         if suite.rounds >= 10 or name in ("swap-from-apache-4.1", "swap-from-ottla-4.2"):
             suite.test(name, lambda: body(name, first, 1, first, release))
+    # Each release at its own levels. One program formats the directory, and the other starts it first.
+    for version, (first, other) in itertools.product(KAFKA_VERSIONS, itertools.permutations(("apache", "ottla"))):
+        name = f"swap-with-{version}-formatted-by-{other}"
+        suite.test(name, lambda: body(name, first, suite.rounds, other, version=version))

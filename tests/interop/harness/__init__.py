@@ -26,7 +26,17 @@ from .clients import (
     Sarama,
 )
 from .connect import ApacheWorker, Worker
-from .processes import HERE, KAFKA, ROOT, connects, free_port, sh, wait_for
+from .processes import (
+    HERE,
+    KAFKA,
+    KAFKA_VERSION,
+    KAFKA_VERSIONS,
+    ROOT,
+    connects,
+    free_port,
+    sh,
+    wait_for,
+)
 from .records import by_key
 from .registry import Registry
 from .suite import ROWS, Options, Skip, Suite, made_once
@@ -36,6 +46,8 @@ __all__ = [
     "DIFFERENTIAL_SETTINGS",
     "HERE",
     "KAFKA",
+    "KAFKA_VERSION",
+    "KAFKA_VERSIONS",
     "ROOT",
     "ROWS",
     "AioKafka",

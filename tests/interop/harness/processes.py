@@ -7,12 +7,19 @@ import subprocess
 import time
 from collections.abc import Callable
 from typing import Any
+from xml.etree import ElementTree
 
 #: The directory tests/interop.
 HERE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 #: The script that runs Apache Kafka's broker and tools.
 KAFKA = os.path.join(HERE, "kafka")
+#: The release that the script runs unless a test names one.
+KAFKA_VERSION = os.environ.get("KAFKA_VERSION") or ElementTree.parse(f"{HERE}/pom.xml").findtext(
+    ".//{*}kafka", ""
+)
+#: The releases from and to which a cluster can change, oldest first.
+KAFKA_VERSIONS = ("4.3.0", "4.4.0")
 
 given_ports: set[int] = set()
 

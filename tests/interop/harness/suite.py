@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from .processes import HERE, KAFKA, ROOT, sh
+from .processes import HERE, KAFKA, KAFKA_VERSION, ROOT, sh
 from .records import Digests, by_key, check_consumed
 
 if TYPE_CHECKING:
@@ -157,10 +157,16 @@ class Suite:
             sh("apt-get", "update", "-q")
             sh("apt-get", "install", "-y", "-q", "kcat", "faketime", "zsh", "fish")
 
-    @made_once
     def need_java(self) -> None:
+        self.kafka(KAFKA_VERSION)
+
+    @made_once
+    def kafka(self, version: str) -> list[str]:
+        """Installs a release of Apache Kafka, and returns the words that run it."""
         self.need("java", "mvn")
-        sh(KAFKA, "install")
+        words = ["env", f"KAFKA_VERSION={version}", KAFKA]
+        sh(*words, "install")
+        return words
 
     @made_once
     def python(self) -> str:
