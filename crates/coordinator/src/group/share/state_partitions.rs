@@ -93,6 +93,18 @@ pub struct StateDeletion {
 }
 
 impl ShareGroup {
+    /// Returns where a partition without a state begins. One that was added to a known topic begins
+    /// at 0, so that the group gets the records that were written before it noticed the partition.
+    ///
+    /// Differs: Kafka also begins at 0 if it only repeats the initialization of a new topic.
+    fn first_start_offset(&self, topic_id: Uuid, partition: i32) -> i64 {
+        let is_added = self.state_partitions.as_ref().is_some_and(|state| {
+            state.initialized.contains_key(&topic_id)
+                || state.initializing.get(&topic_id).is_some_and(|topic| !topic.partitions.contains(&partition))
+        });
+        if is_added { 0 } else { UNINITIALIZED_START_OFFSET }
+    }
+
     /// Returns whether the group reads topics with initialized partitions that the target
     /// assignment does not contain.
     pub(super) fn is_initialized_assignment_pending(&self) -> bool {
@@ -148,7 +160,9 @@ impl GroupShard {
         self.add_initializing(now, group, &added, effects);
         let partitions = added
             .iter()
-            .flat_map(|(&id, topic)| topic.partitions.iter().map(move |&partition| (id, partition, UNINITIALIZED_START_OFFSET)))
+            .flat_map(|(&id, topic)| {
+                topic.partitions.iter().map(move |&partition| (id, partition, group.first_start_offset(id, partition)))
+            })
             .collect();
         Some(StateInitialization { group_id: group_id.to_owned(), state_epoch: group_epoch, partitions })
     }

@@ -317,7 +317,7 @@ fn a_topic_that_grows_is_initialized_and_assigned_further() {
     let image = image(&[("t", T, 2), ("u", U, 3)]);
     it.shard.on_new_metadata_image(image, &TopicsDelta { changed: BTreeSet::from(["u".to_owned()]), created: false });
     let (response, initialization) = it.beat("a", epoch, None);
-    assert_eq!(initialization.as_ref().map(|it| it.topic_partitions()), Some(partitions(U, &[1, 2])));
+    assert_eq!(initialization.map(|it| it.partitions), Some(vec![(U, 1, 0), (U, 2, 0)]));
     let effects = it.shard.share_state_initialized("g", &partitions(U, &[1, 2]));
     it.apply(effects);
     let (response, _) = it.beat("a", response.member_epoch, None);
