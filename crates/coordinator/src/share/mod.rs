@@ -14,8 +14,11 @@
 //! - A state exists only after it was initialized. Reads and writes of other states are refused.
 //! - Epochs never decrease. A leader with an earlier leader epoch is fenced, and so is a write for
 //!   an earlier state epoch.
+//! - A write never lowers the start offset.
 //! - Only [`ShareShard::replay`] changes state, so a restart restores every state that was
 //!   returned.
+//!
+//! Differs: an epoch of -1 skips its check, as in Kafka 4.3. Kafka 4.4 refuses it.
 
 pub mod batches;
 mod offsets;
@@ -230,7 +233,13 @@ impl ShareShard {
     }
 
     /// Stores the state that a partition's leader reports.
-    pub fn write_state(&self, now: Now, key: SharePartitionKey, write: WriteState, topic_exists: bool) -> Result<Effects, ShareStateError> {
+    pub fn write_state(
+        &self,
+        now: Now,
+        key: SharePartitionKey,
+        mut write: WriteState,
+        topic_exists: bool,
+    ) -> Result<Effects, ShareStateError> {
         check_partition(&key)?;
         let current = self.states.get(&key).ok_or_else(|| {
             let message = "Write operation on uninitialized share partition not allowed.";
@@ -243,6 +252,13 @@ impl ShareShard {
             return Err(ErrorCode::FencedStateEpoch.into());
         }
         check_exists(topic_exists)?;
+        // Kafka's leaders send writes side by side, so an older one may arrive late.
+        let stored = &current.offset;
+        if write.start_offset == stored.start_offset {
+            write.delivery_complete_count = write.delivery_complete_count.max(stored.delivery_complete_count);
+        } else if (0..stored.start_offset).contains(&write.start_offset) {
+            (write.start_offset, write.delivery_complete_count) = (stored.start_offset, stored.delivery_complete_count);
+        }
         Ok(record(self.state_record(now, key, current, write, false)))
     }
 

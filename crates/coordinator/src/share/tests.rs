@@ -176,3 +176,14 @@ fn keys_are_placed_as_kafka_places_them() {
     assert_eq!(key().to_string(), format!("g:{TOPIC}:0"));
     assert_eq!(key().coordinator_partition(50), java_hash::partition_for(&key().to_string(), 50));
 }
+
+#[test]
+fn a_late_write_takes_no_progress_back() {
+    let mut it = Fixture::new();
+    it.initialize(0, 0);
+    for (written, stored) in [((5, 3), (5, 3)), ((2, 9), (5, 3)), ((5, 1), (5, 3)), ((4, 0), (5, 3)), ((5, 4), (5, 4)), ((6, 0), (6, 0))] {
+        it.write(WriteState { delivery_complete_count: written.1, ..write(written.0, vec![]) });
+        let summary = it.restarted().read_state_summary(&key(), true).expect("a summary");
+        assert_eq!((summary.start_offset, summary.delivery_complete_count), stored, "after {written:?}");
+    }
+}
