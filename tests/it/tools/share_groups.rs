@@ -1,6 +1,6 @@
 //! `kafka-share-groups` against a broker.
 
-use super::session;
+use super::{at, done, session};
 use crate::broker::batch;
 use crate::client::share_consumer::{begin_at_the_start, start};
 
@@ -115,4 +115,20 @@ async fn a_group_of_another_kind_is_left_alone() {
          $ kafka-consumer-groups --list\n\
          readers\n"
     );
+}
+
+#[tokio::test]
+async fn a_group_begins_where_a_consumer_group_stands() {
+    let broker = start();
+    let mut connection = broker.connect();
+    connection.create_topic("t", 1);
+    assert_eq!(connection.produce("t", 0, batch(&["a", "b", "c"]), -1).error_code, 0);
+    let reset = |words: &str| done(at(&broker, &format!("kafka-share-groups|--reset-offsets|--group|workers|--export|{words}")));
+    assert_eq!(reset("--topic|t|--to-current|--dry-run").await, "t,0,3\n\n");
+    let exported = done(at(&broker, "kafka-consumer-groups|--reset-offsets|--group|old|--topic|t|--to-offset|2|--execute|--export")).await;
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, exported).expect("written");
+    assert_eq!(reset(&format!("--from-file|{}|--execute", file.path().display())).await, "t,0,2\n\n");
+    assert_eq!(reset("--topic|t|--to-offset|1|--dry-run").await, "t,0,1\n\n");
+    assert_eq!(reset("--all-topics|--to-current|--dry-run").await, "t,0,2\n\n");
 }

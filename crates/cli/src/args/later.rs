@@ -17,6 +17,8 @@ const ADDITIONS: &[(&str, &[&str])] = &[
     ("-console-", &["schema-*", "key-s*", "value-s*", "key-message", "value-message", "decode", "bare", "no-register"]),
     ("console-consumer", &["key", "all-partitions", "where", "select", "raw-output", "headers-deserializer"]),
     ("share-consumer", &["where", "select", "raw-output", "headers-deserializer"]),
+    ("share-groups", &["export", "from-file", "to-current", "to-offset"]),
+    ("verifiable-share-consumer", &["ack-pattern"]),
     ("profile", &["password-command", "token-command"]),
     ("console-producer", &["ignore-rules", "plain-keys"]),
     ("schemas", &["against-include", "strict"]),

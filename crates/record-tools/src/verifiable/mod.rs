@@ -6,6 +6,7 @@
 //! soon as it happens. Source: `VerifiableProducer`, `VerifiableConsumer`,
 //! `VerifiableShareConsumer`.
 
+mod ack_pattern;
 mod consumer;
 mod copier;
 mod events;

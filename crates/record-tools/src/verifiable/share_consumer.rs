@@ -15,6 +15,7 @@ use clap::Command;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
+use super::ack_pattern::AckPattern;
 use super::events::{Events, Teller};
 use crate::args::{self, Options, connection_args, flag, value};
 use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
@@ -47,6 +48,7 @@ fn command() -> Command {
                 "MODE",
                 "How records are acknowledged: auto (with the next fetch), sync or async [default: auto]",
             ),
+            value("ack-pattern", "TYPE,...", "Acknowledge by this cycle of accept, release, reject and renew, chosen by the offset"),
             value("offset-reset-strategy", "STRATEGY", "Set where a new group begins: earliest or latest (share.auto.offset.reset)"),
             flag("verbose", "Print each record"),
         ])
@@ -69,6 +71,7 @@ struct Request {
     /// `None` means that there is no limit.
     max_messages: Option<u64>,
     mode: Mode,
+    pattern: Option<Arc<AckPattern>>,
     /// The value to set for the group's `share.auto.offset.reset`.
     reset: Option<String>,
     verbose: bool,
@@ -87,9 +90,14 @@ impl Request {
             "async" => Mode::Async,
             other => return Err(Usage(format!("--acknowledgement-mode takes auto, sync or async, not '{other}'")).into()),
         };
+        let pattern = options.value("ack-pattern")?.filter(|text| !text.is_empty()).map(AckPattern::parse).transpose()?.map(Arc::new);
+        if pattern.is_some() && mode == Mode::Auto {
+            return Err(Usage::new("--ack-pattern needs --acknowledgement-mode sync or async").into());
+        }
         let reset = options.value("offset-reset-strategy")?.filter(|reset| !reset.is_empty()).map(str::to_lowercase);
         let group = options.value("group-id")?.unwrap_or_default().to_owned();
         let builder = connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
+        let builder = if pattern.is_some() { builder.flag("share.acknowledgement.mode", "explicit") } else { builder };
         let consumer = builder.of_share_group().flag("group.id", &group).build().map_err(ConnectError::from)?;
         session.warn_of_config(consumer.warnings());
         Ok(Request {
@@ -97,6 +105,7 @@ impl Request {
             group,
             max_messages: u64::try_from(max_messages).ok(),
             mode,
+            pattern,
             reset,
             verbose: options.has("verbose"),
             consumer,
@@ -136,6 +145,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     teller.tell("startup_complete", json!({}));
     let acknowledged = Arc::<Acknowledged>::default();
     let (listening, counting) = (teller.clone(), Arc::clone(&acknowledged));
+    let pattern = request.pattern.clone();
     consumer.set_acknowledgement_commit_callback(Some(Box::new(move |partition, stretches, outcome| {
         let offsets: Vec<i64> = stretches.iter().flat_map(|(first, last)| *first..=*last).collect();
         let count = offsets.len() as u64;
@@ -143,6 +153,11 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         let mut event = json!({"count": count, "partitions": [place], "success": outcome.is_ok()});
         if let Err(error) = outcome {
             event["error"] = json!(error.to_string());
+        }
+        if let Some(counts) = pattern.as_ref().map(|it| it.answered(partition.partition, &offsets))
+            && outcome.is_ok()
+        {
+            event["ackTypeCounts"] = json!(counts);
         }
         listening.tell("offsets_acknowledged", event);
         // The count must change after the event is reported, because the last record ends the tool.
@@ -206,6 +221,11 @@ async fn read(
             continue;
         }
         tell_records(teller, &records, request.verbose);
+        if let Some(pattern) = &request.pattern {
+            for it in &records {
+                consumer.acknowledge(it, pattern.choose(it.record.partition, it.record.offset))?;
+            }
+        }
         match request.mode {
             _ if events.is_broken() => return Ok(None),
             Mode::Auto => {}

@@ -7,7 +7,7 @@ use crate::args::{file, flag, value};
 /// Defines `--export` and all flags that choose the new offsets.
 pub(crate) fn all() -> [Arg; 9] {
     [
-        flag("export", "Print the new offsets as CSV, which --from-file reads"),
+        export(),
         to_earliest(),
         to_latest(),
         flag("to-current", "To the offset committed now"),
@@ -17,6 +17,10 @@ pub(crate) fn all() -> [Arg; 9] {
         by_duration(),
         from_file(),
     ]
+}
+
+pub(crate) fn export() -> Arg {
+    flag("export", "Print the new offsets as CSV, which --from-file reads")
 }
 
 pub(crate) fn to_earliest() -> Arg {

@@ -186,6 +186,7 @@ fn of_name(program: &str, name: &str) -> Option<Kind> {
         "operation" => Kind::Operations,
         "formatter" => Kind::Formatters,
         "key-deserializer" | "value-deserializer" | "headers-deserializer" => Kind::Deserializers,
+        "ack-pattern" => Kind::Words(&["accept", "release", "reject", "renew"]),
         "acknowledgement-mode" => Kind::Words(&["auto", "sync", "async"]),
         "acks" => Kind::Words(&["-1", "0", "1"]),
         "assignment-strategy" => Kind::Words(&["range", "roundrobin", "sticky", "cooperative-sticky"]),

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::args::Options;
 use crate::client::ClientError;
-use crate::client::admin::{Admin, GroupState, Results};
+use crate::client::admin::{Admin, GroupState, OffsetAndMetadata, Results};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
@@ -47,17 +47,19 @@ pub(super) async fn reset(session: &mut Session, options: &Options, admin: &Admi
     }
     let partitions = partitions(session, options, admin, &group).await?;
     check_partitions(session, admin, &partitions).await?;
-    let target = match options.value("to-datetime")? {
-        _ if options.has("to-earliest") => Target::Earliest,
-        Some(text) if !options.has("to-latest") => Target::since(session, text)?,
-        _ => Target::Latest,
-    };
-    let offsets = new_offsets(session, admin, &group, &partitions, &target, &Committed::new()).await?;
+    let target = target(session, options, &group)?;
+    target.groups(session, options, admin, vec![group.clone()]).await?;
+    let current = if target.needs_committed() { start_offsets(admin, &group, &partitions).await? } else { Committed::new() };
+    let offsets = new_offsets(session, admin, &group, &partitions, &target, &current).await?;
     if !options.has("dry-run") {
         java_exception::check_altered(admin.alter_share_group_offsets(&group, &offsets).await)?;
     }
     let offsets: BTreeMap<String, NewOffsets> = [(group, offsets)].into();
     match session.format() {
+        _ if options.has("export") => {
+            let csv = resets::reset_csv(&offsets, true, session.compat());
+            session.out.write_all(csv.as_bytes())?;
+        }
         Format::Json => print_json(session, &resets::reset_rows(&offsets))?,
         Format::Table => resets::reset_table(&offsets).print(session)?,
         Format::Plain => session.out.write_all(resets::reset_plain(&offsets).as_bytes())?,
@@ -65,8 +67,35 @@ pub(super) async fn reset(session: &mut Session, options: &Options, admin: &Admi
     Ok(Exit::SUCCESS)
 }
 
-/// Returns the partitions that `--topic` names, or all that the group reads.
+fn target(session: &mut Session, options: &Options, group: &str) -> anyhow::Result<Target> {
+    Ok(match (options.parsed("to-offset")?, options.value("to-datetime")?, options.value("from-file")?) {
+        (Some(offset), _, _) => Target::Offset(offset),
+        (_, Some(text), _) => Target::since(session, text)?,
+        (_, _, Some(path)) => Target::of_file(path, &[group], session.compat())?,
+        _ if options.has("to-earliest") => Target::Earliest,
+        _ if options.has("to-current") => Target::Current,
+        _ => Target::Latest,
+    })
+}
+
+/// Returns the group's start offsets. One that cannot be read is an error, because the reset would
+/// move its partition to the end.
+async fn start_offsets(admin: &Admin, group: &str, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<Committed> {
+    let listed = admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await;
+    let offsets = listed.into_values().next().transpose().map_err(java_exception::unwrapped)?.unwrap_or_default();
+    let mut current = Committed::new();
+    for (partition, offset) in offsets.into_iter().filter(|(partition, _)| partitions.contains(partition)) {
+        let offset = offset.map_err(java_exception::unwrapped)?;
+        current.insert(partition, offset.map(|it| OffsetAndMetadata { offset: it.start_offset, ..Default::default() }));
+    }
+    Ok(current)
+}
+
+/// Returns the partitions that `--topic` names, or all that the group reads. A file names its own.
 async fn partitions(session: &Session, options: &Options, admin: &Admin, group: &str) -> anyhow::Result<BTreeSet<TopicPartition>> {
+    if options.has("from-file") {
+        return Ok(BTreeSet::new());
+    }
     if options.has("topic") {
         return named_partitions(session, options, admin, &options.values("topic")).await;
     }

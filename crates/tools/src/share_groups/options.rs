@@ -47,6 +47,10 @@ pub(super) fn command() -> Command {
             reset_flags::to_earliest(),
             reset_flags::to_latest(),
             reset_flags::to_datetime(),
+            flag("to-current", "To the group's start offset; later records are delivered again"),
+            reset_flags::to_offset(),
+            reset_flags::from_file(),
+            reset_flags::export(),
         ])
         .after_help(
             "Examples:\n  \
@@ -75,7 +79,7 @@ const ACTIONS: [(&str, Action); 5] = [
 ];
 
 /// The flags that choose the new offsets of a reset.
-const TARGETS: [&str; 3] = ["to-datetime", "to-earliest", "to-latest"];
+const TARGETS: [&str; 6] = ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
 
 /// Checks the combination of flags and returns the action.
 pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, Usage> {
@@ -127,13 +131,15 @@ fn check_reset(options: &Options) -> Result<(), Usage> {
     if !options.has("group") {
         return Err(options.mistake("Option [reset-offsets] takes the option: [group]", "--reset-offsets needs --group GROUP"));
     }
-    if !options.has("topic") && !options.has("all-topics") {
+    if !options.has("topic") && !options.has("all-topics") && !options.has("from-file") {
         let kafkas = "Option [reset-offsets] takes one of these options: [all-topics], [topic]";
-        return Err(options.mistake(kafkas, "--reset-offsets needs to know which topics: --topic TOPIC or --all-topics"));
+        return Err(options.mistake(kafkas, "--reset-offsets needs to know which topics: --topic TOPIC, --all-topics or --from-file FILE"));
     }
     if !TARGETS.iter().any(|target| options.has(target)) {
         let kafkas = "Option [reset-offsets] takes one of these options: [to-datetime], [to-earliest], [to-latest]";
-        return Err(options.mistake(kafkas, "--reset-offsets needs one of --to-earliest, --to-latest, --to-datetime"));
+        let ours = "--reset-offsets needs one of --to-earliest, --to-latest, --to-datetime, --to-offset, --to-current, --from-file";
+        return Err(options.mistake(kafkas, ours));
     }
+    options.conflict("from-file", &["topic", "all-topics"])?;
     at_most_one_of(options, &TARGETS)
 }
