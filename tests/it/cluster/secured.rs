@@ -92,3 +92,27 @@ async fn a_renewal_under_another_name_reaches_no_connection_between_nodes() {
     let topic = NewTopic { name: "t".to_owned(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
     cluster.admin().await.create_topics(&[topic], false).await.remove("t").expect("an outcome").expect("created");
 }
+
+#[tokio::test]
+async fn a_new_leader_sends_waiting_dead_letters_to_another_broker() {
+    let mut cluster = start("SSL");
+    let file = cluster.dir.path().join("client.properties");
+    let lines: Vec<String> = cluster.credentials.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    std::fs::write(&file, lines.join("\n")).expect("written");
+    let connection = format!("--bootstrap-server {} --command-config {}", cluster.bootstrap(), file.display());
+    let run = |name: &str, words: &str| tool(name, &format!("{connection} {words}").split(' ').collect::<Vec<_>>());
+    run("kafka-features", "upgrade --feature share.version=2");
+    let queue = "errors.deadletterqueue.topic.name=dlq.g,errors.deadletterqueue.copy.record.enable=true";
+    run("kafka-configs", &format!("--alter --group g --add-config share.auto.offset.reset=earliest,{queue}"));
+    run("kafka-topics", "--create --topic t --replica-assignment 1:2:3");
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
+    send(&producer, "t", 0, "first").await;
+    let reject = "--topic t --group g --reject --max-messages 1 --timeout-ms 60000";
+    assert_eq!(run("kafka-console-share-consumer", reject), "first\n");
+    cluster.take(1).kill();
+    send(&producer, "t", 0, "second").await;
+    run("kafka-topics", "--create --topic dlq.g --replica-assignment 3:2 --config errors.deadletterqueue.group.enable=true");
+    assert_eq!(run("kafka-console-share-consumer", reject), "second\n");
+    let letters = run("kafka-console-consumer", "--topic dlq.g --partition 0 --offset 0 --max-messages 2 --timeout-ms 60000");
+    assert_eq!(letters, "first\nsecond\n");
+}

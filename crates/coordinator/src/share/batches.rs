@@ -18,9 +18,11 @@ pub mod delivery_state {
     pub const AVAILABLE: i8 = 0;
     pub const ACQUIRED: i8 = 1;
     pub const ACKNOWLEDGED: i8 = 2;
+    /// The record waits for its dead letter (KIP-1191).
+    pub const ARCHIVING: i8 = 3;
     pub const ARCHIVED: i8 = 4;
 
-    /// Returns whether records with this state are never delivered again.
+    /// Returns whether this state never changes again.
     pub fn is_terminal(state: i8) -> bool {
         matches!(state, ACKNOWLEDGED | ARCHIVED)
     }

@@ -10,11 +10,13 @@ use ottla_wire::internal::{Collect, validation_configs};
 use super::api_error::{ApiError, error_of};
 use super::brokers::MIN_ISR;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
+use crate::common::topic_name;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::*;
 
+const DEAD_LETTER_QUEUE: &str = "errors.deadletterqueue.topic.name";
 const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
 /// The largest length of a config's value, in UTF-16 units, as Java counts.
@@ -245,6 +247,12 @@ impl Controller {
             };
         }
         self.schema.validate(resource, &configs, existing)?;
+        if resource.type_ == ConfigResourceType::Group
+            && let Some(Some(queue)) = configs.get(DEAD_LETTER_QUEUE)
+            && existing.get(DEAD_LETTER_QUEUE) != Some(queue)
+        {
+            self.check_dead_letter_queue(queue.trim()).map_err(|text| ApiError::new(ErrorCode::InvalidConfig, text))?;
+        }
         let set = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect_map();
         if resource.type_ == ConfigResourceType::Topic {
             self.check_schema_validation(&resource.name, &set, existing)?;
@@ -254,6 +262,21 @@ impl Controller {
         }
         self.validate_existence(resource)?;
         self.check_policy_of_change(resource, &set)
+    }
+
+    /// Refuses a queue that would get no records. Differs: Kafka accepts it and discards them.
+    fn check_dead_letter_queue(&self, queue: &str) -> Result<(), String> {
+        if queue.is_empty() {
+            return Ok(());
+        }
+        topic_name::validate(queue).map_err(|problem| format!("{DEAD_LETTER_QUEUE}: {problem}"))?;
+        match self.image.features.level("share.version") {
+            2.. => Ok(()),
+            level => Err(format!(
+                "{DEAD_LETTER_QUEUE} needs share.version 2, but the cluster has {level}. \
+                 Raise it with: kafka-features upgrade --feature share.version=2"
+            )),
+        }
     }
 
     /// Checks that the resource exists whose configs will change.

@@ -144,6 +144,9 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
             return refuse(format!("{session} must be greater than {heartbeat}"));
         }
     }
+    if configs.get("errors.deadletterqueue.topic.name").is_some_and(|name| name.trim().starts_with("__")) {
+        return refuse("errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'".to_owned());
+    }
     Ok(())
 }
 

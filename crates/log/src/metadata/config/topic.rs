@@ -48,6 +48,7 @@ pub(super) const TOPIC: &[Definition] = &[
     define("local.retention.bytes", Long, "-2", AtLeast(-2), Medium).synonym("log.local.retention.bytes").harmless(TIERED),
     define("remote.log.copy.disable", Boolean, "false", Any, Medium).harmless(TIERED),
     define("remote.log.delete.on.disable", Boolean, "false", Any, Medium).harmless(TIERED),
+    define("errors.deadletterqueue.group.enable", Boolean, "false", Any, Medium),
     no_default("internal.segment.bytes", Int, Any, Medium).internal(),
     define("confluent.key.schema.validation", Boolean, "false", Any, Medium).internal(),
     define("confluent.value.schema.validation", Boolean, "false", Any, Medium).internal(),

@@ -32,6 +32,16 @@ const NONE: i16 = -1;
 /// The rights and the quota of the `client` that named the topics apply. It is `None` for the
 /// coordinators' topics, because the broker creates those for itself.
 pub(crate) async fn create(broker: &Arc<Broker>, client: Option<&RequestContext>, names: &[&str]) -> Vec<(String, ErrorCode)> {
+    create_with(broker, client, names, &[]).await
+}
+
+/// As [`create`], and sets these configs on the new topics.
+pub(crate) async fn create_with(
+    broker: &Arc<Broker>,
+    client: Option<&RequestContext>,
+    names: &[&str],
+    configs: &[(&str, &str)],
+) -> Vec<(String, ErrorCode)> {
     let access = client.map(|ctx| broker.access(ctx).or_on_cluster(Create));
     let (mut creatable, mut refused) = (Vec::new(), Vec::new());
     for &name in names {
@@ -45,11 +55,14 @@ pub(crate) async fn create(broker: &Arc<Broker>, client: Option<&RequestContext>
     let ends = broker.topics_in_creation.begin(&mut creatable, &end);
     if !creatable.is_empty() {
         let config = broker.config();
-        let request = CreateTopicsRequest {
+        let mut request = CreateTopicsRequest {
             topics: creatable.iter().map(|name| creatable_topic(&config, name)).collect(),
             timeout_ms: config.request_timeout_ms,
             ..Default::default()
         };
+        for topic in &mut request.topics {
+            topic.configs.extend(configs.iter().map(|&(name, value)| topic_config(name, value.to_owned())));
+        }
         let controller = client.map_or_else(|| broker.controller.clone(), |ctx| broker.controller.on_behalf_of(ctx));
         let quota = client.and_then(|ctx| broker.quotas.topic_creation(ctx));
         let (in_creation, mut shutdown) = (Arc::clone(&broker.topics_in_creation), broker.shutdown_signal());
@@ -136,11 +149,12 @@ fn creatable_topic(config: &BrokerConfig, name: &str) -> CreatableTopic {
             (partitions, i16::try_from(replicas).unwrap_or(i16::MAX), Vec::new())
         }
     };
-    let configs = configs
-        .into_iter()
-        .map(|(name, value)| CreatableTopicConfig { name: name.to_owned(), value: Some(value), ..Default::default() })
-        .collect();
+    let configs = configs.into_iter().map(|(name, value)| topic_config(name, value)).collect();
     CreatableTopic { name: name.to_owned(), num_partitions, replication_factor, configs, ..Default::default() }
+}
+
+fn topic_config(name: &str, value: String) -> CreatableTopicConfig {
+    CreatableTopicConfig { name: name.to_owned(), value: Some(value), ..Default::default() }
 }
 
 #[cfg(test)]

@@ -351,7 +351,9 @@ async fn append_partition(
     let transaction = shared.transaction.of_partition(topic, data.index)?;
     let mut known = None;
     if let Some(validated) = broker.schema_validation.of(topic) {
-        let checked = Box::pin(validated.check(Produced { ctx, queue: &broker.append_queue, partition: &partition, batch: &batch })).await;
+        let (client, waited, patience) = (&ctx.client_address, &ctx.waited, &ctx.connection.leader_patience);
+        let produced = Produced { client, waited, patience, queue: &broker.append_queue, partition: &partition, batch: &batch };
+        let checked = Box::pin(validated.check(produced)).await;
         known = Some(checked.map_err(|rejection| Refusal::of_schemas(&partition, rejection))?);
     }
     let append = LeaderAppend { origin: AppendOrigin::Client, transaction };

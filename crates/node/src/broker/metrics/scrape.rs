@@ -97,6 +97,7 @@ fn of_broker(out: &mut Exposition, broker: &Broker, per_partition: bool, now: &R
     partitions::cleaner(out, broker);
     replication::replication(out, broker);
     groups::share_coordinator(out, broker, per_partition);
+    broker.shares.metrics(out);
     node::telemetry(out, broker);
     node::fetch_sessions(out, broker);
     broker.schema_validation.metrics(out, &image);

@@ -14,6 +14,7 @@ use super::hung_disks::GivenUp;
 use super::{directories, repairs, replica_moves, replication, scrubs};
 use crate::broker::config::{BrokerConfig, ScrubConfig};
 use crate::broker::context::Broker;
+use crate::broker::share::dead_letters;
 use crate::broker::tasks::{boxed, is_stopping, spawn_blocking};
 use crate::storage::cleaner::CleanerConfig;
 
@@ -31,6 +32,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     tasks.spawn(boxed(flush_rolled_segments(Arc::clone(broker), given_up.clone())));
     tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
     tasks.spawn(boxed(repairs::run(Arc::clone(broker))));
+    tasks.spawn(boxed(until_stopping(broker, dead_letters::writer::run(Arc::clone(broker)))));
     let initial_delay = Duration::from_millis(u64::try_from(config.log_initial_task_delay_ms).unwrap_or(0));
     for dir in 0..broker.replicas.log_dirs().directories().len() {
         tasks.spawn(boxed(scrubs::run(Arc::clone(broker), dir, ScrubConfig::of(config.originals()).unwrap_or_default(), initial_delay)));

@@ -3,6 +3,7 @@
 //! Invariant: the request waits here, so the next one of its connection has not begun.
 //! Invariant: a batch that the log inflates in one piece is inflated once for both.
 
+use std::fmt::Display;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,13 +14,14 @@ use tokio::time::{Instant, timeout};
 use super::deferred::{Deferred, Place};
 use super::registry::{self, complain};
 use super::validator::{Attempt, TopicValidator, Verdict};
-use crate::broker::request_context::RequestContext;
+use crate::broker::request_context::Waited;
 use crate::controller::schema_validation::Rules;
 use crate::protocol::batch::{BatchError, BatchView};
 use crate::protocol::compression::Compression;
 use crate::protocol::error_code::ErrorCode;
 use crate::replication::append_queue::AppendQueue;
 use crate::replication::partition::Partition;
+use crate::replication::partition::succession::LeaderPatience;
 use crate::storage::errors::{AppendError, RecordError};
 use crate::storage::inflate::Content;
 
@@ -52,7 +54,11 @@ impl From<BatchError> for Rejection {
 
 /// A producer's batch, and where it is going.
 pub(crate) struct Produced<'a> {
-    pub(crate) ctx: &'a RequestContext,
+    /// The producer, as the log names it.
+    pub(crate) client: &'a (dyn Display + Sync),
+    /// How long its request has waited so far.
+    pub(crate) waited: &'a Waited,
+    pub(crate) patience: &'a LeaderPatience,
     pub(crate) queue: &'a AppendQueue,
     pub(crate) partition: &'a Partition,
     pub(crate) batch: &'a BatchView<'a>,
@@ -91,9 +97,9 @@ impl ValidatedTopic {
 
     /// Returns what the check has learnt about the content of a valid batch.
     pub(crate) async fn check(&self, produced: Produced<'_>) -> Result<Content, Rejection> {
-        let Produced { ctx, partition, batch, .. } = produced;
+        let Produced { patience, partition, batch, .. } = produced;
         if !partition.is_leader() {
-            partition.comes_to_lead(&ctx.connection.leader_patience).await;
+            partition.comes_to_lead(patience).await;
         }
         let (config, header) = (partition.leader_log(-1)?.config(), batch.header());
         if header.size_bytes() > usize::try_from(config.max_message_bytes).unwrap_or(0) {
@@ -123,7 +129,7 @@ impl ValidatedTopic {
     }
 
     async fn judge(&self, produced: &Produced<'_>, mut attempt: Attempt) -> Result<Content, Rejection> {
-        let &Produced { ctx, queue, partition, batch } = produced;
+        let &Produced { waited, queue, partition, batch, .. } = produced;
         let validator = self.validator(&partition.topic_partition().topic).map_err(|reason| self.defer(produced, reason))?;
         let mut content = Content::Unknown;
         loop {
@@ -151,9 +157,9 @@ impl ValidatedTopic {
                 }
                 Verdict::Pending(lookups) => {
                     let began = Instant::now();
-                    let _ = timeout(PATIENCE.saturating_sub(ctx.waited.duration()), lookups).await;
-                    ctx.waited.add(began.elapsed());
-                    attempt.may_wait = ctx.waited.duration() < PATIENCE;
+                    let _ = timeout(PATIENCE.saturating_sub(waited.duration()), lookups).await;
+                    waited.add(began.elapsed());
+                    attempt.may_wait = waited.duration() < PATIENCE;
                 }
             }
         }
@@ -167,7 +173,7 @@ impl ValidatedTopic {
     /// The log has the reason too, because producers with `acks=0` or old versions are not told.
     fn refuse(&self, produced: &Produced<'_>, count: usize, errors: Vec<(i32, String)>) -> Rejection {
         self.invalid_records.fetch_add(count as u64, Ordering::Relaxed);
-        let (client, partition) = (produced.ctx.client_address, produced.partition.topic_partition());
+        let (client, partition) = (produced.client, produced.partition.topic_partition());
         if let Some((index, reason)) = errors.first() {
             complain(&format!("refused a batch from {client} for {partition} because of its record {index}: {reason}"));
         }
@@ -177,7 +183,7 @@ impl ValidatedTopic {
 
     fn defer(&self, produced: &Produced<'_>, reason: &str) -> Rejection {
         self.deferred_batches.fetch_add(1, Ordering::Relaxed);
-        let (client, partition) = (produced.ctx.client_address, produced.partition.topic_partition());
+        let (client, partition) = (produced.client, produced.partition.topic_partition());
         complain(&format!("{client} must retry its batch for {partition}: {reason}"));
         Rejection::Batch(TRY_AGAIN, Some(format!("Unable to validate the records against their schemas: {reason}")))
     }

@@ -13,19 +13,27 @@ use std::sync::Arc;
 
 use crate::coordinator::share::batches::delivery_state;
 
-/// The delivery state of a record. The codes are those of the protocol.
+/// The delivery state of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(i8)]
 pub(crate) enum RecordState {
     /// Any member may acquire the record.
-    Available = delivery_state::AVAILABLE,
+    Available,
     /// A member has the record until its lock expires.
-    Acquired = delivery_state::ACQUIRED,
+    Acquired,
     /// A member has accepted the record.
-    Acknowledged = delivery_state::ACKNOWLEDGED,
+    Acknowledged,
+    /// The record waits for its dead letter. The cause is not persisted, so a load loses it.
+    Archiving(Option<Cause>),
     /// No member may get the record any more: it was rejected or delivered too often, or it no
     /// longer exists.
-    Archived = delivery_state::ARCHIVED,
+    Archived,
+}
+
+/// Why a record goes to the dead letter queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Rejected,
+    DeliveryCountExceeded,
 }
 
 impl RecordState {
@@ -34,13 +42,20 @@ impl RecordState {
             delivery_state::AVAILABLE => RecordState::Available,
             delivery_state::ACQUIRED => RecordState::Acquired,
             delivery_state::ACKNOWLEDGED => RecordState::Acknowledged,
+            delivery_state::ARCHIVING => RecordState::Archiving(None),
             delivery_state::ARCHIVED => RecordState::Archived,
             _ => return None,
         })
     }
 
     pub(crate) fn code(self) -> i8 {
-        self as i8
+        match self {
+            RecordState::Available => delivery_state::AVAILABLE,
+            RecordState::Acquired => delivery_state::ACQUIRED,
+            RecordState::Acknowledged => delivery_state::ACKNOWLEDGED,
+            RecordState::Archiving(_) => delivery_state::ARCHIVING,
+            RecordState::Archived => delivery_state::ARCHIVED,
+        }
     }
 
     pub(crate) fn is_terminal(self) -> bool {
@@ -84,6 +99,11 @@ impl Run {
     /// Returns whether the delivery of these records is complete and will not change again.
     pub(crate) fn is_done(&self) -> bool {
         self.state.is_terminal() && self.transition.is_none()
+    }
+
+    /// Returns whether these records need dead letters, and no failed write can change that.
+    pub(crate) fn is_dead(&self) -> bool {
+        matches!(self.state, RecordState::Archiving(_)) && self.transition.is_none()
     }
 
     fn same_state(&self, other: &Run) -> bool {

@@ -8,19 +8,21 @@
 //!   [`in_flight`] contains its records.
 //! - [`sessions`] remembers which partitions a member reads.
 //! - [`fetch`] handles a ShareFetch, which may wait for records.
+//! - [`dead_letters`] writes undeliverable records to the queue of their group.
 //! - This module loads share partitions, writes their changes in order, and releases records whose
 //!   locks have expired.
 //!
 //! Invariants:
 //! - A share partition is loaded when it is first used. It is dropped when this broker no longer
 //!   leads the partition, when another leader has taken over its state (it is fenced), or when the
-//!   last session of its group ends.
+//!   last session of its group has ended and its dead letters are written.
 //! - The writes of a share partition go to the coordinator one after the other. Changes that are
 //!   made in the meantime go together in the next write.
 //! - No lock is held across an `await`. The map of share partitions may be locked before one of
 //!   them, but never after it.
 
 pub(crate) mod acknowledgements;
+pub(crate) mod dead_letters;
 mod fetch;
 pub(crate) mod groups;
 mod in_flight;
@@ -29,12 +31,14 @@ mod offset_reset;
 mod sessions;
 mod share_partition;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use tokio::sync::{Notify, oneshot};
+use ottla_service::exposition::Exposition;
+use tokio::sync::{Notify, mpsc, oneshot};
 
 pub(crate) use self::fetch::{FetchedPartition, ShareFetch};
 use self::offset_reset::OffsetReset;
@@ -111,11 +115,27 @@ enum State {
     Ended(ShareError),
 }
 
+/// The state of the task that writes a share partition's dead letters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Archiving {
+    Idle,
+    Running,
+    /// Its last attempt has failed.
+    Failing,
+}
+
 struct Inner {
     state: State,
     writes: Vec<Write>,
     /// Whether a task is sending `writes` to the coordinator.
     is_writing: bool,
+    archiving: Archiving,
+}
+
+impl Inner {
+    fn dead_record_count(&self) -> i64 {
+        if let State::Active(partition) = &self.state { partition.dead_record_count() } else { 0 }
+    }
 }
 
 /// A share partition that this broker has loaded or is loading.
@@ -128,11 +148,19 @@ struct Loaded {
     /// Notified when records were acquired or locks renewed, because the next lock may then expire
     /// at another time.
     locks_changed: Arc<Notify>,
+    /// Whether its group has left, and it is only kept for its dead letters.
+    is_abandoned: AtomicBool,
 }
 
 impl Loaded {
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether a member may continue with this copy. The offsets of a group without members
+    /// can be reset, so a copy that was kept for a failing queue may be out of date.
+    fn resume(&self) -> bool {
+        !self.is_abandoned.swap(false, Ordering::Relaxed) || self.lock().archiving != Archiving::Failing
     }
 
     /// Ends the share partition in any state, and tells everyone who waits for its writes.
@@ -165,6 +193,10 @@ pub(crate) struct SharePartitions {
     pub(crate) sessions: ShareSessions,
     loaded: Mutex<HashMap<SharePartitionKey, Arc<Loaded>>>,
     persister: Arc<SharePersister>,
+    dead_letter_groups: dead_letters::Groups,
+    /// Asks [`dead_letters::writer`] for a task. A share partition has one request at a time.
+    request_archiving: mpsc::UnboundedSender<Arc<Loaded>>,
+    archiving_requests: tokio::sync::Mutex<mpsc::UnboundedReceiver<Arc<Loaded>>>,
     replicas: Arc<Replicas>,
     config: Arc<DynamicConfig>,
     clock: Arc<dyn Clock>,
@@ -182,10 +214,14 @@ impl SharePartitions {
         persister: Arc<SharePersister>,
     ) -> Arc<SharePartitions> {
         let max_sessions = usize::try_from(config.static_config().long("group.share.max.share.sessions")).unwrap_or(0);
+        let (request_archiving, archiving_requests) = mpsc::unbounded_channel();
         Arc::new_cyclic(|this| SharePartitions {
             sessions: ShareSessions::new(max_sessions),
             loaded: Mutex::default(),
             persister,
+            dead_letter_groups: dead_letters::Groups::default(),
+            request_archiving,
+            archiving_requests: archiving_requests.into(),
             replicas,
             config,
             clock,
@@ -220,12 +256,14 @@ impl SharePartitions {
 
     fn settings(&self, group_id: &str) -> ShareSettings {
         let image = self.replicas.image();
-        let renew = image.configs.value(&ConfigResource::group(group_id), "share.renew.acknowledge.enable");
+        let group = ConfigResource::group(group_id);
+        let renew = image.configs.value(&group, "share.renew.acknowledge.enable");
         ShareSettings {
             lock_duration_ms: u64::try_from(self.setting(&image, group_id, "record.lock.duration.ms")).unwrap_or(0),
             max_delivery_count: i16::try_from(self.setting(&image, group_id, "delivery.count.limit")).unwrap_or(i16::MAX),
             max_in_flight_records: self.setting(&image, group_id, "partition.max.record.locks"),
             renew_enabled: renew.is_none_or(|text| !text.trim().eq_ignore_ascii_case("false")),
+            has_dead_letter_queue: dead_letters::is_enabled(&image, &group),
         }
     }
 
@@ -254,16 +292,20 @@ impl SharePartitions {
     fn open(&self, group_id: &str, (topic_id, index): TopicIdPartition) -> Result<Arc<Loaded>, ErrorCode> {
         let key = SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition: index };
         let mut loaded = self.loaded();
-        if let Some(loaded) = loaded.get(&key) {
+        if let Some(loaded) = loaded.get(&key).filter(|it| it.resume()) {
             return Ok(Arc::clone(loaded));
+        }
+        if let Some(abandoned) = loaded.remove(&key) {
+            abandoned.end(ErrorCode::NotLeaderOrFollower.into());
         }
         let partition = self.led_partition(topic_id, index)?;
         let new = Arc::new(Loaded {
             key: key.clone(),
             partition,
-            inner: Mutex::new(Inner { state: State::Loading, writes: Vec::new(), is_writing: false }),
+            inner: Mutex::new(Inner { state: State::Loading, writes: Vec::new(), is_writing: false, archiving: Archiving::Idle }),
             waiters: Arc::default(),
             locks_changed: Arc::default(),
+            is_abandoned: AtomicBool::new(false),
         });
         loaded.insert(key, Arc::clone(&new));
         if let Some(this) = self.this.upgrade() {
@@ -376,14 +418,30 @@ impl SharePartitions {
         }
     }
 
-    /// Drops a group's share partitions. Those with unfinished writes are dropped after their last
-    /// write.
+    /// Drops a group's share partitions. Those with unfinished writes or dead letters are dropped
+    /// after their last write.
     fn forget_when_written(&self, group_id: &str) {
+        let is_idle = |it: &Loaded| {
+            let inner = it.lock();
+            let has_dead_records = inner.dead_record_count() > 0;
+            it.is_abandoned.store(has_dead_records && !inner.is_writing, Ordering::Relaxed);
+            !has_dead_records && !inner.is_writing
+        };
         let idle: Vec<Arc<Loaded>> =
-            self.loaded().values().filter(|it| it.key.group_id == group_id && !it.lock().is_writing).map(Arc::clone).collect();
+            self.loaded().values().filter(|it| it.key.group_id == group_id && is_idle(it)).map(Arc::clone).collect();
         for it in idle {
             self.drop_loaded(&it, ErrorCode::NotLeaderOrFollower.into());
         }
+    }
+
+    pub(crate) fn metrics(&self, out: &mut Exposition) {
+        let mut waiting = BTreeMap::new();
+        for it in self.loaded().values() {
+            if let count @ 1.. = it.lock().dead_record_count() {
+                *waiting.entry(it.key.group_id.clone()).or_insert(0) += count;
+            }
+        }
+        self.dead_letter_groups.metrics(out, &waiting);
     }
 }
 
@@ -505,7 +563,8 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
     }
 }
 
-/// Releases records when their locks expire, as long as the share partition exists.
+/// Releases records when their locks expire, as long as the share partition exists. It runs after
+/// the load and after each write, so it also finds the records that need dead letters.
 async fn expire_locks(shares: Weak<SharePartitions>, loaded: Weak<Loaded>, locks_changed: Arc<Notify>) {
     loop {
         let next = {
@@ -516,6 +575,10 @@ async fn expire_locks(shares: Weak<SharePartitions>, loaded: Weak<Loaded>, locks
             let State::Active(partition) = &mut inner.state else { return };
             let expired = partition.expire_locks(now_ms, &settings);
             let next = partition.next_lock_expiry();
+            if inner.archiving == Archiving::Idle && inner.dead_record_count() > 0 {
+                inner.archiving = Archiving::Running;
+                let _ = shares.request_archiving.send(Arc::clone(&loaded));
+            }
             if !expired.is_empty() {
                 shares.queue(&loaded, &mut inner, Write { transition: None, state_batches: expired, answer: None });
                 drop(inner);
@@ -537,6 +600,7 @@ impl Publisher for SharePartitions {
 
     /// Drops the share partitions whose topics were deleted or that this broker no longer leads.
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        self.dead_letter_groups.publish(delta, image);
         let broker_id = self.replicas.broker_id();
         let topics_changed = delta.deleted_topics().next().is_some() || delta.changed_topics().next().is_some();
         if topics_changed && !self.loaded().is_empty() {

@@ -3,24 +3,27 @@
 //!
 //! The delivery of all records before the start offset is complete, and no member has ever had a
 //! record after the end offset. Each record between them is available, acquired by one member under
-//! a lock that expires, acknowledged, or archived. If a change must be durable, the state machine
-//! returns it as state batches. The caller persists them and reports the result
+//! a lock that expires, acknowledged, archiving or archived. If a change must be durable, the state
+//! machine returns it as state batches. The caller persists them and reports the result
 //! ([`SharePartition::complete`]).
 //!
 //! Invariants (the model test checks each of them):
 //! - Only one member at a time has acquired a record.
 //! - If the acceptance of a record was persisted, no member gets the record again.
 //! - A record is never delivered more often than the limit allows.
-//! - The start offset never decreases.
+//! - The start offset never decreases, and never passes a record that needs a dead letter.
 //!
 //! Differs from Kafka only internally and not in the protocol. States are stored for runs of
 //! records, not for batches or single offsets. Gaps between persisted batches count as available
 //! records that were never delivered. Records below the start offset are removed at once, even if a
 //! member has them.
 
+mod archiving;
+
 use std::sync::Arc;
 
-use super::in_flight::{AcquisitionLock, InFlight, RecordState, Run, Transition};
+pub(crate) use self::archiving::DeadRecord;
+use super::in_flight::{AcquisitionLock, Cause, InFlight, RecordState, Run, Transition};
 use crate::coordinator::share::batches::StateBatch;
 use crate::coordinator::share::{ReadState, WriteState};
 use crate::protocol::error_code::ErrorCode;
@@ -36,6 +39,8 @@ pub(crate) struct ShareSettings {
     pub(crate) max_in_flight_records: i64,
     /// `share.renew.acknowledge.enable`.
     pub(crate) renew_enabled: bool,
+    /// Whether `errors.deadletterqueue.topic.name` is set, and `share.version` allows it.
+    pub(crate) has_dead_letter_queue: bool,
 }
 
 /// How exactly the `max_records` of a fetch is observed (KIP-1206).
@@ -164,6 +169,10 @@ impl SharePartition {
             partition.advance_start_offset();
         }
         Ok(partition)
+    }
+
+    pub(crate) fn state_epoch(&self) -> i32 {
+        self.state_epoch
     }
 
     #[cfg(test)]
@@ -570,6 +579,7 @@ impl SharePartition {
         let state = match kind {
             acknowledge_type::ACCEPT => RecordState::Acknowledged,
             acknowledge_type::RELEASE => RecordState::Available,
+            acknowledge_type::REJECT => undeliverable(settings, Cause::Rejected),
             _ => RecordState::Archived,
         };
         self.in_flight.update(first, last, |begin, run| {
@@ -647,6 +657,9 @@ impl SharePartition {
         if log_start_offset <= self.start_offset {
             return;
         }
+        if self.in_flight.runs().any(|(first, run)| first < log_start_offset && matches!(run.state, RecordState::Archiving(_))) {
+            return self.archive_before(log_start_offset);
+        }
         self.in_flight.remove_before(log_start_offset);
         self.start_offset = log_start_offset;
         self.end_offset = self.end_offset.max(log_start_offset);
@@ -692,7 +705,15 @@ fn state_batch(first_offset: i64, run: &Run) -> StateBatch {
 /// Returns the state of a record that a member gives back. If the record was already delivered as
 /// often as allowed, it does not become available again.
 fn available_or_archived(settings: &ShareSettings, delivery_count: i16) -> RecordState {
-    if delivery_count >= settings.max_delivery_count { RecordState::Archived } else { RecordState::Available }
+    if delivery_count >= settings.max_delivery_count {
+        undeliverable(settings, Cause::DeliveryCountExceeded)
+    } else {
+        RecordState::Available
+    }
+}
+
+fn undeliverable(settings: &ShareSettings, cause: Cause) -> RecordState {
+    if settings.has_dead_letter_queue { RecordState::Archiving(Some(cause)) } else { RecordState::Archived }
 }
 
 fn begin_transition(settings: &ShareSettings, run: &mut Run, state: RecordState, id: u64) {

@@ -4,8 +4,13 @@ use crate::coordinator::share::batches::delivery_state;
 
 mod model;
 
-const SETTINGS: ShareSettings =
-    ShareSettings { lock_duration_ms: 1000, max_delivery_count: 5, max_in_flight_records: 200, renew_enabled: true };
+const SETTINGS: ShareSettings = ShareSettings {
+    lock_duration_ms: 1000,
+    max_delivery_count: 5,
+    max_in_flight_records: 200,
+    renew_enabled: true,
+    has_dead_letter_queue: false,
+};
 
 fn member(name: &str) -> Arc<str> {
     Arc::from(name)
@@ -297,4 +302,24 @@ fn what_is_written_says_where_the_partition_stands() {
     let change = acknowledge(&mut it, 0, "a", 6, 6, &[REJECT]).expect("rejected").expect("a change");
     let write = it.write_state(change.state_batches);
     assert_eq!((write.state_epoch, write.leader_epoch, write.start_offset, write.delivery_complete_count), (3, 7, 4, 1));
+}
+
+#[test]
+fn a_dead_record_holds_the_start_offset_also_against_retention() {
+    let settings = ShareSettings { has_dead_letter_queue: true, max_delivery_count: 1, ..SETTINGS };
+    let mut it = fresh(0);
+    fetch(&mut it, 0, "a", &PLENTY, &[(0, 3)]);
+    let batch = AcknowledgementBatch { first_offset: 0, last_offset: 2, acknowledge_types: vec![GAP, REJECT, RELEASE] };
+    let change = it.acknowledge(0, &settings, "a", &[batch]).expect("taken").expect("a change");
+    assert_eq!(change.state_batches, [state(0, 0, 4, 1), state(1, 1, 3, 1), state(2, 2, 3, 1)]);
+    assert_eq!(it.dead_record_count(), 0, "the write may still fail");
+    it.complete(0, &settings, change.transition, true);
+    assert_eq!(it.expire_locks(1000, &settings), [state(3, 3, delivery_state::ARCHIVING, 1)]);
+    it.advance_log_start_offset(10);
+    assert_eq!((it.start_offset(), it.next_fetch_offset()), (1, 10));
+    let dead = it.dead_records(&settings, 10);
+    let causes: Vec<_> = dead.iter().map(|record| (record.offset, record.cause)).collect();
+    assert_eq!(causes, [(1, Cause::Rejected), (2, Cause::DeliveryCountExceeded), (3, Cause::DeliveryCountExceeded)]);
+    it.archive_dead(&dead);
+    assert_eq!(it.start_offset(), 10);
 }

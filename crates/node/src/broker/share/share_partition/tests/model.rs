@@ -1,6 +1,6 @@
 //! Plays random histories of a share partition and its coordinator: fetches, acknowledgements,
-//! expired locks, failed and lost writes, retention, and crashes after which only the coordinator's
-//! log is left. If a check fails, its message contains the seed.
+//! expired locks, failed and lost writes, dead letters, retention, and crashes after which only the
+//! coordinator's log is left. If a check fails, its message contains the seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +41,11 @@ struct World {
     highest_start_offset: i64,
     highest_persisted_start_offset: i64,
     delivered: BTreeSet<i64>,
+    /// The records that each unfinished rejection covers, if the group has a dead letter queue.
+    rejecting: BTreeMap<u64, Vec<i64>>,
+    /// Records whose rejection was reported to their member as persisted.
+    rejected: BTreeSet<i64>,
+    dead_letters: BTreeSet<i64>,
 }
 
 fn key() -> SharePartitionKey {
@@ -59,6 +64,7 @@ impl World {
             max_delivery_count: 2 + random.below(4) as i16,
             max_in_flight_records: 20 + random.below(40) as i64,
             renew_enabled: true,
+            has_dead_letter_queue: random.below(2) == 0,
         };
         let mut world = World {
             random,
@@ -78,6 +84,9 @@ impl World {
             highest_start_offset: 0,
             highest_persisted_start_offset: 0,
             delivered: BTreeSet::new(),
+            rejecting: BTreeMap::new(),
+            rejected: BTreeSet::new(),
+            dead_letters: BTreeSet::new(),
         };
         let effects = world.shard.initialize_state(world.now(), key(), 0, 0, true).expect("initialized");
         world.append(effects);
@@ -179,6 +188,10 @@ impl World {
             let start_offset = self.partition.start_offset();
             let accepted = (first..=last).filter(|&offset| type_of(offset) == ACCEPT && offset >= start_offset);
             self.accepting.insert(change.transition, accepted.collect());
+            if self.settings.has_dead_letter_queue {
+                let rejected = (first..=last).filter(|&offset| type_of(offset) == REJECT && offset >= start_offset);
+                self.rejecting.insert(change.transition, rejected.collect());
+            }
             self.writes.push(change);
         }
     }
@@ -224,14 +237,31 @@ impl World {
             let accepted = self.accepting.remove(&change.transition).unwrap_or_default();
             if persisted {
                 self.accepted.extend(accepted);
+                self.rejected.extend(self.rejecting.remove(&change.transition).unwrap_or_default());
             }
             self.partition.complete(self.now_ms, &self.settings, change.transition, persisted);
+        }
+    }
+
+    /// Writes some dead letters. The queue's answer may be lost, and so may the new states.
+    fn write_dead_letters(&mut self) {
+        let records = self.partition.dead_records(&self.settings, 1 + self.random.below(8) as usize);
+        for record in &records {
+            assert!(self.settings.has_dead_letter_queue && !self.accepted.contains(&record.offset), "seed {}: {record:?}", self.seed);
+            self.dead_letters.insert(record.offset);
+        }
+        if !records.is_empty() && self.random.below(5) != 0 {
+            let states = self.partition.archive_dead(&records);
+            if self.random.below(4) != 0 {
+                self.write(states);
+            }
         }
     }
 
     fn crash(&mut self) {
         self.writes.clear();
         self.accepting.clear();
+        self.rejecting.clear();
         self.held.clear();
         self.leader_epoch += 1;
         if self.random.below(2) == 0 {
@@ -253,7 +283,7 @@ impl World {
     }
 
     fn step(&mut self) {
-        match self.random.below(40) {
+        match self.random.below(42) {
             0..4 => self.produce(),
             4..16 => self.fetch(),
             16..26 => self.acknowledge(),
@@ -261,14 +291,22 @@ impl World {
             34..37 => self.expire(),
             37 => self.leave(),
             38 => self.retention(),
+            39..41 => self.write_dead_letters(),
             _ => self.crash(),
         }
         self.start_offset_never_goes_back();
         self.no_record_is_lost();
+        self.rejected_records_are_not_passed_without_a_letter();
+    }
+
+    fn rejected_records_are_not_passed_without_a_letter(&self) {
+        let lost = self.rejected.range(..self.partition.start_offset()).find(|offset| !self.dead_letters.contains(offset));
+        assert_eq!(lost, None, "seed {}", self.seed);
     }
 
     fn accepted_records_are_never_delivered_again(&self, offset: i64) {
         assert!(!self.accepted.contains(&offset), "seed {}: {offset} was accepted", self.seed);
+        assert!(!self.rejected.contains(&offset), "seed {}: {offset} was rejected", self.seed);
     }
 
     fn nobody_else_has(&self, offset: i64, name: &str) {
@@ -315,6 +353,7 @@ impl World {
             while !self.writes.is_empty() {
                 self.persist();
             }
+            self.write_dead_letters();
             self.fetch();
             while let Some((first, (name, _))) = self.held.pop_first() {
                 let batch = AcknowledgementBatch { first_offset: first, last_offset: first, acknowledge_types: vec![ACCEPT] };
@@ -323,6 +362,7 @@ impl World {
                 }
             }
         }
+        self.rejected_records_are_not_passed_without_a_letter();
         let end = self.log.last().map_or(0, |batch| batch.last_offset + 1);
         assert!(self.partition.start_offset() >= end, "seed {}: {} of {end}", self.seed, self.partition.start_offset());
         for batch in self.log.iter().filter(|batch| !batch.aborted && batch.base_offset >= first_kept) {

@@ -1,0 +1,188 @@
+//! Moves archiving records to their queue, with one task for each share partition that has some.
+//! Source: `SharePartition.initiateDLQAndArchive`.
+//!
+//! Invariant: a task holds copies of records only during its turn. Records that wait are ranges of
+//! offsets in their share partition, which `share.partition.max.record.locks` limits.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_wire::internal::Backoff;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use super::letter::{self, Content, Letter};
+use super::queue::Queue;
+use super::{Group, is_true, queue_name};
+use crate::broker::context::Broker;
+use crate::broker::net::complaints::Complaints;
+use crate::broker::share::share_partition::DeadRecord;
+use crate::broker::share::{Archiving, Loaded, State, Write};
+use crate::broker::tasks::boxed;
+use crate::coordinator::share::UNINITIALIZED_START_OFFSET;
+use crate::metadata::image::ConfigResource;
+use crate::protocol::error_code::ErrorCode;
+
+/// So many share partitions write at once.
+const TURNS: usize = 16;
+const RECORDS_OF_A_TURN: usize = 1000;
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+/// The log does not get the first failures, because a new topic or a new leader causes a few.
+const QUIET_FAILURES: u32 = 3;
+/// How often the log gets the same reason again.
+const REMINDER_MS: u64 = 60_000;
+
+/// What the tasks of a broker share.
+struct Writer {
+    broker: Arc<Broker>,
+    turns: Semaphore,
+    uncopied: Complaints,
+}
+
+/// Starts a task for each share partition that asks for one. The tasks end with this future.
+pub(crate) async fn run(broker: Arc<Broker>) {
+    let writer = Arc::new(Writer { broker, turns: Semaphore::new(TURNS), uncopied: Complaints::default() });
+    let mut requests = writer.broker.shares.archiving_requests.lock().await;
+    let mut tasks = JoinSet::new();
+    while let Some(loaded) = requests.recv().await {
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(boxed(Arc::clone(&writer).drain(loaded)));
+    }
+}
+
+impl Writer {
+    /// Works until the share partition has no archiving records, or has ended.
+    async fn drain(self: Arc<Self>, loaded: Arc<Loaded>) {
+        let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
+        let (mut failures, mut told) = (0_u32, None::<(String, u64)>);
+        while continues(&loaded) {
+            let Err(reason) = self.take_turn(&loaded).await else {
+                if told.take().is_some() {
+                    tracing::info!("dead letters of share group {group_id} from {source} no longer wait");
+                }
+                loaded.lock().archiving = Archiving::Running;
+                failures = 0;
+                continue;
+            };
+            loaded.lock().archiving = Archiving::Failing;
+            let now_ms = self.broker.clock.monotonic_ms();
+            if failures >= QUIET_FAILURES && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + REMINDER_MS) {
+                tracing::error!("dead letters of share group {group_id} from {source} wait, and hold the group back: {reason}");
+                told = Some((reason, now_ms));
+            }
+            tokio::time::sleep(PAUSES.exact(failures)).await;
+            failures = failures.saturating_add(1);
+            if self.was_reset(&loaded).await {
+                tracing::warn!(
+                    "dead letters of share group {group_id} from {source} are dropped, because its offsets were reset or deleted"
+                );
+                self.broker.shares.drop_loaded(&loaded, ErrorCode::NotLeaderOrFollower.into());
+            }
+        }
+    }
+
+    /// Returns whether the coordinator no longer has the state that was loaded. A partition that
+    /// only waits writes nothing, so it would never be fenced.
+    async fn was_reset(&self, loaded: &Loaded) -> bool {
+        let state_epoch = match &loaded.lock().state {
+            State::Active(partition) => partition.state_epoch(),
+            _ => return false,
+        };
+        let summary = self.broker.share_persister.read_summary(&loaded.key).await;
+        summary.is_ok_and(|it| it.state_epoch != state_epoch || it.start_offset == UNINITIALIZED_START_OFFSET)
+    }
+
+    /// Archives some records, or returns why they must wait.
+    async fn take_turn(&self, loaded: &Arc<Loaded>) -> Result<(), String> {
+        let (broker, group_id) = (&self.broker, loaded.key.group_id.as_str());
+        // The replicas' image is the one that made the records archiving. The node's may be older.
+        let (image, resource) = (broker.replicas.image(), ConfigResource::group(group_id));
+        let Some(name) = queue_name(&image, &resource) else {
+            let records = self.dead_records(loaded);
+            let (count, source) = (records.len(), loaded.partition.topic_partition());
+            tracing::warn!("{count} dead letters of share group {group_id} from {source} are dropped, because it no longer names a queue");
+            self.archive(loaded, &records);
+            return Ok(());
+        };
+        let group = broker.shares.dead_letter_groups.of(group_id);
+        let queue = Queue::open(broker, name, loaded.key.partition).await?;
+        let _turns = (group.turns.acquire().await, self.turns.acquire().await);
+        let records = self.dead_records(loaded);
+        let mut letters = if is_true(&image, &resource, "errors.deadletterqueue.copy.record.enable") {
+            let log = loaded.partition.leader_log(-1).map_err(|code| format!("the records cannot be read: {}", code.name()))?;
+            broker.append_queue.run_heavy(|| letter::copy(&log, &records, queue.max_message_bytes)).await?
+        } else {
+            records.into_iter().map(|record| Letter { record, content: Content::HeadersOnly }).collect()
+        };
+        self.send(loaded, &group, &queue, &mut letters).await
+    }
+
+    /// Sends letters in their order. A refused batch is halved until the letter at fault is alone,
+    /// and that letter is then sent without its copy.
+    async fn send(&self, loaded: &Arc<Loaded>, group: &Group, queue: &Queue<'_>, mut letters: &mut [Letter]) -> Result<(), String> {
+        let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
+        let mut at_once = letters.len();
+        while !letters.is_empty() && matches!(loaded.lock().state, State::Active(_)) {
+            let (first, now_ms) = (&letters[..at_once.min(letters.len())], self.broker.clock.now_ms());
+            let (batch, count) =
+                letter::batch(first, group_id, source, now_ms, queue.max_message_bytes).map_err(|error| error.to_string())?;
+            group.requests.fetch_add(1, Ordering::Relaxed);
+            let Err(error) = queue.append(&self.broker, batch).await else {
+                self.written(loaded, group, &letters[..count]);
+                letters = &mut letters[count..];
+                at_once = at_once.saturating_mul(2);
+                continue;
+            };
+            group.failed_requests.fetch_add(1, Ordering::Relaxed);
+            let is_refusal = matches!(error.code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord);
+            if !is_refusal || (count == 1 && !matches!(letters[0].content, Content::Copied { .. })) {
+                return Err(format!("writing to topic {} fails with {}: {error}", queue.name, error.code.name()));
+            }
+            if count == 1 {
+                letters[0].content = Content::Uncopied(format!("the queue refused the copy with {}", error.code.name()));
+            }
+            at_once = count.div_ceil(2);
+        }
+        Ok(())
+    }
+
+    /// Counts letters that the queue has, and archives their records.
+    fn written(&self, loaded: &Arc<Loaded>, group: &Group, letters: &[Letter]) {
+        group.records.fetch_add(letters.len() as u64, Ordering::Relaxed);
+        for letter in letters {
+            let Content::Uncopied(reason) = &letter.content else { continue };
+            group.uncopied_records.fetch_add(1, Ordering::Relaxed);
+            if self.uncopied.admit(self.broker.clock.monotonic_ms()).is_some() {
+                let (group_id, source, offset) = (&loaded.key.group_id, loaded.partition.topic_partition(), letter.record.offset);
+                tracing::warn!("the dead letter of share group {group_id} for offset {offset} of {source} has no copy: {reason}");
+            }
+        }
+        self.archive(loaded, &letters.iter().map(|letter| letter.record).collect::<Vec<_>>());
+    }
+
+    fn dead_records(&self, loaded: &Loaded) -> Vec<DeadRecord> {
+        let settings = self.broker.shares.settings(&loaded.key.group_id);
+        match &loaded.lock().state {
+            State::Active(partition) => partition.dead_records(&settings, RECORDS_OF_A_TURN),
+            _ => Vec::new(),
+        }
+    }
+
+    fn archive(&self, loaded: &Arc<Loaded>, records: &[DeadRecord]) {
+        let mut inner = loaded.lock();
+        let State::Active(partition) = &mut inner.state else { return };
+        let state_batches = partition.archive_dead(records);
+        self.broker.shares.queue(loaded, &mut inner, Write { transition: None, state_batches, answer: None });
+    }
+}
+
+/// Returns whether there is more to do. If not, the next archiving record starts another task.
+fn continues(loaded: &Loaded) -> bool {
+    let mut inner = loaded.lock();
+    let has_more = inner.dead_record_count() > 0;
+    if !has_more {
+        inner.archiving = Archiving::Idle;
+    }
+    has_more
+}

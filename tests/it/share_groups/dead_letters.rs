@@ -1,0 +1,247 @@
+//! Dead letter queues of share groups, also when they are missing or refuse a record.
+
+use ottla::protocol::batch::{BatchBuilder, Batches};
+use ottla::protocol::compression::Compression;
+
+use super::*;
+use crate::broker::hung_disks::wait_until;
+use crate::broker::{batch_of, command, free_address, metrics};
+use crate::cluster::tool;
+
+const REJECT: i8 = 3;
+const NAME: &str = "errors.deadletterqueue.topic.name";
+const COPY: &str = "errors.deadletterqueue.copy.record.enable";
+const IS_QUEUE: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
+
+/// A broker whose group names the queue `dlq.g`, which does not exist yet.
+struct Fixture {
+    broker: Broker,
+    connection: Connection,
+    metrics: String,
+    dir: tempfile::TempDir,
+}
+
+fn launch(dir: &Path, metrics: &str) -> Broker {
+    let mut command = command(&["--data", &dir.join("data").display().to_string(), "--listen", "127.0.0.1:0"]);
+    let registry = format!("confluent.schema.registry.url=http://{}", free_address());
+    let locks = "group.share.min.record.lock.duration.ms=1000";
+    for setting in ["group.share.assignment.interval.ms=0", locks, &registry, &format!("metrics.listener={metrics}")] {
+        command.args(["--override", setting]);
+    }
+    Broker::start_command(command.env("KAFKA_LOG", "warn").stderr(std::fs::File::create(dir.join("log")).expect("a file")))
+}
+
+impl Fixture {
+    fn new(records: usize) -> Fixture {
+        let (dir, metrics) = (tempfile::tempdir().expect("a directory"), free_address().to_string());
+        let broker = launch(dir.path(), &metrics);
+        let mut it = Fixture { connection: prepare(&broker, records), broker, metrics, dir };
+        it.run("kafka-features", "upgrade --feature share.version=2");
+        it.set(NAME, "dlq.g");
+        it
+    }
+
+    fn killed_and_started(self) -> Fixture {
+        self.broker.kill();
+        let broker = launch(self.dir.path(), &self.metrics);
+        Fixture { connection: broker.connect(), broker, ..self }
+    }
+
+    fn run(&self, name: &str, words: &str) {
+        tool(name, &format!("--bootstrap-server {} {words}", self.broker.address).split(' ').collect::<Vec<_>>());
+    }
+
+    fn set(&mut self, name: &str, value: &str) {
+        set_group_config(&mut self.connection, name, value);
+    }
+
+    /// Lets a member reject all records up to this offset, and leave.
+    fn reject(&self, last_offset: i64) {
+        let mut member = Member::join(&self.broker, "a");
+        while member.fetch(2000).last().expect("records").1 < last_offset {}
+        assert_eq!(member.acknowledge(0, last_offset, REJECT), ErrorCode::None);
+        member.leave();
+    }
+
+    fn await_log(&self, text: &str) {
+        wait_until(text, || std::fs::read_to_string(self.dir.path().join("log")).expect("a log").contains(text));
+    }
+
+    fn assert_metric(&self, name: &str, value: u32) {
+        let page = metrics::get(&self.metrics, "GET /metrics").1;
+        assert!(page.contains(&format!("{name}{{group=\"g\"}} {value}\n")), "{name} is not {value}: {page}");
+    }
+
+    fn lag(&mut self) -> i64 {
+        describe(&mut self.connection).expect("a partition").lag
+    }
+
+    /// Waits until the group has no lag, and returns the value and the headers of each letter.
+    fn letters(&mut self) -> Vec<(Option<String>, String)> {
+        wait_until("the group has no lag", || self.lag() == 0);
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let mut letters = Vec::new();
+        loop {
+            let data = self.connection.fetch("dlq.g", 0, letters.len() as i64);
+            if letters.len() as i64 >= data.high_watermark {
+                return letters;
+            }
+            let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).expect("records");
+            for record in Batches::new(bytes).map_while(Result::ok).flat_map(|batch| batch.records()) {
+                let record = record.expect("a record");
+                let headers = record.headers.iter().map(|it| format!("{}={}", text(&it.key), text(it.value.as_deref().expect("a value"))));
+                letters.push((record.value.as_deref().map(text), headers.collect::<Vec<_>>().join(" ")));
+            }
+        }
+    }
+}
+
+fn headers(offset: usize, delivery_count: i16, message: &str) -> String {
+    format!(
+        "__dlq.errors.topic=t __dlq.errors.partition=0 __dlq.errors.offset={offset} __dlq.errors.group=g \
+         __dlq.errors.delivery.count={delivery_count} __dlq.errors.message={message}"
+    )
+}
+
+fn rejected(offset: usize, value: Option<&str>) -> (Option<String>, String) {
+    (value.map(str::to_owned), headers(offset, 1, "Offset rejected by client."))
+}
+
+fn uncopied(offset: usize, reason: &str) -> (Option<String>, String) {
+    (None, format!("{} ottla.dlq.copy.error={reason}", rejected(offset, None).1))
+}
+
+#[test]
+fn rejected_released_abandoned_and_expired_records_get_letters() {
+    let mut it = Fixture::new(5);
+    it.run("kafka-configs", "--alter --broker-defaults --add-config errors.deadletterqueue.auto.create.topics.enable=true");
+    it.set("share.delivery.count.limit", "2");
+    let mut a = Member::join(&it.broker, "a");
+    assert_eq!(a.fetch(5), [(0, 4, 1)]);
+    for (first, last, kind) in [(0, 0, ACCEPT), (1, 1, REJECT), (2, 4, RELEASE)] {
+        assert_eq!(a.acknowledge(first, last, kind), ErrorCode::None);
+    }
+    assert_eq!(a.fetch(2), [(2, 3, 2)]);
+    assert_eq!(a.acknowledge(2, 2, RELEASE), ErrorCode::None);
+    a.leave();
+    wait_until("one record is left", || it.lag() == 1);
+    it.set("share.record.lock.duration.ms", "1000");
+    let mut b = Member::join(&it.broker, "b");
+    assert_eq!(b.fetch(1), [(4, 4, 2)]);
+    let exceeded = |offset| (None, headers(offset, 2, "Offset delivery count exceeded the threshold."));
+    assert_eq!(it.letters(), [rejected(1, None), exceeded(2), exceeded(3), exceeded(4)]);
+    it.assert_metric("kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total", 4);
+}
+
+#[test]
+fn copies_that_take_several_turns_are_complete_and_in_order() {
+    let mut it = Fixture::new(1);
+    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    it.set(COPY, "true");
+    let values: Vec<String> = (1..1500).map(|number| format!("{number:2000}")).collect();
+    let values: Vec<&str> = values.iter().map(String::as_str).collect();
+    assert_eq!(it.connection.produce("t", 0, batch_of(BatchBuilder::new(Compression::Lz4), &values), -1).error_code, 0);
+    it.reject(1499);
+    let expected = ["value 0"].into_iter().chain(values).enumerate().map(|(offset, value)| rejected(offset, Some(value)));
+    assert!(it.letters().into_iter().eq(expected));
+}
+
+#[test]
+fn records_wait_until_their_queue_is_usable() {
+    let mut it = Fixture::new(2);
+    it.set(NAME, "t");
+    it.reject(1);
+    it.await_log("the name of queue t must begin with 'dlq.'");
+    it.connection.create_topic_with("dlq.g", 1, &[("cleanup.policy", "compact")]);
+    it.set(NAME, "dlq.g");
+    it.await_log("topic dlq.g is not a dead letter queue");
+    it.run("kafka-configs", "--alter --topic dlq.g --add-config errors.deadletterqueue.group.enable=true");
+    it.await_log("writing to topic dlq.g fails with INVALID_RECORD");
+    it.assert_metric("ottla_share_dead_letters_waiting", 2);
+    assert_eq!(it.lag(), 2);
+    it.run("kafka-configs", "--alter --topic dlq.g --delete-config cleanup.policy");
+    assert_eq!(it.letters(), [rejected(0, None), rejected(1, None)]);
+    it.assert_metric("ottla_share_dead_letters_waiting", 0);
+}
+
+#[test]
+fn waiting_records_survive_a_kill_and_their_deletion() {
+    let mut it = Fixture::new(3);
+    it.set(COPY, "true");
+    it.reject(2);
+    it.await_log("topic dlq.g does not exist");
+    let mut it = it.killed_and_started();
+    assert_eq!(it.connection.produce("t", 0, batch(&["deleted", "kept"]), -1).error_code, 0);
+    let plan = it.dir.path().join("plan.json");
+    std::fs::write(&plan, r#"{"partitions": [{"topic": "t", "partition": 0, "offset": 4}], "version": 1}"#).expect("written");
+    it.run("kafka-delete-records", &format!("--offset-json-file {}", plan.display()));
+    let mut b = Member::join(&it.broker, "b");
+    assert_eq!(b.fetch(10), [(4, 4, 1)]);
+    assert_eq!(b.acknowledge(4, 4, REJECT), ErrorCode::None);
+    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    let deleted = |offset| uncopied(offset, "the record was deleted from its topic");
+    assert_eq!(it.letters(), [deleted(0), deleted(1), deleted(2), rejected(4, Some("kept"))]);
+}
+
+#[test]
+fn a_record_that_is_too_large_gets_a_letter_that_says_so() {
+    let mut it = Fixture::new(1);
+    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE, ("max.message.bytes", "1000")]);
+    it.set(COPY, "true");
+    assert_eq!(it.connection.produce("t", 0, batch(&[&"x".repeat(2000), &"x".repeat(990), "small"]), -1).error_code, 0);
+    it.reject(3);
+    let alone = uncopied(1, "its 2000 bytes exceed the queue's max.message.bytes");
+    let with_headers = uncopied(2, "the queue refused the copy with MESSAGE_TOO_LARGE");
+    assert_eq!(it.letters(), [rejected(0, Some("value 0")), alone, with_headers, rejected(3, Some("small"))]);
+    it.assert_metric("ottla_share_dead_letters_uncopied_total", 2);
+}
+
+#[test]
+fn a_queue_validates_the_schemas_of_copies() {
+    let mut it = Fixture::new(3);
+    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE, ("confluent.value.schema.validation", "true")]);
+    it.set(COPY, "true");
+    it.reject(2);
+    assert_eq!(it.letters(), [0, 1, 2].map(|offset| uncopied(offset, "the queue refused the copy with INVALID_RECORD")));
+}
+
+#[test]
+fn an_operator_can_give_waiting_records_up() {
+    let mut it = Fixture::new(2);
+    it.reject(1);
+    it.run("kafka-share-groups", "--group g --reset-offsets --topic t --to-earliest --execute");
+    it.await_log("are dropped, because its offsets were reset or deleted");
+    it.reject(1);
+    it.set(NAME, "");
+    it.await_log("2 dead letters of share group g from t-0 are dropped");
+    wait_until("the group has no lag", || it.lag() == 0);
+}
+
+#[tokio::test]
+async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
+    let mut it = Fixture::new(1);
+    it.run("kafka-features", "downgrade --feature share.version=1");
+    it.await_log("its dead letter queue dlq.g needs share.version 2");
+    it.set(COPY, "true");
+    for (name, reason) in [("dlq.other", "--feature share.version=2"), ("__dlq", "must not start with '__'"), ("dlq.a/b", "is invalid")] {
+        let line = format!("kafka-configs --bootstrap-server {} --alter --group g --add-config {NAME}={name}", it.broker.address);
+        let output = crate::tools::call(&line).output().await;
+        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
+    }
+    // A node of Kafka 4.3 would never archive an archiving record.
+    it.reject(0);
+    assert_eq!(it.lag(), 0);
+}
+
+#[tokio::test]
+async fn the_verifiable_consumer_acknowledges_by_a_pattern() {
+    let mut it = Fixture::new(3);
+    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    let words = "--topic t --group-id g --max-messages 4 --acknowledgement-mode sync --ack-pattern accept,renew,reject";
+    let line = format!("kafka-verifiable-share-consumer --bootstrap-server {} {words}", it.broker.address);
+    let events = String::from_utf8(crate::tools::call(&line).output().await.stdout).expect("text");
+    assert!(events.contains(r#""ackTypeCounts":{"ACCEPT":1,"REJECT":1,"RENEW":1}"#), "{events}");
+    let mut letters = it.letters();
+    letters.sort();
+    assert_eq!(letters, [rejected(1, None), rejected(2, None)]);
+}
