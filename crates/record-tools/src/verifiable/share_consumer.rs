@@ -167,6 +167,10 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         counting.news.notify_one();
     })));
     let outcome = read(request, &consumer, &events, &acknowledged, &mut signals).await;
+    // Kafka has this event from 4.4 on.
+    if matches!(outcome, Ok(Some(_))) && !session.compat() {
+        teller.tell("shutdown_requested", json!({}));
+    }
     if !events.is_broken() && outcome.is_ok() {
         // No further poll acknowledges the records that were printed last.
         consumer.commit_async();
