@@ -225,7 +225,7 @@ async fn read(
             continue;
         }
         tell_records(teller, &records, request.verbose);
-        if let Some(pattern) = &request.pattern {
+        if let Some(pattern) = request.pattern.as_ref().filter(|_| !events.is_broken()) {
             for it in &records {
                 consumer.acknowledge(it, pattern.choose(it.record.partition, it.record.offset))?;
             }
