@@ -20,7 +20,8 @@ const CLASSIC_GROUPS_BY_STATE: [(&str, &str, &str); 4] = [
 ];
 
 /// For each gauge: the type of group that it counts, its help text, and the possible states.
-const GROUPS_BY_STATE: [(GroupType, &str, &[&str]); 3] = [
+const GROUPS_BY_STATE: [(GroupType, &str, &[&str]); 4] = [
+    (GroupType::Classic, "Classic groups, by state.", &["Empty", "PreparingRebalance", "CompletingRebalance", "Stable"]),
     (GroupType::Consumer, "Groups of the consumer protocol, by state.", &["Empty", "Assigning", "Reconciling", "Stable"]),
     (GroupType::Share, "Share groups, by state.", &["Empty", "Stable"]),
     (GroupType::Streams, "Streams groups, by state.", &["Empty", "NotReady", "Assigning", "Reconciling", "Stable"]),
@@ -60,6 +61,7 @@ fn by_type_and_state(out: &mut Exposition, groups: &[GroupSize]) {
 async fn offsets(out: &mut Exposition, broker: &Broker, per_partition: bool) {
     let offsets = broker.groups.committed_offsets().await;
     out.value("kafka_coordinator_group_groupmetadatamanager_numoffsets", "Offsets committed by groups.", offsets.len() as f64);
+    out.value("kafka_server_group_coordinator_metrics_offset_count", "Offsets committed by groups.", offsets.len() as f64);
     let labels: Vec<Labels> = offsets
         .iter()
         .filter(|_| per_partition)

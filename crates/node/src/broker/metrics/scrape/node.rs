@@ -93,12 +93,18 @@ pub(super) fn process(out: &mut Exposition) {
     if let Some(limit) = number_after("/proc/self/limits", "Max open files") {
         out.value("process_max_fds", "The most file descriptors that may be open.", limit);
     }
-    for (name, field, help) in [
-        ("read", "read_bytes: ", "Bytes that the process had read from disks."),
-        ("write", "write_bytes: ", "Bytes that the process had written to disks."),
+    let io = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
+    for (name, help) in [
+        ("read_bytes", "Bytes that the process had read from disks."),
+        ("write_bytes", "Bytes that the process had written to disks."),
+        ("cancelled_write_bytes", "Written bytes that were deleted before they reached a disk."),
+        ("rchar", "Bytes that the process had read, also from the page cache."),
+        ("wchar", "Bytes that the process had written, also to the page cache."),
+        ("syscr", "System calls that read."),
+        ("syscw", "System calls that wrote."),
     ] {
-        if let Some(bytes) = number_after("/proc/self/io", field) {
-            out.value(&format!("kafka_server_kafkaserver_linux_disk_{name}_bytes"), help, bytes);
+        if let Some(count) = io.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")?.parse::<f64>().ok()) {
+            out.value(&format!("kafka_server_kafkaserver_linux_disk_{name}"), help, count);
         }
     }
 }
