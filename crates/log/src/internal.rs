@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::metadata::config::{ConfigError, rules};
 use crate::metadata::format::{self, FormatError, FormatOptions};
 pub use crate::storage::check::accept_loss::accept_loss;
 pub use crate::storage::dir_health::stall::{Stall, is_any_stalled};
@@ -44,6 +45,11 @@ pub mod validation {
     pub fn inspect_and_read(inflaters: &Inflaters, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> Content {
         inflaters.inspect_and_read(batch, Some(read))
     }
+}
+
+/// Checks `log.remote.copy.lag.*` against the retention in this unit. `value` reads a node's config.
+pub fn check_remote_copy_lag(unit: &str, retention: i64, value: &dyn Fn(&str) -> i64) -> Result<(), ConfigError> {
+    rules::remote_copy_lag("log.", unit, retention, value)
 }
 
 /// Returns whether a start would format the directories, or why it would refuse them.

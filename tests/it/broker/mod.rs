@@ -16,6 +16,7 @@ mod many_partitions;
 pub(crate) mod metrics;
 mod missing_disk;
 mod quotas;
+mod record_limit;
 mod refusals;
 mod restart;
 mod schema_validation;

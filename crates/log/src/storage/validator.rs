@@ -19,8 +19,10 @@
 //! (coordinators, the Raft leader) are checked as a whole, not record by record. If the records'
 //! offsets do not count up from 0, an uncompressed batch is renumbered, where Kafka stores it as it
 //! is. A compressed one is refused with INVALID_RECORD, where Kafka says UNKNOWN_SERVER_ERROR.
+//! A refusal for `max.decompressed.message.bytes` names the record, where Kafka sends only the code.
 
 use std::borrow::Cow;
+use std::num::NonZeroU32;
 
 use crate::common::topic_partition::TopicPartition;
 use crate::protocol::batch::{
@@ -59,6 +61,8 @@ pub(super) struct Validator<'a> {
     pub(super) now_ms: i64,
     /// What is known about the records of a client's batch.
     pub(super) content: Content,
+    /// The limit for each record of a client's compressed batch, if the topic has one.
+    pub(super) max_decompressed_message_bytes: Option<NonZeroU32>,
 }
 
 impl Validator<'_> {
@@ -143,7 +147,10 @@ impl Validator<'_> {
     /// being decompressed.
     pub(super) fn can_trust(&self, header: &BatchHeader) -> bool {
         let Ok(source) = header.compression() else { return false };
-        source != Compression::None && self.target(header, source).is_none() && self.header_suffices(header)
+        source != Compression::None
+            && self.max_decompressed_message_bytes.is_none()
+            && self.target(header, source).is_none()
+            && self.header_suffices(header)
     }
 
     /// Returns whether records that match this header must be valid. Their offsets are, because the
@@ -192,6 +199,12 @@ impl Validator<'_> {
         // Renumbering would compress the batch again, at a cost that the client chooses.
         let keeps_offsets = source != Compression::None && target.is_none();
         let survey = match self.content {
+            // A survey does not have the sizes of single records.
+            Content::Inflated { size_bytes, .. }
+                if self.max_decompressed_message_bytes.is_some_and(|max| size_bytes > max.get() as usize) =>
+            {
+                None
+            }
             Content::Inflated { survey, .. } => survey,
             Content::Unknown | Content::Trusted => batch.survey(),
         };
@@ -230,8 +243,15 @@ impl Validator<'_> {
         let mut errors: Vec<RecordError> = Vec::new();
         let mut error_count: usize = 0;
         let mut timestamp_is_at_fault = false;
+        let is_compressed = header.compression().is_ok_and(|codec| codec != Compression::None);
+        let max_body_bytes = self.max_decompressed_message_bytes.filter(|_| is_compressed);
         for (index, record) in (0..).zip(batch.summaries(limits)) {
             let record = record.map_err(|error| self.refused(error))?;
+            if let Some(max) = max_body_bytes.filter(|max| body_bytes(record.size_bytes) > max.get() as usize) {
+                let size = body_bytes(record.size_bytes);
+                let message = format!("Record {index} has {size} bytes after decompression, but max.decompressed.message.bytes is {max}");
+                return Err(invalid_records(1, vec![RecordError { batch_index: index, message }]));
+            }
             let expected_offset = header.base_offset + i64::from(index);
             found.offsets_are_dense &= record.offset == expected_offset;
             found.max_timestamp = found.max_timestamp.max(record.timestamp);
@@ -330,6 +350,12 @@ struct RecordsFound {
     max_timestamp: i64,
     /// Offsets increase by one from record to record.
     offsets_are_dense: bool,
+}
+
+/// Returns the size of a record without its length field, which is a signed varint.
+fn body_bytes(size_bytes: usize) -> usize {
+    let field_bytes = (1..5).find(|&bytes| size_bytes.saturating_sub(bytes) < 1 << (7 * bytes - 1)).unwrap_or(5);
+    size_bytes.saturating_sub(field_bytes)
 }
 
 fn with_timestamp_type(header: &BatchHeader, timestamp_type: TimestampType) -> i16 {

@@ -94,7 +94,10 @@ impl AppendQueue {
         };
         let content = match known {
             Some(content) => *content,
-            None if self.trusts_compressed_batches && partition.log().is_ok_and(|log| log.can_trust(batch.header())) => {
+            None if self.trusts_compressed_batches
+                && partition.max_decompressed_message_bytes().is_none()
+                && partition.log().is_ok_and(|log| log.can_trust(batch.header())) =>
+            {
                 return (Content::Trusted, false);
             }
             None => self.inflaters.inspect(batch),

@@ -27,7 +27,8 @@ mod state_lock;
 pub(crate) mod succession;
 mod syncs;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::num::NonZeroU32;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard};
 
 use super::counters::CopyState;
@@ -102,6 +103,8 @@ pub struct Partition<L = Log> {
     sync_state: SyncState,
     /// Set after each change that can leave a follower or the high watermark behind the log's end.
     may_lag: AtomicBool,
+    /// 0 for no limit.
+    max_decompressed_message_bytes: AtomicU32,
     state: StateLock<State<L>>,
     gaps: Mutex<Gaps>,
     pub(crate) copy_state: CopyState,
@@ -145,6 +148,7 @@ impl<L: ReplicaLog> Partition<L> {
             follower_waiters: Arc::default(),
             sync_state: SyncState::default(),
             may_lag: AtomicBool::new(true),
+            max_decompressed_message_bytes: AtomicU32::new(0),
             state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
             copy_state: CopyState::default(),
@@ -430,7 +434,16 @@ impl Partition {
         append: LeaderAppend,
         required_acks: i16,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        self.append(required_acks, i32::MAX, |log, leader_epoch| log.append_inspected(records, content, leader_epoch, append))
+        let limit = self.max_decompressed_message_bytes();
+        self.append(required_acks, i32::MAX, |log, leader_epoch| log.append_inspected(records, content, limit, leader_epoch, append))
+    }
+
+    pub(super) fn max_decompressed_message_bytes(&self) -> Option<NonZeroU32> {
+        NonZeroU32::new(self.max_decompressed_message_bytes.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_max_decompressed_message_bytes(&self, limit: Option<NonZeroU32>) {
+        self.max_decompressed_message_bytes.store(limit.map_or(0, NonZeroU32::get), Ordering::Relaxed);
     }
 
     #[doc(hidden)]

@@ -16,6 +16,7 @@ mod changes;
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
+use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 
@@ -45,11 +46,15 @@ const MAX_LAG_MS: u64 = 30_000;
 /// Returns the effective log configs of a topic in an image.
 pub type LogConfigs = Box<dyn Fn(&MetadataImage, &str) -> Arc<LogConfig> + Send + Sync>;
 
+/// Returns the `max.decompressed.message.bytes` of a topic in an image, if it limits anything.
+pub(crate) type RecordLimits = Box<dyn Fn(&MetadataImage, &str) -> Option<NonZeroU32> + Send + Sync>;
+
 /// Every partition with a replica on this broker.
 pub struct Replicas {
     host: Arc<Host>,
     log_dirs: Arc<LogDirs>,
     log_configs: LogConfigs,
+    record_limits: RecordLimits,
     topics: RwLock<HashMap<String, HostedTopic>>,
     /// The last image that was applied to the partitions.
     image: RwLock<Arc<MetadataImage>>,
@@ -87,6 +92,7 @@ impl Replicas {
             host,
             log_dirs,
             log_configs,
+            record_limits: Box::new(|_, _| None),
             topics: RwLock::default(),
             image: RwLock::default(),
             loaded: AtomicBool::new(false),
@@ -96,6 +102,10 @@ impl Replicas {
             arrears: Mutex::default(),
             this: Weak::new(),
         }
+    }
+
+    pub(crate) fn with_record_limits(self, record_limits: RecordLimits) -> Replicas {
+        Replicas { record_limits, ..self }
     }
 
     /// Copies the partitions that other brokers lead. Called before the first image is published.
@@ -347,6 +357,7 @@ impl Replicas {
         let topic_partition = TopicPartition::new(topic.name.clone(), index);
         let log = self.open_log(&topic_partition, topic, registration, image);
         let partition = Arc::new(Partition::new(&self.host, topic_partition, topic.id, Arc::clone(registration), log));
+        partition.set_max_decompressed_message_bytes((self.record_limits)(image, &topic.name));
         self.share_syncs(&partition);
         let replaced = {
             let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! Defines every config of a Kafka 4.3 node, in Kafka's order.
+//! Defines every config of a Kafka 4.4 node, in Kafka's order.
 //!
 //! Source: `AbstractKafkaConfig.CONFIG_DEF`, `DynamicBrokerConfig` (update modes).
 
@@ -45,6 +45,8 @@ pub(super) const BROKER: &[Definition] = &[
     define("remote.log.reader.max.pending.tasks", Int, "100", AtLeast(1), Medium).harmless(TIERED),
     define("log.local.retention.ms", Long, "-2", AtLeast(-2), Medium).cluster_wide().harmless(TIERED),
     define("log.local.retention.bytes", Long, "-2", AtLeast(-2), Medium).cluster_wide().harmless(TIERED),
+    define("log.remote.copy.lag.ms", Long, "0", AtLeast(-1), Medium).cluster_wide().harmless(TIERED),
+    define("log.remote.copy.lag.bytes", Long, "-1", AtLeast(-1), Medium).cluster_wide().harmless(TIERED),
     define("remote.log.manager.copy.max.bytes.per.second", Long, "9223372036854775807", AtLeast(1), Medium).cluster_wide().harmless(TIERED),
     define("remote.log.manager.copy.quota.window.num", Int, "11", AtLeast(1), Medium).harmless(TIERED),
     define("remote.log.manager.copy.quota.window.size.seconds", Int, "1", AtLeast(1), Medium).harmless(TIERED),
@@ -55,6 +57,7 @@ pub(super) const BROKER: &[Definition] = &[
     define("remote.list.offsets.request.timeout.ms", Long, "30000", AtLeast(1), Medium).cluster_wide().harmless(TIERED),
     define("broker.id", Int, "-1", Any, High),
     define("message.max.bytes", Int, "1048588", AtLeast(0), High).cluster_wide(),
+    define("max.decompressed.message.bytes", Int, "2147483639", Between(1, 2147483639), Medium).cluster_wide(),
     define("num.io.threads", Int, "8", AtLeast(1), High).cluster_wide().harmless(THREADS),
     no_default("num.replica.alter.log.dirs.threads", Int, Any, High).harmless(THREADS),
     define("background.threads", Int, "10", AtLeast(1), High).cluster_wide().harmless(THREADS),
@@ -166,6 +169,7 @@ pub(super) const BROKER: &[Definition] = &[
     define("group.consumer.assignment.interval.ms", Int, "1000", AtLeast(0), Medium).cluster_wide(),
     define("group.consumer.min.assignment.interval.ms", Int, "0", AtLeast(0), Medium),
     define("group.consumer.max.assignment.interval.ms", Int, "15000", AtLeast(0), Medium),
+    define("group.consumer.assignor.offload.enable", Boolean, "true", Any, Medium).internal().cluster_wide().harmless(THREADS),
     define("group.consumer.regex.refresh.interval.ms", Int, "600000", AtLeast(10000), Medium).internal(),
     define("group.share.session.timeout.ms", Int, "45000", AtLeast(1), Medium),
     define("group.share.min.session.timeout.ms", Int, "45000", AtLeast(1), Medium),
@@ -380,6 +384,8 @@ pub(super) const BROKER: &[Definition] = &[
     define("sasl.oauthbearer.clock.skew.seconds", Int, "30", Any, Low),
     define("sasl.oauthbearer.expected.audience", List, "", AnyDistinct, Low),
     no_default("sasl.oauthbearer.expected.issuer", String, Any, Low),
+    define("sasl.oauthbearer.allow.unverified.audience", Boolean, "false", Any, Low),
+    define("sasl.oauthbearer.allow.unverified.issuer", Boolean, "false", Any, Low),
     no_default("delegation.token.secret.key", Password, Any, Medium),
     define("delegation.token.max.lifetime.ms", Long, "604800000", AtLeast(1), Medium),
     define("delegation.token.expiry.time.ms", Long, "86400000", AtLeast(1), Medium),

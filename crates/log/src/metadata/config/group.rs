@@ -12,6 +12,7 @@ pub(super) const GROUP: &[Definition] = &[
     define("consumer.session.timeout.ms", Int, "45000", AtLeast(1), Medium).synonym("group.consumer.session.timeout.ms"),
     define("consumer.heartbeat.interval.ms", Int, "5000", AtLeast(1), Medium).synonym("group.consumer.heartbeat.interval.ms"),
     define("consumer.assignment.interval.ms", Int, "1000", AtLeast(0), Medium).synonym("group.consumer.assignment.interval.ms"),
+    define("consumer.assignor.offload.enable", Boolean, "true", Any, Medium).synonym("group.consumer.assignor.offload.enable").internal().harmless("it only chooses a thread"),
     define("share.session.timeout.ms", Int, "45000", AtLeast(1), Medium).synonym("group.share.session.timeout.ms"),
     define("share.heartbeat.interval.ms", Int, "5000", AtLeast(1), Medium).synonym("group.share.heartbeat.interval.ms"),
     define("share.record.lock.duration.ms", Int, "30000", AtLeast(1000), Medium).synonym("group.share.record.lock.duration.ms"),

@@ -57,6 +57,18 @@ pub fn compaction_lags(values: &ConfigValues) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Checks that a segment is due for remote storage before local retention would delete it.
+///
+/// `prefix` is `log.` for a broker's configs, `unit` is `ms` or `bytes`, and `value` reads a config.
+pub(crate) fn remote_copy_lag(prefix: &str, unit: &str, retention: i64, value: &dyn Fn(&str) -> i64) -> Result<(), ConfigError> {
+    let (lag, local) = (format!("{prefix}remote.copy.lag.{unit}"), format!("{prefix}local.retention.{unit}"));
+    let kept = if value(&local) == -2 { retention } else { value(&local) };
+    if kept >= 0 && value(&lag) > kept {
+        return Err(ConfigError::invalid_value(&lag, value(&lag), &format!("Value must not exceed {local} (effective value: {kept})")));
+    }
+    Ok(())
+}
+
 fn remote_storage(values: &ConfigValues, remote_storage_system: bool, copy_disabled: bool) -> Result<(), ConfigError> {
     if !remote_storage_system {
         return Err(ConfigError::Config(
@@ -85,6 +97,9 @@ fn remote_storage(values: &ConfigValues, remote_storage_system: bool, copy_disab
                 &format!("Value must not be more than {whole} property value: {retention}"),
             ));
         }
+    }
+    for unit in ["bytes", "ms"] {
+        remote_copy_lag("", unit, long(values, &format!("retention.{unit}")), &|name| long(values, name))?;
     }
     for (whole, local) in [("retention.bytes", "local.retention.bytes"), ("retention.ms", "local.retention.ms")] {
         if copy_disabled && long(values, local) != -2 && long(values, local) != long(values, whole) {

@@ -1,4 +1,4 @@
-//! Defines every topic config of Kafka 4.3, with the broker config that supplies its default.
+//! Defines every topic config of Kafka 4.4, with the broker config that supplies its default.
 //!
 //! Source: `LogConfig`, `ServerTopicConfigSynonyms`.
 //!
@@ -24,6 +24,7 @@ pub(super) const TOPIC: &[Definition] = &[
     define("retention.bytes", Long, "-1", Any, Medium).synonym("log.retention.bytes"),
     define("retention.ms", Long, "604800000", AtLeast(-1), Medium).synonym("log.retention.ms"),
     define("max.message.bytes", Int, "1048588", AtLeast(0), Medium).synonym("message.max.bytes"),
+    define("max.decompressed.message.bytes", Int, "2147483639", Between(1, 2147483639), Medium).synonym("max.decompressed.message.bytes"),
     define("index.interval.bytes", Int, "4096", AtLeast(0), Medium).synonym("log.index.interval.bytes"),
     define("delete.retention.ms", Long, "86400000", AtLeast(0), Medium).synonym("log.cleaner.delete.retention.ms"),
     define("min.compaction.lag.ms", Long, "0", AtLeast(0), Medium).synonym("log.cleaner.min.compaction.lag.ms"),
@@ -47,6 +48,8 @@ pub(super) const TOPIC: &[Definition] = &[
     define("local.retention.ms", Long, "-2", AtLeast(-2), Medium).synonym("log.local.retention.ms").harmless(TIERED),
     define("local.retention.bytes", Long, "-2", AtLeast(-2), Medium).synonym("log.local.retention.bytes").harmless(TIERED),
     define("remote.log.copy.disable", Boolean, "false", Any, Medium).harmless(TIERED),
+    define("remote.copy.lag.ms", Long, "0", AtLeast(-1), Medium).synonym("log.remote.copy.lag.ms").harmless(TIERED),
+    define("remote.copy.lag.bytes", Long, "-1", AtLeast(-1), Medium).synonym("log.remote.copy.lag.bytes").harmless(TIERED),
     define("remote.log.delete.on.disable", Boolean, "false", Any, Medium).harmless(TIERED),
     define("errors.deadletterqueue.group.enable", Boolean, "false", Any, Medium),
     no_default("internal.segment.bytes", Int, Any, Medium).internal(),

@@ -6,6 +6,7 @@
 //! did, and the next append continues there.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 
 use super::flush_settings::asks_for_syncs;
 use super::{Log, OffsetMetadata, Writer};
@@ -87,7 +88,15 @@ impl AppendInfo {
 
 impl Log {
     fn validator<'a>(&'a self, config: &'a LogConfig, origin: AppendOrigin, leader_epoch: i32, content: Content) -> Validator<'a> {
-        Validator { topic_partition: &self.topic_partition, config, origin, leader_epoch, now_ms: self.clock.now_ms(), content }
+        Validator {
+            topic_partition: &self.topic_partition,
+            config,
+            origin,
+            leader_epoch,
+            now_ms: self.clock.now_ms(),
+            content,
+            max_decompressed_message_bytes: None,
+        }
     }
 
     /// Returns whether an append of a client's batch with this header decompresses it, which may
@@ -105,7 +114,7 @@ impl Log {
     /// Validates `records` (magic 2 batches), assigns offsets and `leader_epoch`, and appends.
     /// `records` itself does not change and is copied only if it must be rewritten (recompression).
     pub fn append_as_leader(&self, records: &[u8], leader_epoch: i32, append: impl Into<LeaderAppend>) -> Result<AppendInfo, AppendError> {
-        self.append_inspected(records, Content::Unknown, leader_epoch, append.into())
+        self.append_inspected(records, Content::Unknown, None, leader_epoch, append.into())
     }
 
     /// As [`Log::append_as_leader`], for a client's batch whose content the caller knows.
@@ -114,12 +123,14 @@ impl Log {
         &self,
         records: &[u8],
         content: Content,
+        max_decompressed_message_bytes: Option<NonZeroU32>,
         leader_epoch: i32,
         append: LeaderAppend,
     ) -> Result<AppendInfo, AppendError> {
         let LeaderAppend { origin, transaction } = append;
         let config = self.config();
-        let mut validated = self.validator(&config, origin, leader_epoch, content).validate(records)?;
+        let validator = Validator { max_decompressed_message_bytes, ..self.validator(&config, origin, leader_epoch, content) };
+        let mut validated = validator.validate(records)?;
         let mut writer = self.open_writer()?;
         let mut next_offset = self.log_end_offset();
         for batch in &mut validated.batches {

@@ -15,7 +15,16 @@ fn batch(compression: Compression, records: &[(i64, Option<&str>)]) -> Vec<u8> {
 
 fn validate_as<'a>(records: &'a [u8], config: &LogConfig, content: Content) -> Result<Validated<'a>, AppendError> {
     let topic_partition = &TopicPartition::new("t", 0);
-    Validator { topic_partition, config, origin: AppendOrigin::Client, leader_epoch: 3, now_ms: NOW_MS, content }.validate(records)
+    Validator {
+        topic_partition,
+        config,
+        origin: AppendOrigin::Client,
+        leader_epoch: 3,
+        now_ms: NOW_MS,
+        content,
+        max_decompressed_message_bytes: None,
+    }
+    .validate(records)
 }
 
 /// Validates as a stream. A compressed batch is also validated as a broker does it, after an

@@ -6,6 +6,7 @@
 //! refused. Source: `DynamicBrokerConfig`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -113,6 +114,17 @@ impl DynamicConfig {
         self.current().log_config(image.configs.resource(&resource).map_or(&none, |set| set))
     }
 
+    /// Returns the `max.decompressed.message.bytes` of `topic`, or `None` for the default, which
+    /// limits nothing. It is no field of [`LogConfig`], because programs construct that struct.
+    pub(crate) fn max_decompressed_message_bytes(&self, image: &MetadataImage, topic: &str) -> Option<NonZeroU32> {
+        let definition = crate::metadata::config::topic().get("max.decompressed.message.bytes")?;
+        let resource = ConfigResource { type_: ConfigResourceType::Topic, name: topic.to_owned() };
+        let own = image.configs.value(&resource, definition.name).and_then(|text| definition.parse(text).ok());
+        let value = own.or_else(|| self.current().topic_values.get(definition.name).cloned())?;
+        let limit = value.as_i32().filter(|_| definition.default_value().is_ok_and(|default| default != value))?;
+        NonZeroU32::new(limit.unsigned_abs())
+    }
+
     /// Applies the configs that `image` sets for brokers. Returns whether the current configs have
     /// changed.
     pub fn update(&self, image: &MetadataImage) -> bool {
@@ -214,6 +226,10 @@ impl DynamicConfig {
                 _ => continue,
             };
             return Err(refused(&ConfigError::invalid_value(&format!("log.local.{name}"), local, &reason).to_string()));
+        }
+        for (unit, retention) in [("ms", new.log_retention_ms()), ("bytes", new.long("log.retention.bytes"))] {
+            let checked = ottla_log::internal::check_remote_copy_lag(unit, retention, &|name| new.long(name));
+            checked.map_err(|error| refused(&error.to_string()))?;
         }
         let moved = |new: &&Endpoint| self.static_config.listeners.iter().any(|old| old.listener == new.listener && old != *new);
         if let Some(Endpoint { listener, .. }) = new.listeners.iter().find(moved) {

@@ -81,9 +81,13 @@ impl BrokerParts {
             let dynamic_config = Arc::clone(dynamic_config);
             Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.log_config(image, topic))
         };
+        let record_limits = {
+            let dynamic_config = Arc::clone(dynamic_config);
+            Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.max_decompressed_message_bytes(image, topic))
+        };
         let credentials = node.authentication().outgoing.to_brokers();
         // A dynamic `num.replica.fetchers` counts from the next start, which is now.
-        let replicas = replication::replicas(&dynamic_config.current(), clock, log_dirs, log_configs, credentials.clone());
+        let replicas = replication::replicas(&dynamic_config.current(), clock, log_dirs, log_configs, record_limits, credentials.clone());
         replicas.host().await_registration(registration.incarnation_id);
         let groups = Arc::new(GroupCoordinator::new(Arc::clone(dynamic_config), Arc::clone(clock), Arc::clone(&replicas)));
         let producer_ids = Arc::new(ProducerIds::new(config.node_id));

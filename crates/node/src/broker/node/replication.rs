@@ -13,7 +13,7 @@ use crate::common::clock::Clock;
 use crate::replication::fetcher::{FetcherConfig, Fetchers};
 use crate::replication::host::Host;
 use crate::replication::isr_changes;
-use crate::replication::replicas::{LogConfigs, Replicas};
+use crate::replication::replicas::{LogConfigs, RecordLimits, Replicas};
 use crate::storage::log_dirs::LogDirs;
 
 /// The space for the fields of a fetch response besides the records.
@@ -24,11 +24,12 @@ pub(super) fn replicas(
     clock: &Arc<dyn Clock>,
     log_dirs: &Arc<LogDirs>,
     log_configs: LogConfigs,
+    record_limits: RecordLimits,
     credentials: NodeCredentials,
 ) -> Arc<Replicas> {
     let max_lag_ms = u64::try_from(config.replica_lag_time_max_ms).unwrap_or(0);
     let host = Arc::new(Host::new(config.node_id, Arc::clone(clock), max_lag_ms));
-    let replicas = Replicas::on(Arc::clone(&host), Arc::clone(log_dirs), log_configs);
+    let replicas = Replicas::on(Arc::clone(&host), Arc::clone(log_dirs), log_configs).with_record_limits(record_limits);
     let fetcher_config = fetcher_config(config);
     let socket_timeout = Duration::from_millis(fetcher_config.replica_socket_timeout_ms);
     // One batch can be larger than the limit of a response.

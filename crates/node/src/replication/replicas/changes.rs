@@ -106,6 +106,7 @@ impl Replicas {
             Change::Retake => hosted().inspect(|partition| partition.update(&partition.registration())),
             Change::Configure => {
                 let partition = hosted()?;
+                partition.set_max_decompressed_message_bytes((self.record_limits)(image, &name.topic));
                 partition.log().ok()?.update_config(round.config(self, &partition));
                 partition.note_config_change();
                 self.share_syncs(&partition);
