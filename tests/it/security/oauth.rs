@@ -108,6 +108,20 @@ async fn the_log_says_what_is_wrong_with_a_token() {
 }
 
 #[tokio::test]
+async fn any_audience_is_accepted_only_on_request() {
+    let issuer = Issuer::start();
+    let keys =
+        format!("listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys", issuer.url);
+    let (allowed, of_mail) = (format!("{keys}\nsasl.oauthbearer.allow.unverified.audience=true"), token(1, "mail", 3600));
+    let secured = Secured::start(&allowed);
+    secured.connect("SASL_SSL", &holding(&secured, &of_mail)).await.expect("logs in");
+    for properties in [keys, format!("{allowed}\nsasl.oauthbearer.expected.audience=kafka")] {
+        let secured = Secured::start(&properties);
+        secured.refuses("SASL_SSL", &holding(&secured, &of_mail), "invalid_token", "audience is \"mail\"").await;
+    }
+}
+
+#[tokio::test]
 async fn the_broker_follows_the_issuer_to_a_new_key() {
     let issuer = Issuer::start();
     let secured = issuer.broker();

@@ -6,6 +6,8 @@
 //!   unless both its other handler and a JWKS are named.
 //! - The scope of a signed token is not read. Kafka refuses blank and repeated scopes, and does
 //!   nothing else with them.
+//! - Without an expected audience or issuer, a node starts with a warning, because earlier releases
+//!   started too. It refuses as Kafka 4.4 does only if `allow.unverified.*` is set to `false`.
 
 use serde_json::Value;
 
@@ -19,6 +21,8 @@ use crate::settings::{SettingError, Settings};
 
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+const UNVERIFIED_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
+const UNVERIFIED_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 
 /// Whom a valid token stands for, and until when.
 pub(crate) struct Bearer {
@@ -53,6 +57,8 @@ enum Rules {
 struct Signed {
     keys: KeySource,
     audiences: Vec<String>,
+    /// It counts only if there are no `audiences`.
+    allows_any_audience: bool,
     issuer: Option<String>,
 }
 
@@ -78,6 +84,7 @@ impl Validator {
             rules: Rules::Signed(Signed {
                 keys: KeySource::start(settings, module).await?,
                 audiences: settings.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
+                allows_any_audience: settings.boolean(UNVERIFIED_AUDIENCE, false)?,
                 issuer: settings.text(ISSUER).map(str::to_owned),
             }),
         })
@@ -93,6 +100,30 @@ impl Validator {
         Err(SettingError(format!(
             "OAUTHBEARER needs the issuer's keys: set {JWKS_URL} (or, to accept unsigned tokens in a test, {handler}={class})"
         )))
+    }
+
+    /// Returns a warning for each claim that nothing verifies, or an error if the properties forbid
+    /// that.
+    pub(crate) fn check_expectations(settings: &Settings) -> Result<Vec<String>, SettingError> {
+        let mut warnings = Vec::new();
+        if settings.text(JWKS_URL).is_none()
+            || strimzi::broker::is_named(settings)
+            || SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR)
+        {
+            return Ok(warnings);
+        }
+        for (claim, expected, allowance) in [("audience", AUDIENCE, UNVERIFIED_AUDIENCE), ("issuer", ISSUER, UNVERIFIED_ISSUER)] {
+            let is_allowed = settings.boolean(allowance, false)?;
+            if !settings.list(expected).is_empty() {
+                continue;
+            }
+            warnings.push(match settings.text(allowance) {
+                None => format!("OAUTHBEARER expects no {claim}, which Apache Kafka 4.4 refuses: set {expected}, or {allowance}=true"),
+                Some(_) if is_allowed => format!("OAUTHBEARER accepts tokens with any {claim}, because {expected} is not set"),
+                Some(_) => return Err(settings.error(allowance, format!("false needs an {claim} to verify; set {expected}"))),
+            });
+        }
+        Ok(warnings)
     }
 
     fn unsecured(module: &LoginModule) -> Result<Validator, &'static str> {
@@ -148,6 +179,7 @@ impl Signed {
         let audiences = jwt.strings("aud");
         match jwt.claim("aud") {
             None if self.audiences.is_empty() => Ok(()),
+            Some(_) if self.audiences.is_empty() && self.allows_any_audience => Ok(()),
             None => Err(missing("aud")),
             Some(_) if self.audiences.iter().any(|expected| audiences.contains(&expected.as_str())) => Ok(()),
             Some(_) => Err(format!("the token's audience is {}, which {AUDIENCE} does not list", quote(&audiences.join(",")))),

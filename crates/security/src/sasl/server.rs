@@ -121,7 +121,10 @@ impl SaslServer {
                 Checker::Plain(Arc::new(server))
             }
             Mechanism::Scram(mechanism) => Checker::Scram(Arc::new(ScramServer::new(mechanism, TokenKey::of(settings)))),
-            Mechanism::OAuthBearer => return Ok(Prepared::AwaitsKeys(context.module(jaas::OAUTH_MODULE))),
+            Mechanism::OAuthBearer => {
+                self.warnings.extend(Validator::check_expectations(settings)?);
+                return Ok(Prepared::AwaitsKeys(context.module(jaas::OAUTH_MODULE)));
+            }
         }))
     }
 

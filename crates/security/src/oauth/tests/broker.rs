@@ -121,6 +121,18 @@ async fn claims_are_checked() {
 }
 
 #[tokio::test]
+async fn a_missing_expectation_is_a_warning_unless_it_is_forbidden() {
+    for claim in ["audience", "issuer"] {
+        let (expected, allowance) = (format!("sasl.oauthbearer.expected.{claim}"), format!("sasl.oauthbearer.allow.unverified.{claim}"));
+        let is_warned = |broker: SaslServer| broker.warnings().concat().contains(&expected);
+        let forbidden = (allowance.as_str(), "false");
+        assert!(is_warned(broker_with_file(&[]).await));
+        assert!(!is_warned(broker_with_file(&[forbidden, (expected.as_str(), "x")]).await));
+        assert!(broker(&format!("file://{DATA}/jwks.json"), &[forbidden]).await.is_err_and(|error| error.contains(&allowance)));
+    }
+}
+
+#[tokio::test]
 async fn an_unknown_key_reloads_the_keys() {
     let issuer = Issuer::start(&[(503, ""), (200, JWKS), (200, &JWKS.replace(r#""kid": "P-256""#, r#""kid": "new""#))], None).await;
     let broker = broker(&issuer.url, &[]).await.unwrap();
