@@ -7,6 +7,7 @@
 mod cast;
 mod common;
 mod extract_field;
+mod field_path;
 mod flatten;
 mod headers;
 mod insert_field;

@@ -9,6 +9,7 @@ use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_data::maps;
 
 use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
+use crate::field_path::{self, SYNTAX_VERSION};
 
 pub(crate) const HOIST_KEYS: &[ConfigKey] =
     &[ConfigKey::new("field", ConfigType::String, "The one field of the new struct or map.").required().importance(Importance::Medium)];
@@ -143,18 +144,21 @@ impl OneSided for SetSchemaMetadata {
 }
 
 pub(crate) const TO_KEY_KEYS: &[ConfigKey] =
-    &[ConfigKey::new("fields", ConfigType::List, "The fields of the value that make the key.").required(), REPLACE_NULL];
+    &[ConfigKey::new("fields", ConfigType::List, "The fields of the value that make the key.").required(), REPLACE_NULL, SYNTAX_VERSION];
 
 pub(crate) struct ValueToKey {
-    fields: Vec<String>,
+    /// Each field's name in the key, and its path in the value.
+    fields: Vec<(String, Vec<String>)>,
     nulls: Nulls,
-    /// The key's schema, and for each of its fields the index in the value.
-    schemas: SchemaCache<(SchemaRef, Vec<usize>)>,
+    /// The key's schema, and for each of its fields the indexes that lead to it in the value.
+    schemas: SchemaCache<(SchemaRef, Vec<Vec<usize>>)>,
 }
 
 impl ValueToKey {
     pub(crate) fn new(config: &Config) -> Result<ValueToKey> {
-        Ok(ValueToKey { fields: common::names(config, "fields", false)?, nulls: Nulls::of(config), schemas: SchemaCache::default() })
+        let with_path = |name: String| field_path::parse(config, &name).map(|path| (name, path));
+        let fields = common::names(config, "fields", false)?.into_iter().map(with_path).collect::<Result<_>>()?;
+        Ok(ValueToKey { fields, nulls: Nulls::of(config), schemas: SchemaCache::default() })
     }
 }
 
@@ -163,24 +167,56 @@ impl Transformation for ValueToKey {
         const PURPOSE: &str = "copying fields from value to key";
         record.key = match (&record.value.schema, &record.value.value) {
             (None, map @ Value::Map(_)) => {
-                let mut entries = self.fields.iter().map(|name| (name.as_str().into(), map.get(name).cloned().into())).collect();
+                let mut entries = Vec::with_capacity(self.fields.len());
+                for (name, path) in &self.fields {
+                    entries.push((name.as_str().into(), value_in_maps(map, path)?));
+                }
                 maps::sort_as_hash_map(&mut entries, self.fields.len());
                 Data::schemaless(Value::Map(entries))
             }
             (None, other) => return Err(common::not_a_map(other, PURPOSE)),
-            (Some(_), Value::Struct(fields)) => {
-                let source = fields.schema();
-                let (schema, indexes) = self.schemas.get(source, || {
-                    let index =
-                        |name: &String| source.index_of(name).ok_or_else(|| ConnectError::data(format!("Field does not exist: {name}")));
-                    let indexes = self.fields.iter().map(index).collect::<Result<Vec<_>>>()?;
-                    Ok((Schema::structure(indexes.iter().map(|index| source.fields()[*index].clone()).collect()).into(), indexes))
-                })?;
-                let value = |index: &usize| self.nulls.value(&source.fields()[*index], fields.values()[*index].clone());
-                common::struct_data(schema, indexes.iter().map(value).collect())?
+            (Some(_), value @ Value::Struct(fields)) => {
+                let (schema, places) = self.schemas.get(fields.schema(), || key_schema(fields.schema(), &self.fields))?;
+                common::struct_data(schema, places.iter().map(|indexes| value_in_structs(value, indexes, self.nulls)).collect())?
             }
             (Some(_), other) => return Err(common::not_a_struct(other, PURPOSE)),
         };
         Ok(Some(record))
     }
+}
+
+fn key_schema(source: &SchemaRef, paths: &[(String, Vec<String>)]) -> Result<(SchemaRef, Vec<Vec<usize>>)> {
+    let (mut fields, mut places) = (Vec::new(), Vec::new());
+    for (name, path) in paths {
+        let (mut schema, mut indexes) = (source, Vec::new());
+        for step in path {
+            let index = schema.index_of(step).ok_or_else(|| ConnectError::data(format!("Field does not exist: {name}")))?;
+            schema = &schema.fields()[index].schema;
+            indexes.push(index);
+        }
+        fields.push(Field::new(name, schema.clone()));
+        places.push(indexes);
+    }
+    Ok((Schema::structure(fields).into(), places))
+}
+
+fn value_in_maps(mut value: &Value, path: &[String]) -> Result<Value> {
+    for step in path {
+        if !matches!(value, Value::Map(_) | Value::Null) {
+            return Err(common::not_a_map(value, "nested field access"));
+        }
+        let Some(inner) = value.get(step) else { return Ok(Value::Null) };
+        value = inner;
+    }
+    Ok(value.clone())
+}
+
+/// `nulls` counts only for the last step. On the way there, a default always replaces a null.
+fn value_in_structs(value: &Value, indexes: &[usize], nulls: Nulls) -> Value {
+    let (Value::Struct(fields), [index, rest @ ..]) = (value, indexes) else { return Value::Null };
+    let Some((field, inner)) = fields.schema().fields().get(*index).zip(fields.values().get(*index)) else { return Value::Null };
+    if rest.is_empty() {
+        return nulls.value(field, inner.clone());
+    }
+    value_in_structs(field.schema.default.as_ref().filter(|_| inner.is_null()).unwrap_or(inner), rest, nulls)
 }
