@@ -62,7 +62,18 @@ pub(crate) fn parse_and_run(
     for word in options.stray().iter().filter(|_| !takes_words) {
         session.warn(format_args!("unexpected argument '{word}' ignored{}", args::as_option(&command, word)));
     }
+    warn_of_other_release(session);
     run(tool, session, &options)
+}
+
+/// Every value of `KAFKA_CLI_COMPAT` gives the output of 4.3, so one that names another release
+/// promises too much.
+fn warn_of_other_release(session: &mut Session) {
+    let asked = session.variable("KAFKA_CLI_COMPAT").unwrap_or_default().to_owned();
+    if session.compat() && asked.contains('.') && !asked.split('.').take(2).eq(["4", "3"]) {
+        session
+            .warn(format_args!("KAFKA_CLI_COMPAT={asked} gives the output of Kafka 4.3; set it to 4.3, which also takes the flags of 4.4"));
+    }
 }
 
 /// Runs a tool with options that the session has already chosen from.

@@ -72,6 +72,27 @@ async fn a_producer_sends_kafkas_payloads_and_prints_kafkas_line() {
 }
 
 #[tokio::test]
+async fn keys_come_from_a_range_and_a_seed_repeats_a_run() {
+    let broker = Broker::start();
+    let sent = async |topic: &str, flags: &str| {
+        broker.connect().create_topic(topic, 1);
+        session(&broker, &[&format!("kafka-producer-perf-test --topic {topic} --num-records 40 --record-key-range 3 {flags}")]).await;
+        log(&broker, topic).0
+    };
+    assert_eq!(sent("a", "--payload-monotonic --key-distribution range").await[..4], ["0 0", "1 1", "2 2", "0 3"]);
+    let random = "--record-size 5 --key-distribution random --random-seed";
+    let (first, other) = (sent("b", &format!("{random} 7")).await, sent("c", &format!("{random} -8")).await);
+    assert_eq!(first, sent("d", &format!("{random} 7")).await);
+    let keys = |records: &[String]| records.iter().map(|record| &record[..1]).collect::<String>();
+    assert!(keys(&first) != keys(&other) && first[0][1..] != other[0][1..], "{first:?} {other:?}");
+    assert_eq!(keys(&first).chars().collect::<std::collections::BTreeSet<_>>().into_iter().collect::<String>(), "012");
+    for half in ["--record-key-range 3", "--key-distribution range"] {
+        let refused = session(&broker, &[&format!("kafka-producer-perf-test --topic a --num-records 1 --record-size 1 {half}")]).await;
+        assert!(refused.contains(" needs ") && refused.ends_with("exit code 1\n"), "{refused}");
+    }
+}
+
+#[tokio::test]
 async fn payloads_come_from_a_file_as_kafka_draws_them() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);

@@ -22,6 +22,8 @@ const ADDITIONS: &[(&str, &[&str])] = &[
     ("profile", &["password-command", "token-command"]),
     ("console-producer", &["ignore-rules", "plain-keys"]),
     ("schemas", &["against-include", "strict"]),
+    ("producer-perf-test", &["record-key-range", "key-distribution", "random-seed"]),
+    ("verifiable-consumer", &["close-timeout"]),
 ];
 
 /// Keeps the oldest of these flags.

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use options::{Content, Request};
+use options::{Content, KeyContent, Request};
 use report::{Report, Summary, Tag};
 
 use super::args::Options;
@@ -194,7 +194,39 @@ async fn start(session: &mut Session, request: &Request, config: &ClientConfig) 
 /// Generates the records one after the other.
 struct Source<'a> {
     values: Values<'a>,
-    keys: Option<Letters>,
+    keys: Keys,
+}
+
+enum Keys {
+    None,
+    Letters(Letters),
+    /// The numbers below `range`: drawn by `random`, or else in turn.
+    Numbers {
+        range: u32,
+        random: Option<SplittableRandom>,
+        text: String,
+    },
+}
+
+impl Keys {
+    fn of_record(&mut self, number: u64) -> Option<&[u8]> {
+        match self {
+            Keys::None => None,
+            Keys::Letters(letters) => Some(letters.next()),
+            Keys::Numbers { range, random, text } => {
+                let key = random.as_mut().map_or(number % u64::from(*range), |random| u64::from(random.below(*range)));
+                Some(decimal(key, text))
+            }
+        }
+    }
+}
+
+/// Returns the digits of a number, and keeps them in `text`.
+fn decimal(number: u64, text: &mut String) -> &[u8] {
+    text.clear();
+    // Writing to a string cannot fail.
+    let _ = std::fmt::Write::write_fmt(text, format_args!("{number}"));
+    text.as_bytes()
 }
 
 enum Values<'a> {
@@ -217,24 +249,33 @@ struct Payload<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// The keys have their own seed, so that their letters differ from those of the values.
-    const KEYS_SEED: u64 = 1;
-
     /// Creates the source. With `fresh`, every record has new letters.
     fn new(request: &'a Request, config: &ClientConfig, fresh: bool) -> Source<'a> {
         let batch_size = config.size("batch.size");
         let values = match &request.content {
-            Content::Letters(size) => Values::Letters(Letters::new(0, *size, batch_size, fresh), *size),
+            Content::Letters(size) => Values::Letters(Letters::new(request.seed, *size, batch_size, fresh), *size),
             Content::Chosen(payloads) => {
                 let mut sizes: Vec<u64> = payloads.iter().map(|payload| payload.len() as u64).collect();
                 sizes.sort_unstable();
                 sizes.dedup();
                 let size_of = |payload: &bytes::Bytes| sizes.partition_point(|size| *size < payload.len() as u64) as u32;
-                Values::Chosen { payloads, size_of: payloads.iter().map(size_of).collect(), sizes, random: SplittableRandom::new(0) }
+                Values::Chosen {
+                    payloads,
+                    size_of: payloads.iter().map(size_of).collect(),
+                    sizes,
+                    random: SplittableRandom::new(request.seed),
+                }
             }
             Content::Monotonic => Values::Monotonic(String::new()),
         };
-        let keys = request.key_size.map(|size| Letters::new(Source::KEYS_SEED, size, batch_size, fresh));
+        // The keys have their own seed, so that they do not follow the values.
+        let seed = request.seed.wrapping_add(1);
+        let keys = match request.keys {
+            KeyContent::None => Keys::None,
+            KeyContent::Letters(size) => Keys::Letters(Letters::new(seed, size, batch_size, fresh)),
+            KeyContent::Range(range) => Keys::Numbers { range, random: None, text: String::new() },
+            KeyContent::Random(range) => Keys::Numbers { range, random: Some(SplittableRandom::new(seed)), text: String::new() },
+        };
         Source { values, keys }
     }
 
@@ -249,7 +290,7 @@ impl<'a> Source<'a> {
     }
 
     fn payload(&mut self, number: u64) -> Payload<'_> {
-        let key = self.keys.as_mut().map(Letters::next);
+        let key = self.keys.of_record(number);
         match &mut self.values {
             Values::Letters(letters, _) => Payload { key, value: letters.next(), size: 0 },
             Values::Chosen { payloads, size_of, random, .. } => {
@@ -257,10 +298,8 @@ impl<'a> Source<'a> {
                 Payload { key, value: &payloads[chosen], size: size_of[chosen] }
             }
             Values::Monotonic(text) => {
-                text.clear();
-                // Writing to a string cannot fail.
-                let _ = std::fmt::Write::write_fmt(text, format_args!("{number}"));
-                Payload { key, value: text.as_bytes(), size: text.len() as u32 }
+                let value = decimal(number, text);
+                Payload { key, value, size: value.len() as u32 }
             }
         }
     }

@@ -51,6 +51,10 @@ pub(super) fn command() -> Command {
             value("payload-delimiter", "REGEX", "What separates the records in the file [default: end of line]"),
             flag("payload-monotonic", "Send numbers, from 0"),
             value("record-key-size", "BYTES", "Add a key of this many random letters [default: no key]"),
+            value("key-distribution", "KIND", "Use the numbers below --record-key-range as keys, in turn or at random [default: none]")
+                .value_parser(["none", "range", "random"]),
+            value("record-key-range", "N", "How many different keys --key-distribution uses"),
+            value("random-seed", "N", "The seed of random values and keys; the same seed sends the same records [default: 0]"),
         ])
         .next_help_heading("Producer")
         .args([
@@ -80,6 +84,39 @@ pub(super) enum Content {
     Monotonic,
 }
 
+/// The keys of the records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum KeyContent {
+    None,
+    /// This number of random letters.
+    Letters(usize),
+    /// The numbers below this one, in turn.
+    Range(u32),
+    /// A number below this one, chosen at random.
+    Random(u32),
+}
+
+impl KeyContent {
+    fn read(options: &Options) -> Result<KeyContent, Usage> {
+        options.conflict("record-key-size", &["record-key-range"])?;
+        let size = positive::<i32>(options, "record-key-size")?.map(|size| size.unsigned_abs() as usize);
+        let range = positive::<i32>(options, "record-key-range")?.map(i32::unsigned_abs);
+        match (options.last("key-distribution").unwrap_or("none"), range) {
+            ("none", None) => Ok(size.map_or(KeyContent::None, KeyContent::Letters)),
+            ("none", Some(_)) => Err(options.mistake(
+                "--key-distribution must be 'range' or 'random' when --record-key-range is specified.",
+                "--record-key-range needs --key-distribution range or random",
+            )),
+            (kind, None) => Err(options.mistake(
+                "--record-key-range is required when --key-distribution is 'range' or 'random'.",
+                format!("--key-distribution {kind} needs the number of keys; add --record-key-range N"),
+            )),
+            ("range", Some(range)) => Ok(KeyContent::Range(range)),
+            (_, Some(range)) => Ok(KeyContent::Random(range)),
+        }
+    }
+}
+
 /// The test to run.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
@@ -87,7 +124,8 @@ pub(super) struct Request {
     pub(super) records: u64,
     pub(super) warmup: u64,
     pub(super) content: Content,
-    pub(super) key_size: Option<usize>,
+    pub(super) keys: KeyContent,
+    pub(super) seed: u64,
     /// The number of records per second, or `None` for as many as possible.
     pub(super) rate: Option<f64>,
     /// The duration of a transaction, if the test uses transactions.
@@ -117,7 +155,7 @@ impl Request {
                 return mistake(&format!("argument --{name} is required"), &format!("--{name} is missing"));
             }
         }
-        // Kafka's tool sends no keys.
+        // Kafka's tool has only numbers as keys.
         if compat && options.has("record-key-size") {
             return Err(Usage::new("unrecognized arguments: '--record-key-size'").into());
         }
@@ -184,7 +222,8 @@ impl Request {
             records,
             warmup,
             content,
-            key_size: positive::<i32>(options, "record-key-size")?.map(|size| size.unsigned_abs() as usize),
+            keys: KeyContent::read(options)?,
+            seed: options.parsed::<i64>("random-seed")?.unwrap_or_default().cast_unsigned(),
             rate,
             transaction: transactional.then(|| Duration::from_millis(duration_ms)),
             print_metrics: options.has("print-metrics"),

@@ -24,7 +24,7 @@ use crate::{Parser, Tool};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-consumer", parser: Parser::Argparse4j, command, run };
 
-/// The time limit for leaving the group, which is the same as in Kafka's consumer.
+/// The default time limit for leaving the group, which is the same as in Kafka's consumer.
 const CLOSE_WITHIN: Duration = Duration::from_secs(30);
 /// How long one poll waits before the next one begins.
 const POLL: Duration = Duration::from_secs(3600);
@@ -49,6 +49,7 @@ fn command() -> Command {
             value("assignment-strategy", "CLASS", "Which assignor to use, with the classic protocol [default: RangeAssignor]"),
             value("session-timeout", "MS", "After how long without a sign of life the group goes on without this member"),
             flag("enable-autocommit", "Commit offsets from time to time instead of after each fetch"),
+            value("close-timeout", "MS", "The most time for the last commit and for leaving the group [default: 30000]"),
         ])
         .after_help("Example:\n  kafka-verifiable-consumer --bootstrap-server localhost:9092 --topic test --group-id g --max-messages 100");
     args::with_general_args(command)
@@ -60,6 +61,7 @@ struct Request {
     max_messages: Option<usize>,
     verbose: bool,
     commits: bool,
+    close_within: Duration,
     config: ClientConfig,
 }
 
@@ -102,6 +104,7 @@ impl Request {
             max_messages: usize::try_from(max_messages).ok(),
             verbose: options.has("verbose"),
             commits: !options.has("enable-autocommit"),
+            close_within: options.parsed::<u32>("close-timeout")?.map_or(CLOSE_WITHIN, |ms| Duration::from_millis(ms.into())),
             config,
         })
     }
@@ -153,7 +156,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         teller.tell("partitions_revoked", places(&given_up));
     }
     tokio::select! {
-        closed = consumer.close(CLOSE_WITHIN) => if let Err(error) = closed { session.warn(error) },
+        closed = consumer.close(request.close_within) => if let Err(error) = closed { session.warn(error) },
         // A second Ctrl-C ends the tool immediately.
         _ = signals.next() => {}
     }

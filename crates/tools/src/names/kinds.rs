@@ -138,6 +138,7 @@ fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
         ("metadata-shell", "command") => Kind::Words(&["cat", "find", "ls", "tree"]),
         ("profile", "name") => Kind::Profiles,
         ("profile", "password-command" | "token-command") => Kind::Files,
+        ("producer-perf-test", "record-key-range" | "random-seed") => Kind::Free,
         ("run-class", "class") => Kind::Classes,
         (_, "broker-list") if value == "ID" => Kind::Cluster(Names::Brokers),
         _ => return None,
