@@ -7,7 +7,7 @@ mod schema_validation;
 use ottla::broker::container;
 use ottla::connect::plugins;
 use ottla::tools::{self, OwnCommand};
-use ottla_connect_start::mirror_maker;
+use ottla_connect_start::{internal_topics, mirror_maker};
 use ottla_node::internal::{Companion, check_start, child, serve_command, serve_main, service_command};
 
 /// The services of `ottla serve --with`, in the order in which they start.
@@ -28,12 +28,13 @@ const COMPANIONS: &[Companion] = &[
     ottla_console::COMPANION,
 ];
 
-const SERVERS: [OwnCommand; 8] = [
+const SERVERS: [OwnCommand; 9] = [
     OwnCommand { command: || serve_command(COMPANIONS), run: |words| serve_main(words, COMPANIONS, schema_validation::open) },
     OwnCommand { command: service_command, run: |words| child::main(&words, COMPANIONS) },
     OwnCommand { command: container::command, run: container::main },
     OwnCommand { command: ottla_registry::command, run: ottla_registry::main },
     OwnCommand { command: ottla_connect_cli::command, run: |words| ottla_connect_start::main("ottla connect", words, plugins()) },
+    OwnCommand { command: internal_topics::command, run: internal_topics::main },
     OwnCommand { command: ottla_console::command, run: ottla_console::main },
     OwnCommand { command: mirror_maker::command, run: |words| mirror_maker::main(words, plugins()) },
     OwnCommand { command: ottla_sql_cli::command, run: ottla_sql_cli::main },

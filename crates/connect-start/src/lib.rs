@@ -1,12 +1,13 @@
 //! The commands that start workers of Kafka Connect.
 //!
 //! `worker` runs one, alone or beside a broker, and `images` and `defaults` complete its properties.
-//! [`mirror_maker`] runs one for each flow of a file.
+//! [`mirror_maker`] runs one for each flow of a file. [`internal_topics`] prepares their topics.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
 mod defaults;
 mod images;
+pub mod internal_topics;
 pub mod mirror_maker;
 mod worker;
 

@@ -20,6 +20,7 @@ mod rest;
 mod server;
 mod storage;
 mod worker;
+mod worker_topics;
 
 pub use checker::check_configs;
 #[doc(hidden)]
@@ -30,6 +31,8 @@ pub use flows::{FlowSettings, Flows};
 pub use herder::fuzz;
 pub use rest::is_rest_key;
 pub use server::{Server, Settings};
+pub use storage::InternalTopic;
+pub use worker_topics::WorkerTopics;
 
 /// Reads any bytes as a file of offsets, as a connector's file, and as a value in its config.
 #[doc(hidden)]

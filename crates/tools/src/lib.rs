@@ -116,6 +116,7 @@ pub(crate) const TOOLS: &[Tool] = &[
     cluster::TOOL,
     configs::TOOL,
     server::DISTRIBUTED,
+    server::INTERNAL_TOPICS,
     server::MIRROR_MAKER,
     server::STANDALONE,
     console_consumer::TOOL,

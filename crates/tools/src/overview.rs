@@ -52,7 +52,10 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Groups and transactions", &["consumer-groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
     ("The cluster", &["health", "cluster", "features", "metadata-quorum", "broker-api-versions"]),
     ("The Schema Registry", &["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]),
-    ("Kafka Connect", &["connect", "connect-standalone", "connect-distributed", "mirror-maker", "connect-mirror-maker"]),
+    (
+        "Kafka Connect",
+        &["connect", "connect-standalone", "connect-distributed", "connect-internal-topics", "mirror-maker", "connect-mirror-maker"],
+    ),
     ("SQL", &["sql", "ksql", "ksql-server-start", "ksql-server-stop", "ksql-test-runner", "run-ksql-test"]),
     (
         "Confluent's console tools",

@@ -18,9 +18,10 @@ pub(crate) const TOOL: Tool = Tool { name: "kafka-run-class", parser: Parser::Jo
 
 const SERVER: &str = "kafka-server-start";
 
-/// Each tool with its class in Kafka 4.3, and the classes of earlier releases.
+/// Each tool with its class in Kafka 4.3 or 4.4, and the classes of earlier releases.
 pub(crate) const CLASSES: &[(&str, &str, &[&str])] = &[
     ("connect-distributed", "org.apache.kafka.connect.cli.ConnectDistributed", &[]),
+    ("connect-internal-topics", "org.apache.kafka.tools.ConnectInternalTopics", &[]),
     ("connect-mirror-maker", "org.apache.kafka.connect.mirror.MirrorMaker", &[]),
     ("connect-standalone", "org.apache.kafka.connect.cli.ConnectStandalone", &[]),
     ("kafka-acls", "org.apache.kafka.tools.AclCommand", &["kafka.admin.AclCommand"]),
@@ -29,6 +30,7 @@ pub(crate) const CLASSES: &[(&str, &str, &[&str])] = &[
     ("kafka-client-metrics", "org.apache.kafka.tools.ClientMetricsCommand", &[]),
     ("kafka-cluster", "org.apache.kafka.tools.ClusterTool", &["kafka.tools.ClusterTool"]),
     ("kafka-configs", "kafka.admin.ConfigCommand", &[]),
+    ("kafka-configs", "org.apache.kafka.tools.ConfigCommand", &[]),
     ("kafka-console-consumer", "org.apache.kafka.tools.consumer.ConsoleConsumer", &["kafka.tools.ConsoleConsumer"]),
     ("kafka-console-producer", "org.apache.kafka.tools.ConsoleProducer", &["kafka.tools.ConsoleProducer"]),
     ("kafka-console-share-consumer", "org.apache.kafka.tools.consumer.ConsoleShareConsumer", &[]),

@@ -13,6 +13,7 @@ mod client_metrics;
 mod cluster;
 mod completion;
 mod configs;
+mod connect_internal_topics;
 mod console_consumer;
 mod console_producer;
 mod console_share_consumer;

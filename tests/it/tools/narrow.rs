@@ -126,7 +126,14 @@ async fn the_long_overview_has_every_command_once() {
         vec!["certificates", "check", "completion", "copy", "environment", "health", "links", "profile", "quickstart", "serve"];
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
     expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
-    expected.extend(["connect", "connect-distributed", "connect-mirror-maker", "connect-standalone", "mirror-maker"]);
+    expected.extend([
+        "connect",
+        "connect-distributed",
+        "connect-internal-topics",
+        "connect-mirror-maker",
+        "connect-standalone",
+        "mirror-maker",
+    ]);
     expected.extend(["sql", "ksql", "ksql-server-start", "ksql-server-stop", "ksql-test-runner", "run-ksql-test"]);
     expected.extend(["produce", "consume", "lag", "browse", "ui"]);
     expected.sort_unstable();

@@ -42,3 +42,13 @@ async fn what_needs_java_is_refused() {
         assert!(said.contains(expected) && said.ends_with("exit code 1\n"), "{said}");
     }
 }
+
+#[tokio::test]
+async fn a_class_of_4_4_runs_but_the_output_of_4_4_is_not_promised() {
+    for (release, is_warned) in [("4.3", false), ("4.3.0", false), ("4.4", true)] {
+        let tool = call("kafka-run-class org.apache.kafka.tools.ConfigCommand --describe");
+        let text = tool.variable("KAFKA_CLI_COMPAT", release).transcript().await;
+        assert!(!text.contains("main class"), "{text}");
+        assert_eq!(text.contains("gives the output of Kafka 4.3"), is_warned, "{text}");
+    }
+}

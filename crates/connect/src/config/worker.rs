@@ -159,6 +159,7 @@ impl WorkerConfig {
             partitions: if store == "config" { 1 } else { self.values.integer(&format!("{store}.storage.partitions")) as i32 },
             replication_factor: self.values.is_set(&factor).then(|| self.values.integer(&factor) as i16),
             configs: self.values.with_prefix(&format!("{store}.storage.")),
+            may_be_created: self.values.boolean("internal.topics.automatic.creation.enable"),
         }
     }
 }

@@ -67,6 +67,7 @@ pub(super) const DISTRIBUTED: &[ConfigKey] = &[
     ]),
     ConfigKey::new("worker.sync.timeout.ms", Int, "How long a worker may take to catch up with the configs.").default("3000"),
     ConfigKey::new("worker.unsync.backoff.ms", Int, "How long a worker that has not caught up stays away.").default("300000"),
+    ConfigKey::new("internal.topics.automatic.creation.enable", Boolean, "Whether the worker creates its missing topics.").default("true"),
     ConfigKey::new("config.storage.topic", String, "The topic of the configs.").required().check(topic_name::validate),
     ConfigKey::new("config.storage.replication.factor", Short, "The replicas of a new topic of configs.").default("3").at_least(-1),
     ConfigKey::new("offset.storage.topic", String, "The topic of the offsets of sources.").required().check(topic_name::validate),

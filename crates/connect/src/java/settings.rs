@@ -110,14 +110,19 @@ impl ChildSettings {
             worker.mode() == Mode::Distributed,
             "{LIBS} needs a distributed worker, because two processes cannot share a file of offsets; use --mode distributed, or {URL}"
         );
-        let [configs, statuses] = ["config", "status"].map(|store| {
-            let own = worker.internal_topic(store);
-            InternalTopic { name: format!("{}-java", own.name), ..own }
-        });
+        let [configs, statuses] = topics_of_child(worker);
         let properties = of_child(worker, given, is_rest_key, &configs.name, &statuses.name)?;
         let overridden = given.keys().filter_map(|key| key.strip_prefix(OF_CHILD)).map(str::to_owned).collect();
         Ok(ChildSettings { class_path: class_path(libs)?, java: java()?, properties, configs, statuses, overridden })
     }
+}
+
+/// Returns the child's topics of configs and statuses.
+pub(crate) fn topics_of_child(worker: &WorkerConfig) -> [InternalTopic; 2] {
+    ["config", "status"].map(|store| {
+        let own = worker.internal_topic(store);
+        InternalTopic { name: format!("{}-java", own.name), ..own }
+    })
 }
 
 /// Takes the folder of the jars, or that of a whole distribution.

@@ -27,4 +27,4 @@ pub(crate) use self::log::{LogClients, TopicLog, keyed};
 pub(crate) use self::map_file::MapFile;
 pub(crate) use self::status_record::{Discovery, State, Status, StatusRecord};
 pub(crate) use self::status_store::StatusStore;
-pub(crate) use self::topic::InternalTopic;
+pub use self::topic::InternalTopic;

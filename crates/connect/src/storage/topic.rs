@@ -17,8 +17,8 @@ const USUAL_REPLICAS: usize = 3;
 
 /// A compacted topic, and what it is like if a worker has to create it.
 #[derive(Clone, Debug)]
-pub(crate) struct InternalTopic {
-    pub(crate) name: String,
+pub struct InternalTopic {
+    pub name: String,
     /// The key that names the topic, such as `offset.storage.topic`. Messages quote it.
     pub(crate) key: &'static str,
     /// -1 is the brokers' default.
@@ -28,20 +28,34 @@ pub(crate) struct InternalTopic {
     pub(crate) replication_factor: Option<i16>,
     /// Topic configs. `cleanup.policy`, `partitions`, `replication.factor` and `topic` do not count.
     pub(crate) configs: Properties,
+    /// `internal.topics.automatic.creation.enable`.
+    pub(crate) may_be_created: bool,
 }
 
 impl InternalTopic {
-    /// Creates the topic if it is missing. Refuses one whose records the brokers would delete.
-    pub(crate) async fn ensure(&self, admin: &Admin) -> Result<()> {
+    /// Creates the topic if it is missing, and returns whether it did. Refuses one whose records the
+    /// brokers would delete.
+    pub async fn ensure(&self, admin: &Admin) -> Result<bool> {
         match admin.cluster().topic(&self.name, AutoCreate::Never).await {
-            Ok(_) => self.check(admin).await,
+            Ok(_) => self.check(admin).await.map(|()| false),
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => self.create(admin).await,
             Err(error) => Err(failure(format_args!("cannot look up the topic {}", self.name), &error)),
         }
     }
 
-    async fn create(&self, admin: &Admin) -> Result<()> {
+    async fn create(&self, admin: &Admin) -> Result<bool> {
         let name = &self.name;
+        if !self.may_be_created {
+            let command = match self.key {
+                "offsets.storage.topic" => format!("ottla topics create {} --config cleanup.policy=compact", shell_word(name)),
+                _ => "connect-internal-topics create --worker-config FILE".to_owned(),
+            };
+            return Err(ConnectError::config(format!(
+                "the topic {name}, which {} names, is missing, and internal.topics.automatic.creation.enable is false; \
+                 create it with: {command}",
+                self.key
+            )));
+        }
         let brokers = admin.cluster().metadata().brokers.len();
         let replicas = self.replication_factor.unwrap_or(brokers.clamp(1, USUAL_REPLICAS) as i16);
         let mut configs = self.configs.clone();
@@ -60,7 +74,7 @@ impl InternalTopic {
             ..NewTopic::default()
         };
         match admin.create_topics(&[topic], false).await.remove(name) {
-            Some(Err(error)) if error.is(ErrorCode::TopicAlreadyExists) => self.check(admin).await,
+            Some(Err(error)) if error.is(ErrorCode::TopicAlreadyExists) => self.check(admin).await.map(|()| false),
             Some(Err(error)) if error.is(ErrorCode::InvalidReplicationFactor) => {
                 let reason = error.to_string();
                 let key = self.key.replace("offsets.", "offset.").replace(".topic", ".replication.factor");
@@ -72,11 +86,11 @@ impl InternalTopic {
             Some(Err(error)) => Err(failure(format_args!("cannot create the topic {name}"), &error)),
             _ if self.replication_factor.is_none() && brokers < USUAL_REPLICAS => {
                 info!("created the topic {name} with the replication factor {replicas}, because the cluster has no more brokers");
-                Ok(())
+                Ok(true)
             }
             _ => {
                 info!("created the topic {name}");
-                Ok(())
+                Ok(true)
             }
         }
     }

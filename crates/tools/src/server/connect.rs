@@ -1,13 +1,17 @@
-//! `connect-standalone`, `connect-distributed` and `connect-mirror-maker`, for the scripts and service
-//! files of Kafka Connect. Each becomes the command of `ottla` that does the work.
+//! The `connect-*` programs, for the scripts and service files of Kafka Connect. Each becomes the
+//! command of `ottla` that does the work.
 //!
 //! Source: the scripts of these names in Kafka's `bin`.
 
+use std::os::unix::process::CommandExt;
+
+use anyhow::Context;
 use clap::{Arg, Command, ValueHint};
 
 use super::daemon::Daemon;
-use crate::args::{self, Options, flag, values};
+use crate::args::{self, Commands, Options, ToolCommand, flag, values};
 use crate::exit::Exit;
+use crate::output::Format;
 use crate::session::Session;
 use crate::{Parser, Tool};
 
@@ -15,6 +19,10 @@ pub(crate) const STANDALONE: Tool = Tool { name: "connect-standalone", parser: P
 pub(crate) const DISTRIBUTED: Tool =
     Tool { name: "connect-distributed", parser: Parser::Jopt, command: distributed_command, run: distributed };
 pub(crate) const MIRROR_MAKER: Tool = Tool { name: "connect-mirror-maker", parser: Parser::Jopt, command: mirror_command, run: mirror };
+pub(crate) const INTERNAL_TOPICS: Tool =
+    Tool { name: "connect-internal-topics", parser: Parser::Argparse4jOrFail, command: topics_command, run: topics };
+
+const TOPICS_COMMANDS: Commands = Commands { shared: &[], commands: &[ToolCommand { name: "create", options: &["worker-config"] }] };
 
 const WORKER: Daemon = Daemon { noun: "worker", command: "connect", ready: "connect ready on ", output: "connect.out" };
 const MIRROR: Daemon = Daemon { noun: "worker", command: "mirror-maker", ready: "mirror-maker ready", output: "mirror-maker.out" };
@@ -46,6 +54,17 @@ fn mirror_command() -> Command {
     args::with_general_args(command.arg(values("clusters", "ALIAS", "Run only the flows to these clusters")))
 }
 
+fn topics_command() -> Command {
+    let command = args::command(INTERNAL_TOPICS.name, "Create the topics of a Kafka Connect cluster")
+        .args([
+            TOPICS_COMMANDS.arg(),
+            args::file("worker-config", "The properties of a distributed worker"),
+            args::wait_limit("The most time to wait for a broker, and for each call [default: as in Kafka]"),
+        ])
+        .after_help("Examples:\n  connect-internal-topics create --worker-config worker.properties");
+    args::with_general_args(command)
+}
+
 fn standalone(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if options.stray().is_empty() {
         return Err(options.mistake("USAGE: [-daemon] connect-standalone.properties", "name the worker's properties file").into());
@@ -70,4 +89,21 @@ fn mirror(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     };
     let clusters = options.has("clusters").then_some("--clusters").into_iter().chain(options.values("clusters"));
     MIRROR.start(session, MIRROR_MAKER.name, options, [file.as_str()].into_iter().chain(clusters).collect())
+}
+
+fn topics(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    TOPICS_COMMANDS.chosen(options)?;
+    let Some(file) = options.value("worker-config")?.filter(|file| !file.trim().is_empty()) else {
+        return Err(options.mistake("--worker-config must be specified and non-blank", "--worker-config FILE is missing").into());
+    };
+    let mut command = std::process::Command::new(ottla_wire::internal::process::program().context("cannot find this program")?);
+    command.arg0("ottla").arg("create-connect-topics").arg(format!("--worker-config={file}"));
+    command.arg(match session.format() {
+        Format::Plain => "--output=plain",
+        Format::Table => "--output=table",
+        Format::Json => "--output=json",
+    });
+    command.args(session.wait_limit().map(|limit| format!("--timeout={}", limit.as_millis())));
+    command.args(["yes", "quiet"].into_iter().filter(|flag| options.has(flag)).map(|flag| format!("--{flag}")));
+    Err(command.exec()).context("cannot run this program again")
 }

@@ -16,7 +16,7 @@ mod sql;
 mod start;
 mod stop;
 
-pub(crate) use connect::{DISTRIBUTED, MIRROR_MAKER, STANDALONE};
+pub(crate) use connect::{DISTRIBUTED, INTERNAL_TOPICS, MIRROR_MAKER, STANDALONE};
 pub(crate) use registry::{START as REGISTRY_START, STOP as REGISTRY_STOP};
 pub(crate) use sql::{KSQL, KSQL_START, KSQL_STOP, KSQL_TEST_RUNNER, RUN_KSQL_TEST};
 pub(crate) use start::TOOL as START;
