@@ -1,0 +1,1 @@
+"""Compares what a release of Apache Kafka defines with what ottla has. `../compare` runs it."""
