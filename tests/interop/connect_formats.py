@@ -11,6 +11,7 @@ import re
 from pathlib import Path
 
 from harness import HERE, KAFKA, ROOT, sh
+from release.comparison import FOLLOWED
 
 JSON = ["json.JsonConverter", {}]
 PLAIN = ["json.JsonConverter", {"schemas.enable": "false"}]
@@ -130,7 +131,9 @@ CONFIGS = {
     "MaskField$Value": [{"fields": "id,n,at,absent"}, {"fields": "id,n", "replacement": "9.5", **KEEP_NULLS}, {"fields": "inner"}],
     "ReplaceField$Value": [{"exclude": "at", "renames": "id:key"}, {"include": "n,id,at", "exclude": "id"}, {"renames": "id:n"}],
     "TimestampConverter$Value": [{"field": "at", "target.type": "string", "format": "yyyy-MM-dd"}, {"field": "id", "target.type": "unix"}],
-    "ValueToKey": [{"fields": "n,id,at"}, {"fields": "absent"}],
+    "ValueToKey": [{"fields": "n,id,at"}, {"fields": "absent"}, {"fields": "inner.x"},
+                   {"fields": "inner.y", "field.syntax.version": "V2", **KEEP_NULLS},
+                   *({"fields": paths, "field.syntax.version": "V2"} for paths in ("id,inner.x,inner.y", "inner.`a.b`", "absent.x"))],
     "predicates.RecordIsTombstone": [{}],
 }
 ONCE = {
@@ -146,6 +149,7 @@ ONCE = {
     "SetSchemaMetadata$Value": [{}, {"schema.name": "n"}],
     "TimestampConverter$Value": [{"target.type": "string"}, {"target.type": "x"}, {"target.type": "unix", "format": "b"}],
     "TimestampRouter": [{}, {"topic.format": "${timestamp}.${topic}.$1", "timestamp.format": "YYYY-ww"}],
+    "ValueToKey": [{"fields": path, "field.syntax.version": "V2"} for path in ("id.x", "n.x", "`inner")],
     "predicates.HasHeaderKey": [{"name": name} for name in ("a", "c", "")],
     "predicates.TopicNameMatches": [{"pattern": pattern} for pattern in ("ord.*", "ord", "(?!ord).*", "(", "")],
 }
@@ -216,7 +220,8 @@ def as_recorded(suite):
     suite.need_java()
     cases = [*converter_cases(), *transform_cases()]
     lines = "".join(f"{json.dumps(case)}\n" for case in cases).encode()
-    answers = sh(KAFKA, "program", os.path.join(HERE, "FormatsJudge.java"), input=lines).removesuffix("\n").split("\n")
+    env = {**os.environ, "KAFKA_VERSION": FOLLOWED}
+    answers = sh(KAFKA, "program", os.path.join(HERE, "FormatsJudge.java"), input=lines, env=env).removesuffix("\n").split("\n")
     files = {"converters": [], "transforms": []}
     for case, answer in zip(cases, map(json.loads, answers), strict=True):
         if "error" in answer:

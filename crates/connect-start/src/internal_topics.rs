@@ -69,7 +69,8 @@ fn read(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<(ClientCo
 async fn create(session: &mut Session, admin: &Admin, topics: &[InternalTopic]) -> anyhow::Result<Exit> {
     let is_plain = session.format() == Format::Plain;
     if is_plain {
-        writeln!(session.out, "Subcommand: create\nRunning create command for internal topics\nAdmin properties loaded for topic admin")?;
+        writeln!(session.out, "Parsed arguments and loaded worker properties\nSubcommand: create")?;
+        writeln!(session.out, "Running create command for internal topics\nAdmin properties loaded for topic admin")?;
     }
     let mut outcome = Outcome::of(topics.len());
     for topic in topics {

@@ -26,7 +26,8 @@ async fn the_tool_creates_what_the_worker_may_not() {
     let worker = call(&format!("connect-distributed {}", file.path().display())).transcript().await;
     assert!(worker.contains("create it with: connect-internal-topics create") && worker.ends_with("exit code 1\n"), "{worker}");
 
-    let kafkas = "Subcommand: create\nRunning create command for internal topics\nAdmin properties loaded for topic admin\n\
+    let kafkas = "Parsed arguments and loaded worker properties\nSubcommand: create\n\
+                  Running create command for internal topics\nAdmin properties loaded for topic admin\n\
                   Created internal topic: o\nCreated internal topic: c\nCreated internal topic: s\nCommand executed successfully\n";
     assert_eq!(create(&file, "plain").await, (Some(0), kafkas.to_owned()));
     let described = session(&broker, &["kafka-topics --describe --topic o"]).await;

@@ -344,7 +344,7 @@ mod tests {
 
     #[test]
     fn the_order_of_a_response_is_that_of_javas_hash_map() {
-        // Each line has a kind of resource and a config's name, in the order in which Kafka 4.3
+        // Each line has a kind of resource and a config's name, in the order in which Kafka 4.4
         // lists them.
         let recorded = include_str!("../../../../../tests/golden/configs/order.txt");
         let kinds = [("broker", broker()), ("topic", topic()), ("group", group()), ("client-metrics", client_metrics())];

@@ -279,7 +279,7 @@ mod tests {
     use crate::metadata::record::MetadataRecord;
     use crate::protocol::messages::{ConfigRecord, TopicRecord};
 
-    // The output of `kafka-configs --describe --all` from Kafka 4.3.
+    // The output of `kafka-configs --describe --all` from Kafka 4.4.
     const BROKER: &str = include_str!("../../../../../tests/golden/configs/broker.txt");
     const TOPIC: &str = include_str!("../../../../../tests/golden/configs/topic.txt");
     const TUNED_TOPIC: &str = include_str!("../../../../../tests/golden/configs/tuned.txt");
