@@ -51,8 +51,10 @@ async fn a_member_of_a_group_tells_its_life() {
     events(&broker, &[fill]).await;
     let place = "{\"topic\":\"t\",\"partition\":0}";
     for protocol in ["classic", "consumer"] {
-        let line =
-            format!("kafka-verifiable-consumer --topic t --group-id {protocol} --group-protocol {protocol} --max-messages 2 --verbose");
+        let line = format!(
+            "kafka-verifiable-consumer --topic t --group-id {protocol} --group-protocol {protocol} --max-messages 2 --verbose \
+             --close-timeout 60000"
+        );
         let expected = format!(
             "$ {line}\n\
              {{T \"name\":\"startup_complete\"}}\n\

@@ -216,7 +216,7 @@ async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: 
                 let _ = consumer.seek(&TopicPartition::new(&*run[0].topic, run[0].partition), run[0].offset);
             }
         } else if !events.is_broken() {
-            let committed = match signals.let_finish(CLOSE_WITHIN, consumer.commit_sync_offsets(&offsets)).await {
+            let committed = match signals.let_finish(request.close_within, consumer.commit_sync_offsets(&offsets)).await {
                 Ok(committed) => committed,
                 Err(exit) => return Ok(Some(exit)),
             };
