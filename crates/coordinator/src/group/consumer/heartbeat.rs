@@ -194,7 +194,7 @@ impl GroupShard {
     }
 
     /// Adds records for the member's changes, and for a new group epoch if the group's
-    /// subscriptions or topics have changed.
+    /// subscriptions, topics or assignor have changed.
     pub(super) fn update_group(
         &mut self,
         group: &ConsumerGroup,
@@ -213,7 +213,7 @@ impl GroupShard {
             RegexUpdate::Updated => update.is_classic,
             RegexUpdate::UpdatedAndResolved => true,
         };
-        let mut bump = names_changed || regex_bumps;
+        let mut bump = names_changed || regex_bumps || (!update.is_classic && self.changes_assignor(group, old, new));
         let is_known = group.member(&new.member_id).is_some()
             || new.instance_id.as_ref().is_some_and(|instance| group.static_members.contains_key(instance));
         let members = group.common.members().len() + usize::from(!is_known);
@@ -244,6 +244,13 @@ impl GroupShard {
             effects.records.push(records::partition_metadata_tombstone(group_id));
         }
         Ok(group_update)
+    }
+
+    /// Returns whether the group gets another assignor when `new` replaces `old`.
+    fn changes_assignor(&self, group: &ConsumerGroup, old: &ConsumerGroupMember, new: &ConsumerGroupMember) -> bool {
+        let or_default = |name: Option<String>| name.or_else(|| self.config.consumer_assignors.first().cloned());
+        old.server_assignor != new.server_assignor
+            && or_default(group.preferred_assignor()) != or_default(group.preferred_assignor_after(old, new))
     }
 
     /// Returns the member's target assignment with its epoch, after computing a new one if that is
@@ -383,7 +390,12 @@ impl GroupShard {
             }
             let topics = group.subscribed_topics_without(&members, &gone_regexes);
             let hash = self.topics.group_hash(topics.names());
-            effects.records.push(records::group_epoch(group_id, group.common.group_epoch() + 1, hash));
+            let epoch = group.common.group_epoch() + 1;
+            effects.records.push(records::group_epoch(group_id, epoch, hash));
+            if members.len() == group.common.members().len() {
+                // With a time of 0, the next member does not wait for the assignment interval.
+                effects.records.push(records::target_assignment_metadata(group_id, epoch, 0));
+            }
         }
         // The members' deadlines stay set. If the records do not reach the log, the members still
         // exist; otherwise the deadlines find no member.

@@ -166,11 +166,6 @@ impl ConsumerGroup {
     fn remove_member(&mut self, member_id: &str) {
         if let Some(old) = self.common.remove_member(member_id) {
             self.uncount(&old);
-            if let Some(instance) = &old.instance_id
-                && self.static_members.get(instance).is_some_and(|id| id == member_id)
-            {
-                self.static_members.remove(instance);
-            }
         }
     }
 
@@ -194,6 +189,11 @@ impl ConsumerGroup {
     }
 
     fn uncount(&mut self, member: &ConsumerGroupMember) {
+        if let Some(instance) = &member.instance_id
+            && self.static_members.get(instance) == Some(&member.member_id)
+        {
+            self.static_members.remove(instance);
+        }
         member.server_assignor.iter().for_each(|assignor| decrement(&mut self.server_assignors, assignor));
         member.regex().into_iter().for_each(|regex| decrement(&mut self.subscribed_regexes, regex));
         for (topic, partitions) in member.assigned_partitions.iter().chain(&member.partitions_pending_revocation) {

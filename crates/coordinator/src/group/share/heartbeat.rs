@@ -255,10 +255,15 @@ impl GroupShard {
         let Ok(group) = self.share_group(group_id) else { return Effects::default() };
         let topics = group.common.subscribed_topics_after(group.member(member_id), None);
         let epoch = group.common.group_epoch() + 1;
+        let is_last = group.common.members().len() == 1;
         let mut effects = Effects { replay: true, ..Effects::default() };
         records::remove_member(group_id, member_id, &mut effects.records);
         let hash = self.topics.group_hash(topics.names());
         effects.records.push(records::group_epoch(group_id, epoch, hash));
+        if is_last {
+            // With a time of 0, the next member does not wait for the assignment interval.
+            effects.records.push(records::target_assignment_metadata(group_id, epoch, 0));
+        }
         self.cancel_member_timers(group_id, member_id);
         effects
     }

@@ -443,3 +443,29 @@ fn a_group_begins_with_an_assignment_of_its_first_epoch() {
     let members = h.settle(&["a"]);
     assert_eq!((members["a"].0, count(&members["a"].1)), (2, 6));
 }
+
+#[test]
+fn another_assignor_brings_a_new_assignment() {
+    let mut h = harness();
+    let all = assigned(h.beat_ok(joining("a", &["foo"])).assignment.expect("an assignment"));
+    h.advance(1_000);
+    let wanting = |name: &str| ConsumerGroupHeartbeatRequest { server_assignor: Some(name.to_owned()), ..alive("a", 2, &all) };
+    assert_eq!(h.beat_ok(wanting("uniform")).member_epoch, 2, "it is the default");
+    assert_eq!(h.beat_ok(wanting("range")).member_epoch, 3);
+}
+
+#[test]
+fn the_first_member_of_an_emptied_group_does_not_wait_for_the_interval() {
+    let mut h = harness();
+    h.beat_ok(joining("a", &["foo"]));
+    h.beat_ok(leaving("a", -1));
+    assert_eq!(count(&assigned(h.beat_ok(joining("b", &["foo"])).assignment.expect("an assignment"))), 6);
+}
+
+#[test]
+fn a_member_that_takes_another_instance_id_frees_its_old_one() {
+    let mut h = harness();
+    for (member, instance) in [("a", "old"), ("a", "new"), ("b", "old")] {
+        h.beat_ok(ConsumerGroupHeartbeatRequest { instance_id: Some(instance.to_owned()), ..joining(member, &["foo"]) });
+    }
+}
