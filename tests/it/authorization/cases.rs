@@ -267,7 +267,7 @@ fn of_transactions(id: Uuid) -> Vec<Case> {
         })),
         case(&[(Write, X), (Read, G)], request!(AddOffsetsToTxnRequest { transactional_id: "x", group_id: "g" })),
         case(&[(Write, X), (Read, G), (Read, T)], request!(TxnOffsetCommitRequest {
-            transactional_id: "x", group_id: "g", topics[{ name: "t", partitions[{}] }]
+            transactional_id: "x", group_id: "g", topics[{ name: "t", topic_id = id, partitions[{}] }]
         })),
         case(&[(Write, X)], request!(EndTxnRequest { transactional_id: "x" })),
         case(&[(Describe, X)], request!(DescribeTransactionsRequest { transactional_ids: "x" })),

@@ -29,7 +29,7 @@ fn metadata(connection: &mut Connection, name: &str, create: bool) -> metadata_r
 fn api_versions_is_the_table_of_served_apis() {
     let broker = Broker::start();
     let mut connection = broker.connect();
-    for version in 0..=4 {
+    for version in 0..=5 {
         let request = ApiVersionsRequest {
             client_software_name: if version < 3 { String::new() } else { "test".to_owned() },
             client_software_version: if version < 3 { String::new() } else { "1.0".to_owned() },
@@ -48,9 +48,26 @@ fn api_versions_is_the_table_of_served_apis() {
             assert!(response.finalized_features_epoch >= 0);
         }
         // Up to version 3 no feature may begin at level 0.
-        assert!(version == 4 || response.supported_features.iter().all(|feature| feature.min_version > 0));
+        assert!(version >= 4 || response.supported_features.iter().all(|feature| feature.min_version > 0));
     }
     assert_eq!(code(connection.call(&ApiVersionsRequest::default(), 4).error_code), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn a_client_that_expects_another_node_is_sent_back() {
+    let broker = Broker::start();
+    let mut connection = broker.connect();
+    let own = connection.call(&MetadataRequest::default(), 12).cluster_id;
+    for (cluster_id, node_id, expected) in [
+        (own.clone(), 1, ErrorCode::None),
+        (own.clone(), 2, ErrorCode::RebootstrapRequired),
+        (Some("other".to_owned()), 1, ErrorCode::RebootstrapRequired),
+        (own, -1, ErrorCode::InvalidRequest),
+        (None, 1, ErrorCode::InvalidRequest),
+    ] {
+        let request = ApiVersionsRequest { cluster_id, node_id, ..ottla::client::conn::api_versions_request() };
+        assert_eq!(code(connection.call(&request, 5).error_code), expected, "{request:?}");
+    }
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let response = ApiVersionsResponse::from_bytes(frame.slice(4..), 0).expect("version 0");
     assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
     let own: Vec<_> = response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
-    assert_eq!(own, [(ApiVersionsRequest::KEY.code(), 0, 4)]);
+    assert_eq!(own, [(ApiVersionsRequest::KEY.code(), 0, 5)]);
     // The connection goes on: the client tries again with what it learned.
     let request =
         ApiVersionsRequest { client_software_name: "test".to_owned(), client_software_version: "1".to_owned(), ..Default::default() };

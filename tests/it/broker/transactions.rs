@@ -302,6 +302,34 @@ fn offsets_are_committed_with_their_transaction() {
 }
 
 #[test]
+fn offsets_are_committed_by_topic_id() {
+    let broker = Broker::start();
+    let mut connection = broker.connect();
+    connection.create_topic("t", 1);
+    let id = connection.call(&ottla::protocol::messages::MetadataRequest { topics: None, ..Default::default() }, 12).topics[0].topic_id;
+    connection.await_coordinator(0, "g");
+    let mut producer = Producer::new(&mut connection, "id", true);
+    assert_eq!(producer.commit_offset("g", "t", 1), ErrorCode::None);
+    let unknown = ottla::common::uuid::Uuid::from_u128(77);
+    for (topic_id, expected) in [(id, ErrorCode::None), (unknown, ErrorCode::UnknownTopicId)] {
+        let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
+        let request = TxnOffsetCommitRequest {
+            transactional_id: "id".to_owned(),
+            group_id: "g".to_owned(),
+            producer_id: producer.producer_id,
+            producer_epoch: producer.epoch,
+            topics: vec![TxnOffsetCommitRequestTopic { topic_id, partitions, ..Default::default() }],
+            ..Default::default()
+        };
+        let topic = producer.connection.call(&request, 6).topics.remove(0);
+        assert_eq!((topic.topic_id, topic.partitions[0].error_code), (topic_id, expected.code()));
+    }
+    producer.finish(true);
+    producer.wait_for("CompleteCommit");
+    assert_eq!(committed_offset(&mut connection, "g", "t", true), Ok(7));
+}
+
+#[test]
 fn what_was_decided_before_a_kill_happens_after_it() {
     let (_keep, dir) = data_dir();
     let broker = Broker::start_in(&dir);

@@ -12,6 +12,9 @@ use crate::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitRespo
 use crate::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use crate::timers::Now;
 
+/// Before this version, ILLEGAL_GENERATION also stands for an unknown group and a stale epoch.
+const PRECISE_ERRORS_VERSION: i16 = 6;
+
 impl GroupShard {
     /// Handles a TxnOffsetCommit whose topics and partitions exist. The caller must append the
     /// records within the producer's transaction. `api_version` is that of the request.
@@ -25,7 +28,10 @@ impl GroupShard {
         let mut response = TxnOffsetCommitResponse::default();
         let mut effects = Effects { replay: true, ..Effects::default() };
         for topic in &request.topics {
-            let topic_id = self.topics.topic(&topic.name).map_or(Uuid::ZERO, |topic| topic.id);
+            let topic_id = match topic.topic_id.is_zero() {
+                true => self.topics.topic(&topic.name).map_or(Uuid::ZERO, |topic| topic.id),
+                false => topic.topic_id,
+            };
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let offset = OffsetAndMetadata {
@@ -35,12 +41,11 @@ impl GroupShard {
                     metadata: partition.committed_metadata.clone().unwrap_or_default(),
                     commit_timestamp_ms: now.wall_ms,
                     expire_timestamp_ms: None,
-                    // The request only names topics.
-                    topic_id: Uuid::ZERO,
+                    topic_id: topic.topic_id,
                 };
                 let commit = (topic.name.as_str(), topic_id, partition.partition_index);
                 let committed = self.commit_offset(&permission, &request.group_id, commit, &offset, &mut effects.records);
-                let error = committed.map_err(illegal_generation)?;
+                let error = committed.map_err(|error| in_version(api_version, error))?;
                 partitions.push(TxnOffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
                     error_code: error.code(),
@@ -49,6 +54,7 @@ impl GroupShard {
             }
             response.topics.push(TxnOffsetCommitResponseTopic {
                 name: topic.name.clone(),
+                topic_id: topic.topic_id,
                 partitions,
                 ..TxnOffsetCommitResponseTopic::default()
             });
@@ -65,15 +71,16 @@ impl GroupShard {
         match self.groups.get(&request.group_id) {
             // The producer is not a member of the group, and its commit creates the group.
             None if request.generation_id < 0 => Ok(CommitPermission::Everything),
+            None if api_version >= PRECISE_ERRORS_VERSION => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
-            Some(group) => {
-                group.validate_offset_commit(member_id, instance, request.generation_id, true, api_version).map_err(illegal_generation)
-            }
+            Some(group) => group
+                .validate_offset_commit(member_id, instance, request.generation_id, true, api_version)
+                .map_err(|error| in_version(api_version, error)),
         }
     }
 }
 
-/// Maps errors about the generation or member epoch to the only one that producers know.
-fn illegal_generation(error: ErrorCode) -> ErrorCode {
-    if error == ErrorCode::StaleMemberEpoch { ErrorCode::IllegalGeneration } else { error }
+/// Replaces an error that producers of this version do not know.
+fn in_version(api_version: i16, error: ErrorCode) -> ErrorCode {
+    if error == ErrorCode::StaleMemberEpoch && api_version < PRECISE_ERRORS_VERSION { ErrorCode::IllegalGeneration } else { error }
 }

@@ -142,7 +142,7 @@ served_apis! {
     AlterReplicaLogDirs(AlterReplicaLogDirsRequest): 1..=2 on Broker needs Cluster(Alter) => alter_replica_log_dirs;
     AlterShareGroupOffsets(AlterShareGroupOffsetsRequest): 0..=0 on Broker needs PerItem => alter_share_group_offsets;
     AlterUserScramCredentials(AlterUserScramCredentialsRequest): 0..=0 on Both needs Cluster(Alter) => alter_user_scram_credentials;
-    ApiVersions(ApiVersionsRequest): 0..=4 on Both needs Nothing => api_versions;
+    ApiVersions(ApiVersionsRequest): 0..=5 on Both needs Nothing => api_versions;
     AssignReplicasToDirs(AssignReplicasToDirsRequest): 0..=0 on Controller needs Cluster(ClusterAction) => assign_replicas_to_dirs;
     BeginQuorumEpoch(BeginQuorumEpochRequest): 0..=1 on Controller needs Cluster(ClusterAction) => begin_quorum_epoch;
     BrokerHeartbeat(BrokerHeartbeatRequest): 0..=2 on Controller needs Cluster(ClusterAction) => broker_heartbeat;
@@ -155,7 +155,7 @@ served_apis! {
     CreatePartitions(CreatePartitionsRequest): 0..=3 on Both needs PerItem => create_partitions;
     CreateTopics(CreateTopicsRequest): 2..=7 on Both needs PerItem => create_topics;
     DeleteAcls(DeleteAclsRequest): 1..=3 on Both needs Cluster(Alter) => delete_acls;
-    DeleteGroups(DeleteGroupsRequest): 0..=2 on Broker needs PerItem => delete_groups;
+    DeleteGroups(DeleteGroupsRequest): 0..=3 on Broker needs PerItem => delete_groups;
     DeleteRecords(DeleteRecordsRequest): 0..=2 on Broker needs PerItem => delete_records;
     DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest): 0..=0 on Broker needs PerItem => delete_share_group_offsets;
     DeleteShareGroupState(DeleteShareGroupStateRequest): 0..=0 on Broker needs Cluster(ClusterAction) => delete_share_group_state;
@@ -214,7 +214,7 @@ served_apis! {
     StreamsGroupDescribe(StreamsGroupDescribeRequest): 0..=0 on Broker needs PerItem => streams_group_describe;
     StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest): 0..=0 on Broker needs PerItem => streams_group_heartbeat;
     SyncGroup(SyncGroupRequest): 0..=5 on Broker needs PerItem => sync_group;
-    TxnOffsetCommit(TxnOffsetCommitRequest): 0..=5 on Broker needs PerItem => txn_offset_commit;
+    TxnOffsetCommit(TxnOffsetCommitRequest): 0..=6 on Broker needs PerItem => txn_offset_commit;
     UnregisterBroker(UnregisterBrokerRequest): 0..=0 on Both needs Cluster(Alter) => unregister_broker;
     UnregisterController(UnregisterControllerRequest): 0..=0 on Both needs Cluster(Alter) => unregister_controller;
     UpdateFeatures(UpdateFeaturesRequest): 0..=2 on Both needs Cluster(Alter) => update_features;

@@ -1,10 +1,15 @@
-//! ApiVersions, versions 0-4: tells a client which APIs this listener serves, and the cluster's
+//! ApiVersions, versions 0-5: tells a client which APIs this listener serves, and the cluster's
 //! features. Source: `ApiVersionManager`, KIP-511, KIP-584.
 //!
 //! The response announces Produce from version 0 on, although this broker serves it only from
 //! version 3 on: an old librdkafka believes that a broker without version 0 cannot compress
 //! (KAFKA-18659). Up to version 3, the response omits supported features whose lowest level is 0
 //! (KAFKA-17492).
+//!
+//! From version 5 on, a client may name the cluster and the node that it expects. Any other broker
+//! answers REBOOTSTRAP_REQUIRED; controllers do not check (KIP-1242).
+//!
+//! Differs: Kafka checks these ids only after a SASL login. This broker also does so before.
 
 use crate::broker::context::Node;
 use crate::broker::controller_link::envelope::is_forwardable;
@@ -19,8 +24,13 @@ use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let named = |name: &str| ctx.api_version < 3 || is_software_name(name);
-    if !named(&request.client_software_name) || !named(&request.client_software_version) {
+    let has_one_id = request.cluster_id.is_none() != (request.node_id == -1);
+    if has_one_id || !named(&request.client_software_name) || !named(&request.client_software_version) {
         return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
+    }
+    let is_misrouted = request.cluster_id.as_ref().is_some_and(|id| *id != node.cluster_id || request.node_id != node.node_id());
+    if is_misrouted && ctx.listener_kind == ListenerKind::Broker {
+        return ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..Default::default() };
     }
     if ctx.api_version >= 3 {
         ctx.connection.set_software(&request.client_software_name, &request.client_software_version);

@@ -1,8 +1,11 @@
-//! DeleteGroups, versions 0-2: deletes groups that have no members, with their offsets (KIP-229).
+//! DeleteGroups, versions 0-3: deletes groups that have no members, with their offsets (KIP-229).
 //! Source: `KafkaApis.handleDeleteGroupsRequest`.
 //!
 //! For a share group, the share coordinator first deletes the group's state. If it cannot delete
 //! all of it, the group stays.
+//!
+//! Version 3 has room for a message. Kafka fills it only when it cannot remove the description of a
+//! streams group's topology from its plugin.
 
 use std::collections::HashSet;
 use std::sync::Arc;

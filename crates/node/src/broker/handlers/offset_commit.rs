@@ -37,7 +37,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     let image = broker.image();
     let mut results = Results::default();
     for mut topic in std::mem::take(&mut request.topics) {
-        let found = match find(access, &image, &topic, by_id) {
+        let found = match find(access, &image, &topic.name, by_id.then_some(topic.topic_id)) {
             Ok(found) => found,
             Err(error) => {
                 refuse(&mut results, &topic, &topic.partitions, error);
@@ -65,19 +65,20 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     OffsetCommitResponse { topics: results.into_iter().map(topic).collect(), ..Default::default() }
 }
 
-/// Returns the topic if it exists and the client may read it.
-fn find<'a>(
+/// Returns the topic if it exists and the client may read it. `id` is `None` in versions that name
+/// topics.
+pub(super) fn find<'a>(
     access: Access<'_>,
     image: &'a MetadataImage,
-    topic: &OffsetCommitRequestTopic,
-    by_id: bool,
+    name: &str,
+    id: Option<Uuid>,
 ) -> Result<&'a Arc<TopicImage>, ErrorCode> {
-    if by_id {
-        let found = image.topics.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+    if let Some(id) = id {
+        let found = image.topics.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)?;
         return access.check(Read, Resource::topic(&found.name)).map(|()| found);
     }
-    access.check(Read, Resource::topic(&topic.name))?;
-    image.topics.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
+    access.check(Read, Resource::topic(name))?;
+    image.topics.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
 fn refuse(results: &mut Results, topic: &OffsetCommitRequestTopic, partitions: &[OffsetCommitRequestPartition], error: ErrorCode) {

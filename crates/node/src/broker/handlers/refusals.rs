@@ -83,6 +83,7 @@ impl Refuse for TxnOffsetCommitRequest {
             |partition_index| TxnOffsetCommitResponsePartition { partition_index, error_code: code.code(), ..Default::default() };
         let topics = self.topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
             name: topic.name.clone(),
+            topic_id: topic.topic_id,
             partitions: topic.partitions.iter().map(|it| partition(it.partition_index)).collect(),
             ..Default::default()
         });

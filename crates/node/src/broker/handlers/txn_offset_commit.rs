@@ -1,4 +1,4 @@
-//! TxnOffsetCommit, versions 0-5: stores how far a group has read. The offsets take effect when the
+//! TxnOffsetCommit, versions 0-6: stores how far a group has read. The offsets take effect when the
 //! producer commits its transaction. Source: `KafkaApis.handleTxnOffsetCommitRequest`.
 //!
 //! - Before version 2, a coordinator that is still loading answers COORDINATOR_NOT_AVAILABLE,
@@ -6,31 +6,35 @@
 //! - From version 3 on, a request names the consumer's membership, so that the coordinator can
 //!   fence former members (KIP-447). Clients know TRANSACTION_ABORTABLE from version 4 on.
 //! - From version 5 on, this request also adds the group's partition to the transaction (KIP-890).
+//! - From version 6 on, requests name topics by id. GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH no
+//!   longer become ILLEGAL_GENERATION (KIP-1319).
 
 use std::sync::Arc;
 
 use indexmap::IndexMap;
 
+use super::offset_commit::find;
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::coordinators::transaction_verification::{self, TransactionSupport};
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
 use crate::controller::refusal::Refuse;
 use crate::coordinator::runtime::{TransactionalProducer, operation_error};
 use crate::coordinator::transaction::ProducerIdAndEpoch;
 use crate::protocol::acls::AclOperation::{Read, Write};
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestPartition;
+use crate::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
 use crate::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
 use crate::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 /// Means "no sequence number": the batches of a coordinator have none that could be checked.
 const NO_SEQUENCE: i32 = -1;
 
-/// The answers for the partitions, by topic.
-type Results = IndexMap<String, Vec<TxnOffsetCommitResponsePartition>>;
+/// The answers for the partitions, by the name and the id of their topic.
+type Results = IndexMap<(String, Uuid), Vec<TxnOffsetCommitResponsePartition>>;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let access = broker.access(ctx);
@@ -41,11 +45,17 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     let image = broker.image();
     let mut results = Results::default();
     for mut topic in std::mem::take(&mut request.topics) {
-        let allowed = access.check(Read, Resource::topic(&topic.name));
-        let found = image.topics.topic(&topic.name).filter(|_| allowed.is_ok());
-        let refused: Vec<_> =
-            topic.partitions.extract_if(.., |it| found.is_none_or(|found| found.partition(it.partition_index).is_none())).collect();
-        refuse(&mut results, &topic.name, &refused, allowed.err().unwrap_or(ErrorCode::UnknownTopicOrPartition));
+        let found = match find(access, &image, &topic.name, (ctx.api_version >= 6).then_some(topic.topic_id)) {
+            Ok(found) => found,
+            Err(error) => {
+                refuse(&mut results, &topic, &topic.partitions, error);
+                continue;
+            }
+        };
+        topic.name.clone_from(&found.name);
+        topic.topic_id = found.id;
+        let missing: Vec<_> = topic.partitions.extract_if(.., |it| found.partition(it.partition_index).is_none()).collect();
+        refuse(&mut results, &topic, &missing, ErrorCode::UnknownTopicOrPartition);
         if !topic.partitions.is_empty() {
             request.topics.push(topic);
         }
@@ -57,11 +67,13 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
             error => error,
         });
         match committed {
-            Ok(committed) => committed.topics.into_iter().for_each(|it| results.entry(it.name).or_default().extend(it.partitions)),
-            Err(error) => asked.iter().for_each(|topic| refuse(&mut results, &topic.name, &topic.partitions, error)),
+            Ok(committed) => {
+                committed.topics.into_iter().for_each(|it| results.entry((it.name, it.topic_id)).or_default().extend(it.partitions))
+            }
+            Err(error) => asked.iter().for_each(|topic| refuse(&mut results, topic, &topic.partitions, error)),
         }
     }
-    let topic = |(name, partitions)| TxnOffsetCommitResponseTopic { name, partitions, ..Default::default() };
+    let topic = |((name, topic_id), partitions)| TxnOffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() };
     TxnOffsetCommitResponse { topics: results.into_iter().map(topic).collect(), ..Default::default() }
 }
 
@@ -95,10 +107,10 @@ async fn commit(broker: &Arc<Broker>, ctx: &RequestContext, request: TxnOffsetCo
     broker.groups.commit_transactional_offsets(ctx, producer, request).await
 }
 
-fn refuse(results: &mut Results, topic: &str, partitions: &[TxnOffsetCommitRequestPartition], error: ErrorCode) {
+fn refuse(results: &mut Results, topic: &TxnOffsetCommitRequestTopic, partitions: &[TxnOffsetCommitRequestPartition], error: ErrorCode) {
     if !partitions.is_empty() {
         let refused =
             |partition_index| TxnOffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };
-        results.entry(topic.to_owned()).or_default().extend(partitions.iter().map(|it| refused(it.partition_index)));
+        results.entry((topic.name.clone(), topic.topic_id)).or_default().extend(partitions.iter().map(|it| refused(it.partition_index)));
     }
 }
