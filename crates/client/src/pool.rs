@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::config::ClientConfig;
 use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};
@@ -191,8 +191,16 @@ impl Pool {
         Arc::clone(&self.slots.lock().entry((broker, use_)).or_default().attempts)
     }
 
-    /// Returns the open connection to a broker at `host:port`, or makes a new one.
-    pub(super) async fn connection(&self, broker: i32, use_: Use, host: &str, port: u16) -> Result<Connection, ConnectFailures> {
+    /// Returns the open connection to a broker at `host:port`, or makes a new one. Nobody gets a new
+    /// one before it has passed `check`, which also receives its time limit.
+    pub(super) async fn connection<F: Future<Output = Result<(), ConnectError>>>(
+        &self,
+        broker: i32,
+        use_: Use,
+        host: &str,
+        port: u16,
+        check: impl FnOnce(Connection, Duration) -> F,
+    ) -> Result<Connection, ConnectFailures> {
         let attempts = self.attempts(broker, use_);
         // The lock is held during the attempt, so that there is only one for all waiting callers.
         let mut attempts = attempts.lock().await;
@@ -204,8 +212,17 @@ impl Pool {
         }
         let server = (host.to_owned(), port);
         let options = ConnectionOptions { setup_timeout: self.setup_timeouts.base(attempts.timeouts), ..self.options.clone() };
-        match connect_any(std::slice::from_ref(&server), &options, &self.credentials).await {
-            Ok((connection, _)) => {
+        let outcome = match connect_any(std::slice::from_ref(&server), &options, &self.credentials).await {
+            Ok((connection, _)) => match check(connection.clone(), options.setup_timeout).await {
+                Ok(()) => Ok(connection),
+                Err(error) => Err(ConnectFailures {
+                    failures: vec![ConnectFailure { server: text(&server), address: Some(connection.peer()), error }],
+                }),
+            },
+            Err(failures) => Err(failures),
+        };
+        match outcome {
+            Ok(connection) => {
                 *attempts = Attempts::default();
                 self.keep((broker, use_), &server, connection.clone());
                 Ok(connection)
@@ -403,6 +420,25 @@ pub(super) fn connect_any<'a>(
             }
         }
     })
+}
+
+/// Waits until the name of any server has an address, for at most `limit` (KIP-909).
+pub(super) async fn await_address(servers: &[(String, u16)], limit: Duration, pause: Duration) -> Result<(), ConnectFailures> {
+    let start = Instant::now();
+    let mut lookups = Vec::new();
+    for server in servers {
+        let server = server.clone();
+        lookups.push(async move {
+            loop {
+                let Err(error) = resolve(&server.0, server.1, limit.saturating_sub(start.elapsed())).await else { return Ok(()) };
+                sleep(pause.min(limit.saturating_sub(start.elapsed()))).await;
+                if start.elapsed() >= limit {
+                    return Err(ConnectFailure { server: text(&server), address: None, error });
+                }
+            }
+        });
+    }
+    first_of(lookups).await.map_err(|failures| ConnectFailures { failures })
 }
 
 /// Returns `host:port`, with brackets around an IPv6 address.

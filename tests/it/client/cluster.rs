@@ -231,3 +231,17 @@ async fn a_client_without_metadata_for_long_starts_over_unless_it_must_not() {
         assert_eq!(found.is_ok(), starts_over, "{strategy}: {found:?}");
     }
 }
+
+#[tokio::test]
+async fn a_name_without_an_address_is_tried_for_the_resolve_timeout() {
+    let config = |servers: String| {
+        let builder = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", servers);
+        builder.property("bootstrap.resolve.timeout.ms", "300").build().expect("valid")
+    };
+    // The resolver refuses an empty label without asking a server.
+    let start = std::time::Instant::now();
+    let error = Cluster::connect(&config("a..b:1".to_owned()), "test").await.map(drop).expect_err("no address");
+    assert!(start.elapsed() >= Duration::from_millis(300) && error.to_string().contains("cannot be resolved"), "{error}");
+    let broker = crate::broker::Broker::start();
+    Cluster::connect(&config(format!("a..b:1,{}", broker.address)), "test").await.expect("one address is enough");
+}

@@ -11,6 +11,7 @@ use ottla::client::producer::{Producer, ProducerRecord};
 use ottla::client::{ClientError, TransactionError};
 use ottla::common::clock::SystemClock;
 use ottla::common::topic_partition::TopicPartition;
+use ottla::common::uuid::Uuid;
 use ottla::protocol::api_key::ApiKey;
 use ottla::protocol::batch::Batches;
 use ottla::protocol::error_code::ErrorCode;
@@ -50,8 +51,10 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
         let script = script.clone();
         move || script.next(key)
     };
-    let bound = bound.feature("transaction.version", level).versions(ApiKey::Produce, 3, 12);
-    let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1, 1])], 0)));
+    let bound = bound.feature("transaction.version", level).versions(ApiKey::Produce, 3, 12).versions(ApiKey::TxnOffsetCommit, 0, 6);
+    let mut all = metadata(&[(1, port)], &[("t", &[1, 1])], 0);
+    all.topics[0].topic_id = Uuid::from_u128(7);
+    let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, all.clone()));
     let find = answers(ApiKey::FindCoordinator);
     let bound = bound.on::<FindCoordinatorRequest>(move |request, _| {
         let error_code = find();
@@ -97,7 +100,12 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
                 error_code,
                 ..Default::default()
             });
-            TxnOffsetCommitResponseTopic { name: topic.name, partitions: partitions.collect(), ..Default::default() }
+            TxnOffsetCommitResponseTopic {
+                name: topic.name,
+                topic_id: topic.topic_id,
+                partitions: partitions.collect(),
+                ..Default::default()
+            }
         });
         Action::Answer(TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() })
     });
@@ -436,4 +444,30 @@ async fn the_sequence_of_a_batch_without_an_answer_is_not_used_again() {
         assert_eq!(stamps, [(0, 0), (1, 0)], "version {level}; expired during the commit: {commits}");
     };
     tokio::join!(attempt(1, true), attempt(1, false), attempt(2, true), attempt(2, false));
+}
+
+#[tokio::test]
+async fn offsets_go_by_id_if_the_producer_knows_a_valid_one() {
+    let codes = [ErrorCode::None, ErrorCode::UnknownTopicId, ErrorCode::None, ErrorCode::StaleMemberEpoch];
+    let broker = broker(2, Script::of(&[(ApiKey::TxnOffsetCommit, &codes)])).await;
+    let producer = initialized(&broker).await;
+    producer.begin_transaction().expect("begins");
+    send(&producer, 0).await.expect("accepted");
+    let (offsets, group) = (BTreeMap::from([(TopicPartition::new("t", 0), OffsetAndMetadata::from(5))]), ConsumerGroupMetadata::new("g"));
+    producer.send_offsets_to_transaction(&offsets, &group).await.expect("committed by id");
+    producer.send_offsets_to_transaction(&offsets, &group).await.expect("committed by name");
+    let error = producer.send_offsets_to_transaction(&offsets, &group).await.expect_err("the epoch is stale");
+    assert!(error.is(ErrorCode::IllegalGeneration), "{error}");
+    let versions: Vec<i16> = broker.requests::<TxnOffsetCommitRequest>().iter().map(|(version, _)| *version).collect();
+    assert_eq!(versions, [6, 6, 5, 6]);
+}
+
+#[tokio::test]
+async fn a_programs_own_commit_keeps_its_topic_names() {
+    let broker = broker(2, Script::default()).await;
+    let config = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", broker.servers()).build().expect("valid");
+    let cluster = Cluster::connect(&config, "test").await.expect("connects");
+    let mut request = TxnOffsetCommitRequest { topics: vec![Default::default()], ..Default::default() };
+    request.topics[0].name = "t".to_owned();
+    assert_eq!(cluster.send_to(1, &request).await.expect("answered").topics[0].name, "t");
 }

@@ -486,7 +486,7 @@ impl Admin {
         let call = &self.call();
         let request = |groups: &[String]| DeleteGroupsRequest { groups_names: groups.to_vec(), ..Default::default() };
         let read = |_, response: DeleteGroupsResponse| {
-            response.results.into_iter().map(|it| (it.group_id, ApiError::check(it.error_code, None))).collect_map()
+            response.results.into_iter().map(|it| (it.group_id, ApiError::check(it.error_code, it.error_message))).collect_map()
         };
         call.ask_coordinators("deleteConsumerGroups", groups.iter().cloned(), request, read).await
     }

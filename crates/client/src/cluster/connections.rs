@@ -87,7 +87,8 @@ impl Cluster {
         };
         let Ok(port) = u16::try_from(broker.port) else { return failed(ConnectError::Io("the port is out of range".to_owned())) };
         let start = Instant::now();
-        let connecting = pool.connection(broker.id, use_, &broker.host, port);
+        let connecting =
+            pool.connection(broker.id, use_, &broker.host, port, |connection, limit| self.check_identity(broker, connection, limit));
         let connection = match self.deadline {
             None => connecting.await?,
             Some(deadline) => match timeout_at(deadline, connecting).await {

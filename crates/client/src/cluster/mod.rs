@@ -5,8 +5,9 @@
 //! the brokers announce. It caches metadata, and fetches it again when it is older than
 //! `metadata.max.age.ms` or when a call finds that it is wrong ([`Cluster::recover`]). When none of
 //! the announced brokers can be reached, the client asks the bootstrap servers again, unless
-//! `metadata.recovery.strategy` is `none`. `connections` chooses the broker for a request, and
-//! `coordinators` finds the coordinators of groups and transactions.
+//! `metadata.recovery.strategy` is `none`. `connections` chooses the broker for a request,
+//! `identity` checks that a connection has reached it, and `coordinators` finds the coordinators of
+//! groups and transactions.
 //!
 //! Invariant: there is one metadata request at a time for the cache, and only this file replaces
 //! the snapshot.
@@ -15,6 +16,7 @@
 
 mod connections;
 mod coordinators;
+mod identity;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicBool;
@@ -23,6 +25,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
+use self::identity::IdentityCheck;
 use crate::boxed::{Boxed, SendBoxed};
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
@@ -32,7 +35,7 @@ use crate::dns::canonical_servers;
 use crate::error::{ApiError, ClientError};
 use crate::guard::ChangeGuard;
 use crate::metadata::{Broker, Metadata, TopicMetadata};
-use crate::pool::{Pool, Use};
+use crate::pool::{Pool, Use, await_address};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::metadata_response::MetadataResponseBroker;
@@ -88,6 +91,8 @@ struct Inner {
     /// How long metadata may be missing before the client returns to the bootstrap servers; `None`
     /// if it never does.
     rebootstrap_after: Option<Duration>,
+    /// `None` if new connections are not checked.
+    identity_check: Option<IdentityCheck>,
     /// Since when the client has been trying to fetch metadata without success.
     metadata_wanted: Mutex<Option<Instant>>,
     /// Whether a task looks for lost brokers.
@@ -109,7 +114,8 @@ struct Inner {
 impl Cluster {
     /// Connects to the first bootstrap server that responds. If none does within the setup timeout
     /// (5 s, or `socket.connection.setup.timeout.ms` if it is set), the error names every address
-    /// and its reason. `client_id` is used if `client.id` is not set.
+    /// and its reason. `client_id` is used if `client.id` is not set. Before that it waits up to
+    /// `bootstrap.resolve.timeout.ms` for one of the names to resolve.
     pub async fn connect(config: &ClientConfig, client_id: &str) -> Result<Cluster, ClientError> {
         Cluster::connect_boxed(config, client_id).await
     }
@@ -121,7 +127,12 @@ impl Cluster {
                 crate::conn::login::prepare(config).await.map_err(ClientError::Connect)?;
             }
             let pool = Pool::new(config, client_id);
-            let mut bootstrap = config.bootstrap_servers().iter().map(|server| (server.host.clone(), server.port)).collect();
+            let mut bootstrap: Vec<_> = config.bootstrap_servers().iter().map(|server| (server.host.clone(), server.port)).collect();
+            let resolve_timeout = config.millis("bootstrap.resolve.timeout.ms");
+            // A client that connects later looks the names up again for as long as a call lasts.
+            if !resolve_timeout.is_zero() && !config.connects_later() {
+                await_address(&bootstrap, resolve_timeout, config.millis("retry.backoff.ms")).await?;
+            }
             if config.string("client.dns.lookup") == Some("resolve_canonical_bootstrap_servers_only") {
                 bootstrap = canonical_servers(bootstrap, pool.options().setup_timeout).await;
             }
@@ -137,6 +148,7 @@ impl Cluster {
                     bootstrap,
                     controllers: config.uses_controllers(),
                     rebootstrap_after: rebootstraps.then(|| config.millis("metadata.recovery.rebootstrap.trigger.ms")),
+                    identity_check: IdentityCheck::new(config).filter(|_| rebootstraps),
                     metadata_wanted: Mutex::default(),
                     keeps_contact: AtomicBool::new(false),
                     max_age: config.millis("metadata.max.age.ms"),

@@ -1,7 +1,7 @@
 //! Every property of Kafka's admin, consumer and producer clients, with its type, default and
 //! validator.
 //!
-//! Source: `AdminClientConfig`, `ConsumerConfig`, `ProducerConfig` of Kafka 4.3.
+//! Source: `AdminClientConfig`, `ConsumerConfig`, `ProducerConfig` of Kafka 4.4.
 
 use ottla_wire::internal::config_def::Validator;
 
@@ -88,14 +88,16 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     Definition { name: "auto.offset.reset", clients: CONSUMER, ty: Type::String, default: Some("latest"), validator: Validator::Custom(offset_reset), effect: Effect::Applied },
     Definition { name: "batch.size", clients: PRODUCER, ty: Type::Int, default: Some("16384"), validator: Validator::AtLeast(0), effect: Effect::Applied },
     Definition { name: "bootstrap.controllers", clients: ADMIN, ty: Type::List, default: Some(""), validator: Validator::Any, effect: Effect::Applied },
+    Definition { name: "bootstrap.resolve.timeout.ms", clients: ALL, ty: Type::Long, default: Some("0"), validator: Validator::AtLeast(0), effect: Effect::Applied },
     Definition { name: "bootstrap.servers", clients: ADMIN, ty: Type::List, default: Some(""), validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "bootstrap.servers", clients: CONSUMER, ty: Type::List, default: None, validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "bootstrap.servers", clients: PRODUCER, ty: Type::List, default: None, validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "buffer.memory", clients: PRODUCER, ty: Type::Long, default: Some("33554432"), validator: Validator::AtLeast(0), effect: Effect::Applied },
+    Definition { name: "buffer.memory.allocation.strategy", clients: PRODUCER, ty: Type::String, default: Some("full"), validator: Validator::OneOfIgnoreCase(&["full", "incremental"]), effect: Effect::Ignored { harmless: &["full"], reason: "every batch reserves batch.size" } },
     Definition { name: "check.crcs", clients: CONSUMER, ty: Type::Boolean, default: Some("true"), validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "client.dns.lookup", clients: ALL, ty: Type::String, default: Some("use_all_dns_ips"), validator: Validator::OneOf(&["use_all_dns_ips", "resolve_canonical_bootstrap_servers_only"]), effect: Effect::Applied },
     Definition { name: "client.id", clients: ALL, ty: Type::String, default: Some(""), validator: Validator::Any, effect: Effect::Applied },
-    Definition { name: "client.rack", clients: CONSUMER, ty: Type::String, default: Some(""), validator: Validator::Any, effect: Effect::Applied },
+    Definition { name: "client.rack", clients: CONSUMER | PRODUCER, ty: Type::String, default: Some(""), validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "compression.gzip.level", clients: PRODUCER, ty: Type::Int, default: Some("-1"), validator: Validator::GzipLevel, effect: Effect::Applied },
     Definition { name: "compression.lz4.level", clients: PRODUCER, ty: Type::Int, default: Some("9"), validator: Validator::Between(1, 17), effect: Effect::Applied },
     Definition { name: "compression.type", clients: PRODUCER, ty: Type::String, default: Some("none"), validator: Validator::OneOf(&["none", "gzip", "snappy", "lz4", "zstd"]), effect: Effect::Applied },
@@ -132,6 +134,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     Definition { name: "max.poll.interval.ms", clients: CONSUMER, ty: Type::Int, default: Some("300000"), validator: Validator::AtLeast(1), effect: Effect::Applied },
     Definition { name: "max.poll.records", clients: CONSUMER, ty: Type::Int, default: Some("500"), validator: Validator::AtLeast(1), effect: Effect::Applied },
     Definition { name: "max.request.size", clients: PRODUCER, ty: Type::Int, default: Some("1048576"), validator: Validator::AtLeast(0), effect: Effect::Applied },
+    Definition { name: "metadata.cluster.check.enable", clients: ALL, ty: Type::Boolean, default: Some("true"), validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "metadata.max.age.ms", clients: ALL, ty: Type::Long, default: Some("300000"), validator: Validator::AtLeast(0), effect: Effect::Applied },
     Definition { name: "metadata.max.idle.ms", clients: PRODUCER, ty: Type::Long, default: Some("300000"), validator: Validator::AtLeast(5000), effect: Effect::Applied },
     Definition { name: "metadata.recovery.rebootstrap.trigger.ms", clients: ALL, ty: Type::Long, default: Some("300000"), validator: Validator::AtLeast(0), effect: Effect::Applied },
@@ -145,6 +148,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     Definition { name: "partitioner.availability.timeout.ms", clients: PRODUCER, ty: Type::Long, default: Some("0"), validator: Validator::AtLeast(0), effect: Effect::Applied },
     Definition { name: "partitioner.class", clients: PRODUCER, ty: Type::Class, default: None, validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "partitioner.ignore.keys", clients: PRODUCER, ty: Type::Boolean, default: Some("false"), validator: Validator::Any, effect: Effect::Applied },
+    Definition { name: "partitioner.rack.aware", clients: PRODUCER, ty: Type::Boolean, default: Some("false"), validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "receive.buffer.bytes", clients: ADMIN, ty: Type::Int, default: Some("65536"), validator: Validator::AtLeast(-1), effect: Effect::Applied },
     Definition { name: "receive.buffer.bytes", clients: CONSUMER, ty: Type::Int, default: Some("65536"), validator: Validator::AtLeast(-1), effect: Effect::Applied },
     Definition { name: "receive.buffer.bytes", clients: PRODUCER, ty: Type::Int, default: Some("32768"), validator: Validator::AtLeast(-1), effect: Effect::Applied },

@@ -110,6 +110,10 @@ impl ClientConfig {
     }
 
     pub(super) fn check_producer(&mut self) -> Result<(), ConfigError> {
+        // Differs: Kafka 4.4 refuses this, but earlier clients ran with it.
+        if self.boolean("partitioner.rack.aware") && self.string("client.rack").is_none_or(str::is_empty) {
+            self.warnings.push("partitioner.rack.aware has no effect without client.rack".to_owned());
+        }
         if self.boolean("enable.idempotence") {
             let explicit = self.is_set("enable.idempotence");
             let in_flight = self.int("max.in.flight.requests.per.connection");

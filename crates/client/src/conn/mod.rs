@@ -57,6 +57,10 @@ use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 /// once. Without them it would wait for a line end until one side times out.
 const FIRST_CORRELATION_ID: i32 = 0x0d0a_0d0a;
 
+/// The version of a connection's first ApiVersions request. Version 5 would tell nothing more, and
+/// cost a second round trip with every broker before Kafka 4.4.
+const NEGOTIATION_VERSION: i16 = 4;
+
 /// The name that this client sends to brokers (KIP-511).
 pub(super) const SOFTWARE_NAME: &str = "ottla";
 
@@ -753,7 +757,7 @@ pub fn api_versions_request() -> ApiVersionsRequest {
 /// supports.
 async fn negotiate(writer: &mut Writer) -> Result<ServedApis, ConnectError> {
     let request = api_versions_request();
-    let mut version = 4;
+    let mut version = NEGOTIATION_VERSION;
     loop {
         let bytes = writer.call(&request, version).await?;
         let code = Reader::new(bytes.clone()).i16().map_err(ConnectError::Malformed)?;

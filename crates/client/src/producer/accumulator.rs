@@ -45,6 +45,8 @@ pub(super) struct Gathering {
     /// zero means for any time.
     pub(super) availability_timeout: Duration,
     pub(super) round_robin: bool,
+    /// The rack whose leaders get the records without a key.
+    pub(super) rack: Option<String>,
     pub(super) idempotent: bool,
     /// Sends one batch of a partition at a time, if nothing else keeps the batches in order.
     pub(super) one_at_a_time: bool,
@@ -198,6 +200,15 @@ impl Accumulator {
             {
                 topic.metadata = Arc::clone(news);
             }
+        }
+        self.learn_racks(metadata);
+    }
+
+    /// Notes which leaders are in the producer's rack.
+    pub(super) fn learn_racks(&mut self, metadata: &Metadata) {
+        let Some(rack) = &self.gathering.rack else { return };
+        for topic in self.topics.values_mut() {
+            topic.sticky.prefer_rack(rack, &topic.metadata, metadata);
         }
     }
 
@@ -632,6 +643,7 @@ mod tests {
             adaptive: true,
             availability_timeout: Duration::from_secs(1),
             round_robin: false,
+            rack: None,
             idempotent: false,
             one_at_a_time: false,
         };

@@ -4,14 +4,17 @@ use super::sequences::ProducerIdAndEpoch;
 use super::transactions::{EPOCH_BUMP_VERSION, Job, JobResponse, Offsets, Work};
 use crate::cluster::{Cluster, CoordinatorKind};
 use crate::common::topic_partition::by_topic;
+use crate::common::uuid::Uuid;
 use crate::conn::Connection;
 use crate::consumer::ConsumerGroupMetadata;
 use crate::error::ClientError;
 use crate::pool::Use;
+use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use crate::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
 use crate::protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
 };
 
 /// The last versions of these requests that do not imply `transaction.version` 2. Later versions of
@@ -19,6 +22,9 @@ use crate::protocol::messages::{
 const LAST_END_BEFORE_VERSION_2: i16 = 4;
 const LAST_OFFSET_COMMIT_BEFORE_VERSION_2: i16 = 4;
 const LAST_ADD_PARTITIONS_OF_CLIENTS: i16 = 3;
+
+/// The version of TxnOffsetCommit that has the ids of topics instead of their names (KIP-1319).
+const OFFSET_COMMIT_BY_ID: i16 = 6;
 
 /// The value for a producer that has no id yet.
 const NOBODY: ProducerIdAndEpoch = ProducerIdAndEpoch { id: -1, epoch: -1 };
@@ -37,10 +43,10 @@ pub(super) async fn perform(cluster: &Cluster, job: &Job) -> (JobResponse, Optio
     };
     let raises = connection.version_of::<InitProducerIdRequest>().is_ok_and(|version| version >= EPOCH_BUMP_VERSION);
     let raises = (kind == CoordinatorKind::Transaction).then_some(raises);
-    (send(&connection, job).await.unwrap_or_else(JobResponse::Failed), raises)
+    (send(cluster, &connection, job).await.unwrap_or_else(JobResponse::Failed), raises)
 }
 
-async fn send(connection: &Connection, job: &Job) -> Result<JobResponse, ClientError> {
+async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<JobResponse, ClientError> {
     let transactional_id = job.transactional_id.to_string();
     let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = job.producer.unwrap_or(NOBODY);
     Ok(match &job.work {
@@ -74,7 +80,7 @@ async fn send(connection: &Connection, job: &Job) -> Result<JobResponse, ClientE
             JobResponse::AddOffsets(connection.send(&request).await?)
         }
         Work::CommitOffsets { group, offsets } => {
-            let max = if job.version_2 { i16::MAX } else { LAST_OFFSET_COMMIT_BEFORE_VERSION_2 };
+            let max = if job.version_2 { OFFSET_COMMIT_BY_ID } else { LAST_OFFSET_COMMIT_BEFORE_VERSION_2 };
             let version = connection.version_up_to::<TxnOffsetCommitRequest>(max)?;
             let ConsumerGroupMetadata { group_id, generation_id, member_id, group_instance_id } = group.clone();
             let request = TxnOffsetCommitRequest {
@@ -90,7 +96,7 @@ async fn send(connection: &Connection, job: &Job) -> Result<JobResponse, ClientE
                 topics: offset_topics(offsets),
                 ..Default::default()
             };
-            JobResponse::CommitOffsets(connection.send_at(&request, version).await?)
+            JobResponse::CommitOffsets(commit_offsets(cluster, connection, request, version).await?)
         }
         Work::End { commit, version_2 } => {
             let max = if *version_2 { i16::MAX } else { LAST_END_BEFORE_VERSION_2 };
@@ -99,6 +105,46 @@ async fn send(connection: &Connection, job: &Job) -> Result<JobResponse, ClientE
             JobResponse::End(connection.send_at(&request, version).await?)
         }
     })
+}
+
+/// Sends a commit in a version up to `max`. The response has the topics' names in any case.
+///
+/// Differs: Kafka's producer first fetches the ids that it lacks. This one then sends names, which
+/// saves a request, because the coordinator looks up and stores the same ids.
+async fn commit_offsets(
+    cluster: &Cluster,
+    connection: &Connection,
+    mut request: TxnOffsetCommitRequest,
+    max: i16,
+) -> Result<TxnOffsetCommitResponse, ClientError> {
+    let metadata = cluster.metadata();
+    for topic in &mut request.topics {
+        topic.topic_id = metadata.topic(&topic.name).map_or(Uuid::ZERO, |known| known.id);
+    }
+    if max >= OFFSET_COMMIT_BY_ID && request.topics.iter().all(|topic| !topic.topic_id.is_zero()) {
+        let response = connection.send_at(&request, max).await?;
+        if let Some(response) = as_if_by_name(response, &request) {
+            return Ok(response);
+        }
+    }
+    Ok(connection.send_at(&request, max.min(OFFSET_COMMIT_BY_ID - 1)).await?)
+}
+
+/// Gives a response the names and the error codes of version 5, on which programs match. Returns
+/// `None` if the id of a topic was out of date.
+fn as_if_by_name(mut response: TxnOffsetCommitResponse, request: &TxnOffsetCommitRequest) -> Option<TxnOffsetCommitResponse> {
+    for topic in &mut response.topics {
+        let asked = request.topics.iter().find(|asked| asked.topic_id == topic.topic_id)?;
+        topic.name.clone_from(&asked.name);
+        for partition in &mut topic.partitions {
+            match ErrorCode::from_code(partition.error_code) {
+                ErrorCode::UnknownTopicId => return None,
+                ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch => partition.error_code = ErrorCode::IllegalGeneration.code(),
+                _ => {}
+            }
+        }
+    }
+    Some(response)
 }
 
 fn offset_topics(offsets: &Offsets) -> Vec<TxnOffsetCommitRequestTopic> {

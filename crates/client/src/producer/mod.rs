@@ -145,6 +145,10 @@ impl Producer {
             adaptive: config.boolean("partitioner.adaptive.partitioning.enable"),
             availability_timeout: config.millis("partitioner.availability.timeout.ms"),
             round_robin: config.string("partitioner.class").is_some(),
+            rack: config
+                .string("client.rack")
+                .filter(|rack| !rack.is_empty() && config.boolean("partitioner.rack.aware"))
+                .map(str::to_owned),
             idempotent,
             one_at_a_time: max_in_flight == 1,
         };
@@ -333,7 +337,11 @@ impl Producer {
             let known = match found {
                 Ok(Ok(topic)) => {
                     let count = topic.partitions.len();
-                    self.shared.accumulator().learn(&topic);
+                    {
+                        let (metadata, mut accumulator) = (self.cluster.metadata(), self.shared.accumulator());
+                        accumulator.learn(&topic);
+                        accumulator.learn_racks(&metadata);
+                    }
                     if record.partition.is_none_or(|partition| usize::try_from(partition).is_ok_and(|partition| partition < count))
                         && count > 0
                     {

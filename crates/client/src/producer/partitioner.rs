@@ -3,11 +3,12 @@
 //! A record with a key goes to a partition by the murmur2 hash of the key, as in every Kafka
 //! client. Records without a key stay with one partition for about a batch's worth of bytes; then
 //! another partition is chosen at random, with a lower probability for longer queues (KIP-794).
+//! With `partitioner.rack.aware` it is one whose leader is in the producer's rack, if there is any.
 //!
 //! Source: `BuiltInPartitioner`, `RoundRobinPartitioner`, `Utils.murmur2`.
 
 use crate::common::random::Random;
-use crate::metadata::TopicMetadata;
+use crate::metadata::{Metadata, TopicMetadata};
 
 /// Returns the 32-bit MurmurHash2 of `data`, in Kafka's variant and with its seed.
 pub fn murmur2(data: &[u8]) -> u32 {
@@ -68,6 +69,8 @@ pub(super) struct Sticky {
     current: Option<i32>,
     produced_bytes: usize,
     load: Option<Load>,
+    /// The partitions whose leaders are in the producer's rack, in ascending order.
+    in_rack: Vec<i32>,
 }
 
 /// Partitions and the running sum of their weights.
@@ -91,6 +94,7 @@ impl Sticky {
 
     fn draw(&self, topic: &TopicMetadata, random: &mut Random) -> i32 {
         match &self.load {
+            None if !self.in_rack.is_empty() => self.in_rack[random.below(self.in_rack.len() as u64) as usize],
             None => choose(topic, random.below(1 << 31) as usize),
             Some(load) => {
                 let place = random.below(load.cumulative.last().copied().unwrap_or(0));
@@ -115,7 +119,17 @@ impl Sticky {
     /// partitions if some have no leader, or one that keeps data waiting. With `None` all
     /// partitions have the same probability.
     pub(super) fn set_load(&mut self, queues: Option<&[(i32, usize)]>, all: usize) {
-        self.load = queues.and_then(|queues| Load::from_queues(queues, all));
+        self.load = queues.and_then(|queues| {
+            let near: Vec<_> = queues.iter().copied().filter(|(partition, _)| self.in_rack.binary_search(partition).is_ok()).collect();
+            Load::from_queues(if near.is_empty() { queues } else { &near }, all)
+        });
+    }
+
+    /// Prefers the partitions whose leaders are in `rack` from the next choice on.
+    pub(super) fn prefer_rack(&mut self, rack: &str, topic: &TopicMetadata, cluster: &Metadata) {
+        let is_near = |leader: i32| cluster.brokers.get(&leader).is_some_and(|broker| broker.rack.as_deref() == Some(rack));
+        self.in_rack = topic.partitions.iter().filter(|it| it.leader.is_some_and(is_near)).map(|it| it.partition).collect();
+        self.in_rack.sort_unstable();
     }
 }
 
