@@ -1,7 +1,8 @@
 //! `kafka-broker-api-versions` prints which requests each broker accepts, and in which versions.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if a broker cannot be asked, the
-//! tool prints an error on standard error and exits with code 1. Source:
+//! tool prints an error on standard error and exits with code 1. With that variable it knows only
+//! the APIs and versions of Kafka 4.3. Source:
 //! `BrokerApiVersionsCommand`, `NodeApiVersions.toString`.
 
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ use super::session::Session;
 use super::{Parser, Tool, connect, java_exception};
 use crate::client::admin::Admin;
 use crate::client::metadata::Broker;
-use crate::protocol::api_key::ApiKey;
+use crate::protocol::api_key::{self, ApiKey};
 use crate::protocol::codec::VersionRange;
 
 pub(super) const TOOL: Tool = Tool { name: "kafka-broker-api-versions", parser: Parser::Jopt, command, run };
@@ -55,21 +56,41 @@ struct Api {
     max_version: Option<i16>,
     /// The latest version that the broker and these tools both know.
     usable_version: Option<i16>,
+    /// The latest version that these tools know.
+    #[serde(skip)]
+    known_version: Option<i16>,
+}
+
+/// Returns the name of an API and the versions that these tools know, or with `compat` those that
+/// the tools of Kafka 4.3 know.
+fn known(key: i16, compat: bool) -> Option<(&'static str, VersionRange)> {
+    let api = api_key::Api::from_code(key)?;
+    let mut versions = api.all_versions();
+    if compat {
+        versions.max = match ApiKey::from_code(key)? {
+            ApiKey::ApiVersions => 4,
+            ApiKey::DeleteGroups => 2,
+            ApiKey::StreamsGroupDescribe | ApiKey::StreamsGroupHeartbeat => 0,
+            ApiKey::TxnOffsetCommit => 5,
+            _ => versions.max,
+        };
+    }
+    Some((api.name(), versions))
 }
 
 impl Api {
-    fn new(key: i16, theirs: Option<VersionRange>) -> Api {
-        let known = ApiKey::from_code(key);
-        let usable = known.zip(theirs).and_then(|(known, theirs)| {
-            let ours = known.all_versions();
-            (ours.max >= theirs.min && theirs.max >= ours.min).then_some(ours.max.min(theirs.max))
-        });
+    fn new(key: i16, theirs: Option<VersionRange>, compat: bool) -> Api {
+        let known = known(key, compat);
+        let usable = known
+            .zip(theirs)
+            .and_then(|((_, ours), theirs)| (ours.max >= theirs.min && theirs.max >= ours.min).then_some(ours.max.min(theirs.max)));
         Api {
             key,
-            name: known.map_or("UNKNOWN", ApiKey::name),
+            name: known.map_or("UNKNOWN", |(name, _)| name),
             min_version: theirs.map(|theirs| theirs.min),
             max_version: theirs.map(|theirs| theirs.max),
             usable_version: usable,
+            known_version: known.map(|(_, ours)| ours.max),
         }
     }
 
@@ -84,8 +105,8 @@ impl Api {
     /// Returns in Kafka's words why no version is usable, or `None` for a request that these tools
     /// do not know.
     fn unusable(&self) -> Option<&'static str> {
-        let ours = ApiKey::from_code(self.key)?.all_versions();
-        Some(if self.min_version.is_some_and(|min| ours.max < min) { "node too new" } else { "node too old" })
+        let ours = self.known_version?;
+        Some(if self.min_version.is_some_and(|min| ours < min) { "node too new" } else { "node too old" })
     }
 }
 
@@ -104,11 +125,12 @@ impl std::fmt::Display for Api {
 
 /// Returns the requests that a broker serves, and those client requests that it does not serve,
 /// ordered by key.
-fn apis(served: BTreeMap<i16, VersionRange>) -> Vec<Api> {
-    let for_clients = ApiKey::all().filter(|key| key.on_broker_listener()).map(|key| (key.code(), None));
+fn apis(served: BTreeMap<i16, VersionRange>, compat: bool) -> Vec<Api> {
+    let for_clients =
+        api_key::Api::all().filter(|api| api.on_broker_listener() && known(api.code(), compat).is_some()).map(|api| (api.code(), None));
     let mut all: BTreeMap<i16, Option<VersionRange>> = for_clients.collect_map();
     all.extend(served.into_iter().map(|(key, versions)| (key, Some(versions))));
-    all.into_iter().map(|(key, versions)| Api::new(key, versions)).collect()
+    all.into_iter().map(|(key, versions)| Api::new(key, versions, compat)).collect()
 }
 
 pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
@@ -117,7 +139,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
     for (id, answer) in session.with_progress("Asking the brokers", admin.describe_api_versions()).await {
         let Some(broker) = admin.cluster().metadata().brokers.get(&id).cloned() else { continue };
         match answer {
-            Ok(served) => answers.push((broker, apis(served))),
+            Ok(served) => answers.push((broker, apis(served, session.compat()))),
             Err(error) if session.compat() => {
                 writeln!(session.out, "{} -> ERROR: {}", node(&broker), java_exception::exception(&error))?;
             }
@@ -206,12 +228,12 @@ mod tests {
 
     #[test]
     fn a_line_says_what_both_sides_speak() {
-        let line = |key, min, max| Api::new(key, Some(VersionRange::new(min, max))).to_string();
+        let line = |key, min, max| Api::new(key, Some(VersionRange::new(min, max)), false).to_string();
         assert_eq!(line(ApiKey::Metadata.code(), 0, 5), "Metadata(3): 0 to 5 [usable: 5]");
         assert_eq!(line(ApiKey::DeleteShareGroupState.code(), 0, 0), "DeleteShareGroupState(86): 0 [usable: 0]");
         assert_eq!(line(ApiKey::Metadata.code(), 90, 91), "Metadata(3): 90 to 91 [unusable: node too new]");
         assert_eq!(line(ApiKey::CreateAcls.code(), 0, 0), "CreateAcls(30): 0 [unusable: node too old]");
         assert_eq!(line(9999, 0, 3), "UNKNOWN(9999): 0 to 3");
-        assert_eq!(Api::new(ApiKey::Metadata.code(), None).to_string(), "Metadata(3): UNSUPPORTED");
+        assert_eq!(Api::new(ApiKey::Metadata.code(), None, false).to_string(), "Metadata(3): UNSUPPORTED");
     }
 }

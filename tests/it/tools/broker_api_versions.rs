@@ -18,3 +18,13 @@ async fn each_request_has_a_line() {
     assert_eq!((metadata["name"].as_str(), metadata["maxVersion"].as_i64()), (Some("Metadata"), Some(13)));
     assert_eq!(json[0]["apis"].as_array().map(Vec::len), Some(lines - 2));
 }
+
+#[tokio::test]
+async fn the_compatible_output_knows_only_kafka_4_3() {
+    let broker = Broker::start();
+    let line = format!("kafka-broker-api-versions --bootstrap-server {}", broker.address);
+    let text = String::from_utf8(call(&line).output().await.stdout).expect("UTF-8");
+    assert!(text.contains("ApiVersions(18): 0 to 5 [usable: 5]") && text.contains("UnregisterController(94)"), "{text}");
+    let text = String::from_utf8(call(&line).variable("KAFKA_CLI_COMPAT", "4.3").output().await.stdout).expect("UTF-8");
+    assert!(text.contains("ApiVersions(18): 0 to 5 [usable: 4]") && !text.contains("UnregisterController"), "{text}");
+}
