@@ -18,7 +18,8 @@
 //! ("coordinator loading"), and those that change nothing, as long as the responses differ.
 //!
 //! `--users` is for brokers with logins and an authorizer (`users.rs`). It adds the scenarios and
-//! the allowed differences in the subdirectory `authorizer`.
+//! the allowed differences in the subdirectory `authorizer`. Those for one release of Apache Kafka
+//! are in a subdirectory such as `4.4`.
 
 #![allow(clippy::print_stdout, reason = "its report")]
 
@@ -94,11 +95,13 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
     let [ours, apache] = &places[..] else { return Err("two of PORT=DIRECTORY are wanted: ours, Apache's".into()) };
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/differential");
     let is_secured = !users.is_empty();
-    let folders = if is_secured { vec![folder.join("authorizer"), folder] } else { vec![folder] };
     let messages = Messages::read()?;
+    let apache = Side::new(&messages, apache, is_secured)?;
+    let release = folder.join(if apache.served.contains_key(&Api::UnregisterController.code()) { "4.4" } else { "4.3" });
+    let folders = if is_secured { vec![folder.join("authorizer"), folder, release] } else { vec![folder, release] };
     let mut test = Test {
         ours: Side::new(&messages, ours, is_secured)?,
-        apache: Side::new(&messages, apache, is_secured)?,
+        apache,
         listed: Listed::read(&folders)?,
         asked: BTreeMap::new(),
         under_way: BTreeMap::new(),

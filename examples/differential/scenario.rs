@@ -14,7 +14,7 @@
 //! Metadata * {topics: null}                                once for each version that both serve
 //! ```
 //!
-//! Versions are a number, `a-b`, `*`, `min` or `max`. A number may be a version that no broker
+//! Versions are a number, `a-b`, `a+`, `*`, `min` or `max`. A number may be one that no broker
 //! serves. `$version` is the current version. A line that begins with a blank continues the line
 //! before it. With `now` after a body, the test takes the first response, even if it says "not
 //! yet". Values that begin with `@` stand for bytes, see [`crate::special`].
@@ -146,6 +146,7 @@ fn versions(text: &str) -> Result<VersionChoice, String> {
         "*" => VersionChoice::All,
         "min" => VersionChoice::Lowest,
         "max" => VersionChoice::Highest,
+        _ if text.ends_with('+') => VersionChoice::Range(number(text.trim_end_matches('+'))?, i16::MAX),
         _ => match text.split_once('-') {
             Some((low, high)) => VersionChoice::Range(number(low)?, number(high)?),
             None => VersionChoice::Range(number(text)?, number(text)?),

@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from .processes import KAFKA, connects, free_port, wait_for
+from .processes import KAFKA_VERSION, connects, free_port, wait_for
 from .suite import Suite
 
 #: With these settings both brokers give the same answers, and give them at once.
@@ -83,10 +83,17 @@ class Ottla(Broker):
 class Apache(Broker):
     """Apache Kafka's broker, started at once on NAME/data, which is formatted if it is new."""
 
-    def __init__(self, suite: Suite, name: str, *overrides: str, port: int | None = None) -> None:
-        suite.need_java()
+    def __init__(
+        self,
+        suite: Suite,
+        name: str,
+        *overrides: str,
+        port: int | None = None,
+        version: str = KAFKA_VERSION,
+    ) -> None:
+        kafka = suite.kafka(version)
         home = os.path.join(suite.work, name)
         super().__init__(suite, os.path.join(home, "data"), port)
         self.log_path = f"{home}.log"
-        self.launch([KAFKA, "broker", home, str(self.port), *overrides])
+        self.launch([*kafka, "broker", home, str(self.port), *overrides])
         self.wait_until_listening()
