@@ -266,6 +266,10 @@ impl Membership {
             let (resolved, assigned, complete) = self.resolve(&target);
             if !complete {
                 self.look_up(&target);
+                // Otherwise the caller would hear that the member has joined without partitions.
+                if resolved.is_empty() && self.member.current().is_none() {
+                    return;
+                }
             }
             if let Some(current) = self.member.current().filter(|current| current.partitions == resolved) {
                 // This happens once, because the missing names may take some time.
