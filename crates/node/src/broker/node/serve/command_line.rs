@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use ottla_service::companion::Companion;
+use ottla_service::rest_config::listeners::default_host;
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 
@@ -297,13 +298,14 @@ impl Options {
             }
             None => {
                 let is_set = |key: &str| all.contains_key(key) || self.overrides.iter().any(|(name, _)| name == key);
-                if is_set("process.roles") && !is_set("listeners") {
+                let address = if is_set("listeners") { DEFAULT_LISTEN.to_owned() } else { self.default_address(all) };
+                if is_set("process.roles") && !is_set("listeners") && address == DEFAULT_LISTEN {
                     file.warnings.push(format!(
                         "listeners is not set, so the node listens on {DEFAULT_LISTEN}, where Apache Kafka listens on all addresses; \
                          set listeners=PLAINTEXT://:9092 for that"
                     ));
                 }
-                all.entry("listeners".to_owned()).or_insert_with(|| format!("{}://{DEFAULT_LISTEN}", self.listener_name()));
+                all.entry("listeners".to_owned()).or_insert_with(|| format!("{}://{address}", self.listener_name()));
             }
         }
         all.extend(self.overrides.iter().cloned());
@@ -314,6 +316,19 @@ impl Options {
             )
         }));
         Ok(file)
+    }
+
+    /// Returns where a node without `listeners` listens, which depends on what it advertises.
+    fn default_address(&self, file: &BTreeMap<String, String>) -> String {
+        const KEY: &str = "advertised.listeners";
+        const PORT: &str = "9092";
+        let given = self.overrides.iter().rfind(|(name, _)| name == KEY).map(|(_, value)| value).or(file.get(KEY));
+        let mut advertised = given.into_iter().flat_map(|list| list.split(',')).filter_map(|url| url.trim().split_once("://"));
+        let own = advertised.find(|(name, _)| name.eq_ignore_ascii_case(self.listener_name()));
+        // A reference is not resolved yet, and may stand for localhost.
+        let own = own.filter(|(_, address)| !address.contains("${"));
+        let (host, port) = own.and_then(|(_, address)| split_host_port(address, Brackets::Any)).unzip();
+        format!("{}:{PORT}", default_host(KEY, host, port == Some(PORT)))
     }
 }
 
@@ -419,6 +434,14 @@ mod tests {
 
     fn properties(words: &[&str]) -> BTreeMap<String, String> {
         options(words).properties(Some("/data".as_ref())).expect("properties").properties
+    }
+
+    #[test]
+    fn a_node_listens_where_it_advertises() {
+        for (advertised, listened) in [("kafka-1:9092", ":9092"), ("kafka-1:443", DEFAULT_LISTEN), ("127.0.0.1:9092", DEFAULT_LISTEN)] {
+            let all = properties(&["--override", &format!("advertised.listeners=PLAINTEXT://{advertised}")]);
+            assert_eq!(all["listeners"], format!("PLAINTEXT://{listened}"));
+        }
     }
 
     #[test]
