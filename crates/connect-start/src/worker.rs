@@ -26,6 +26,7 @@ use ottla_service::signals::StopSignals;
 use ottla_service::{open_files, variables};
 use ottla_wire::common::properties;
 use tokio::sync::oneshot;
+use tracing::info;
 
 use crate::defaults;
 use crate::images::Container;
@@ -33,6 +34,7 @@ use crate::images::Container;
 /// How long a worker with a file or in a container waits for its brokers.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
 const VARIABLES: &str = "CONNECT_";
+const LOGGER: &str = "ottla_connect::server";
 
 /// The file of a connector was refused.
 #[derive(Debug, thiserror::Error)]
@@ -131,18 +133,18 @@ async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector]
     let mut stop = StopSignals::new(until_stdin_ends)?;
     let mut server = Server::start(settings, connectors).await?;
     // Programs that start and stop a worker wait for these lines of Kafka's.
-    tracing::info!("Kafka version: {KAFKA_VERSION}");
-    tracing::info!("Kafka Connect starting");
+    info!(target: LOGGER, "Kafka version: {KAFKA_VERSION}");
+    info!(target: LOGGER, "Kafka Connect starting");
     let work = async {
         server.ready().await?;
-        tracing::info!("Herder started");
-        tracing::info!("REST resources initialized; server is started and ready to handle requests");
+        info!(target: LOGGER, "Herder started");
+        info!(target: LOGGER, "REST resources initialized; server is started and ready to handle requests");
         for (path, connector) in files.iter().zip(connectors) {
             server.apply(connector).await.map_err(|error| OfFile(format!("{path}: {}", one_line(&error))))?;
         }
         let ready = server.ready_line().await;
         let _ = writeln!(std::io::stdout(), "{ready}");
-        tracing::info!("Kafka Connect started");
+        info!(target: LOGGER, "Kafka Connect started");
         Err(server.failed().await)
     };
     let result = tokio::select! {
@@ -150,10 +152,10 @@ async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector]
         () = stop.received() => Ok(()),
     };
     if result.is_ok() {
-        tracing::info!("Kafka Connect stopping");
+        info!(target: LOGGER, "Kafka Connect stopping");
     }
     tokio::select! {
-        () = server.stop() => result.inspect(|()| tracing::info!("Kafka Connect stopped")),
+        () = server.stop() => result.inspect(|()| info!(target: LOGGER, "Kafka Connect stopped")),
         () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
     }
 }

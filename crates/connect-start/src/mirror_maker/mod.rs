@@ -27,7 +27,7 @@ use ottla_connect_api::{Plugin, Properties};
 use ottla_service::loggers::{self, LogFormat};
 use ottla_service::open_files;
 use ottla_service::signals::StopSignals;
-use tracing::warn;
+use tracing::{info, warn};
 
 use self::plan::Plan;
 
@@ -116,7 +116,7 @@ async fn serve(
         flows.ready().await?;
         let _ = writeln!(std::io::stdout(), "mirror-maker ready for {}", names.join(", "));
         // Programs that start and stop MirrorMaker wait for these lines of Kafka's.
-        tracing::info!("Kafka MirrorMaker started");
+        info!(target: LOGGER, "Kafka MirrorMaker started");
         Err(flows.failed().await)
     };
     let result = tokio::select! {
@@ -124,10 +124,10 @@ async fn serve(
         () = stop.received() => Ok(()),
     };
     if result.is_ok() {
-        tracing::info!("Kafka MirrorMaker stopping");
+        info!(target: LOGGER, "Kafka MirrorMaker stopping");
     }
     tokio::select! {
-        () = flows.stop() => result.inspect(|()| tracing::info!("Kafka MirrorMaker stopped.")),
+        () = flows.stop() => result.inspect(|()| info!(target: LOGGER, "Kafka MirrorMaker stopped.")),
         () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
     }
 }
