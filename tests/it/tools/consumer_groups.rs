@@ -5,7 +5,7 @@ use ottla::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla::protocol::messages::{JoinGroupRequest, SyncGroupRequest};
 
-use super::{call, session};
+use super::{at, call, done, produce, refused, session};
 use crate::broker::Broker;
 
 const HEADER: &str = "GROUP           TOPIC           PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG             CONSUMER-ID     HOST            CLIENT-ID\n";
@@ -252,4 +252,14 @@ async fn a_group_with_an_unreadable_assignment_is_still_described() {
     let described = session(&broker, &[describe, &format!("{describe} --state")]).await;
     assert!(described.contains("\"totalLag\":0,\"partitions\":[{\"topic\":\"t\",\"partition\":0,"), "{described}");
     assert!(described.contains("\"memberCount\":1"), "{described}");
+}
+
+#[tokio::test]
+async fn a_share_group_is_not_deleted() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    produce(&broker, "t", "a\n").await;
+    done(at(&broker, "kafka-verifiable-share-consumer|--topic|t|--group-id|s|--max-messages|1|--offset-reset-strategy|earliest")).await;
+    refused(at(&broker, "kafka-consumer-groups|--delete|--group|s"), "group 's' is a share group").await;
+    assert_eq!(done(at(&broker, "kafka-share-groups|--list")).await, "s\n");
 }

@@ -64,7 +64,11 @@ pub(crate) async fn delete(
     ids: &[String],
     also: &str,
 ) -> anyhow::Result<Option<Deletion>> {
-    let mut failed = refusals(admin, kind, ids).await?;
+    let mut failed = match kind {
+        Kind::Consumer if session.compat() => BTreeMap::new(),
+        Kind::Consumer => of_other_kinds(admin, ids).await,
+        Kind::Share | Kind::Streams => refusals(admin, kind, ids).await?,
+    };
     let ids: Vec<String> = ids.iter().filter(|id| !failed.contains_key(*id)).cloned().collect();
     let all = options.has("all-groups");
     if all && !ids.is_empty() && !session.compat() {
@@ -84,12 +88,24 @@ pub(crate) async fn delete(
     Ok(Some(Deletion { deleted, failed }))
 }
 
+/// Finds the share and streams groups, which Kafka's tool for consumer groups would delete too.
+async fn of_other_kinds(admin: &Admin, ids: &[String]) -> BTreeMap<String, Refusal> {
+    let described = Kind::Consumer.members(admin, ids).await;
+    let is_unknown = |id: &&String| matches!(described.get(*id), Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound));
+    let unknown: Vec<String> = ids.iter().filter(is_unknown).cloned().collect();
+    let mut found = BTreeMap::new();
+    for kind in [Kind::Share, Kind::Streams] {
+        for (id, _) in kind.members(admin, &unknown).await.into_iter().filter(|(_, members)| members.is_ok()) {
+            let error = ErrorCode::GroupIdNotFound.into();
+            found.insert(id, Refusal { kafka: exception(&error), error });
+        }
+    }
+    found
+}
+
 /// Finds the groups that must not be deleted. DeleteGroups accepts groups of any kind, so Kafka's
 /// tools for share and streams groups check them first.
 async fn refusals(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<BTreeMap<String, Refusal>> {
-    if kind == Kind::Consumer {
-        return Ok(BTreeMap::new());
-    }
     let listed = admin.list_groups(&kind.filter()).await.map_err(thrown)?;
     if let Some((_, error)) = listed.errors.into_iter().next() {
         return Err(thrown(error));
