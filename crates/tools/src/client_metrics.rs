@@ -167,6 +167,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     });
     match result {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
+            // This replaces Kafka's stack trace.
+            session.report(&error);
             writeln!(session.out, "Error while executing client metrics command : {}", in_kafkas_words(error))?;
             Ok(Exit::FAILURE)
         }

@@ -24,6 +24,7 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
     ("tests/it/broker/mod.rs", "only tests for Linux call these functions"),
     ("tests/it/broker/start.rs", "the test runs only on Linux"),
     ("tests/it/services/processes.rs", "the tests run only on Linux"),
+    ("tests/it/tools/recognition.rs", "those tests run only on Linux"),
 ];
 
 /// The files of the product that may call `current_exe`, which on macOS can be a link with a tool's name.

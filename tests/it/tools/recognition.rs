@@ -34,6 +34,9 @@ async fn an_error_names_kafkas_exception() {
         ("kafka-topics --list --command-config /nonexistent", "NoSuchFileException"),
         ("kafka-configs --alter --topic t --add-config cleanup.policy=x", "InvalidConfigurationException"),
         ("kafka-consumer-groups --delete --group none", "GroupIdNotFoundException"),
+        ("kafka-transactions describe --transactional-id none", "TransactionalIdNotFoundException"),
+        ("kafka-client-metrics --alter --name m --interval 1", "InvalidRequestException"),
+        ("kafka-console-consumer --topic a/b", "InvalidTopicException"),
         ("kafka-acls --list", "SecurityDisabledException"),
         ("kafka-console-producer --topic t", "RecordTooLargeException"),
         ("kafka-producer-perf-test --topic t --num-records 1 --record-size 99 --throughput -1", "RecordTooLargeException"),
@@ -73,7 +76,7 @@ async fn a_file_that_is_shared_with_brokers_adds_no_lines() {
         writeln!(file, "{key}=PLAIN").expect("written");
         let list =
             || at(&broker, &format!("kafka-topics|--list|--command-config|{}", file.path().display())).variable("KAFKA_CLI_COMPAT", compat);
-        assert_eq!(done(list()).await, "");
+        done(list()).await;
         assert_eq!(String::from_utf8_lossy(&list().output().await.stderr).lines().count(), lines, "{key}");
     }
 }

@@ -1,6 +1,6 @@
 //! The verifiable clients: their events.
 
-use super::session;
+use super::{at, done, session};
 use crate::broker::Broker;
 
 /// Times and rates, which differ from run to run, as `T` and `R`.
@@ -92,5 +92,17 @@ async fn a_member_of_a_share_group_tells_what_it_acknowledges() {
              {{T \"name\":\"shutdown_complete\"}}\n"
         );
         assert_eq!(events(&broker, &[&line]).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn the_file_goes_before_acks_only_in_the_compatible_mode() {
+    let (broker, file) = (Broker::start(), tempfile::NamedTempFile::new().expect("a file"));
+    broker.connect().create_topic("t", 1);
+    std::fs::write(file.path(), "acks=0").expect("written");
+    let words = format!("kafka-verifiable-producer|--topic|t|--max-messages|1|--acks|1|--command-config|{}", file.path().display());
+    for (compat, offset) in [("", 0), ("4.3", -1)] {
+        let printed = done(at(&broker, &words).variable("KAFKA_CLI_COMPAT", compat)).await;
+        assert!(printed.contains(&format!("\"offset\":{offset},")), "{printed}");
     }
 }

@@ -86,7 +86,7 @@ impl Finder {
                             Failure::new(format!("'{topic}' is not the name of a topic"))
                                 .advise(format!("for several write {}", topics.join(",")))
                         }
-                        _ => Failure::new(reason),
+                        _ => Failure::new(reason).with_code(ErrorCode::InvalidTopicException),
                     })?;
                 }
                 (topics.clone(), None)

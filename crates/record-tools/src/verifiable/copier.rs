@@ -98,9 +98,7 @@ impl Request {
             // `Copier::rebalances` needs an assignor that names all partitions each time.
             .flag("partition.assignment.strategy", "org.apache.kafka.clients.consumer.RangeAssignor");
         let producer = producer.build().map_err(ConnectError::from)?;
-        for warning in producer.warnings() {
-            session.warn(warning);
-        }
+        session.warn_of_config(producer.warnings());
         Ok(Request {
             input: TopicPartition::new(required("input-topic")?, options.parsed("input-partition")?.unwrap_or_default()),
             output_topic: required("output-topic")?,

@@ -97,7 +97,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     super::former_config(session, options, "producer.config")?;
     let mut builder = connect::client_builder(session, options, ClientKind::Producer, ["command-config", "producer.config"])?;
     if options.has("acks") {
-        builder = builder.flag("acks", acks.to_string());
+        // In Kafka's tool the file goes before the flag.
+        builder = if session.compat() {
+            builder.set(Source::Environment, "acks", acks.to_string())
+        } else {
+            builder.flag("acks", acks.to_string())
+        };
     }
     // Without retries a test sees each failure. The file may set another value.
     let config = builder.set(Source::Environment, "retries", "0").build().map_err(ConnectError::from)?;

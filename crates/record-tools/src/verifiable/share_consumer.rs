@@ -2,8 +2,8 @@
 //! acknowledgements as events.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if an error ends the tool, the exit
-//! code is 1. The tool ends as soon as enough records are acknowledged, while Kafka's tool
-//! continues to poll for 5 s.
+//! code is 1. In both modes the tool ends as soon as enough records are acknowledged, while Kafka's
+//! tool continues to poll for 5 s.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

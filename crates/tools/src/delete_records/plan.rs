@@ -63,7 +63,9 @@ pub(super) async fn make(session: &mut Session, admin: &Admin, request: &Request
             Err(error) => failures.push(Failure::new(format!("{partition}: {error}")).caused_by(&error)),
             Ok((_, _, before)) if before < 0 => failures.push(Failure::new(format!("{partition}: {before} is not an offset"))),
             Ok((_, end, before)) if before > end => {
-                failures.push(Failure::new(format!("{partition} ends at {end}, before offset {before}")));
+                failures.push(
+                    Failure::new(format!("{partition} ends at {end}, before offset {before}")).with_code(ErrorCode::OffsetOutOfRange),
+                );
             }
             Ok((start, _, before)) => rows.push(Row { partition: partition.clone(), start, before }),
         }
@@ -93,7 +95,9 @@ async fn partitions(
     let metadata = admin.cluster().metadata();
     let count = |topic: &str| metadata.topic(topic).map(|topic| topic.partitions.len() as i32);
     let no_partition = |topic: &str, partition: i32, count: i32| {
-        Failure::new(format!("topic '{topic}' has no partition {partition}")).advise(format!("the last one is {}", count - 1))
+        Failure::new(format!("topic '{topic}' has no partition {partition}"))
+            .with_code(ErrorCode::UnknownTopicOrPartition)
+            .advise(format!("the last one is {}", count - 1))
     };
     let mut wanted = BTreeMap::new();
     let mut missing_topics = BTreeSet::new();

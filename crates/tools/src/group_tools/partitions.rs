@@ -101,7 +101,9 @@ pub(crate) async fn check_existence(session: &Session, admin: &Admin, partitions
 
 fn no_such_partition(partition: &TopicPartition, count: usize) -> Failure {
     let advice = if count == 1 { "it has only partition 0".to_owned() } else { format!("it has 0 to {}", count.saturating_sub(1)) };
-    Failure::new(format!("topic '{}' has no partition {}", partition.topic, partition.partition)).advise(advice)
+    Failure::new(format!("topic '{}' has no partition {}", partition.topic, partition.partition))
+        .with_code(ErrorCode::UnknownTopicOrPartition)
+        .advise(advice)
 }
 
 /// Returns an error unless every partition exists and has a leader.

@@ -256,11 +256,13 @@ impl Request {
         let replication_factor: Option<i32> = options.parsed("replication-factor")?;
         if action == Action::Create {
             if replication_factor.is_some_and(|factor| !(1..=i32::from(i16::MAX)).contains(&factor)) {
-                return Err(Failure::new(format!("The replication factor must be between 1 and {} inclusive", i16::MAX)).into());
+                return Err(Failure::new(format!("The replication factor must be between 1 and {} inclusive", i16::MAX))
+                    .illegal_argument()
+                    .into());
             }
             if partitions.is_some_and(|partitions| partitions < 1) {
                 let text = if strict { "The partitions must be greater than 0" } else { "--partitions must be at least 1" };
-                return Err(Failure::new(text).into());
+                return Err(Failure::new(text).illegal_argument().into());
             }
         }
         let replica_assignment = match options.value("replica-assignment")? {

@@ -229,7 +229,7 @@ fn failed(session: &Session, what: impl Display, error: ClientError, kafkas: imp
     if !session.compat() {
         return anyhow::Error::new(error).context(what.to_string());
     }
-    Failure::new(format!("{what}: {}. {MORE}", kafkas.into())).into()
+    Failure::new(format!("{what}: {}. {MORE}", kafkas.into())).caused_by(&error).into()
 }
 
 /// Returns the message of an error that Kafka's client does not change.
@@ -291,7 +291,10 @@ async fn described(session: &Session, admin: &Admin, id: &str) -> anyhow::Result
     let missing = || Err(ErrorCode::UnknownServerError.into());
     results.remove(id).unwrap_or_else(missing).map_err(|error| {
         if !session.compat() && error.is(ErrorCode::TransactionalIdNotFound) {
-            return Failure::new(format!("no transactional id '{id}'")).advise("'kafka-transactions list' shows those there are").into();
+            return Failure::new(format!("no transactional id '{id}'"))
+                .caused_by(&error)
+                .advise("'kafka-transactions list' shows those there are")
+                .into();
         }
         let reason = match error.code() {
             Some(ErrorCode::TransactionalIdAuthorizationFailed) => "due to authorization failure",
