@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use ottla::protocol::api_key::ApiKey;
 use ottla::protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use ottla::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use ottla::protocol::messages::{
@@ -33,6 +34,7 @@ async fn broker() -> FakeBroker {
     let kept: Arc<Mutex<Vec<Binding>>> = Arc::default();
     let (described, created, deleted) = (Arc::clone(&kept), Arc::clone(&kept), kept);
     bound
+        .versions(ApiKey::ApiVersions, 0, 4)
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0)))
         .on::<DescribeAclsRequest>(move |it, _| {
             let kept = described.lock().expect("unharmed");

@@ -111,6 +111,8 @@ async fn networks_in_acls_match_once_the_level_is_raised() {
         let added = add(&format!("--topic {topic} {hosts}")).output().await;
         assert!(added.status.success() && String::from_utf8_lossy(&added.stderr).contains("matches no client until"), "{added:?}");
     }
+    let short = || call(&format!("ottla acls deny bob read topic t --host 192.0.2.0/24 --bootstrap-server {}", broker.address));
+    assert_eq!(short().output().await.status.code(), Some(2));
     let check = || done(call("ottla check --config server.properties").within(dir.path()));
     let explain = || done(on(&broker, "kafka-acls --explain --principal User:a --operation Read --topic inside --host 127.0.0.1"));
     assert_eq!(done(on(&broker, "kafka-topics --list")).await, "denied\n");
@@ -121,6 +123,7 @@ async fn networks_in_acls_match_once_the_level_is_raised() {
     assert_eq!(done(on(&broker, "kafka-topics --list")).await, "inside\n");
     assert!(!check().await.contains("ACLs have no effect"));
     assert!(explain().await.starts_with("User:a may READ"));
+    done(short()).await;
     for host in ["10.0.0.0/33", "10.0.0/8", "256.0.0.0/8", "::/129", "::ffff:10.0.0.0/104", "name/8"] {
         refused(add(&format!("--topic t --allow-host {host}")), &format!("Invalid CIDR notation '{host}'")).await;
     }

@@ -90,7 +90,12 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
                 return Err(Usage::new(text).into());
             }
             warn_of_types(session, &entries);
-            connect::with_admin(session, options, "describeAcls", async |session, admin| add(session, admin, &entries, dry_run).await)
+            connect::with_admin(session, options, "describeAcls", async |session, admin| {
+                if !session.compat() {
+                    check_networks(session, options, admin, &entries).await?;
+                }
+                add(session, admin, &entries, dry_run).await
+            })
         }
         Action::Remove => {
             let entries = entries::entries(options)?;
@@ -116,14 +121,19 @@ fn warn_of_types(session: &mut Session, entries: &Entries) {
     }
 }
 
-/// Warns about networks that brokers may accept although they match no client.
-async fn warn_of_networks(session: &mut Session, admin: &Admin, entries: &Entries) -> Result<(), ClientError> {
+/// Warns about networks that brokers may accept although they match no client. `--host` of the
+/// short commands refuses them, as it refuses every host without effect.
+async fn check_networks(session: &mut Session, options: &Options, admin: &Admin, entries: &Entries) -> anyhow::Result<()> {
+    let refuses = options.is_short() && options.typed().iter().any(|word| word.split('=').next() == Some("--host"));
     let mut acls = Vec::new();
     for (pattern, entries) in entries {
         acls.extend(entries.iter().map(|entry| AclBinding { pattern: pattern.clone(), entry: entry.clone() }));
     }
     let has_networks = matches_networks(admin, &acls).await?;
     for reason in acls.iter().filter_map(|acl| why_network_is_inert(&acl.entry.host, has_networks)).collect_set() {
+        if refuses {
+            return Err(Usage(reason).into());
+        }
         session.warn(reason);
     }
     Ok(())
@@ -258,9 +268,6 @@ async fn list(
 
 async fn add(session: &mut Session, admin: &Admin, entries: &Entries, dry_run: bool) -> anyhow::Result<Exit> {
     let is_text = session.format() != Format::Json;
-    if !session.compat() {
-        warn_of_networks(session, admin, entries).await?;
-    }
     let mut added = Entries::new();
     for (resource, entries) in entries {
         let existing = session.with_progress("Listing ACLs", admin.describe_acls(&entries::filter(resource, None))).await?;
