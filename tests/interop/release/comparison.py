@@ -1,7 +1,7 @@
 """Holds ottla against each fact of a release, and the differences against `differences.txt`.
 
 A fact has a key, such as `config topic retention.ms`, and a value, such as `LONG=604800000`.
-What only ottla has is no difference, because it adds much and keeps what Kafka drops.
+What only ottla has does not count, because it adds much and keeps what Kafka drops.
 """
 
 from collections import Counter

@@ -109,7 +109,7 @@ fn the_numbers_follow_what_clients_do() {
         value("kafka_server_group_coordinator_metrics_offset_count"),
         value("kafka_coordinator_group_groupmetadatamanager_numoffsets")
     );
-    assert!(!std::path::Path::new("/proc/self/io").exists() || value("kafka_server_kafkaserver_linux_disk_syscw") > 0.0);
+    assert!(!cfg!(target_os = "linux") || value("kafka_server_kafkaserver_linux_disk_syscw") > 0.0);
     assert_eq!(value("kafka_server_share_coordinator_metrics_write_total"), 0.0);
     assert_eq!(value("kafka_server_client_metrics_instance_count"), 0.0);
     assert_eq!(value("kafka_server_client_metrics_plugin_export_total"), 0.0);

@@ -115,7 +115,7 @@ impl DynamicConfig {
     }
 
     /// Returns the `max.decompressed.message.bytes` of `topic`, or `None` for the default, which
-    /// limits nothing. It is no field of [`LogConfig`], because programs construct that struct.
+    /// limits nothing. [`LogConfig`] lacks it, because programs construct that struct.
     pub(crate) fn max_decompressed_message_bytes(&self, image: &MetadataImage, topic: &str) -> Option<NonZeroU32> {
         let definition = config::topic().get("max.decompressed.message.bytes")?;
         let resource = ConfigResource { type_: ConfigResourceType::Topic, name: topic.to_owned() };
