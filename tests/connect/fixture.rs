@@ -37,6 +37,10 @@ fn checked(output: Output) -> String {
 pub(crate) struct Process(Child);
 
 impl Process {
+    pub(crate) fn spawn(command: &mut Command) -> Process {
+        Process(command.spawn().expect("it starts"))
+    }
+
     /// Runs a command, and waits for a line that has `words`. Returns the address after them.
     pub(crate) fn start(command: &mut Command, words: &'static str) -> (Process, Option<String>) {
         let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");

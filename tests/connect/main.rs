@@ -18,5 +18,6 @@ mod rest;
 mod scripted;
 mod sink_tasks;
 mod source_tasks;
+mod test_plugins;
 #[path = "../support/watchdog.rs"]
 mod watchdog;

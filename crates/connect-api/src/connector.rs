@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::Result;
 use crate::config::{Config, ConfigProblem, Properties};
 use crate::gauges::{GaugeSlot, Gauges};
 use crate::ledger::{Discrepancy, Ledger};
 use crate::snapshots::{SnapshotProgress, SnapshotRequest, Snapshots};
+use crate::{ConnectError, Result};
 
 /// What the worker tells a connector or a task.
 #[derive(Clone)]
@@ -135,5 +135,12 @@ pub trait Connector: Send + Sync {
     /// differs then, the tasks restart.
     fn refresh_interval(&self, _config: &Config) -> Option<Duration> {
         None
+    }
+
+    /// Returns only if the running connector fails, as with Java's `raiseError`. Its tasks go on.
+    /// The worker cancels the call for each `task_configs`. Only ottla's own use it.
+    #[doc(hidden)]
+    async fn raised_error(&self, _config: &Config) -> ConnectError {
+        std::future::pending().await
     }
 }

@@ -68,9 +68,9 @@ async fn divide_work(run: &Run, config: &ConnectorConfig) -> Result<()> {
             Err(error) if reported.is_some() => run.reporter.warn(&format!("its tasks stay as they are for now: {error}")),
             Err(error) => return Err(error),
         }
-        match connector.refresh_interval(&own) {
-            Some(interval) => tokio::time::sleep(interval.max(SHORTEST_REFRESH)).await,
-            None => std::future::pending().await,
+        let Some(interval) = connector.refresh_interval(&own) else { return Err(connector.raised_error(&own).await) };
+        if let Ok(error) = tokio::time::timeout(interval.max(SHORTEST_REFRESH), connector.raised_error(&own)).await {
+            return Err(error);
         }
     }
 }

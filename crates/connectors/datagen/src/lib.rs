@@ -1,4 +1,5 @@
-//! Confluent's Datagen source, which fills a topic with random records of an Avro schema.
+//! Confluent's Datagen source, which fills a topic with random records of an Avro schema, and the
+//! connectors of Apache's system tests.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 //!
@@ -7,6 +8,7 @@
 mod config;
 mod records;
 mod task;
+mod test_plugins;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +21,9 @@ use self::records::Records;
 use self::task::{Position, TASK_ID, Task};
 
 pub fn plugins() -> Vec<Plugin> {
-    vec![Plugin::source("io.confluent.kafka.connect.datagen.DatagenConnector", config::config_def, || Box::new(Datagen))]
+    let mut plugins = vec![Plugin::source("io.confluent.kafka.connect.datagen.DatagenConnector", config::config_def, || Box::new(Datagen))];
+    plugins.extend(test_plugins::plugins());
+    plugins
 }
 
 struct Datagen;

@@ -1,0 +1,26 @@
+//! The connectors with which Apache's system tests judge a worker.
+//!
+//! Kafka's releases lack them too, so a worker has them only if [`VARIABLE`] is 1.
+//!
+//! Source: `org.apache.kafka.connect.tools` in `connect/test-plugins`.
+
+mod events;
+mod mock;
+mod sink;
+mod source;
+
+use ottla_connect_api::{ConfigDef, Plugin};
+
+const VARIABLE: &str = "OTTLA_TEST_CONNECTORS";
+
+pub(crate) fn plugins() -> Vec<Plugin> {
+    if std::env::var_os(VARIABLE).is_none_or(|value| value != "1") {
+        return Vec::new();
+    }
+    vec![
+        Plugin::source("org.apache.kafka.connect.tools.VerifiableSourceConnector", source::config_def, || Box::new(source::Source)),
+        Plugin::sink("org.apache.kafka.connect.tools.VerifiableSinkConnector", || ConfigDef::new(&[]), || Box::new(sink::Sink)),
+        Plugin::source("org.apache.kafka.connect.tools.MockSourceConnector", mock::config_def, || Box::new(mock::Mock)),
+        Plugin::sink("org.apache.kafka.connect.tools.MockSinkConnector", mock::config_def, || Box::new(mock::Mock)),
+    ]
+}
