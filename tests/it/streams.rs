@@ -56,7 +56,7 @@ fn joining() -> StreamsGroupHeartbeatRequest {
     }
 }
 
-fn living(member_epoch: i32) -> StreamsGroupHeartbeatRequest {
+pub(crate) fn living(member_epoch: i32) -> StreamsGroupHeartbeatRequest {
     StreamsGroupHeartbeatRequest { member_epoch, rebalance_timeout_ms: -1, topology: None, process_id: None, ..joining() }
 }
 
@@ -101,7 +101,7 @@ fn an_application_gets_its_topics_and_its_tasks_and_keeps_them_over_a_kill() {
     let (_keep, dir) = data_dir();
     let broker = start_in(&dir);
     let mut connection = connect(&broker);
-    let refused = connection.call(&StreamsGroupHeartbeatRequest { instance_id: Some("i".to_owned()), ..joining() }, 0);
+    let refused = connection.call(&StreamsGroupHeartbeatRequest { instance_id: Some(String::new()), ..joining() }, 0);
     assert_eq!(refused.error_code, ErrorCode::InvalidRequest.code());
     connection.create_topic("in", 2);
 

@@ -2,5 +2,7 @@
 //! release.
 
 pub use crate::group::committed::{describe_group, list_groups};
+pub use crate::group::streams::describe::{describe_streams_group, update_topology_description};
+pub use crate::group::streams::settings::StreamsSettings;
 pub use crate::runtime::reads::View;
 pub use crate::transaction::confirmation::confirmed;

@@ -237,6 +237,7 @@ fn of_groups(id: Uuid) -> Vec<Case> {
         case(&[(Read, G), (Describe, T)], request!(StreamsGroupHeartbeatRequest {
             group_id: "g", topology = Some(request!(streams_group_heartbeat_request::Topology { subtopologies[{ source_topics: "t" }] }))
         })),
+        case(&[(Read, G)], request!(StreamsGroupTopologyDescriptionUpdateRequest { group_id: "g", member_id: "m" })),
         case(&[(Read, G), (Read, T)], request!(AlterShareGroupOffsetsRequest {
             group_id: "g", topics[{ topic_name: "t", partitions[{}] }]
         })),

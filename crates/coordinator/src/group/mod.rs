@@ -62,6 +62,7 @@ use modern::topics::{Topics, TopicsDelta};
 pub use offsets::{OffsetAndMetadata, Offsets};
 use records::GroupRecord;
 pub use share::{ShareGroup, validate_share_group_heartbeat};
+use streams::settings::StreamsSettings;
 
 use super::runtime::{self, LogEntry, Shard, WaiterId, operation_error};
 use super::timers::{Now, Timers};
@@ -217,6 +218,7 @@ struct Step<'a> {
 #[derive(Debug)]
 pub struct GroupShard {
     config: GroupCoordinatorConfig,
+    streams_settings: StreamsSettings,
     groups: BTreeMap<String, Group>,
     offsets: Offsets,
     topics: Topics,
@@ -235,6 +237,7 @@ impl GroupShard {
     pub fn new(config: GroupCoordinatorConfig, image: Arc<MetadataImage>, random: Random) -> GroupShard {
         GroupShard {
             config,
+            streams_settings: StreamsSettings::default(),
             groups: BTreeMap::new(),
             offsets: Offsets::default(),
             topics: Topics::new(image),

@@ -211,8 +211,9 @@ served_apis! {
     ShareFetch(ShareFetchRequest): 1..=2 on Broker needs PerItem => share_fetch;
     ShareGroupDescribe(ShareGroupDescribeRequest): 1..=1 on Broker needs PerItem => share_group_describe;
     ShareGroupHeartbeat(ShareGroupHeartbeatRequest): 1..=1 on Broker needs PerItem => share_group_heartbeat;
-    StreamsGroupDescribe(StreamsGroupDescribeRequest): 0..=0 on Broker needs PerItem => streams_group_describe;
-    StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest): 0..=0 on Broker needs PerItem => streams_group_heartbeat;
+    StreamsGroupDescribe(StreamsGroupDescribeRequest): 0..=1 on Broker needs PerItem => streams_group_describe;
+    StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest): 0..=1 on Broker needs PerItem => streams_group_heartbeat;
+    StreamsGroupTopologyDescriptionUpdate(StreamsGroupTopologyDescriptionUpdateRequest): 0..=0 on Broker needs PerItem => streams_group_topology_description_update;
     SyncGroup(SyncGroupRequest): 0..=5 on Broker needs PerItem => sync_group;
     TxnOffsetCommit(TxnOffsetCommitRequest): 0..=6 on Broker needs PerItem => txn_offset_commit;
     UnregisterBroker(UnregisterBrokerRequest): 0..=0 on Both needs Cluster(Alter) => unregister_broker;

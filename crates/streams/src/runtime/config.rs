@@ -66,7 +66,7 @@ const REFUSED: &[(&str, &[&str])] = &[
     ("give a topic its timestamps with Topic::timestamps", &["default.timestamp.extractor"]),
     ("state is in redb, and statestore.memory.max.bytes limits its memory", &["rocksdb.", "default.dsl.store", "dsl.store."]),
     ("it derives from the application's id", &["group.id", "transactional.id"]),
-    ("streams groups have no static members, but a process that keeps its state.dir is the same member", &["group.instance.id"]),
+    ("a process that keeps its state.dir is the same member, so it needs no instance id", &["group.instance.id"]),
     ("the group decides it: set group.streams.session.timeout.ms", &["session.timeout.ms"]),
     ("the group decides it: set group.streams.heartbeat.interval.ms", &["heartbeat.interval.ms"]),
     (

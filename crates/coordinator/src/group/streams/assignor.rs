@@ -4,13 +4,21 @@
 //!
 //! A process never gets two copies of a task. Kafka breaks ties by the order of its hash maps; here
 //! the names decide.
+//!
+//! Differs: with `rack.aware.assignment.tags`, a standby goes to a process whose tags differ most
+//! from those of the task's other copies. Kafka 4.4 leaves that to custom assignors.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use ottla_wire::internal::Collect;
 
 use super::internal_topics::ConfiguredSubtopology;
-use super::tasks::{TaskId, TaskSets, Tasks, ids};
+use super::task_offsets::OffsetSums;
+use super::tasks::{TaskId, TaskSets, Tasks, contains, ids};
+
+/// The assignor's name in configs and descriptions.
+pub(super) const NAME: &str = "sticky";
 
 /// The data of a member that the assignor needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +26,15 @@ pub struct AssignmentMember {
     pub process_id: String,
     /// The member's previous tasks.
     pub previous: Tasks,
+}
+
+/// What a member has reported about its process.
+#[derive(Debug)]
+pub(super) struct Hints<'a> {
+    /// The state on its disk.
+    pub(super) offsets: Option<&'a OffsetSums>,
+    /// Its value for each of the group's rack tags.
+    pub(super) racks: Vec<Option<String>>,
 }
 
 /// Assigns the tasks of `subtopologies` to `members`, with `standby_replicas` copies of stateful
@@ -28,7 +45,17 @@ pub fn assign(
     subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
     standby_replicas: usize,
 ) -> Option<(BTreeMap<String, Tasks>, usize)> {
-    let mut assignor = Assignor::new(members, subtopologies, standby_replicas);
+    assign_with_hints(members, &BTreeMap::new(), subtopologies, standby_replicas)
+}
+
+/// Works like [`assign`], with hints by member id.
+pub(super) fn assign_with_hints(
+    members: &BTreeMap<String, AssignmentMember>,
+    hints: &BTreeMap<&str, Hints<'_>>,
+    subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
+    standby_replicas: usize,
+) -> Option<(BTreeMap<String, Tasks>, usize)> {
+    let mut assignor = Assignor::new(members, hints, subtopologies, standby_replicas);
     assignor.assign_active(task_ids(subtopologies, false))?;
     let unplaced = if standby_replicas > 0 { assignor.assign_standby(task_ids(subtopologies, true)) } else { 0 };
     Some((assignor.assignments(), unplaced))
@@ -79,6 +106,7 @@ struct Process {
     members: Vec<usize>,
     task_count: u64,
     assigned: HashSet<TaskId>,
+    racks: Vec<Option<String>>,
 }
 
 impl Process {
@@ -140,12 +168,23 @@ struct Assignor {
     active_quota: Quota,
     total_quota: Quota,
     previous_active: HashMap<TaskId, usize>,
-    previous_standby: HashMap<TaskId, Vec<usize>>,
+    /// The members that have a task's state, the best first.
+    copies: HashMap<TaskId, Vec<StateCopy>>,
+    has_racks: bool,
+}
+
+/// The state of a task on a member's disk. Standbys sort first, then the newest state.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct StateCopy {
+    is_idle: bool,
+    offset: Reverse<i64>,
+    member: usize,
 }
 
 impl Assignor {
     fn new(
         specs: &BTreeMap<String, AssignmentMember>,
+        hints: &BTreeMap<&str, Hints<'_>>,
         subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
         standby_replicas: usize,
     ) -> Assignor {
@@ -159,13 +198,17 @@ impl Assignor {
             active_quota: Quota::new(active, specs.len()),
             total_quota: Quota::new(active + stateful * standby_replicas, specs.len()),
             previous_active: HashMap::new(),
-            previous_standby: HashMap::new(),
+            copies: HashMap::new(),
+            has_racks: hints.values().any(|hints| !hints.racks.is_empty()),
         };
         let mut process_of: BTreeMap<&str, usize> = BTreeMap::new();
         for (id, spec) in specs {
+            let hints = hints.get(id.as_str());
             let place = assignor.members.len();
             let process = *process_of.entry(&spec.process_id).or_insert_with(|| {
-                assignor.processes.push(Process::default());
+                assignor
+                    .processes
+                    .push(Process { racks: hints.map(|hints| hints.racks.clone()).unwrap_or_default(), ..Process::default() });
                 assignor.processes.len() - 1
             });
             assignor.processes[process].members.push(place);
@@ -173,11 +216,48 @@ impl Assignor {
             for task in ids(&spec.previous.active) {
                 assignor.previous_active.insert(task, place);
             }
-            for task in ids(&spec.previous.standby) {
-                assignor.previous_standby.entry(task).or_default().push(place);
+            assignor.note_copies(place, &spec.previous.standby, hints.and_then(|hints| hints.offsets));
+        }
+        assignor.copies.values_mut().for_each(|copies| copies.sort());
+        assignor
+    }
+
+    fn note_copies(&mut self, member: usize, standby: &TaskSets, offsets: Option<&OffsetSums>) {
+        for task in ids(standby) {
+            let offset = offsets.and_then(|sums| sums.get(&task.subtopology_id)?.get(&task.partition)).copied().unwrap_or(0);
+            self.copies.entry(task).or_default().push(StateCopy { is_idle: false, offset: Reverse(offset), member });
+        }
+        for (id, sums) in offsets.into_iter().flatten() {
+            for (&partition, &offset) in sums.iter().filter(|(partition, _)| !contains(standby, id, **partition)) {
+                let task = TaskId { subtopology_id: id.clone(), partition };
+                self.copies.entry(task).or_default().push(StateCopy { is_idle: true, offset: Reverse(offset), member });
             }
         }
-        assignor
+    }
+
+    /// Returns a test of whether a process may get the next standby of a task: it has no copy, and
+    /// no other process would add more racks.
+    fn may_stand_by<'a>(&'a self, task: &'a TaskId) -> impl Fn(&Process) -> bool + 'a {
+        let compared = if self.has_racks { self.processes.as_slice() } else { &[] };
+        let (holders, free): (Vec<&Process>, Vec<&Process>) = compared.iter().partition(|process| process.assigned.contains(task));
+        let new_racks = move |process: &Process| {
+            let racks = process.racks.iter().enumerate();
+            racks.filter(|&(tag, rack)| rack.is_some() && holders.iter().all(|holder| holder.racks.get(tag) != Some(rack))).count()
+        };
+        let most = free.into_iter().map(&new_racks).max().unwrap_or(0);
+        move |process| !process.assigned.contains(task) && new_racks(process) == most
+    }
+
+    /// Returns a member that has the task's state and may keep it as a standby.
+    fn sticky_standby(&self, task: &TaskId) -> Option<usize> {
+        let allowed = self.may_stand_by(task);
+        let fits = |&member: &usize| allowed(self.process_of(member)) && self.has_room(member, &self.total_quota);
+        self.previous_active.get(task).copied().filter(fits).or_else(|| self.least_loaded_copy(task, &allowed).filter(fits))
+    }
+
+    fn least_loaded_for_standby(&self, queue: &Queue, task: &TaskId) -> Option<usize> {
+        let allowed = self.may_stand_by(task);
+        queue.processes.iter().map(|&(_, process)| process).find(|&process| allowed(&self.processes[process]))
     }
 
     fn process_of(&self, member: usize) -> &Process {
@@ -212,7 +292,7 @@ impl Assignor {
             previous.inspect(|&member| self.give(member, task, true)).is_none()
         });
         tasks.retain(|task| {
-            let previous = self.least_loaded_previous_standby(task, false).filter(|&member| self.has_room(member, &self.active_quota));
+            let previous = self.least_loaded_copy(task, &|_| true).filter(|&member| self.has_room(member, &self.active_quota));
             previous.inspect(|&member| self.give(member, task, true)).is_none()
         });
         tasks.sort();
@@ -230,14 +310,7 @@ impl Assignor {
         tasks.sort_by_cached_key(by_partition);
         for task in tasks.into_iter().rev() {
             for given in 0..self.standby_replicas {
-                let previous_active = self.previous_active.get(&task).copied();
-                let mut place = previous_active
-                    .filter(|&member| !self.process_of(member).assigned.contains(&task) && self.has_room(member, &self.total_quota));
-                if place.is_none() {
-                    let previous = self.least_loaded_previous_standby(&task, true);
-                    place = previous.filter(|&member| self.has_room(member, &self.total_quota));
-                }
-                let Some(member) = place else {
+                let Some(member) = self.sticky_standby(&task) else {
                     rest.push((task, self.standby_replicas - given));
                     break;
                 };
@@ -249,9 +322,7 @@ impl Assignor {
         let mut unplaced = 0;
         for (task, copies) in rest.into_iter().rev() {
             for given in 0..copies {
-                let free =
-                    queue.processes.iter().map(|&(_, process)| process).find(|&process| !self.processes[process].assigned.contains(&task));
-                let Some(process) = free else {
+                let Some(process) = self.least_loaded_for_standby(&queue, &task) else {
                     unplaced += copies - given;
                     break;
                 };
@@ -261,25 +332,13 @@ impl Assignor {
         unplaced
     }
 
-    /// Returns the least loaded member that had a copy of the task. With `without_task` its process
-    /// must not have the task now.
-    ///
-    /// As in Kafka, if the process of the first candidate has the task, the others are excluded as
-    /// well.
-    fn least_loaded_previous_standby(&self, task: &TaskId, without_task: bool) -> Option<usize> {
-        let (&first, others) = self.previous_standby.get(task)?.split_first()?;
-        let allowed = |member: usize| !without_task || !self.process_of(member).assigned.contains(task);
-        if !allowed(first) {
-            return None;
-        }
-        let mut candidate = first;
-        for &member in others {
-            let lower = self.process_of(member).load() < self.process_of(candidate).load();
-            if lower && allowed(member) && self.members[member].task_count < self.members[candidate].task_count {
-                candidate = member;
-            }
-        }
-        Some(candidate)
+    /// Returns the least loaded member that has the task's state, among the allowed processes.
+    fn least_loaded_copy(&self, task: &TaskId, allowed: &dyn Fn(&Process) -> bool) -> Option<usize> {
+        let members = self.copies.get(task)?.iter().map(|copy| copy.member).filter(|&member| allowed(self.process_of(member)));
+        members.reduce(|best, member| {
+            let is_lower = self.process_of(member).load() < self.process_of(best).load();
+            if is_lower && self.members[member].task_count < self.members[best].task_count { member } else { best }
+        })
     }
 
     fn queue(&self) -> Queue {

@@ -1,21 +1,64 @@
-//! StreamsGroupDescribe. Source: `StreamsGroup.asDescribedGroup`.
+//! StreamsGroupDescribe, and the request with which a member adds its topology's description to
+//! that. Source: `StreamsGroup.asDescribedGroup`, `GroupCoordinatorService`.
 
 use super::internal_topics::ConfiguredTopology;
 use super::topology::StreamsTopology;
-use super::{StreamsError, StreamsGroup};
+use super::{StreamsError, StreamsGroup, assignor};
 use crate::group::GroupShard;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
 use crate::protocol::messages::streams_group_describe_response::DescribedGroup;
+use crate::runtime::reads::View;
+
+// The statuses of a topology's description.
+const NOT_STORED: i8 = 1;
+const AVAILABLE: i8 = 3;
 
 impl GroupShard {
     /// Describes one group for StreamsGroupDescribe.
     pub fn describe_streams_group(&self, group_id: &str) -> DescribedGroup {
-        self.streams_group(group_id).and_then(describe).unwrap_or_else(|error| DescribedGroup {
-            group_id: group_id.to_owned(),
-            error_code: error.code.code(),
-            error_message: error.message,
-            ..Default::default()
-        })
+        described(self, self, group_id, false)
     }
+}
+
+/// Describes a group as it is committed, with what its members have reported outside the log.
+pub fn describe_streams_group(view: &View<'_, GroupShard>, group_id: &str, with_description: bool) -> DescribedGroup {
+    described(view.committed, view.latest, group_id, with_description)
+}
+
+pub(super) fn described(committed: &GroupShard, latest: &GroupShard, group_id: &str, with_description: bool) -> DescribedGroup {
+    let mut described = match committed.streams_group(group_id).and_then(describe) {
+        Ok(described) => described,
+        Err(StreamsError { code, message }) => {
+            return DescribedGroup { group_id: group_id.to_owned(), error_code: code.code(), error_message: message, ..Default::default() };
+        }
+    };
+    let latest = latest.streams_group(group_id).ok();
+    for member in &mut described.members {
+        if let Some(offsets) = latest.and_then(|group| group.task_offsets.get(&member.member_id)) {
+            offsets.describe(member);
+        }
+    }
+    if with_description {
+        described.topology_description = latest.and_then(|group| group.description.stored.clone());
+        described.topology_description_status = if described.topology_description.is_some() { AVAILABLE } else { NOT_STORED };
+    }
+    described
+}
+
+/// Stores the description that a member has sent.
+pub fn update_topology_description(
+    shard: &mut GroupShard,
+    request: StreamsGroupTopologyDescriptionUpdateRequest,
+) -> Result<(), StreamsError> {
+    let group = shard.streams_group_mut(&request.group_id)?;
+    group.member(&request.member_id)?;
+    let (sent, current) = (request.topology_epoch, group.topology().map_or(-1, |topology| topology.epoch));
+    if sent != current {
+        let message = format!("Topology epoch {sent} does not match the group's current topology epoch {current}.");
+        return Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
+    }
+    group.description.store(request.topology_description)
 }
 
 /// As in Kafka, this returns UNKNOWN_SERVER_ERROR until the log has provided the group's topology.
@@ -27,6 +70,7 @@ fn describe(group: &StreamsGroup) -> Result<DescribedGroup, StreamsError> {
         group_state: group.state().name().to_owned(),
         group_epoch: group.group_epoch,
         assignment_epoch: group.assignment_epoch,
+        assignor_name: Some(assignor::NAME.to_owned()),
         topology: Some(topology.ok_or_else(|| StreamsError::unknown("a streams group without a topology"))?),
         members: group.members().values().map(|member| member.describe(group.target_assignment.get(&member.member_id))).collect(),
         ..Default::default()

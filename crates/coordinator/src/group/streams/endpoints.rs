@@ -7,7 +7,7 @@
 
 use super::StreamsGroup;
 use super::member::StreamsGroupMember;
-use super::tasks::TaskSets;
+use super::tasks::{TaskSets, ids, insert};
 use crate::protocol::messages::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
 
 /// Returns the endpoints of all members, with `updated` instead of the stored member. `partitions`
@@ -17,17 +17,19 @@ pub(super) fn partitions_by_endpoint(
     updated: &StreamsGroupMember,
     partitions: &dyn Fn(&str) -> Option<i32>,
 ) -> Vec<EndpointToPartitions> {
-    let others = group.members().values().filter(|member| member.member_id != updated.member_id);
     let endpoint = |member: &StreamsGroupMember| {
         let endpoint = member.user_endpoint.as_ref()?;
+        // Members run warm-up tasks as standbys.
+        let mut copies = member.assigned.standby.clone();
+        ids(&member.assigned.warmup).for_each(|task| insert(&mut copies, task));
         Some(EndpointToPartitions {
             user_endpoint: Endpoint { host: endpoint.host.clone(), port: endpoint.port, ..Default::default() },
             active_partitions: topic_partitions(group, &member.assigned.active_sets(), partitions),
-            standby_partitions: topic_partitions(group, &member.assigned.standby, partitions),
+            standby_partitions: topic_partitions(group, &copies, partitions),
             ..Default::default()
         })
     };
-    others.chain([updated]).filter_map(endpoint).collect()
+    group.members_with(Some(updated)).filter_map(endpoint).collect()
 }
 
 fn topic_partitions(group: &StreamsGroup, tasks: &TaskSets, partitions: &dyn Fn(&str) -> Option<i32>) -> Vec<TopicPartition> {

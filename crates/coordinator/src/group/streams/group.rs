@@ -10,8 +10,10 @@ use super::StreamsError;
 use super::internal_topics::ConfiguredTopology;
 use super::member::StreamsGroupMember;
 use super::reconcile::CurrentTasks;
+use super::task_offsets::TaskOffsets;
 use super::tasks::{AssignedTasks, TaskId, Tasks};
 use super::topology::StreamsTopology;
+use super::topology_description::Description;
 use crate::group::consumer::CommitPermission;
 use crate::group::modern::INITIAL_EPOCH;
 use crate::protocol::error_code::ErrorCode;
@@ -54,6 +56,10 @@ pub struct StreamsGroup {
     /// The epoch of the topology that is valid for the topics, or -1 if there is none.
     pub(super) validated_topology_epoch: i32,
     pub(super) last_assignment_configs: BTreeMap<String, String>,
+    /// The topology epochs whose descriptions a plug-in of Apache Kafka has stored and refused.
+    /// They are only carried on, for the next coordinator that has this plug-in.
+    pub(super) stored_description_epoch: i32,
+    pub(super) failed_description_epoch: i32,
     members: BTreeMap<String, StreamsGroupMember>,
     /// -1 if the assignment was deleted.
     pub assignment_epoch: i32,
@@ -67,6 +73,9 @@ pub struct StreamsGroup {
     pub(super) metadata_deadline: MetadataDeadline,
     pub(super) shutdown_requested_by: Option<String>,
     pub(super) endpoint_information_epoch: i32,
+    /// By member id.
+    pub(super) task_offsets: BTreeMap<String, TaskOffsets>,
+    pub(super) description: Description,
 }
 
 /// The time until which the hash of the topics need not be computed again. It is valid for one
@@ -92,8 +101,10 @@ impl StreamsGroup {
             group_id: group_id.to_owned(),
             group_epoch: INITIAL_EPOCH,
             metadata_hash: 0,
-            validated_topology_epoch: 0,
+            validated_topology_epoch: -1,
             last_assignment_configs: BTreeMap::new(),
+            stored_description_epoch: -1,
+            failed_description_epoch: -1,
             members: BTreeMap::new(),
             assignment_epoch: INITIAL_EPOCH,
             assignment_timestamp_ms: 0,
@@ -104,6 +115,8 @@ impl StreamsGroup {
             metadata_deadline: MetadataDeadline::default(),
             shutdown_requested_by: None,
             endpoint_information_epoch: 0,
+            task_offsets: BTreeMap::new(),
+            description: Description::default(),
         }
     }
 
@@ -136,6 +149,21 @@ impl StreamsGroup {
         })
     }
 
+    pub(super) fn static_member(&self, instance_id: &str) -> Option<&StreamsGroupMember> {
+        self.members.values().find(|member| member.instance_id.as_deref() == Some(instance_id))
+    }
+
+    /// Returns the members once `updated` has replaced the one with its member id or instance id.
+    pub(super) fn members_with<'a>(&'a self, updated: Option<&'a StreamsGroupMember>) -> impl Iterator<Item = &'a StreamsGroupMember> {
+        self.members.values().filter(move |old| updated.is_none_or(|new| !new.replaces(old))).chain(updated)
+    }
+
+    /// Returns a member's target assignment, or that of the static member which it replaces.
+    pub(super) fn target_of(&self, member: &StreamsGroupMember) -> Option<&Tasks> {
+        let inherited = || self.target_assignment.get(&self.static_member(member.instance_id.as_deref()?)?.member_id);
+        self.target_assignment.get(&member.member_id).or_else(inherited)
+    }
+
     pub fn topology(&self) -> Option<&StreamsTopology> {
         self.topology.as_ref()
     }
@@ -160,12 +188,15 @@ impl StreamsGroup {
 
     pub(super) fn set_topology(&mut self, topology: Option<StreamsTopology>) {
         self.topology = topology;
+        self.description = Description::default();
     }
 
     pub(super) fn set_metadata(&mut self, value: StreamsGroupMetadataValue) {
         self.group_epoch = value.epoch;
         self.metadata_hash = value.metadata_hash;
         self.validated_topology_epoch = value.validated_topology_epoch;
+        self.stored_description_epoch = value.stored_description_topology_epoch;
+        self.failed_description_epoch = value.failed_description_topology_epoch;
         let configs = value.last_assignment_configs.unwrap_or_default();
         self.last_assignment_configs = configs.into_iter().map(|config| (config.key, config.value)).collect_map();
     }
@@ -183,9 +214,15 @@ impl StreamsGroup {
         if let Some(old) = self.members.remove(member_id) {
             self.owners.remove_all(&old);
         }
+        self.task_offsets.remove(member_id);
         if self.members.is_empty() {
             self.shutdown_requested_by = None;
         }
+    }
+
+    /// Drops the offsets that came with joins whose records never reached the log.
+    pub(super) fn forget_offsets_of_strangers(&mut self) {
+        self.task_offsets.retain(|member_id, _| self.members.contains_key(member_id));
     }
 
     /// Asks all members to shut down, and remembers the first member that requested it.

@@ -9,13 +9,15 @@ use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
 
-use super::assignor::{self, AssignmentMember};
+use super::assignor::{self, AssignmentMember, Hints};
 use super::endpoints;
 use super::group::MetadataDeadline;
+use super::identity;
 use super::internal_topics::{self, ConfiguredTopology, StatusCode};
 use super::member::{MemberState, StreamsGroupMember, UserEndpoint};
 use super::reconcile;
 use super::records;
+use super::task_offsets::TaskOffsets;
 use super::tasks::{Tasks, answered};
 use super::topology::{StreamsTopology, topology_value};
 use super::{StreamsError, StreamsGroup};
@@ -56,18 +58,6 @@ pub fn validate_streams_group_heartbeat(request: &StreamsGroupHeartbeatRequest) 
     let is_blank = |text: &str| text.trim().is_empty();
     let is_not_empty = |tasks: &Option<Vec<TaskIds>>| tasks.as_ref().is_none_or(|tasks| !tasks.is_empty());
 
-    if request.instance_id.is_some() {
-        return invalid("Static membership is not yet supported.");
-    }
-    if request.task_offsets.is_some() {
-        return invalid("TaskOffsets are not supported yet.");
-    }
-    if request.task_end_offsets.is_some() {
-        return invalid("TaskEndOffsets are not supported yet.");
-    }
-    if request.warmup_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()) {
-        return invalid("WarmupTasks are not supported yet.");
-    }
     let subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     if subtopologies.clone().any(|subtopology| !subtopology.source_topic_regex.is_empty()) {
         return invalid("Regular expressions for source topics are not supported yet.");
@@ -77,6 +67,9 @@ pub fn validate_streams_group_heartbeat(request: &StreamsGroupHeartbeatRequest) 
     }
     if is_blank(&request.group_id) {
         return invalid("GroupId can't be empty.");
+    }
+    if request.instance_id.as_deref().is_some_and(is_blank) {
+        return invalid("InstanceId can't be empty.");
     }
     if request.rack_id.as_deref().is_some_and(is_blank) {
         return invalid("RackId can't be empty.");
@@ -96,7 +89,7 @@ pub fn validate_streams_group_heartbeat(request: &StreamsGroupHeartbeatRequest) 
                 )));
             }
         }
-        LEAVE_GROUP_STATIC_MEMBER_EPOCH => return invalid("InstanceId can't be null."),
+        LEAVE_GROUP_STATIC_MEMBER_EPOCH if request.instance_id.is_none() => return invalid("InstanceId can't be null."),
         epoch if epoch < LEAVE_GROUP_STATIC_MEMBER_EPOCH => {
             return invalid(&format!("MemberEpoch is {epoch}, but must be greater than or equal to -2."));
         }
@@ -194,20 +187,21 @@ impl GroupShard {
         let group = held.group.as_mut();
         let group_id = request.group_id.as_str();
         let is_joining = request.member_epoch == 0;
-        if is_joining && group.members().len() >= self.config.streams_max_size {
-            let max_size = self.config.streams_max_size;
-            let message = format!("The streams group has reached its maximum capacity of {max_size} members.");
-            return Err(StreamsError::new(ErrorCode::GroupMaxSizeReached, &message));
-        }
         let owned = Tasks::from_request(&request);
-        let member = if is_joining { group.member_or_new(&request.member_id) } else { group.member(&request.member_id)?.clone() };
+        let member = if is_joining {
+            identity::joining(group, &request, self.config.streams_max_size, records)?
+        } else {
+            identity::known(group, &request)?.clone()
+        };
         check_epoch(&member, request.member_epoch, owned.as_ref())?;
 
         // Update the member.
         let mut updated = updated_member(&member, client, &request);
-        let mut bump = updated != member;
-        if bump {
+        let mut bump = false;
+        if updated != member {
             records.push(records::member_metadata(group_id, &updated));
+            // A static member that returns from another address causes no rebalance.
+            bump = request.instance_id.is_none() || !updated.is_placed_like(&member);
         }
 
         // Check the topology.
@@ -243,6 +237,7 @@ impl GroupShard {
         };
         let validated_topology_epoch = if configured.ready().is_some() { topology.epoch } else { -1 };
         check_tasks(&configured, &request)?;
+        note_task_offsets(group, &request, &topology)?;
         bump |= validated_topology_epoch != group.validated_topology_epoch;
 
         // Update the group's epoch.
@@ -251,7 +246,7 @@ impl GroupShard {
         let mut group_epoch = group.group_epoch;
         if bump {
             group_epoch += 1;
-            records.push(records::group_metadata(group_id, group_epoch, metadata_hash, validated_topology_epoch, &assignment_configs));
+            records.push(records::group_metadata(group, group_epoch, metadata_hash, validated_topology_epoch, &assignment_configs));
             tracing::info!(group = group_id, epoch = group_epoch, metadata_hash, validated_topology_epoch, "streams group epoch raised");
             group.metadata_deadline = MetadataDeadline { at_ms: now.wall_ms.saturating_add(METADATA_REFRESH_INTERVAL_MS), group_epoch };
         }
@@ -277,17 +272,18 @@ impl GroupShard {
             member_id: updated.member_id.clone(),
             member_epoch: updated.member_epoch,
             heartbeat_interval_ms: self.streams_heartbeat_interval_ms(group_id),
+            task_offset_interval_ms: self.streams_task_offset_interval_ms(group_id),
             ..Default::default()
         };
-        let is_news = is_joining || member.assigned != updated.assigned;
+        let is_news = member.assigned != updated.assigned;
         // The response with these tasks may have been lost.
         let is_other = owned.is_some_and(|owned| owned != updated.assigned.without_epochs());
-        if is_news || is_other {
+        if is_joining || is_news || is_other {
             response.active_tasks = Some(answered(&updated.assigned.active_sets()));
             response.standby_tasks = Some(answered(&updated.assigned.standby));
             response.warmup_tasks = Some(answered(&updated.assigned.warmup));
         }
-        if is_news && updated.user_endpoint.is_some() {
+        if member.user_endpoint != updated.user_endpoint || (is_news && updated.user_endpoint.is_some()) {
             group.endpoint_information_epoch = group.endpoint_information_epoch.wrapping_add(1);
         }
         if group.endpoint_information_epoch != request.endpoint_information_epoch {
@@ -303,13 +299,25 @@ impl GroupShard {
                 "Streams group member {requester} encountered a fatal error and requested a shutdown for the entire application."
             )));
         }
+        // Java's members of version 0 fail on a status that they do not know.
+        if client.api_version >= 1 {
+            status.extend(missing_tags(&updated, &assignment_configs));
+            response.acceptable_recovery_lag_v1 = self.streams_acceptable_recovery_lag(group_id);
+            let can_describe = self.streams_settings.keeps_descriptions && updated.topology_epoch >= topology.epoch;
+            response.topology_description_required = can_describe && held.group.description.ask(now);
+        }
         response.status = Some(status);
         Ok(StreamsHeartbeatAnswer { response, topics_to_create: configured.topics_to_create })
     }
 
     /// Returns the settings that an assignment depends on.
     fn streams_assignment_configs(&self, group_id: &str) -> BTreeMap<String, String> {
-        BTreeMap::from([(NUM_STANDBY_REPLICAS.to_owned(), self.streams_num_standby_replicas(group_id).to_string())])
+        let mut configs = BTreeMap::from([(NUM_STANDBY_REPLICAS.to_owned(), self.streams_num_standby_replicas(group_id).to_string())]);
+        let tags = self.streams_rack_tags(group_id);
+        if !tags.is_empty() {
+            configs.insert(RACK_TAGS.to_owned(), tags);
+        }
+        configs
     }
 
     fn partition_count(&self, topic: &str) -> Option<i32> {
@@ -336,8 +344,10 @@ impl GroupShard {
             status.push(StatusCode::AssignmentDelayed.with(detail));
             return Ok(Target { epoch: group.assignment_epoch, tasks: Tasks::default() });
         }
-        let last =
-            || Target { epoch: group.assignment_epoch, tasks: updated.map(|member| group.target(&member.member_id)).unwrap_or_default() };
+        let last = || Target {
+            epoch: group.assignment_epoch,
+            tasks: updated.and_then(|member| group.target_of(member)).cloned().unwrap_or_default(),
+        };
         if group.assignment_epoch >= group_epoch {
             return Ok(last());
         }
@@ -346,11 +356,16 @@ impl GroupShard {
             status.push(StatusCode::AssignmentDelayed.with("Assignment delayed due to the configured assignment interval.".to_owned()));
             return Ok(last());
         }
+        self.warn_of_unused_streams_configs(group_id);
         let mut all = compute_target(group, updated, configured, assignment_configs)
             .ok_or_else(|| StreamsError::unknown("tasks without members to assign them to"))?;
         tracing::info!(group = group_id, epoch = group_epoch, members = all.len(), "new target assignment of a streams group");
         for (member_id, tasks) in &all {
-            if group.target_assignment.get(member_id) != Some(tasks) {
+            let old = match updated {
+                Some(updated) if updated.member_id == *member_id => group.target_of(updated),
+                _ => group.target_assignment.get(member_id),
+            };
+            if old != Some(tasks) {
                 records.push(records::target_assignment(group_id, member_id, tasks));
             }
         }
@@ -417,7 +432,7 @@ impl GroupShard {
         if request.shutdown_application {
             group.request_shutdown(&request.member_id);
         }
-        group.member(&request.member_id)?;
+        let member = identity::known(group, request)?;
         tracing::info!(group = request.group_id, member = request.member_id, "member left the streams group");
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
@@ -425,7 +440,11 @@ impl GroupShard {
             status: Some(Vec::new()),
             ..Default::default()
         };
-        let records = self.remove_streams_member(&request.group_id, &request.member_id);
+        let records = if request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH {
+            vec![records::current_assignment(&request.group_id, &identity::away(member))]
+        } else {
+            self.remove_streams_member(&request.group_id, &request.member_id)
+        };
         Ok((StreamsHeartbeatAnswer { response, topics_to_create: Vec::new() }, records))
     }
 
@@ -437,7 +456,7 @@ impl GroupShard {
         }
     }
 
-    fn streams_group_mut(&mut self, group_id: &str) -> Result<&mut StreamsGroup, StreamsError> {
+    pub(super) fn streams_group_mut(&mut self, group_id: &str) -> Result<&mut StreamsGroup, StreamsError> {
         match self.groups.get_mut(group_id) {
             Some(Group::Streams(group)) => Ok(group),
             other => Err(not_a_streams_group(group_id, other.is_some())),
@@ -452,12 +471,16 @@ impl GroupShard {
         }
         let mut records = Vec::from(records::remove_member(group_id, member_id));
         records.push(records::group_metadata(
-            group_id,
+            group,
             group.group_epoch + 1,
             group.metadata_hash,
             group.validated_topology_epoch,
             &group.last_assignment_configs,
         ));
+        if group.members().len() == 1 {
+            // Without a timestamp, the next member need not wait for the assignment interval.
+            records.push(records::target_assignment_metadata(group_id, group.group_epoch + 1, 0));
+        }
         self.cancel_member_timers(group_id, member_id);
         records
     }
@@ -525,6 +548,7 @@ fn check_epoch(member: &StreamsGroupMember, epoch: i32, owned: Option<&Tasks>) -
 /// Returns the member with the changes from the request.
 fn updated_member(member: &StreamsGroupMember, client: &ClientContext, request: &StreamsGroupHeartbeatRequest) -> StreamsGroupMember {
     let mut updated = member.clone();
+    updated.instance_id = request.instance_id.clone().or(updated.instance_id);
     updated.rack_id = request.rack_id.clone().or(updated.rack_id);
     if request.rebalance_timeout_ms != -1 {
         updated.rebalance_timeout_ms = request.rebalance_timeout_ms;
@@ -540,10 +564,44 @@ fn updated_member(member: &StreamsGroupMember, client: &ClientContext, request: 
     if let Some(tags) = &request.client_tags {
         updated.client_tags = tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect_map();
     }
-    if let Some(endpoint) = &request.user_endpoint {
-        updated.user_endpoint = Some(UserEndpoint { host: endpoint.host.clone(), port: endpoint.port });
+    if request.member_epoch == 0 || request.user_endpoint.is_some() {
+        updated.user_endpoint =
+            request.user_endpoint.as_ref().map(|endpoint| UserEndpoint { host: endpoint.host.clone(), port: endpoint.port });
     }
     updated
+}
+
+fn note_task_offsets(
+    group: &mut StreamsGroup,
+    request: &StreamsGroupHeartbeatRequest,
+    topology: &StreamsTopology,
+) -> Result<(), StreamsError> {
+    if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
+        let offsets = group.task_offsets.get(&request.member_id).unwrap_or(&TaskOffsets::default()).after(request, topology)?;
+        if request.member_epoch == 0 {
+            group.forget_offsets_of_strangers();
+        }
+        group.task_offsets.insert(request.member_id.clone(), offsets);
+    }
+    Ok(())
+}
+
+fn rack_tags(assignment_configs: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    assignment_configs.get(RACK_TAGS).into_iter().flat_map(|tags| tags.split(','))
+}
+
+/// Returns the status for a member that lacks some of the group's rack tags.
+fn missing_tags(member: &StreamsGroupMember, assignment_configs: &BTreeMap<String, String>) -> Option<Status> {
+    let missing: Vec<&str> = rack_tags(assignment_configs).filter(|tag| !member.client_tags.contains_key(*tag)).collect();
+    if missing.is_empty() {
+        return None;
+    }
+    let status_detail = format!(
+        "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via 'client.tag.<tagKey>' in your Streams \
+         config.",
+        missing.join(", ")
+    );
+    Some(Status { status_code: MISSING_CLIENT_TAGS, status_detail, ..Default::default() })
 }
 
 /// Returns the group's topology. The first member sets it, and it cannot be changed. An older
@@ -592,15 +650,16 @@ fn compute_target(
     configured: &ConfiguredTopology,
     assignment_configs: &BTreeMap<String, String>,
 ) -> Option<BTreeMap<String, Tasks>> {
-    let members = group.members().values().filter(|member| updated.is_none_or(|updated| updated.member_id != member.member_id));
-    let members = members.chain(updated).map(|member| {
-        let spec = AssignmentMember { process_id: member.process_id.clone(), previous: group.target(&member.member_id) };
-        (member.member_id.clone(), spec)
-    });
-    let members: BTreeMap<String, AssignmentMember> = members.collect_map();
+    let (mut members, mut hints) = (BTreeMap::new(), BTreeMap::new());
+    for member in group.members_with(updated) {
+        let id = &member.member_id;
+        members.insert(id.clone(), AssignmentMember { process_id: member.process_id.clone(), previous: member.assigned.without_epochs() });
+        let racks = rack_tags(assignment_configs).map(|tag| member.client_tags.get(tag).cloned()).collect();
+        hints.insert(id.as_str(), Hints { offsets: group.task_offsets.get(id).map(|reported| &reported.offsets), racks });
+    }
     let Some(subtopologies) = configured.ready() else { return Some(members.into_keys().map(|id| (id, Tasks::default())).collect_map()) };
     let standby_replicas = assignment_configs.get(NUM_STANDBY_REPLICAS).and_then(|count| count.parse().ok()).unwrap_or(0);
-    let (assignment, unplaced) = assignor::assign(&members, subtopologies, standby_replicas)?;
+    let (assignment, unplaced) = assignor::assign_with_hints(&members, &hints, subtopologies, standby_replicas)?;
     if unplaced > 0 {
         tracing::warn!(group = group.group_id, unplaced, "too few application instances for all standby replicas");
     }
@@ -609,3 +668,7 @@ fn compute_target(
 
 /// The name of the number of standby replicas in the assignment's configs.
 pub(super) const NUM_STANDBY_REPLICAS: &str = "num.standby.replicas";
+const RACK_TAGS: &str = "rack.aware.assignment.tags";
+
+/// A status that [`StatusCode`] lacks, because programs may match all its variants.
+const MISSING_CLIENT_TAGS: i8 = 6;

@@ -53,7 +53,7 @@ pub struct UserEndpoint {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsGroupMember {
     pub member_id: String,
-    /// 0 while the member joins, -1 after it has left.
+    /// 0 while the member joins, -1 after it has left, -2 while a static member is away.
     pub member_epoch: i32,
     pub previous_member_epoch: i32,
     pub state: MemberState,
@@ -95,6 +95,16 @@ impl StreamsGroupMember {
 
     pub fn is_reconciled_to(&self, assignment_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.member_epoch == assignment_epoch
+    }
+
+    pub(super) fn replaces(&self, old: &StreamsGroupMember) -> bool {
+        self.member_id == old.member_id || (self.instance_id.is_some() && self.instance_id == old.instance_id)
+    }
+
+    /// Returns whether the two agree in all that an assignor may consider.
+    pub(super) fn is_placed_like(&self, other: &StreamsGroupMember) -> bool {
+        (self.topology_epoch, &self.rack_id, &self.client_tags, &self.process_id)
+            == (other.topology_epoch, &other.rack_id, &other.client_tags, &other.process_id)
     }
 
     /// Returns the member with another state, epoch and tasks.

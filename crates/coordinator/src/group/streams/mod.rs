@@ -6,25 +6,29 @@
 //! topics and its number of tasks), [`assignor`] (the target assignment of a group epoch) and
 //! [`reconcile`] (one member's next step towards it).
 //!
-//! As in Kafka 4.3, members are dynamic (a group instance id is refused), a group's topology cannot
-//! change, source topics are named and not matched, and no warm-up tasks are assigned.
+//! As in Kafka 4.4, a group's topology cannot change, source topics are named and not matched, and
+//! no warm-up tasks are assigned.
 //!
 //! Invariant: only replay changes the durable state of a group. The configured topology, the
-//! endpoints' epoch, the metadata deadline and a requested shutdown are soft state, which a new
-//! coordinator determines again.
+//! endpoints' epoch, the metadata deadline, task offsets, the topology's description and a requested
+//! shutdown are soft state, which a new coordinator determines again.
 
 pub mod assignor;
-mod describe;
+pub(crate) mod describe;
 mod endpoints;
 mod group;
 mod heartbeat;
+mod identity;
 pub mod internal_topics;
 pub mod member;
 pub mod reconcile;
 pub(super) mod records;
 mod replay;
+pub(crate) mod settings;
+mod task_offsets;
 pub mod tasks;
 pub mod topology;
+mod topology_description;
 
 #[cfg(test)]
 mod sim;

@@ -2,14 +2,17 @@
 //! then moves to the target's epoch, and then gets the tasks that no other member has. Source:
 //! `CurrentAssignmentBuilder`.
 //!
-//! Invariant: an active task is never assigned while another member has it, and a process never
-//! gets a task that it already has in another role.
+//! A task that only changes its role stays with its member, so that the state stays open: a copy is
+//! kept until the active task arrives, and an active task becomes a standby in one step.
+//!
+//! Invariant: an active task is never assigned while another member has it, and a member never gets
+//! a task that another member of its process has in any role.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::StreamsError;
 use super::member::{MemberState, StreamsGroupMember};
-use super::tasks::{AssignedTasks, TaskSets, Tasks};
+use super::tasks::{AssignedTasks, TaskSets, Tasks, contains, ids, insert, take};
 
 /// The processes that currently have each task.
 pub trait CurrentTasks {
@@ -32,7 +35,7 @@ pub fn reconcile(
         MemberState::Stable if member.member_epoch == target_epoch => member.clone(),
         MemberState::Stable | MemberState::UnreleasedTasks => next(member.member_epoch),
         // Tasks count as returned when the member's heartbeat lists its tasks without them.
-        MemberState::UnrevokedTasks if owned.is_none_or(|owned| owned.contains_any(&member.pending_revocation)) => member.clone(),
+        MemberState::UnrevokedTasks if still_holds(owned, &member.pending_revocation, &member.assigned) => member.clone(),
         MemberState::UnrevokedTasks => next(member.member_epoch.saturating_add(1)),
         // A later version of Kafka wrote this state. Only a member without tasks can start again
         // from it.
@@ -45,6 +48,16 @@ pub fn reconcile(
     })
 }
 
+/// Returns whether a member that reports `owned` may still have some of the `revoked` tasks.
+///
+/// Differs: a member that has missed a promotion still reports the standby. Kafka counts that task
+/// as returned, and may give it to another thread with the same state directory.
+fn still_holds(owned: Option<&Tasks>, revoked: &AssignedTasks, kept: &AssignedTasks) -> bool {
+    let Some(owned) = owned else { return true };
+    let must_go = |id: &str, partition| revoked.active_epoch(id, partition).is_some() && !contains(&kept.standby, id, partition);
+    owned.contains_any(revoked) || ids(&owned.standby).any(|task| must_go(&task.subtopology_id, task.partition))
+}
+
 fn next_assignment(
     member: &StreamsGroupMember,
     member_epoch: i32,
@@ -54,19 +67,30 @@ fn next_assignment(
     current: &dyn CurrentTasks,
 ) -> StreamsGroupMember {
     let process = member.process_id.as_str();
-    let is_copy_here = |subtopology: &str, partition: i32| {
-        current.is_standby_in(subtopology, partition, process) || current.is_warmup_in(subtopology, partition, process)
+    let (has, has_active) = (&member.assigned, member.assigned.active_sets());
+    let neighbour_has_copy = |id: &str, partition: i32| {
+        (current.is_standby_in(id, partition, process) && !contains(&has.standby, id, partition))
+            || (current.is_warmup_in(id, partition, process) && !contains(&has.warmup, id, partition))
     };
-    let active_is_taken =
-        |subtopology: &str, partition| current.active_process(subtopology, partition).is_some() || is_copy_here(subtopology, partition);
-    let copy_is_taken = |subtopology: &str, partition| {
-        current.active_process(subtopology, partition) == Some(process) || is_copy_here(subtopology, partition)
-    };
+    let runs_here = |id: &str, partition| current.active_process(id, partition) == Some(process);
+    let active_is_taken = |id: &str, partition| current.active_process(id, partition).is_some() || neighbour_has_copy(id, partition);
+    let standby_is_taken =
+        |id: &str, partition| (runs_here(id, partition) && !contains(&has_active, id, partition)) || neighbour_has_copy(id, partition);
+    let warmup_is_taken = |id: &str, partition| runs_here(id, partition) || neighbour_has_copy(id, partition);
 
-    let active = difference(&member.assigned.active_sets(), &target.active, &active_is_taken);
-    let standby = difference(&member.assigned.standby, &target.standby, &copy_is_taken);
-    let warmup = difference(&member.assigned.warmup, &target.warmup, &copy_is_taken);
+    let active = difference(&has_active, &target.active, &active_is_taken);
+    let mut standby = difference(&has.standby, &target.standby, &standby_is_taken);
+    let mut warmup = difference(&has.warmup, &target.warmup, &warmup_is_taken);
     let has_unreleased = active.unreleased || standby.unreleased || warmup.unreleased;
+
+    // A demoted task stays revoked as well, because its next owner must wait for the last commit.
+    standby.give_now(&has_active);
+    take(&mut warmup.revoked, &standby.give_now(&has.warmup));
+    take(&mut standby.revoked, &warmup.give_now(&has.standby));
+    for copies in [&mut standby, &mut warmup] {
+        let promoted = take(&mut copies.revoked, &target.active);
+        ids(&promoted).for_each(|task| insert(&mut copies.kept, task));
+    }
 
     // Tasks that stay keep the epoch in which they were assigned.
     let with_epochs = |tasks: TaskSets, new: bool| -> BTreeMap<String, BTreeMap<i32, i32>> {
@@ -81,13 +105,16 @@ fn next_assignment(
             })
             .collect()
     };
-    let kept = AssignedTasks { active: with_epochs(active.kept, false), standby: standby.kept, warmup: warmup.kept };
+    let mut kept = AssignedTasks { active: with_epochs(active.kept, false), standby: standby.kept, warmup: warmup.kept };
     let revoked = AssignedTasks { active: with_epochs(active.revoked, false), standby: standby.revoked, warmup: warmup.revoked };
     let given = AssignedTasks { active: with_epochs(active.given, true), standby: standby.given, warmup: warmup.given };
 
-    if !revoked.is_empty() && owned.is_none_or(|owned| owned.contains_any(&revoked)) {
+    if !revoked.is_empty() && still_holds(owned, &revoked, &kept) {
         return member.moved_to(MemberState::UnrevokedTasks, member_epoch, kept, revoked);
     }
+    let promoted = given.active_sets();
+    take(&mut kept.standby, &promoted);
+    take(&mut kept.warmup, &promoted);
     let state = if has_unreleased { MemberState::UnreleasedTasks } else { MemberState::Stable };
     member.moved_to(state, target_epoch, kept.merged(given), AssignedTasks::default())
 }
@@ -100,6 +127,16 @@ struct Difference {
     given: TaskSets,
     /// Another member still has a task of the target.
     unreleased: bool,
+}
+
+impl Difference {
+    /// Gives the tasks that the member has in another role without waiting for its revocations, and
+    /// returns them.
+    fn give_now(&mut self, other_role: &TaskSets) -> TaskSets {
+        let converted = take(&mut self.given, other_role);
+        ids(&converted).for_each(|task| insert(&mut self.kept, task));
+        converted
+    }
 }
 
 fn difference(current: &TaskSets, target: &TaskSets, is_taken: &dyn Fn(&str, i32) -> bool) -> Difference {
@@ -231,6 +268,21 @@ mod tests {
         assert_eq!(step(&member(MemberState::Stable, 1, &[], &[]), 2, &copy, None, &active_here).state, MemberState::UnreleasedTasks);
         let active_elsewhere = Held { active: BTreeMap::from([(0, "q")]), ..Held::default() };
         assert_eq!(step(&member(MemberState::Stable, 1, &[], &[]), 2, &copy, None, &active_elsewhere).state, MemberState::Stable);
+    }
+
+    #[test]
+    fn a_standby_stays_until_its_active_task_arrives() {
+        let mut copy = member(MemberState::Stable, 1, &[], &[]);
+        copy.assigned.standby = sets(&[0]);
+        let owned = copy.assigned.without_epochs();
+        let mut held = Held { active: BTreeMap::from([(0, "q")]), standby: BTreeSet::from([(0, "p")]) };
+        let waiting = step(&copy, 2, &active(&[0]), Some(&owned), &held);
+        assert_eq!((waiting.state, &waiting.assigned), (MemberState::UnreleasedTasks, &copy.assigned));
+        held.active.clear();
+        let promoted = step(&waiting, 2, &active(&[0]), Some(&owned), &held);
+        assert_eq!(promoted.assigned.without_epochs(), active(&[0]));
+        // The member has missed its promotion, and loses the task.
+        assert_eq!(step(&promoted, 3, &active(&[]), Some(&owned), &Held::default()).state, MemberState::UnrevokedTasks);
     }
 
     #[test]

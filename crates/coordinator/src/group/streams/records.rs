@@ -14,7 +14,7 @@ use crate::protocol::messages::{
 };
 
 pub(super) fn group_metadata(
-    group_id: &str,
+    group: &StreamsGroup,
     epoch: i32,
     metadata_hash: i64,
     validated_topology_epoch: i32,
@@ -26,9 +26,11 @@ pub(super) fn group_metadata(
         metadata_hash,
         validated_topology_epoch,
         last_assignment_configs: Some(assignment_configs.iter().map(config).collect()),
+        stored_description_topology_epoch: group.stored_description_epoch,
+        failed_description_topology_epoch: group.failed_description_epoch,
         ..Default::default()
     };
-    GroupRecord::StreamsGroupMetadata(group_key(group_id), Some(value))
+    GroupRecord::StreamsGroupMetadata(group_key(&group.group_id), Some(value))
 }
 
 fn group_key(group_id: &str) -> StreamsGroupMetadataKey {

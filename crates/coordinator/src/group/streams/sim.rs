@@ -1,17 +1,18 @@
 //! A seeded simulation of streams groups. Processes with several threads start, stop, fall silent,
-//! return, lose responses and return tasks slowly. Topics disappear, settings change, and the
-//! coordinator restarts from its log. Every invariant is checked after each step, and a failure
-//! names its seed.
+//! return, lose responses and return tasks slowly. Some are static members, and all report task
+//! offsets. Topics disappear, settings change, and the coordinator restarts from its log. Every
+//! invariant is checked after each step, and a failure names its seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::tasks::{AssignedTasks, TaskId, ids};
+use super::tasks::{AssignedTasks, TaskId, ids, take};
 use super::tests::{CHANGELOG, Client, SESSION_TIMEOUT_MS, TASKS, durable, group, send, set_topics};
 use super::*;
 use crate::common::histories;
 use crate::common::random::Random;
 use crate::group::config::{Bounded, GroupCoordinatorConfig};
 use crate::group::tests::Harness;
+use crate::protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 const HISTORIES: u64 = 600;
 /// Many short histories find more than a few long ones.
@@ -85,6 +86,8 @@ impl Sim {
                             self.clients[at].follow(&response);
                         }
                     }
+                    21..=23 if self.clients[at].instance.is_some() => self.restart_instance(at),
+                    24 => self.h.shard.streams_settings.rack_tags = vec!["zone".to_owned()],
                     _ => {
                         let response = self.beat(at);
                         self.clients[at].follow(&response);
@@ -97,12 +100,26 @@ impl Sim {
 
     fn start_thread(&mut self) {
         self.started += 1;
-        let process = format!("p{}", self.random.below(4));
-        self.clients.push(Client::new(&format!("m{}", self.started), &process));
+        let process = self.random.below(4) as usize;
+        let instance = (self.random.below(3) == 0).then(|| format!("i{}", self.started));
+        let zone = [Some("x"), Some("x"), Some("y"), None][process];
+        self.clients.push(Client { instance, zone, ..Client::new(&format!("m{}", self.started), &format!("p{process}")) });
+    }
+
+    /// Stops a static member, and starts it again under another member id.
+    fn restart_instance(&mut self, at: usize) {
+        self.started += 1;
+        let client = &mut self.clients[at];
+        send(&mut self.h, client.leaving(-2));
+        (client.id, client.epoch, client.owned) = (format!("m{}", self.started), 0, Default::default());
     }
 
     fn beat(&mut self, at: usize) -> crate::protocol::messages::StreamsGroupHeartbeatResponse {
-        let answer = send(&mut self.h, self.clients[at].request());
+        let mut request = self.clients[at].request();
+        // The disk may also have a task that no longer exists.
+        let (partition, offset) = (self.random.below(TASKS as u64 + 1) as i32, self.random.below(100) as i64);
+        request.task_offsets = Some(vec![TaskOffset { subtopology_id: "0".to_owned(), partition, offset, ..Default::default() }]);
+        let answer = send(&mut self.h, request);
         // The controller creates the requested topics.
         for topic in answer.topics_to_create {
             assert_eq!((topic.name.as_str(), topic.num_partitions), (CHANGELOG, TASKS), "seed {}", self.seed);
@@ -114,9 +131,7 @@ impl Sim {
 
     fn leave(&mut self, at: usize) {
         let client = self.clients.remove(at);
-        let mut request = client.request();
-        (request.member_epoch, request.topology, request.process_id) = (-1, None, None);
-        send(&mut self.h, request);
+        send(&mut self.h, client.leaving(-1));
     }
 
     fn restart(&mut self) {
@@ -137,6 +152,7 @@ impl Sim {
         each_active_task_has_one_owner(group, self.seed);
         no_process_has_a_task_twice(group, self.seed);
         no_member_is_ahead_of_its_group(group, self.seed);
+        replaced_members_leave_nothing_behind(group, self.seed);
         self.members_of_the_group_own_only_what_they_were_given(group);
         self.no_two_members_work_on_one_task(group);
         // Replaying the whole log takes long.
@@ -160,7 +176,10 @@ impl Sim {
                 continue;
             }
             let has = member.assigned.clone().merged(member.pending_revocation.clone());
-            assert!(has.contains_all(&client.owned), "seed {}: {} owns {:?} of {has:?}", self.seed, client.id, client.owned);
+            // The member may not have heard yet that a standby was promoted.
+            let mut owned = client.owned.clone();
+            take(&mut owned.standby, &has.active_sets());
+            assert!(has.contains_all(&owned), "seed {}: {} owns {:?} of {has:?}", self.seed, client.id, client.owned);
         }
     }
 
@@ -205,11 +224,19 @@ fn each_active_task_has_one_owner(group: &StreamsGroup, seed: u64) {
 fn no_process_has_a_task_twice(group: &StreamsGroup, seed: u64) {
     let mut seen = BTreeSet::new();
     for member in group.members().values() {
-        let has = has(member);
+        let mut has = has(member);
+        // A demoted task has both roles until its member reports the change.
+        take(&mut has.standby, &member.pending_revocation.active_sets());
         for task in ids(&has.active_sets()).chain(ids(&has.standby)) {
             assert!(seen.insert((member.process_id.clone(), task.clone())), "seed {seed}: {task:?} twice in {}", member.process_id);
         }
     }
+}
+
+fn replaced_members_leave_nothing_behind(group: &StreamsGroup, seed: u64) {
+    let mut seen = BTreeSet::new();
+    assert!(group.members().values().filter_map(|member| member.instance_id.as_ref()).all(|id| seen.insert(id)), "seed {seed}");
+    assert!(group.target_assignment.keys().chain(group.task_offsets.keys()).all(|id| group.members().contains_key(id)), "seed {seed}");
 }
 
 fn no_member_is_ahead_of_its_group(group: &StreamsGroup, seed: u64) {

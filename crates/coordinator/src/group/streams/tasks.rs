@@ -32,6 +32,23 @@ pub(super) fn ids(tasks: &TaskSets) -> impl Iterator<Item = TaskId> {
         .flat_map(|(subtopology, partitions)| partitions.iter().map(|&partition| TaskId { subtopology_id: subtopology.clone(), partition }))
 }
 
+pub(super) fn contains(tasks: &TaskSets, subtopology_id: &str, partition: i32) -> bool {
+    tasks.get(subtopology_id).is_some_and(|partitions| partitions.contains(&partition))
+}
+
+pub(super) fn insert(tasks: &mut TaskSets, task: TaskId) {
+    tasks.entry(task.subtopology_id).or_default().insert(task.partition);
+}
+
+/// Removes the tasks that are also in `wanted`, and returns them.
+pub(super) fn take(tasks: &mut TaskSets, wanted: &TaskSets) -> TaskSets {
+    let mut taken = TaskSets::new();
+    for task in ids(&std::mem::take(tasks)) {
+        insert(if contains(wanted, &task.subtopology_id, task.partition) { &mut taken } else { &mut *tasks }, task);
+    }
+    taken
+}
+
 /// The tasks that a member is supposed to have, or reports to have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tasks {

@@ -18,6 +18,8 @@ const LINGER: &str = "records that come together are written together, without w
 const METRICS: &str = "metrics are counted from the start, in windows that their reader chooses";
 const REPORTERS: &str = "ottla loads no Java classes, so it sends metrics nowhere; metrics.listener=HOST:PORT serves them to Prometheus";
 const ASSIGNORS: &str = "no group could use this assignor, since ottla loads no Java classes";
+pub(super) const WARMUP: &str = "as in Kafka 4.4, no warm-up tasks are assigned; standby replicas shorten a restore";
+const DESCRIPTIONS: &str = "ottla loads no Java classes; org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin is built in";
 const INTERNAL: &str = "it is for Kafka's own tests";
 
 #[rustfmt::skip]
@@ -199,6 +201,15 @@ pub(super) const BROKER: &[Definition] = &[
     define("group.streams.assignment.interval.ms", Int, "1000", AtLeast(0), Medium).cluster_wide(),
     define("group.streams.min.assignment.interval.ms", Int, "0", AtLeast(0), Medium),
     define("group.streams.max.assignment.interval.ms", Int, "15000", AtLeast(0), Medium),
+    define("group.streams.assignors", List, "sticky", NonEmptyDistinct, Medium).only(&["org.apache.kafka.coordinator.group.streams.assignor.StickyTaskAssignor"], ASSIGNORS),
+    define("group.streams.assignor.offload.enable", Boolean, "true", Any, Medium).internal().cluster_wide().harmless(THREADS),
+    define("group.streams.task.offset.interval.ms", Int, "60000", AtLeast(1), Medium).internal(),
+    define("group.streams.min.task.offset.interval.ms", Int, "15000", AtLeast(1), Medium).internal(),
+    define("group.streams.num.warmup.replicas", Int, "2", AtLeast(0), Medium).internal().ignored(WARMUP),
+    define("group.streams.max.warmup.replicas", Int, "20", AtLeast(0), Medium).internal(),
+    define("group.streams.rack.aware.assignment.tags", List, "", AnyDistinct, Low),
+    no_default("group.streams.topology.description.plugin.class", Class, Any, Medium).only(&["org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"], DESCRIPTIONS),
+    define("group.streams.acceptable.recovery.lag", Long, "10000", AtLeast(0), Medium).internal(),
     define("log.cleaner.threads", Int, "1", AtLeast(0), Medium).cluster_wide(),
     define("log.cleaner.io.max.bytes.per.second", Double, "1.7976931348623157E308", Any, Medium).cluster_wide(),
     define("log.cleaner.dedupe.buffer.size", Long, "134217728", Any, Medium).cluster_wide(),

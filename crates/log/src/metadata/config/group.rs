@@ -2,10 +2,11 @@
 //!
 //! Source: `GroupConfig`.
 
-use super::ConfigType::{Boolean, Int, String};
-use super::Importance::Medium;
-use super::Validator::{Any, AtLeast, OneOf, ShareOffsetReset};
-use super::{Definition, define};
+use super::ConfigType::{Boolean, Int, List, Long, String};
+use super::Importance::{Low, Medium};
+use super::Validator::{Any, AnyDistinct, AtLeast, OneOf, ShareOffsetReset};
+use super::broker::WARMUP;
+use super::{Definition, define, no_default};
 
 #[rustfmt::skip]
 pub(super) const GROUP: &[Definition] = &[
@@ -30,4 +31,10 @@ pub(super) const GROUP: &[Definition] = &[
     define("streams.num.standby.replicas", Int, "0", AtLeast(0), Medium).synonym("group.streams.num.standby.replicas"),
     define("streams.initial.rebalance.delay.ms", Int, "3000", AtLeast(0), Medium).synonym("group.streams.initial.rebalance.delay.ms"),
     define("streams.assignment.interval.ms", Int, "1000", AtLeast(0), Medium).synonym("group.streams.assignment.interval.ms"),
+    define("streams.assignor.offload.enable", Boolean, "true", Any, Medium).internal().synonym("group.streams.assignor.offload.enable").harmless("it only chooses a thread"),
+    define("streams.task.offset.interval.ms", Int, "60000", AtLeast(1), Medium).internal().synonym("group.streams.task.offset.interval.ms"),
+    define("streams.num.warmup.replicas", Int, "2", AtLeast(0), Medium).internal().synonym("group.streams.num.warmup.replicas").ignored(WARMUP),
+    define("streams.rack.aware.assignment.tags", List, "", AnyDistinct, Low).synonym("group.streams.rack.aware.assignment.tags"),
+    define("streams.acceptable.recovery.lag", Long, "10000", AtLeast(0), Medium).internal().synonym("group.streams.acceptable.recovery.lag"),
+    no_default("streams.assignor.name", String, Any, Medium).synonym("group.streams.assignors"),
 ];

@@ -153,6 +153,7 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
     if long(&values, "streams.num.standby.replicas") > long(broker, "group.streams.max.standby.replicas") {
         return refuse("streams.num.standby.replicas must be less than or equal to group.streams.max.standby.replicas".to_owned());
     }
+    streams_group(configs, &values, broker).map_err(ConfigError::InvalidConfiguration)?;
     for kind in ["consumer", "share", "streams"] {
         let (session, heartbeat) = (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
         if long(&values, &session) <= long(&values, &heartbeat) {
@@ -161,6 +162,26 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
     }
     if configs.get("errors.deadletterqueue.topic.name").is_some_and(|name| name.trim().starts_with("__")) {
         return refuse("errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'".to_owned());
+    }
+    Ok(())
+}
+
+fn streams_group(configs: &Properties, values: &ConfigValues, broker: &ConfigValues) -> Result<(), String> {
+    let (min, max) = (long(broker, "group.streams.min.task.offset.interval.ms"), long(broker, "group.streams.max.warmup.replicas"));
+    if long(values, "streams.task.offset.interval.ms") < min {
+        return Err(format!("streams.task.offset.interval.ms must be greater than or equal to {min}"));
+    }
+    if long(values, "streams.num.warmup.replicas") > max {
+        return Err(format!("streams.num.warmup.replicas must be less than or equal to {max}"));
+    }
+    if let Some(name) = configs.get("streams.assignor.name").map(|name| name.trim()).filter(|name| *name != "sticky") {
+        return Err(format!("streams.assignor.name '{name}' is not a registered task assignor. Registered assignors are: [sticky]."));
+    }
+    let tags = "streams.rack.aware.assignment.tags";
+    // Parsing has removed the duplicates.
+    let distinct = values.get(tags).and_then(|value| value.as_list()).unwrap_or_default().len();
+    if configs.get(tags).is_some_and(|text| text.split(',').count() > distinct.max(1)) {
+        return Err(format!("{tags} must not contain duplicate tag keys."));
     }
     Ok(())
 }

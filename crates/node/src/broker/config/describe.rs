@@ -139,7 +139,11 @@ impl Describer<'_> {
     }
 
     fn group(&self, set: &Properties) -> Vec<DescribeConfigsResourceResult> {
-        let inherited = |definition: &Definition| self.snapshot.current.value(definition.synonym?).to_text();
+        let inherited = |definition: &Definition| match definition.synonym? {
+            // The broker's list may name the only assignor by its class.
+            "group.streams.assignors" => Some("sticky".to_owned()),
+            synonym => self.snapshot.current.value(synonym).to_text(),
+        };
         let synonyms = |definition: &Definition| match (definition.synonym, definition.default) {
             (Some(synonym), _) => self.broker_synonyms(synonym, definition.is_sensitive()),
             (None, DefaultValue::Text(text)) => vec![synonym(definition.name, Some(text.to_owned()), DEFAULT)],

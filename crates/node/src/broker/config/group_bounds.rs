@@ -23,6 +23,8 @@ pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
         return Err(ConfigError::Config(format!("group.share.assignors must contain exactly one assignor, but found {assignors}")));
     }
     not_above(values, "group.streams.num.standby.replicas", "group.streams.max.standby.replicas")?;
+    not_below(values, "group.streams.task.offset.interval.ms", "group.streams.min.task.offset.interval.ms")?;
+    not_above(values, "group.streams.num.warmup.replicas", "group.streams.max.warmup.replicas")?;
     not_below(values, "group.share.max.share.sessions", "group.share.max.size")?;
     let protocols = values.get("group.coordinator.rebalance.protocols").and_then(ConfigValue::as_list).unwrap_or_default();
     if !protocols.iter().any(|protocol| protocol == "classic") {

@@ -24,11 +24,11 @@ use crate::coordinator::group::config::{Bounded, GroupCoordinatorConfig, Migrati
 use crate::coordinator::group::consumer::{RegexResolution, resolve_regexes};
 use crate::coordinator::group::modern::assignor;
 use crate::coordinator::group::modern::topics::TopicsDelta;
-use crate::coordinator::group::streams::{StreamsHeartbeatAnswer, validate_streams_group_heartbeat};
+use crate::coordinator::group::streams::{StreamsError, StreamsHeartbeatAnswer, validate_streams_group_heartbeat};
 use crate::coordinator::group::{
     ClientContext, GroupShard, GroupType, ParkedResponse, validate_consumer_group_heartbeat, validate_join_group,
 };
-use crate::coordinator::internal::{describe_group, list_groups};
+use crate::coordinator::internal::{StreamsSettings, describe_group, describe_streams_group, list_groups, update_topology_description};
 use crate::coordinator::java_hash;
 use crate::coordinator::runtime::{Effects, Runtime, TransactionMarker, TransactionalProducer};
 use crate::metadata::delta::MetadataDelta;
@@ -47,7 +47,8 @@ use crate::protocol::messages::streams_group_describe_response::DescribedGroup a
 use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
     LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
-    StreamsGroupHeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest, SyncGroupRequest, SyncGroupResponse,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use crate::replication::replicas::Replicas;
 
@@ -69,6 +70,7 @@ pub(crate) struct GroupCoordinator {
     consumer_protocol_enabled: bool,
     /// Whether `group.coordinator.rebalance.protocols` names the streams protocol.
     streams_protocol_enabled: bool,
+    keeps_topology_descriptions: bool,
     newest: Arc<Mutex<Newest>>,
     dynamic_config: Arc<DynamicConfig>,
     replicas: Arc<Replicas>,
@@ -118,15 +120,20 @@ impl GroupCoordinator {
         let commit_timeout_ms = group_config.offsets_commit_timeout_ms;
         let newest = Arc::new(Mutex::new(Newest { image: Arc::default(), config: group_config.clone() }));
         let of_new_shards = Arc::clone(&newest);
+        let streams = streams_settings(config);
+        let keeps_topology_descriptions = streams.keeps_descriptions;
         let new_shard = move |_| {
             let newest = locked(&of_new_shards);
-            GroupShard::new(newest.config.clone(), Arc::clone(&newest.image), Random::from_entropy())
+            let mut shard = GroupShard::new(newest.config.clone(), Arc::clone(&newest.image), Random::from_entropy());
+            streams.apply_to(&mut shard);
+            shard
         };
         GroupCoordinator {
             runtime: Arc::new(Runtime::new(log, clock, commit_timeout_ms, new_shard)),
             config: group_config,
             consumer_protocol_enabled: is_protocol_enabled(config, "consumer"),
             streams_protocol_enabled: is_protocol_enabled(config, "streams"),
+            keeps_topology_descriptions,
             newest,
             dynamic_config,
             replicas,
@@ -292,7 +299,26 @@ impl GroupCoordinator {
         self.config.streams_heartbeat_interval_ms.for_group(own)
     }
 
-    pub(crate) async fn describe_streams_groups(&self, group_ids: Vec<String>) -> Vec<StreamsDescribedGroup> {
+    pub(crate) async fn update_topology_description(
+        &self,
+        request: StreamsGroupTopologyDescriptionUpdateRequest,
+    ) -> Result<(), StreamsError> {
+        let refuse = |code, message: &str| Err(StreamsError { code, message: Some(message.to_owned()) });
+        if !self.keeps_topology_descriptions {
+            return refuse(ErrorCode::UnsupportedVersion, "The broker has no streams group topology description plugin configured.");
+        }
+        if request.member_id.trim().is_empty() {
+            return refuse(ErrorCode::InvalidRequest, "MemberId can't be empty.");
+        }
+        if request.group_id.trim().is_empty() {
+            return refuse(ErrorCode::InvalidRequest, "GroupId can't be empty.");
+        }
+        let partition = self.partition_for(&request.group_id);
+        let stored = self.runtime.run_now(partition, move |shard, _| update_topology_description(shard, request));
+        stored.await.map_err(|code| StreamsError { code, message: None })?
+    }
+
+    pub(crate) async fn describe_streams_groups(&self, group_ids: Vec<String>, with_description: bool) -> Vec<StreamsDescribedGroup> {
         let described = side_by_side(group_ids, |group_id| async move {
             let failed = |group_id: String, error: ErrorCode| StreamsDescribedGroup {
                 group_id,
@@ -304,7 +330,7 @@ impl GroupCoordinator {
             }
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
-            let group = self.runtime.read_committed(partition, move |view| Some(view.committed.describe_streams_group(&id))).await;
+            let group = self.runtime.read_committed(partition, move |view| Some(describe_streams_group(view, &id, with_description))).await;
             group.unwrap_or_else(|error| failed(group_id, error))
         });
         described.await
@@ -612,6 +638,21 @@ fn consumer_assignors(config: &BrokerConfig) -> Vec<String> {
         }
     }
     names
+}
+
+fn streams_settings(config: &BrokerConfig) -> StreamsSettings {
+    let plugin = config.value("group.streams.topology.description.plugin.class").to_text();
+    StreamsSettings {
+        task_offset_interval_ms: Bounded {
+            default: int(config, "group.streams.task.offset.interval.ms"),
+            min: int(config, "group.streams.min.task.offset.interval.ms"),
+            max: i32::MAX,
+        },
+        acceptable_recovery_lag: config.long("group.streams.acceptable.recovery.lag"),
+        rack_tags: config.value("group.streams.rack.aware.assignment.tags").as_list().unwrap_or_default().to_vec(),
+        // The node does not start with any class but the one that is built in.
+        keeps_descriptions: plugin.is_some_and(|class| !class.is_empty()),
+    }
 }
 
 fn group_config(config: &BrokerConfig) -> GroupCoordinatorConfig {

@@ -1,5 +1,6 @@
-//! StreamsGroupDescribe, version 0: returns the epochs, topology, members and tasks of streams
-//! groups (KIP-1071). Source: `KafkaApis.handleStreamsGroupDescribe`.
+//! StreamsGroupDescribe, versions 0 and 1: returns the epochs, topology, members and tasks of
+//! streams groups (KIP-1071). Version 1 adds the assignor and the topology's description.
+//! Source: `KafkaApis.handleStreamsGroupDescribe`.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ pub(crate) async fn handle(
     request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
     let groups = if broker.groups.is_streams_protocol_enabled() {
-        let describe = |ids| broker.groups.describe_streams_groups(ids);
+        let describe = |ids| broker.groups.describe_streams_groups(ids, request.include_topology_description);
         described(broker.access(ctx), request.group_ids, request.include_authorized_operations, describe).await
     } else {
         let error_code = ErrorCode::UnsupportedVersion.code();

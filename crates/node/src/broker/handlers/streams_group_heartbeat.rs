@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat, version 0: a member of a streams group (KIP-1071) joins with its
+//! StreamsGroupHeartbeat, versions 0 and 1: a member of a streams group (KIP-1071) joins with its
 //! topology, stays alive, learns its tasks, and leaves. The broker creates missing internal topics
 //! on its behalf. Source: `KafkaApis.handleStreamsGroupHeartbeat`.
 

@@ -1,6 +1,10 @@
 //! Tests of streams groups, heartbeat by heartbeat. Many cases come from Kafka's
 //! `GroupMetadataManagerTest`.
 
+mod descriptions;
+mod placement;
+mod static_members;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -43,13 +47,15 @@ pub(super) fn topology(epoch: i32) -> Topology {
 pub(super) struct Client {
     pub(super) id: String,
     pub(super) process: String,
+    pub(super) instance: Option<String>,
+    pub(super) zone: Option<&'static str>,
     pub(super) epoch: i32,
     pub(super) owned: Tasks,
 }
 
 impl Client {
     pub(super) fn new(id: &str, process: &str) -> Client {
-        Client { id: id.to_owned(), process: process.to_owned(), epoch: 0, owned: Tasks::default() }
+        Client { id: id.to_owned(), process: process.to_owned(), instance: None, zone: None, epoch: 0, owned: Tasks::default() }
     }
 
     pub(super) fn request(&self) -> StreamsGroupHeartbeatRequest {
@@ -66,6 +72,8 @@ impl Client {
             group_id: "g".to_owned(),
             member_id: self.id.clone(),
             member_epoch: self.epoch,
+            instance_id: self.instance.clone(),
+            client_tags: self.zone.map(|zone| vec![KeyValue { key: "zone".to_owned(), value: zone.to_owned(), ..Default::default() }]),
             endpoint_information_epoch: 0,
             rebalance_timeout_ms: if is_joining { REBALANCE_TIMEOUT_MS } else { -1 },
             topology: is_joining.then(|| topology(1)),
@@ -75,6 +83,10 @@ impl Client {
             process_id: is_joining.then(|| self.process.clone()),
             ..Default::default()
         }
+    }
+
+    pub(super) fn leaving(&self, member_epoch: i32) -> StreamsGroupHeartbeatRequest {
+        StreamsGroupHeartbeatRequest { member_epoch, topology: None, process_id: None, ..self.request() }
     }
 
     /// Applies a response: returns tasks that are not listed and takes new ones.
@@ -105,6 +117,15 @@ fn beat(h: &mut Harness, client: &mut Client) -> StreamsGroupHeartbeatResponse {
     let answer = send(h, client.request());
     client.follow(&answer.response);
     answer.response
+}
+
+fn settle(h: &mut Harness, clients: &mut [Client]) {
+    for _ in 0..5 {
+        for client in &mut *clients {
+            assert_eq!(beat(h, client).error_code, 0);
+        }
+    }
+    assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
 }
 
 /// Sets the cluster's topics.
@@ -382,13 +403,14 @@ fn tasks_that_do_not_exist_cannot_be_owned() {
 }
 
 #[test]
-fn a_full_group_takes_nobody() {
+fn a_full_group_takes_no_new_member() {
     let mut h = harness(0);
     h.shard.config.streams_max_size = 1;
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     beat(&mut h, &mut a);
     let text = "The streams group has reached its maximum capacity of 1 members.";
     assert_eq!(error(&beat(&mut h, &mut b)), (ErrorCode::GroupMaxSizeReached, text));
+    assert_eq!(beat(&mut h, &mut Client::new("a", "p")).error_code, 0, "a member may join again");
 }
 
 #[test]
@@ -403,10 +425,7 @@ fn requests_that_make_no_sense_are_refused() {
     assert_eq!(text(living()), "");
     type Change = fn(&mut StreamsGroupHeartbeatRequest);
     let refused: &[(bool, Change, &str)] = &[
-        (true, |r| r.instance_id = Some("i".to_owned()), "Static membership is not yet supported."),
-        (true, |r| r.task_offsets = Some(vec![TaskOffset::default()]), "TaskOffsets are not supported yet."),
-        (true, |r| r.task_end_offsets = Some(Vec::new()), "TaskEndOffsets are not supported yet."),
-        (false, |r| r.warmup_tasks = Some(vec![TaskIds::default()]), "WarmupTasks are not supported yet."),
+        (true, |r| r.instance_id = Some(String::new()), "InstanceId can't be empty."),
         (
             true,
             |r| r.topology.iter_mut().for_each(|topology| topology.subtopologies[0].source_topic_regex = vec!["a.*".to_owned()]),
@@ -568,6 +587,8 @@ fn the_log_tells_what_the_group_is() {
 pub(super) fn durable(group: &StreamsGroup) -> StreamsGroup {
     let mut group = group.clone();
     group.configured = None;
+    group.task_offsets.clear();
+    group.description = Default::default();
     group.request_metadata_refresh();
     group.shutdown_requested_by = None;
     group.endpoint_information_epoch = 0;

@@ -1,0 +1,73 @@
+//! Finds the member that has sent a heartbeat. A static member is known by its instance id, so that
+//! it can stop, return under another member id, and keep its tasks. Source:
+//! `GroupMetadataManager.getOrMaybeCreateStaticStreamsGroupMember`.
+
+use super::member::StreamsGroupMember;
+use super::tasks::AssignedTasks;
+use super::{StreamsError, StreamsGroup, records};
+use crate::group::modern::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
+use crate::group::records::GroupRecord;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::StreamsGroupHeartbeatRequest;
+
+/// Returns the sender of a heartbeat that is not its first.
+pub(super) fn known<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a StreamsGroupMember, StreamsError> {
+    let member_id = &request.member_id;
+    let Some(instance) = &request.instance_id else { return group.member(member_id) };
+    if let Some(member) = group.members().get(member_id).filter(|member| member.instance_id == request.instance_id) {
+        return Ok(member);
+    }
+    Err(match group.static_member(instance) {
+        None => StreamsError::new(ErrorCode::UnknownMemberId, &format!("Instance id {instance} is unknown.")),
+        Some(other) => {
+            let message = format!("Static member {member_id} with instance id {instance} was fenced by member {}.", other.member_id);
+            StreamsError::new(ErrorCode::FencedInstanceId, &message)
+        }
+    })
+}
+
+/// Returns a member that joins. If it replaces a static member, this adds the records for that.
+pub(super) fn joining(
+    group: &StreamsGroup,
+    request: &StreamsGroupHeartbeatRequest,
+    max_size: usize,
+    records: &mut Vec<GroupRecord>,
+) -> Result<StreamsGroupMember, StreamsError> {
+    let (group_id, member_id) = (&group.group_id, &request.member_id);
+    let Some((instance, old)) = request.instance_id.as_ref().and_then(|instance| Some((instance, group.static_member(instance)?))) else {
+        if group.members().len() >= max_size && !group.members().contains_key(member_id) {
+            let message = format!("The streams group has reached its maximum capacity of {max_size} members.");
+            return Err(StreamsError::new(ErrorCode::GroupMaxSizeReached, &message));
+        }
+        return Ok(group.member_or_new(member_id));
+    };
+    if old.member_epoch != LEAVE_GROUP_STATIC_MEMBER_EPOCH {
+        let message = format!(
+            "Static member {member_id} with instance id {instance} cannot join the group because the instance id is owned by {} member.",
+            old.member_id
+        );
+        return Err(StreamsError::new(ErrorCode::UnreleasedInstanceId, &message));
+    }
+    // Differs: Kafka overwrites the other member, whose tasks then have no owner.
+    if old.member_id != *member_id && group.members().contains_key(member_id) {
+        let message = format!("Instance {instance} cannot join as {member_id}, because another member has that id.");
+        return Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
+    }
+    let member = StreamsGroupMember { member_id: member_id.clone(), member_epoch: 0, previous_member_epoch: 0, ..old.clone() };
+    // The old member's deadlines stay set, in case these records do not reach the log.
+    records.extend(records::remove_member(group_id, &old.member_id));
+    records.push(records::member_metadata(group_id, &member));
+    records.push(records::target_assignment(group_id, member_id, &group.target(&old.member_id)));
+    records.push(records::current_assignment(group_id, &member));
+    tracing::info!(group = group_id, instance, old = old.member_id, new = member_id, "static member came back");
+    Ok(member)
+}
+
+/// Returns a static member that has stopped. It keeps its tasks until its session expires.
+pub(super) fn away(member: &StreamsGroupMember) -> StreamsGroupMember {
+    let mut away = member.clone();
+    away.member_epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
+    away.pending_revocation = AssignedTasks::default();
+    away.assigned.active.values_mut().flat_map(|epochs| epochs.values_mut()).for_each(|epoch| *epoch = 0);
+    away
+}

@@ -1,0 +1,67 @@
+//! The settings of streams groups that came with Kafka 4.4. They are not fields of
+//! `GroupCoordinatorConfig`, because programs may name all of those. Source: `GroupCoordinatorConfig`.
+
+use super::assignor;
+use crate::group::GroupShard;
+use crate::group::config::Bounded;
+use crate::metadata::image::ConfigResource;
+
+/// The broker's values, which never change while it runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamsSettings {
+    /// `group.streams.task.offset.interval.ms`, with the limit for a group's own value.
+    pub task_offset_interval_ms: Bounded,
+    /// `group.streams.acceptable.recovery.lag`
+    pub acceptable_recovery_lag: i64,
+    /// `group.streams.rack.aware.assignment.tags`
+    pub rack_tags: Vec<String>,
+    /// Whether `group.streams.topology.description.plugin.class` is set.
+    pub keeps_descriptions: bool,
+}
+
+impl Default for StreamsSettings {
+    fn default() -> StreamsSettings {
+        StreamsSettings {
+            task_offset_interval_ms: Bounded { default: 60_000, min: 15_000, max: i32::MAX },
+            acceptable_recovery_lag: 10_000,
+            rack_tags: Vec::new(),
+            keeps_descriptions: false,
+        }
+    }
+}
+
+impl StreamsSettings {
+    pub fn apply_to(&self, shard: &mut GroupShard) {
+        shard.streams_settings.clone_from(self);
+    }
+}
+
+impl GroupShard {
+    pub(super) fn streams_task_offset_interval_ms(&self, group_id: &str) -> i32 {
+        self.group_setting(group_id, "streams.task.offset.interval.ms", self.streams_settings.task_offset_interval_ms)
+    }
+
+    pub(super) fn streams_acceptable_recovery_lag(&self, group_id: &str) -> i64 {
+        let own = self.topics.image().configs.value(&ConfigResource::group(group_id), "streams.acceptable.recovery.lag");
+        own.and_then(|lag| lag.trim().parse().ok()).unwrap_or(self.streams_settings.acceptable_recovery_lag)
+    }
+
+    /// Logs the group's configs that an assignment does not follow. A controller of Apache Kafka
+    /// may have accepted an assignor that only its own nodes have.
+    pub(super) fn warn_of_unused_streams_configs(&self, group_id: &str) {
+        for (name, in_effect) in [("streams.assignor.name", assignor::NAME), ("streams.num.warmup.replicas", "0")] {
+            let own = self.topics.image().configs.value(&ConfigResource::group(group_id), name);
+            if let Some(own) = own.filter(|own| own.trim() != in_effect) {
+                tracing::warn!(group = group_id, "{name}={own} has no effect: the group works as with {in_effect}");
+            }
+        }
+    }
+
+    /// Returns the keys of the tags that say where a process runs, joined by commas.
+    pub(super) fn streams_rack_tags(&self, group_id: &str) -> String {
+        match self.topics.image().configs.value(&ConfigResource::group(group_id), "streams.rack.aware.assignment.tags") {
+            Some(own) => own.split(',').map(str::trim).collect::<Vec<_>>().join(","),
+            None => self.streams_settings.rack_tags.join(","),
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! How far the state on a member's disk has come, as its heartbeats report it. The assignor uses
+//! this to give a task to a member that need not restore it. Source: `MemberTaskOffsets`.
+//!
+//! Differs: offsets of subtopologies that the group lacks, and those beyond [`MAX_TASKS`], are
+//! dropped. They never reach the log, so no other limit bounds their memory.
+
+use std::collections::BTreeMap;
+
+use super::StreamsError;
+use super::topology::StreamsTopology;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::streams_group_heartbeat_request::TaskOffset;
+use crate::protocol::messages::{StreamsGroupHeartbeatRequest, streams_group_describe_response as describe_response};
+
+const MAX_TASKS: usize = 100_000;
+
+/// Subtopology -> partition number -> the sum of the offsets of the task's changelogs.
+pub(super) type OffsetSums = BTreeMap<String, BTreeMap<i32, i64>>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct TaskOffsets {
+    pub(super) offsets: OffsetSums,
+    end_offsets: OffsetSums,
+}
+
+impl TaskOffsets {
+    /// Returns the offsets after a heartbeat, which leaves out a list that has not changed.
+    pub(super) fn after(&self, request: &StreamsGroupHeartbeatRequest, topology: &StreamsTopology) -> Result<TaskOffsets, StreamsError> {
+        let newest = |reported: Option<&[TaskOffset]>, known: &OffsetSums| match reported {
+            Some(reported) => sums(reported, topology),
+            None => Ok(known.clone()),
+        };
+        Ok(TaskOffsets {
+            offsets: newest(request.task_offsets.as_deref(), &self.offsets)?,
+            end_offsets: newest(request.task_end_offsets.as_deref(), &self.end_offsets)?,
+        })
+    }
+
+    pub(super) fn describe(&self, member: &mut describe_response::Member) {
+        for (sums, described) in [(&self.offsets, &mut member.task_offsets), (&self.end_offsets, &mut member.task_end_offsets)] {
+            for (id, partitions) in sums {
+                for (&partition, &offset) in partitions {
+                    described.push(describe_response::TaskOffset { subtopology_id: id.clone(), partition, offset, ..Default::default() });
+                }
+            }
+        }
+    }
+}
+
+fn sums(reported: &[TaskOffset], topology: &StreamsTopology) -> Result<OffsetSums, StreamsError> {
+    let mut sums = OffsetSums::new();
+    for TaskOffset { subtopology_id, partition, offset, .. } in reported.iter().take(MAX_TASKS) {
+        if sums.entry(subtopology_id.clone()).or_default().insert(*partition, *offset).is_some() {
+            let message = format!("Task offsets contain a duplicate entry for subtopology {subtopology_id} and partition {partition}.");
+            return Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
+        }
+    }
+    sums.retain(|id, _| topology.subtopologies.contains_key(id));
+    Ok(sums)
+}

@@ -1,0 +1,98 @@
+//! The processors and stores of an application, which a member sends on request so that tools can
+//! show them (KIP-1331). Source: `StreamsGroupTopologyDescriptionManager`,
+//! `InMemoryTopologyDescriptionPlugin`.
+//!
+//! Differs: Kafka writes to the log that its plug-in has a description, so it never asks again
+//! after a restart has emptied that plug-in. Here the description is part of the group's soft
+//! state: nothing is written, and every new coordinator asks.
+
+use std::collections::HashSet;
+
+use super::StreamsError;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::streams_group_describe_response::{
+    TopologyDescription, TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology,
+};
+use crate::protocol::messages::streams_group_topology_description_update_request as sent;
+use crate::timers::Now;
+
+const SOURCE: i8 = 1;
+const PROCESSOR: i8 = 2;
+const SINK: i8 = 3;
+
+const FIRST_PAUSE_MS: u64 = 30_000;
+const LONGEST_PAUSE_MS: u64 = 3_600_000;
+/// The memory for one group's description, which is enough for about 10,000 processors.
+const MAX_BYTES: usize = 4 << 20;
+
+/// A group's description, or the time at which to ask for it again.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Description {
+    pub(super) stored: Option<TopologyDescription>,
+    ask_at_ms: u64,
+    pause_ms: u64,
+}
+
+impl Description {
+    /// Returns whether to ask a member now. The pauses grow, because members may never send it.
+    pub(super) fn ask(&mut self, now: Now) -> bool {
+        let is_due = self.stored.is_none() && now.monotonic_ms >= self.ask_at_ms;
+        if is_due {
+            self.pause_ms = (self.pause_ms * 2).clamp(FIRST_PAUSE_MS, LONGEST_PAUSE_MS);
+            self.ask_at_ms = now.monotonic_ms + self.pause_ms;
+        }
+        is_due
+    }
+
+    pub(super) fn store(&mut self, description: sent::TopologyDescription) -> Result<(), StreamsError> {
+        if size_bytes(&description) > MAX_BYTES {
+            return Err(invalid(&format!("The topology description needs more than {MAX_BYTES} bytes.")));
+        }
+        let mut stored = TopologyDescription::default();
+        for part in description.subtopologies {
+            let nodes = part.nodes.into_iter().map(node).collect::<Result<_, _>>()?;
+            stored.subtopologies.push(TopologyDescriptionSubtopology { subtopology_id: part.subtopology_id, nodes, ..Default::default() });
+        }
+        for store in description.global_stores {
+            let (source, processor) = (node(store.source)?, node(store.processor)?);
+            if (source.node_type, processor.node_type) != (SOURCE, PROCESSOR) {
+                return Err(invalid("Global store must be composed of a source and a processor node."));
+            }
+            stored.global_stores.push(TopologyDescriptionGlobalStore { source, processor, ..Default::default() });
+        }
+        self.stored = Some(stored);
+        Ok(())
+    }
+}
+
+fn invalid(message: &str) -> StreamsError {
+    StreamsError::new(ErrorCode::InvalidRequest, message)
+}
+
+/// Keeps the fields that belong to the node's type.
+fn node(sent: sent::TopologyDescriptionNode) -> Result<TopologyDescriptionNode, StreamsError> {
+    let successors = distinct(&sent.successors);
+    let mut node = TopologyDescriptionNode { name: sent.name, node_type: sent.node_type, successors, ..Default::default() };
+    match sent.node_type {
+        SOURCE => node.source_topics = distinct(&sent.source_topics),
+        PROCESSOR => node.stores = distinct(&sent.stores),
+        SINK => node.sink_topic = sent.sink_topic,
+        other => return Err(invalid(&format!("Unknown topology node type: {other}"))),
+    }
+    Ok(node)
+}
+
+fn distinct(names: &[String]) -> Vec<String> {
+    let mut seen = HashSet::new();
+    names.iter().filter(|name| seen.insert(name.as_str())).cloned().collect()
+}
+
+fn size_bytes(description: &sent::TopologyDescription) -> usize {
+    let of_node = |node: &sent::TopologyDescriptionNode| {
+        let names = node.source_topics.iter().chain(&node.stores).chain(&node.successors).chain(&node.sink_topic);
+        size_of_val(node) + node.name.len() + names.map(|name| size_of::<String>() + name.len()).sum::<usize>()
+    };
+    let parts = description.subtopologies.iter();
+    let parts = parts.map(|part| size_of_val(part) + part.subtopology_id.len() + part.nodes.iter().map(of_node).sum::<usize>());
+    parts.chain(description.global_stores.iter().map(|store| of_node(&store.source) + of_node(&store.processor))).sum()
+}
