@@ -1,6 +1,7 @@
 //! What ottla's other crates need from the client. It is not part of the API, and may change in any
 //! release.
 
+pub use crate::admin::streams_groups::{StreamsGroupDetails, streams_group_details};
 use crate::admin::{AclBinding, Admin};
 pub use crate::committed::offset_commit_topics_by_id;
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};

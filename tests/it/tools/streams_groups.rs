@@ -1,5 +1,10 @@
 //! `kafka-streams-groups` against a broker with an application.
 
+use ottla::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
+use ottla::protocol::messages::streams_group_topology_description_update_request::{
+    TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology,
+};
+
 use super::session;
 use crate::broker::{Broker, batch, data_dir};
 use crate::streams;
@@ -115,4 +120,99 @@ async fn a_group_that_does_not_exist_is_an_error() {
          ! Try 'kafka-streams-groups --help' for the options.\n\
          exit code 1\n"
     );
+}
+
+fn description() -> StreamsGroupTopologyDescriptionUpdateRequest {
+    let node = |name: &str, node_type, successors: &[&str]| TopologyDescriptionNode {
+        name: name.to_owned(),
+        node_type,
+        source_topics: vec!["in".to_owned()],
+        stores: vec!["store".to_owned()],
+        successors: successors.iter().map(ToString::to_string).collect(),
+        ..Default::default()
+    };
+    let mut update = StreamsGroupTopologyDescriptionUpdateRequest {
+        group_id: "app".to_owned(),
+        member_id: "m".to_owned(),
+        topology_epoch: 1,
+        ..Default::default()
+    };
+    let nodes = vec![node("read", 1, &["write", "count"]), node("count", 2, &["write"]), node("write", 3, &[])];
+    let topology = &mut update.topology_description;
+    topology.subtopologies.push(TopologyDescriptionSubtopology { subtopology_id: "0".to_owned(), nodes, ..Default::default() });
+    let (source, processor) = (node("all", 1, &["keep"]), node("keep", 2, &[]));
+    topology.global_stores.push(TopologyDescriptionGlobalStore { source, processor, ..Default::default() });
+    update
+}
+
+#[tokio::test]
+async fn a_topology_is_shown_once_a_member_has_sent_it() {
+    let (_keep, dir) = data_dir();
+    let plugin = "group.streams.topology.description.plugin.class=org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin";
+    let prompt = "group.streams.initial.rebalance.delay.ms=0";
+    let broker = Broker::start_with(&["--data", &dir.display().to_string(), "--override", plugin, "--override", prompt]);
+    let mut connection = streams::connect(&broker);
+    connection.create_topic("in", 2);
+    let epoch = streams::join(&mut connection).member_epoch;
+    let command = ["kafka-streams-groups --describe --group app --topology"];
+    let missing = session(&broker, &command).await;
+    assert!(
+        missing.contains("No topology description is stored for streams group 'app'.") && missing.ends_with("exit code 1\n"),
+        "{missing}"
+    );
+    assert!(connection.call(&streams::living(epoch), 1).topology_description_required);
+    assert_eq!(connection.call(&description(), 0).error_code, 0);
+    let expected = "$ kafka-streams-groups --describe --group app --topology
+Topologies:
+   Sub-topology: 0
+    Source: read (topics: [in])
+      --> count, write
+    Processor: count (stores: [store])
+      --> write
+      <-- read
+    Sink: write (topic: null)
+      <-- count, read
+
+   Sub-topology: 1 for global store (will not generate tasks)
+    Source: all (topics: [in])
+      --> keep
+    Processor: keep (stores: [store])
+      --> none
+      <-- all
+
+
+";
+    assert_eq!(session(&broker, &command).await, expected);
+    let json = session(&broker, &["kafka-streams-groups --describe --group app --topology --output json"]).await;
+    assert!(
+        json.contains(r#"{"name":"write","type":"sink","topics":[],"stores":[],"successors":[],"predecessors":["count","read"]}"#),
+        "{json}"
+    );
+}
+
+#[tokio::test]
+async fn a_groups_configs_are_checked_and_reach_its_members() {
+    let (_keep, dir) = data_dir();
+    let broker = streams::start_in(&dir);
+    let mut connection = streams::connect(&broker);
+    connection.create_topic("in", 2);
+    let epoch = streams::join(&mut connection).member_epoch;
+    for (config, outcome) in [
+        ("assignor.name=fair", "Registered assignors are: [sticky]"),
+        ("task.offset.interval.ms=1", "greater than or equal to 15000"),
+        ("num.warmup.replicas=21", "less than or equal to 20"),
+        ("rack.aware.assignment.tags=[a,a]", "duplicate tag keys"),
+        ("assignor.name=sticky", "Completed"),
+        ("task.offset.interval.ms=20000", "Completed"),
+        ("acceptable.recovery.lag=5000000000", "Completed"),
+        ("rack.aware.assignment.tags=zone", "Completed"),
+    ] {
+        let shown = session(&broker, &[&format!("kafka-configs --alter --group app --add-config streams.{config}")]).await;
+        assert!(shown.contains(outcome), "{shown}");
+    }
+    let response = connection.call(&streams::living(epoch), 1);
+    assert_eq!((response.task_offset_interval_ms, response.acceptable_recovery_lag_v1), (20_000, 5_000_000_000));
+    assert!(response.status.iter().flatten().any(|status| status.status_code == 6), "{response:?}");
+    assert!(!response.topology_description_required);
+    assert_eq!(connection.call(&description(), 0).error_code, ottla::protocol::error_code::ErrorCode::UnsupportedVersion.code());
 }

@@ -29,7 +29,7 @@ mod reassignments;
 mod replicas;
 mod scram;
 mod share_groups;
-mod streams_groups;
+pub(crate) mod streams_groups;
 mod topics;
 mod transactions;
 

@@ -149,34 +149,63 @@ fn member(member: streams_group_describe_response::Member) -> StreamsMemberDescr
 impl Admin {
     /// Describes streams groups.
     pub async fn describe_streams_groups(&self, groups: &[String]) -> Results<String, StreamsGroupDescription> {
-        self.describe_streams_groups_boxed(groups).await
+        without_details(streams_group_details(self, groups, false).await)
     }
+}
 
-    #[inline(never)]
-    fn describe_streams_groups_boxed<'a>(&'a self, groups: &'a [String]) -> Boxed<'a, Results<String, StreamsGroupDescription>> {
-        Box::pin(async move {
-            let call = &self.call();
-            let request = |groups: &[String]| StreamsGroupDescribeRequest { group_ids: groups.to_vec(), ..Default::default() };
-            let read = |broker, response: StreamsGroupDescribeResponse| {
-                let described = response.groups.into_iter().map(|group| {
-                    let outcome = ApiError::check(group.error_code, group.error_message);
-                    let mut members: Vec<StreamsMemberDescription> = group.members.into_iter().map(member).collect();
-                    members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
-                    let description = StreamsGroupDescription {
-                        group_id: group.group_id.clone(),
-                        group_epoch: group.group_epoch,
-                        target_assignment_epoch: group.assignment_epoch,
-                        topology: group.topology.map(topology),
-                        members,
-                        state: GroupState::parse(&group.group_state),
-                        coordinator: call.coordinator_node(broker),
-                        authorized_operations: authorized_operations(group.authorized_operations),
-                    };
-                    (group.group_id, outcome.map(|()| description))
-                });
-                described.collect_map()
-            };
-            call.ask_coordinators("describeStreamsGroups", groups.iter().cloned(), request, read).await
-        })
-    }
+/// A group with what brokers since Kafka 4.4 add to its description.
+#[derive(Clone, Debug)]
+pub struct StreamsGroupDetails {
+    pub group: StreamsGroupDescription,
+    pub assignor: Option<String>,
+    pub topology: Option<streams_group_describe_response::TopologyDescription>,
+    /// The response's `TopologyDescriptionStatus`.
+    pub topology_status: i8,
+}
+
+fn without_details(results: Results<String, StreamsGroupDetails>) -> Results<String, StreamsGroupDescription> {
+    results.into_iter().map(|(id, result)| (id, result.map(|details| details.group))).collect_map()
+}
+
+/// Describes streams groups. With `with_topology` it fails for brokers before Kafka 4.4.
+#[inline(never)]
+pub fn streams_group_details<'a>(
+    admin: &'a Admin,
+    groups: &'a [String],
+    with_topology: bool,
+) -> Boxed<'a, Results<String, StreamsGroupDetails>> {
+    Box::pin(async move {
+        let call = &admin.call();
+        let request = |groups: &[String]| StreamsGroupDescribeRequest {
+            group_ids: groups.to_vec(),
+            include_topology_description: with_topology,
+            ..Default::default()
+        };
+        let read = |broker, response: StreamsGroupDescribeResponse| {
+            let described = response.groups.into_iter().map(|group| {
+                let outcome = ApiError::check(group.error_code, group.error_message);
+                let mut members: Vec<StreamsMemberDescription> = group.members.into_iter().map(member).collect();
+                members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+                let description = StreamsGroupDescription {
+                    group_id: group.group_id.clone(),
+                    group_epoch: group.group_epoch,
+                    target_assignment_epoch: group.assignment_epoch,
+                    topology: group.topology.map(topology),
+                    members,
+                    state: GroupState::parse(&group.group_state),
+                    coordinator: call.coordinator_node(broker),
+                    authorized_operations: authorized_operations(group.authorized_operations),
+                };
+                let details = StreamsGroupDetails {
+                    group: description,
+                    assignor: group.assignor_name,
+                    topology: group.topology_description,
+                    topology_status: group.topology_description_status,
+                };
+                (group.group_id, outcome.map(|()| details))
+            });
+            described.collect_map()
+        };
+        call.ask_coordinators("describeStreamsGroups", groups.iter().cloned(), request, read).await
+    })
 }

@@ -4,8 +4,10 @@
 
 use std::io::Write;
 
-use super::offsets;
+use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
+
 use super::rows::{self, Group, GroupOffsets, Member};
+use super::{offsets, topology};
 use crate::args::Options;
 use crate::client::admin::{Admin, GroupState, StreamsGroupDescription};
 use crate::exit::Exit;
@@ -30,7 +32,10 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
     };
     let verbose = options.has("verbose");
     let ids = group_ids(session, options, admin, Kind::Streams).await?;
-    let mut results = session.with_progress("Describing groups", admin.describe_streams_groups(&ids)).await;
+    if options.has("topology") {
+        return topology::run(session, admin, &ids).await;
+    }
+    let mut results = session.with_progress("Describing groups", streams_group_details(admin, &ids, false)).await;
     if session.compat() {
         // Kafka's tool describes the groups one after the other, in the order in which they were
         // named, until one fails.
@@ -46,14 +51,9 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
     Ok(exit)
 }
 
-async fn print(
-    session: &mut Session,
-    admin: &Admin,
-    groups: Vec<StreamsGroupDescription>,
-    view: View,
-    verbose: bool,
-) -> anyhow::Result<()> {
+async fn print(session: &mut Session, admin: &Admin, groups: Vec<StreamsGroupDetails>, view: View, verbose: bool) -> anyhow::Result<()> {
     if view == View::Offsets {
+        let groups: Vec<_> = groups.into_iter().map(|details| details.group).collect();
         return print_offsets(session, admin, &groups, verbose).await;
     }
     let groups: Vec<Group> = groups.into_iter().map(group).collect();
@@ -69,16 +69,18 @@ async fn print(
             }
         }
         (Format::Plain, _) => {
+            // Kafka 4.4 has put this column before others, where it would break scripts.
+            let with_assignor = session.variable("KAFKA_CLI_COMPAT") == Some("4.4");
             for group in &groups {
                 comment_on_state(session, &group.group, &group.state)?;
-                session.out.write_all(rows::state_plain(group, verbose).as_bytes())?;
+                session.out.write_all(rows::state_plain(group, verbose, with_assignor).as_bytes())?;
             }
         }
     }
     Ok(())
 }
 
-fn group(group: StreamsGroupDescription) -> Group {
+fn group(StreamsGroupDetails { group, assignor, .. }: StreamsGroupDetails) -> Group {
     Group {
         group: group.group_id,
         state: group.state.to_string(),
@@ -88,6 +90,7 @@ fn group(group: StreamsGroupDescription) -> Group {
         target_assignment_epoch: group.target_assignment_epoch,
         topology_epoch: group.topology.map_or(0, |topology| topology.epoch),
         members: group.members.into_iter().map(Member::from).collect(),
+        assignor,
     }
 }
 

@@ -15,6 +15,7 @@ pub(crate) mod offsets;
 mod options;
 mod reset;
 mod rows;
+mod topology;
 
 use options::Action;
 

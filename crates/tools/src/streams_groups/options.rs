@@ -17,7 +17,7 @@ pub(super) fn command() -> Command {
         .next_help_heading("Actions")
         .args([
             flag("list", "List the groups"),
-            flag("describe", "Show a group's lag in each partition that it reads (or its --members, or its --state)"),
+            flag("describe", "Show a group's lag in each partition that it reads (or its --members, --state or --topology)"),
             flag("delete", "Delete groups, with all their offsets"),
             flag("reset-offsets", "Set a group's offsets; the application must not be running"),
             flag("delete-offsets", "Delete a group's offsets for its input topics"),
@@ -34,6 +34,7 @@ pub(super) fn command() -> Command {
             flag("offsets", "With --describe: the lag of each partition (the default)"),
             flag("members", "With --describe: the members and their tasks"),
             optional_value("state", "STATE,...", "With --describe: the group's state. With --list: show states, or only groups in these"),
+            flag("topology", "With --describe: the application's sources, processors and sinks, if the brokers keep them"),
             flag("verbose", "With --describe: more columns (offsets, epochs, target assignments)"),
         ])
         .next_help_heading("Reset offsets")
@@ -83,12 +84,18 @@ const TARGETS: [&str; 8] = ["to-offset", "to-datetime", "by-duration", "to-earli
 /// Checks the combination of flags and returns the action.
 pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     options.only_with("state", &["list", "describe"])?;
-    for name in ["members", "offsets", "verbose"] {
+    for name in ["members", "offsets", "topology", "verbose"] {
         options.only_with(name, &["describe"])?;
     }
     need_servers(session, options)?;
     if options.has("describe") {
         need_groups(options, "describe", "[all-groups], [group]")?;
+        if options.has("topology") && ["members", "offsets", "state"].iter().any(|name| options.has(name)) {
+            return Err(options.mistake(
+                "Option [describe] takes at most one of these options: [members], [offsets], [state], [topology]",
+                "--topology cannot be used with --members, --offsets or --state",
+            ));
+        }
         check_describe(options)?;
     }
     if options.has("delete") {

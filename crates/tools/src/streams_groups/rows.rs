@@ -113,6 +113,8 @@ pub(super) struct Group {
     pub(super) target_assignment_epoch: i32,
     pub(super) topology_epoch: i32,
     pub(super) members: Vec<Member>,
+    /// Brokers before Kafka 4.4 do not name it.
+    pub(super) assignor: Option<String>,
 }
 
 /// Formats a group's offsets as Kafka's tool does.
@@ -171,27 +173,38 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
 }
 
 /// Formats a group's state as Kafka's tool does.
-pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
+pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> String {
     let coordinator = format!("{} ({})", group.coordinator, group.coordinator_id);
     let widths = (widest([group.group.as_str()], 15), widest([coordinator.as_str()], 25));
-    let line = |[id, coordinator, state, epoch, target_epoch, members]: [&str; 6]| {
-        let start = [(id, widths.0), (coordinator, widths.1), (state, 25)];
+    let assignor = group.assignor.as_deref().unwrap_or_default();
+    let assignor_width = widest([assignor], 15);
+    let line = |[id, coordinator, assignor, state, epoch, target_epoch, members]: [&str; 7]| {
+        let mut start = vec![(id, widths.0), (coordinator, widths.1)];
+        start.extend(with_assignor.then_some((assignor, assignor_width)));
+        start.push((state, 25));
         let epochs: &[(&str, usize)] = if verbose { &[(epoch, 15), (target_epoch, 25)] } else { &[] };
         pad(&[&start[..], epochs, &[(members, 0)]].concat()) + "\n"
     };
-    let heading = line(["GROUP", "COORDINATOR (ID)", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS"]);
+    let heading = line(["GROUP", "COORDINATOR (ID)", "ASSIGNOR", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS"]);
     let (epoch, target_epoch) = (group.group_epoch.to_string(), group.target_assignment_epoch.to_string());
-    heading + &line([&group.group, &coordinator, &group.state, &epoch, &target_epoch, &group.members.len().to_string()])
+    heading + &line([&group.group, &coordinator, assignor, &group.state, &epoch, &target_epoch, &group.members.len().to_string()])
 }
 
 pub(super) fn state_table(groups: &[Group]) -> Table {
-    let mut table = Table::new([text("GROUP").cut(Cut::Middle), text("COORDINATOR").optional(), text("STATE"), number("MEMBERS")]);
+    let mut table = Table::new([
+        text("GROUP").cut(Cut::Middle),
+        text("COORDINATOR").optional(),
+        text("STATE"),
+        number("MEMBERS"),
+        text("ASSIGNOR").optional(),
+    ]);
     for group in groups {
         table.row([
             TableCell::from(&group.group),
             format!("{} ({})", group.coordinator, group.coordinator_id).into(),
             TableCell::toned(&group.state, state_tone(&group.state)),
             group.members.len().into(),
+            or_missing(&group.assignor).into(),
         ]);
     }
     table
@@ -306,6 +319,7 @@ mod tests {
             target_assignment_epoch: 5,
             topology_epoch: 0,
             members: vec![member],
+            assignor: Some("sticky".to_owned()),
         }
     }
 
@@ -339,12 +353,17 @@ mod tests {
     #[test]
     fn states_are_kafkas_columns() {
         assert_eq!(
-            state_plain(&group(), false),
+            state_plain(&group(), false, true),
+            "GROUP           COORDINATOR (ID)          ASSIGNOR        STATE                     #MEMBERS\n\
+             g               localhost:9092 (1)        sticky          Stable                    1\n"
+        );
+        assert_eq!(
+            state_plain(&group(), false, false),
             "GROUP           COORDINATOR (ID)          STATE                     #MEMBERS\n\
              g               localhost:9092 (1)        Stable                    1\n"
         );
         assert_eq!(
-            state_plain(&group(), true).lines().last(),
+            state_plain(&group(), true, false).lines().last(),
             Some("g               localhost:9092 (1)        Stable                    6               5                         1")
         );
     }
