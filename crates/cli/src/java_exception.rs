@@ -12,6 +12,8 @@ use crate::protocol::error_code::ErrorCode;
 
 /// The package of most of Kafka's exceptions.
 const ERRORS: &str = "org.apache.kafka.common.errors";
+/// Stands between an exception and its cause, which Java prints further down in the trace.
+pub(crate) const CAUSED_BY: &str = "; Caused by: ";
 
 impl Failure {
     /// Keeps the exception of the error that this failure puts in other words.
@@ -91,6 +93,9 @@ pub fn behind(error: &anyhow::Error) -> Option<String> {
 pub fn of_client(error: &ClientError) -> Option<String> {
     match error {
         ClientError::Api(_) => Some(exception(error)),
+        _ if matches!(error.authentication(), Some(AuthenticationError::Tls(_))) => {
+            Some(format!("{}{CAUSED_BY}javax.net.ssl.SSLHandshakeException", exception(error)))
+        }
         _ if error.authentication().is_some() => Some(exception(error)),
         _ if error.is_unsupported_version() => Some(of_code(ErrorCode::UnsupportedVersion)),
         ClientError::Config(_) => Some(CONFIG_EXCEPTION.to_owned()),

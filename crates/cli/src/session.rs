@@ -307,7 +307,7 @@ impl Session {
         let exception = self.without_secrets(exception);
         let name = exception.split(':').next().and_then(|class| class.rsplit('.').next()).unwrap_or_default();
         if line.contains(name) {
-            return line;
+            return line + exception.find(java_exception::CAUSED_BY).map_or("", |at| &exception[at..]);
         }
         format!("{line} ({})", inert::line(if self.terminals.stderr && !self.compat { name } else { &exception }))
     }

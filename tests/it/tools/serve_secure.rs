@@ -42,6 +42,21 @@ async fn the_printed_command_connects_and_nothing_ephemeral_stays() {
 }
 
 #[tokio::test]
+async fn a_failed_handshake_names_both_of_javas_exceptions() {
+    let ((node, list), (other, list_other)) = (serve(&["--ephemeral"]).await, serve(&["--ephemeral"]).await);
+    let address = list.split(' ').skip_while(|word| *word != "--bootstrap-server").nth(1).expect("an address");
+    let foreign = list_other.rsplit(' ').next().expect("a file");
+    for compat in ["", "4.3"] {
+        let line = format!("kafka-topics --list --bootstrap-server {address} --command-config {foreign}");
+        let output = call(&line).variable("KAFKA_CLI_COMPAT", compat).output().await;
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(said.contains("SslAuthenticationException") && said.contains("javax.net.ssl.SSLHandshakeException"), "{said}");
+    }
+    stop(node).await;
+    stop(other).await;
+}
+
+#[tokio::test]
 async fn an_added_user_gets_in_after_a_restart_and_has_no_rights() {
     let (_keep, data) = data_dir();
     let data = data.display().to_string();
