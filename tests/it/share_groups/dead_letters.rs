@@ -69,7 +69,7 @@ impl Fixture {
 
     fn assert_metric(&self, name: &str, value: u32) {
         let page = metrics::get(&self.metrics, "GET /metrics").1;
-        assert!(page.contains(&format!("{name}{{group=\"g\"}} {value}\n")), "{name} is not {value}: {page}");
+        assert!(page.contains(&format!("{name}{{group=\"g\"}} {value}.0\n")), "{name} is not {value}: {page}");
     }
 
     fn lag(&mut self) -> i64 {
