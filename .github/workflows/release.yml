@@ -120,6 +120,36 @@ jobs:
           name: packages-${{ matrix.machine }}-linux
           path: target/dist/packages
 
+  # A job of its own, so that its hour does not count against the limit of the one above.
+  system:
+    needs: build-linux
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1-bookworm
+      options: --privileged --init
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/checkout@v4
+        with:
+          repository: apache/kafka
+          ref: 4.3.0
+          sparse-checkout: tests
+          path: target/kafka
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - uses: actions/download-artifact@v4
+        with:
+          name: built-x86_64
+          path: target
+      - run: |
+          git config --global --add safe.directory "$PWD"
+          apt-get update -q
+          apt-get install -y -q python3-venv
+          tar -xf target/built.tar
+      - run: packaging/release --kafka target/kafka system
+
   macos:
     needs: manifest
     runs-on: macos-15
@@ -150,7 +180,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: [gate, source, linux, macos]
+    needs: [gate, source, linux, system, macos]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

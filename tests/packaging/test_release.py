@@ -37,7 +37,7 @@ done
 class Release(Scratch):
     def setUp(self):
         super().setUp()
-        for name in (".ci/run", "packaging/test", "tests/interop/run", "target/debug/ottla-simulator"):
+        for name in (".ci/run", "packaging/test", "tests/interop/run", "tests/system/run", "target/debug/ottla-simulator"):
             self.write(name, SCRIPT, 0o755)
         self.write("target/debug/ottla", "#!/bin/sh\necho debug\n", 0o755)
         self.write("packaging/build", BUILD, 0o755)
@@ -49,12 +49,13 @@ class Release(Scratch):
         self.write(".gitignore", "/target\n")
         shutil.copy(ROOT / "packaging/release", self.repo / "packaging")
         self.head = self.commit()
+        (self.work / "kafka/tests/kafkatest").mkdir(parents=True)
         self.env.update(PATH=f"{self.repo}/tools:{self.env['PATH']}", OTTLA_B98E06E="unused", ACT="")
 
-    def release(self, code, *words, **variables):
+    def release(self, code, *words, kafka="../kafka", **variables):
         """Runs the script, and returns the states in its summary. Sets `said` and `calls`."""
         (self.work / "calls").write_text("")
-        done = self.attempt("packaging/release", *words, **variables)
+        done = self.attempt("packaging/release", *words, *(["--kafka", kafka] if kafka else []), **variables)
         self.said, self.calls = done.stdout + done.stderr, (self.work / "calls").read_text()
         self.assertEqual(done.returncode, code, self.said)
         states = dict(re.findall(r"^([a-z-]+) +(\S+)", done.stdout.split("== release of")[-1], re.MULTILINE))
@@ -82,6 +83,14 @@ class Release(Scratch):
         self.assertEqual(states["advisories"], "partial")
         self.release(3, "--status", "--allow-skip", "something else")
         self.assertEqual(self.release(0, "--status", "--allow-skip", "no network"), states)
+
+    def test_the_system_tests_are_skipped_aloud_until_there_is_a_checkout(self):
+        self.assertEqual(self.release(3, kafka=None)["system"], "partial")
+        self.assertIn("    SKIPPED system", self.said)
+        self.release(2, kafka="src")
+        self.release(0)
+        self.assertRegex(self.calls, r"^tests/system/run /\S+/kafka --bin \S+/system.unpacked/bin --out \S+\n$")
+        self.release(0, "--status", kafka=None)
 
     def test_a_failure_stops_what_needs_it_and_is_remembered(self):
         states = self.release(1, ACT='[ "$1" != programs ] || exit 1')
