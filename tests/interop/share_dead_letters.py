@@ -89,11 +89,10 @@ class Cluster:
         """Writes three records, and rejects them or releases them twice."""
         parse = "--reader-property parse.key=true --reader-property parse.headers=true"
         self.run(f"console-producer --topic {name} {parse}", ROWS)
-        for _ in range(2 if verdict == "release" else 1):
-            self.run(
-                f"console-share-consumer --topic {name} --group {name} --{verdict}"
-                " --max-messages 3 --timeout-ms 120000"
-            )
+        self.run(
+            f"verifiable-share-consumer --topic {name} --group-id {name} --ack-pattern {verdict}"
+            f" --acknowledgement-mode sync --max-messages {6 if verdict == 'release' else 3}"
+        )
 
     def letters(self, name: str, count: int) -> list[str]:
         fields = ("partition", "headers", "key")
