@@ -310,7 +310,7 @@ fn offsets_are_committed_by_topic_id() {
     connection.await_coordinator(0, "g");
     let mut producer = Producer::new(&mut connection, "id", true);
     assert_eq!(producer.commit_offset("g", "t", 1), ErrorCode::None);
-    let unknown = ottla::common::uuid::Uuid::from_u128(77);
+    let unknown = Uuid::from_u128(77);
     for (topic_id, expected) in [(id, ErrorCode::None), (unknown, ErrorCode::UnknownTopicId)] {
         let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
         let request = TxnOffsetCommitRequest {
