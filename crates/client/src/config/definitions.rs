@@ -176,6 +176,8 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     Definition { name: "sasl.login.retry.backoff.max.ms", clients: ALL, ty: Type::Long, default: Some("10000"), validator: Validator::Any, effect: Effect::OfSecurity },
     Definition { name: "sasl.login.retry.backoff.ms", clients: ALL, ty: Type::Long, default: Some("100"), validator: Validator::Any, effect: Effect::OfSecurity },
     Definition { name: "sasl.mechanism", clients: ALL, ty: Type::String, default: Some("GSSAPI"), validator: Validator::Any, effect: Effect::OfSecurity },
+    Definition { name: "sasl.oauthbearer.allow.unverified.audience", clients: ALL, ty: Type::Boolean, default: Some("false"), validator: Validator::Any, effect: Effect::OfSecurity },
+    Definition { name: "sasl.oauthbearer.allow.unverified.issuer", clients: ALL, ty: Type::Boolean, default: Some("false"), validator: Validator::Any, effect: Effect::OfSecurity },
     Definition { name: "sasl.oauthbearer.assertion.algorithm", clients: ALL, ty: Type::String, default: Some("RS256"), validator: Validator::OneOfIgnoreCase(&["ES256", "RS256"]), effect: Effect::OfSecurity },
     Definition { name: "sasl.oauthbearer.assertion.claim.aud", clients: ALL, ty: Type::String, default: None, validator: Validator::Any, effect: Effect::OfSecurity },
     Definition { name: "sasl.oauthbearer.assertion.claim.exp.seconds", clients: ALL, ty: Type::Int, default: Some("300"), validator: Validator::Between(0, 86400), effect: Effect::OfSecurity },
