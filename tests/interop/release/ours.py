@@ -132,7 +132,7 @@ class Tool:
     def __init__(self, suite: Suite, java_class: str) -> None:
         self.suite, self.words = suite, ["run-class", java_class, "--help"]
         self.help = output(suite, *self.words)
-        self.flags = set(re.findall(r"^ {2,6}(?:-\w, )?(--[\w.-]+)", self.help, re.MULTILINE))
+        self.flags = set(re.findall(r"^ {2,6}(?:-\w, )?(--[\w.-]*\w)", self.help, re.MULTILINE))
 
     def has(self, word: str) -> bool:
         if not word.startswith("--"):
