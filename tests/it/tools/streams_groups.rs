@@ -210,6 +210,10 @@ async fn a_groups_configs_are_checked_and_reach_its_members() {
         let shown = session(&broker, &[&format!("kafka-configs --alter --group app --add-config streams.{config}")]).await;
         assert!(shown.contains(outcome), "{shown}");
     }
+    for flag in ["", " --assignor"] {
+        let shown = session(&broker, &[&format!("kafka-streams-groups --describe --group app --state{flag}")]).await;
+        assert_eq!(shown.contains("sticky"), !flag.is_empty(), "{shown}");
+    }
     let response = connection.call(&streams::living(epoch), 1);
     assert_eq!((response.task_offset_interval_ms, response.acceptable_recovery_lag_v1), (20_000, 5_000_000_000));
     assert!(response.status.iter().flatten().any(|status| status.status_code == 6), "{response:?}");

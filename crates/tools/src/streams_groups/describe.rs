@@ -21,13 +21,17 @@ use crate::session::Session;
 enum View {
     Offsets,
     Members,
-    State,
+    /// Kafka 4.4 has put the assignor before other columns. That would break scripts, so they must
+    /// ask for it.
+    State {
+        with_assignor: bool,
+    },
 }
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let view = match (options.has("members"), options.has("state")) {
         (true, _) => View::Members,
-        (_, true) => View::State,
+        (_, true) => View::State { with_assignor: options.has("assignor") },
         _ => View::Offsets,
     };
     let verbose = options.has("verbose");
@@ -69,8 +73,7 @@ async fn print(session: &mut Session, admin: &Admin, groups: Vec<StreamsGroupDet
             }
         }
         (Format::Plain, _) => {
-            // Kafka 4.4 has put this column before others, where it would break scripts.
-            let with_assignor = session.variable("KAFKA_CLI_COMPAT") == Some("4.4");
+            let with_assignor = view == View::State { with_assignor: true };
             for group in &groups {
                 comment_on_state(session, &group.group, &group.state)?;
                 session.out.write_all(rows::state_plain(group, verbose, with_assignor).as_bytes())?;

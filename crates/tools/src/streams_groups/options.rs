@@ -35,6 +35,7 @@ pub(super) fn command() -> Command {
             flag("members", "With --describe: the members and their tasks"),
             optional_value("state", "STATE,...", "With --describe: the group's state. With --list: show states, or only groups in these"),
             flag("topology", "With --describe: the application's sources, processors and sinks, if the brokers keep them"),
+            flag("assignor", "With --describe --state: add the column ASSIGNOR in a pipe, as Kafka 4.4 does"),
             flag("verbose", "With --describe: more columns (offsets, epochs, target assignments)"),
         ])
         .next_help_heading("Reset offsets")
@@ -84,9 +85,10 @@ const TARGETS: [&str; 8] = ["to-offset", "to-datetime", "by-duration", "to-earli
 /// Checks the combination of flags and returns the action.
 pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     options.only_with("state", &["list", "describe"])?;
-    for name in ["members", "offsets", "topology", "verbose"] {
+    for name in ["members", "offsets", "topology", "assignor", "verbose"] {
         options.only_with(name, &["describe"])?;
     }
+    options.only_with("assignor", &["state"])?;
     need_servers(session, options)?;
     if options.has("describe") {
         need_groups(options, "describe", "[all-groups], [group]")?;
