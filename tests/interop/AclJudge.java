@@ -8,7 +8,6 @@ import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.metrics.internals.PluginMetricsImpl;
 import org.apache.kafka.common.resource.*;
 import org.apache.kafka.common.security.auth.*;
-import org.apache.kafka.common.utils.SecurityUtils;
 import org.apache.kafka.metadata.authorizer.*;
 import org.apache.kafka.server.authorizer.*;
 
@@ -20,7 +19,7 @@ public class AclJudge {
     static final ByteArrayOutputStream audit = new ByteArrayOutputStream();
 
     static String ask(Authorizer authorizer, String[] words) throws IOException {
-        var context = new Context(SecurityUtils.parseKafkaPrincipal(words[1]), InetAddress.getByName(words[2]), "", SecurityProtocol.SSL, 0, 0, "", 0);
+        var context = new Context(new KafkaPrincipal(words[1].split(":", 2)[0], words[1].split(":", 2)[1]), InetAddress.getByName(words[2]), "", SecurityProtocol.SSL, 0, 0, "", 0);
         var operation = AclOperation.valueOf(words[3]);
         var resource = new ResourcePattern(ResourceType.valueOf(words[4]), words[5], PatternType.LITERAL);
         var any = authorizer.authorizeByResourceType(context, operation, resource.resourceType());
