@@ -230,8 +230,8 @@ impl ConfigError {
 pub struct ConfigDef {
     definitions: Vec<&'static Definition>,
     by_name: HashMap<&'static str, &'static Definition>,
-    /// Indexes into `definitions`, in the order of a Java hash map.
-    hash_order: Vec<usize>,
+    /// Those that are not internal, in the order of a Java hash map.
+    described: Vec<&'static Definition>,
 }
 
 /// Parsed values by name, one for every defined config.
@@ -241,8 +241,11 @@ impl ConfigDef {
     fn new(definitions: impl IntoIterator<Item = &'static Definition>) -> ConfigDef {
         let definitions: Vec<_> = definitions.into_iter().collect();
         let by_name = definitions.iter().map(|definition| (definition.name, *definition)).collect();
-        let hash_order = java_hash::map_order(definitions.iter().map(|definition| definition.name), 16);
-        ConfigDef { definitions, by_name, hash_order }
+        // Kafka's map lacks the internal configs, so they must not make this one grow.
+        let public: Vec<&'static Definition> = definitions.iter().copied().filter(|definition| !definition.internal).collect();
+        let order = java_hash::map_order(public.iter().map(|definition| definition.name), 16);
+        let described = order.into_iter().map(|index| public[index]).collect();
+        ConfigDef { definitions, by_name, described }
     }
 
     /// Returns the definition of a config, or None if there is no such config.
@@ -258,7 +261,7 @@ impl ConfigDef {
     /// Returns the definitions that are described even if they are not set, in the order of Kafka's
     /// response.
     pub fn described(&self) -> impl Iterator<Item = &'static Definition> + '_ {
-        self.hash_order.iter().map(|&index| self.definitions[index]).filter(|definition| !definition.internal)
+        self.described.iter().copied()
     }
 
     /// Parses and validates every defined config, with the default for each one missing in `texts`.
