@@ -106,6 +106,7 @@ async fn in_compat_mode_errors_are_results_and_missing_ones_are_none() {
     assert_eq!(
         run("--alter --name m --interval 5").await,
         "Error while executing client metrics command : Invalid value 5 for interval.ms, interval must be between 100 and 3600000 (1 hour)\n\
+         ! Invalid value 5 for interval.ms, interval must be between 100 and 3600000 (1 hour)\n\
          exit code 1\n"
     );
     assert_eq!(

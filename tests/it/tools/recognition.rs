@@ -178,3 +178,14 @@ mod processes {
         }
     }
 }
+
+#[tokio::test]
+async fn a_record_that_cannot_be_printed_is_named_with_its_exception() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    super::produce(&broker, "t", "a\n").await;
+    let line =
+        "kafka-console-consumer --topic t --from-beginning --value-deserializer org.apache.kafka.common.serialization.LongDeserializer";
+    let words = "of t-0 cannot be printed: Size of data received by LongDeserializer is not 8 (org.apache.kafka.common.errors.SerializationException)";
+    assert_named(&broker, &[(line, words)]).await;
+}

@@ -494,6 +494,6 @@ fn not_read(partitions: &BTreeSet<TopicPartition>) -> anyhow::Error {
 /// Adds to an error which record cannot be printed.
 pub(crate) fn explained(record: &ToPrint<'_>, error: FormatError) -> anyhow::Error {
     let place = format!("the record at offset {} of {}-{} cannot be printed", record.offset, record.topic, record.partition);
-    let cause = Failure::new(error.to_string()).thrown_as("org.apache.kafka.common.errors.SerializationException".to_owned());
+    let cause = Failure::new(format!("{place}: {error}")).thrown_as("org.apache.kafka.common.errors.SerializationException".to_owned());
     anyhow::Error::from(cause).context(error).context(place)
 }
