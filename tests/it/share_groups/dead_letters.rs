@@ -245,3 +245,17 @@ async fn the_verifiable_consumer_acknowledges_by_a_pattern() {
     letters.sort();
     assert_eq!(letters, [rejected(1, None), rejected(2, None)]);
 }
+
+#[test]
+fn waiting_records_do_not_move_a_new_group_of_the_same_name() {
+    let mut it = Fixture::new(3);
+    let reset = "--group g --reset-offsets --topic t --to-earliest --execute";
+    it.run("kafka-share-groups", reset);
+    it.reject(2);
+    it.await_log("topic dlq.g does not exist");
+    it.run("kafka-share-groups", "--group g --delete");
+    it.run("kafka-share-groups", reset);
+    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    it.await_log("are dropped, because its offsets were reset or deleted");
+    assert_eq!(Member::join(&it.broker, "b").fetch(3), [(0, 2, 1)]);
+}

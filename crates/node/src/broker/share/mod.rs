@@ -115,21 +115,13 @@ enum State {
     Ended(ShareError),
 }
 
-/// The state of the task that writes a share partition's dead letters.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Archiving {
-    Idle,
-    Running,
-    /// Its last attempt has failed.
-    Failing,
-}
-
 struct Inner {
     state: State,
     writes: Vec<Write>,
     /// Whether a task is sending `writes` to the coordinator.
     is_writing: bool,
-    archiving: Archiving,
+    /// Whether a task is writing dead letters.
+    is_archiving: bool,
 }
 
 impl Inner {
@@ -148,7 +140,8 @@ struct Loaded {
     /// Notified when records were acquired or locks renewed, because the next lock may then expire
     /// at another time.
     locks_changed: Arc<Notify>,
-    /// Whether its group has left, and it is only kept for its dead letters.
+    /// Whether its group has left, and it is only kept for its dead letters. The offsets of an empty
+    /// group can be reset, so no member continues with this copy.
     is_abandoned: AtomicBool,
 }
 
@@ -157,10 +150,8 @@ impl Loaded {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether a member may continue with this copy. The offsets of a group without members
-    /// can be reset, so a copy that was kept for a failing queue may be out of date.
-    fn resume(&self) -> bool {
-        !self.is_abandoned.swap(false, Ordering::Relaxed) || self.lock().archiving != Archiving::Failing
+    fn is_abandoned(&self) -> bool {
+        self.is_abandoned.load(Ordering::Relaxed)
     }
 
     /// Ends the share partition in any state, and tells everyone who waits for its writes.
@@ -292,7 +283,7 @@ impl SharePartitions {
     fn open(&self, group_id: &str, (topic_id, index): TopicIdPartition) -> Result<Arc<Loaded>, ErrorCode> {
         let key = SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition: index };
         let mut loaded = self.loaded();
-        if let Some(loaded) = loaded.get(&key).filter(|it| it.resume()) {
+        if let Some(loaded) = loaded.get(&key).filter(|it| !it.is_abandoned()) {
             return Ok(Arc::clone(loaded));
         }
         if let Some(abandoned) = loaded.remove(&key) {
@@ -302,7 +293,7 @@ impl SharePartitions {
         let new = Arc::new(Loaded {
             key: key.clone(),
             partition,
-            inner: Mutex::new(Inner { state: State::Loading, writes: Vec::new(), is_writing: false, archiving: Archiving::Idle }),
+            inner: Mutex::new(Inner { state: State::Loading, writes: Vec::new(), is_writing: false, is_archiving: false }),
             waiters: Arc::default(),
             locks_changed: Arc::default(),
             is_abandoned: AtomicBool::new(false),
@@ -424,7 +415,7 @@ impl SharePartitions {
         let is_idle = |it: &Loaded| {
             let inner = it.lock();
             let has_dead_records = inner.dead_record_count() > 0;
-            it.is_abandoned.store(has_dead_records && !inner.is_writing, Ordering::Relaxed);
+            it.is_abandoned.fetch_or(has_dead_records && !inner.is_writing, Ordering::Relaxed);
             !has_dead_records && !inner.is_writing
         };
         let idle: Vec<Arc<Loaded>> =
@@ -575,8 +566,8 @@ async fn expire_locks(shares: Weak<SharePartitions>, loaded: Weak<Loaded>, locks
             let State::Active(partition) = &mut inner.state else { return };
             let expired = partition.expire_locks(now_ms, &settings);
             let next = partition.next_lock_expiry();
-            if inner.archiving == Archiving::Idle && inner.dead_record_count() > 0 {
-                inner.archiving = Archiving::Running;
+            if !inner.is_archiving && inner.dead_record_count() > 0 {
+                inner.is_archiving = true;
                 let _ = shares.request_archiving.send(Arc::clone(&loaded));
             }
             if !expired.is_empty() {

@@ -171,10 +171,6 @@ impl SharePartition {
         Ok(partition)
     }
 
-    pub(crate) fn state_epoch(&self) -> i32 {
-        self.state_epoch
-    }
-
     #[cfg(test)]
     fn start_offset(&self) -> i64 {
         self.start_offset

@@ -18,9 +18,10 @@ use super::{Group, is_true, queue_name};
 use crate::broker::context::Broker;
 use crate::broker::net::complaints::Complaints;
 use crate::broker::share::share_partition::DeadRecord;
-use crate::broker::share::{Archiving, Loaded, State, Write};
+use crate::broker::share::{Loaded, ShareError, State, Write};
 use crate::broker::tasks::boxed;
-use crate::coordinator::share::UNINITIALIZED_START_OFFSET;
+use crate::coordinator::share::batches::delivery_state::ARCHIVING;
+use crate::coordinator::share::{ShareStateError, UNINITIALIZED_START_OFFSET};
 use crate::metadata::image::ConfigResource;
 use crate::protocol::error_code::ErrorCode;
 
@@ -57,15 +58,16 @@ impl Writer {
         let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
         let (mut failures, mut told) = (0_u32, None::<(String, u64)>);
         while continues(&loaded) {
-            let Err(reason) = self.take_turn(&loaded).await else {
+            let Err(reason) = self.take_turn(&loaded, failures > 0).await else {
                 if told.take().is_some() {
                     tracing::info!("dead letters of share group {group_id} from {source} no longer wait");
                 }
-                loaded.lock().archiving = Archiving::Running;
                 failures = 0;
                 continue;
             };
-            loaded.lock().archiving = Archiving::Failing;
+            if !continues(&loaded) {
+                return;
+            }
             let now_ms = self.broker.clock.monotonic_ms();
             if failures >= QUIET_FAILURES && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + REMINDER_MS) {
                 tracing::error!("dead letters of share group {group_id} from {source} wait, and hold the group back: {reason}");
@@ -73,28 +75,44 @@ impl Writer {
             }
             tokio::time::sleep(PAUSES.exact(failures)).await;
             failures = failures.saturating_add(1);
-            if self.was_reset(&loaded).await {
-                tracing::warn!(
-                    "dead letters of share group {group_id} from {source} are dropped, because its offsets were reset or deleted"
-                );
-                self.broker.shares.drop_loaded(&loaded, ErrorCode::NotLeaderOrFollower.into());
-            }
         }
     }
 
-    /// Returns whether the coordinator no longer has the state that was loaded. A partition that
-    /// only waits writes nothing, so it would never be fenced.
-    async fn was_reset(&self, loaded: &Loaded) -> bool {
-        let state_epoch = match &loaded.lock().state {
-            State::Active(partition) => partition.state_epoch(),
-            _ => return false,
+    /// Fails unless the coordinator still has the state that was loaded, and drops an outdated copy.
+    async fn check_not_reset(&self, loaded: &Arc<Loaded>) -> Result<(), String> {
+        let was_reset = self.was_reset(loaded).await.map_err(ShareError::from);
+        if !was_reset.map_err(|error| format!("its state cannot be read: {error}"))? {
+            return Ok(());
+        }
+        let (group_id, source, reason) = (&loaded.key.group_id, loaded.partition.topic_partition(), "its offsets were reset or deleted");
+        tracing::warn!("dead letters of share group {group_id} from {source} are dropped, because {reason}");
+        self.broker.shares.drop_loaded(loaded, ErrorCode::NotLeaderOrFollower.into());
+        Err(reason.to_owned())
+    }
+
+    /// Fencing cannot answer this. A partition that only waits writes nothing, and a group that is
+    /// deleted and created again counts its epochs anew.
+    async fn was_reset(&self, loaded: &Loaded) -> Result<bool, ShareStateError> {
+        let own = match &loaded.lock().state {
+            State::Active(partition) => partition.write_state(Vec::new()),
+            _ => return Ok(false),
         };
-        let summary = self.broker.share_persister.read_summary(&loaded.key).await;
-        summary.is_ok_and(|it| it.state_epoch != state_epoch || it.start_offset == UNINITIALIZED_START_OFFSET)
+        // Only then have the writes of all its archiving records ended.
+        let is_abandoned = loaded.is_abandoned();
+        let summary = self.broker.share_persister.read_summary(&loaded.key).await?;
+        let differs = summary.state_epoch != own.state_epoch || summary.start_offset == UNINITIALIZED_START_OFFSET;
+        if differs || !is_abandoned {
+            return Ok(differs);
+        }
+        let stored = self.broker.share_persister.read(&loaded.key, own.leader_epoch).await?;
+        Ok(loaded.lock().dead_record_count() > 0 && stored.state_batches.iter().all(|batch| batch.delivery_state != ARCHIVING))
     }
 
     /// Archives some records, or returns why they must wait.
-    async fn take_turn(&self, loaded: &Arc<Loaded>) -> Result<(), String> {
+    async fn take_turn(&self, loaded: &Arc<Loaded>, has_waited: bool) -> Result<(), String> {
+        if has_waited {
+            self.check_not_reset(loaded).await?;
+        }
         let (broker, group_id) = (&self.broker, loaded.key.group_id.as_str());
         // The replicas' image is the one that made the records archiving. The node's may be older.
         let (image, resource) = (broker.replicas.image(), ConfigResource::group(group_id));
@@ -102,8 +120,7 @@ impl Writer {
             let records = self.dead_records(loaded);
             let (count, source) = (records.len(), loaded.partition.topic_partition());
             tracing::warn!("{count} dead letters of share group {group_id} from {source} are dropped, because it no longer names a queue");
-            self.archive(loaded, &records);
-            return Ok(());
+            return self.archive(loaded, &records).await;
         };
         let group = broker.shares.dead_letter_groups.of(group_id);
         let queue = Queue::open(broker, name, loaded.key.partition).await?;
@@ -129,7 +146,7 @@ impl Writer {
                 letter::batch(first, group_id, source, now_ms, queue.max_message_bytes).map_err(|error| error.to_string())?;
             group.requests.fetch_add(1, Ordering::Relaxed);
             let Err(error) = queue.append(&self.broker, batch).await else {
-                self.written(loaded, group, &letters[..count]);
+                self.written(loaded, group, &letters[..count]).await?;
                 letters = &mut letters[count..];
                 at_once = at_once.saturating_mul(2);
                 continue;
@@ -148,7 +165,7 @@ impl Writer {
     }
 
     /// Counts letters that the queue has, and archives their records.
-    fn written(&self, loaded: &Arc<Loaded>, group: &Group, letters: &[Letter]) {
+    async fn written(&self, loaded: &Arc<Loaded>, group: &Group, letters: &[Letter]) -> Result<(), String> {
         group.records.fetch_add(letters.len() as u64, Ordering::Relaxed);
         for letter in letters {
             let Content::Uncopied(reason) = &letter.content else { continue };
@@ -158,7 +175,8 @@ impl Writer {
                 tracing::warn!("the dead letter of share group {group_id} for offset {offset} of {source} has no copy: {reason}");
             }
         }
-        self.archive(loaded, &letters.iter().map(|letter| letter.record).collect::<Vec<_>>());
+        let records: Vec<DeadRecord> = letters.iter().map(|letter| letter.record).collect();
+        self.archive(loaded, &records).await
     }
 
     fn dead_records(&self, loaded: &Loaded) -> Vec<DeadRecord> {
@@ -169,11 +187,16 @@ impl Writer {
         }
     }
 
-    fn archive(&self, loaded: &Arc<Loaded>, records: &[DeadRecord]) {
+    async fn archive(&self, loaded: &Arc<Loaded>, records: &[DeadRecord]) -> Result<(), String> {
+        if loaded.is_abandoned() {
+            // The write has the start offset of this copy, which would undo a reset.
+            self.check_not_reset(loaded).await?;
+        }
         let mut inner = loaded.lock();
-        let State::Active(partition) = &mut inner.state else { return };
+        let State::Active(partition) = &mut inner.state else { return Ok(()) };
         let state_batches = partition.archive_dead(records);
         self.broker.shares.queue(loaded, &mut inner, Write { transition: None, state_batches, answer: None });
+        Ok(())
     }
 }
 
@@ -182,7 +205,7 @@ fn continues(loaded: &Loaded) -> bool {
     let mut inner = loaded.lock();
     let has_more = inner.dead_record_count() > 0;
     if !has_more {
-        inner.archiving = Archiving::Idle;
+        inner.is_archiving = false;
     }
     has_more
 }
