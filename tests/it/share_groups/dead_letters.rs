@@ -259,3 +259,29 @@ fn waiting_records_do_not_move_a_new_group_of_the_same_name() {
     it.await_log("are dropped, because its offsets were reset or deleted");
     assert_eq!(Member::join(&it.broker, "b").fetch(3), [(0, 2, 1)]);
 }
+
+#[test]
+fn the_marker_of_a_transaction_gets_no_letter() {
+    let mut it = Fixture::new(1);
+    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    let mut producer = Producer::new(&mut it.connection, "a-transaction", true);
+    assert_eq!(producer.send("t", 0, "committed"), ErrorCode::None);
+    producer.finish(true);
+    it.reject(2);
+    assert_eq!(it.letters(), [rejected(0, None), rejected(1, None)]);
+}
+
+#[test]
+fn a_record_that_is_deleted_while_a_member_has_it_gets_a_letter() {
+    let mut it = Fixture::new(2);
+    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    let mut a = Member::join(&it.broker, "a");
+    assert_eq!(a.fetch(1), [(0, 0, 1)]);
+    it.run("kafka-delete-records", "--topic t --all --yes");
+    assert_eq!(it.connection.produce("t", 0, batch(&["kept"]), -1).error_code, 0);
+    assert_eq!(a.fetch(1), [(2, 2, 1)]);
+    for offset in [0, 2] {
+        assert_eq!(a.acknowledge(offset, offset, REJECT), ErrorCode::None);
+    }
+    assert_eq!(it.letters(), [rejected(0, None), rejected(2, None)]);
+}

@@ -243,10 +243,11 @@ impl Fetching<'_> {
 
     /// Moves the share partition forward to the new beginning of its log.
     fn skip_to_log_start(&self, loaded: &Arc<Loaded>, id: TopicIdPartition) -> FetchedPartition {
+        let settings = self.shares.settings(&self.fetch.group_id);
         if let Ok(log) = loaded.partition.leader_log(-1)
             && let State::Active(partition) = &mut loaded.lock().state
         {
-            partition.advance_log_start_offset(log.log_start_offset());
+            partition.advance_log_start_offset(&settings, log.log_start_offset());
         }
         FetchedPartition::empty(id)
     }

@@ -13,7 +13,7 @@ use crate::protocol::batch::{BATCH_OVERHEAD, BatchHeader, BatchView, ControlReco
 use crate::protocol::records::Records;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::log::AbortedTransaction;
+use crate::storage::log::{AbortedTransaction, FetchIsolation, Log};
 
 /// The number of bytes that are read at once, so that one read covers the headers of several small
 /// batches.
@@ -95,6 +95,17 @@ pub(super) fn read(
         position += size_bytes;
     }
     Ok(batches)
+}
+
+/// Returns whether this offset is known to hold the marker of a transaction.
+pub(super) fn is_marker(log: &Log, offset: i64) -> bool {
+    /// More than a marker has, so that the log reads and verifies all of it.
+    const MAX_BYTES: usize = 128;
+    let Ok(read) = log.read(offset, MAX_BYTES, false, FetchIsolation::LogEnd) else { return false };
+    let dir = log.dir();
+    let mut window = Window { records: &read.records, dir: &dir, bytes: Bytes::new(), start: 0 };
+    let header = window.at(0, BATCH_OVERHEAD).ok().and_then(|bytes| BatchHeader::parse(bytes).ok());
+    !read.first_entry_incomplete && header.is_some_and(|header| header.is_control() && header.base_offset == offset)
 }
 
 fn is_abort_marker(bytes: &[u8]) -> bool {

@@ -649,11 +649,13 @@ impl SharePartition {
 
     /// Moves the start offset to the new beginning of the log, because the records before it no
     /// longer exist.
-    pub(crate) fn advance_log_start_offset(&mut self, log_start_offset: i64) {
+    pub(crate) fn advance_log_start_offset(&mut self, settings: &ShareSettings, log_start_offset: i64) {
         if log_start_offset <= self.start_offset {
             return;
         }
-        if self.in_flight.runs().any(|(first, run)| first < log_start_offset && matches!(run.state, RecordState::Archiving(_))) {
+        let may_need_letter =
+            |run: &Run| matches!(run.state, RecordState::Archiving(_)) || (settings.has_dead_letter_queue && run.lock.is_some());
+        if self.in_flight.runs().any(|(first, run)| first < log_start_offset && may_need_letter(run)) {
             return self.archive_before(log_start_offset);
         }
         self.in_flight.remove_before(log_start_offset);

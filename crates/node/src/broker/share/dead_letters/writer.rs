@@ -18,7 +18,7 @@ use super::{Group, is_true, queue_name};
 use crate::broker::context::Broker;
 use crate::broker::net::complaints::Complaints;
 use crate::broker::share::share_partition::DeadRecord;
-use crate::broker::share::{Loaded, ShareError, State, Write};
+use crate::broker::share::{Loaded, ShareError, State, Write, log_batches};
 use crate::broker::tasks::boxed;
 use crate::coordinator::share::batches::delivery_state::ARCHIVING;
 use crate::coordinator::share::{ShareStateError, UNINITIALIZED_START_OFFSET};
@@ -126,12 +126,22 @@ impl Writer {
         let queue = Queue::open(broker, name, loaded.key.partition).await?;
         let _turns = (group.turns.acquire().await, self.turns.acquire().await);
         let records = self.dead_records(loaded);
+        let log = loaded.partition.leader_log(-1).map_err(|code| format!("the records cannot be read: {}", code.name()))?;
         let mut letters = if is_true(&image, &resource, "errors.deadletterqueue.copy.record.enable") {
-            let log = loaded.partition.leader_log(-1).map_err(|code| format!("the records cannot be read: {}", code.name()))?;
             broker.append_queue.run_heavy(|| letter::copy(&log, &records, queue.max_message_bytes)).await?
         } else {
             records.into_iter().map(|record| Letter { record, content: Content::HeadersOnly }).collect()
         };
+        // Members acquire markers like records, and one that crashes never reports them as gaps.
+        let markers = broker.append_queue.run_heavy(|| {
+            let uncopied = letters.iter().filter(|it| !matches!(it.content, Content::Copied { .. }));
+            uncopied.map(|it| it.record).filter(|it| log_batches::is_marker(&log, it.offset)).collect::<Vec<_>>()
+        });
+        let markers = markers.await;
+        if !markers.is_empty() {
+            letters.retain(|it| markers.binary_search_by_key(&it.record.offset, |marker| marker.offset).is_err());
+            self.archive(loaded, &markers).await?;
+        }
         self.send(loaded, &group, &queue, &mut letters).await
     }
 

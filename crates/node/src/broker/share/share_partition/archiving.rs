@@ -46,7 +46,7 @@ impl SharePartition {
     }
 
     /// Ends the delivery of the records before the log's start, without forgetting those among them
-    /// that still need a dead letter.
+    /// that may still need a dead letter.
     pub(super) fn archive_before(&mut self, log_start_offset: i64) {
         let last_offset = log_start_offset - 1;
         self.in_flight.update(self.start_offset, last_offset, |_, run| {

@@ -271,13 +271,13 @@ fn what_compaction_took_is_archived() {
 fn what_retention_took_is_forgotten_whoever_has_it() {
     let mut it = fresh(0);
     fetch(&mut it, 0, "a", &PLENTY, &[(0, 9)]);
-    it.advance_log_start_offset(6);
+    it.advance_log_start_offset(&SETTINGS, 6);
     assert_eq!((it.start_offset(), it.end_offset()), (6, 9));
-    it.advance_log_start_offset(3);
+    it.advance_log_start_offset(&SETTINGS, 3);
     assert_eq!(it.start_offset(), 6);
     accept(&mut it, 0, "a", 0, 9);
     assert_eq!((it.start_offset(), it.end_offset()), (10, 10));
-    it.advance_log_start_offset(50);
+    it.advance_log_start_offset(&SETTINGS, 50);
     assert_eq!((it.start_offset(), it.next_fetch_offset()), (50, 50));
 }
 
@@ -315,7 +315,7 @@ fn a_dead_record_holds_the_start_offset_also_against_retention() {
     assert_eq!(it.dead_record_count(), 0, "the write may still fail");
     it.complete(0, &settings, change.transition, true);
     assert_eq!(it.expire_locks(1000, &settings), [state(3, 3, delivery_state::ARCHIVING, 1)]);
-    it.advance_log_start_offset(10);
+    it.advance_log_start_offset(&settings, 10);
     assert_eq!((it.start_offset(), it.next_fetch_offset()), (1, 10));
     let dead = it.dead_records(&settings, 10);
     let causes: Vec<_> = dead.iter().map(|record| (record.offset, record.cause)).collect();

@@ -135,7 +135,7 @@ impl World {
         }
         let mut fetch_offset = self.partition.next_fetch_offset();
         if fetch_offset < self.log_start_offset {
-            self.partition.advance_log_start_offset(self.log_start_offset);
+            self.partition.advance_log_start_offset(&self.settings, self.log_start_offset);
             fetch_offset = self.partition.next_fetch_offset();
         }
         let max_records = 1 + self.random.below(30) as i64;
