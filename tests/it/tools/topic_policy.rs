@@ -1,5 +1,9 @@
 //! The `topic.policy.*` settings of a node, as the tools meet them.
 
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::IncrementalAlterConfigsRequest;
+use ottla::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+
 use super::{at, call, done, refused};
 use crate::broker::{Broker, batch};
 
@@ -31,7 +35,7 @@ async fn no_request_deletes_or_empties_a_protected_topic() {
     let mut connection = broker.connect();
     connection.create_topic("kept-a", 1);
     connection.create_topic("other", 1);
-    connection.create_topic_with("kept-b", 1, &[("retention.ms", "-1"), ("cleanup.policy", "compact")]);
+    connection.create_topic_with("kept-b", 1, &[("retention.ms", "-1"), ("cleanup.policy", "compact"), ("min.compaction.lag.ms", "60000")]);
     connection.produce("kept-a", 0, batch(&["a"]), -1);
     for words in [
         "kafka-topics|--delete|--topic|kept-a",
@@ -42,6 +46,7 @@ async fn no_request_deletes_or_empties_a_protected_topic() {
         "kafka-configs|--alter|--topic|kept-b|--add-config|cleanup.policy=[compact,delete]",
         "kafka-configs|--alter|--topic|kept-b|--delete-config|cleanup.policy",
         "kafka-configs|--alter|--topic|kept-b|--delete-config|retention.ms",
+        "kafka-configs|--alter|--topic|kept-b|--delete-config|min.compaction.lag.ms",
         "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=1",
         "kafka-configs|--alter|--broker|1|--add-config|log.retention.bytes=1",
         "kafka-configs|--alter|--broker-defaults|--add-config|topic.policy.protected.pattern=none",
@@ -67,5 +72,23 @@ async fn a_rule_that_cannot_be_meant_stops_the_start() {
         ("name.pattern=*", "topic.policy.name.pattern=*"),
     ] {
         refused(call("ottla serve --ephemeral --listen 127.0.0.1:0 --override").argument(&format!("topic.policy.{rule}")), words).await;
+    }
+}
+
+#[test]
+fn the_changes_of_one_request_are_judged_together() {
+    let change = |resource_type, resource: &str, name: &str, value: Option<&str>| {
+        let config_operation = i8::from(value.is_none());
+        let config = AlterableConfig { name: name.to_owned(), config_operation, value: value.map(str::to_owned), ..Default::default() };
+        AlterConfigsResource { resource_type, resource_name: resource.to_owned(), configs: vec![config], ..Default::default() }
+    };
+    let (of_topic, of_brokers) = (change(2, "kept", "retention.ms", None), change(4, "", "log.retention.ms", Some("1")));
+    for resources in [vec![of_topic.clone(), of_brokers.clone()], vec![of_brokers, of_topic]] {
+        let broker = broker(&["protected.pattern=kept"]);
+        let mut connection = broker.connect();
+        connection.create_topic_with("kept", 1, &[("retention.ms", "86400000")]);
+        let altered = connection.call(&IncrementalAlterConfigsRequest { resources, ..Default::default() }, 1);
+        let codes: Vec<_> = altered.responses.iter().map(|it| ErrorCode::from_code(it.error_code)).collect();
+        assert_eq!(codes, [ErrorCode::None, ErrorCode::PolicyViolation]);
     }
 }

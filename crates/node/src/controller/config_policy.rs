@@ -7,12 +7,16 @@ use super::Controller;
 use super::api_error::ApiError;
 use super::brokers::MIN_ISR;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
+use crate::metadata::record::{MetadataRecord, VersionedRecord};
 use crate::metadata::schema::EffectiveConfig;
 
 type Configs = BTreeMap<String, String>;
+/// The new configs of a request's earlier resources, which the image does not have yet.
+type Accepted = BTreeMap<ConfigResource, Configs>;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
-const JUDGED: [&str; 4] = [MIN_ISR, "retention.ms", "retention.bytes", CLEANUP_POLICY];
+const COMPACTION_LAG: &str = "min.compaction.lag.ms";
+const JUDGED: [&str; 5] = [MIN_ISR, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG];
 /// The source of a value that nobody has set, as DescribeConfigs numbers it.
 const DEFAULT_CONFIG: i8 = 5;
 
@@ -29,48 +33,72 @@ impl Controller {
             return Ok(());
         }
         let cluster = self.configs_of(&ConfigResource::broker_default());
-        self.distinct_broker_configs().into_iter().try_for_each(|broker| {
+        self.distinct_broker_configs(&Accepted::new()).into_iter().try_for_each(|broker| {
             let min_isr = self.schema.effective_topic_value(MIN_ISR, configs, broker, cluster);
             self.topic_policy.check_min_isr(topic, replicas(min_isr.as_deref().unwrap_or_default()))
         })
     }
 
-    /// Checks the configs that `resource` has `after` a change.
-    pub(super) fn check_policy_of_change(&self, resource: &ConfigResource, after: &Configs) -> Result<(), ApiError> {
+    /// Checks a change on top of the `accepted` ones, and adds it to them. Two changes can each be
+    /// harmless alone, such as deleting a topic's retention and lowering the default.
+    pub(super) fn accept_by_policy(
+        &self,
+        resource: &ConfigResource,
+        records: &[VersionedRecord],
+        accepted: &mut Accepted,
+    ) -> Result<(), ApiError> {
         if !self.topic_policy.has_rules_for_configs() {
             return Ok(());
         }
+        let mut after = self.configs_of(resource).clone();
+        for record in records {
+            let MetadataRecord::Config(record) = &record.record else { continue };
+            match &record.value {
+                Some(value) => after.insert(record.name.clone(), value.clone()),
+                None => after.remove(&record.name),
+            };
+        }
+        self.check_policy_of_change(resource, &after, accepted)?;
+        accepted.insert(resource.clone(), after);
+        Ok(())
+    }
+
+    fn accepted_configs<'a>(&'a self, accepted: &'a Accepted, resource: &ConfigResource) -> &'a Configs {
+        accepted.get(resource).unwrap_or_else(|| self.configs_of(resource))
+    }
+
+    fn check_policy_of_change(&self, resource: &ConfigResource, after: &Configs, accepted: &Accepted) -> Result<(), ApiError> {
         let none = &Configs::new();
         let before = self.configs_of(resource);
-        let cluster = self.configs_of(&ConfigResource::broker_default());
-        let mut brokers = self.distinct_broker_configs().into_iter();
+        let cluster = self.accepted_configs(accepted, &ConfigResource::broker_default());
+        let mut brokers = self.distinct_broker_configs(accepted).into_iter();
         match resource.type_ {
             ConfigResourceType::Topic => brokers
                 .flat_map(|broker| self.risks([before, broker, cluster], [after, broker, cluster]))
                 .try_for_each(|(_, risk)| self.check_risk(&resource.name, &risk)),
             ConfigResourceType::Broker if resource.name.is_empty() => {
-                brokers.try_for_each(|broker| self.check_defaults(self.risks([none, broker, before], [none, broker, after])))
+                brokers.try_for_each(|broker| self.check_defaults(accepted, self.risks([none, broker, before], [none, broker, after])))
             }
-            ConfigResourceType::Broker => self.check_defaults(self.risks([none, before, cluster], [none, after, cluster])),
+            ConfigResourceType::Broker => self.check_defaults(accepted, self.risks([none, before, cluster], [none, after, cluster])),
             _ => Ok(()),
         }
     }
 
     /// Returns the brokers' own dynamic configs. A topic may move to any broker.
-    fn distinct_broker_configs(&self) -> BTreeSet<&Configs> {
+    fn distinct_broker_configs<'a>(&'a self, accepted: &'a Accepted) -> BTreeSet<&'a Configs> {
         let mut distinct = BTreeSet::new();
-        distinct.extend(self.image.cluster.brokers.keys().map(|&id| self.configs_of(&ConfigResource::broker(id))));
+        distinct.extend(self.image.cluster.brokers.keys().map(|&id| self.accepted_configs(accepted, &ConfigResource::broker(id))));
         if distinct.is_empty() {
-            distinct.insert(self.configs_of(&ConfigResource::broker(self.node_id)));
+            distinct.insert(self.accepted_configs(accepted, &ConfigResource::broker(self.node_id)));
         }
         distinct
     }
 
     /// Checks new defaults for each topic that has no value of its own.
-    fn check_defaults(&self, risks: Vec<(String, Risk)>) -> Result<(), ApiError> {
+    fn check_defaults(&self, accepted: &Accepted, risks: Vec<(String, Risk)>) -> Result<(), ApiError> {
         for (config, risk) in risks {
             for topic in self.image.topics.iter() {
-                if !self.configs_of(&ConfigResource::topic(&topic.name)).contains_key(&config) {
+                if !self.accepted_configs(accepted, &ConfigResource::topic(&topic.name)).contains_key(&config) {
                     self.check_risk(&topic.name, &risk)?;
                 }
             }
@@ -108,7 +136,8 @@ impl Controller {
             CLEANUP_POLICY => (new.is_empty(), new.split(',').any(|policy| !old.contains(policy.trim()))),
             _ => (limit(new) == u64::MAX, limit(new) < limit(old)),
         };
-        if is_unknown(after) || (is_unknown(before) && !keeps_all) {
+        // An unknown lag counts as Kafka's default, which is 0.
+        if name != COMPACTION_LAG && (is_unknown(after) || (is_unknown(before) && !keeps_all)) {
             return Some(Risk::Loss(format!("its {name} cannot change until the controllers' properties have the brokers' log.{name}")));
         }
         keeps_less.then(|| Risk::Loss(format!("its {name} cannot change from {old} to {new}")))

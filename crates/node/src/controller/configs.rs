@@ -137,12 +137,13 @@ impl Controller {
                 wanted.push((key, resource));
             }
         }
-        let mut records = Vec::new();
+        let (mut records, mut accepted) = (Vec::new(), BTreeMap::new());
         for (resource, wanted) in wanted {
             let changed = change(self, &resource, wanted).and_then(|changed| {
                 if records.len() + changed.len() > MAX_RECORDS_PER_OPERATION {
                     return Err(ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE));
                 }
+                self.accept_by_policy(&resource, &changed, &mut accepted)?;
                 records.extend(changed);
                 Ok(())
             });
@@ -253,15 +254,11 @@ impl Controller {
         {
             self.check_dead_letter_queue(queue.trim()).map_err(|text| ApiError::new(ErrorCode::InvalidConfig, text))?;
         }
-        let set = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect_map();
         if resource.type_ == ConfigResourceType::Topic {
+            let set = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect_map();
             self.check_schema_validation(&resource.name, &set, existing)?;
         }
-        if is_new {
-            return Ok(());
-        }
-        self.validate_existence(resource)?;
-        self.check_policy_of_change(resource, &set)
+        if is_new { Ok(()) } else { self.validate_existence(resource) }
     }
 
     /// Refuses a queue that would get no records. Differs: Kafka accepts it and discards them.
