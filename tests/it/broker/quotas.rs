@@ -83,6 +83,7 @@ fn quotas_that_make_no_sense_are_refused_with_kafkas_words() {
     let user: Entity<'_> = &[("user", Some("u"))];
     assert_eq!(refusal(user, "producer_byte_rate", 0.0), "Quota producer_byte_rate must be greater than 0");
     assert_eq!(refusal(user, "producer_byte_rate", 1.5), "producer_byte_rate cannot be a fractional value.");
+    assert_eq!(refusal(user, "producer_byte_rate", f64::NAN), "Quota producer_byte_rate must be a finite number");
     assert_eq!(refusal(user, "nonsense", 1.0), "Invalid configuration key nonsense");
     assert_eq!(refusal(&[], "producer_byte_rate", 1.0), "Invalid empty client quota entity");
     assert_eq!(refusal(&[("group", Some("g"))], "producer_byte_rate", 1.0), "Unhandled client quota entity type: group");

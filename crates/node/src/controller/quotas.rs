@@ -179,6 +179,10 @@ fn validate_value(key: &str, value: f64, is_address: bool) -> Result<(), ApiErro
     let Some(value_type) = value_type(key, is_address) else {
         return Err(invalid(format!("Invalid configuration key {key}")));
     };
+    // Differs: Kafka 4.4 also refuses infinity, which earlier releases take as no limit.
+    if value.is_nan() {
+        return Err(invalid(format!("Quota {key} must be a finite number")));
+    }
     if value <= 0.0 {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }
