@@ -233,11 +233,11 @@ fn ports(keys: &mut Keys, lent: &Lent, brokers_have_tls: bool, warnings: &mut Ve
         logins.kept_topics = lent.kept_topics.as_slice().into();
     }
     let advertised: Option<Uri> = advertised.transpose()?;
-    let host = advertised.as_ref().zip(listeners::default_port(keys, DEFAULT_PORT)).map_or("localhost", |(url, port)| {
+    let host = advertised.as_ref().zip(listeners::default_port(keys, DEFAULT_PORT)).map(|(url, port)| {
         listeners::default_host(ADVERTISED, url.host(), url.scheme_str() == Some("http") && url.port_u16() == Some(port))
     });
     Ok(Ports {
-        listeners: listeners::read(keys, host, DEFAULT_PORT, warnings)?,
+        listeners: listeners::read(keys, host.as_deref().unwrap_or("localhost"), DEFAULT_PORT, warnings)?,
         options: Options { name: "sql", names: Names { key: "host.name", ..Names::default() }, logins, cors: access::cors(keys)?, limits },
         advertised,
         host_name: keys.text("host.name"),

@@ -19,7 +19,7 @@ use ottla_security::settings::Settings;
 use ottla_security::tls::{ClientTls, ServerTls};
 use ottla_service::http_server::{self, Cors, Listener};
 use ottla_service::logins::{Logins, Users};
-use ottla_service::rest_config::listeners::default_host;
+use ottla_service::rest_config::listeners::{default_host, default_urls};
 use ottla_wire::common::properties;
 use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::address::{Brackets, split_host_port};
@@ -147,7 +147,7 @@ impl RestConfig<'_> {
     pub(super) async fn listeners(&self) -> anyhow::Result<Vec<Endpoint>> {
         let given = self.list("listeners");
         let default = given.is_empty().then(|| self.default_listener());
-        let endpoints = self.bind("listeners", default.as_deref().map_or(given, |url| vec![url]), TLS_PREFIX).await?;
+        let endpoints = self.bind("listeners", default.as_deref().map_or(given, |urls| urls.split(',').collect()), TLS_PREFIX).await?;
         if self.0.keys().any(|key| key.starts_with(TLS_PREFIX)) && endpoints.iter().all(|endpoint| endpoint.listener.tls.is_none()) {
             warn!("the REST API has no TLS in spite of {TLS_PREFIX}*, because no listener begins with https://");
         }
@@ -158,7 +158,7 @@ impl RestConfig<'_> {
         const KEY: &str = "rest.advertised.host.name";
         let is_direct = self.text("rest.advertised.port").is_none_or(|port| port.parse() == Ok(DEFAULT_PORT))
             && self.text("rest.advertised.listener").is_none_or(|scheme| scheme.eq_ignore_ascii_case("http"));
-        format!("http://{}:{DEFAULT_PORT}", default_host(KEY, self.text(KEY), is_direct))
+        default_urls(&default_host(KEY, self.text(KEY), is_direct), &DEFAULT_PORT.to_string()).join(",")
     }
 
     /// Binds the ports of `admin.listeners`. Without that key, the usual ports have `/admin`.

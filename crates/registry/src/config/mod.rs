@@ -60,13 +60,13 @@ impl Config {
         let mut keys = Keys(properties);
         let host_port: Option<u16> = keys.number("host.port")?;
         let host = match listeners::default_port(&keys, DEFAULT_PORT) {
-            _ if is_deployed => "0.0.0.0",
+            _ if is_deployed => "0.0.0.0".to_owned(),
             Some(port) => {
                 listeners::default_host("host.name", keys.0.get("host.name").map(String::as_str), host_port.is_none_or(|it| it == port))
             }
-            None => "localhost",
+            None => "localhost".to_owned(),
         };
-        let listeners = listeners::read(&mut keys, host, DEFAULT_PORT, &mut warnings)?;
+        let listeners = listeners::read(&mut keys, &host, DEFAULT_PORT, &mut warnings)?;
         let inter_instance = inter_instance(&mut keys, &listeners)?;
         let own = &listeners[inter_instance];
         let machine = || rustix::system::uname().nodename().to_string_lossy().into_owned();

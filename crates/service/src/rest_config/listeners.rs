@@ -1,6 +1,7 @@
 //! The ports of a server, and their TLS.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
@@ -94,18 +95,26 @@ pub fn on_port(properties: &BTreeMap<String, String>, port: u16) -> String {
 /// Returns the host on which a server without `listeners` listens. That is localhost, unless `key`
 /// tells other machines to call the server by another name. `is_direct` is false if they are told
 /// another port or scheme than the server's: a proxy is in front then, which may check logins.
-pub fn default_host(key: &str, advertised: Option<&str>, is_direct: bool) -> &'static str {
+pub fn default_host(key: &str, advertised: Option<&str>, is_direct: bool) -> String {
     let is_local = |host: &str| ["", "localhost", "127.0.0.1", "::1"].contains(&host) || host.ends_with(".localhost");
     let host = advertised.unwrap_or_default().trim().trim_matches(['[', ']']).to_ascii_lowercase();
-    if is_local(&host) {
+    String::from(if is_local(&host) {
         "localhost"
+    } else if is_direct && host.parse().is_ok_and(|address: Ipv4Addr| address.is_loopback()) {
+        host.as_str()
     } else if is_direct {
         tracing::warn!("listening on all addresses, because {key} names {host}; set listeners to choose others");
         if host.contains(':') { "[::]" } else { "" }
     } else {
         tracing::warn!("{key} names {host}, but only a proxy on this machine reaches localhost; for other machines, set listeners");
         "localhost"
-    }
+    })
+}
+
+/// Returns the listeners for a result of [`default_host`]. Localhost always reaches one of them.
+pub fn default_urls(host: &str, port: &str) -> Vec<String> {
+    let is_other_loopback = host.starts_with("127.") && host != "127.0.0.1";
+    [host].into_iter().chain(is_other_loopback.then_some("localhost")).map(|host| format!("http://{host}:{port}")).collect()
 }
 
 /// Returns the port that [`read`] takes, or `None` if `listeners` names the ports.
@@ -117,7 +126,7 @@ pub fn default_port(keys: &Keys, usual: u16) -> Option<u16> {
 /// Reads `listeners`, of which there is at least one. The defaults are for a missing key.
 pub fn read(keys: &mut Keys, default_host: &str, default_port: u16, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Endpoint>> {
     let port = keys.text("port").unwrap_or_else(|| default_port.to_string());
-    let urls = keys.list("listeners").filter(|urls| !urls.is_empty()).unwrap_or_else(|| vec![format!("http://{default_host}:{port}")]);
+    let urls = keys.list("listeners").filter(|urls| !urls.is_empty()).unwrap_or_else(|| default_urls(default_host, &port));
     let protocols = keys.list("listener.protocol.map").unwrap_or_default().join(",").to_ascii_lowercase();
     let shared = keys.take(&tls_key);
     let mut endpoints = Vec::new();
@@ -175,6 +184,7 @@ mod tests {
         for local in [None, Some(" "), Some("LocalHost"), Some("a.localhost"), Some("127.0.0.1"), Some("[::1]")] {
             assert_eq!(default_host("key", local, true), "localhost");
         }
+        assert_eq!(default_urls(&default_host("key", Some("127.0.0.2"), true), "1"), ["http://127.0.0.2:1", "http://localhost:1"]);
         assert_eq!([true, false].map(|is_direct| default_host("key", Some("worker-1"), is_direct)), ["", "localhost"]);
     }
 
