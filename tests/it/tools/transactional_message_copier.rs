@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{at, call, done};
+use super::{at, call, done, refused};
 use crate::broker::Broker;
 
 /// Returns how many records a run has copied, by its last line.
@@ -35,4 +35,11 @@ async fn each_record_is_copied_once_across_runs_and_aborts() {
     // This input has markers and aborted records.
     assert_eq!(copy(&broker, "--input-topic b --output-topic c --group-mode --use-group-metadata").await, 40);
     assert_eq!(done(read("c")).await, numbers);
+}
+
+#[tokio::test]
+async fn a_missing_input_is_refused() {
+    let broker = Broker::start();
+    let words = "kafka-transactional-message-copier|--transactional-id|c|--input-topic|none|--input-partition|0|--output-topic|b";
+    refused(at(&broker, words), "cannot read --input-topic none").await;
 }

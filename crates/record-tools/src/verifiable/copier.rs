@@ -14,6 +14,7 @@ use clap::Command;
 use serde_json::json;
 
 use crate::args::{self, Options, connection_args, flag, value};
+use crate::client::cluster::AutoCreate;
 use crate::client::consumer::{CLOSE_TIMEOUT, Consumer, ConsumerGroupMetadata, ConsumerRecord, OffsetAndMetadata, RebalanceEvent};
 use crate::client::producer::{Producer, ProducerRecord};
 use crate::client::{ClientConfig, ClientError, ClientKind, TransactionError};
@@ -159,6 +160,11 @@ impl<'a> Copier<'a> {
     async fn start(session: &mut Session, request: &'a Request) -> anyhow::Result<Copier<'a>> {
         let producer =
             connect::reach_or_begin::<Producer>(session, &request.producer, Some(connect::call_limit(&request.producer))).await?;
+        if !session.compat() {
+            // The consumer would create a misspelt topic, and the copy of nothing would succeed.
+            let topic = &request.input.topic;
+            producer.cluster().topic(topic, AutoCreate::Never).await.with_context(|| format!("cannot read --input-topic {topic}"))?;
+        }
         // This ends the transaction of an earlier copier, whose offsets are unknown until then.
         producer.init_transactions().await?;
         let (assigned, rebalances) = mpsc::channel();
