@@ -299,17 +299,25 @@ impl Session {
     }
 
     /// Returns the line for an error. A tool that stands in for Kafka's ends it with the exception,
-    /// which scripts search for. A terminal gets only the exception's name.
+    /// which scripts search for. A terminal gets only the exception's name. The compatible mode keeps
+    /// Kafka's line as it is, and adds a second one in place of the stack trace.
     fn with_exception(&mut self, message: String, error: &anyhow::Error) -> String {
         let line = self.for_user(message).to_string();
         let stands_in = self.compat || self.program.starts_with("kafka-");
         let Some(exception) = java_exception::behind(error).filter(|_| stands_in) else { return line };
         let exception = self.without_secrets(exception);
-        let name = exception.split(':').next().and_then(|class| class.rsplit('.').next()).unwrap_or_default();
-        if line.contains(name) {
-            return line + exception.find(java_exception::CAUSED_BY).map_or("", |at| &exception[at..]);
+        let exception = inert::line(&exception);
+        let (thrown, cause) = exception.split_at(exception.find(java_exception::CAUSED_BY).unwrap_or(exception.len()));
+        let (class, reason) = thrown.split_once(": ").unwrap_or((thrown, ""));
+        let name = class.rsplit('.').next().unwrap_or_default();
+        match line.contains(name) {
+            true if self.compat => line + &cause.replacen("; ", "\n", 1),
+            true => line + cause,
+            false if self.compat => format!("{line}\nCaused by: {exception}"),
+            false if self.terminals.stderr => format!("{line} ({name})"),
+            false if line.contains(reason.trim_end_matches('.')) => format!("{line} ({class}{cause})"),
+            false => format!("{line} ({exception})"),
         }
-        format!("{line} ({})", inert::line(if self.terminals.stderr && !self.compat { name } else { &exception }))
     }
 
     /// Prints an error after which the tool goes on, or ends with success.

@@ -164,8 +164,8 @@ impl Call {
     async fn transcript(mut self) -> String {
         let output = self.output().await;
         let mut text = format!("$ {}\n{}", self.line, String::from_utf8_lossy(&output.stdout));
-        for line in String::from_utf8_lossy(&output.stderr).lines() {
-            // `recognition` tests the exception at the end of an error.
+        // `recognition` tests the exception at the end of an error.
+        for line in String::from_utf8_lossy(&output.stderr).lines().filter(|line| !line.starts_with("Caused by: ")) {
             let end = [" (org.apache.kafka.", " (java."].iter().find_map(|start| line.find(start)).unwrap_or(line.len());
             text.push_str(&format!("! {}\n", &line[..end]));
         }

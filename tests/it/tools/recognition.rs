@@ -26,13 +26,14 @@ async fn an_error_names_kafkas_exception() {
     let broker = Broker::start();
     broker.connect().create_topic_with("t", 2, &[("max.message.bytes", "10")]);
     let cases = [
-        ("kafka-topics --create --topic t", "org.apache.kafka.common.errors.TopicExistsException: Topic 't' already exists."),
+        ("kafka-topics --create --topic t", "org.apache.kafka.common.errors.TopicExistsException"),
         ("kafka-topics --create --topic u --replication-factor 3", "InvalidReplicationFactorException"),
         ("kafka-topics --create --topic a/b", "InvalidTopicException"),
         ("kafka-topics --alter --topic t --partitions 1", "InvalidPartitionsException"),
         ("kafka-topics --delete --topic none", "IllegalArgumentException"),
         ("kafka-topics --list --command-config /nonexistent", "NoSuchFileException"),
         ("kafka-configs --alter --topic t --add-config cleanup.policy=x", "InvalidConfigurationException"),
+        ("kafka-configs --alter --topic t --add-config retention.m=1", "InvalidConfigurationException"),
         ("kafka-consumer-groups --delete --group none", "GroupIdNotFoundException"),
         ("kafka-transactions describe --transactional-id none", "TransactionalIdNotFoundException"),
         ("kafka-client-metrics --alter --name m --interval 1", "InvalidRequestException"),
@@ -47,14 +48,24 @@ async fn an_error_names_kafkas_exception() {
 }
 
 #[tokio::test]
+async fn a_line_gives_its_reason_once() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let (reason, class) = ("Topic 't' already exists.", "org.apache.kafka.common.errors.TopicExistsException");
+    for (compat, expected) in
+        [("", format!("kafka-topics: {reason} ({class})\n")), ("4.3", format!("{reason}\nCaused by: {class}: {reason}\n"))]
+    {
+        let output = at(&broker, "kafka-topics|--create|--topic|t").variable("KAFKA_CLI_COMPAT", compat).output().await;
+        assert_eq!(String::from_utf8_lossy(&output.stderr), expected);
+    }
+}
+
+#[tokio::test]
 async fn a_missing_right_names_kafkas_exception() {
     let broker =
         Broker::start_with(&["--ephemeral", "--override", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"]);
     let cases = [
-        (
-            "kafka-configs --alter --client c --add-config producer_byte_rate=1",
-            "ClusterAuthorizationException: Cluster authorization failed.",
-        ),
+        ("kafka-configs --alter --client c --add-config producer_byte_rate=1", "ClusterAuthorizationException"),
         ("kafka-acls --list", "ClusterAuthorizationException"),
         ("kafka-log-dirs --describe", "ClusterAuthorizationException"),
         ("kafka-metadata-quorum describe --status", "ClusterAuthorizationException"),
@@ -186,6 +197,6 @@ async fn a_record_that_cannot_be_printed_is_named_with_its_exception() {
     super::produce(&broker, "t", "a\n").await;
     let line =
         "kafka-console-consumer --topic t --from-beginning --value-deserializer org.apache.kafka.common.serialization.LongDeserializer";
-    let words = "of t-0 cannot be printed: Size of data received by LongDeserializer is not 8 (org.apache.kafka.common.errors.SerializationException)";
-    assert_named(&broker, &[(line, words)]).await;
+    let words = "of t-0 cannot be printed: Size of data received by LongDeserializer is not 8";
+    assert_named(&broker, &[(line, words), (line, "org.apache.kafka.common.errors.SerializationException")]).await;
 }

@@ -109,6 +109,9 @@ async fn check_names(session: &mut Session, admin: &Admin, type_: EntityType, na
     for (name, near) in slips.filter(|(name, _)| !entries.iter().any(|entry| entry.name == **name)) {
         if resource_type != ConfigResourceType::Broker {
             let failure = Failure::new(format!("Unknown {} config name: {name}", type_.singular()));
+            let code =
+                if resource_type == ConfigResourceType::ClientMetrics { ErrorCode::InvalidRequest } else { ErrorCode::InvalidConfig };
+            let failure = failure.with_code(code);
             return Err(failure.advise(format!("did you mean '{near}'?")).into());
         }
         session.warn(format_args!("{name} is not a config of Kafka's; did you mean '{near}'?"));
