@@ -151,7 +151,7 @@ mod processes {
                 "kafka-server-start",
                 "listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs=data".to_owned(),
                 " kafka.Kafka",
-                "Kafka Server started",
+                "Kafka Server started (kafka.server.KafkaRaftServer)|started (kafka.server.KafkaServer)",
                 "shut down completed",
             ),
             (

@@ -193,8 +193,8 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
     // releases.
     let id = server.node_id();
     info!("[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.");
-    info!("[KafkaRaftServer nodeId={id}] Kafka Server started");
-    info!("[KafkaServer id={id}] started");
+    info!("[KafkaRaftServer nodeId={id}] Kafka Server started (kafka.server.KafkaRaftServer)");
+    info!("[KafkaServer id={id}] started (kafka.server.KafkaServer)");
     let failure = tokio::select! {
         reason = server.failed() => Some(reason),
         () = stop.received() => None,
