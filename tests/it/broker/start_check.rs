@@ -36,6 +36,18 @@ fn assert_agree(node: &Node, lines: &str, starts: bool, words: &str) {
 }
 
 #[test]
+fn a_protection_that_misses_its_topics_is_named() {
+    let node = Node::new(&["a"]);
+    for (pattern, words) in [
+        (r"orders\\d*|(audit|billing)-", "'(audit|billing)-' in topic.policy.protected.pattern protects no topic"),
+        (r"orders(-\d+)?", "a single backslash"),
+        ("audit\ntopic.policy.protected.pattern=orders", "only the last line"),
+    ] {
+        assert_agree(&node, &format!("topic.policy.protected.pattern={pattern}"), true, words);
+    }
+}
+
+#[test]
 fn the_verdict_on_properties_is_that_of_a_start() {
     let node = Node::new(&["a"]);
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");

@@ -25,6 +25,8 @@ async fn names_and_partitions_are_held_against_their_rules() {
     done(topics("--create|--topic|team-a|--partitions|3")).await;
     refused(topics("--alter|--topic|team-a|--partitions|4"), "topic.policy.max.partitions=3").await;
     done(topics("--create|--topic|free|--partitions|4")).await;
+    let described = done(at(&broker, "kafka-configs|--describe|--broker|1|--all")).await;
+    assert!(described.contains("topic.policy.max.partitions=3 sensitive=false"), "{described}");
     broker.connect().await_coordinator(0, "a group");
     assert_eq!(done(topics("--list")).await, "__consumer_offsets\nfree\nteam-a\n");
 }
@@ -69,6 +71,9 @@ async fn a_rule_that_cannot_be_meant_stops_the_start() {
         ("max.partitions=0", "above 0"),
         ("protected.pattern=orders,payments", "one regular expression"),
         ("protected.pattern=\"orders\"", "one regular expression"),
+        ("protected.pattern=“orders”", "one regular expression"),
+        ("protected.pattern=prod-*|_schemas", "write .* for any text"),
+        ("protected.pattern=^(a|prod*)$", "write .* for any text"),
         ("name.pattern=*", "topic.policy.name.pattern=*"),
     ] {
         refused(call("ottla serve --ephemeral --listen 127.0.0.1:0 --override").argument(&format!("topic.policy.{rule}")), words).await;

@@ -9,10 +9,13 @@
 
 use std::collections::BTreeMap;
 
+use tracing::warn;
+
 use super::api_error::ApiError;
 use crate::common::pattern::Pattern;
 use crate::common::topic_name;
 use crate::metadata::config::ConfigError;
+use crate::metadata::image::MetadataImage;
 use crate::protocol::error_code::ErrorCode;
 
 const MIN_REPLICAS: &str = "topic.policy.min.replication.factor";
@@ -78,12 +81,16 @@ impl TopicPolicy {
             .then(|| format!("{PROTECTED} does not stop the deletion of records on this node; every broker needs the setting too"))
     }
 
-    /// Returns a warning if no topic is protected, as happens with a shell's pattern like `prod-*`.
-    pub(crate) fn warning_for_topics<'a>(&self, topics: impl Iterator<Item = &'a str>) -> Option<String> {
-        let rule = self.protected.as_ref()?;
-        let mut topics = topics.peekable();
-        (topics.peek().is_some() && !topics.any(|topic| self.protection_of(topic).is_some()))
-            .then(|| format!("{} protects no topic; it is a regular expression that must match the whole name", rule.line))
+    /// Warns of each alternative that protects no topic. One that matches, such as `_schemas`, must
+    /// not hide a mistake in another.
+    pub(crate) fn warn_of_idle_protection(&self, image: &MetadataImage) {
+        let Some(rule) = self.protected.as_ref().filter(|_| image.topics.iter().next().is_some()) else { return };
+        for alternative in alternatives(rule.line.split_once('=').map_or("", |(_, text)| text)) {
+            let Ok(pattern) = Pattern::whole(alternative) else { continue };
+            if !image.topics.iter().any(|topic| pattern.is_match(topic.name.as_str()).unwrap_or(true)) {
+                warn!("'{alternative}' in {PROTECTED} protects no topic; it is a regular expression that must match the whole name");
+            }
+        }
     }
 
     pub(super) fn has_rules_for_configs(&self) -> bool {
@@ -142,22 +149,57 @@ impl TopicPolicy {
     }
 }
 
+/// Returns warnings about parts of a pattern that the format of a properties file drops.
+pub(crate) fn warnings_for_file(text: &str) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for name in [NAME, EXEMPT, PROTECTED] {
+        let values = || text.lines().filter_map(|line| line.trim_start().strip_prefix(name));
+        if values().count() > 1 {
+            warnings.push(format!("only the last line with {name} counts; join the patterns with |"));
+        }
+        let is_class = |escaped: &str| escaped.starts_with(['d', 'D', 'w', 'W', 'S', 'p', 'Q']);
+        if values().any(|value| value.replace(r"\\", "").split('\\').skip(1).any(is_class)) {
+            warnings.push(format!(r"a single backslash in {name} is dropped; write two, as in \\d"));
+        }
+    }
+    warnings
+}
+
+/// Splits a pattern at each `|` outside brackets. One that ignores case stays whole, because that
+/// flag also applies to the later alternatives.
+fn alternatives(text: &str) -> impl Iterator<Item = &str> {
+    let mut depth = i32::from(text.contains("(?i)"));
+    text.split(move |character: char| {
+        depth += i32::from(matches!(character, '(' | '[')) - i32::from(matches!(character, ')' | ']'));
+        character == '|' && depth == 0
+    })
+}
+
+/// Returns whether a part of a pattern ends as in a shell. `prod-*` repeats only the hyphen.
+fn ends_in_wildcard(part: &str) -> bool {
+    let is_literal = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
+    part.strip_suffix('*').and_then(|rest| rest.strip_suffix(is_literal)).is_some_and(|rest| !rest.ends_with('\\'))
+}
+
 fn count(text: &str) -> Result<usize, String> {
     text.parse().ok().filter(|&count| count > 0).ok_or_else(|| "expected a whole number above 0".to_owned())
 }
 
-/// Refuses a list, quotes and a trailing comment, with which a pattern would match no topic.
+/// Refuses a list, quotes, a trailing comment and a shell's wildcard, which would miss the topics.
 fn pattern(text: &str) -> Result<Pattern, String> {
     let mut depth = 0;
     for character in text.chars() {
         match character {
             '[' | '{' => depth += 1,
             ']' | '}' => depth -= 1,
-            ',' | ';' | ' ' | '\t' | '"' | '\'' | '/' | '#' if depth == 0 => {
+            _ if depth == 0 && (!character.is_ascii() || ",; \t\"'`/#".contains(character)) => {
                 return Err(format!("no topic's name has {character:?}; expected one regular expression, such as orders|audit-.*"));
             }
             _ => {}
         }
+    }
+    if text.split(['|', ')', '$']).any(ends_in_wildcard) {
+        return Err("* repeats only the character before it; write .* for any text".to_owned());
     }
     Pattern::whole(text).map_err(|error| error.to_string())
 }

@@ -9,7 +9,7 @@ use super::DynamicConfig;
 use super::dynamic::Snapshot;
 use crate::broker::node::loggers;
 use crate::common::topic_name;
-use crate::controller::validation_backup;
+use crate::controller::{topic_policy, validation_backup};
 use crate::metadata::config::{self, ConfigType, ConfigValue, DefaultValue, Definition, UpdateMode, synonyms};
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::protocol::error_code::ErrorCode;
@@ -209,7 +209,7 @@ impl Describer<'_> {
     fn broker_entry(&self, name: &str, value: Option<String>) -> DescribeConfigsResourceResult {
         let definition = broker_definition(name);
         // The value of an unknown config may be a secret.
-        let is_sensitive = definition.is_none_or(Definition::is_sensitive);
+        let is_sensitive = definition.is_none_or(Definition::is_sensitive) && !topic_policy::NAMES.contains(&name);
         let synonyms = self.broker_synonyms(name, is_sensitive);
         let exact = config::broker().get(name).or_else(|| config::dynamic_broker().get(name));
         DescribeConfigsResourceResult {

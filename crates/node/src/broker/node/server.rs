@@ -112,9 +112,7 @@ impl Server {
         let mut quorum = Quorum::open_beside(quorum, &config.log_dirs)?;
         quorum.set_topic_policy(Arc::clone(&config.topic_policy));
         let image = quorum.image();
-        if let Some(warning) = config.topic_policy.warning_for_topics(image.topics.iter().map(|topic| topic.name.as_str())) {
-            warn!("{warning}");
-        }
+        config.topic_policy.warn_of_idle_protection(image);
         before_ports(&config, image).map_err(StartError::Config)?;
         dynamic_config.update(image);
         log_dirs.set_producer_id_expiration_ms(i64::from(dynamic_config.current().producer_id_expiration_ms));

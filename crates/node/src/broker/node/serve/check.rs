@@ -228,6 +228,7 @@ fn metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_runn
     stays_secure::note_node(options, config, &stored.image, None)?;
     parts.dynamic_config().update(&stored.image);
     parts.dynamic_config().mention_all(&stored.image);
+    config.topic_policy.warn_of_idle_protection(&stored.image);
     if config.is_broker() {
         warn_of_missing_registry(&stored.image, config.originals());
     }

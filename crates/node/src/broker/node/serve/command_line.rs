@@ -16,6 +16,7 @@ use super::companions::{self, Chosen};
 use crate::broker::config::is_secret;
 use crate::broker::net::ports::is_wildcard;
 use crate::common::properties::{self, PropertiesFile};
+use crate::controller::topic_policy;
 
 /// The address on which the node listens if neither the command line nor a file sets one.
 const DEFAULT_LISTEN: &str = "localhost:9092";
@@ -384,6 +385,7 @@ fn listen_address(text: &str) -> anyhow::Result<String> {
 fn read_properties(path: &Path) -> anyhow::Result<PropertiesFile> {
     let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut file = properties::read(&bytes).with_context(|| format!("{} is malformed", path.display()))?;
+    file.warnings.extend(topic_policy::warnings_for_file(&String::from_utf8_lossy(&bytes)));
     for warning in &mut file.warnings {
         *warning = format!("{}: {warning}", path.display());
     }
