@@ -4,10 +4,12 @@ use std::io::Write;
 
 use serde_json::json;
 
+use crate::client::ClientError;
 use crate::client::admin::Admin;
 use crate::exit::{Exit, Failure};
 use crate::feature_levels::require_controller_unregistration;
 use crate::output::{Format, print_json};
+use crate::protocol::error_code::LaterErrorCode;
 use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: bool) -> anyhow::Result<Exit> {
@@ -26,7 +28,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: 
             return Err(Failure::new(format!("controller {id} is not registered")).into());
         }
     } else if session.confirm(&format!("Forget controller {id}?"), false)? {
-        admin.unregister_controller(id).await?;
+        admin.unregister_controller(id).await.map_err(named)?;
     } else {
         return Ok(Exit::FAILURE);
     }
@@ -36,4 +38,13 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: 
         _ => writeln!(session.out, "Controller {id} is no longer registered.")?,
     }
     Ok(Exit::SUCCESS)
+}
+
+/// Names Kafka's exception for an unknown id. The client keeps only the message of a later code.
+fn named(error: ClientError) -> anyhow::Error {
+    let text = error.to_string();
+    if !text.contains("is not currently registered") {
+        return error.into();
+    }
+    Failure::new(text).thrown_as(format!("org.apache.kafka.common.errors.{}", LaterErrorCode::ControllerIdNotRegistered.exception())).into()
 }
