@@ -87,6 +87,7 @@ async fn an_unregistered_controller_stays_forgotten() {
     assert_eq!(done(on(&broker, line).argument("--dry-run")).await, "Controller 7 would be unregistered.\n");
     assert_eq!(done(on(&broker, line)).await, "Controller 7 is no longer registered.\n");
     refused(on(&broker, line), "Controller ID 7 is not currently registered").await;
+    refused(on(&broker, line), "ControllerIdNotRegisteredException").await;
     broker.kill();
 
     let log = here("kafka-dump-log --cluster-metadata-decoder --files data/__cluster_metadata-0/00000000000000000000.log").await;
@@ -135,4 +136,20 @@ async fn api_versions_are_those_of_brokers_or_of_controllers() {
     assert_eq!(done(on(&broker, "kafka-cluster api-versions")).await, done(on(&broker, "kafka-broker-api-versions")).await);
     let said = done(call(&format!("kafka-cluster api-versions --bootstrap-controller {controller}"))).await;
     assert!(said.contains("Produce(0): UNSUPPORTED") && said.contains("UnregisterController(94): 0 [usable: 0]"), "{said}");
+}
+
+#[tokio::test]
+async fn naming_a_queue_that_cannot_take_dead_letters_warns() {
+    let broker = Broker::start();
+    done(on(&broker, "kafka-features upgrade --feature share.version=2")).await;
+    broker.connect().create_topic("dlq.plain", 1);
+    broker.connect().create_topic_with("dlq.good", 1, &[("errors.deadletterqueue.group.enable", "true")]);
+    for (queue, words) in
+        [("jobs-dlq", "begin with 'dlq.'"), ("dlq.missing", "does not exist"), ("dlq.plain", "it lacks"), ("dlq.good", "")]
+    {
+        let line = format!("kafka-configs --alter --group g --add-config errors.deadletterqueue.topic.name={queue}");
+        let output = on(&broker, &line).output().await;
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && said.contains(words) && said.is_empty() == words.is_empty(), "{queue}: {said}");
+    }
 }

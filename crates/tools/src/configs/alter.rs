@@ -10,6 +10,7 @@ use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 
 use super::changes::Changes;
+use super::dead_letters::warn_of_unusable_queue;
 use super::entity::EntityType;
 use super::known;
 use super::options::Request;
@@ -66,6 +67,9 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
     }
     let alterations = resources.iter().map(|resource| (resource.clone(), ops.clone())).collect_map();
     let mut results = session.with_progress("Changing configs", admin.incremental_alter_configs(&alterations, request.dry_run)).await;
+    if resource_type == ConfigResourceType::Group && !session.compat() && results.values().any(Result::is_ok) {
+        warn_of_unusable_queue(session, admin, &changes).await;
+    }
     let mut outcome = Outcome::of(resources.len());
     for resource in &resources {
         let name = &resource.name;

@@ -9,6 +9,7 @@
 
 mod alter;
 mod changes;
+mod dead_letters;
 mod describe;
 mod entity;
 mod known;
