@@ -109,6 +109,9 @@ fn the_level_of_a_logger_changes_on_all_workers() {
     let debug = json!({"level": "DEBUG"});
     one.ask("PUT", "/admin/loggers/ottla::connect?scope=cluster", Some(&debug));
     eventually("the other has it", || (other.get("/admin/loggers/ottla::connect")["level"] == "DEBUG").then_some(()));
+    // Only the first worker has had a change to audit.
+    one.ask("PUT", "/admin/loggers/ottla::service::audit?scope=cluster", Some(&debug));
+    eventually("an unused logger has it", || (other.get("/admin/loggers")["ottla::service::audit"]["level"] == "DEBUG").then_some(()));
     eventually("it logs requests", || other.log().contains("GET /admin/loggers/ottla::connect: 200").then_some(()));
     let (java, trace) = ("/admin/loggers/org.apache.kafka.connect.runtime.WorkerSinkTask", json!({"level": "TRACE"}));
     assert_eq!(other.ask("PUT", java, Some(&trace))[0], "ottla::connect");

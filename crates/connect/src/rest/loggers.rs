@@ -61,9 +61,9 @@ fn find(name: &str) -> Option<&str> {
 }
 
 /// Sets the level of a logger and of all below it, and returns the names of those that had another.
-/// It ignores a logger that this process lacks.
+/// A level for the whole cluster may name a logger that only another worker has used so far.
 pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
-    let Some(logger) = find(logger) else { return Vec::new() };
+    let Some(logger) = find(logger).or(logger.starts_with("ottla::").then_some(logger)) else { return Vec::new() };
     let level = if level == "ALL" { "TRACE" } else { level };
     let is_below = |name: &str| logger == ROOT || name.strip_prefix(logger).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
     let mut known = USUAL.to_vec();
