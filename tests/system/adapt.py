@@ -23,7 +23,7 @@ from kafkatest.services.monitor import http
 from kafkatest.services.monitor.jmx import JmxTool
 from kafkatest.services.security.security_config import SslStores
 from kafkatest.services.trogdor import trogdor
-from kafkatest.services.verifiable_consumer import VerifiableConsumer
+from kafkatest.services.verifiable_consumer import ConsumerEventHandler, VerifiableConsumer
 from kafkatest.services.verifiable_producer import VerifiableProducer
 
 CLIENT_LOG = "info,ottla::client=debug"
@@ -32,6 +32,7 @@ CLIENT_LOG = "info,ottla::client=debug"
 def services() -> None:
     """Changes the services. It must run before a test's module imports their names."""
     read_logs_from_standard_error()
+    remember_starts()
     ConsoleConsumer._wait_until_partitions_assigned = wait_for_assignment
     ConsoleConsumer.wait_for_offset_reset = wait_for_positions
     JmxTool.start_jmx_tool = lambda *_: None
@@ -71,6 +72,28 @@ def set_log_level(service: Any, level: Callable[[Any], str]) -> None:
     """Starts the programs of a class of services with KAFKA_LOG."""
     command = service.start_cmd
     service.start_cmd = lambda self, *more: f"export KAFKA_LOG={level(self)}; {command(self, *more)}"
+
+
+def remember_starts() -> None:
+    """Lets the start of verifiable consumers wait for their events, and not for a state.
+
+    A consumer that is fenced at once has that state for seconds in a JVM, but for less than one
+    poll in ottla.
+    """
+    started: set[Any] = set()
+    start, handle = VerifiableConsumer.start, ConsumerEventHandler.handle_startup_complete
+
+    def forget_and_start(consumer: Any, **named: object) -> None:
+        started.difference_update(consumer.nodes)
+        start(consumer, **named)
+
+    def handle_and_remember(handler: Any, *more: object) -> None:
+        handle(handler, *more)
+        started.add(handler.node)
+
+    VerifiableConsumer.start = forget_and_start
+    VerifiableConsumer.started_nodes = lambda consumer: [node for node in consumer.nodes if node in started]
+    ConsumerEventHandler.handle_startup_complete = handle_and_remember
 
 
 def consumer_log(node: Any) -> str:

@@ -13,7 +13,8 @@ from kafkatest.services.verifiable_producer import VerifiableProducer
 #: Most conditions start processes, so they are not checked more often than this.
 POLL_SECONDS = 0.25
 RECORDS_PER_SECOND = 500
-LINGER_MS = 100
+#: With a small buffer, a producer that cannot keep its rate slows down before its records expire.
+PRODUCER_PROPERTIES = "linger.ms=100\nbuffer.memory=262144\n"
 
 
 def scale_waits(patience: float) -> None:
@@ -49,14 +50,12 @@ def lighten(test: Any) -> None:
 
 
 def slow_down_producers() -> None:
-    """Limits the producers that run until they are stopped."""
+    """Lets all producers batch, and limits the rate of those that run until they are stopped."""
     properties = VerifiableProducer.prop_file
 
     def limited(producer: Any, node: Any) -> Any:
-        if producer.max_messages > 0:
-            return properties(producer, node)
-        if not 0 <= producer.throughput <= RECORDS_PER_SECOND:
+        if producer.max_messages < 0 and not 0 <= producer.throughput <= RECORDS_PER_SECOND:
             producer.throughput = RECORDS_PER_SECOND
-        return f"linger.ms={LINGER_MS}\n{properties(producer, node)}"
+        return PRODUCER_PROPERTIES + properties(producer, node)
 
     VerifiableProducer.prop_file = limited
