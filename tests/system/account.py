@@ -16,6 +16,8 @@ from hosts import HOME, PATH, Host
 
 # The suite's user is not root, and its tests of failed disks rely on the modes of files.
 AS_USER = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
+# With KAFKA_CLI_COMPAT these know only the feature levels of 4.3, and later suites ask for more.
+SETS_LEVELS = ["kafka-features.sh", "kafka-storage.sh"]
 
 
 class Files:
@@ -88,7 +90,7 @@ class Account(LinuxRemoteAccount):  # type: ignore[misc]
         """Starts a command at once. Its lines end with an exception if it has failed."""
         self._log(logging.DEBUG, f"running: {cmd}")
         environment = {"HOME": HOME, "PATH": PATH, "OTTLA_TEST_CONNECTORS": "1"}
-        if self.compat:
+        if self.compat and not any(tool in cmd for tool in SETS_LEVELS):
             environment["KAFKA_CLI_COMPAT"] = self.compat
         # Unlike a second pipe, a file cannot fill up while the test reads the first.
         errors = tempfile.TemporaryFile()  # noqa: SIM115

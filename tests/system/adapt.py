@@ -23,7 +23,10 @@ from kafkatest.services.monitor import http
 from kafkatest.services.monitor.jmx import JmxTool
 from kafkatest.services.security.security_config import SslStores
 from kafkatest.services.trogdor import trogdor
-from kafkatest.services.verifiable_consumer import ConsumerEventHandler, VerifiableConsumer
+from kafkatest.services.verifiable_consumer import (
+    ConsumerEventHandler,
+    VerifiableConsumer,
+)
 from kafkatest.services.verifiable_producer import VerifiableProducer
 
 CLIENT_LOG = "info,ottla::client=debug"
