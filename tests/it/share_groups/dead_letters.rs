@@ -285,3 +285,19 @@ fn a_record_that_is_deleted_while_a_member_has_it_gets_a_letter() {
     }
     assert_eq!(it.letters(), [rejected(0, None), rejected(2, None)]);
 }
+
+#[test]
+fn a_session_that_outlives_its_group_does_not_move_a_new_one() {
+    let it = Fixture::new(3);
+    let reset = "--group g --reset-offsets --topic t --to-earliest --execute";
+    it.run("kafka-share-groups", reset);
+    let mut a = Member::join(&it.broker, "a");
+    assert_eq!(a.fetch(2), [(0, 1, 1)]);
+    assert_eq!(a.acknowledge(0, 1, ACCEPT), ErrorCode::None);
+    assert_eq!(a.beat(-1, None).error_code, 0);
+    it.run("kafka-share-groups", "--group g --delete");
+    it.run("kafka-share-groups", reset);
+    assert_eq!(a.fetch(1), [(2, 2, 1)]);
+    assert_eq!(a.acknowledge(2, 2, ACCEPT), ErrorCode::NotLeaderOrFollower);
+    assert_eq!(Member::join(&it.broker, "b").fetch(3), [(0, 2, 1)]);
+}

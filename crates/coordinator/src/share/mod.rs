@@ -19,6 +19,10 @@
 //!   returned.
 //!
 //! Differs: an epoch of -1 skips its check, as in Kafka 4.3. Kafka 4.4 refuses it.
+//!
+//! Differs: a write to a new state is fenced until a leader has read that state. A group that is
+//! deleted and created again counts its epochs anew, so they cannot fence a leader's old copy. This
+//! mark is not stored, and a state that was loaded counts as read.
 
 pub mod batches;
 mod offsets;
@@ -29,6 +33,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
@@ -172,6 +177,8 @@ struct State {
     state_epoch: i32,
     /// The number of updates since the last snapshot that their number required.
     updates: i32,
+    /// Whether the state is new, and no leader has read it. Most reads have no record to replay.
+    is_unread: AtomicBool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -183,11 +190,12 @@ pub struct ShareShard {
     states: BTreeMap<SharePartitionKey, State>,
     offsets: Offsets,
     timers: Timers<ColdSnapshots, ()>,
+    is_loaded: bool,
 }
 
 impl ShareShard {
     pub fn new(config: ShareCoordinatorConfig) -> ShareShard {
-        ShareShard { config, states: BTreeMap::new(), offsets: Offsets::default(), timers: Timers::default() }
+        ShareShard { config, states: BTreeMap::new(), offsets: Offsets::default(), timers: Timers::default(), is_loaded: false }
     }
 
     /// Returns the state of a share partition, if it was initialized.
@@ -248,7 +256,7 @@ impl ShareShard {
         if write.leader_epoch != -1 && current.leader_epoch > write.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch.into());
         }
-        if write.state_epoch != -1 && current.state_epoch > write.state_epoch {
+        if write.state_epoch != -1 && (current.state_epoch > write.state_epoch || current.is_unread.load(Ordering::Relaxed)) {
             return Err(ErrorCode::FencedStateEpoch.into());
         }
         check_exists(topic_exists)?;
@@ -280,6 +288,7 @@ impl ShareShard {
             return Err(ErrorCode::FencedLeaderEpoch.into());
         }
         check_exists(topic_exists)?;
+        current.is_unread.store(false, Ordering::Relaxed);
         let offset = &current.offset;
         let read =
             ReadState { state_epoch: offset.state_epoch, start_offset: offset.start_offset, state_batches: offset.state_batches.clone() };
@@ -403,7 +412,7 @@ impl ShareShard {
             }
             None => {
                 let (leader_epoch, state_epoch) = (value.leader_epoch, value.state_epoch);
-                self.states.insert(key, State { offset: value, leader_epoch, state_epoch, updates: 0 });
+                self.states.insert(key, State { offset: value, leader_epoch, state_epoch, updates: 0, is_unread: self.is_loaded.into() });
             }
         }
     }
@@ -411,7 +420,7 @@ impl ShareShard {
     fn replay_update(&mut self, key: SharePartitionKey, value: ShareGroupOffset) {
         let Some(state) = self.states.get_mut(&key) else {
             let (leader_epoch, state_epoch) = (value.leader_epoch, value.state_epoch);
-            self.states.insert(key, State { offset: value, leader_epoch, state_epoch, updates: 1 });
+            self.states.insert(key, State { offset: value, leader_epoch, state_epoch, updates: 1, is_unread: false.into() });
             return;
         };
         state.leader_epoch = state.leader_epoch.max(value.leader_epoch);
@@ -465,6 +474,7 @@ impl Shard for ShareShard {
     }
 
     fn on_loaded(&mut self, now: Now) -> Effects {
+        self.is_loaded = true;
         self.timers.schedule(now, ColdSnapshots, self.config.cold_partition_snapshot_interval_ms, ());
         Effects::default()
     }
