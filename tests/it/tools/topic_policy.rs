@@ -5,7 +5,7 @@ use ottla::protocol::messages::IncrementalAlterConfigsRequest;
 use ottla::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 use super::{at, call, done, refused};
-use crate::broker::{Broker, batch};
+use crate::broker::{Broker, batch, command};
 
 fn broker(rules: &[&str]) -> Broker {
     let settings: Vec<String> = rules.iter().map(|rule| format!("--override=topic.policy.{rule}")).collect();
@@ -96,4 +96,22 @@ fn the_changes_of_one_request_are_judged_together() {
         let codes: Vec<_> = altered.responses.iter().map(|it| ErrorCode::from_code(it.error_code)).collect();
         assert_eq!(codes, [ErrorCode::None, ErrorCode::PolicyViolation]);
     }
+}
+
+#[tokio::test]
+async fn a_default_behind_a_reference_cannot_be_undercut() {
+    let mut serve = command(&["--ephemeral", "--listen", "127.0.0.1:0"]);
+    for setting in [
+        "topic.policy.protected.pattern=kept",
+        "config.providers=env",
+        "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+        "config.providers.env.param.allowlist.pattern=KEEP",
+    ] {
+        serve.args(["--override", setting]);
+    }
+    let broker = Broker::start_command(serve.env("KEEP", "-1"));
+    done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=${env:KEEP}")).await;
+    broker.connect().create_topic("kept", 1);
+    refused(at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|retention.ms=1"), "is protected").await;
+    done(at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|retention.ms=-1")).await;
 }

@@ -129,12 +129,14 @@ impl Controller {
         let [old, new] = [before, after].map(|config| config.value.as_deref().unwrap_or_default().trim());
         // The brokers' files may have a default that a separate controller's file lacks.
         let is_unknown = |config: &EffectiveConfig| config.source == DEFAULT_CONFIG && self.image.cluster.broker(self.node_id).is_none();
+        // An old value that only brokers can resolve, such as `${env:NAME}`, may be the highest.
         if name == MIN_ISR {
-            return (is_unknown(before) || replicas(new) < replicas(old)).then(|| Risk::MinIsr(replicas(new)));
+            return (is_unknown(before) || replicas(new) < old.parse().unwrap_or(usize::MAX)).then(|| Risk::MinIsr(replicas(new)));
         }
+        let is_added = |policy: &str| !policy.is_empty() && old.split(',').all(|had| had.trim() != policy);
         let (keeps_all, keeps_less) = match name {
-            CLEANUP_POLICY => (new.is_empty(), new.split(',').any(|policy| !old.contains(policy.trim()))),
-            _ => (limit(new) == u64::MAX, limit(new) < limit(old)),
+            CLEANUP_POLICY => (new.is_empty(), new.split(',').map(str::trim).any(is_added)),
+            _ => (limit(new) == Some(u64::MAX), limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX)),
         };
         // An unknown lag counts as Kafka's default, which is 0.
         if name != COMPACTION_LAG && (is_unknown(after) || (is_unknown(before) && !keeps_all)) {
@@ -149,6 +151,6 @@ fn replicas(min_isr: &str) -> usize {
 }
 
 /// A negative retention is unlimited.
-fn limit(retention: &str) -> u64 {
-    retention.parse::<i64>().map_or(0, |limit| u64::try_from(limit).unwrap_or(u64::MAX))
+fn limit(retention: &str) -> Option<u64> {
+    retention.parse::<i64>().ok().map(|limit| u64::try_from(limit).unwrap_or(u64::MAX))
 }
