@@ -64,7 +64,7 @@ async fn later_levels_wait_for_all_voters_and_let_one_be_unregistered() {
     let early = run("kafka-features", &["--bootstrap-server", &servers, "upgrade", "--feature", "metadata.version=33"]);
     assert!(String::from_utf8_lossy(&early.stderr).contains("controller 3 has not registered"), "{early:?}");
     let refusal = refused_removal(&servers, "2", "AAAAAAAAAAAAAAAAAAAABw", &["--unregister"]);
-    assert!(refusal.contains("needs metadata.version 4.4-IV2"), "{refusal}");
+    assert!(refusal.contains("needs metadata.version 4.4-IV2") && refusal.contains("--feature metadata.version=33"), "{refusal}");
     cluster.start_nodes(&[3]);
     eventually("kafka-features", &["--bootstrap-server", &servers, "upgrade", "--release-version", "4.4"]);
     cluster.spread_metadata();
