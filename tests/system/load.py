@@ -47,6 +47,24 @@ def lighten(test: Any) -> None:
         # There are more transactions than before, so that the copiers outlast the bounces.
         test.num_seed_messages //= 5
         test.transaction_size //= 10
+    if type(test).__name__ == "ShareConsumerTest":
+        wait_for_last_reports(test)
+
+
+def wait_for_last_reports(test: Any) -> None:
+    """Lets a test that has waited for all records of a producer also wait for the producer's end.
+
+    The test then compares their counts, and a producer that lacks CPU prints its last lines late.
+    """
+    wait_for_consumer = test.await_acknowledged_messages
+
+    def wait_for_both(consumer: Any, min_messages: int = 1, **named: object) -> None:
+        wait_for_consumer(consumer, min_messages, **named)
+        for service in test.test_context.services:
+            if isinstance(service, VerifiableProducer) and service.max_messages == min_messages:
+                service.wait()
+
+    test.await_acknowledged_messages = wait_for_both
 
 
 def slow_down_producers() -> None:
