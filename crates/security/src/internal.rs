@@ -81,7 +81,7 @@ pub fn why_network_is_inert(host: &str, has_networks: bool) -> Option<String> {
     match host.contains('/').then(|| Network::parse(host))? {
         Err(_) => Some(format!("'{host}' is not a network such as 10.0.0.0/8")),
         Ok(_) if has_networks => None,
-        Ok(_) => Some(format!("the network {host} matches no client until 'kafka-features upgrade --release-version 4.4'")),
+        Ok(_) => Some(format!("the network {host} matches no client until 'kafka-features upgrade --feature metadata.version=32'")),
     }
 }
 

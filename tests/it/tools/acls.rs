@@ -203,7 +203,7 @@ User:alice may not READ TOPIC orders-eu
   nearly:   ALLOW User:alice WRITE on TOPIC LITERAL orders-eu
             WRITE does not include READ
   nearly:   ALLOW User:alice ALL on TOPIC LITERAL orders-eu from 192.0.2.0/24
-            the network 192.0.2.0/24 matches no client until 'kafka-features upgrade --release-version 4.4'
+            the network 192.0.2.0/24 matches no client until 'kafka-features upgrade --feature metadata.version=32'
   nearly:   ALLOW User:alice ALL on TOPIC LITERAL orders-eu from 192.0.2.1
             it applies only with --host 192.0.2.1
   nearly:   ALLOW User:alice ALL on TOPIC LITERAL orders-eu from ::1
