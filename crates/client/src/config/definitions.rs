@@ -93,7 +93,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     Definition { name: "bootstrap.servers", clients: CONSUMER, ty: Type::List, default: None, validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "bootstrap.servers", clients: PRODUCER, ty: Type::List, default: None, validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "buffer.memory", clients: PRODUCER, ty: Type::Long, default: Some("33554432"), validator: Validator::AtLeast(0), effect: Effect::Applied },
-    Definition { name: "buffer.memory.allocation.strategy", clients: PRODUCER, ty: Type::String, default: Some("full"), validator: Validator::OneOfIgnoreCase(&["full", "incremental"]), effect: Effect::Ignored { harmless: &["full"], reason: "every batch reserves batch.size" } },
+    Definition { name: "buffer.memory.allocation.strategy", clients: PRODUCER, ty: Type::String, default: Some("full"), validator: Validator::OneOfIgnoreCase(&["FULL", "INCREMENTAL"]), effect: Effect::Ignored { harmless: &["full", "FULL"], reason: "every batch reserves batch.size" } },
     Definition { name: "check.crcs", clients: CONSUMER, ty: Type::Boolean, default: Some("true"), validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "client.dns.lookup", clients: ALL, ty: Type::String, default: Some("use_all_dns_ips"), validator: Validator::OneOf(&["use_all_dns_ips", "resolve_canonical_bootstrap_servers_only"]), effect: Effect::Applied },
     Definition { name: "client.id", clients: ALL, ty: Type::String, default: Some(""), validator: Validator::Any, effect: Effect::Applied },
