@@ -334,7 +334,9 @@ mod tests {
         for definition in topic().iter().chain(group().iter()) {
             if let Some(synonym) = definition.synonym {
                 let broker = broker().get(synonym).unwrap_or_else(|| panic!("{synonym}"));
-                assert_eq!(broker.config_type, definition.config_type, "{synonym}");
+                // As in Kafka, a group chooses one assignor from the broker's list.
+                let expected = if definition.name == "streams.assignor.name" { ConfigType::List } else { definition.config_type };
+                assert_eq!(broker.config_type, expected, "{synonym}");
             }
         }
     }
