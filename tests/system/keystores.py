@@ -60,8 +60,8 @@ def issue(name: str, extension: x509.ExtensionType, authority: Identity | None) 
     """Makes an identity. Without an authority it signs for itself."""
     key, subject, now = rsa.generate_private_key(65537, 2048), x509.Name.from_rfc4514_string(name), datetime.now(UTC)
     issuer, signer = (authority.certificate.subject, authority.key) if authority else (subject, key)
-    day = timedelta(days=1)
-    draft = x509.CertificateBuilder(issuer, subject, key.public_key(), x509.random_serial_number(), now - day, now + 90 * day)
+    validity = now - timedelta(days=1), now + timedelta(days=90)
+    draft = x509.CertificateBuilder(issuer, subject, key.public_key(), x509.random_serial_number(), *validity)
     return Identity(key, draft.add_extension(extension, critical=False).sign(signer, hashes.SHA256()))
 
 
