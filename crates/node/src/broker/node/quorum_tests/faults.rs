@@ -171,7 +171,9 @@ impl Publisher for Hanging {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_controller_whose_publisher_hangs_becomes_active_and_answers_other_nodes() {
-    let mut cluster = Cluster::format(3, 1, &[]).await;
+    // The leader writes nothing while it waits a second for its image, and holds each fetch for half
+    // a second. With the short timeout of the other tests, its followers would depose it meanwhile.
+    let mut cluster = Cluster::format(3, 1, &[("controller.quorum.fetch.timeout.ms", "5000")]).await;
     let mut disks = Vec::new();
     for index in 0..3 {
         let (disk, hanging) = std::sync::mpsc::channel();
