@@ -11,7 +11,6 @@ from pathlib import Path
 from harness import HERE, KAFKA, KAFKA_VERSION, sh
 
 
-
 def install_test_driver(suite):
     """Returns the folder with its jar."""
     suite.need_java()
