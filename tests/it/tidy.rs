@@ -13,13 +13,13 @@ use ottla::common::loggers;
 /// The parts of `docs/internals/architecture.md`: each one's name, its crates, and the other parts and
 /// single crates that they may use. A `*` stands for any ending.
 const PARTS: &[(&str, &[&str], &[&str])] = &[
-    ("Base", &["wire", "kerberos", "security", "client", "service", "budget"], &[]),
-    ("Broker", &["log", "coordinator", "node", "broker"], &["Base"]),
+    ("Base", &["wire", "kerberos", "security", "client", "service", "budget", "bucket"], &[]),
+    ("Broker", &["log", "remote", "coordinator", "node", "broker"], &["Base"]),
     ("Formats", &["java", "schema", "data", "serdes", "generator"], &["wire", "security"]),
-    ("Tools", &["cli", "tools", "record-tools"], &["Base", "Formats", "log"]),
+    ("Tools", &["cli", "tools", "record-tools"], &["Base", "Formats", "log", "remote"]),
     ("Services", &["registry", "connect", "connect-*", "streams", "sql*", "console"], &["Base", "Formats", "cli"]),
     ("Connectors", &["connector-*"], &["Base", "Formats", "connect-api", "connect-converters", "connect-transforms"]),
-    ("Simulator", &["simulator"], &["Base", "log"]),
+    ("Simulator", &["simulator"], &["Base", "log", "remote"]),
 ];
 
 /// Dependencies between parts that only one crate may have.

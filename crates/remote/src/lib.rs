@@ -1,0 +1,1 @@
+//! The segments and backups that tiered storage keeps in a bucket.
