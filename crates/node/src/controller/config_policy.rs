@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Controller;
 use super::api_error::ApiError;
 use super::brokers::MIN_ISR;
+use super::config_source::DEFAULT;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
 use crate::metadata::schema::EffectiveConfig;
@@ -17,8 +18,6 @@ type Accepted = BTreeMap<ConfigResource, Configs>;
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 const JUDGED: [&str; 5] = [MIN_ISR, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG];
-/// The source of a value that nobody has set, as DescribeConfigs numbers it.
-const DEFAULT_CONFIG: i8 = 5;
 
 /// A change of a config that a rule may forbid.
 enum Risk {
@@ -128,7 +127,7 @@ impl Controller {
         let name = after.name.as_str();
         let [old, new] = [before, after].map(|config| config.value.as_deref().unwrap_or_default().trim());
         // The brokers' files may have a default that a separate controller's file lacks.
-        let is_unknown = |config: &EffectiveConfig| config.source == DEFAULT_CONFIG && self.image.cluster.broker(self.node_id).is_none();
+        let is_unknown = |config: &EffectiveConfig| config.source == DEFAULT && self.image.cluster.broker(self.node_id).is_none();
         // An old value that only brokers can resolve, such as `${env:NAME}`, may be the highest.
         if name == MIN_ISR {
             return (is_unknown(before) || replicas(new) < old.parse().unwrap_or(usize::MAX)).then(|| Risk::MinIsr(replicas(new)));
@@ -138,9 +137,11 @@ impl Controller {
             CLEANUP_POLICY => (new.is_empty(), new.split(',').map(str::trim).any(is_added)),
             _ => (limit(new) == Some(u64::MAX), limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX)),
         };
-        // An unknown lag counts as Kafka's default, which is 0.
-        if name != COMPACTION_LAG && (is_unknown(after) || (is_unknown(before) && !keeps_all)) {
-            return Some(Risk::Loss(format!("its {name} cannot change until the controllers' properties have the brokers' log.{name}")));
+        if is_unknown(after) || (is_unknown(before) && !keeps_all) {
+            let prefix = if name == COMPACTION_LAG { "log.cleaner" } else { "log" };
+            return Some(Risk::Loss(format!(
+                "its {name} cannot change until the controllers' properties have the brokers' {prefix}.{name}"
+            )));
         }
         keeps_less.then(|| Risk::Loss(format!("its {name} cannot change from {old} to {new}")))
     }

@@ -17,6 +17,7 @@ pub mod alter_partition;
 pub mod api_error;
 pub mod brokers;
 mod config_policy;
+pub(crate) mod config_source;
 pub mod configs;
 pub(crate) mod decision;
 pub mod directories;

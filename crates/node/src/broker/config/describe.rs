@@ -9,6 +9,9 @@ use super::DynamicConfig;
 use super::dynamic::Snapshot;
 use crate::broker::node::loggers;
 use crate::common::topic_name;
+use crate::controller::config_source::{
+    CLIENT_METRICS, DEFAULT, DYNAMIC_BROKER, DYNAMIC_BROKER_LOGGER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, GROUP, STATIC_BROKER,
+};
 use crate::controller::{topic_policy, validation_backup};
 use crate::metadata::config::{self, ConfigType, ConfigValue, DefaultValue, Definition, UpdateMode, synonyms};
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -17,15 +20,6 @@ use crate::protocol::messages::describe_configs_request::DescribeConfigsResource
 use crate::protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym};
 
 type Properties = BTreeMap<String, String>;
-
-const DYNAMIC_TOPIC: i8 = 1;
-const DYNAMIC_BROKER: i8 = 2;
-const DYNAMIC_DEFAULT_BROKER: i8 = 3;
-const STATIC_BROKER: i8 = 4;
-const DEFAULT: i8 = 5;
-const DYNAMIC_BROKER_LOGGER: i8 = 6;
-const CLIENT_METRICS: i8 = 7;
-const GROUP: i8 = 8;
 
 /// The error code of a refusal and its text for the client. Without a text, the code's own text is
 /// used.

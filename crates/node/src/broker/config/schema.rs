@@ -9,18 +9,13 @@ use ottla_wire::internal::Collect;
 
 use super::DynamicConfig;
 use crate::common::topic_name;
+use crate::controller::config_source::{DEFAULT, DYNAMIC_BROKER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, STATIC_BROKER};
 use crate::metadata::config::{self, ConfigDef, ConfigError, ConfigType, DefaultValue, Definition, rules, synonyms};
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::schema::{ConfigSchema, EffectiveConfig, InvalidConfig};
 use crate::protocol::error_code::ErrorCode;
 
 type Properties = BTreeMap<String, String>;
-
-const DYNAMIC_TOPIC: i8 = 1;
-const DYNAMIC_BROKER: i8 = 2;
-const DYNAMIC_DEFAULT_BROKER: i8 = 3;
-const STATIC_BROKER: i8 = 4;
-const DEFAULT: i8 = 5;
 
 /// The definitions of all configs, with the values of one node.
 pub struct NodeConfigSchema {

@@ -8,7 +8,7 @@ const REFUSED: ErrorCode = ErrorCode::PolicyViolation;
 
 type Configs = BTreeMap<String, String>;
 
-/// Resolves two configs, which have the same name in every layer.
+/// Resolves three configs, which have the same name in every layer.
 struct Layers {
     file: Configs,
 }
@@ -39,7 +39,7 @@ impl ConfigSchema for Layers {
             let (value, source) = set.unwrap_or(("1", 5));
             EffectiveConfig { name: name.to_owned(), value: Some(value.to_owned()), read_only: false, source, is_sensitive: false }
         };
-        vec![resolve(brokers::MIN_ISR), resolve("retention.ms")]
+        vec![resolve(brokers::MIN_ISR), resolve("retention.ms"), resolve("min.compaction.lag.ms")]
     }
 
     fn static_min_insync_replicas(&self) -> i32 {
@@ -120,4 +120,16 @@ fn a_separate_controller_does_not_guess_the_retention_of_the_brokers() {
     assert_eq!(replace(&mut cluster, ConfigResource::topic("b"), "retention.ms", "-1"), ErrorCode::None);
     restart_with(&mut cluster, &[protected, ("retention.ms", "1000")]);
     assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", MONTH), ErrorCode::None);
+}
+
+#[test]
+fn a_separate_controller_does_not_guess_the_compaction_lag_of_the_brokers() {
+    const LAG: &str = "min.compaction.lag.ms";
+    let protected = ("topic.policy.protected.pattern", ".*");
+    let mut cluster = Cluster::new(&[1]);
+    cluster.create_one(topic("a", 1, 1));
+    restart_with(&mut cluster, &[protected]);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), LAG, "5000"), REFUSED);
+    restart_with(&mut cluster, &[protected, (LAG, "1000")]);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), LAG, "5000"), ErrorCode::None);
 }
