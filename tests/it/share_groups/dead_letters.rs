@@ -301,3 +301,23 @@ fn a_session_that_outlives_its_group_does_not_move_a_new_one() {
     assert_eq!(a.acknowledge(2, 2, ACCEPT), ErrorCode::NotLeaderOrFollower);
     assert_eq!(Member::join(&it.broker, "b").fetch(3), [(0, 2, 1)]);
 }
+
+#[test]
+fn a_session_that_outlives_its_member_keeps_no_records_from_a_group_that_was_reset() {
+    let it = Fixture::new(3);
+    let reset = "--group g --reset-offsets --topic t --to-earliest --execute";
+    let mut left = Vec::new();
+    for (name, deletes) in [("a", true), ("b", false), ("c", false)] {
+        it.run("kafka-share-groups", reset);
+        let mut member = Member::join(&it.broker, name);
+        assert_eq!(member.fetch(2), [(0, 1, 1)]);
+        assert_eq!(member.acknowledge(0, 1, ACCEPT), ErrorCode::None);
+        assert_eq!(member.fetch(1), [(2, 2, 1)]);
+        assert_eq!(member.acknowledge(2, 2, ACCEPT), ErrorCode::None);
+        assert_eq!(member.beat(-1, None).error_code, 0);
+        left.push(member);
+        if deletes {
+            it.run("kafka-share-groups", "--group g --delete");
+        }
+    }
+}

@@ -21,8 +21,8 @@
 //! Differs: an epoch of -1 skips its check, as in Kafka 4.3. Kafka 4.4 refuses it.
 //!
 //! Differs: a write to a new state is fenced until a leader has read that state. A group that is
-//! deleted and created again counts its epochs anew, so they cannot fence a leader's old copy. This
-//! mark is not stored, and a state that was loaded counts as read.
+//! deleted and created again repeats its epochs, so they cannot fence a leader's old copy. Such a
+//! state is stored with the leader epoch -1, which Kafka's coordinator also replaces at a read.
 
 pub mod batches;
 mod offsets;
@@ -33,7 +33,6 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
@@ -52,6 +51,8 @@ use crate::protocol::error_code::ErrorCode;
 pub const UNINITIALIZED_START_OFFSET: i64 = -1;
 /// The delivery complete count of a state without a start offset.
 pub const UNINITIALIZED_DELIVERY_COMPLETE_COUNT: i32 = -1;
+/// The leader epoch of a state that no leader has read.
+const UNREAD: i32 = -1;
 
 /// The key of a share group's state for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -177,8 +178,12 @@ struct State {
     state_epoch: i32,
     /// The number of updates since the last snapshot that their number required.
     updates: i32,
-    /// Whether the state is new, and no leader has read it. Most reads have no record to replay.
-    is_unread: AtomicBool,
+}
+
+impl State {
+    fn is_unread(&self) -> bool {
+        self.offset.leader_epoch == UNREAD
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -190,12 +195,11 @@ pub struct ShareShard {
     states: BTreeMap<SharePartitionKey, State>,
     offsets: Offsets,
     timers: Timers<ColdSnapshots, ()>,
-    is_loaded: bool,
 }
 
 impl ShareShard {
     pub fn new(config: ShareCoordinatorConfig) -> ShareShard {
-        ShareShard { config, states: BTreeMap::new(), offsets: Offsets::default(), timers: Timers::default(), is_loaded: false }
+        ShareShard { config, states: BTreeMap::new(), offsets: Offsets::default(), timers: Timers::default() }
     }
 
     /// Returns the state of a share partition, if it was initialized.
@@ -240,6 +244,25 @@ impl ShareShard {
         Ok(record(ShareRecord::Snapshot(key, Some(state))))
     }
 
+    /// As [`ShareShard::initialize_state`]. Unless the state epoch fences every earlier copy of the
+    /// state, a leader must then read before it may write.
+    #[doc(hidden)]
+    pub fn initialize_and_fence(
+        &self,
+        now: Now,
+        key: SharePartitionKey,
+        state_epoch: i32,
+        start_offset: i64,
+        topic_exists: bool,
+    ) -> Result<Effects, ShareStateError> {
+        let needs_read = self.states.get(&key).is_none_or(|current| current.is_unread() || current.state_epoch >= state_epoch);
+        let mut effects = self.initialize_state(now, key, state_epoch, start_offset, topic_exists)?;
+        if needs_read && let [ShareRecord::Snapshot(_, Some(state))] = effects.records.as_mut_slice() {
+            state.leader_epoch = UNREAD;
+        }
+        Ok(effects)
+    }
+
     /// Stores the state that a partition's leader reports.
     pub fn write_state(
         &self,
@@ -256,7 +279,7 @@ impl ShareShard {
         if write.leader_epoch != -1 && current.leader_epoch > write.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch.into());
         }
-        if write.state_epoch != -1 && (current.state_epoch > write.state_epoch || current.is_unread.load(Ordering::Relaxed)) {
+        if write.state_epoch != -1 && (current.state_epoch > write.state_epoch || current.is_unread()) {
             return Err(ErrorCode::FencedStateEpoch.into());
         }
         check_exists(topic_exists)?;
@@ -288,11 +311,10 @@ impl ShareShard {
             return Err(ErrorCode::FencedLeaderEpoch.into());
         }
         check_exists(topic_exists)?;
-        current.is_unread.store(false, Ordering::Relaxed);
         let offset = &current.offset;
         let read =
             ReadState { state_epoch: offset.state_epoch, start_offset: offset.start_offset, state_batches: offset.state_batches.clone() };
-        if leader_epoch == -1 || current.leader_epoch == leader_epoch {
+        if leader_epoch == -1 || (current.leader_epoch == leader_epoch && !current.is_unread()) {
             return Ok((read, Effects::default()));
         }
         let write = WriteState {
@@ -313,7 +335,7 @@ impl ShareShard {
         Ok(match self.state(key) {
             Some(state) => StateSummary {
                 state_epoch: state.state_epoch,
-                leader_epoch: state.leader_epoch,
+                leader_epoch: state.leader_epoch.max(0),
                 start_offset: state.start_offset,
                 delivery_complete_count: state.delivery_complete_count,
             },
@@ -411,8 +433,8 @@ impl ShareShard {
                 }
             }
             None => {
-                let (leader_epoch, state_epoch) = (value.leader_epoch, value.state_epoch);
-                self.states.insert(key, State { offset: value, leader_epoch, state_epoch, updates: 0, is_unread: self.is_loaded.into() });
+                let (leader_epoch, state_epoch) = (value.leader_epoch.max(0), value.state_epoch);
+                self.states.insert(key, State { offset: value, leader_epoch, state_epoch, updates: 0 });
             }
         }
     }
@@ -420,7 +442,7 @@ impl ShareShard {
     fn replay_update(&mut self, key: SharePartitionKey, value: ShareGroupOffset) {
         let Some(state) = self.states.get_mut(&key) else {
             let (leader_epoch, state_epoch) = (value.leader_epoch, value.state_epoch);
-            self.states.insert(key, State { offset: value, leader_epoch, state_epoch, updates: 1, is_unread: false.into() });
+            self.states.insert(key, State { offset: value, leader_epoch, state_epoch, updates: 1 });
             return;
         };
         state.leader_epoch = state.leader_epoch.max(value.leader_epoch);
@@ -474,7 +496,6 @@ impl Shard for ShareShard {
     }
 
     fn on_loaded(&mut self, now: Now) -> Effects {
-        self.is_loaded = true;
         self.timers.schedule(now, ColdSnapshots, self.config.cold_partition_snapshot_interval_ms, ());
         Effects::default()
     }

@@ -187,3 +187,19 @@ fn a_late_write_takes_no_progress_back() {
         assert_eq!((summary.start_offset, summary.delivery_complete_count), stored, "after {written:?}");
     }
 }
+
+#[test]
+fn a_state_whose_epoch_fences_nothing_takes_no_write_before_a_read_also_after_a_failover() {
+    let mut it = Fixture::new();
+    let refusal = |it: &Fixture| it.restarted().write_state(at(0), key(), write(9, vec![]), true).err().map(|error| error.code);
+    for start_offset in [3, 0] {
+        let effects = it.shard.initialize_and_fence(at(5), key(), 0, start_offset, true).expect("initialized");
+        it.apply(effects);
+        let effects = it.shard.snapshot_cold_partitions(at(2000));
+        assert_eq!(it.apply(effects).len(), 1);
+        assert_eq!(refusal(&it), Some(ErrorCode::FencedStateEpoch));
+        assert_eq!(it.shard.read_state_summary(&key(), true).expect("a summary").leader_epoch, 0);
+        assert_eq!(it.read(0).expect("read").start_offset, start_offset);
+        assert_eq!(refusal(&it), None);
+    }
+}

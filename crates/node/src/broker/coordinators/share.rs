@@ -116,7 +116,7 @@ impl ShareCoordinator {
     /// See [`ShareShard::initialize_state`].
     pub(crate) async fn initialize(&self, key: SharePartitionKey, state_epoch: i32, start_offset: i64) -> Result<(), ShareStateError> {
         let operation = move |shard: &mut ShareShard, now, key, exists| {
-            shard.initialize_state(now, key, state_epoch, start_offset, exists).map(|effects| ((), effects))
+            shard.initialize_and_fence(now, key, state_epoch, start_offset, exists).map(|effects| ((), effects))
         };
         self.write(key, "initialize", operation).await
     }

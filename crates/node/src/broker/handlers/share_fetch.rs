@@ -63,6 +63,9 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         }
         Err(error) => return failed(error),
     };
+    if let SessionContext::Initial(partitions) = &context {
+        shares.drop_outdated(&key.group_id, partitions).await;
+    }
 
     let acknowledgements = if has_acknowledgements {
         let batches = request.topics.iter().flat_map(|topic| {

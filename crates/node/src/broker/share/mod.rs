@@ -28,6 +28,7 @@ pub(crate) mod groups;
 mod in_flight;
 mod log_batches;
 mod offset_reset;
+mod resets;
 mod sessions;
 mod share_partition;
 
@@ -122,6 +123,8 @@ struct Inner {
     is_writing: bool,
     /// Whether a task is writing dead letters.
     is_archiving: bool,
+    /// The start offset that the coordinator has last confirmed.
+    persisted_start_offset: Option<i64>,
 }
 
 impl Inner {
@@ -293,7 +296,13 @@ impl SharePartitions {
         let new = Arc::new(Loaded {
             key: key.clone(),
             partition,
-            inner: Mutex::new(Inner { state: State::Loading, writes: Vec::new(), is_writing: false, is_archiving: false }),
+            inner: Mutex::new(Inner {
+                state: State::Loading,
+                writes: Vec::new(),
+                is_writing: false,
+                is_archiving: false,
+                persisted_start_offset: None,
+            }),
             waiters: Arc::default(),
             locks_changed: Arc::default(),
             is_abandoned: AtomicBool::new(false),
@@ -466,6 +475,7 @@ async fn load(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
 async fn restore(shares: &SharePartitions, loaded: &Loaded) -> Result<SharePartition, ShareError> {
     let leader_epoch = loaded.partition.leader_epoch();
     let read = shares.persister.read(&loaded.key, leader_epoch).await?;
+    loaded.lock().persisted_start_offset = Some(read.start_offset);
     let reset = (read.start_offset == UNINITIALIZED_START_OFFSET).then(|| offset_reset_of(shares, loaded));
     let start_offset = reset.map_or(Ok(read.start_offset), |reset| initial_offset(shares, loaded, reset))?;
     let partition = SharePartition::new(leader_epoch, start_offset, &read).map_err(|problem| {
@@ -477,6 +487,7 @@ async fn restore(shares: &SharePartitions, loaded: &Loaded) -> Result<ShareParti
     })?;
     if reset.is_some_and(|reset| reset != OffsetReset::Earliest) {
         shares.persister.write(&loaded.key, &partition.write_state(Vec::new())).await?;
+        loaded.lock().persisted_start_offset = Some(start_offset);
     }
     Ok(partition)
 }
@@ -531,6 +542,9 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
         let settings = shares.settings(&loaded.key.group_id);
         {
             let mut inner = loaded.lock();
+            if result.is_ok() {
+                inner.persisted_start_offset = Some(request.start_offset);
+            }
             if let State::Active(partition) = &mut inner.state {
                 for transition in writes.iter().filter_map(|write| write.transition) {
                     partition.complete(shares.clock.monotonic_ms(), &settings, transition, result.is_ok());

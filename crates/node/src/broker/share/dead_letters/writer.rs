@@ -20,8 +20,8 @@ use crate::broker::net::complaints::Complaints;
 use crate::broker::share::share_partition::DeadRecord;
 use crate::broker::share::{Loaded, ShareError, State, Write, log_batches};
 use crate::broker::tasks::boxed;
+use crate::coordinator::share::ShareStateError;
 use crate::coordinator::share::batches::delivery_state::ARCHIVING;
-use crate::coordinator::share::{ShareStateError, UNINITIALIZED_START_OFFSET};
 use crate::metadata::image::ConfigResource;
 use crate::protocol::error_code::ErrorCode;
 
@@ -99,8 +99,7 @@ impl Writer {
         };
         // Only then have the writes of all its archiving records ended.
         let is_abandoned = loaded.is_abandoned();
-        let summary = self.broker.share_persister.read_summary(&loaded.key).await?;
-        let differs = summary.state_epoch != own.state_epoch || summary.start_offset == UNINITIALIZED_START_OFFSET;
+        let differs = self.broker.shares.is_outdated(loaded).await?;
         if differs || !is_abandoned {
             return Ok(differs);
         }

@@ -88,7 +88,7 @@ impl World {
             rejected: BTreeSet::new(),
             dead_letters: BTreeSet::new(),
         };
-        let effects = world.shard.initialize_state(world.now(), key(), 0, 0, true).expect("initialized");
+        let effects = world.shard.initialize_and_fence(world.now(), key(), 0, 0, true).expect("initialized");
         world.append(effects);
         world.load();
         world
