@@ -1,1 +1,7 @@
 //! The segments and backups that tiered storage keeps in a bucket.
+
+mod error;
+mod segment;
+
+pub use error::RemoteError;
+pub use segment::{AbortedTxn, IndexType, ListedSegment, SegmentData, SegmentMetadata};
