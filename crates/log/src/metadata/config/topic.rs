@@ -2,13 +2,13 @@
 //!
 //! Source: `LogConfig`, `ServerTopicConfigSynonyms`.
 //!
-//! Differs: Kafka does not have the configs of schema validation. They count as internal, so that
-//! only a topic that sets them is described with them.
+//! Differs: Kafka does not have `remote.upload.interval.ms` and the configs of schema validation.
+//! They count as internal, so that only a topic that sets them is described with them.
 
 use super::ConfigType::{Boolean, Double, Int, List, Long, String};
 use super::Importance::Medium;
 use super::Validator::{Any, AtLeast, Between, BetweenDoubles, GzipLevel, OneOf, SubsetOf, ThrottledReplicas};
-use super::broker::{LZ4_LEVEL, PREALLOCATE, TIERED};
+use super::broker::{LZ4_LEVEL, PREALLOCATE};
 use super::{Definition, define, no_default};
 
 const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
@@ -45,14 +45,15 @@ pub(super) const TOPIC: &[Definition] = &[
     define("leader.replication.throttled.replicas", List, "", ThrottledReplicas, Medium),
     define("follower.replication.throttled.replicas", List, "", ThrottledReplicas, Medium),
     define("remote.storage.enable", Boolean, "false", Any, Medium),
-    define("local.retention.ms", Long, "-2", AtLeast(-2), Medium).synonym("log.local.retention.ms").harmless(TIERED),
-    define("local.retention.bytes", Long, "-2", AtLeast(-2), Medium).synonym("log.local.retention.bytes").harmless(TIERED),
-    define("remote.log.copy.disable", Boolean, "false", Any, Medium).harmless(TIERED),
-    define("remote.copy.lag.ms", Long, "0", AtLeast(-1), Medium).synonym("log.remote.copy.lag.ms").harmless(TIERED),
-    define("remote.copy.lag.bytes", Long, "-1", AtLeast(-1), Medium).synonym("log.remote.copy.lag.bytes").harmless(TIERED),
-    define("remote.log.delete.on.disable", Boolean, "false", Any, Medium).harmless(TIERED),
+    define("local.retention.ms", Long, "-2", AtLeast(-2), Medium).synonym("log.local.retention.ms"),
+    define("local.retention.bytes", Long, "-2", AtLeast(-2), Medium).synonym("log.local.retention.bytes"),
+    define("remote.log.copy.disable", Boolean, "false", Any, Medium),
+    define("remote.copy.lag.ms", Long, "0", AtLeast(-1), Medium).synonym("log.remote.copy.lag.ms"),
+    define("remote.copy.lag.bytes", Long, "-1", AtLeast(-1), Medium).synonym("log.remote.copy.lag.bytes"),
+    define("remote.log.delete.on.disable", Boolean, "false", Any, Medium),
     define("errors.deadletterqueue.group.enable", Boolean, "false", Any, Medium),
     no_default("internal.segment.bytes", Int, Any, Medium).internal(),
+    define("remote.upload.interval.ms", Long, "-1", AtLeast(-1), Medium).synonym("log.remote.upload.interval.ms").internal(),
     define("confluent.key.schema.validation", Boolean, "false", Any, Medium).internal(),
     define("confluent.value.schema.validation", Boolean, "false", Any, Medium).internal(),
     // Confluent's brokers take any class, so the controller judges these, and not the tools.

@@ -451,6 +451,11 @@ impl BrokerConfig {
         self.process_roles.contains(&ProcessRole::Controller)
     }
 
+    /// Returns `remote.log.storage.system.enable`.
+    pub(crate) fn can_tier(&self) -> bool {
+        self.value("remote.log.storage.system.enable").as_bool().unwrap_or(false)
+    }
+
     /// Returns `controller.death.watch.enable`.
     pub(crate) fn has_death_watch(&self) -> bool {
         self.originals.get(DEATH_WATCH_ENABLE).is_none_or(|text| !text.trim().eq_ignore_ascii_case("false"))

@@ -113,8 +113,7 @@ impl ConfigSchema for NodeConfigSchema {
         let checked = match resource.type_ {
             ConfigResourceType::Topic => set().and_then(|configs| {
                 let current = self.config.current();
-                let tiered = current.value("remote.log.storage.system.enable").as_bool().unwrap_or(false);
-                rules::validate_topic(existing, &configs, &current.topic_defaults(), tiered).map(drop)
+                rules::validate_topic(existing, &configs, &current.topic_defaults(), current.can_tier()).map(drop)
             }),
             ConfigResourceType::ClientMetrics => set().and_then(|configs| rules::validate_client_metrics(&resource.name, &configs)),
             ConfigResourceType::Group => set().and_then(|configs| rules::validate_group(&configs, self.config.current().values())),
