@@ -6,14 +6,17 @@ pub use crate::aws::profiles::parse_aws_profiles;
 pub use crate::aws::provider::ServerCredentials;
 pub use crate::aws::region::region_of_host;
 pub use crate::aws::signature::{SignedRequest, Signer};
+pub use crate::aws::source::AwsSource;
 pub use crate::aws::sts::{sts_url, xml_text};
 pub use crate::command::runner::wrap_commands;
 pub use crate::command::words::split_command;
 pub use crate::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, is_command, take_commands};
+pub use crate::environment::variable;
 pub use crate::http::proxy::is_no_proxy_host;
 use crate::jaas::LoginModule;
 pub use crate::network::Network;
 pub use crate::oauth::assertion::sign_jwt;
+pub use crate::renewal::{Fetching, Lease, Renewing};
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
 pub use crate::sasl::no_login::NoLogin;
@@ -28,8 +31,9 @@ pub use crate::x509::lost_lists::ListedAuthorities;
 /// The HTTP client of the tools, the services and the connectors.
 pub mod http_client {
     pub use crate::http::client::{HttpClient, Limits, Sending};
+    pub use crate::http::connector::Way;
     pub use crate::http::error::{HttpError, HttpErrorKind};
-    pub use crate::http::proxy::Proxy;
+    pub use crate::http::proxy::{Proxy, Socks};
 }
 
 /// Returns the authorities that have a revocation list, if a listener checks its clients with

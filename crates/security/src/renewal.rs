@@ -14,15 +14,15 @@ const RETRY_MS: i64 = 10_000;
 const MAX_WAIT_MS: u64 = 5_000;
 
 /// A boxed future, so that the crates that await it need not compile it.
-pub(crate) type Fetching<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
+pub type Fetching<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
 
-pub(crate) struct Lease<T> {
-    pub(crate) value: T,
-    pub(crate) renew_at_ms: i64,
-    pub(crate) expires_at_ms: i64,
+pub struct Lease<T> {
+    pub value: T,
+    pub renew_at_ms: i64,
+    pub expires_at_ms: i64,
 }
 
-pub(crate) struct Renewing<T> {
+pub struct Renewing<T> {
     /// What the log calls the value.
     name: &'static str,
     /// Stays locked during a renewal, so that simultaneous logins share its result.
@@ -30,12 +30,12 @@ pub(crate) struct Renewing<T> {
 }
 
 impl<T: Clone> Renewing<T> {
-    pub(crate) fn new(name: &'static str) -> Renewing<T> {
+    pub fn new(name: &'static str) -> Renewing<T> {
         Renewing { name, held: Mutex::default() }
     }
 
     /// Awaits `fetch` only if there is no value, or if it is due.
-    pub(crate) async fn get(&self, now_ms: i64, fetch: Fetching<'_, Lease<T>>) -> Result<T, String> {
+    pub async fn get(&self, now_ms: i64, fetch: Fetching<'_, Lease<T>>) -> Result<T, String> {
         let mut held = self.held.lock().await;
         let Some(valid) = held.as_mut().filter(|held| now_ms < held.expires_at_ms) else {
             return Ok(held.insert(fetch.await?).value.clone());

@@ -17,7 +17,7 @@ impl AwsCredentials {
     /// Reads keys from the three settings that `names` lists: the id, the secret and the token. It
     /// returns `None` if neither key is set. One key alone is an error, because to skip it would
     /// mean another identity.
-    pub(crate) fn named(names: [&str; 3], value: &dyn Fn(&str) -> Option<String>) -> Result<Option<AwsCredentials>, String> {
+    pub fn named(names: [&str; 3], value: &dyn Fn(&str) -> Option<String>) -> Result<Option<AwsCredentials>, String> {
         match names.map(value) {
             [Some(access_key_id), Some(secret), token] => Ok(Some(AwsCredentials {
                 access_key_id,
@@ -31,7 +31,7 @@ impl AwsCredentials {
     }
 
     /// Reads the fields that STS and a process have in common.
-    pub(super) fn of_fields(field: &dyn Fn(&str) -> Option<String>) -> Result<AwsCredentials, &'static str> {
+    pub fn of_fields(field: &dyn Fn(&str) -> Option<String>) -> Result<AwsCredentials, &'static str> {
         let keys = AwsCredentials::named(["AccessKeyId", "SecretAccessKey", "SessionToken"], field);
         let keys = keys.ok().flatten().ok_or("no AccessKeyId or no SecretAccessKey")?;
         let expiration = field("Expiration").map(|text| text.parse::<Timestamp>()).transpose();

@@ -1,6 +1,6 @@
 //! What any client of AWS needs: credentials, a region, and signatures. Nothing here knows Kafka.
 //!
-//! Invariant: no code asks the metadata address of an instance or of a container.
+//! Invariant: no code here asks the metadata address of an instance or of a container.
 
 pub(crate) mod credentials;
 pub(crate) mod profiles;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::credentials::AwsCredentials;
 use super::profiles::Profiles;
-use super::source::{First, Role, Source};
+use super::source::{AwsSource, First, Role, Source};
 use super::sts::{Sts, StsOptions};
 use crate::command::runner::{self, Runner};
 use crate::renewal::{Fetching, Lease, Renewing};
@@ -16,6 +16,8 @@ use crate::text_file;
 pub(crate) enum Identity {
     /// That of the variables or of the usual profile.
     Usual,
+    /// That of the first of these places that is set up, and the error if none is.
+    Among(&'static [AwsSource], String),
     Profile(String),
     /// Without `keys`, the usual identity assumes the role.
     Role {
@@ -42,6 +44,16 @@ impl ServerCredentials {
     pub fn usual() -> ServerCredentials {
         let sts = StsOptions { region: None, uses_fips: false, max_retries: 3, max_backoff: Duration::from_secs(2) };
         ServerCredentials(Provider { runner: None, ..Provider::new(Identity::Usual, sts, false, Duration::ZERO) })
+    }
+
+    /// Looks only in these places. `lack` is the error if none of them is set up.
+    pub fn among(places: &'static [AwsSource], lack: String) -> ServerCredentials {
+        ServerCredentials(Provider { identity: Identity::Among(places, lack), ..ServerCredentials::usual().0 })
+    }
+
+    /// Returns the first of `variables` that is set, or else `key` of the usual profile.
+    pub fn setting(variables: &[&str], key: &str) -> Result<Option<String>, String> {
+        Ok(Profiles::load()?.setting(None, variables, key))
     }
 
     pub fn get(&self, now_ms: i64) -> Fetching<'_, AwsCredentials> {
@@ -75,6 +87,7 @@ impl Provider {
     fn source(&self, profiles: &Profiles) -> Result<Source, String> {
         match &self.identity {
             Identity::Usual => Source::usual(profiles),
+            Identity::Among(places, lack) => Source::first_of(places, profiles)?.ok_or_else(|| lack.clone()),
             Identity::Profile(name) => Source::of_profile(profiles, name),
             Identity::Role { role, keys } => {
                 let mut source = keys.clone().map_or_else(|| Source::usual(profiles), |keys| Ok(First::Keys(keys).into()))?;

@@ -45,28 +45,49 @@ impl From<First> for Source {
     }
 }
 
-impl Source {
-    /// Returns the source for a user who names none.
-    pub(crate) fn usual(profiles: &Profiles) -> Result<Source, String> {
+/// A place in which credentials may be set up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AwsSource {
+    Variables,
+    JavaOptions,
+    WebIdentity,
+    Profile,
+}
+
+impl AwsSource {
+    fn read(self, profiles: &Profiles) -> Result<Option<Source>, String> {
         let java = java_properties::all().map_err(|error| error.0)?;
         let option = |name: &str| java.get(name).map(|option| option.value.clone()).filter(|value| !value.is_empty());
-        if let Some(keys) = keys_of_variables()? {
-            return Ok(First::Keys(keys).into());
-        }
-        if let Some(keys) = AwsCredentials::named(["aws.accessKeyId", "aws.secretAccessKey", "aws.sessionToken"], &option)? {
-            return Ok(First::Keys(keys).into());
-        }
-        if let Some(token_file) = variable("AWS_WEB_IDENTITY_TOKEN_FILE") {
-            let arn = variable("AWS_ROLE_ARN").ok_or("AWS_WEB_IDENTITY_TOKEN_FILE is set without AWS_ROLE_ARN: set both")?;
-            let session_name = variable("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| SESSION_NAME.to_owned());
-            let role = Role { arn, session_name, external_id: None, duration_seconds: None };
-            return Ok(First::WebIdentity { role, token_file: token_file.into() }.into());
-        }
-        if let Some(name) = profiles::chosen_by_environment() {
-            return Source::of_profile(profiles, &name);
-        }
-        if profiles.get("default").is_some_and(has_credentials) {
-            return Source::of_profile(profiles, "default");
+        let keys = match self {
+            AwsSource::Variables => keys_of_variables()?,
+            AwsSource::JavaOptions => AwsCredentials::named(["aws.accessKeyId", "aws.secretAccessKey", "aws.sessionToken"], &option)?,
+            AwsSource::WebIdentity => {
+                let Some(token_file) = variable("AWS_WEB_IDENTITY_TOKEN_FILE") else { return Ok(None) };
+                let arn = variable("AWS_ROLE_ARN").ok_or("AWS_WEB_IDENTITY_TOKEN_FILE is set without AWS_ROLE_ARN: set both")?;
+                let session_name = variable("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| SESSION_NAME.to_owned());
+                let role = Role { arn, session_name, external_id: None, duration_seconds: None };
+                return Ok(Some(First::WebIdentity { role, token_file: token_file.into() }.into()));
+            }
+            AwsSource::Profile => {
+                let usual = profiles.get("default").is_some_and(has_credentials).then(|| "default".to_owned());
+                return profiles::chosen_by_environment().or(usual).map(|name| Source::of_profile(profiles, &name)).transpose();
+            }
+        };
+        Ok(keys.map(|keys| First::Keys(keys).into()))
+    }
+}
+
+impl Source {
+    /// Returns the source of the first place that is set up.
+    pub(crate) fn first_of(places: &[AwsSource], profiles: &Profiles) -> Result<Option<Source>, String> {
+        places.iter().find_map(|place| place.read(profiles).transpose()).transpose()
+    }
+
+    /// Returns the source for a user who names none.
+    pub(crate) fn usual(profiles: &Profiles) -> Result<Source, String> {
+        let all = [AwsSource::Variables, AwsSource::JavaOptions, AwsSource::WebIdentity, AwsSource::Profile];
+        if let Some(source) = Source::first_of(&all, profiles)? {
+            return Ok(source);
         }
         let of_container = ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];
         Err(match of_container.into_iter().find(|name| variable(name).is_some()) {

@@ -68,7 +68,12 @@ impl HttpClient {
 
     /// As [`HttpClient::new`], but every request goes through the proxy if there is one.
     pub fn through(proxy: Option<Proxy>, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
-        let (way, connect_timeout) = (proxy.map_or(Way::Direct, Way::Through), limits.connect_timeout);
+        HttpClient::by(proxy.map_or(Way::Direct, Way::Through), tls, limits)
+    }
+
+    /// As [`HttpClient::new`], but connections take this way.
+    pub fn by(way: Way, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
+        let connect_timeout = limits.connect_timeout;
         HttpClient::over(Connector { tls: Mutex::new(tls), tls_advice: None, way, connect_timeout, handshake_timeout: None }, limits)
     }
 
@@ -147,10 +152,14 @@ impl Shared {
         let login = self.connector.forwarder(request.uri()).and_then(Proxy::authorization);
         // A server may pass on a request that has come in another version.
         *request.version_mut() = Version::HTTP_11;
+        // hyper states no length for an empty body, and object stores insist on one.
+        let states_zero = request.body().is_empty() && request.headers().get(header::CONTENT_LENGTH).is_some_and(|length| length == "0");
         let headers = request.headers_mut();
         headers.insert(header::HOST, host);
         headers.extend(login.and_then(|login| HeaderValue::try_from(login).ok()).map(|login| (header::PROXY_AUTHORIZATION, login)));
-        headers.remove(header::CONTENT_LENGTH);
+        if !states_zero {
+            headers.remove(header::CONTENT_LENGTH);
+        }
         headers.remove(header::TRANSFER_ENCODING);
         Ok(())
     }

@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::error::{HttpError, HttpErrorKind};
-use super::proxy::Proxy;
+use super::proxy::{Proxy, Socks};
 use super::url::{host_and_port, is_secure};
 use crate::settings::Settings;
 use crate::stream::Stream;
@@ -32,11 +32,12 @@ const HEAD_START: Duration = Duration::from_secs(1);
 type Opening<'a> = Pin<Box<dyn Future<Output = Result<Link, HttpError>> + Send + 'a>>;
 
 /// Which way connections take.
-#[derive(Debug)]
-pub(super) enum Way {
+#[derive(Clone, Debug)]
+pub enum Way {
     Direct,
     /// Only through this proxy, which the user has named for this client.
     Through(Proxy),
+    Socks(Socks),
     /// Directly, or through the proxy of Java's options or of the usual variables.
     OfEnvironment,
 }
@@ -62,7 +63,7 @@ impl Connector {
 
     async fn open(&self, url: &Uri) -> Result<Link, HttpError> {
         match &self.way {
-            Way::Direct => self.connect(url, None).await,
+            Way::Direct | Way::Socks(_) => self.connect(url, None).await,
             Way::Through(proxy) => self.connect(url, Some(proxy)).await,
             Way::OfEnvironment => match proxy_of_environment(url)? {
                 None => self.connect(url, None).await,
@@ -76,6 +77,9 @@ impl Connector {
         let (host, port) = host_and_port(url).unwrap_or_default();
         let is_forwarded = self.forwarder(url).is_some();
         let open = async move {
+            if let Way::Socks(socks) = &self.way {
+                return socks.tunnel(host, port).await;
+            }
             match proxy {
                 None => TcpStream::connect((host, port)).await.map_err(|error| HttpErrorKind::Unreachable.of(&error)),
                 Some(proxy) if is_forwarded => proxy.connect().await,

@@ -5,10 +5,11 @@
 //! through a [`proxy`], and [`endpoint`] asks a server for keys, a token or credentials.
 
 pub(crate) mod client;
-mod connector;
+pub(crate) mod connector;
 mod endpoint;
 pub(crate) mod error;
 pub(crate) mod proxy;
+mod socks;
 mod url;
 
 pub(crate) use self::endpoint::{Endpoint, FORM_TYPE, Form, Patience};

@@ -29,6 +29,27 @@ pub struct Proxy {
     server: Result<Server, &'static str>,
 }
 
+/// A SOCKS5 proxy that a config names.
+#[derive(Clone, Debug)]
+pub struct Socks {
+    pub host: String,
+    pub port: u16,
+    /// A user and a password.
+    pub login: Option<(Secret, Secret)>,
+}
+
+impl Socks {
+    pub(super) async fn tunnel(&self, host: &str, port: u16) -> Result<TcpStream, HttpError> {
+        let failed = |error: std::io::Error| {
+            let kind = if error.kind() == std::io::ErrorKind::PermissionDenied { HttpErrorKind::Proxy } else { HttpErrorKind::Unreachable };
+            kind.because(format!("through the proxy {}:{}: {}", self.host, self.port, kind.of(&error)))
+        };
+        let mut socket = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(failed)?;
+        super::socks::connect(&mut socket, self.login.as_ref(), host, port).await.map_err(failed)?;
+        Ok(socket)
+    }
+}
+
 #[derive(Clone, Debug)]
 struct Server {
     host: String,

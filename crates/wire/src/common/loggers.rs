@@ -18,6 +18,7 @@ use super::inert;
 /// The crates of the workspace, and the names that programs use for them. The modules of
 /// `ottla_cli` and `ottla_record_tools` count among the tools.
 const CRATES: &[(&str, &str)] = &[
+    ("ottla_bucket", "ottla::bucket"),
     ("ottla_cli", "ottla::tools"),
     ("ottla_client", "ottla::client"),
     ("ottla_connect", "ottla::connect"),
@@ -103,9 +104,8 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
     match module {
         "sql" => moved(rest, "::server", "ottla_sql_server").unwrap_or_else(|| format!("ottla_sql{rest}")).into(),
-        "client" | "connect" | "console" | "coordinator" | "kerberos" | "registry" | "security" | "service" | "streams" | "tools" => {
-            format!("ottla_{module}{rest}").into()
-        }
+        "bucket" | "client" | "connect" | "console" | "coordinator" | "kerberos" | "registry" | "security" | "service" | "streams"
+        | "tools" => format!("ottla_{module}{rest}").into(),
         "connector" => format!("{CONNECTOR_CRATE}{}", rest.trim_start_matches("::")).into(),
         _ => match MODULES.iter().find(|(name, _)| *name == module) {
             Some((_, owner)) => {
