@@ -19,6 +19,7 @@ mod services;
 mod share_groups;
 mod streams;
 mod tidy;
+mod tiered;
 mod tools;
 #[path = "../support/watchdog.rs"]
 mod watchdog;

@@ -1,0 +1,279 @@
+//! Real nodes whose store is a directory, with short intervals and no grace times.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+use std::time::{Duration, Instant};
+
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla::protocol::messages::metadata_response::MetadataResponsePartition;
+use ottla::protocol::messages::{ListOffsetsRequest, MetadataRequest};
+use tempfile::TempDir;
+
+use crate::broker::{Broker, Connection, batch, command, free_address, values};
+use crate::cluster::tool;
+
+pub(crate) const EARLIEST: i64 = -2;
+pub(crate) const EARLIEST_LOCAL: i64 = -4;
+pub(crate) const LATEST_TIERED: i64 = -5;
+
+/// A segment holds ten records of [`Tiered::produce`], and leaves the disk when it is uploaded.
+const TOPIC: [&str; 4] = ["remote.storage.enable=true", "internal.segment.bytes=11000", "local.retention.bytes=1", "retention.ms=-1"];
+
+const NODE: &str = "controller.listener.names=CONTROLLER
+remote.log.storage.system.enable=true
+remote.log.manager.task.interval.ms=200
+remote.log.delete.delay.ms=0
+remote.log.deleted.topic.retention.ms=0
+rlmm.config.remote.log.metadata.topic.num.partitions=3
+rlmm.config.remote.log.metadata.topic.min.isr=1
+log.retention.check.interval.ms=200
+log.initial.task.delay.ms=0
+log.segment.delete.delay.ms=0
+auto.create.topics.enable=false
+auto.leader.rebalance.enable=false
+offsets.topic.num.partitions=1
+transaction.state.log.num.partitions=1
+transaction.state.log.min.isr=1
+share.coordinator.state.topic.num.partitions=1
+share.coordinator.state.topic.min.isr=1
+group.initial.rebalance.delay.ms=0
+broker.heartbeat.interval.ms=300
+";
+
+/// One node with both roles, or the brokers 1 to n and the controller 0, so that any broker can stop.
+pub(crate) struct Tiered {
+    /// By node id. They end before `dir`.
+    processes: Vec<Option<Broker>>,
+    pub(crate) dir: TempDir,
+}
+
+/// Returns the value that [`Tiered::produce`] writes for a number.
+pub(crate) fn value(number: i64) -> String {
+    format!("{number:01000}")
+}
+
+impl Tiered {
+    /// `settings` are lines of properties, which replace the fixture's.
+    pub(crate) fn start(brokers: usize, settings: &[&str]) -> Tiered {
+        let mut tiered = Tiered::formatted(brokers, settings);
+        (usize::from(brokers == 1)..=brokers).for_each(|id| tiered.start_node(id));
+        tiered
+    }
+
+    pub(crate) fn formatted(brokers: usize, settings: &[&str]) -> Tiered {
+        let tiered = Tiered { processes: (0..=brokers).map(|_| None).collect(), dir: tempfile::tempdir().expect("a directory") };
+        let (first, controller) = (usize::from(brokers == 1), free_address());
+        for id in first..=brokers {
+            let (roles, listeners) = match (id, brokers) {
+                (0, _) => ("controller", format!("CONTROLLER://{controller}")),
+                (_, 1) => ("broker,controller", format!("PLAINTEXT://{},CONTROLLER://{controller}", free_address())),
+                _ => ("broker", format!("PLAINTEXT://{}", free_address())),
+            };
+            let text = format!(
+                "{NODE}node.id={id}\nprocess.roles={roles}\nlisteners={listeners}\ncontroller.quorum.voters={first}@{controller}\n\
+                 log.dirs={}\nrsm.config.storage.url={}\noffsets.topic.replication.factor={brokers}\n\
+                 transaction.state.log.replication.factor={brokers}\nshare.coordinator.state.topic.replication.factor={brokers}\n",
+                tiered.data(id).display(),
+                tiered.store().display(),
+            );
+            std::fs::write(tiered.properties(id), text).expect("written");
+            tiered.configure(id, settings);
+            tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &tiered.properties(id)]);
+        }
+        tiered
+    }
+
+    pub(crate) fn properties(&self, id: usize) -> String {
+        self.dir.path().join(format!("{id}.properties")).display().to_string()
+    }
+
+    pub(crate) fn data(&self, id: usize) -> PathBuf {
+        self.dir.path().join(format!("data-{id}"))
+    }
+
+    pub(crate) fn store(&self) -> PathBuf {
+        self.dir.path().join("store")
+    }
+
+    /// Changes a node's properties for its next start.
+    pub(crate) fn configure(&self, id: usize, settings: &[&str]) {
+        let old = std::fs::read_to_string(self.properties(id)).expect("read");
+        std::fs::write(self.properties(id), replaced(old.lines(), settings).join("\n")).expect("written");
+    }
+
+    pub(crate) fn start_node(&mut self, id: usize) {
+        let log = std::fs::File::options().create(true).append(true).open(self.dir.path().join(format!("{id}.log"))).expect("opened");
+        let mut command = command(&["--config", &self.properties(id)]);
+        command.env("KAFKA_LOG", "info").env("AWS_EC2_METADATA_DISABLED", "true").stderr(log);
+        self.processes[id] = Some(Broker::start_command(&mut command));
+    }
+
+    /// Returns a node's process, to kill, pause or stop it. The other methods no longer ask it.
+    pub(crate) fn take(&mut self, id: usize) -> Broker {
+        self.processes[id].take().expect("it runs")
+    }
+
+    pub(crate) fn node(&self, id: usize) -> &Broker {
+        self.processes[id].as_ref().expect("it runs")
+    }
+
+    /// Returns what a node has logged in all its runs.
+    pub(crate) fn log(&self, id: usize) -> String {
+        std::fs::read_to_string(self.dir.path().join(format!("{id}.log"))).unwrap_or_default()
+    }
+
+    fn any_broker(&self) -> &Broker {
+        self.processes.iter().skip(1).flatten().next().expect("a broker runs")
+    }
+
+    pub(crate) fn bootstrap(&self) -> String {
+        self.any_broker().address.to_string()
+    }
+
+    /// Runs a tool's command line against this cluster.
+    pub(crate) fn try_tool(&self, line: &str) -> Output {
+        let mut words = line.split_whitespace();
+        let program = Path::new(env!("CARGO_BIN_EXE_ottla")).with_file_name(words.next().expect("a tool"));
+        std::process::Command::new(program).args(words).args(["--bootstrap-server", &self.bootstrap()]).output().expect("runs")
+    }
+
+    /// As [`Tiered::try_tool`], for a tool that must succeed. Returns what it prints.
+    pub(crate) fn tool(&self, line: &str) -> String {
+        let output = self.try_tool(line);
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    }
+
+    /// Creates a tiered topic. `assignment` is as for `kafka-topics`, such as `1:2`.
+    pub(crate) fn create(&self, topic: &str, assignment: &str, configs: &[&str]) {
+        let configs = replaced(TOPIC.into_iter(), configs).join(" --config ");
+        self.tool(&format!("kafka-topics --create --topic {topic} --replica-assignment {assignment} --config {configs}"));
+    }
+
+    /// Sets configs of a topic, which commas separate.
+    pub(crate) fn alter(&self, topic: &str, configs: &str) {
+        self.tool(&format!("kafka-configs --alter --topic {topic} --add-config {configs}"));
+    }
+
+    /// Returns the metadata of partition 0.
+    pub(crate) fn partition(&self, topic: &str) -> Option<MetadataResponsePartition> {
+        let topics = self.any_broker().connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
+        topics.into_iter().find(|it| it.name.as_deref() == Some(topic))?.partitions.into_iter().find(|it| it.partition_index == 0)
+    }
+
+    /// Waits until a running broker leads partition 0, and connects to it.
+    pub(crate) fn leader(&self, topic: &str) -> Connection {
+        wait_for("a leader", || {
+            let mut leader = self.processes[usize::try_from(self.partition(topic)?.leader_id).ok()?].as_ref()?.connect();
+            list_offset(&mut leader, topic, -1).map(|_| leader)
+        })
+    }
+
+    /// Writes a batch with one [`value`] for each number to partition 0.
+    pub(crate) fn produce(&self, topic: &str, numbers: Range<i64>) {
+        let mut leader = self.leader(topic);
+        for number in numbers {
+            assert_eq!(ErrorCode::from_code(leader.produce(topic, 0, batch(&[&value(number)]), -1).error_code), ErrorCode::None);
+        }
+    }
+
+    /// Returns the leader's answer to ListOffsets for partition 0.
+    pub(crate) fn offset(&self, topic: &str, timestamp: i64) -> i64 {
+        wait_for("an offset", || list_offset(&mut self.leader(topic), topic, timestamp))
+    }
+
+    pub(crate) fn await_offset(&self, topic: &str, timestamp: i64, offset: i64) {
+        wait_until(&format!("ListOffsets {timestamp} of {topic} gives {offset}"), || self.offset(topic, timestamp) == offset);
+    }
+
+    /// Returns the numbers at these offsets of partition 0. It asks again where a consumer would.
+    pub(crate) fn read(&self, topic: &str, offsets: Range<i64>) -> Vec<i64> {
+        let (mut numbers, mut next) = (Vec::new(), offsets.start);
+        wait_until(&format!("{offsets:?} of {topic} are read"), || {
+            let (data, from) = (self.leader(topic).fetch(topic, 0, next), next);
+            assert_ne!(ErrorCode::from_code(data.error_code), ErrorCode::OffsetOutOfRange, "offset {next}");
+            for (offset, value) in values(&data).into_iter().filter(|(offset, _)| (from..offsets.end).contains(offset)) {
+                assert_eq!(offset, next);
+                numbers.push(value.parse().expect("a number"));
+                next += 1;
+            }
+            next == offsets.end
+        });
+        numbers
+    }
+
+    /// Asserts that each of these offsets has its own number.
+    pub(crate) fn assert_has(&self, topic: &str, offsets: Range<i64>) {
+        assert_eq!(self.read(topic, offsets.clone()), Vec::from_iter(offsets));
+    }
+
+    /// Returns the objects of all topics of this name, sorted.
+    pub(crate) fn objects(&self, topic: &str) -> Vec<PathBuf> {
+        let prefix = format!("{}/{topic}-", self.store().display());
+        files(&self.store()).into_iter().filter(|path| path.to_string_lossy().starts_with(&prefix)).collect()
+    }
+
+    /// Returns the first offsets of the topic's segments in the store.
+    pub(crate) fn remote_segments(&self, topic: &str) -> Vec<i64> {
+        base_offsets(&self.objects(topic))
+    }
+
+    /// Returns the first offsets of the segments of partition 0 on a node's disk.
+    pub(crate) fn local_segments(&self, id: usize, topic: &str) -> Vec<i64> {
+        base_offsets(&files(&self.data(id).join(format!("{topic}-0"))))
+    }
+}
+
+impl Drop for Tiered {
+    #[expect(clippy::print_stderr, reason = "a failed test shows what its nodes have logged")]
+    fn drop(&mut self) {
+        for id in (0..self.processes.len()).filter(|_| std::thread::panicking()) {
+            let log = self.log(id);
+            let lines: Vec<&str> = log.lines().collect();
+            eprintln!("node {id}:\n{}", lines[lines.len().saturating_sub(25)..].join("\n"));
+        }
+    }
+}
+
+/// Waits until `look` finds something. Only a hang reaches the limit.
+pub(crate) fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let end = Instant::now() + Duration::from_secs(60);
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
+        assert!(Instant::now() < end, "never: {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    wait_for(what, || holds().then_some(()));
+}
+
+fn list_offset(broker: &mut Connection, topic: &str, timestamp: i64) -> Option<i64> {
+    let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
+    let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions, ..Default::default() }];
+    let request = ListOffsetsRequest { replica_id: -1, topics, timeout_ms: 30_000, ..Default::default() };
+    let found = broker.call(&request, 11).topics.remove(0).partitions.remove(0);
+    (found.error_code == 0).then_some(found.offset)
+}
+
+/// Returns the `KEY=VALUE` of `new`, and those of `old` that have other keys.
+fn replaced<'a>(old: impl Iterator<Item = &'a str>, new: &[&'a str]) -> Vec<&'a str> {
+    old.filter(|old| new.iter().all(|new| new.split('=').next() != old.split('=').next())).chain(new.iter().copied()).collect()
+}
+
+/// Returns the files below a directory that a node may be changing, sorted.
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut found: Vec<PathBuf> = paths.flat_map(|path| if path.is_file() { vec![path] } else { files(&path) }).collect();
+    found.sort();
+    found
+}
+
+fn base_offsets(files: &[PathBuf]) -> Vec<i64> {
+    files.iter().filter_map(|path| path.file_name()?.to_str()?.strip_suffix(".log")?.get(..20)?.parse().ok()).collect()
+}

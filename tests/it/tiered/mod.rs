@@ -1,0 +1,3 @@
+//! Tiered storage on real nodes.
+
+pub(crate) mod fixture;
