@@ -20,6 +20,14 @@ pub mod damage {
     pub use crate::storage::damage::{Damage, Discoveries, age, announce, discoveries, distrust_fresh_bytes, report};
 }
 
+/// What tiered storage exchanges with a log.
+pub mod tier {
+    pub use crate::storage::log::continuation::RemoteEnd;
+    pub use crate::storage::log::tier::{History, TierConfig};
+    pub use crate::storage::log::upload::{LocalSegment, SegmentUpload};
+    pub use crate::storage::txn_index::AbortedTxn as Aborted;
+}
+
 /// The parts of a leader's validation that a further check of a client's records shares.
 pub mod validation {
     use crate::protocol::batch::{BatchView, DecompressionLimits};

@@ -93,6 +93,7 @@ pub struct Counts {
 pub struct CheckedLog {
     pub dir: PathBuf,
     pub topic_partition: TopicPartition,
+    /// The first offset on the disk. A tiered log can start earlier.
     pub log_start_offset: i64,
     /// The offset after the last whole and valid batch.
     pub end_offset: i64,
@@ -108,6 +109,10 @@ pub struct CheckedLog {
     pub compacted_to: i64,
     /// The leader epoch file must be rewritten.
     bad_epochs: bool,
+    /// The epochs of the records before the first segment, which no batch here can give back.
+    remote_epochs: Vec<(i32, i64)>,
+    /// A repair opens the log with this start, so that a tiered one keeps what it knows of remote records.
+    checkpointed_start: i64,
     /// Recovery would cut the log at `end_offset`.
     is_damaged: bool,
 }
@@ -362,11 +367,13 @@ impl<'a> Checker<'a> {
             log_start_offset: start,
             end_offset,
             repairable,
-            gap: walk.gap.map(|gap| (gap, walk.gaps)),
+            gap: walk.gap.take().map(|gap| (gap, walk.gaps)),
             high_watermark: metadata_snapshots.into_iter().max().unwrap_or(0),
             was_compacted: walk.is_compacted,
             compacted_to: bases.last().copied().unwrap_or(0),
             bad_epochs,
+            remote_epochs: if bad_epochs { walk.remote_epochs(dir) } else { Vec::new() },
+            checkpointed_start,
             is_damaged,
         });
         Ok(())
@@ -536,6 +543,16 @@ impl<'a> Checker<'a> {
 }
 
 impl Walk {
+    /// Returns the entries of the epoch file that begin before the first segment, if they are in order.
+    fn remote_epochs(&self, dir: &Path) -> Vec<(i32, i64)> {
+        // The check has reported a file that cannot be read.
+        let mut epochs = checkpoint::read_epochs(&dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT)).unwrap_or_default();
+        epochs.retain(|&(_, start)| start < self.first_base);
+        let rises = epochs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1);
+        let fits = epochs.last().zip(self.epochs.first()).is_none_or(|(last, run)| last.0 <= run.epoch);
+        if rises && fits { epochs } else { Vec::new() }
+    }
+
     /// Notes a gap if the next batch, which begins at `offset`, does not follow the last one.
     fn gap_before(&mut self, offset: i64, path: &Path, position: u64) {
         if offset > self.next_offset {

@@ -59,10 +59,17 @@ pub fn offsets_text<'a>(offsets: impl IntoIterator<Item = (&'a TopicPartition, i
 
 /// Reads `(epoch, start offset)` pairs. A missing file reads as an empty one.
 pub fn read_epochs(path: &Path) -> Result<Vec<(i32, i64)>, StorageError> {
-    read_lines(path, |line| {
-        let (epoch, offset) = line.split_once(' ')?;
-        Some((epoch.parse().ok()?, offset.parse().ok()?))
-    })
+    read_lines(path, parse_epoch)
+}
+
+/// Parses the content of a leader epoch checkpoint.
+pub(super) fn parse_epochs(content: &[u8]) -> Result<Vec<(i32, i64)>, String> {
+    parse_lines(content, parse_epoch)
+}
+
+fn parse_epoch(line: &str) -> Option<(i32, i64)> {
+    let (epoch, offset) = line.split_once(' ')?;
+    Some((epoch.parse().ok()?, offset.parse().ok()?))
 }
 
 /// Returns the content of a leader epoch checkpoint.
@@ -81,21 +88,25 @@ fn text(lines: Vec<String>) -> String {
 fn read_lines<T>(path: &Path, parse: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, StorageError> {
     let malformed = |what: String| StorageError::new(path, std::io::Error::new(std::io::ErrorKind::InvalidData, what));
     let Some(content) = fs::read_if_exists(path)? else { return Ok(Vec::new()) };
-    let text = String::from_utf8(content).map_err(|_| malformed("not text".to_owned()))?;
+    parse_lines(&content, parse).map_err(malformed)
+}
+
+fn parse_lines<T>(content: &[u8], parse: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, String> {
+    let text = str::from_utf8(content).map_err(|_| "not text".to_owned())?;
     let mut lines = text.lines();
     let Some(version) = lines.next() else { return Ok(Vec::new()) };
     if version.trim() != "0" {
-        return Err(malformed(format!("unknown checkpoint version '{version}'")));
+        return Err(format!("unknown checkpoint version '{version}'"));
     }
     // Kafka reads a file that ends after the version as an empty one.
     let Some(count) = lines.next() else { return Ok(Vec::new()) };
-    let count: usize = count.trim().parse().map_err(|_| malformed(format!("malformed entry count '{count}'")))?;
+    let count: usize = count.trim().parse().map_err(|_| format!("malformed entry count '{count}'"))?;
     let mut entries = Vec::new();
     for line in lines {
-        entries.push(parse(line).ok_or_else(|| malformed(format!("malformed line '{line}'")))?);
+        entries.push(parse(line).ok_or_else(|| format!("malformed line '{line}'"))?);
     }
     if entries.len() != count {
-        return Err(malformed(format!("expected {count} entries in the checkpoint but found {}", entries.len())));
+        return Err(format!("expected {count} entries in the checkpoint but found {}", entries.len()));
     }
     Ok(entries)
 }

@@ -106,6 +106,16 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         Ok(entry)
     }
 
+    /// Returns all entries, as the file has them once they are written.
+    pub(super) fn bytes(&self) -> Result<Vec<u8>, StorageError> {
+        let mut bytes = vec![0; self.cached_from * SIZE];
+        if !bytes.is_empty() && fs::read_at(&*self.file.open()?, self.path(), &mut bytes, 0)? < self.cached_from * SIZE {
+            return Err(StorageError::new(self.path(), std::io::ErrorKind::UnexpectedEof.into()));
+        }
+        bytes.extend_from_slice(self.cache.as_flattened());
+        Ok(bytes)
+    }
+
     /// Returns the number of leading entries that satisfy `pred`. All entries that satisfy it must
     /// come first.
     pub(super) fn partition_point(&mut self, pred: impl Fn(&[u8; SIZE]) -> bool) -> Result<usize, StorageError> {

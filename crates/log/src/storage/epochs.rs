@@ -70,7 +70,18 @@ impl LeaderEpochs {
         self.entries.first().copied()
     }
 
-    #[cfg(test)]
+    /// Returns the entries that begin before `offset`.
+    pub(super) fn before(&self, offset: i64) -> Vec<(i32, i64)> {
+        self.entries.iter().copied().take_while(|&(_, start)| start < offset).collect()
+    }
+
+    /// Replaces the entries in memory. The file follows only if there are some.
+    pub(super) fn replace(&mut self, entries: &[(i32, i64)]) {
+        self.entries.clear();
+        self.is_unwritten = false;
+        entries.iter().for_each(|&(epoch, start_offset)| self.assign(epoch, start_offset));
+    }
+
     pub(super) fn entries(&self) -> &[(i32, i64)] {
         &self.entries
     }

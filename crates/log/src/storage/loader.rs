@@ -54,6 +54,8 @@ pub(super) type Segments = BTreeMap<i64, Arc<Segment>>;
 pub(super) struct Loaded {
     pub(super) segments: Segments,
     pub(super) log_start_offset: i64,
+    /// Where the log starts if it is tiered, if that is before its first segment.
+    pub(super) earlier_start: Option<i64>,
     pub(super) recovery_point: i64,
     pub(super) log_end_offset: i64,
     pub(super) producers: ProducerState,
@@ -71,6 +73,7 @@ pub(super) fn begin(options: &LogOptions) -> Loaded {
     Loaded {
         segments: Segments::from([(base_offset, Arc::new(segment))]),
         log_start_offset: base_offset,
+        earlier_start: None,
         recovery_point: options.recovery_point.min(base_offset),
         log_end_offset: base_offset,
         producers,
@@ -81,7 +84,7 @@ pub(super) fn begin(options: &LogOptions) -> Loaded {
 }
 
 /// Loads the log in `options.dir`, which must exist.
-pub(super) fn load(options: &LogOptions) -> Result<Loaded, StorageError> {
+pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<Loaded, StorageError> {
     let now_ms = options.clock.now_ms();
     let found = fs::list(&options.dir)?;
     let (unsynced_snapshots, recovered, recovered_producers) = (RefCell::default(), RefCell::default(), RefCell::default());
@@ -97,7 +100,7 @@ pub(super) fn load(options: &LogOptions) -> Result<Loaded, StorageError> {
         recovered,
         recovered_producers,
     }
-    .load()
+    .load(is_start_known || options.log_start_offset > 0)
 }
 
 /// Adds the epochs of the records before the first entry. Deleted records come back when the log
@@ -157,12 +160,13 @@ impl LogLoader<'_> {
         self.found.iter().any(|path| file_name(path) == name)
     }
 
-    fn load(&self) -> Result<Loaded, StorageError> {
+    fn load(&self, is_start_known: bool) -> Result<Loaded, StorageError> {
         let found = self.finish_swaps(self.explain_orphans()?)?;
-        let has_epochs = self.has(checkpoint::LEADER_EPOCH_CHECKPOINT);
+        let mut has_epochs = self.has(checkpoint::LEADER_EPOCH_CHECKPOINT);
         let mut epochs = match if has_epochs { LeaderEpochs::load(self.dir()) } else { Ok(LeaderEpochs::new(self.dir())) } {
             Err(error) if error.reason.kind() == std::io::ErrorKind::InvalidData => {
                 tracing::warn!(%error, "rebuilding damaged leader epochs from the log");
+                has_epochs = false;
                 LeaderEpochs::new(self.dir())
             }
             loaded => loaded?,
@@ -230,13 +234,21 @@ impl LogLoader<'_> {
         complete_epochs(&mut epochs, &segments, log_start_offset)?;
         epochs.end_at(log_end_offset)?;
         epochs.truncate_from_start(self.options.log_start_offset)?;
+        // A tiered log without an entry starts at its first epoch. If those are lost too, only the
+        // lowest start is safe. A log without batches may have no epoch.
+        let has_lost_epochs = !has_epochs || (!had_epochs && epochs.latest().is_some());
+        let first_epoch_start = epochs.earliest().map(|(_, start)| start);
+        let earlier_start = if is_start_known || has_lost_epochs { Some(self.options.log_start_offset) } else { first_epoch_start };
+        let earlier_start = earlier_start.filter(|start| *start < log_start_offset);
         epochs.write_news()?;
         let mut producers = self.new_producer_state()?;
         let was_cut = producers.latest_snapshot_offset().is_some_and(|offset| offset > log_end_offset);
         producers.remove_stray_snapshots(&segments.keys().copied().collect::<Vec<_>>())?;
         // Recovering a segment for its indexes' sake may have removed the snapshots of later segments.
         let clean = self.options.had_clean_shutdown && self.recovered.borrow().is_empty();
-        rebuild_producer_state(&mut producers, &segments, log_start_offset, log_end_offset, self.now_ms, clean)?;
+        // A tiered log needs the snapshot at its first segment.
+        let start = earlier_start.filter(|_| producers.has_snapshot(first_base_offset)).unwrap_or(log_start_offset);
+        rebuild_producer_state(&mut producers, &segments, start, log_end_offset, self.now_ms, clean)?;
         if let Some(recovered) = self.recovered_producers.take() {
             producers.remember_batches(recovered);
         }
@@ -247,6 +259,7 @@ impl LogLoader<'_> {
         Ok(Loaded {
             segments,
             log_start_offset,
+            earlier_start,
             recovery_point,
             log_end_offset,
             producers,
@@ -635,7 +648,7 @@ pub(super) fn rebuild_producer_state(
 
 /// Reads batches from the end of the producer state up to `end_offset`, and takes a snapshot at
 /// each of `snapshots_at` on the way.
-fn advance_producer_state(
+pub(super) fn advance_producer_state(
     producers: &mut ProducerState,
     segments: &Segments,
     log_start_offset: i64,

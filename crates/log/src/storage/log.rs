@@ -23,7 +23,8 @@
 //!
 //! This file defines the log, its locks and how it is opened. Each other concern has its own file:
 //! `append`, `roll`, `read`, `offsets`, `truncation`, `retention`, `deletion`, `flush`,
-//! `flush_settings`, `swap`, `repair`.
+//! `flush_settings`, `swap`, `repair`, and for tiered topics `tier`, `upload`, `local_retention` and
+//! `continuation`.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -52,11 +53,13 @@ use super::txn_index_list::TxnIndexList;
 use super::unsynced_tail::UnsyncedTail;
 
 mod append;
+pub(crate) mod continuation;
 mod cut;
 mod deletion;
 mod flush;
 mod flush_settings;
 mod gaps;
+mod local_retention;
 mod offsets;
 mod read;
 pub(crate) mod repair;
@@ -64,7 +67,9 @@ mod repeats;
 mod retention;
 mod roll;
 mod swap;
+pub(crate) mod tier;
 mod truncation;
+pub(crate) mod upload;
 
 pub use append::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, VerificationGuard};
 use deletion::Deleted;
@@ -175,6 +180,7 @@ pub struct Log {
     txn_indexes: Mutex<TxnIndexList>,
     cleaning: Cleaning,
     syncs: Syncs,
+    tier: tier::Tier,
 }
 
 impl Log {
@@ -182,17 +188,18 @@ impl Log {
     pub fn open(options: LogOptions) -> Result<Log, StorageError> {
         // The entries go first, because a start would apply them to the new directory.
         let forget = || if fs::exists(&options.dir) { Ok(()) } else { options.dir_health.checkpoints.forget(&options.topic_partition) };
-        let opened = forget().and_then(|()| fs::create_dir(&options.dir)).and_then(|is_new| Log::open_inner(&options, is_new));
+        let opened = forget().and_then(|()| fs::create_dir(&options.dir)).and_then(|is_new| Log::open_inner(&options, is_new, false));
         options.dir_health.note_unless_full(opened)
     }
 
-    /// Opens a log whose directory is known to exist.
-    pub(super) fn load(options: LogOptions) -> Result<Log, StorageError> {
-        let loaded = Log::open_inner(&options, false);
+    /// Opens a log whose directory is known to exist. `is_start_known` tells a log start offset of 0
+    /// from a missing entry.
+    pub(super) fn load(options: LogOptions, is_start_known: bool) -> Result<Log, StorageError> {
+        let loaded = Log::open_inner(&options, false, is_start_known);
         options.dir_health.note(loaded)
     }
 
-    fn open_inner(options: &LogOptions, is_new: bool) -> Result<Log, StorageError> {
+    fn open_inner(options: &LogOptions, is_new: bool, is_start_known: bool) -> Result<Log, StorageError> {
         let checkpoints = &options.dir_health.checkpoints;
         let found_id = if is_new { None } else { partition_metadata::read(&options.dir)? };
         let given_id = options.topic_id.filter(|_| found_id.is_none());
@@ -203,7 +210,7 @@ impl Log {
             written.inspect_err(|_| drop(is_new.then(|| fs::remove_dir_all(&options.dir))))?;
         }
         let topic_id = found_id.or(given_id);
-        let loaded = if is_new { loader::begin(options) } else { loader::load(options)? };
+        let loaded = if is_new { loader::begin(options) } else { loader::load(options, is_start_known)? };
         // A high watermark beyond the end is usual after a power cut, so all of them are written
         // together a few seconds later.
         checkpoints.lower(&[RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT], &options.topic_partition, loaded.log_end_offset)?;
@@ -238,6 +245,7 @@ impl Log {
             txn_indexes: Mutex::new(loaded.txn_indexes),
             cleaning: Cleaning::default(),
             syncs: Syncs::new(&options.config, loaded.recovery_point),
+            tier: tier::Tier::loaded(loaded.earlier_start),
         };
         if options.had_clean_shutdown {
             log.unsynced_tail().advance(&options.dir, active_base_offset)?;

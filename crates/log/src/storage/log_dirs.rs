@@ -478,8 +478,7 @@ impl LogDirs {
 
     fn checkpoint_dir_offsets(&self, index: usize) -> Result<(), StorageError> {
         self.write_checkpoint(index, RECOVERY_POINT_CHECKPOINT, |log| Some(log.recovery_point()))?;
-        let moved_start = |log: &Log| Some(log.log_start_offset()).filter(|start| *start > log.first_segment_base_offset());
-        self.write_checkpoint(index, LOG_START_OFFSET_CHECKPOINT, moved_start)
+        self.write_checkpoint(index, LOG_START_OFFSET_CHECKPOINT, Log::start_to_checkpoint)
     }
 
     fn checkpoint_dir_high_watermarks(&self, index: usize) -> Result<(), StorageError> {

@@ -42,7 +42,7 @@ mod producer_state;
 mod scan;
 mod segment;
 mod time_index;
-mod txn_index;
+pub(crate) mod txn_index;
 mod txn_index_list;
 mod unsynced_tail;
 pub(crate) mod validator;

@@ -213,7 +213,7 @@ impl ProducerState {
         path.extension().filter(|extension| *extension == "snapshot").and(path.file_stem())?.to_str()?.parse().ok()
     }
 
-    fn snapshot_path(&self, offset: i64) -> PathBuf {
+    pub(super) fn snapshot_path(&self, offset: i64) -> PathBuf {
         self.dir.join(format!("{offset:020}.snapshot"))
     }
 
@@ -431,24 +431,59 @@ impl ProducerState {
         self.unreplicated.clear();
         while let Some(offset) = self.latest_snapshot_offset() {
             let path = self.snapshot_path(offset);
-            let Ok(producers) = parse_snapshot(&fs::read(&path)?) else {
+            let Ok(mut producers) = parse_snapshot(&fs::read(&path)?) else {
                 tracing::warn!(path = %path.display(), "removing a corrupt producer snapshot");
                 self.remove_snapshot(offset)?;
                 continue;
             };
-            for (producer_id, entry) in producers {
-                if !entry.is_expired(now_ms, self.expiration_ms) {
-                    if let Some(first_offset) = entry.current_txn_first_offset {
-                        self.ongoing.insert(first_offset, Txn { producer_id, last_offset: None });
-                    }
-                    self.producers.insert(producer_id, entry);
-                }
-            }
-            (self.last_snapshot_offset, self.map_end_offset) = (offset, offset);
+            producers.retain(|(_, entry)| !entry.is_expired(now_ms, self.expiration_ms));
+            self.fill(offset, producers);
             return Ok(());
         }
         (self.last_snapshot_offset, self.map_end_offset) = (log_start_offset, log_start_offset);
         Ok(())
+    }
+
+    fn fill(&mut self, offset: i64, producers: Vec<(i64, ProducerEntry)>) {
+        for (producer_id, entry) in producers {
+            if let Some(first_offset) = entry.current_txn_first_offset {
+                self.ongoing.insert(first_offset, Txn { producer_id, last_offset: None });
+            }
+            self.producers.insert(producer_id, entry);
+        }
+        (self.last_snapshot_offset, self.map_end_offset) = (offset, offset);
+    }
+
+    /// Fills an empty state from the content of the snapshot at `offset`.
+    pub(super) fn begin_with(&mut self, offset: i64, snapshot: &[u8]) -> Result<(), StorageError> {
+        let producers = parse_snapshot(snapshot).map_err(|it| StorageError::new(self.snapshot_path(offset), std::io::Error::other(it)))?;
+        self.fill(offset, producers);
+        Ok(())
+    }
+
+    pub(super) fn has_snapshot(&self, offset: i64) -> bool {
+        self.snapshots.contains(&offset)
+    }
+
+    /// Returns the content of the snapshot at `offset`, unless it is missing or damaged.
+    pub(super) fn read_snapshot(&self, offset: i64) -> Result<Option<Vec<u8>>, StorageError> {
+        Ok(fs::read_if_exists(&self.snapshot_path(offset))?.filter(|content| parse_snapshot(content).is_ok()))
+    }
+
+    /// Writes the snapshot at `offset`, durably.
+    pub(super) fn store_snapshot(&mut self, offset: i64, content: &[u8]) -> Result<(), StorageError> {
+        fs::write_atomically(&self.snapshot_path(offset), content)?;
+        self.snapshots.insert(offset);
+        Ok(())
+    }
+
+    /// Returns the content of a snapshot in which these producers have transactions open from these
+    /// offsets on.
+    pub(super) fn into_snapshot(mut self, open: impl Iterator<Item = (i64, i64)>) -> Vec<u8> {
+        for (producer_id, first_offset) in open {
+            self.producers.entry(producer_id).or_insert_with(ProducerEntry::empty).current_txn_first_offset = Some(first_offset);
+        }
+        snapshot_bytes(&self.producers)
     }
 
     /// Clears the state and removes all snapshots. The log continues at `offset`.

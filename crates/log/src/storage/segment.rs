@@ -459,6 +459,12 @@ impl Segment {
         (inner.offset_index.file.size_bytes(), inner.time_index.file.size_bytes())
     }
 
+    /// Returns the content of the offset index, the time index and the transaction index.
+    pub(super) fn index_bytes(&self) -> Result<[Vec<u8>; 3], StorageError> {
+        let inner = self.inner();
+        Ok([inner.offset_index.file.bytes()?, inner.time_index.file.bytes()?, inner.txn_index.file.bytes()?])
+    }
+
     /// Truncates the segment at the batch that holds `offset`.
     pub(super) fn truncate_to(&self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let position = self.position_of(offset)?;

@@ -15,11 +15,11 @@ const ENTRY_SIZE: usize = 34;
 
 /// One aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct AbortedTxn {
-    pub(super) producer_id: i64,
-    pub(super) first_offset: i64,
-    pub(super) last_offset: i64,
-    pub(super) last_stable_offset: i64,
+pub struct AbortedTxn {
+    pub producer_id: i64,
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub last_stable_offset: i64,
 }
 
 impl AbortedTxn {

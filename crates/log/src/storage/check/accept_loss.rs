@@ -60,7 +60,7 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
     if !lost.is_empty() {
         // Recovery begins at the last segment, so the earlier snapshots of the producers stay.
         let options = LogOptions::new(&log.dir, log.topic_partition.clone(), config, SystemClock::shared());
-        let (log_start_offset, recovery_point) = (log.log_start_offset, bases.last().copied().unwrap_or(0));
+        let (log_start_offset, recovery_point) = (log.checkpointed_start, bases.last().copied().unwrap_or(0));
         let log = Log::open(LogOptions { log_start_offset, recovery_point, was_compacted: true, ..options })?;
         log.flush()?;
         log.close()?;

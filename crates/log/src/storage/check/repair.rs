@@ -14,11 +14,14 @@ use crate::storage::log::{Log, LogOptions};
 
 /// Recovers a whole log as after a crash, whatever its checkpoints say.
 pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
-    if log.bad_epochs {
-        fs::remove_file(&log.dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT))?;
+    let epochs = log.dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT);
+    if !log.remote_epochs.is_empty() {
+        fs::write_atomically(&epochs, checkpoint::epochs_text(&log.remote_epochs).as_bytes())?;
+    } else if log.bad_epochs {
+        fs::remove_file(&epochs)?;
     }
     let options = LogOptions {
-        log_start_offset: log.log_start_offset,
+        log_start_offset: log.checkpointed_start,
         // The check has reported the gaps already.
         was_compacted: true,
         ..LogOptions::new(&log.dir, log.topic_partition.clone(), Arc::new(LogConfig::default()), Arc::new(SystemClock::new()))

@@ -12,6 +12,7 @@ use crate::storage::checkpoint::{
 use crate::storage::cut_records::CutRecords;
 use crate::storage::errors::StorageError;
 use crate::storage::inspect::LogFile;
+use crate::storage::log::tier::TierConfig;
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::segment::LOG_SUFFIX;
 use crate::storage::{fs, log_dirs, partition_metadata};
@@ -40,7 +41,16 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
 
     let (topic_partition, first_offset) = (&checked.topic_partition, cut.first_offset);
     let options = LogOptions::new(&checked.dir, topic_partition.clone(), Arc::default(), SystemClock::shared());
-    let log = Log::open(LogOptions { log_start_offset: checked.log_start_offset, was_compacted: true, ..options })?;
+    let log = Log::open(LogOptions { log_start_offset: checked.checkpointed_start, was_compacted: true, ..options })?;
+    let local_start = log.local_log_start_offset();
+    if log.earliest_start() < first_offset.min(local_start) && log.epoch_of(local_start - 1).is_some() {
+        if first_offset < local_start {
+            let reason =
+                format!("offset {first_offset} of the log is in tiered storage by now; kafka-dump-log can still print the cut records");
+            return Err(refusal(reason));
+        }
+        log.set_tier_config(Some(TierConfig::default()))?;
+    }
     let follows =
         first_offset <= log.log_start_offset() || cut.previous_epoch < 0 || log.epoch_of(first_offset - 1) == Some(cut.previous_epoch);
     if first_offset > log.log_end_offset() || !follows {

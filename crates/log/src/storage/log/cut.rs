@@ -43,7 +43,7 @@ impl Log {
 
     fn set_committed_aside(&self, offset: i64) -> Result<(), StorageError> {
         let _writer = self.open_writer()?;
-        let (first_offset, high_watermark) = (offset.max(self.log_start_offset()), self.high_watermark());
+        let (first_offset, high_watermark) = (offset.max(self.local_log_start_offset()), self.high_watermark());
         if first_offset >= high_watermark {
             return Ok(());
         }

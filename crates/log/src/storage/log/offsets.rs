@@ -95,7 +95,8 @@ impl Log {
     /// checkpoint.
     pub fn update_high_watermark(&self, offset: i64) {
         let mut writer = self.writer();
-        self.set_high_watermark(&mut writer, offset);
+        // What has left the disk was committed.
+        self.set_high_watermark(&mut writer, offset.max(self.first_segment_base_offset()));
     }
 
     pub(super) fn set_high_watermark(&self, writer: &mut Writer, offset: i64) -> bool {

@@ -20,6 +20,7 @@ use crate::storage::damage;
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;
 use crate::storage::segment::{Boundary, Position, Segment};
+use crate::storage::txn_index::AbortedTxn;
 
 /// Which records a reader may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +97,8 @@ fn sound_len(segment: &Segment, start: Position, fetch_offset: i64, len: usize) 
 
 impl Log {
     /// Returns batches from the one that holds `fetch_offset` on, at most `max_bytes`. If
-    /// `min_one_message` is set, the first batch is returned whole even if it is larger.
+    /// `min_one_message` is set, the first batch is returned whole even if it is larger. An offset that
+    /// only the remote store has is out of range too, but lies within the range that the error names.
     pub fn read(
         &self,
         fetch_offset: i64,
@@ -169,12 +171,15 @@ impl Log {
         self.dir_health.check()?;
         // A replica that asks for committed records is making a copy, or has refused these batches.
         wanted.trusts_fresh &= isolation != FetchIsolation::LogEnd || fetch_offset >= offsets.high_watermark.offset;
-        self.reading(|| self.read_below(wanted, max, offsets.log_end.segment_base_offset, &mut info))?;
+        let is_on_disk = self.reading(|| self.read_below(wanted, max, offsets.log_end.segment_base_offset, &mut info))?;
+        if !is_on_disk && fetch_offset >= self.log_start_offset() {
+            return Err(ReadError::OffsetOutOfRange { offset: fetch_offset, log_start_offset: offsets.log_start_offset, log_end_offset });
+        }
         Ok(info)
     }
 
     /// Runs a read, and runs it again if it met the rename of the log's directory.
-    fn reading<T>(&self, mut read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
+    pub(super) fn reading<T>(&self, mut read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
         match read() {
             Err(_) if self.closed.load(Ordering::Acquire) => {
                 // The rename holds this lock.
@@ -185,24 +190,32 @@ impl Log {
         }
     }
 
-    fn read_below(&self, wanted: Wanted, max: OffsetMetadata, active_base_offset: i64, info: &mut ReadInfo) -> Result<(), StorageError> {
+    /// Returns false if the records at the fetch offset have left the disk.
+    fn read_below(&self, wanted: Wanted, max: OffsetMetadata, active_base_offset: i64, info: &mut ReadInfo) -> Result<bool, StorageError> {
         let Wanted { fetch_offset, max_bytes, min_one_message, trusts_fresh } = wanted;
         let mut candidate = self.floor_segment(fetch_offset);
+        if candidate.is_none() {
+            return Ok(false);
+        }
         while let Some(segment) = candidate {
             let base_offset = segment.base_offset();
             let end = match base_offset.cmp(&max.segment_base_offset) {
                 std::cmp::Ordering::Less => segment.size_bytes(),
                 std::cmp::Ordering::Equal => max.position,
-                std::cmp::Ordering::Greater => return Ok(()),
+                std::cmp::Ordering::Greater => return Ok(true),
             };
             let Some(start) = segment.translate_offset(fetch_offset, end)? else {
                 candidate = self.higher_segment(base_offset);
+                if self.first_segment_base_offset() > base_offset {
+                    // Its successors may have gone with it, and the reader must not pass over them.
+                    return Ok(false);
+                }
                 continue;
             };
             let wanted = if min_one_message { max_bytes.max(start.size_bytes) } else { max_bytes };
             let mut len = wanted.min((end - start.position) as usize);
             if len == 0 {
-                return Ok(());
+                return Ok(true);
             }
             info.first_entry_incomplete = wanted < start.size_bytes;
             let is_trusted = trusts_fresh && base_offset == active_base_offset && segment.is_fresh(start.position) && !segment.is_damaged();
@@ -214,10 +227,15 @@ impl Log {
                 let next_segment = || self.higher_segment(base_offset).map(|next| next.base_offset());
                 let upper_bound = segment.offset_after_position(start.position + len as u64)?.or_else(next_segment).unwrap_or(max.offset);
                 *aborted = self.collect_aborted(segment, fetch_offset, upper_bound.min(max.offset))?;
+                // A deletion may have taken the index with the abort of one of these records.
+                if base_offset != active_base_offset && self.first_segment_base_offset() > base_offset {
+                    info.records = Records::default();
+                    return Ok(false);
+                }
             }
-            return Ok(());
+            return Ok(true);
         }
-        Ok(())
+        Ok(true)
     }
 
     pub(super) fn collect_aborted(&self, first: Arc<Segment>, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
@@ -230,6 +248,24 @@ impl Log {
             candidate = self.higher_segment(segment.base_offset());
         }
         Ok(found.iter().map(|txn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset }).collect())
+    }
+
+    /// Returns the aborted transactions that overlap `[from, to)` and whose markers are on the disk.
+    #[doc(hidden)]
+    pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
+        self.dir_health.check()?;
+        let found = self.reading(|| self.aborted_between(from, to))?;
+        Ok(found.iter().map(|txn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset }).collect())
+    }
+
+    pub(super) fn aborted_between(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>, StorageError> {
+        let (segments, mut found) = (self.all_segments(), Vec::new());
+        for segment in &segments[segments.partition_point(|it| it.base_offset() <= from).saturating_sub(1)..] {
+            if segment.collect_aborted(from, to, &mut found)? {
+                break;
+            }
+        }
+        Ok(found)
     }
 
     /// For ListOffsets: returns the first offset whose timestamp is at least `timestamp`, or the
@@ -248,14 +284,17 @@ impl Log {
         let record = |found: Option<(i64, i64, i32)>| {
             Ok(found.map(|(timestamp, offset, leader_epoch)| TimestampAndOffset { timestamp, offset, leader_epoch }))
         };
+        let with_epoch = |offset| without_time(offset, self.epoch_of(offset));
         match timestamp {
+            EARLIEST_LOCAL_TIMESTAMP if self.is_tiered() => with_epoch(self.local_log_start_offset()),
             EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP => {
                 let start = offsets.log_start_offset;
                 let epoch = self.epochs().earliest().filter(|&(_, begins)| begins <= start).map(|(epoch, _)| epoch);
                 without_time(start, epoch)
             }
             LATEST_TIMESTAMP => without_time(offsets.log_end.offset, self.latest_epoch()),
-            LATEST_TIERED_TIMESTAMP | EARLIEST_PENDING_UPLOAD_TIMESTAMP => without_time(-1, None),
+            LATEST_TIERED_TIMESTAMP => with_epoch(self.highest_remote_offset().unwrap_or(-1)),
+            EARLIEST_PENDING_UPLOAD_TIMESTAMP => with_epoch(self.earliest_pending_upload().unwrap_or(-1)),
             MAX_TIMESTAMP => {
                 let mut latest: Option<(i64, Arc<Segment>)> = None;
                 for segment in self.all_segments() {

@@ -1,5 +1,7 @@
 //! Retention: which segments are deleted. Source: `UnifiedLog.deleteOldSegments`.
 
+use std::sync::Arc;
+
 use super::{Log, Writer};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
@@ -16,10 +18,20 @@ impl Log {
     }
 
     fn delete_breached(&self, writer: &mut Writer) -> Result<usize, StorageError> {
+        if self.is_frozen() {
+            return Ok(0);
+        }
         let config = self.config();
         let log_start_offset = self.log_start_offset();
         let before_start = |_: &Segment, next: Option<i64>| Ok(next.is_some_and(|next| next <= log_start_offset));
         let mut deleted = self.delete_while(writer, &config, "log start offset", before_start)?;
+        if let Some(tier) = self.tier_config() {
+            deleted += self.delete_uploaded(writer, &tier)?;
+            // Without uploads the disk follows `retention.*`, once the older, remote records have expired.
+            if !tier.copy_disable || log_start_offset < self.first_segment_base_offset() {
+                return Ok(deleted);
+            }
+        }
         if !config.cleanup_policy.delete {
             return Ok(deleted);
         }
@@ -80,6 +92,11 @@ impl Log {
         if self.increment_log_start_offset(writer, new_start)? {
             self.chores.note_shortened(&self.topic_partition);
         }
+        self.remove_oldest(writer, deletable).map(|()| count)
+    }
+
+    /// Takes the first segments out of the log and deletes their files.
+    pub(super) fn remove_oldest(&self, writer: &mut Writer, deletable: Vec<Arc<Segment>>) -> Result<(), StorageError> {
         {
             let mut map = self.segments_mut();
             for segment in &deletable {
@@ -87,7 +104,6 @@ impl Log {
             }
         }
         // Even a full disk is a failure here, because a segment that stays would precede a hole.
-        self.note(self.delete_files(writer, deletable))?;
-        Ok(count)
+        self.note(self.delete_files(writer, deletable))
     }
 }

@@ -60,6 +60,8 @@ impl Log {
             return Ok(false);
         }
         self.offsets().log_start_offset = offset;
+        self.tier.forget_earlier_start();
+        self.wake_tier();
         self.epochs().truncate_from_start(offset)?;
         writer.producers.on_log_start_offset_incremented(offset);
         self.update_first_unstable(writer)?;
@@ -71,10 +73,11 @@ impl Log {
         let mut writer = self.open_writer()?;
         self.check_not_negative(offset)?;
         let cut = self.truncate(&mut writer, offset);
+        self.wake_tier();
         self.note(cut)
     }
 
-    fn check_not_negative(&self, offset: i64) -> Result<(), StorageError> {
+    pub(super) fn check_not_negative(&self, offset: i64) -> Result<(), StorageError> {
         let negative = || std::io::Error::new(std::io::ErrorKind::InvalidInput, format!("a log cannot be truncated to offset {offset}"));
         if offset < 0 { Err(StorageError::new(self.dir(), negative())) } else { Ok(()) }
     }
@@ -88,7 +91,9 @@ impl Log {
         }
         let first = self.segments().keys().next().copied().unwrap_or(0);
         if first > offset {
-            self.start_at(writer, offset)?;
+            // Nothing here knows the producers in the middle of remote records. So a tiered log goes back
+            // to its start, from where its follower rebuilds it.
+            self.start_at(writer, offset.min(self.log_start_offset()))?;
             return Ok(true);
         }
         let offset = self.before_damage(offset)?;
@@ -145,30 +150,39 @@ impl Log {
         let mut writer = self.open_writer()?;
         self.check_not_negative(offset)?;
         let emptied = self.start_at(&mut writer, offset);
+        self.wake_tier();
         self.note(emptied)
     }
 
     pub(super) fn start_at(&self, writer: &mut Writer, offset: i64) -> Result<(), StorageError> {
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log fully");
-        self.cleaning.on_truncated(offset);
-        let segment = Arc::new(Segment::begin(&self.dir(), offset, &self.config(), self.clock.now_ms()));
-        let old = {
-            let start = OffsetMetadata { offset, segment_base_offset: offset, position: 0 };
-            let (mut segments, mut offsets) = (self.segments_mut(), self.offsets());
-            offsets.truncations += 1;
-            offsets.log_start_offset = offset;
-            offsets.log_end = start;
-            offsets.high_watermark = start;
-            offsets.first_unstable = None;
-            offsets.recovery_point = offsets.recovery_point.min(offset);
-            std::mem::replace(&mut *segments, [(offset, segment.clone())].into())
-        };
-        self.chores.note_high_watermark();
+        let (segment, old) = self.empty_in_memory(offset, offset);
         self.dir_health.checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, offset)?;
         self.delete_files(writer, old.into_values().rev())?;
         self.epochs().clear()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
         segment.create_files()?;
         fs::sync_dir(&self.dir())
+    }
+
+    /// Replaces the segments by an empty one at `offset`, and returns that and the old ones. Remote
+    /// records before it are unstable until the caller knows the producers.
+    pub(super) fn empty_in_memory(&self, log_start_offset: i64, offset: i64) -> (Arc<Segment>, loader::Segments) {
+        self.tier.forget_earlier_start();
+        self.cleaning.on_truncated(offset);
+        let segment = Arc::new(Segment::begin(&self.dir(), offset, &self.config(), self.clock.now_ms()));
+        let old = {
+            let start = OffsetMetadata { offset, segment_base_offset: offset, position: 0 };
+            let (mut segments, mut offsets) = (self.segments_mut(), self.offsets());
+            offsets.truncations += 1;
+            offsets.log_start_offset = log_start_offset;
+            offsets.log_end = start;
+            offsets.high_watermark = start;
+            offsets.first_unstable = (log_start_offset < offset).then_some(OffsetMetadata { offset: log_start_offset, ..start });
+            offsets.recovery_point = offsets.recovery_point.min(offset);
+            std::mem::replace(&mut *segments, [(offset, segment.clone())].into())
+        };
+        self.chores.note_high_watermark();
+        (segment, old)
     }
 }

@@ -125,7 +125,8 @@ impl LogDirs {
     fn filthiest(&self) -> Option<(Hosted, Cleanable)> {
         let now_ms = self.options.clock.now_ms();
         let mut compacted = self.compacted();
-        compacted.retain(|hosted| hosted.log.cleaning().is_idle() && !hosted.log.is_uncleanable());
+        // A tiered topic can inherit compaction from a changed default, but its older values are remote.
+        compacted.retain(|hosted| hosted.log.cleaning().is_idle() && !hosted.log.is_tiered() && !hosted.log.is_uncleanable());
         let (mut filthiest, mut max_ratio, mut max_overdue_ms) = (None::<(f64, Hosted, Cleanable)>, 0.0f64, 0);
         for hosted in compacted {
             let Ok(found) = self.dirs[hosted.dir].health.note(cleaner::cleanable(&hosted.log, now_ms)) else { continue };
@@ -205,9 +206,15 @@ impl LogDirs {
     /// (`log.retention.check.interval.ms`). Returns the number of deleted segments.
     pub fn delete_old_segments(&self) -> usize {
         let cleaner_deletes = self.cleaner_config().enable;
-        let mine = |log: &&Arc<Log>| !(cleaner_deletes && log.config().cleanup_policy.compact);
+        let mine = |log: &&Arc<Log>| !(cleaner_deletes && log.config().cleanup_policy.compact) || log.is_tiered();
+        let delete = |log: &Arc<Log>| {
+            if log.unconfirmed_due().is_some() {
+                log.wake_tier();
+            }
+            log.delete_old_segments().ok()
+        };
         // A failure has taken the directory offline, and nothing else can be done about it.
-        self.logs().iter().filter(mine).filter_map(|log| log.delete_old_segments().ok()).sum()
+        self.logs().iter().filter(mine).filter_map(delete).sum()
     }
 
     /// Applies retention to compacted logs. A log that is being cleaned keeps its segments until

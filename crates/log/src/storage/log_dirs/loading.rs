@@ -127,7 +127,7 @@ impl LogDirs {
         })?;
         for (path, topic_partition) in futures {
             let options = self.log_options(dir, path, &topic_partition, config(&topic_partition.topic));
-            let log = Log::load(LogOptions { had_clean_shutdown: dir.had_clean_shutdown, ..options })?;
+            let log = Log::load(LogOptions { had_clean_shutdown: dir.had_clean_shutdown, ..options }, false)?;
             self.futures().insert(topic_partition, Hosted { dir: index, log: Arc::new(log) });
             progress.logs_loaded.fetch_add(1, Ordering::AcqRel);
         }
@@ -176,13 +176,14 @@ impl LogDirs {
         config: Configs<'_>,
     ) -> Result<(), StorageError> {
         let dir = &self.dirs[index];
-        let log = Log::load(LogOptions {
+        let options = LogOptions {
             log_start_offset: checkpoints.log_start_offsets.get(topic_partition).copied().unwrap_or(0),
             recovery_point: checkpoints.recovery_points.get(topic_partition).copied().unwrap_or(0),
             had_clean_shutdown: dir.had_clean_shutdown,
             was_compacted: checkpoints.cleaned_to.contains_key(topic_partition),
             ..self.log_options(dir, path.to_owned(), topic_partition, config(&topic_partition.topic))
-        })?;
+        };
+        let log = Log::load(options, checkpoints.log_start_offsets.contains_key(topic_partition))?;
         log.update_high_watermark(checkpoints.high_watermarks.get(topic_partition).copied().unwrap_or(0));
         log.cleaning().set_cleaned_to(checkpoints.cleaned_to.get(topic_partition).map(|offset| log.log_end_offset().min(*offset)));
         self.add_loaded(topic_partition, Hosted { dir: index, log: Arc::new(log) });

@@ -144,7 +144,7 @@ impl LogDirs {
             };
             current.clone()
         };
-        if !self.is_online(&current) {
+        if !self.is_online(&current) || current.log.is_frozen() {
             return Err(MoveError::Offline);
         }
         if self.futures().get(topic_partition).is_some_and(|future| future.dir == wanted) {
@@ -244,6 +244,9 @@ impl LogDirs {
     fn moving(&self, topic_partition: &TopicPartition) -> Result<Option<(Hosted, Hosted)>, StorageError> {
         let Some(future) = self.future(topic_partition) else { return Ok(None) };
         let Some(current) = self.hosted().get(topic_partition).filter(|hosted| self.is_online(hosted)).cloned() else { return Ok(None) };
+        if current.log.is_frozen() {
+            return Ok(None);
+        }
         if !self.is_online(&future) {
             tracing::warn!(%topic_partition, "the replica stays where it is, because the directory of its copy is offline");
             self.end_move(topic_partition);
@@ -272,16 +275,17 @@ impl LogDirs {
         let _turn = self.moves.turn();
         let Some((Hosted { log: current, .. }, Hosted { log: future, .. })) = self.moving(topic_partition)? else { return Ok(0) };
         let truncations = current.truncations();
-        let (start, end) = (current.log_start_offset(), current.log_end_offset());
+        future.set_tier_config(current.tier_config())?;
+        let (start, local_start, end) = (current.log_start_offset(), current.local_log_start_offset(), current.log_end_offset());
         cut_diverged(&current, &future)?;
         if future.log_end_offset() > end {
             future.truncate_to(end)?;
         }
         // A copy that was cut in a gap has no batch, and so no epoch to show that the current log has
         // since got records there.
-        let is_empty = future.size_bytes() == 0 && future.log_end_offset() > start;
-        if future.log_end_offset() < start || future.log_start_offset() > start || is_empty {
-            future.truncate_fully_and_start_at(start)?;
+        let is_empty = future.size_bytes() == 0 && future.log_end_offset() > local_start;
+        if future.log_end_offset() < local_start || future.log_start_offset() > start || is_empty {
+            future.begin_as_copy_of(&current)?;
         }
         let max_bytes = max_bytes.min(future.config().segment_bytes.max(0) as usize);
         let bytes = match current.read_verified(future.log_end_offset(), max_bytes) {
@@ -365,7 +369,7 @@ impl LogDirs {
         make_room: impl FnOnce(&Path) -> Result<PathBuf, StorageError>,
     ) -> Result<Arc<Log>, StorageError> {
         let dir = &self.dirs[future.dir];
-        let (log_start_offset, high_watermark) = (source.log_start_offset(), source.high_watermark());
+        let (log_start_offset, high_watermark) = (source.earliest_start(), source.high_watermark());
         future.log.flush()?;
         for (name, offset) in [(LOG_START_OFFSET_CHECKPOINT, log_start_offset), (HIGH_WATERMARK_CHECKPOINT, high_watermark)] {
             dir.health.note_unless_full(dir.health.checkpoints.set(name, topic_partition, offset))?;
@@ -382,7 +386,8 @@ impl LogDirs {
             ..self.log_options(dir, path.clone(), topic_partition, source.config())
         };
         dir.health.note(fs::rename_unsynced(&from, &path))?;
-        let opened = fs::sync_dir(&dir.path).and_then(|()| Log::load(options)).and_then(|log| {
+        let opened = fs::sync_dir(&dir.path).and_then(|()| Log::load(options, source.is_tiered())).and_then(|log| {
+            log.continue_tier_of(source)?;
             log.update_high_watermark(high_watermark);
             continue_producers(&log).map(|()| log)
         });
@@ -390,6 +395,7 @@ impl LogDirs {
         let log = Arc::new(dir.health.note(opened).inspect_err(|_| drop(fs::rename(&path, &from)))?);
         log.cleaning().set_cleaned_to(source.cleaning().cleaned_to());
         self.hosted_mut().insert(topic_partition.clone(), Hosted { dir: future.dir, log: log.clone() });
+        log.wake_tier();
         // Listed so that the next checkpoints of this directory, which name the partition, are
         // written soon.
         dir.gone().insert(topic_partition.clone());

@@ -53,7 +53,8 @@ impl LogDirs {
         let current = self.hosted().get(topic_partition).filter(|hosted| Arc::ptr_eq(&hosted.log, log)).cloned();
         let current = current.ok_or_else(|| failed("the log was moved or deleted"))?;
         let (truncations, damage, start) = (log.truncations(), log.damage(), log.log_start_offset());
-        let is_compacted = log.config().cleanup_policy.compact || log.cleaning().cleaned_to().is_some_and(|offset| offset > start);
+        let is_compacted =
+            log.config().cleanup_policy.compact || log.cleaning().cleaned_to().is_some_and(|offset| offset > log.local_log_start_offset());
         let active = log.all_segments().last().map_or(start, |segment| segment.base_offset());
         let own_from = is_compacted.then(|| damage.iter().map(|damage| damage.offsets.end).fold(active, i64::max));
         let sources = if is_compacted { &sources[..sources.len().min(1)] } else { sources };
@@ -83,8 +84,8 @@ impl Rebuild<'_> {
     /// Copies the next batches. Returns false if there were none.
     pub fn step(&self) -> Result<bool, RepairError> {
         let (current, copy) = (&self.current.log, &self.copy.log);
-        if copy.log_end_offset() < current.log_start_offset() {
-            copy.truncate_fully_and_start_at(current.log_start_offset())?;
+        if copy.log_end_offset() < current.local_log_start_offset() {
+            copy.begin_as_copy_of(current)?;
         }
         let offset = copy.log_end_offset();
         if let Some(own_from) = self.own_from.get().filter(|own_from| offset < *own_from) {
@@ -159,7 +160,7 @@ impl Rebuild<'_> {
         self.sources = &[];
         while self.step()? {}
         let _turn = dirs.moves.turn();
-        let is_current = dirs.log(topic_partition).is_some_and(|log| Arc::ptr_eq(&log, current));
+        let is_current = dirs.log(topic_partition).is_some_and(|log| Arc::ptr_eq(&log, current) && !log.is_frozen());
         if !is_current || current.truncations() != self.truncations || self.copy.log.log_end_offset() != current.log_end_offset() {
             return Err(failed("the log has changed meanwhile"));
         }

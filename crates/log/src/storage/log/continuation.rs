@@ -1,0 +1,120 @@
+//! Empties a log and has it continue after records that only the store has. Source:
+//! `TierStateMachine.buildRemoteLogAuxState`.
+//!
+//! Differs: Kafka creates the new segment first and then downloads the epochs and the producers. A
+//! crash in between leaves a replica that would expire the remote segments as foreign. Here the
+//! segment comes last. Until it exists, a start finds a shorter or an empty log, and discards the
+//! epochs and the snapshot because they lie beyond its end.
+
+use std::io;
+
+use bytes::Bytes;
+
+use super::{Log, Writer};
+use crate::storage::checkpoint::{self, LOG_START_OFFSET_CHECKPOINT};
+use crate::storage::errors::StorageError;
+use crate::storage::producer_state::snapshot_producers;
+use crate::storage::{dir_checkpoints, fs};
+
+/// The state of a log at the end of a remote segment, in the files that were uploaded with it.
+#[derive(Clone, Debug)]
+pub struct RemoteEnd {
+    /// The offset after the segment.
+    pub next_offset: i64,
+    pub leader_epoch_checkpoint: Bytes,
+    pub producer_snapshot: Bytes,
+}
+
+impl RemoteEnd {
+    /// Checks both files, and returns the epochs that have records, or what is wrong.
+    pub fn epochs(&self) -> Result<Vec<(i32, i64)>, String> {
+        let wrong = |file: &str, problem: &str| format!("the remote {file} for offset {} is unusable: {problem}", self.next_offset);
+        snapshot_producers(&self.producer_snapshot).map_err(|problem| wrong("producer snapshot", &problem.to_string()))?;
+        let mut epochs = checkpoint::parse_epochs(&self.leader_epoch_checkpoint).map_err(|problem| wrong("epoch file", &problem))?;
+        let rises = epochs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1);
+        epochs.retain(|&(_, start)| start < self.next_offset);
+        if !rises || epochs.first().is_none_or(|&(epoch, start)| epoch < 0 || start < 0) {
+            return Err(wrong("epoch file", "its epochs are missing or out of order"));
+        }
+        epochs.reverse();
+        epochs.dedup_by_key(|entry| entry.1);
+        epochs.reverse();
+        Ok(epochs)
+    }
+}
+
+impl Log {
+    /// Empties the log, which then starts at `log_start_offset` and continues after `end`, durably.
+    /// Changes nothing if the files in `end` are unusable.
+    #[doc(hidden)]
+    pub fn continue_after(&self, log_start_offset: i64, end: &RemoteEnd) -> Result<(), StorageError> {
+        let epochs = end.epochs().map_err(|problem| StorageError::new(self.dir(), io::Error::new(io::ErrorKind::InvalidData, problem)))?;
+        self.check_not_negative(log_start_offset)?;
+        let mut writer = self.open_writer()?;
+        self.note(self.continue_at(&mut writer, log_start_offset, end.next_offset, &epochs, &end.producer_snapshot))
+    }
+
+    /// Empties this copy of `source`, so that it continues where the disk of `source` begins.
+    pub(in crate::storage) fn begin_as_copy_of(&self, source: &Log) -> Result<(), StorageError> {
+        let (start, local_start, epochs, snapshot) = {
+            let mut writer = source.open_writer()?;
+            let (start, local_start) = (source.log_start_offset(), source.local_log_start_offset());
+            let snapshot = if start < local_start { source.note(source.snapshot_at(&mut writer, local_start))? } else { Vec::new() };
+            (start, local_start, source.epochs().before(local_start), snapshot)
+        };
+        let mut writer = self.open_writer()?;
+        self.note(self.continue_at(&mut writer, start, local_start, &epochs, &snapshot))
+    }
+
+    fn continue_at(
+        &self,
+        writer: &mut Writer,
+        start: i64,
+        offset: i64,
+        epochs: &[(i32, i64)],
+        snapshot: &[u8],
+    ) -> Result<(), StorageError> {
+        if start >= offset {
+            return self.start_at(writer, start);
+        }
+        tracing::info!(topic_partition = %self.topic_partition, start, offset, "continuing the log after its remote segments");
+        let (checkpoints, dir) = (&self.dir_health.checkpoints, self.dir());
+        // Readers must not look for remote records by the old epochs.
+        self.epochs().replace(&[]);
+        let (segment, old) = self.empty_in_memory(start, offset);
+        checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, start)?;
+        self.delete_files(writer, old.into_values().rev())?;
+        writer.producers.truncate_fully_and_start_at(offset)?;
+        checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, start)?;
+        writer.producers.store_snapshot(offset, snapshot)?;
+        writer.producers.begin_with(offset, snapshot)?;
+        self.update_first_unstable(writer)?;
+        {
+            let mut own = self.epochs();
+            own.clear()?;
+            own.replace(epochs);
+            own.truncate_from_start(start)?;
+        }
+        self.write_identity()?;
+        segment.create_files()?;
+        self.list_txn_indexes()?;
+        self.wake_tier();
+        dir.ancestors().take(2).filter(|dir| !dir.as_os_str().is_empty()).try_for_each(fs::sync_dir)
+    }
+
+    /// Adds the epochs of remote records that were lost with their file. `earlier` is the history of a
+    /// remote segment that reaches the first epoch here.
+    #[doc(hidden)]
+    pub fn complete_epochs(&self, earlier: &[(i32, i64)]) -> Result<(), StorageError> {
+        let (_writer, start) = (self.open_writer()?, self.log_start_offset());
+        let mut epochs = self.epochs();
+        // The log may have been emptied meanwhile.
+        if epochs.earliest().is_none() {
+            return Ok(());
+        }
+        let mut older = epochs.without_entries();
+        older.replace(earlier);
+        epochs.prepend(older);
+        self.note(epochs.truncate_from_start(start).and_then(|()| epochs.write_news()))
+    }
+}

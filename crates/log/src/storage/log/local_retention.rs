@@ -1,0 +1,104 @@
+//! Which segments of a tiered log leave the disk. Source: `UnifiedLog.deletableSegments`.
+//!
+//! Invariant: only segments go that are uploaded and were found in this node's store. The log start stays.
+//! Invariant: the producer snapshot at the new local start is durable first, because nothing else on
+//! the disk says which transactions are open there.
+
+use std::sync::Arc;
+
+use super::tier::TierConfig;
+use super::{Log, Writer};
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::segment::Segment;
+
+impl Log {
+    /// Applies `local.retention.*`, and returns the number of deleted segments.
+    pub(super) fn delete_uploaded(&self, writer: &mut Writer, tier: &TierConfig) -> Result<usize, StorageError> {
+        let segments = self.all_segments();
+        let due = self.count_due(&segments, tier)?;
+        let count = due.min(self.count_uploaded(&segments, self.confirmed_offset()));
+        self.delete_locally(writer, &segments, count)?;
+        if due == segments.len() && self.active().size_bytes() > 0 && self.high_watermark() == self.log_end_offset() {
+            // Only a closed segment is uploaded.
+            self.roll_at(writer, &self.config(), self.log_end_offset())?;
+        }
+        Ok(count)
+    }
+
+    /// Returns the last offset of the uploaded segments that only wait for [`Log::confirm_remote`]
+    /// to leave the disk.
+    #[doc(hidden)]
+    pub fn unconfirmed_due(&self) -> Option<i64> {
+        let (tier, segments) = (self.tier_config()?, self.all_segments());
+        // The next deletion meets the same error, and reports it.
+        let count = self.count_due(&segments, &tier).ok()?.min(self.count_uploaded(&segments, i64::MAX));
+        Some(segments[count].base_offset() - 1).filter(|&last| count > 0 && last > self.confirmed_offset())
+    }
+
+    /// Has the segments up to the last damaged one that is uploaded leave the disk, so that readers get
+    /// those records from the store. Returns whether there is one.
+    #[doc(hidden)]
+    pub fn shed_uploaded_damage(&self) -> bool {
+        let segments = self.all_segments();
+        let is_uploaded = segments[..self.count_uploaded(&segments, i64::MAX)].iter().any(|segment| segment.is_damaged());
+        if is_uploaded {
+            self.tier.set_sheds_damage(true);
+            // A failure has taken the directory offline.
+            let _ = self.delete_old_segments();
+            self.wake_tier();
+        }
+        is_uploaded
+    }
+
+    /// Returns how many of the first segments should leave the disk. It looks at the uploaded ones and
+    /// at one more.
+    fn count_due(&self, segments: &[Arc<Segment>], tier: &TierConfig) -> Result<usize, StorageError> {
+        let uploaded = self.count_uploaded(segments, i64::MAX);
+        let mut surplus = u64::try_from(tier.local_retention_bytes).map_or(0, |limit| self.size_bytes().saturating_sub(limit));
+        let mut due = 0;
+        for segment in &segments[..=uploaded] {
+            let size = segment.size_bytes();
+            if tier.copy_disable || (surplus < size.max(1) && !self.is_older(segment, tier.local_retention_ms)?) {
+                break;
+            }
+            (surplus, due) = (surplus.saturating_sub(size), due + 1);
+        }
+        let damaged = segments[..uploaded].iter().rposition(|segment| segment.is_damaged()).filter(|_| self.tier.sheds_damage());
+        Ok(due.max(damaged.map_or(0, |last| last + 1)))
+    }
+
+    /// Returns how many of the first segments are closed, committed, uploaded and end by `last_offset`.
+    fn count_uploaded(&self, segments: &[Arc<Segment>], last_offset: i64) -> usize {
+        let Some(highest) = self.highest_remote_offset() else { return 0 };
+        let end = self.high_watermark().min(highest.min(last_offset) + 1);
+        segments.iter().skip(1).take_while(|next| next.base_offset() <= end).count()
+    }
+
+    fn is_older(&self, segment: &Segment, limit_ms: i64) -> Result<bool, StorageError> {
+        if limit_ms < 0 {
+            return Ok(false);
+        }
+        let (now_ms, timestamp) = (self.clock.now_ms(), segment.largest_timestamp()?);
+        // One record from the future must not keep all later segments on the disk.
+        let written_ms = if timestamp > now_ms && segment.is_created() { fs::modified_ms(segment.path())? } else { timestamp };
+        Ok(now_ms.saturating_sub(written_ms) > limit_ms)
+    }
+
+    /// Deletes the first `count` of all `segments`.
+    fn delete_locally(&self, writer: &mut Writer, segments: &[Arc<Segment>], count: usize) -> Result<(), StorageError> {
+        if count == 0 {
+            return Ok(());
+        }
+        // A crash can end the deletion after any segment.
+        for next in &segments[1..=count] {
+            self.snapshot_at(writer, next.base_offset())?;
+            fs::sync_path(&writer.producers.snapshot_path(next.base_offset()))?;
+        }
+        fs::sync_dir(&self.dir())?;
+        let local_start = segments[count].base_offset();
+        tracing::info!(topic_partition = %self.topic_partition, count, local_start, "deleting segments that are uploaded");
+        self.tier.set_sheds_damage(false);
+        self.remove_oldest(writer, segments[..count].to_vec())
+    }
+}

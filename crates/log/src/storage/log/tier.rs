@@ -1,0 +1,269 @@
+//! The offsets of a log whose older records are in a remote store (KIP-405). Source: `UnifiedLog`.
+//!
+//! ```text
+//!   log start          local start     highest remote offset          log end
+//!       |------------------|------ store ------|                         |
+//!                          |------------------------ disk ---------------|
+//! ```
+//!
+//! A log is loaded before its topic's config is certain. So it opens like any other, with its start
+//! at the first segment, but keeps all that says it began earlier. Its first config then decides.
+//!
+//! Invariant: the leader epochs reach back to the log start, unless their file was lost.
+//! Invariant: the highest remote offset is unknown after each truncation.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+use super::Log;
+use crate::storage::errors::StorageError;
+
+/// The configs of a tiered topic. Times are in milliseconds, sizes in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TierConfig {
+    /// `local.retention.ms`, or `retention.ms` in place of -2. Negative for no limit.
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`, or `retention.bytes` in place of -2. Negative for no limit.
+    pub local_retention_bytes: i64,
+    /// `remote.log.copy.disable`.
+    pub copy_disable: bool,
+    /// `remote.copy.lag.ms`.
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`.
+    pub copy_lag_bytes: i64,
+    /// `remote.upload.interval.ms`. Negative for never.
+    pub upload_interval_ms: i64,
+    /// `follower.fetch.last.tiered.offset.enable`.
+    pub skips_uploaded: bool,
+}
+
+impl Default for TierConfig {
+    /// Kafka's defaults.
+    fn default() -> TierConfig {
+        TierConfig {
+            local_retention_ms: 7 * 24 * 60 * 60 * 1000,
+            local_retention_bytes: -1,
+            copy_disable: false,
+            copy_lag_ms: 0,
+            copy_lag_bytes: -1,
+            upload_interval_ms: -1,
+            skips_uploaded: false,
+        }
+    }
+}
+
+/// The epochs and offsets of a replica at one moment.
+#[derive(Clone, Debug)]
+pub struct History {
+    /// Each leader epoch with its first offset. The last may have no record yet.
+    pub epochs: Vec<(i32, i64)>,
+    pub log_start_offset: i64,
+    pub local_log_start_offset: i64,
+    pub last_stable_offset: i64,
+    pub high_watermark: i64,
+    pub log_end_offset: i64,
+    truncations: u64,
+}
+
+impl History {
+    /// Returns whether all records that only the store has have an epoch here. If not, a remote
+    /// segment before the first epoch may well belong to this log.
+    pub fn is_complete(&self) -> bool {
+        self.log_start_offset == self.local_log_start_offset || self.epochs.first().is_some_and(|first| first.1 <= self.log_start_offset)
+    }
+}
+
+/// Allocated only for a log that is or may be tiered. The lock is a leaf.
+#[derive(Default)]
+pub(super) struct Tier(OnceLock<Box<Mutex<State>>>);
+
+#[derive(Clone, Copy, Default)]
+struct State {
+    config: Option<TierConfig>,
+    /// Where a loaded log starts if it turns out to be tiered.
+    earlier_start: Option<i64>,
+    /// The highest remote offset, and the number of the log's truncations for which it holds.
+    highest_remote: Option<(i64, u64)>,
+    /// Likewise the last offset that was found in this node's store.
+    confirmed: Option<(i64, u64)>,
+    /// No replica can repair the log, so damaged segments leave the disk once they are uploaded.
+    sheds_damage: bool,
+    is_frozen: bool,
+}
+
+impl Tier {
+    pub(super) fn loaded(earlier_start: Option<i64>) -> Tier {
+        let tier = Tier::default();
+        if earlier_start.is_some() {
+            tier.lock().earlier_start = earlier_start;
+        }
+        tier
+    }
+
+    fn get(&self) -> State {
+        self.0.get().map_or_else(State::default, |_| *self.lock())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.get_or_init(Box::default).lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn sheds_damage(&self) -> bool {
+        self.get().sheds_damage
+    }
+
+    pub(super) fn set_sheds_damage(&self, sheds_damage: bool) {
+        self.lock().sheds_damage = sheds_damage;
+    }
+
+    /// Notes that the log's start has moved, so what loading found no longer counts.
+    pub(super) fn forget_earlier_start(&self) {
+        if self.0.get().is_some() {
+            self.lock().earlier_start = None;
+        }
+    }
+}
+
+impl Log {
+    #[doc(hidden)]
+    pub fn tier_config(&self) -> Option<TierConfig> {
+        self.tier.get().config
+    }
+
+    #[doc(hidden)]
+    pub fn is_tiered(&self) -> bool {
+        self.tier_config().is_some()
+    }
+
+    /// Sets whether and how the log is tiered. With `None` the log start moves to the local start for
+    /// good, so the caller's metadata must be current.
+    #[doc(hidden)]
+    pub fn set_tier_config(&self, config: Option<TierConfig>) -> Result<(), StorageError> {
+        let known = self.tier.get();
+        if known.config == config && known.earlier_start.is_none() {
+            return Ok(());
+        }
+        let mut writer = self.open_writer()?;
+        if config.is_some() {
+            self.cleaning.abort();
+            let (mut offsets, mut tier) = (self.offsets(), self.tier.lock());
+            offsets.log_start_offset = tier.earlier_start.take().unwrap_or(offsets.log_start_offset);
+            tier.config = config;
+        } else {
+            let start = self.local_log_start_offset();
+            if self.note(self.increment_log_start_offset(&mut writer, start))? {
+                tracing::warn!("{} is no longer tiered, so it now starts at offset {start}", self.topic_partition);
+                self.chores.note_shortened(&self.topic_partition);
+            }
+            // Older epochs would make the next load believe in older records.
+            self.note(self.epochs().truncate_from_start(start))?;
+            *self.tier.lock() = State::default();
+        }
+        self.dir_health.checkpoints.starts_are_due.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Keeps retention, moves and rebuilds away from a tiered log on a node without the store, until
+    /// the log is no longer tiered.
+    #[doc(hidden)]
+    pub fn freeze(&self) {
+        self.tier.lock().is_frozen = true;
+    }
+
+    #[doc(hidden)]
+    pub fn is_frozen(&self) -> bool {
+        self.tier.get().is_frozen
+    }
+
+    /// Returns the first offset that can be read from the disk.
+    #[doc(hidden)]
+    pub fn local_log_start_offset(&self) -> i64 {
+        self.first_segment_base_offset().max(self.log_start_offset())
+    }
+
+    /// Returns the log start offset, or the earlier one that holds if the log turns out to be tiered.
+    pub(in crate::storage) fn earliest_start(&self) -> i64 {
+        self.tier.get().earlier_start.unwrap_or_else(|| self.log_start_offset())
+    }
+
+    /// Returns the entry for `log-start-offset-checkpoint`, unless the first segment's name says it.
+    pub(in crate::storage) fn start_to_checkpoint(&self) -> Option<i64> {
+        let first_base_offset = self.first_segment_base_offset();
+        Some(self.earliest_start()).filter(|start| *start != first_base_offset || self.is_tiered())
+    }
+
+    #[doc(hidden)]
+    pub fn history(&self) -> History {
+        let (segments, epochs, offsets) = (self.segments(), self.epochs(), self.offsets());
+        History {
+            // A truncation removes its epochs a moment after it has moved the end.
+            epochs: epochs.entries().iter().copied().take_while(|&(_, start)| start <= offsets.log_end.offset).collect(),
+            log_start_offset: offsets.log_start_offset,
+            local_log_start_offset: segments.keys().next().copied().unwrap_or(0).max(offsets.log_start_offset),
+            last_stable_offset: offsets.last_stable().offset,
+            high_watermark: offsets.high_watermark.offset,
+            log_end_offset: offsets.log_end.offset,
+            truncations: offsets.truncations,
+        }
+    }
+
+    /// Returns the last offset that is uploaded, -1 if there is none, or `None` if that is unknown.
+    #[doc(hidden)]
+    pub fn highest_remote_offset(&self) -> Option<i64> {
+        self.tier.get().highest_remote.filter(|&(_, truncations)| truncations == self.truncations()).map(|(offset, _)| offset)
+    }
+
+    /// Notes that every record of this history from the local start up to `offset` is uploaded.
+    /// Returns false if the log was cut since, or is not tiered.
+    #[doc(hidden)]
+    pub fn set_highest_remote_offset(&self, of: &History, offset: Option<i64>) -> bool {
+        let (offsets, mut tier) = (self.offsets(), self.tier.lock());
+        let holds = tier.config.is_some() && of.truncations == offsets.truncations;
+        if holds {
+            // What this replica appends later may be of another history.
+            tier.highest_remote = offset.map(|offset| (offset.min(of.log_end_offset - 1), of.truncations));
+        }
+        holds
+    }
+
+    /// Notes that the uploads up to the offset `through` were found in this node's store, which lets
+    /// local retention delete them. Returns false if the log was cut since, or is not tiered.
+    #[doc(hidden)]
+    pub fn confirm_remote(&self, of: &History, through: i64) -> bool {
+        let (offsets, mut tier) = (self.offsets(), self.tier.lock());
+        let holds = tier.config.is_some() && of.truncations == offsets.truncations;
+        if holds {
+            tier.confirmed = Some((through.min(of.log_end_offset - 1), of.truncations));
+        }
+        holds
+    }
+
+    pub(super) fn confirmed_offset(&self) -> i64 {
+        self.tier.get().confirmed.filter(|&(_, truncations)| truncations == self.truncations()).map_or(-1, |(offset, _)| offset)
+    }
+
+    /// Has the node's tiering look at this log, as it does after a roll.
+    pub(in crate::storage) fn wake_tier(&self) {
+        if self.is_tiered() {
+            self.chores.note_roll(&self.topic_partition);
+        }
+    }
+
+    /// Takes over the tiering of the log of which this one is a whole copy.
+    pub(in crate::storage) fn continue_tier_of(&self, other: &Log) -> Result<(), StorageError> {
+        if let Some(config) = other.tier_config() {
+            self.set_tier_config(Some(config))?;
+            self.set_highest_remote_offset(&self.history(), other.highest_remote_offset());
+        }
+        Ok(())
+    }
+
+    /// Returns the first offset to upload, or `None` if the log is not tiered or that is unknown.
+    pub(super) fn earliest_pending_upload(&self) -> Option<i64> {
+        let start = self.log_start_offset();
+        match self.highest_remote_offset() {
+            Some(highest @ 0..) => Some(start.max(highest + 1)),
+            _ => Some(start).filter(|_| self.is_tiered() && start == self.local_log_start_offset()),
+        }
+    }
+}

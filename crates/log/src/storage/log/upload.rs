@@ -1,0 +1,152 @@
+//! Gives an upload what it needs of a segment. Source: `RemoteLogManager.copyLogSegment`.
+//!
+//! Differs: Kafka uploads the files as they are. The store's copy will be the only one, so here the
+//! batches and the producer snapshot are verified first. The segment is also synced, so that a power
+//! cut cannot leave this log shorter than what it has uploaded.
+
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{Log, Writer};
+use crate::storage::errors::StorageError;
+use crate::storage::producer_state::ProducerState;
+use crate::storage::segment::Segment;
+use crate::storage::txn_index::AbortedTxn;
+use crate::storage::{checkpoint, loader};
+
+/// A segment on the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LocalSegment {
+    pub base_offset: i64,
+    /// The base offset of the next segment, or the log end offset.
+    pub next_offset: i64,
+    pub size_bytes: u64,
+    pub largest_timestamp: i64,
+    pub is_active: bool,
+}
+
+/// A closed segment with all that goes into the store beside it.
+#[derive(Debug)]
+pub struct SegmentUpload {
+    pub base_offset: i64,
+    /// The offset before the next segment.
+    pub end_offset: i64,
+    pub largest_timestamp: i64,
+    /// It stays readable when the segment is deleted or moved. Others share it, so read by position.
+    pub file: Arc<File>,
+    pub path: PathBuf,
+    pub size_bytes: u64,
+    /// The leader epochs of the segment, each with its first offset in it.
+    pub epochs: Vec<(i32, i64)>,
+    pub offset_index: Bytes,
+    pub time_index: Bytes,
+    pub txn_index: Option<Bytes>,
+    /// The state of the producers after the segment.
+    pub producer_snapshot: Bytes,
+    /// All epochs from the log start to the segment's end.
+    pub leader_epoch_checkpoint: Bytes,
+    /// The aborted transactions that overlap the segment, wherever their markers are.
+    pub aborted: Vec<AbortedTxn>,
+}
+
+impl Log {
+    /// Returns the segments on the disk, oldest first.
+    #[doc(hidden)]
+    pub fn local_segments(&self) -> Result<Vec<LocalSegment>, StorageError> {
+        self.dir_health.check()?;
+        let segments = self.all_segments();
+        let describe = |(n, segment): (usize, &Arc<Segment>)| -> Result<LocalSegment, StorageError> {
+            let next = segments.get(n + 1).map(|next| next.base_offset());
+            Ok(LocalSegment {
+                base_offset: segment.base_offset(),
+                next_offset: next.unwrap_or_else(|| self.log_end_offset()),
+                size_bytes: segment.size_bytes(),
+                largest_timestamp: segment.largest_timestamp()?,
+                is_active: next.is_none(),
+            })
+        };
+        self.reading(|| segments.iter().enumerate().map(describe).collect())
+    }
+
+    /// Returns the segment at `base_offset` for its upload, or `None` if it is gone, active, or not
+    /// wholly below the last stable offset. Fails if it is damaged.
+    #[doc(hidden)]
+    pub fn prepare_upload(&self, base_offset: i64) -> Result<Option<SegmentUpload>, StorageError> {
+        let (segment, next_offset, snapshot, truncations) = {
+            let mut writer = self.open_writer()?;
+            let segment = self.segments().get(&base_offset).cloned();
+            let next = self.higher_segment(base_offset).map(|next| next.base_offset()).filter(|next| *next <= self.last_stable_offset());
+            let Some((segment, next_offset)) = segment.zip(next) else { return Ok(None) };
+            (segment, next_offset, self.note(self.snapshot_at(&mut writer, next_offset))?, self.truncations())
+        };
+        self.flush_below(next_offset)?;
+        let upload = self.read_for_upload(&segment, next_offset, snapshot);
+        if self.truncations() != truncations || self.local_log_start_offset() >= next_offset {
+            return Ok(None);
+        }
+        self.note(upload).map(Some)
+    }
+
+    fn read_for_upload(&self, segment: &Segment, next_offset: i64, snapshot: Vec<u8>) -> Result<SegmentUpload, StorageError> {
+        let (base_offset, size_bytes) = (segment.base_offset(), segment.size_bytes());
+        if size_bytes > 0 {
+            segment.verify(segment.start(), size_bytes)?;
+        }
+        if segment.is_damaged() {
+            // Nobody repairs damage in deleted records, but more may follow it.
+            segment.survey(base_offset, u64::MAX)?;
+            if let Some(damage) = segment.damage().into_iter().find(|damage| damage.offsets.end > self.log_start_offset()) {
+                return Err(damage.into());
+            }
+        }
+        segment.verify_max_timestamp()?;
+        let history = self.epochs().before(next_offset);
+        let first = history.partition_point(|&(_, start)| start <= base_offset).saturating_sub(1);
+        let [offset_index, time_index, txn_index] = segment.index_bytes()?.map(Bytes::from);
+        Ok(SegmentUpload {
+            base_offset,
+            end_offset: next_offset - 1,
+            largest_timestamp: segment.largest_timestamp()?,
+            file: segment.file()?,
+            path: segment.path().to_owned(),
+            size_bytes,
+            epochs: history[first..].iter().map(|&(epoch, start)| (epoch, start.max(base_offset))).collect(),
+            offset_index,
+            time_index,
+            txn_index: Some(txn_index).filter(|index| !index.is_empty()),
+            producer_snapshot: snapshot.into(),
+            leader_epoch_checkpoint: checkpoint::epochs_text(&history).into(),
+            aborted: self.aborted_between(base_offset, next_offset)?,
+        })
+    }
+
+    /// Returns the producer snapshot at the base offset of a segment. One that is missing or damaged
+    /// is made again from the batches before it.
+    pub(super) fn snapshot_at(&self, writer: &mut Writer, offset: i64) -> Result<Vec<u8>, StorageError> {
+        if let Some(snapshot) = writer.producers.read_snapshot(offset)? {
+            return Ok(snapshot);
+        }
+        tracing::warn!(topic_partition = %self.topic_partition, offset, "rebuilding a missing or damaged producer snapshot");
+        let segments = self.segments().clone();
+        let mut state = ProducerState::new(&self.dir(), self.topic_partition.clone(), i64::MAX);
+        for (&base_offset, _) in segments.range(..offset).rev() {
+            if let Some(earlier) = writer.producers.read_snapshot(base_offset)? {
+                state.begin_with(base_offset, &earlier)?;
+                break;
+            }
+        }
+        loader::advance_producer_state(&mut state, &segments, 0, offset, &[])?;
+        // Without an earlier snapshot the batches do not show a transaction that began in the store.
+        let aborted = self.aborted_between(offset, offset)?.into_iter().map(|txn| (txn.producer_id, txn.first_offset));
+        let open = writer.producers.active_producers().into_iter().map(|it| (it.producer_id, it.current_txn_start_offset));
+        let snapshot = state.into_snapshot(aborted.chain(open).filter(|(_, first_offset)| (0..offset).contains(first_offset)));
+        match writer.producers.store_snapshot(offset, &snapshot) {
+            // Uploads and local deletion are what frees a full disk.
+            Err(error) if !error.is_full() => Err(error),
+            _ => Ok(snapshot),
+        }
+    }
+}
