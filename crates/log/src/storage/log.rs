@@ -421,6 +421,13 @@ impl Log {
         self.segments().values().map(|segment| segment.size_bytes()).sum()
     }
 
+    /// Returns the size of the segments from the one that holds `offset` on.
+    #[doc(hidden)]
+    pub fn size_bytes_from(&self, offset: i64) -> u64 {
+        let first = self.floor_segment(offset).map_or(i64::MIN, |segment| segment.base_offset());
+        self.segments().range(first..).map(|(_, segment)| segment.size_bytes()).sum()
+    }
+
     /// Returns the last epoch in the leader epoch file.
     pub fn latest_epoch(&self) -> Option<i32> {
         self.epochs().latest().map(|(epoch, _)| epoch)

@@ -1,0 +1,133 @@
+//! What a broker tells `ottla health` and the console about its bucket. Kafka's protocol has no field
+//! for that, so it travels as JSON in a tagged field of DescribeLogDirs, which Apache Kafka ignores.
+//! The report has the tiered partitions that the request names, or all if it names none.
+
+use bytes::Bytes;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
+use serde_json::{Value, json};
+
+/// It follows the tags of the reports on damage and services.
+const TAG: u32 = 10_002;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TierReport {
+    /// The tiered partitions that the broker does not serve, because it has no store.
+    pub refused: u64,
+    /// What holds up all partitions.
+    pub problem: Option<String>,
+    pub backup: Option<BackupReport>,
+    pub partitions: Vec<(TopicPartition, PartitionReport)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackupReport {
+    /// The time since the backup was last up to date, or since the broker's start.
+    pub behind_ms: u64,
+    pub interval_ms: u64,
+    pub problem: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionReport {
+    /// Only a leader that has loaded its list of segments knows them.
+    pub sizes: Option<Sizes>,
+    /// How long a closed segment has waited for its upload without any progress.
+    pub stalled_ms: u64,
+    /// Why uploads or deletions fail.
+    pub problem: Option<String>,
+    /// Why a recent read has failed.
+    pub unreadable: Option<String>,
+}
+
+/// Together they are the size of a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sizes {
+    pub remote_bytes: u64,
+    /// The segments that only the disk has, with the active one.
+    pub pending_bytes: u64,
+}
+
+impl Sizes {
+    pub fn total(self) -> u64 {
+        self.remote_bytes.saturating_add(self.pending_bytes)
+    }
+}
+
+/// Asks for the report in the tagged fields of a request.
+pub fn request(fields: &mut TaggedFields) {
+    fields.push(TaggedField { tag: TAG, data: Bytes::new() });
+}
+
+pub fn is_requested(fields: &TaggedFields) -> bool {
+    data(fields).is_some()
+}
+
+fn data(fields: &TaggedFields) -> Option<&Bytes> {
+    fields.as_slice().iter().find(|field| field.tag == TAG).map(|field| &field.data)
+}
+
+impl TierReport {
+    pub fn add_to(&self, fields: &mut TaggedFields) {
+        let partition = |(name, it): &(TopicPartition, PartitionReport)| {
+            json!({
+                "topic": name.topic, "partition": name.partition, "stalledMs": it.stalled_ms, "problem": it.problem,
+                "remoteBytes": it.sizes.map(|it| it.remote_bytes), "pendingBytes": it.sizes.map(|it| it.pending_bytes),
+                "unreadable": it.unreadable,
+            })
+        };
+        let backup = self.backup.as_ref().map(|it| json!({"behindMs": it.behind_ms, "intervalMs": it.interval_ms, "problem": it.problem}));
+        let mut report = json!({"refused": self.refused, "problem": self.problem, "backup": backup});
+        report["partitions"] = self.partitions.iter().map(partition).collect();
+        fields.push(TaggedField { tag: TAG, data: report.to_string().into() });
+    }
+
+    /// Returns `None` for the response of a broker that makes no such report.
+    pub fn from_fields(fields: &TaggedFields) -> Option<TierReport> {
+        let report: Value = serde_json::from_slice(data(fields)?).ok()?;
+        let text = |value: &Value| value.as_str().map(str::to_owned);
+        let partition = |it: &Value| {
+            let sizes = it["remoteBytes"].as_u64().zip(it["pendingBytes"].as_u64());
+            let report = PartitionReport {
+                sizes: sizes.map(|(remote_bytes, pending_bytes)| Sizes { remote_bytes, pending_bytes }),
+                stalled_ms: it["stalledMs"].as_u64()?,
+                problem: text(&it["problem"]),
+                unreadable: text(&it["unreadable"]),
+            };
+            Some((TopicPartition::new(it["topic"].as_str()?, it["partition"].as_i64()?.try_into().ok()?), report))
+        };
+        let backup = |it: &Value| {
+            Some(BackupReport {
+                behind_ms: it["behindMs"].as_u64()?,
+                interval_ms: it["intervalMs"].as_u64()?,
+                problem: text(&it["problem"]),
+            })
+        };
+        Some(TierReport {
+            refused: report["refused"].as_u64()?,
+            problem: text(&report["problem"]),
+            backup: backup(&report["backup"]),
+            partitions: report["partitions"].as_array()?.iter().map(partition).collect::<Option<_>>()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn a_report_arrives_as_it_was_sent(numbers: [u64; 6], texts: [Option<String>; 4], partition: i32, is_whole: bool) {
+            let [refused, behind_ms, interval_ms, remote_bytes, pending_bytes, stalled_ms] = numbers;
+            let [problem, of_backup, of_partition, unreadable] = texts;
+            let sizes = is_whole.then_some(Sizes { remote_bytes, pending_bytes });
+            let one = PartitionReport { sizes, stalled_ms, problem: of_partition, unreadable };
+            let backup = is_whole.then_some(BackupReport { behind_ms, interval_ms, problem: of_backup });
+            let report = TierReport { refused, problem, backup, partitions: vec![(TopicPartition::new("t", partition), one)] };
+            let mut fields = TaggedFields::default();
+            report.add_to(&mut fields);
+            assert_eq!(TierReport::from_fields(&fields), Some(report));
+        }
+    }
+}
