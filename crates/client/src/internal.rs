@@ -11,7 +11,7 @@ pub use crate::conn::login::prepare as prepare_login;
 use crate::conn::{ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::consumer::offsets::fetch_committed;
 pub use crate::consumer::partition_reader::{Batches, PartitionReader, Taken};
-pub use crate::consumer::peek::{Peek, Peeked, peek};
+pub use crate::consumer::peek::{Peek, Peeked, fetch_existing, peek};
 use crate::error::ClientError;
 pub use crate::fetch_order::FetchOrder;
 pub use crate::group::Woken;

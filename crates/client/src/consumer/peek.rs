@@ -6,19 +6,23 @@ use super::fetched::{Fetched, Reading};
 use crate::admin::IsolationLevel;
 use crate::cluster::Cluster;
 use crate::common::topic_partition::TopicPartition;
+use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
 use crate::group::classic::BoxFuture;
 use crate::pool::Use;
 use crate::protocol::batch::BatchError;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::records::Records;
 
 /// The last version of Fetch that has a topic's name instead of its id.
 const LAST_BY_NAME: i16 = 12;
 /// A broker with the records on its disk answers at once. One with tiered storage needs the time.
 const MAX_WAIT_MS: i32 = 2000;
+
+/// A broker waits half a second for its bucket, whatever the request says.
+const FETCHES_FOR_A_SLOW_BUCKET: usize = 20;
 
 /// What to read of a partition. The offset must be before the partition's end.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +86,29 @@ pub fn peek<'a>(
     })
 }
 
+/// Sends a fetch of one topic by its name. Sends it again while the first partition has records at
+/// its offset and the broker returns none, as it does while they come from a slow bucket.
+pub async fn fetch_existing(cluster: &Cluster, connection: &Connection, request: &FetchRequest) -> Result<FetchResponse, ClientError> {
+    let (version, mut left) = (connection.version_up_to::<FetchRequest>(LAST_BY_NAME)?, FETCHES_FOR_A_SLOW_BUCKET);
+    let wanted = request.topics.first().and_then(|topic| topic.partitions.first());
+    let mut response = connection.start_at(request, version, cluster.request_timeout(), true)?.answer().await?;
+    while let (Some(wanted), Some(data)) = (wanted, response.responses.first_mut().and_then(|topic| topic.partitions.first_mut()))
+        && (data.partition_index, data.error_code) == (wanted.partition, 0)
+        && data.records.as_ref().is_none_or(Records::is_empty)
+        && wanted.fetch_offset < data.last_stable_offset
+        && left > 0
+    {
+        left -= 1;
+        // Records of other partitions would end the broker's wait.
+        let mut alone = FetchRequest { max_wait_ms: 0, ..request.clone() };
+        alone.topics[0].partitions.truncate(1);
+        let again = connection.start_at(&alone, version, cluster.request_timeout(), true)?.answer().await?;
+        let Some(again) = again.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next()) else { break };
+        *data = again;
+    }
+    Ok(response)
+}
+
 async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Peek], max_bytes: usize, reading: Reading) -> Result<Vec<Peeked>, ClientError> {
     let partitions: Vec<TopicPartition> = wanted.iter().map(|peek| TopicPartition::new(topic, peek.partition)).collect();
     let leaders = cluster.leaders(&partitions).await;
@@ -103,8 +130,7 @@ async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Peek], max_bytes: usize
         ..Default::default()
     };
     let connection = cluster.connection(broker, Use::Fetch).await?;
-    let version = connection.version_up_to::<FetchRequest>(LAST_BY_NAME)?;
-    let response = connection.start_at(&request, version, cluster.request_timeout(), true)?.answer().await?;
+    let response = fetch_existing(cluster, &connection, &request).await?;
     ApiError::check(response.error_code, None)?;
     let mut peeked = Vec::new();
     for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {

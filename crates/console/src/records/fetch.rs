@@ -22,8 +22,6 @@ use ottla_wire::protocol::records::Records;
 
 use crate::problem::{Cause, Problem, Result, only};
 
-/// The last version of Fetch that has a topic's name instead of its id.
-const LAST_BY_NAME: i16 = 12;
 /// A broker with the records on its disk answers at once. One with tiered storage needs the time.
 const MAX_WAIT_MS: i32 = 2000;
 /// The most fetches that look for one record. Each asks for four times as much as the last.
@@ -149,7 +147,7 @@ async fn send(
         ..Default::default()
     };
     let connection = cluster.connection(broker, ottla_client::pool::Use::Fetch).await?;
-    let response = connection.send_at(&request, connection.version_up_to::<FetchRequest>(LAST_BY_NAME)?).await?;
+    let response = ottla_client::internal::fetch_existing(cluster, &connection, &request).await?;
     ApiError::check(response.error_code, None)?;
     let mut sent: HashMap<_, _> =
         response.responses.into_iter().flat_map(|topic| topic.partitions).map(|it| (it.partition_index, it)).collect();
