@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::internal::damage::report::DamageReport;
+use ottla_remote::report::TierReport;
 use ottla_security::tls::CertificateInfo;
 use ottla_wire::internal::service_report::ServiceReport;
 
@@ -37,6 +38,22 @@ pub(super) struct Facts {
     pub(super) hanging: Vec<TopicPartition>,
     /// Why `hanging` may lack some.
     pub(super) unlisted_hanging: Option<Gap>,
+    /// What the brokers that have a bucket, or need one, tell of it. Apache Kafka tells nothing.
+    pub(super) tiers: BTreeMap<i32, TierReport>,
+    pub(super) uploads: Vec<Upload>,
+    /// Why `uploads` may lack some.
+    pub(super) unlisted_uploads: Option<Gap>,
+}
+
+/// A tiered partition on its leader.
+pub(super) struct Upload {
+    pub(super) partition: TopicPartition,
+    pub(super) leader: i32,
+    pub(super) segment_bytes: i64,
+    pub(super) local_bytes: i64,
+    /// The number of offsets on the disk, and how many of them the bucket lacks.
+    pub(super) local: i64,
+    pub(super) pending: i64,
 }
 
 pub(super) type Adding = BTreeMap<String, BTreeMap<i32, Vec<i32>>>;

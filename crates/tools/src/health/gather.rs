@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_log::internal::damage::report::{self, DamageReport};
+use ottla_remote::report::TierReport;
 use ottla_security::tls::{CertificateInfo, ClientTls};
 use ottla_security::transport::TlsStream;
 use ottla_wire::internal::Collect;
@@ -16,27 +17,27 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unreachable};
-use super::hanging;
-use super::request::{BATCH, LACKS_RIGHT, UNUSED_NAME, accepted, ask};
+use super::request::{BATCH, LACKS_RIGHT, UNUSED_NAME, accepted, ask, topic_configs};
+use super::{hanging, uploads};
 use crate::client::conn::{AuthenticationError, Connection, ConnectionOptions, Credentials, RequestError};
 use crate::client::{ClientConfig, ClientError, Cluster};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::topic_name::CLUSTER_METADATA;
+use crate::common::topic_partition::TopicPartition;
 use crate::exit::Failure;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::{
-    DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest,
-    MetadataRequest, MetadataResponse,
+    DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest, MetadataRequest,
+    MetadataResponse,
 };
 
 const CLIENT_ID: &str = "ottla-health";
 const DESCRIBE_CLUSTER: &str = "Describe on the cluster";
 
 /// Returns the facts, or why no broker answers. The outer error is one that waiting cannot mend,
-/// such as a wrong password. Without `is_whole`, the facts lack transactions and moves.
+/// such as a wrong password. Without `is_whole`, the facts lack transactions, uploads and moves.
 pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool) -> anyhow::Result<Result<Facts, Unreachable>> {
     let cluster = match Cluster::connect(config, CLIENT_ID).await {
         Ok(cluster) => cluster,
@@ -69,7 +70,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     let routes: Vec<(i32, Route)> = unvisited.map(|it| (it.node_id, route(&it.host, it.port))).collect();
     visits.add(&routes).await;
 
-    let Visits { mut brokers, connections, mut stored_topics, damage, services } = visits;
+    let Visits { mut brokers, connections, mut stored_topics, damage, services, tiers, sizes } = visits;
     let fenced = fenced_brokers(&source).await;
     brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
     // A broker that lacks this listener is in no list of brokers, and yet it may serve. One in an
@@ -115,12 +116,18 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
         adding: Ok(Adding::new()),
         hanging: Vec::new(),
         unlisted_hanging: None,
+        tiers,
+        uploads: Vec::new(),
+        unlisted_uploads: None,
     };
     if !is_whole {
         return Ok(Ok(facts));
     }
     let (found, gap) = hanging::find(&connections, &facts).await;
     (facts.hanging, facts.unlisted_hanging) = (found, gap);
+    if !facts.tiers.is_empty() || facts.topics.iter().any(|topic| topic.name == uploads::METADATA_TOPIC) {
+        (facts.uploads, facts.unlisted_uploads) = uploads::find(&source, &connections, &facts, &sizes).await;
+    }
     // This comes last, because a request that the controller leaves unanswered ends the connection.
     if facts.partitions().any(|(_, partition)| partition.isr_nodes.len() < partition.replica_nodes.len()) {
         facts.adding = match facts.quorum {
@@ -189,6 +196,8 @@ struct Stored {
     topics: Vec<String>,
     damage: DamageReport,
     services: Vec<ServiceReport>,
+    tiers: Option<TierReport>,
+    sizes: BTreeMap<TopicPartition, i64>,
 }
 
 /// What the brokers have told about themselves.
@@ -200,6 +209,8 @@ struct Visits {
     stored_topics: BTreeSet<String>,
     damage: BTreeMap<i32, DamageReport>,
     services: BTreeSet<ServiceReport>,
+    tiers: BTreeMap<i32, TierReport>,
+    sizes: BTreeMap<i32, BTreeMap<TopicPartition, i64>>,
 }
 
 impl Visits {
@@ -216,6 +227,8 @@ impl Visits {
                     self.stored_topics.extend(stored.topics);
                     self.damage.insert(id, stored.damage);
                     self.services.extend(stored.services);
+                    self.tiers.extend(stored.tiers.map(|report| (id, report)));
+                    self.sizes.insert(id, stored.sizes);
                     broker
                 }
                 Err(unreachable) => Broker::Unreachable(unreachable),
@@ -250,16 +263,25 @@ impl Visits {
 /// Returns a broker's log directories, and adds what they hold to `stored`.
 async fn disks(connection: &Connection, stored: &mut Stored) -> Known<Vec<Disk>> {
     let has_tagged_fields = connection.version_of::<DescribeLogDirsRequest>().is_ok_and(|version| version >= 2);
-    let unknown_tagged_fields = if has_tagged_fields { report::request() } else { Default::default() };
+    let mut unknown_tagged_fields = Default::default();
+    if has_tagged_fields {
+        unknown_tagged_fields = report::request();
+        ottla_remote::report::request(&mut unknown_tagged_fields);
+    }
     let response = ask(connection, &DescribeLogDirsRequest { topics: None, unknown_tagged_fields }).await?;
     stored.damage = DamageReport::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
     stored.services = service_report::from_fields(&response.unknown_tagged_fields);
+    stored.tiers = TierReport::from_fields(&response.unknown_tagged_fields);
     // Before version 3 a refusal has no error code, and only lists nothing.
     let is_refused = response.error_code == 0 && response.results.is_empty();
     accepted(if is_refused { ErrorCode::ClusterAuthorizationFailed.code() } else { response.error_code }, DESCRIBE_CLUSTER)?;
     let mut disks = Vec::new();
     for it in response.results {
-        stored.topics.extend(it.topics.into_iter().map(|topic| topic.name));
+        for topic in it.topics {
+            let current = topic.partitions.iter().filter(|it| !it.is_future_key);
+            stored.sizes.extend(current.map(|it| (TopicPartition::new(topic.name.as_str(), it.partition_index), it.partition_size)));
+            stored.topics.push(topic.name);
+        }
         disks.push(Disk { path: it.log_dir, is_offline: it.error_code != 0, total_bytes: it.total_bytes, usable_bytes: it.usable_bytes });
     }
     Ok(disks)
@@ -367,35 +389,15 @@ async fn largest_min_isrs(source: &Connection, connections: &BTreeMap<i32, Conne
 /// Returns what one broker tells of each topic, in the order of `names`.
 async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Known<MinIsr>> {
     const KEY: &str = "min.insync.replicas";
-    const TOPIC: i8 = 2;
     const DYNAMIC_TOPIC_CONFIG: i8 = 1;
-    let resource = |name: &&str| DescribeConfigsResource {
-        resource_type: TOPIC,
-        resource_name: (*name).to_owned(),
-        configuration_keys: Some(vec![KEY.to_owned()]),
-        ..Default::default()
-    };
     let mut values = Vec::new();
-    for batch in names.chunks(BATCH) {
-        let request = DescribeConfigsRequest { resources: batch.iter().map(resource).collect(), ..Default::default() };
-        let results = match ask(source, &request).await {
-            Ok(response) => response.results,
-            Err(gap) => {
-                values.resize(names.len(), Err(gap));
-                break;
-            }
-        };
-        let results = results.iter().map(|result| (result.resource_name.as_str(), result)).collect_map();
-        for name in batch {
-            let result = results.get(*name);
-            let code = result.map_or(0, |result| result.error_code);
-            let config = result.and_then(|result| result.configs.iter().find(|config| config.name == KEY));
+    for configs in topic_configs(source, names, &[KEY]).await {
+        values.push(configs.and_then(|configs| {
+            let config = configs.iter().find(|config| config.name == KEY);
             let value = config.and_then(|config| config.value.as_deref()?.parse::<usize>().ok());
             let is_inherited = config.is_some_and(|config| config.config_source != DYNAMIC_TOPIC_CONFIG);
-            let value = value.map(|replicas| MinIsr { replicas, is_inherited });
-            let value = value.ok_or_else(|| Gap::lasting(format!("the brokers do not tell {KEY}")));
-            values.push(accepted(code, "DescribeConfigs on some topics, to read min.insync.replicas").and(value));
-        }
+            value.map(|replicas| MinIsr { replicas, is_inherited }).ok_or_else(|| Gap::lasting(format!("the brokers do not tell {KEY}")))
+        }));
     }
     values
 }

@@ -33,6 +33,9 @@ pub(super) fn cluster(facts: &Facts) -> Report {
         transactions(facts),
         internal_topics(facts),
     ];
+    if !facts.tiers.is_empty() || !facts.uploads.is_empty() || facts.unlisted_uploads.is_some() {
+        checks.push(super::bucket::judge(facts));
+    }
     checks.extend((!facts.services.is_empty()).then(|| services(facts)));
     Report { cluster_id: facts.cluster_id.clone(), node: None, checks }
 }

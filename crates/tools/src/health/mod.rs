@@ -1,11 +1,12 @@
 //! `ottla health` says on one screen what is wrong with a cluster and what to do, or whether a node
 //! can be stopped. It uses only Kafka's protocol, so it also works with Apache Kafka.
 //!
-//! `gather` and `hanging` ask the cluster for [`facts`]. `judge` and `can_stop` turn these into a
-//! [`report`] without any I/O, and `screen` prints it.
+//! `gather`, `hanging` and `uploads` ask the cluster for [`facts`]. `judge`, `bucket` and `can_stop`
+//! turn these into a [`report`] without any I/O, and `screen` prints it.
 //!
 //! Invariant: what the cluster does not tell is reported as not checked, and never as good.
 
+mod bucket;
 mod can_stop;
 mod facts;
 mod gather;
@@ -16,6 +17,7 @@ mod request;
 mod screen;
 #[cfg(test)]
 mod tests;
+mod uploads;
 
 use std::ffi::OsString;
 use std::io::{self, Write};

@@ -1,10 +1,15 @@
 //! Sends one request without retries, and turns its failure into the reason why something is not
 //! checked. The admin client would retry until its time is over, and so hide what is wrong.
 
+use ottla_wire::internal::Collect;
+
 use super::facts::{Gap, Known};
 use crate::client::conn::Connection;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::DescribeConfigsRequest;
+use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
 /// The largest number of topics or partitions in one request, so that a node of any size can answer
 /// in time.
@@ -37,4 +42,31 @@ pub(super) fn accepted(code: i16, right: &str) -> Known<()> {
         ErrorCode::UnsupportedVersion => Err(Gap::lasting("the cluster does not serve the request")),
         other => Err(Gap::passing(format!("a broker answered {}", other.name()))),
     }
+}
+
+/// Returns these configs of each topic, in the order of `names`.
+pub(super) async fn topic_configs(source: &Connection, names: &[&str], keys: &[&str]) -> Vec<Known<Vec<DescribeConfigsResourceResult>>> {
+    const TOPIC: i8 = 2;
+    let resource = |name: &&str| DescribeConfigsResource {
+        resource_type: TOPIC,
+        resource_name: (*name).to_owned(),
+        configuration_keys: Some(keys.iter().map(|key| (*key).to_owned()).collect()),
+        ..Default::default()
+    };
+    let (mut values, right) = (Vec::new(), format!("DescribeConfigs on some topics, to read {}", keys[0]));
+    for batch in names.chunks(BATCH) {
+        let request = DescribeConfigsRequest { resources: batch.iter().map(resource).collect(), ..Default::default() };
+        let mut results = match ask(source, &request).await {
+            Ok(response) => response.results.into_iter().map(|it| (it.resource_name, (it.error_code, it.configs))).collect_map(),
+            Err(gap) => {
+                values.resize(names.len(), Err(gap));
+                break;
+            }
+        };
+        for name in batch {
+            let (code, configs) = results.remove(*name).unwrap_or_default();
+            values.push(accepted(code, &right).map(|()| configs));
+        }
+    }
+    values
 }

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use ottla_security::tls::CertificateInfo;
 
-use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unreachable};
+use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unreachable, Upload};
 use super::report::{Report, Status};
 use super::{can_stop, judge, screen};
 use crate::common::topic_partition::TopicPartition;
@@ -72,6 +72,9 @@ fn healthy() -> Facts {
         adding: Ok(Adding::new()),
         hanging: Vec::new(),
         unlisted_hanging: None,
+        tiers: Default::default(),
+        uploads: Vec::new(),
+        unlisted_uploads: None,
     }
 }
 
@@ -281,4 +284,18 @@ fn all_that_can_be_wrong_with_200_000_partitions_fits_on_one_screen() {
     let json = report.to_json();
     let offline = &json["checks"][2]["findings"][0];
     assert_eq!((offline["count"].as_u64(), offline["items"].as_array().map(Vec::len)), (Some(100_000), Some(100)));
+}
+
+#[test]
+fn a_leader_that_tells_only_offsets_is_behind_with_more_than_three_segments() {
+    let upload = |partition, pending| Upload {
+        partition: TopicPartition::new("t", partition),
+        leader: 1,
+        segment_bytes: GIB,
+        local_bytes: 10 * GIB,
+        local: 1000,
+        pending,
+    };
+    let facts = Facts { uploads: vec![upload(0, 300), upload(1, 400)], ..healthy() };
+    assert_eq!(messages(&judge::cluster(&facts)), ["1 partition behind with uploads: t-1 (about 4.00 GiB)"]);
 }

@@ -1,0 +1,86 @@
+//! Asks how far the uploads of tiered partitions have come. It needs only Kafka's protocol.
+
+use std::collections::BTreeMap;
+
+use tokio::task::JoinSet;
+
+use super::facts::{Facts, Gap, Known, Upload};
+use super::request::{BATCH, accepted, ask, topic_configs};
+use crate::client::conn::Connection;
+use crate::common::topic_partition::{TopicPartition, by_topic};
+use crate::protocol::messages::ListOffsetsRequest;
+use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+
+/// Only a cluster with this topic has uploaded anything.
+pub(super) const METADATA_TOPIC: &str = "__remote_log_metadata";
+/// ListOffsets' timestamps for the local start, the highest remote offset, and the end.
+const PLACES: [i64; 3] = [-4, -5, -1];
+
+/// Returns the partitions that are uploaded, and why there may be more. `sizes` has the bytes on
+/// each broker's disks.
+pub(super) async fn find(
+    source: &Connection,
+    connections: &BTreeMap<i32, Connection>,
+    facts: &Facts,
+    sizes: &BTreeMap<i32, BTreeMap<TopicPartition, i64>>,
+) -> (Vec<Upload>, Option<Gap>) {
+    const KEYS: [&str; 3] = ["remote.storage.enable", "remote.log.copy.disable", "segment.bytes"];
+    let names: Vec<&str> = facts.topics.iter().map(|topic| topic.name.as_str()).collect();
+    let (mut by_leader, mut gap) = (BTreeMap::<i32, Vec<Upload>>::new(), None);
+    for (topic, configs) in facts.topics.iter().zip(topic_configs(source, &names, &KEYS).await) {
+        let Ok(configs) = configs.map_err(|reason| gap = Some(reason)) else { continue };
+        let [enable, disable, segment_bytes] = KEYS.map(|key| configs.iter().find(|it| it.name == key).and_then(|it| it.value.as_deref()));
+        if enable != Some("true") || disable == Some("true") {
+            continue;
+        }
+        for it in &topic.partitions {
+            let (partition, leader) = (TopicPartition::new(topic.name.as_str(), it.partition_index), it.leader_id);
+            let local_bytes = sizes.get(&leader).and_then(|sizes| sizes.get(&partition)).copied().unwrap_or(0);
+            let segment_bytes = segment_bytes.and_then(|text| text.parse().ok()).unwrap_or(i64::MAX);
+            by_leader.entry(leader).or_default().push(Upload { partition, leader, segment_bytes, local_bytes, local: 0, pending: 0 });
+        }
+    }
+    let (mut tasks, mut uploads) = (JoinSet::new(), Vec::new());
+    for (leader, led) in by_leader {
+        match connections.get(&leader) {
+            Some(connection) => _ = tasks.spawn(ask_leader(connection.clone(), led)),
+            None => gap = Some(Gap::passing("some partitions have no leader that answers")),
+        }
+    }
+    for answer in tasks.join_all().await {
+        uploads.extend(answer.map_err(|reason| gap = Some(reason)).unwrap_or_default());
+    }
+    uploads.sort_by(|a, b| a.partition.cmp(&b.partition));
+    (uploads, gap)
+}
+
+async fn ask_leader(leader: Connection, mut uploads: Vec<Upload>) -> Known<Vec<Upload>> {
+    if !leader.version_of::<ListOffsetsRequest>().is_ok_and(|version| version >= 9) {
+        return Err(Gap::lasting("Kafka before 3.9 does not tell what it has uploaded"));
+    }
+    for batch in uploads.chunks_mut(BATCH) {
+        let mut offsets = BTreeMap::<TopicPartition, [i64; 3]>::new();
+        for (at, timestamp) in PLACES.into_iter().enumerate() {
+            let request = request(batch, timestamp);
+            for topic in ask(&leader, &request).await?.topics {
+                for it in topic.partitions {
+                    accepted(it.error_code, "Describe on some topics")?;
+                    offsets.entry(TopicPartition::new(topic.name.as_str(), it.partition_index)).or_default()[at] = it.offset;
+                }
+            }
+        }
+        for upload in batch {
+            let [local_start, highest_remote, end] = offsets.get(&upload.partition).copied().unwrap_or_default();
+            upload.local = end.saturating_sub(local_start).max(0);
+            upload.pending = end.saturating_sub(highest_remote.saturating_add(1)).clamp(0, upload.local);
+        }
+    }
+    Ok(uploads)
+}
+
+fn request(uploads: &[Upload], timestamp: i64) -> ListOffsetsRequest {
+    let wanted = |partition_index| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+    let topics = by_topic(uploads.iter().map(|it| (it.partition.topic.clone(), wanted(it.partition.partition))));
+    let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name, partitions, ..Default::default() });
+    ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() }
+}
