@@ -88,7 +88,9 @@ impl Keeper {
     /// `exists` tells whether the cluster has a topic.
     pub fn by_name(topic: &str, exists: &dyn Fn(&str) -> bool) -> Option<Keeper> {
         match topic {
-            "__consumer_offsets" | "__transaction_state" | "__share_group_state" | "__remote_log_metadata" => Some(Keeper::Brokers),
+            "__consumer_offsets" | "__transaction_state" | "__share_group_state" | "__remote_log_metadata" | "__remote_log_owner" => {
+                Some(Keeper::Brokers)
+            }
             "_schemas" => Some(Keeper::Registry),
             _ if is_sql_commands(topic) => Some(Keeper::SqlCommands),
             _ if topic.starts_with("_confluent-ksql-") => Some(Keeper::SqlQueries),

@@ -70,6 +70,7 @@ mod keeper;
 mod losses;
 mod moves;
 mod screen;
+mod tiered;
 mod tool;
 mod topic_partitions;
 mod units;
@@ -242,6 +243,7 @@ pub mod internal {
     use crate::check::CheckStart;
     pub use crate::decisions::*;
     pub use crate::losses::config_loss;
+    pub use crate::tiered::tier_sizes;
     pub use crate::units::resolve as resolve_unit;
 
     pub mod keeper {

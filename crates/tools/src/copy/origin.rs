@@ -1,5 +1,6 @@
 //! Describes the source of a copy, which is a topic or a file, and fixes where the copy ends.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_record_tools::relay::archive::Archive;
@@ -189,9 +190,15 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
     leaders.sort_unstable();
     leaders.dedup();
     let described = topic.admin.describe_log_dirs(&leaders, Some(&partitions)).await;
+    let mut sizes = BTreeMap::<_, i64>::new();
     for (partition, replica) in described.into_values().flatten().flat_map(|dirs| dirs.into_values()).flat_map(|dir| dir.replicas) {
+        let largest = sizes.entry(partition).or_default();
+        *largest = replica.size.max(*largest);
+    }
+    crate::tiered::add_remote_bytes(&topic.admin, &mut sizes).await;
+    for (partition, size) in sizes {
         if let Some(extent) = description.partitions.get_mut(partition.partition as usize).filter(|_| partition.topic == topic.name) {
-            extent.bytes = extent.bytes.max(replica.size.try_into().ok());
+            extent.bytes = size.try_into().ok();
         }
     }
     Ok(())

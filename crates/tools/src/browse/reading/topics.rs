@@ -170,5 +170,7 @@ async fn sizes(admin: &Admin, led: &[(TopicPartition, i32)]) -> BTreeMap<TopicPa
         let mut replicas = described.get(leader)?.as_ref().ok()?.values().filter_map(|directory| directory.replicas.get(partition));
         Some((partition.clone(), replicas.find(|replica| !replica.is_future)?.size))
     };
-    led.iter().filter_map(size).collect_map()
+    let mut sizes = led.iter().filter_map(size).collect_map();
+    crate::tiered::add_remote_bytes(admin, &mut sizes).await;
+    sizes
 }
