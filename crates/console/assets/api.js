@@ -218,7 +218,10 @@ export const find = route('find');
  * @property {number} offline Partitions without a leader.
  * @property {number} underReplicated
  * @property {Long|null} records At most so many: it is a difference of offsets.
- * @property {number|null} bytes Of one replica of each partition.
+ * @property {number|null} bytes On the disk, of one replica of each partition.
+ * @property {boolean} isTiered
+ * @property {number|null} remoteBytes In the bucket. Apache Kafka does not tell it.
+ * @property {Long|null} pending The records that are not uploaded yet, at most.
  * @property {number|null} rate Records a second.
  * @property {number[]} trend Up to 30 recent rates, the oldest first.
  * @property {number} readers Groups with offsets in it.
@@ -231,7 +234,10 @@ export const topics = route('topics');
 
 /**
  * `skew` is the largest partition's records divided by the mean.
- * @typedef {{partition: number, leader: number|null, replicas: number[], isr: number[], start: Long|null, end: Long|null, bytes: number|null}} Partition
+ * @typedef {{
+ *   partition: number, leader: number|null, replicas: number[], isr: number[], start: Long|null, end: Long|null,
+ *   bytes: number|null, remoteBytes: number|null, pending: Long|null,
+ * }} Partition
  * @type {Route<{topic: string}, Freshness & {
  *   topic: TopicRow, partitions: Partition[], skew: number|null, groups: GroupRow[], query: string,
  *   history: {times: number[], rates: (number|null)[]}}>}

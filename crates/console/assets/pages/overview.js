@@ -9,7 +9,7 @@ import { useLoad } from '../lib/load.js';
 import { empty, faint, figures, heading, link, loaded, note, section } from '../lib/parts.js';
 import { linkTo } from '../lib/place.js';
 import { table } from '../lib/table.js';
-import { noTopics } from './topics.js';
+import { noTopics, topicSize } from './topics.js';
 
 /** @typedef {Awaited<ReturnType<typeof api.overview>>} Answer */
 
@@ -42,7 +42,7 @@ const activity = ({ history, busiest, furthestBehind, groups }) => html`
   <div class="columns">
     ${section('Busiest topics', table('Busiest topics', busiest, [
       ['Topic', (it) => link('topics', it.name), 'main'],
-      ['Size', (it) => bytes(it.bytes), 'number wide'],
+      ['Size', topicSize, 'number wide'],
       ['Records/s', (it) => trend(rate(it.rate), it.trend), 'number'],
     ]))}
     ${section('Groups furthest behind', furthestBehind.length === 0

@@ -23,9 +23,16 @@ import { retention, topicBadges } from './topics.js';
 const TABS = { records: 'Records', partitions: 'Partitions', groups: 'Groups', configs: 'Configs', producers: 'Producers', acls: 'ACLs' };
 /** From here on, the largest partition is worth a remark. */
 const SKEWED = 2;
+/** @type {import('../lib/table.js').Column<api.Partition>[]} */
+const TIER_COLUMNS = [['In the bucket', (it) => bytes(it.remoteBytes), 'number wide'], ['Records to upload', (it) => count(it.pending), 'number wide']];
+
+/** @type {(topic: api.TopicRow) => [string, string, string?][]} */
+const sizeFigures = (it) => (it.isTiered
+  ? [['On disk', bytes(it.bytes)], ['In the bucket', bytes(it.remoteBytes), it.pending === null ? undefined : `${count(it.pending)} records behind`]]
+  : [['Size', bytes(it.bytes)]]);
 
 /** @param {Answer} answer */
-function partitionsTab({ topic: { name, records }, partitions, skew, history }) {
+function partitionsTab({ topic: { name, records, isTiered }, partitions, skew, history }) {
   const size = (/** @type {api.Partition} */ { start, end }) => (start === null || end === null ? null : BigInt(end) - BigInt(start));
   const largest = partitions.reduce((most, it) => ((size(it) ?? 0n) > most ? size(it) ?? 0n : most), 1n);
   const replicas = (/** @type {api.Partition} */ it) =>
@@ -42,7 +49,8 @@ function partitionsTab({ topic: { name, records }, partitions, skew, history }) 
       ['First offset', (it) => it.start ?? UNKNOWN, 'number mono wide'],
       ['End offset', (it) => it.end ?? UNKNOWN, 'number mono wide'],
       ['Records, at most', (it) => html`${count(size(it)?.toString() ?? null)}${share(Number(((size(it) ?? 0n) * 100n) / largest) / 100)}`, 'number'],
-      ['Size', (it) => bytes(it.bytes), 'number wide'],
+      [isTiered ? 'On disk' : 'Size', (it) => bytes(it.bytes), 'number wide'],
+      ...(isTiered ? TIER_COLUMNS : []),
       ['Actions', (it) => html`${mayElect(it) && rowAction('elect', 'Elect', it.partition)}${rowAction('move', 'Move', it.partition)}`, 'end'],
     ]), action('grow', 'Add partitions'))}`;
 }
@@ -107,7 +115,7 @@ export function Topic({ name, tab }) {
     ${loaded(load, (it) => html`
       ${it.topic.purpose && html`<p class="purpose">${it.topic.purpose}</p>`}
       <div class=${current === 'records' ? 'brief' : ''}>${figures([
-        ['Records, at most', count(it.topic.records)], ['Records a second', rate(it.topic.rate)], ['Size', bytes(it.topic.bytes)],
+        ['Records, at most', count(it.topic.records)], ['Records a second', rate(it.topic.rate)], ...sizeFigures(it.topic),
         ['Partitions', count(it.topic.partitions)], ['Replicas', count(it.topic.replicas)], ['Retention', retention(it.topic)],
       ])}</div>
       ${tabs(['topics', name], TABS, current)}

@@ -37,10 +37,17 @@ export function retention({ retentionMs, cleanupPolicy }) {
 }
 
 /** @param {api.TopicRow} topic */
-export const topicBadges = ({ isInternal, offline, underReplicated }) => html`
+export const topicBadges = ({ isInternal, isTiered, offline, underReplicated }) => html`
   ${isInternal && badge('internal')}
+  ${isTiered && badge('tiered')}
   ${offline > 0 && badge(`${count(offline)} offline`, 'problem')}
   ${underReplicated > 0 && badge(`${count(underReplicated)} under-replicated`, 'warning')}`;
+
+/** @param {api.TopicRow} topic */
+export function topicSize({ isTiered, bytes: local, remoteBytes }) {
+  if (!isTiered) return bytes(local);
+  return remoteBytes !== null && remoteBytes > (local ?? 0) ? `${bytes(remoteBytes)} in the bucket` : `${bytes(local)} on disk`;
+}
 
 const create = () => change(api.createTopic, {
   title: 'Create a topic',
@@ -66,7 +73,7 @@ export function Topics() {
       ['Partitions', (it) => count(it.partitions), 'number wide', 'partitions'],
       ['Replicas', (it) => count(it.replicas), 'number wide', 'replicas'],
       ['Records, at most', (it) => count(it.records), 'number wide', 'records'],
-      ['Size', (it) => bytes(it.bytes), 'number', 'bytes'],
+      ['Size', topicSize, 'number', 'bytes'],
       ['Records/s', (it) => trend(rate(it.rate), it.trend), 'number', 'rate'],
       ['Groups', (it) => count(it.readers), 'number wide', 'readers'],
       ['Retention', retention, 'wide', 'retentionMs'],

@@ -35,6 +35,7 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
         let link = match check {
             "partitions" => link("topic", item.rsplit_once('-').map_or(item, |(topic, _)| topic)),
             "internal topics" => link("topic", first_word),
+            "bucket" => first_word.rsplit_once('-').map_or_else(|| link("broker", first_word), |(topic, _)| link("topic", topic)),
             "nodes" => link("broker", first_word),
             "transactions" => link("transactions", ""),
             _ => link("brokers", ""),

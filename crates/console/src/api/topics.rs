@@ -26,7 +26,7 @@ fn key<'a>(topic: &'a Topic, field: &str) -> Option<Key<'a>> {
         "offline" => Key::count(topic.offline()),
         "underReplicated" => Key::count(topic.under_replicated()),
         "records" => long(topic.records()),
-        "bytes" => long(topic.bytes()),
+        "bytes" => long(topic.bytes().max(topic.remote_bytes())),
         "rate" => Key::of(topic.rates.last()),
         "readers" => Key::count(topic.readers),
         "retentionMs" => long(topic.retention_ms.map(|ms| if ms < 0 { i64::MAX } else { ms })),
@@ -53,7 +53,10 @@ pub(crate) async fn one(call: &Call) -> Result<Value> {
     let topic =
         snapshot.topic(name).ok_or_else(|| Cause::NotFound.because(format!("topic '{name}' is new")).advise("try again in a moment"))?;
     let partitions = topic.metadata.partitions.iter().zip(&topic.partitions).map(|(it, log)| {
-        json!({"partition": it.partition, "leader": it.leader, "replicas": it.replicas, "isr": it.isr, "start": long(log.start), "end": long(log.end), "bytes": log.bytes})
+        json!({
+            "partition": it.partition, "leader": it.leader, "replicas": it.replicas, "isr": it.isr, "start": long(log.start), "end": long(log.end),
+            "bytes": log.bytes, "remoteBytes": log.remote_bytes, "pending": long(log.pending),
+        })
     });
     let largest = topic.partitions.iter().filter_map(|log| Some(log.end? - log.start?)).max();
     let skew = largest

@@ -35,6 +35,7 @@ pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
         partitions: vec![Partition::default(); metadata.partitions.len()],
         retention_ms: None,
         cleanup_policy: None,
+        is_tiered: false,
         rates: Series::default(),
         readers: 0,
     });
@@ -73,12 +74,16 @@ pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change:
             for topic in &mut new.topics {
                 let Some(old) = same(topic) else { continue };
                 (topic.retention_ms, topic.cleanup_policy) = (old.retention_ms, old.cleanup_policy.clone());
-                topic.partitions.iter_mut().zip(&old.partitions).for_each(|(new, old)| new.bytes = old.bytes);
+                topic.is_tiered = old.is_tiered;
+                for (new, old) in topic.partitions.iter_mut().zip(&old.partitions) {
+                    *new = Partition { start: new.start, end: new.end, ..*old };
+                }
             }
         }
         None => {
             sizes(admin, &mut new).await;
             configs(admin, &mut new).await;
+            tiers(admin, &mut new).await;
             new.detailed = Some(Instant::now());
         }
     }
@@ -180,8 +185,29 @@ async fn sizes(admin: &Admin, new: &mut Snapshot) {
     new.detail_gaps.extend(gap);
 }
 
+/// Adds what the bucket has of each tiered partition.
+async fn tiers(admin: &Admin, new: &mut Snapshot) {
+    let mut specs = BTreeMap::new();
+    for topic in new.topics.iter().filter(|topic| topic.is_tiered) {
+        let answering = (0..).zip(&topic.partitions).filter(|(_, it)| it.end.is_some());
+        specs.extend(answering.map(|(number, _)| (TopicPartition::new(topic.name(), number), OffsetSpec::LatestTiered)));
+    }
+    if specs.is_empty() {
+        return;
+    }
+    let names: Vec<TopicPartition> = if new.denials.sizes.is_none() { specs.keys().cloned().collect() } else { Vec::new() };
+    let sizes = ottla_tools::internal::tier_sizes(admin, &names).await;
+    for (name, highest) in admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await {
+        let Some(partition) = partition_mut(&mut new.topics, &name) else { continue };
+        partition.remote_bytes = sizes.get(&name).and_then(|sizes| sizes.remote_bytes.try_into().ok());
+        if let (Ok(highest), Some(start), Some(end)) = (highest, partition.start, partition.end) {
+            partition.pending = Some(end.saturating_sub(start.max(highest.offset.saturating_add(1))).max(0));
+        }
+    }
+}
+
 async fn configs(admin: &Admin, new: &mut Snapshot) {
-    let (keys, mut failure) = (["retention.ms", "cleanup.policy"].map(str::to_owned), None);
+    let (keys, mut failure) = (["retention.ms", "cleanup.policy", "remote.storage.enable"].map(str::to_owned), None);
     let mut allowed: Vec<&mut Topic> = new.topics.iter_mut().filter(|topic| !new.denials.configs.contains(topic.name())).collect();
     for topics in allowed.chunks_mut(BATCH) {
         let resources: Vec<ConfigResource> = topics.iter().map(|topic| ConfigResource::topic(topic.name())).collect();
@@ -189,8 +215,10 @@ async fn configs(admin: &Admin, new: &mut Snapshot) {
         for (topic, resource) in topics.iter_mut().zip(&resources) {
             match described.remove(resource) {
                 Some(Ok(entries)) => {
-                    let [retention, policy] = keys.each_ref().map(|key| entries.iter().find(|entry| entry.name == *key)?.value.clone());
+                    let [retention, policy, tiered] =
+                        keys.each_ref().map(|key| entries.iter().find(|entry| entry.name == *key)?.value.clone());
                     (topic.retention_ms, topic.cleanup_policy) = (retention.and_then(|text| text.parse().ok()), policy);
+                    topic.is_tiered = tiered.as_deref() == Some("true");
                 }
                 Some(Err(error)) if !error.is(ErrorCode::UnknownTopicOrPartition) => {
                     let gap = Problem::from(error).of("some topics lack their retention");

@@ -67,7 +67,11 @@ pub(super) fn kept(times: &[i64], now_ms: i64) -> Vec<bool> {
 pub(crate) struct Partition {
     pub(crate) start: Option<i64>,
     pub(crate) end: Option<i64>,
+    /// On the disk.
     pub(crate) bytes: Option<i64>,
+    pub(crate) remote_bytes: Option<i64>,
+    /// The number of offsets that the bucket of a tiered partition lacks.
+    pub(crate) pending: Option<i64>,
 }
 
 pub(crate) struct Topic {
@@ -77,6 +81,7 @@ pub(crate) struct Topic {
     pub(crate) partitions: Vec<Partition>,
     pub(crate) retention_ms: Option<i64>,
     pub(crate) cleanup_policy: Option<String>,
+    pub(crate) is_tiered: bool,
     pub(crate) rates: Series,
     pub(crate) readers: usize,
 }
@@ -103,6 +108,10 @@ impl Topic {
         sum(self.partitions.iter().map(|it| it.bytes))
     }
 
+    pub(crate) fn remote_bytes(&self) -> Option<i64> {
+        sum(self.partitions.iter().map(|it| it.remote_bytes))
+    }
+
     pub(crate) fn replicas(&self) -> usize {
         self.metadata.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0)
     }
@@ -126,6 +135,7 @@ impl Topic {
             "offline": self.offline(), "underReplicated": self.under_replicated(), "records": long(self.records()), "bytes": self.bytes(),
             "rate": self.rates.last(), "trend": self.rates.trend(), "readers": self.readers, "retentionMs": long(self.retention_ms),
             "cleanupPolicy": self.cleanup_policy, "purpose": self.keeper.map(|it| sentence(it.purpose())),
+            "isTiered": self.is_tiered, "remoteBytes": self.remote_bytes(), "pending": long(sum(self.partitions.iter().map(|it| it.pending))),
         })
     }
 }
