@@ -1,4 +1,4 @@
-//! Waits until a node is in the middle of some work on its files, and then ends it or spoils a disk.
+//! Waits until a node is in the middle of some work, and then ends it, pauses it or spoils a disk.
 //!
 //! A node repeats interrupted work when it is back, so an ambush can wait for it again and strike one
 //! operation later each time. That reaches a window of a single operation.
@@ -10,11 +10,15 @@ use ottla_wire::common::random::Random;
 use crate::chance::pick;
 use crate::kernel::disk::Health;
 use crate::kernel::{FileOperation, MILLISECOND};
+use crate::store::Operation;
 
 /// How often an ambush that follows its work strikes again.
 const REPEATS: u64 = 8;
 
-/// Work that takes several file operations.
+/// The file that a log has while it is rebuilt.
+pub(crate) const REBUILD_FILE: &str = "rebuild";
+
+/// Work that takes several operations on files or on the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
     Start,
@@ -27,6 +31,11 @@ pub(crate) enum Work {
     Snapshot,
     /// Installing a snapshot from the leader.
     Installation,
+    Upload,
+    /// Raising the log start, and deleting the objects below it.
+    Expiry,
+    /// Beginning a replica again where a segment in the store ends.
+    Rebuild,
 }
 
 impl Work {
@@ -34,6 +43,8 @@ impl Work {
     pub(crate) fn of(operation: FileOperation, path: &Path) -> Option<Work> {
         let name = path.file_name()?.to_str()?;
         Some(match operation {
+            FileOperation::Create if name.starts_with("log-start-offset-checkpoint") => Work::Expiry,
+            FileOperation::Create if name.starts_with(REBUILD_FILE) => Work::Rebuild,
             FileOperation::Create if name.ends_with(".part") => Work::Snapshot,
             FileOperation::Create if name.ends_with(".cleaned") => Work::Compaction,
             FileOperation::Create if name.ends_with("-future") => Work::Move,
@@ -43,6 +54,15 @@ impl Work {
             _ => return None,
         })
     }
+
+    /// Returns the work that a request to the store belongs to.
+    pub(crate) fn of_request(operation: Operation, key: &str) -> Option<Work> {
+        match operation {
+            Operation::Put if key.ends_with(".log") => Some(Work::Upload),
+            Operation::Delete => Some(Work::Expiry),
+            _ => None,
+        }
+    }
 }
 
 /// What an ambush does to its node.
@@ -50,13 +70,15 @@ impl Work {
 pub(crate) enum Blow {
     Kill,
     PowerCut,
+    /// The node loses its partitions, and then goes on with the work.
+    Pause,
     Disk(Health),
 }
 
 #[derive(Debug)]
 pub(crate) struct Ambush {
     pub(crate) machine: usize,
-    work: Work,
+    pub(crate) work: Work,
     pub(crate) blow: Blow,
     /// The number of times that the work may still pass, and of operations in the fatal one.
     spared: u64,
@@ -73,6 +95,8 @@ impl Ambush {
     pub(crate) fn new(machine: usize, work: Work, random: &mut Random) -> Ambush {
         let (spared, most_operations) = match work {
             Work::Roll | Work::Deletion => (random.below(6), 12),
+            Work::Upload | Work::Expiry => (random.below(2), pick(random, &[4, 16])),
+            Work::Rebuild => (0, pick(random, &[10, 40])),
             Work::Start | Work::Stop | Work::Move => (0, 80),
             Work::Truncation | Work::Compaction | Work::Snapshot | Work::Installation => (0, pick(random, &[10, 20])),
         };
@@ -80,6 +104,7 @@ impl Ambush {
         let operations = random.below(most_operations);
         let disk = Blow::Disk(pick(random, &[Health::Broken, Health::Broken, Health::ReadOnly, Health::Full(0)]));
         let blow = pick(random, &[Blow::Kill, Blow::PowerCut, disk]);
+        let blow = if matches!(work, Work::Upload | Work::Expiry | Work::Rebuild) && random.one_in(3) { Blow::Pause } else { blow };
         let once = Ambush { machine, work, blow, spared, operations, counted: None, repeats: 0, delay_ns, strikes_at_ns: None };
         match blow {
             Blow::Kill | Blow::PowerCut if random.one_in(2) => {

@@ -1,17 +1,18 @@
 //! The simulator's options, and the two commands with which it starts its own processes.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{Arg, ArgAction, Command, value_parser};
 
-use crate::faults::FAULTS;
+use crate::faults::{FAULTS, Fault, TIER_FAULTS};
 use crate::history::histories_for_all_pairs;
 use crate::kernel::tracee::become_program;
 use crate::load::Task;
-use crate::runs::{self, Options};
+use crate::runs::{self, Options, Tiered};
 use crate::world::Programs;
 
 fn command() -> Command {
@@ -30,11 +31,13 @@ fn command() -> Command {
             .long("fault")
             .value_name("NAME")
             .value_parser(|name: &str| {
-                let names = || FAULTS.iter().map(|fault| format!("{fault:?}"));
-                let found = names().position(|it| it == name).map(|index| FAULTS[index]);
+                let all = [FAULTS, TIER_FAULTS].concat();
+                let names = || all.iter().map(|fault| format!("{fault:?}"));
+                let found = names().position(|it| it == name).map(|index| all[index]);
                 found.ok_or_else(|| format!("the faults are {}", names().collect::<Vec<_>>().join(", ")))
             })
             .help("Adds this fault to every round, under the name that --tell prints"),
+        flag("tiered", "Gives every history tiered topics [default: one in three]"),
         flag("keep-going", "Goes on after a history has failed"),
         flag("repeat", "Plays each history twice, and fails if they differ"),
         Arg::new("tell")
@@ -43,8 +46,14 @@ fn command() -> Command {
             .num_args(0..=1)
             .default_missing_value("")
             .help("Prints the faults and all that the programs print. Another level than info changes the history"),
-        path("keep", "Leaves the disks of each history in this directory"),
+        path("keep", "Leaves the disks and the bucket of each history in this directory"),
     ])
+}
+
+/// Returns whether a build has tiered storage, which came with the flag `--remote`.
+fn can_tier(ottla: &Path) -> Result<bool> {
+    let help = std::process::Command::new(ottla).args(["serve", "--help"]).output().with_context(|| ottla.display().to_string())?;
+    Ok(String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("--remote"))
 }
 
 /// Returns whether the run has passed.
@@ -60,11 +69,20 @@ pub fn run() -> Result<bool> {
     let simulator = std::env::current_exe()?;
     let ottla = matches.get_one::<PathBuf>("ottla").cloned().unwrap_or_else(|| simulator.with_file_name("ottla"));
     let ottla = ottla.canonicalize().with_context(|| format!("{}; build it, or name it with --ottla", ottla.display()))?;
+    let focus: Option<Fault> = matches.get_one("fault").copied();
+    let needs_tiers = matches.get_flag("tiered") || focus.is_some_and(|fault| TIER_FAULTS.contains(&fault));
+    let mut tiered = if needs_tiers { Tiered::Always } else { Tiered::EveryThird };
+    if matches.contains_id("ottla") && !can_tier(&ottla)? {
+        ensure!(!needs_tiers, "{} has no tiered storage; name a later release with --ottla", ottla.display());
+        writeln!(std::io::stderr(), "{} has no tiered storage, so no history has tiered topics", ottla.display())?;
+        tiered = Tiered::Never;
+    }
     runs::run(&Options {
         programs: Programs { ottla, simulator, tells: matches.get_one::<String>("tell").cloned() },
         first_seed: number("seed").unwrap_or(0),
         histories: number("histories").or(number("seconds").map(|_| u64::from(u32::MAX))).unwrap_or_else(histories_for_all_pairs),
-        focus: matches.get_one("fault").copied(),
+        focus,
+        tiered,
         time_limit: number("seconds").map_or(Duration::MAX, Duration::from_secs),
         jobs: number("jobs").map_or(usize::MAX, |jobs| jobs.max(1) as usize),
         stops_at_failure: !matches.get_flag("keep-going"),

@@ -11,10 +11,11 @@ use crate::damage::Part;
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::network::{Connection, Host};
 use crate::kernel::{MILLISECOND, ProcessId, SECOND};
-use crate::load::{OFFSETS, Role};
-use crate::operator::{CROWD, Format, is_disposable};
-use crate::plan::{CONTROLLER_PORT, TOPICS};
+use crate::load::{OFFSETS, REMOTE_METADATA, Role};
+use crate::operator::{CROWD, Format, TierMode, is_disposable};
+use crate::plan::{CONTROLLER_PORT, MIN_INSYNC_REPLICAS, TOPICS};
 use crate::service;
+use crate::store::{Ailment, Illness, STORE};
 use crate::witness::Amnesia;
 use crate::world::{World, registered, topics};
 
@@ -80,6 +81,15 @@ pub(crate) enum Fault {
     MalformedBatches,
     /// A reader begins with the oldest records of all topics.
     Latecomer,
+    Store(Ailment),
+    /// Tiering is switched off, or on with a backlog, or off and on again.
+    Tiering,
+    /// Uploads are switched off or on.
+    Copying,
+    RetentionBytes,
+    DeleteRemoteRecords,
+    /// A replica misses some uploads, and is then elected uncleanly.
+    StaleLeader,
 }
 
 pub(crate) const FAULTS: &[Fault] = &[
@@ -143,6 +153,27 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::Latecomer,
 ];
 
+/// The faults that only a tiered history has.
+pub(crate) const TIER_FAULTS: &[Fault] = &[
+    Fault::Store(Ailment::Down),
+    Fault::Store(Ailment::Silent),
+    Fault::Store(Ailment::Slow),
+    Fault::Store(Ailment::FlippedBits),
+    Fault::Store(Ailment::ShortReads),
+    Fault::Store(Ailment::FalseNotFound),
+    Fault::Store(Ailment::LostAnswers),
+    Fault::Store(Ailment::LostWrites),
+    Fault::Store(Ailment::NoDeletes),
+    Fault::Ambush(Work::Upload),
+    Fault::Ambush(Work::Expiry),
+    Fault::Ambush(Work::Rebuild),
+    Fault::Tiering,
+    Fault::Copying,
+    Fault::RetentionBytes,
+    Fault::DeleteRemoteRecords,
+    Fault::StaleLeader,
+];
+
 /// The faults that take no node out of service, and so can happen again and again beside the others.
 /// Late answers count three times, because they put a client's retries beside whatever comes next.
 pub(crate) const HABITS: &[Fault] = &[
@@ -173,6 +204,7 @@ pub(crate) enum Cure {
     /// Opens the links that were cut around a host.
     Connect(Host, Vec<(Host, Host)>),
     Reset(Vec<Connection>),
+    Store(Illness),
 }
 
 /// The faults of one round.
@@ -196,10 +228,8 @@ impl Round {
 
     /// Returns the partition's leader, the active controller or any machine.
     fn anybody(&self, world: &mut World<'_>) -> usize {
-        let image = world.witness.image();
-        let leader = image.topics.topic(self.topic).and_then(|topic| topic.partition(self.partition)).map(|it| it.leader);
         let chosen = match world.random.below(4) {
-            0 | 1 => leader.and_then(|id| registered(&world.machines, &image, id)),
+            0 | 1 => leader_of(world, (self.topic, self.partition)),
             2 => active_controller(world),
             _ => None,
         };
@@ -213,6 +243,10 @@ impl Round {
         // can found another cluster.
         if matches!(fault, Fault::Ambush(Work::Truncation | Work::Installation) | Fault::MissingDisk) && world.random.one_in(2) {
             index = active_controller(world).unwrap_or(index);
+        }
+        // Only a leader writes to the store.
+        if let Fault::Ambush(work @ (Work::Upload | Work::Expiry)) = fault {
+            index = leader_of(world, self.tiered_partition(world, work == Work::Expiry)).unwrap_or(index);
         }
         let (host, node_id) = (world.machines[index].host, world.machines[index].node_id);
         world.tell("fault", &format!("{fault:?} at node {host}, {}-{}", self.topic, self.partition));
@@ -270,12 +304,13 @@ impl Round {
             Fault::SilentConnections | Fault::LateAnswers | Fault::LateRequests => self.stall(world, fault, host, client),
             Fault::Reassignment => {
                 let topic = pick(&mut world.random, &[self.topic, self.topic, self.topic, OFFSETS, "__transaction_state"]);
+                let topic = if world.plan.tiering.is_some() && world.random.one_in(6) { REMOTE_METADATA } else { topic };
                 world.reassign(topic, if topic == self.topic { self.partition } else { 0 }, node_id)?;
             }
             Fault::Move => self.move_replicas(world, index)?,
             Fault::Compaction => drop(world.toggle(topic, "cleanup.policy", "compact")?),
             Fault::Retention => drop(world.toggle(topic, "retention.ms", "2000")?),
-            Fault::DeleteRecords => world.delete_records(topic, 0)?,
+            Fault::DeleteRecords => world.delete_records(topic, 0, false)?,
             Fault::TopicMadeAgain => {
                 let tool = world.delete(topic)?;
                 world.run_until(2 * SECOND, |world| !world.kernel.is_running(tool))?;
@@ -292,8 +327,82 @@ impl Round {
             Fault::ClientIsolation => self.cut(world, world.clients[client].host, (1..=Host::MAX).collect(), true),
             Fault::MalformedBatches => world.run_once(Role::Forger, vec![(topic.to_owned(), 1)])?,
             Fault::Latecomer => world.run_once(Role::Latecomer, topics())?,
+            Fault::Store(ailment) => self.spoil_store(world, ailment, host)?,
+            Fault::Tiering => switch_tiering(world, topic)?,
+            Fault::Copying => {
+                let (topic, _) = self.tiered_partition(world, false);
+                let mode = if world.is_on(topic, "remote.log.copy.disable") { TierMode::On } else { TierMode::ReadOnly };
+                world.tier(topic, mode)?;
+            }
+            Fault::RetentionBytes | Fault::DeleteRemoteRecords => self.expire(world, fault)?,
+            Fault::StaleLeader => self.elect_stale(world)?,
         }
         Ok(())
+    }
+
+    /// Returns the round's partition if it is tiered, or else one that usually is.
+    fn tiered_partition(&self, world: &World<'_>, loses_records: bool) -> (&'static str, i32) {
+        let fits = world.is_on(self.topic, "remote.storage.enable") && (is_disposable(self.topic) || !loses_records);
+        if fits { (self.topic, self.partition) } else { ("plain", 0) }
+    }
+
+    /// Gives a leader a reason to delete objects, or takes one back.
+    fn expire(&self, world: &mut World<'_>, how: Fault) -> Result<()> {
+        let (topic, partition) = self.tiered_partition(world, true);
+        match how {
+            Fault::Retention => world.toggle(topic, "retention.ms", "12000").map(drop),
+            Fault::RetentionBytes => world.toggle(topic, "retention.bytes", "4000").map(drop),
+            _ => world.delete_records(topic, partition, true),
+        }
+    }
+
+    /// Makes the store ill, and causes requests that meet the illness.
+    fn spoil_store(&mut self, world: &mut World<'_>, ailment: Ailment, host: Host) -> Result<()> {
+        let illness = Illness { ailment, one_in: pick(&mut world.random, &[1, 2, 5]), only_for: world.random.one_in(4).then_some(host) };
+        world.tell("fault", &format!("{illness:?}"));
+        world.store.illnesses.push(illness);
+        world.witness.store_was_disturbed = true;
+        self.cures.push(Cure::Store(illness));
+        match ailment {
+            Ailment::NoDeletes => self.expire(world, Fault::DeleteRemoteRecords),
+            Ailment::LostAnswers | Ailment::LostWrites => Ok(()),
+            _ => world.run_once(Role::Latecomer, topics()),
+        }
+    }
+
+    /// Keeps a broker down until the others have left records to the store that it lacks.
+    fn leave_behind(&mut self, world: &mut World<'_>, index: usize) -> Result<()> {
+        self.bring_down(world, Fault::Kill, index)?;
+        let (topic, partition) = self.tiered_partition(world, false);
+        let Some(key) = world.witness.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
+        let end = world.witness.offset_after(key, true).unwrap_or(0);
+        world.run_until(20 * SECOND, |world| world.witness.offloaded().get(&key).is_some_and(|offsets| offsets.end > end + 3)).map(drop)
+    }
+
+    /// Leaves a partition two replicas, so that the quorum can outlast the loss of each in turn, and
+    /// elects the one that is behind the store, once or twice.
+    fn elect_stale(&mut self, world: &mut World<'_>) -> Result<()> {
+        let (topic, partition) = self.tiered_partition(world, false);
+        let mut pair = world.plan.brokers.clone();
+        world.random.shuffle(&mut pair);
+        pair.sort_by_key(|id| world.plan.controllers.contains(id));
+        pair.truncate(2);
+        world.assign(topic, partition, &pair)?;
+        world.set(topic, "min.insync.replicas=1")?;
+        world.run_for(2 * SECOND)?;
+        let image = world.witness.image();
+        let machines: Vec<usize> = pair.iter().filter_map(|&id| registered(&world.machines, &image, id.into())).collect();
+        let [mut stale, mut fresh] = machines[..] else { return Ok(()) };
+        for _ in 0..=world.random.below(2) {
+            self.leave_behind(world, stale)?;
+            self.bring_down(world, Fault::Kill, fresh)?;
+            world.start(stale)?;
+            world.run_until(10 * SECOND, |world| world.machines[stale].is_ready() && leader_of(world, (topic, partition)).is_none())?;
+            world.elect(true)?;
+            world.run_until(3 * SECOND, |world| leader_of(world, (topic, partition)).is_some())?;
+            (stale, fresh) = (fresh, stale);
+        }
+        world.set(topic, &format!("min.insync.replicas={MIN_INSYNC_REPLICAS}")).map(drop)
     }
 
     /// Holds the faults as they are, and checks that the cluster serves meanwhile.
@@ -308,7 +417,7 @@ impl Round {
         let image = world.witness.image();
         let (mut topic, mut partition) = (self.topic, self.partition);
         if part == Part::CoordinatorSegment {
-            let mut all = vec![(OFFSETS, 0), (OFFSETS, 1), ("__transaction_state", 0), ("__share_group_state", 0)];
+            let mut all = vec![(OFFSETS, 0), (OFFSETS, 1), ("__transaction_state", 0), ("__share_group_state", 0), (REMOTE_METADATA, 0)];
             all.retain(|(name, _)| image.topics.topic(name).is_some());
             if !all.is_empty() {
                 (topic, partition) = pick(&mut world.random, &all);
@@ -400,7 +509,15 @@ impl Round {
             }
             Work::Move => self.move_replicas(world, index)?,
             Work::Snapshot => drop(world.churn()?),
-            Work::Roll | Work::Compaction | Work::Deletion => {}
+            Work::Expiry => {
+                let how = pick(&mut world.random, &[Fault::Retention, Fault::RetentionBytes, Fault::DeleteRemoteRecords]);
+                self.expire(world, how)?;
+            }
+            Work::Rebuild => {
+                self.leave_behind(world, index)?;
+                world.start(index)?;
+            }
+            Work::Roll | Work::Compaction | Work::Deletion | Work::Upload => {}
         }
         Ok(())
     }
@@ -504,6 +621,7 @@ impl Round {
     }
 
     fn cut(&mut self, world: &mut World<'_>, host: Host, others: Vec<Host>, is_both_ways: bool) {
+        world.witness.store_was_disturbed |= others.contains(&STORE);
         let others = others.into_iter().filter(|&other| other != host);
         let pairs: Vec<_> =
             others.flat_map(|other| [(host, other), (other, host)].into_iter().take(1 + usize::from(is_both_ways))).collect();
@@ -523,6 +641,7 @@ impl Round {
             _ => [connection.from, connection.to].contains(&host) && world.random.one_in(3),
         });
         let until_ns = if fault == Fault::SilentConnections { u64::MAX } else { world.kernel.now_ns + world.random.below(12 * SECOND) };
+        world.witness.store_was_disturbed |= chosen.iter().any(|connection| connection.to == STORE);
         for connection in &chosen {
             if fault != Fault::LateAnswers {
                 world.kernel.network.stall(connection.client, until_ns);
@@ -573,6 +692,10 @@ impl Round {
                     world.kernel.network.rejecting.remove(&pair);
                 }
             }
+            Cure::Store(illness) => {
+                world.tell("cure", &format!("the store is rid of {:?}", illness.ailment));
+                world.store.illnesses.retain(|other| *other != illness);
+            }
             Cure::Reset(connections) => connections.into_iter().for_each(|connection| world.kernel.network.reset(connection)),
         }
         Ok(())
@@ -599,6 +722,25 @@ impl Round {
         }
         Ok(())
     }
+}
+
+fn switch_tiering(world: &mut World<'_>, topic: &str) -> Result<()> {
+    if world.is_on(topic, "remote.storage.enable") {
+        world.tier(topic, TierMode::Off)?;
+        if world.random.one_in(3) {
+            return Ok(());
+        }
+    } else if topic == "compacted" {
+        // A tiered topic cannot be compacted, but it can have the gaps of a former compaction.
+        world.toggle(topic, "cleanup.policy", "compact")?;
+    }
+    linger(world)?;
+    world.tier(topic, TierMode::On).map(drop)
+}
+
+fn leader_of(world: &World<'_>, (topic, partition): (&str, i32)) -> Option<usize> {
+    let image = world.witness.image();
+    registered(&world.machines, &image, image.topics.topic(topic)?.partition(partition)?.leader)
 }
 
 fn active_controller(world: &World<'_>) -> Option<usize> {

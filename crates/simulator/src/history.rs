@@ -15,11 +15,11 @@ use anyhow::{Result, ensure};
 
 use crate::chance::pick;
 use crate::damage::Part;
-use crate::faults::{Cure, FAULTS, Fault, HABITS, Round, STOP_PATIENCE_NS, in_service, linger};
+use crate::faults::{Cure, FAULTS, Fault, HABITS, Round, STOP_PATIENCE_NS, TIER_FAULTS, in_service, linger};
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::load::{INPUT, OUTPUT, Role};
-use crate::operator::CROWD;
+use crate::operator::{CROWD, TierMode};
 use crate::plan::TOPICS;
 use crate::service;
 use crate::violation::{Violation, require};
@@ -53,8 +53,10 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, focus: Option<Fault>) -> Re
         // A step that is prime to the number of pairs reaches each, and unlike ones in a row.
         let pair = ((seed % (1 << 32) * ROUNDS + number) * 2081) as usize % FAULTS.len().pow(2);
         let mut faults = vec![FAULTS[pair / FAULTS.len()], FAULTS[pair % FAULTS.len()]];
-        for _ in 0..world.random.below(4) {
-            faults.insert(world.random.below(faults.len() as u64 + 1) as usize, pick(&mut world.random, FAULTS));
+        let (count, more) =
+            if world.plan.tiering.is_some() { (1 + world.random.below(3), TIER_FAULTS) } else { (world.random.below(4), FAULTS) };
+        for _ in 0..count {
+            faults.insert(world.random.below(faults.len() as u64 + 1) as usize, pick(&mut world.random, more));
         }
         if let Some(fault) = focus {
             faults.insert(world.random.below(faults.len() as u64 + 1) as usize, fault);
@@ -86,8 +88,9 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, focus: Option<Fault>) -> Re
         }
         while !round.cures.is_empty() {
             // A node that is cut off still answers with what it knew, so cuts last long most often.
+            // So do the faults of the store, which must outlast retention and grace times.
             if let [last] = &round.cures[..]
-                && world.random.one_in(if matches!(last, Cure::Connect(..)) { 2 } else { 10 })
+                && world.random.one_in(if matches!(last, Cure::Connect(..) | Cure::Store(_)) { 2 } else { 10 })
             {
                 world.run_for(LONG_OUTAGE_NS)?;
             }
@@ -132,7 +135,13 @@ fn found(world: &mut World<'_>) -> Result<()> {
     let starts_at_ns = Some(world.kernel.now_ns);
     world.clients.extend((101..).zip(roles).map(|(host, role)| Client { role, host, process: None, starts_at_ns }));
     settle(world)?;
-    world.run_for(3 * SECOND)
+    world.run_for(3 * SECOND)?;
+    for topic in world.plan.tiering.clone().filter(|tiering| tiering.has_backlog).into_iter().flat_map(|tiering| tiering.topics) {
+        let tool = world.tier(topic, TierMode::On)?;
+        let failure = world.failure_of(tool)?;
+        ensure!(failure.is_none(), "{topic} cannot be tiered: {failure:?}");
+    }
+    Ok(())
 }
 
 /// Makes an empty log look like one whose records up to an offset were deleted.
@@ -152,6 +161,7 @@ fn settle(world: &mut World<'_>) -> Result<()> {
         world.run_until(4 * SECOND, |world| world.ambushes.is_empty())?;
         world.ambushes.clear();
     }
+    world.run_until(LONG_OUTAGE_NS, |world| world.machines.iter().flat_map(|it| &it.life).all(|life| life.wakes_at_ns.is_none()))?;
     for disk in 0..world.kernel.disks.len() {
         world.kernel.set_health(disk, Health::Good);
     }
@@ -270,6 +280,19 @@ fn trouble(world: &World<'_>) -> Option<String> {
     (is_shared && !world.witness.has_shared()).then(|| "the share group accepts nothing".to_owned())
 }
 
+/// Waits until the bucket has all closed segments, and nothing else.
+fn examine_bucket(world: &mut World<'_>) -> Result<()> {
+    let deadline_ns = world.kernel.now_ns + CALM_WITHIN_NS;
+    loop {
+        let nodes: Vec<_> = world.machines.iter().filter_map(|machine| machine.node()).collect();
+        match world.witness.unfinished_tiering(&nodes) {
+            None => return judge(world),
+            Some(violation) if world.kernel.now_ns > deadline_ns => return Err(violation.into()),
+            Some(_) => world.run_for(SECOND)?,
+        }
+    }
+}
+
 /// Ends the load, has every topic read, stops the cluster and has its disks compared.
 fn examine(world: &mut World<'_>) -> Result<()> {
     world.kill_client(0);
@@ -290,6 +313,9 @@ fn examine(world: &mut World<'_>) -> Result<()> {
     require!(has_read, "a_healed_cluster_serves", "the auditor cannot read all topics");
     judge(world)?;
     world.witness.conclude(&topics())?;
+    if world.plan.tiering.is_some() {
+        examine_bucket(world)?;
+    }
 
     let (mut directories, mut killed) = (Vec::new(), Vec::new());
     for index in in_service(world) {

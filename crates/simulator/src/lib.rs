@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `kernel` | threads, time, TCP and disks, below the system calls |
 //! | `plan`, `machine`, `world` | the cluster, and the loop that runs it |
+//! | `store` | the object store of tiered topics |
 //! | `load`, `operator` | what clients and an operator do |
 //! | `faults`, `ambush`, `damage`, `decay` | what goes wrong |
 //! | `witness`, `service`, `endings` | what must hold |
@@ -29,6 +30,7 @@ mod operator;
 mod plan;
 mod runs;
 mod service;
+mod store;
 mod violation;
 mod witness;
 mod world;

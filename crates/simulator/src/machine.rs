@@ -21,6 +21,8 @@ pub(crate) struct Life {
     pub(crate) is_stopping: bool,
     /// It has begun to end by itself because of a disk. One that hangs keeps its process from ending.
     pub(crate) is_ending: bool,
+    /// An ambush has paused it until this time.
+    pub(crate) wakes_at_ns: Option<u64>,
     /// The places of the disks that had a fault during this life.
     pub(crate) bad_disks: BTreeSet<usize>,
     /// The damage that its files had at some time during this life.

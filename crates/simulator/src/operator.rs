@@ -1,11 +1,11 @@
 //! What an operator does with ottla's tools. Changes of the running cluster are not waited for, so
 //! that faults can meet them; they may fail.
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use ottla_log::metadata::image::ConfigResource;
 use serde_json::{Value, json};
 
-use crate::chance::pick;
+use crate::chance::{pick, within};
 use crate::kernel::ProcessId;
 use crate::kernel::network::Host;
 use crate::load::{INPUT, OUTPUT};
@@ -24,6 +24,14 @@ pub(crate) enum Format {
     Founding,
     Joining,
     Standalone,
+}
+
+/// What a topic does with the store.
+#[derive(Clone, Copy)]
+pub(crate) enum TierMode {
+    On,
+    ReadOnly,
+    Off,
 }
 
 /// Returns whether the operator may remove records of a topic.
@@ -89,7 +97,13 @@ impl World<'_> {
 
     pub(crate) fn create(&mut self, topic: &Topic) -> Result<ProcessId> {
         let Topic { name, partitions, replication_factor, config } = topic;
-        let config = config.map_or(String::new(), |config| format!(" --config {config}"));
+        let mut config = config.map_or(String::new(), |config| format!(" --config {config}"));
+        if let Some(tiering) = self.plan.tiering.as_ref().filter(|it| it.topics.contains(name))
+            && !(tiering.has_backlog && self.clients.is_empty())
+        {
+            let (limit, value) = tiering.local_retention;
+            config += &format!(" --config remote.storage.enable=true --config {limit}={value}");
+        }
         self.ask("topics", &format!("--create --topic {name} --partitions {partitions} --replication-factor {replication_factor}{config}"))
     }
 
@@ -123,11 +137,34 @@ impl World<'_> {
         self.ask("configs", &format!("--alter --topic {topic} {change}"))
     }
 
-    pub(crate) fn delete_records(&mut self, topic: &str, partition: i32) -> Result<()> {
+    pub(crate) fn is_on(&self, topic: &str, name: &str) -> bool {
+        self.witness.image().configs.value(&ConfigResource::topic(topic), name) == Some("true")
+    }
+
+    pub(crate) fn tier(&mut self, topic: &str, mode: TierMode) -> Result<ProcessId> {
+        let (limit, value) = self.plan.tiering.as_ref().context("the history has no store")?.local_retention;
+        let configs = match mode {
+            TierMode::On => format!("remote.storage.enable=true,remote.log.copy.disable=false,{limit}={value}"),
+            TierMode::ReadOnly => format!("remote.log.copy.disable=true,{limit}=-2"),
+            TierMode::Off => "remote.storage.enable=false,remote.log.delete.on.disable=true".to_owned(),
+        };
+        self.set(topic, &configs)
+    }
+
+    pub(crate) fn set(&mut self, topic: &str, configs: &str) -> Result<ProcessId> {
+        self.ask("configs", &format!("--alter --topic {topic} --add-config {configs}"))
+    }
+
+    /// Deletes most or all records, or those below some offset that is in the store.
+    pub(crate) fn delete_records(&mut self, topic: &str, partition: i32, is_in_store: bool) -> Result<()> {
         let of_all = self.random.below(2) == 0;
-        if let Some(offset) =
-            self.witness.image().topics.topic(topic).and_then(|it| self.witness.allow_deletion((it.id, partition), of_all))
-        {
+        let Some(key) = self.witness.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
+        let offset = match self.witness.offloaded().remove(&key).filter(|_| is_in_store) {
+            Some(offsets) => Some(within(&mut self.random, offsets)),
+            None => self.witness.offset_after(key, of_all),
+        };
+        if let Some(offset) = offset {
+            self.witness.allow_deletion(key, offset);
             let file = self.file(&[json!({ "topic": topic, "partition": partition, "offset": offset })])?;
             self.ask("delete-records", &format!("--offset-json-file {file}"))?;
         }
@@ -142,6 +179,13 @@ impl World<'_> {
         self.random.shuffle(&mut replicas);
         replicas.sort_by_key(|&id| id != to);
         replicas.truncate(if now.replicas.len() == 1 { 1 } else { pick(&mut self.random, &[2, 3, 3]) });
+        self.assign(topic, partition, &replicas)
+    }
+
+    /// Gives a partition these replicas, or cancels the reassignment that runs.
+    pub(crate) fn assign(&mut self, topic: &str, partition: i32, replicas: &[Host]) -> Result<()> {
+        let image = self.witness.image();
+        let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(()) };
         let file = self.file(&[json!({ "topic": topic, "partition": partition, "replicas": replicas })])?;
         let action = if now.is_reassigning() { "--cancel" } else { "--execute --additional" };
         self.ask("reassign-partitions", &format!("--reassignment-json-file {file} {action}")).map(drop)

@@ -8,6 +8,7 @@ use ottla_wire::common::uuid::Uuid;
 use crate::chance::pick;
 use crate::kernel::network::{Host, address_of};
 use crate::load::{DELIVERY_COUNT_LIMIT, INPUT, OUTPUT, Role, SMALL_FETCH_BYTES};
+use crate::store::{STORE, STORE_PORT};
 
 pub(crate) const BROKER_PORT: u16 = 9092;
 pub(crate) const CONTROLLER_PORT: u16 = 9093;
@@ -33,6 +34,37 @@ pub(crate) const TOPICS: [Topic; 6] = [
 
 const CLIENTS: [Role; 4] = [Role::Writer, Role::Reader, Role::Copier(1), Role::Copier(2)];
 
+/// How a history uses the store.
+#[derive(Clone, Debug)]
+pub(crate) struct Tiering {
+    /// The topics that are tiered until a fault changes that.
+    pub(crate) topics: Vec<&'static str>,
+    /// They are tiered only when they already have records.
+    pub(crate) has_backlog: bool,
+    /// The config that limits what they keep on the disks, and its value.
+    pub(crate) local_retention: (&'static str, u64),
+    settings: Vec<(&'static str, &'static str)>,
+}
+
+impl Tiering {
+    pub(crate) fn new(random: &mut Random, first_offset: i64) -> Tiering {
+        Tiering {
+            topics: [INPUT, OUTPUT, "plain"].into_iter().chain(["synced", "single"].into_iter().filter(|_| random.one_in(2))).collect(),
+            // The name of a segment does not say where a tiered log begins.
+            has_backlog: random.one_in(5) || first_offset > 0,
+            local_retention: pick(random, &[("local.retention.ms", 1), ("local.retention.ms", 2000), ("local.retention.bytes", 1000)]),
+            settings: vec![
+                ("rsm.config.chunk.size", pick(random, &["300", "2000", "4194304"])),
+                ("rsm.config.compression.enabled", pick(random, &["false", "false", "true"])),
+                ("rlmm.config.remote.log.metadata.topic.num.partitions", pick(random, &["1", "2"])),
+                ("remote.log.index.file.cache.total.size.bytes", pick(random, &["2000", "1000000"])),
+                ("remote.log.delete.delay.ms", pick(random, &["0", "4000"])),
+                ("follower.fetch.last.tiered.offset.enable", pick(random, &["false", "true"])),
+            ],
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) cluster_id: Uuid,
@@ -55,6 +87,7 @@ pub(crate) struct Plan {
     pub(crate) group_protocol: &'static str,
     /// Groups and transactions are most of the work, so some histories have none.
     pub(crate) clients: Vec<Role>,
+    pub(crate) tiering: Option<Tiering>,
     settings: Vec<(&'static str, u64)>,
 }
 
@@ -81,6 +114,7 @@ impl Plan {
             worker_threads: pick(random, &["1", "2"]),
             group_protocol: pick(random, &["classic", "consumer"]),
             clients,
+            tiering: None,
             settings: vec![
                 ("log.roll.ms", pick(random, &[1500, 5000, 15_000])),
                 ("log.flush.offset.checkpoint.interval.ms", checkpoint_ms),
@@ -132,6 +166,10 @@ impl Plan {
         }
         lines.extend(self.syncs_all.then(|| "log.flush.interval.messages=1".to_owned()));
         lines.extend(self.settings.iter().map(|(name, value)| format!("{name}={value}")));
+        if let Some(tiering) = &self.tiering {
+            lines.extend(tiering.settings.iter().map(|(name, value)| format!("{name}={value}")));
+            lines.push(format!("rsm.config.storage.s3.endpoint.url=http://{}:{STORE_PORT}{TIERED_SETTINGS}", address_of(STORE)));
+        }
         lines.join("\n") + SETTINGS
     }
 }
@@ -181,4 +219,24 @@ share.coordinator.state.topic.num.partitions=1
 share.coordinator.state.topic.replication.factor=3
 share.coordinator.state.topic.min.isr=2
 share.coordinator.state.topic.prune.interval.ms=20000
+";
+
+const TIERED_SETTINGS: &str = "
+remote.log.storage.system.enable=true
+remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager
+remote.log.metadata.manager.listener.name=PLAINTEXT
+remote.log.manager.task.interval.ms=2000
+remote.log.deleted.topic.retention.ms=8000
+remote.log.sweep.interval.ms=15000
+rlmm.config.remote.log.metadata.topic.replication.factor=3
+rlmm.config.remote.log.metadata.topic.min.isr=2
+rlmm.config.remote.log.metadata.consume.wait.ms=15000
+rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.s3.S3Storage
+rsm.config.storage.s3.bucket.name=bucket
+rsm.config.storage.s3.region=us-east-1
+rsm.config.storage.s3.path.style.access.enabled=true
+rsm.config.storage.s3.api.call.attempt.timeout=3000
+rsm.config.storage.s3.api.call.timeout=8000
+rsm.config.storage.aws.access.key.id=simulated
+rsm.config.storage.aws.secret.access.key=simulated
 ";

@@ -17,12 +17,22 @@ use crate::kernel::SECOND;
 use crate::violation::Violation;
 use crate::world::{Programs, World};
 
+/// The histories that have tiered topics.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tiered {
+    Never,
+    /// The seeds 1, 4, 7 and so on.
+    EveryThird,
+    Always,
+}
+
 pub(crate) struct Options {
     pub(crate) programs: Programs,
     pub(crate) first_seed: u64,
     pub(crate) histories: u64,
     /// Every round has this fault too.
     pub(crate) focus: Option<Fault>,
+    pub(crate) tiered: Tiered,
     /// No history begins after this time.
     pub(crate) time_limit: Duration,
     pub(crate) jobs: usize,
@@ -50,11 +60,15 @@ fn play(seed: u64, options: &Options) -> Result<Outcome> {
     let memory = Path::new("/dev/shm");
     let parent = options.keep.clone().unwrap_or_else(|| if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() });
     let root = tempfile::Builder::new().prefix("ottla-").disable_cleanup(options.keep.is_some()).tempdir_in(parent.canonicalize()?)?;
-    let mut world = World::new(seed, &options.programs, root.path());
+    let is_tiered = options.tiered == Tiered::Always || (options.tiered == Tiered::EveryThird && seed % 3 == 1);
+    let mut world = World::new(seed, is_tiered, &options.programs, root.path());
     let failure = history::play(&mut world, seed, options.focus).err().map(|error| match error.downcast::<Violation>() {
         Ok(Violation { invariant, detail }) => (invariant, detail),
         Err(error) => ("the simulator failed", format!("{error:#}")),
     });
+    if options.keep.is_some() {
+        world.store.save(&root.path().join("bucket"))?;
+    }
     Ok(Outcome {
         failure,
         simulated_ns: world.kernel.now_ns,

@@ -12,15 +12,16 @@ use nix::sys::signal::Signal;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::common::random::Random;
 
-use crate::ambush::{Ambush, Blow, Work};
+use crate::ambush::{Ambush, Blow, REBUILD_FILE, Work};
 use crate::endings::{Cause, ENDINGS};
 use crate::kernel::disk::Health;
 use crate::kernel::network::{Host, address_of};
 use crate::kernel::tracee::Program;
-use crate::kernel::{End, Event, FileOperation, Kernel, MILLISECOND, ProcessId, SECOND};
+use crate::kernel::{End, Event, FileOperation, Kernel, MILLISECOND, ProcessId, SECOND, WALL_LEAD_NS};
 use crate::load::{Role, Task};
 use crate::machine::{Life, Machine};
-use crate::plan::{BROKER_PORT, Plan, TOPICS, servers};
+use crate::plan::{BROKER_PORT, Plan, TOPICS, Tiering, servers};
+use crate::store::{Exchange, Operation, STORE, STORE_PORT, Store};
 use crate::violation::require;
 use crate::witness::{Amnesia, Witness, files};
 
@@ -44,6 +45,7 @@ pub(crate) struct Client {
 
 pub(crate) struct World<'a> {
     pub(crate) kernel: Kernel,
+    pub(crate) store: Store,
     pub(crate) witness: Witness,
     pub(crate) plan: Plan,
     pub(crate) random: Random,
@@ -69,15 +71,20 @@ pub(crate) fn registered(machines: &[Machine], image: &MetadataImage, id: i32) -
 }
 
 impl<'a> World<'a> {
-    pub(crate) fn new(seed: u64, programs: &'a Programs, root: &Path) -> World<'a> {
+    pub(crate) fn new(seed: u64, is_tiered: bool, programs: &'a Programs, root: &Path) -> World<'a> {
         let mut random = Random::new(seed);
-        let plan = Plan::new(&mut random);
+        let mut plan = Plan::new(&mut random);
         let mut kernel = Kernel::new(Random::new(random.next_u64()));
         kernel.network.max_latency_ns = [1, 1, 10][random.below(3) as usize] * MILLISECOND;
         kernel.max_sync_ns = [1, 5, 40][random.below(3) as usize] * MILLISECOND;
         let (machines, clients, ambushes, tools, started_clients) = Default::default();
         let (witness, root) = (Witness::new(plan.syncs_all), root.to_owned());
-        World { kernel, witness, plan, random, machines, clients, ambushes, tools, programs, root, started_clients }
+        if is_tiered {
+            plan.tiering = Some(Tiering::new(&mut random, plan.first_offset));
+            kernel.network.serve(STORE, STORE_PORT);
+        }
+        let store = Store::new(Random::new(!seed));
+        World { kernel, store, witness, plan, random, machines, clients, ambushes, tools, programs, root, started_clients }
     }
 
     pub(crate) fn tell(&self, who: &str, what: &str) {
@@ -89,7 +96,13 @@ impl<'a> World<'a> {
     fn spawn(&mut self, host: Host, path: &Path, directory: PathBuf, arguments: Vec<String>, max_open_files: u64) -> Result<ProcessId> {
         // The level is the same whether or not anybody reads the log, because writing it takes turns.
         let level = self.programs.tells.clone().filter(|filter| !filter.is_empty()).unwrap_or_else(|| "info".to_owned());
-        let variables = [("RUST_LOG", &*level), ("TZ", "UTC0"), ("TOKIO_WORKER_THREADS", self.plan.worker_threads), ("HOME", ".")];
+        let variables = [
+            ("RUST_LOG", &*level),
+            ("TZ", "UTC0"),
+            ("TOKIO_WORKER_THREADS", self.plan.worker_threads),
+            ("HOME", "."),
+            ("AWS_EC2_METADATA_DISABLED", "true"),
+        ];
         let mut variables: Vec<_> = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         variables.extend((!self.plan.has_fstab).then(|| ("XDG_STATE_HOME".to_owned(), directory.join("state").display().to_string())));
         self.kernel.spawn(host, &Program { path: path.to_owned(), arguments, directory, variables, max_open_files })
@@ -232,8 +245,13 @@ impl<'a> World<'a> {
         let deadline_ns = self.kernel.now_ns + duration_ns;
         loop {
             let starts = self.machines.iter().map(|it| it.starts_at_ns).chain(self.clients.iter().map(|it| it.starts_at_ns));
-            let due_ns = starts.chain(self.ambushes.iter().map(|it| it.strikes_at_ns)).flatten().fold(deadline_ns, u64::min);
-            match self.kernel.run_until(due_ns)? {
+            let blows = self.ambushes.iter().map(|it| it.strikes_at_ns).chain(self.machines.iter().map(|it| it.life.as_ref()?.wakes_at_ns));
+            let due_ns = starts.chain(blows).chain([self.store.next_due_ns()]).flatten().fold(deadline_ns, u64::min);
+            let event = self.kernel.run_until(due_ns)?;
+            if self.plan.tiering.is_some() {
+                self.witness.time_passes(((WALL_LEAD_NS + self.kernel.now_ns) / MILLISECOND) as i64);
+            }
+            match event {
                 Some(event) => self.handle(event)?,
                 None if due_ns == deadline_ns => return Ok(()),
                 None => self.do_what_is_due()?,
@@ -247,7 +265,20 @@ impl<'a> World<'a> {
         if let Some(index) = self.ambushes.iter().position(|ambush| is_due(ambush.strikes_at_ns)) {
             let ambush = self.ambushes.remove(index);
             self.tell("fault", &format!("{ambush:?}"));
+            match ambush.work {
+                Work::Upload => self.witness.reach("crash points in uploads"),
+                Work::Expiry => self.witness.reach("crash points in expiries"),
+                Work::Rebuild => self.witness.reach("crash points in rebuilds"),
+                _ => {}
+            }
             match ambush.blow {
+                Blow::Pause => {
+                    if let Some(life) = &mut self.machines[ambush.machine].life {
+                        life.wakes_at_ns = Some(now_ns + 4 * SECOND + self.random.below(16 * SECOND));
+                        self.kernel.set_paused(life.process, true);
+                    }
+                    return Ok(());
+                }
                 Blow::Kill => self.kill(ambush.machine),
                 Blow::PowerCut => self.cut_power(ambush.machine)?,
                 Blow::Disk(health) => {
@@ -264,8 +295,34 @@ impl<'a> World<'a> {
             self.start(index)?;
         } else if let Some(index) = self.clients.iter().position(|client| is_due(client.starts_at_ns)) {
             self.start_client(index)?;
+        } else if let Some(exchange) = self.store.serve(&mut self.kernel.network, now_ns)? {
+            self.show_exchange(exchange);
+        } else if let Some(life) = self.machines.iter_mut().filter_map(|it| it.life.as_mut()).find(|life| is_due(life.wakes_at_ns)) {
+            life.wakes_at_ns = None;
+            self.kernel.set_paused(life.process, false);
+            self.tell("cure", "a paused process wakes up");
         }
         Ok(())
+    }
+
+    /// Shows the witness and the ambushes a request that the store has carried out.
+    fn show_exchange(&mut self, Exchange { from, operation, keys, ailment, status }: Exchange) {
+        let ill = ailment.map_or(String::new(), |ailment| format!(", {ailment:?}"));
+        self.tell("store", &format!("{operation:?} {} from node {from}: {status:?}{ill}", keys.join(" ")));
+        if ailment.is_some() {
+            self.witness.reach("requests that met a fault of the store");
+        }
+        for key in keys.iter().filter(|_| matches!(operation, Operation::Put | Operation::Delete)) {
+            self.witness.object_changed(key, self.store.object(key));
+        }
+        if let Some(index) = self.machines.iter().position(|machine| machine.host == from && machine.life.is_some()) {
+            self.operates(index, keys.first().and_then(|key| Work::of_request(operation, key)));
+        }
+    }
+
+    fn operates(&mut self, index: usize, work: Option<Work>) {
+        work.into_iter().for_each(|work| self.begins(index, work));
+        self.ambushes.iter_mut().filter(|it| it.machine == index).for_each(|it| it.counts_operation(self.kernel.now_ns));
     }
 
     fn machine_of(&self, process: ProcessId) -> Option<usize> {
@@ -274,6 +331,8 @@ impl<'a> World<'a> {
 
     fn handle(&mut self, event: Event) -> Result<()> {
         match event {
+            Event::Arrived(socket) => self.store.receive(&mut self.kernel.network, socket, self.kernel.now_ns)?,
+            Event::Sent { connection, .. } if self.kernel.network.remote_host(connection) == Some(STORE) => {}
             Event::Sent { process, connection, is_server, bytes } => {
                 let index = self.machine_of(process);
                 let node = index.and_then(|index| self.machines[index].node());
@@ -288,8 +347,7 @@ impl<'a> World<'a> {
             Event::Changed { process, operation, path } => {
                 let Some(index) = self.machine_of(process) else { return Ok(()) };
                 self.show_change(index, operation, &path)?;
-                Work::of(operation, &path).into_iter().for_each(|work| self.begins(index, work));
-                self.ambushes.iter_mut().filter(|it| it.machine == index).for_each(|it| it.counts_operation(self.kernel.now_ns));
+                self.operates(index, Work::of(operation, &path));
             }
             Event::Printed { process, is_error, line } => self.printed(process, is_error, line)?,
             Event::Ended { process, end } => self.ended(process, end)?,
@@ -310,6 +368,14 @@ impl<'a> World<'a> {
             machine.host,
             path.display()
         );
+        match operation {
+            _ if self.plan.tiering.is_none() => {}
+            FileOperation::Write if has_suffix(".log") => self.witness.measure(path),
+            FileOperation::Rename if has_suffix(".log.deleted") => self.witness.segment_left(&node, path),
+            FileOperation::Remove if has_suffix(".log") => self.witness.segment_left(&node, path),
+            FileOperation::Remove if has_suffix(REBUILD_FILE) => self.witness.reach("rebuilds"),
+            _ => {}
+        }
         match operation {
             FileOperation::SyncAll => self.witness.reach("syncs of a whole file system"),
             FileOperation::Rename if has_suffix("-delete") => {

@@ -87,6 +87,8 @@ pub(crate) enum Event {
         process: ProcessId,
         end: End,
     },
+    /// Something has arrived for the server of [`Network::serve`].
+    Arrived(SocketId),
 }
 
 pub(crate) struct Kernel {
@@ -222,7 +224,12 @@ impl Kernel {
             for socket in std::mem::take(&mut self.network.changed) {
                 if let Some(process) = self.socket_owners.get(&socket).and_then(|owner| self.processes.get_mut(owner)) {
                     process.signal_edge(&Descriptor::Socket(socket));
+                } else if self.network.is_served(socket) {
+                    self.events.push_back(Event::Arrived(socket));
                 }
+            }
+            if !self.events.is_empty() {
+                continue;
             }
             match self.choose() {
                 Some((process, thread)) => self.take_turn(process, thread)?,

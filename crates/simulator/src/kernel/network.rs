@@ -96,6 +96,8 @@ pub(crate) struct Network {
     /// A firewall refuses new connections from the first host to the second.
     pub(crate) rejecting: BTreeSet<(Host, Host)>,
     pub(super) powerless: BTreeSet<Host>,
+    /// The host of a server that is not a process.
+    served_host: Option<Host>,
     pub(crate) max_latency_ns: u64,
     random: Random,
 }
@@ -103,7 +105,7 @@ pub(crate) struct Network {
 impl Network {
     pub(super) fn new(random: Random) -> Network {
         let (sockets, listeners, sending, changed, cut, rejecting, powerless) = Default::default();
-        Network { sockets, listeners, sending, changed, cut, rejecting, powerless, max_latency_ns: 1_000_000, random }
+        Network { sockets, listeners, sending, changed, cut, rejecting, powerless, served_host: None, max_latency_ns: 1_000_000, random }
     }
 
     pub(super) fn open(&mut self, host: Host) -> SocketId {
@@ -204,6 +206,34 @@ impl Network {
         (self.sockets[id].received.make_contiguous(), has_ended)
     }
 
+    /// Listens for a server that is not a process.
+    pub(crate) fn serve(&mut self, host: Host, port: u16) {
+        let id = self.open(host);
+        self.sockets[id].local.set_port(port);
+        self.listen(id);
+        self.served_host = Some(host);
+    }
+
+    /// Returns whether a socket is that server's end of a connection.
+    pub(super) fn is_served(&self, id: SocketId) -> bool {
+        self.sockets[id].is_server && Some(self.sockets[id].host) == self.served_host
+    }
+
+    pub(crate) fn remote_host(&self, id: SocketId) -> Option<Host> {
+        self.sockets[id].remote.map(|remote| remote.ip().octets()[3])
+    }
+
+    /// Takes what has arrived for that server, and returns it with whether nothing more will.
+    pub(crate) fn take_received(&mut self, id: SocketId) -> (Vec<u8>, bool) {
+        (std::mem::take(&mut self.sockets[id].received).into(), self.sockets[id].has_ended())
+    }
+
+    pub(crate) fn reply(&mut self, id: SocketId, bytes: Vec<u8>, now_ns: u64) {
+        if self.sockets[id].is_connected() {
+            self.send(id, bytes, now_ns);
+        }
+    }
+
     pub(crate) fn hang_up(&mut self, id: SocketId, now_ns: u64) {
         self.sockets[id].received.clear();
         self.close(id, now_ns);
@@ -241,7 +271,7 @@ impl Network {
     fn next_of(&self, id: SocketId) -> Option<u64> {
         let socket = &self.sockets[id];
         let (arrives_ns, _) = socket.under_way.front()?;
-        let to = socket.remote.map_or(socket.host, |remote| remote.ip().octets()[3]);
+        let to = self.remote_host(id).unwrap_or(socket.host);
         let passes = !self.cut.contains(&(socket.host, to)) && !self.powerless.contains(&to) && socket.stalled_until_ns != u64::MAX;
         passes.then_some(socket.stalled_until_ns.max(*arrives_ns))
     }

@@ -5,13 +5,14 @@
 //! metadata and with that partition have worked since its start. Its other disks do not count.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
 
 use crate::kernel::disk::Health;
 use crate::kernel::network::Host;
-use crate::load::OFFSETS;
+use crate::load::{OFFSETS, TIERING_TOPICS};
 use crate::machine::Machine;
 use crate::plan::{BROKER_PORT, CONTROLLER_PORT, MIN_INSYNC_REPLICAS};
 use crate::witness::Key;
@@ -24,7 +25,8 @@ pub(super) enum Duty {
     Answer(Host, u16),
     /// A partition acknowledges a record with `acks=all`.
     Acknowledge(Key),
-    /// A partition serves the offsets from the first to the last, for which some replica has damage.
+    /// A partition serves the offsets from the first to the last, which some replica has damaged or left
+    /// to the store.
     Read(Key, i64, i64),
     /// The coordinator for a partition of [`OFFSETS`] tells a group's offsets, or describes it.
     TellOffsets(Key),
@@ -86,7 +88,7 @@ impl<'a> Soundness<'a> {
     }
 
     /// Returns those of the duties that `is_due` picks.
-    pub(super) fn debts(&self, is_due: impl Fn(&Duty) -> bool) -> Vec<Debt> {
+    pub(super) fn debts(&self, remote_reads: &BTreeMap<Key, Range<i64>>, is_due: impl Fn(&Duty) -> bool) -> Vec<Debt> {
         let mut debts = Vec::new();
         for machine in self.world.machines.iter().filter(|machine| self.is_sound(machine)) {
             let roles = [(&self.world.plan.brokers, BROKER_PORT), (&self.world.plan.controllers, CONTROLLER_PORT)];
@@ -102,6 +104,7 @@ impl<'a> Soundness<'a> {
                 let reads =
                     damaged.iter().filter(|(of, _)| *of == key).map(|(_, offsets)| Duty::Read(key, *offsets.start(), *offsets.end()));
                 let mut duties: Vec<Duty> = reads.collect();
+                duties.extend(remote_reads.get(&key).map(|offsets| Duty::Read(key, offsets.start, offsets.end - 1)));
                 duties.extend((!topic.name.starts_with("__")).then_some(Duty::Acknowledge(key)));
                 duties.extend([Duty::TellOffsets(key), Duty::DescribeGroup(key)].into_iter().filter(|_| topic.name == OFFSETS));
                 duties.retain(&is_due);
@@ -119,10 +122,14 @@ impl<'a> Soundness<'a> {
         let leads_soundly = is_sound(&partition.leader);
         let must_yield = !partition.has_leader() || leader.is_some_and(|machine| self.must_yield(machine, name));
         let finds_leader = leads_soundly || (must_yield && partition.isr.iter().any(is_sound));
-        let has_enough = partition.replicas.iter().filter(|id| is_sound(id)).count() >= MIN_INSYNC_REPLICAS.min(partition.replicas.len());
+        // A replica outside the ISR may need the store to catch up, and so may a repair.
+        let lacks_store = self.world.witness.was_tiered(key) && !self.has_store(has_quorum);
+        let able = if lacks_store { &partition.isr[..] } else { &partition.replicas[..] };
+        let has_enough = able.iter().filter(|id| is_sound(id)).count() >= MIN_INSYNC_REPLICAS.min(partition.replicas.len());
         let is_whole = self.world.damaged_segment(key).is_none_or(|(index, damage)| {
             let is_source = |other: usize| self.is_sound_for(&self.world.machines[other], name);
-            self.world.can_mend(index, damage, |other| is_source(other) && partition.isr.contains(&self.world.machines[other].id()))
+            !lacks_store
+                && self.world.can_mend(index, damage, |other| is_source(other) && partition.isr.contains(&self.world.machines[other].id()))
         });
         let serves = has_quorum && finds_leader && has_enough && is_whole;
         // A coordinator that has loaded its groups needs nobody else to read them.
@@ -131,10 +138,23 @@ impl<'a> Soundness<'a> {
         let has_loaded = is_whole && then.is_some_and(|then| then.leader_epoch == partition.leader_epoch);
         let debt = |duty: Duty| {
             let is_owed = serves || (has_loaded && matches!(duty, Duty::TellOffsets(_) | Duty::DescribeGroup(_)));
+            let is_owed = is_owed && !(lacks_store && matches!(duty, Duty::Read(..)));
             let is_asked = is_owed || (leads_soundly && matches!(duty, Duty::Read(..)));
             is_asked.then(|| Debt { duty, debtor: leader.map(|machine| (machine.host, leads_soundly)), is_owed })
         };
         duties.into_iter().filter_map(debt).collect()
+    }
+
+    /// Returns whether the store is healthy, and the topics that describe it must be served.
+    fn has_store(&self, has_quorum: bool) -> bool {
+        let mut topics = TIERING_TOPICS.into_iter().filter_map(|name| self.image.topics.topic(name));
+        self.world.store.illnesses.is_empty()
+            && topics.all(|topic| {
+                topic.partitions.iter().all(|(&index, partition)| {
+                    let (name, key) = (format!("{}-{index}", topic.name), (topic.id, index));
+                    !self.debts_of(&name, key, partition, has_quorum, vec![Duty::Acknowledge(key)]).is_empty()
+                })
+            })
     }
 
     /// Returns the machine with a node's ID, unless there are two.

@@ -13,6 +13,7 @@ use anyhow::Result;
 
 use self::duties::{Duty, Soundness};
 use self::probes::Probes;
+use crate::chance::within;
 use crate::kernel::network::Host;
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::violation::Violation;
@@ -24,19 +25,27 @@ const SERVES_WITHIN_NS: u64 = 45 * SECOND;
 /// A node that is silent for longer loses its session, or its place as the active controller.
 const ANSWERS_WITHIN_NS: u64 = 2 * SECOND;
 
+/// How much of each partition is read from the store.
+const REMOTE_READ_OFFSETS: i64 = 8;
+
 /// Asks for all that the cluster owes, and again each second for `duration_ns`. The links of the
 /// `suspects` are cut in some way.
 pub(crate) fn watch(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) -> Result<()> {
     let end_ns = world.kernel.now_ns + duration_ns;
     world.tell("service", "is checked");
     let mut probes = Probes::default();
+    let mut remote_reads = world.witness.offloaded();
+    for offsets in remote_reads.values_mut() {
+        let first = within(&mut world.random, offsets.clone());
+        *offsets = first..offsets.end.min(first + REMOTE_READ_OFFSETS);
+    }
     // When each duty was last done, and since when it has been owed.
     let mut done: BTreeMap<Duty, u64> = BTreeMap::new();
     let mut owed_since: BTreeMap<Duty, u64> = BTreeMap::new();
     loop {
         let now_ns = world.kernel.now_ns;
         let is_due = |duty: &Duty| done.get(duty).is_none_or(|&at_ns| at_ns + SECOND <= now_ns.min(end_ns));
-        let debts = Soundness::new(world, suspects).debts(is_due);
+        let debts = Soundness::new(world, suspects).debts(&remote_reads, is_due);
         let owed: BTreeSet<&Duty> = debts.iter().filter(|debt| debt.is_owed).map(|debt| &debt.duty).collect();
         owed_since.retain(|duty, _| owed.contains(duty));
         for duty in owed {

@@ -131,22 +131,30 @@ impl Probes {
     fn read(&mut self, world: &mut World<'_>, host: Host, key: Key, first: i64, last: i64) -> Result<()> {
         let duty = Duty::Read(key, first, last);
         let fetch_offset = self.read_positions.get(&duty).copied().unwrap_or(first);
+        // Only decided transactions are uploaded, so a reader of committed records gets these too.
+        let isolation_level = i8::from(world.witness.offloaded().get(&key).is_some_and(|offsets| offsets.contains(&fetch_offset)));
         let wanted = FetchPartition { partition: key.1, fetch_offset, partition_max_bytes: SMALL_FETCH_BYTES, ..Default::default() };
         let topics = vec![FetchTopic { topic_id: key.0, partitions: vec![wanted], ..Default::default() }];
-        self.call(world, (host, BROKER_PORT), (&FetchRequest { topics, ..Default::default() }, 13), vec![duty.clone()], move |response| {
-            let Some(data) = response.responses.first().and_then(|topic| topic.partitions.first()) else { return Vec::new() };
-            let records = data.records.as_ref().and_then(|records| records.as_bytes().cloned()).unwrap_or_default();
-            let valid = Batches::new(&records).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok());
-            let verdict = match valid.map(|batch| batch.header().next_offset()).max().filter(|&next| next > fetch_offset) {
-                Some(next) if next <= last => Verdict::GoesOn(next),
-                Some(_) => Verdict::Done,
-                // The records were deleted or lost, which the witness judges.
-                None if data.error_code == ErrorCode::OffsetOutOfRange.code() => Verdict::Done,
-                None if data.error_code == 0 && data.high_watermark <= fetch_offset => Verdict::Done,
-                None => Verdict::Refused(data.error_code),
-            };
-            vec![(duty, verdict)]
-        })
+        self.call(
+            world,
+            (host, BROKER_PORT),
+            (&FetchRequest { topics, isolation_level, ..Default::default() }, 13),
+            vec![duty.clone()],
+            move |response| {
+                let Some(data) = response.responses.first().and_then(|topic| topic.partitions.first()) else { return Vec::new() };
+                let records = data.records.as_ref().and_then(|records| records.as_bytes().cloned()).unwrap_or_default();
+                let valid = Batches::new(&records).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok());
+                let verdict = match valid.map(|batch| batch.header().next_offset()).max().filter(|&next| next > fetch_offset) {
+                    Some(next) if next <= last => Verdict::GoesOn(next),
+                    Some(_) => Verdict::Done,
+                    // The records were deleted or lost, which the witness judges.
+                    None if data.error_code == ErrorCode::OffsetOutOfRange.code() => Verdict::Done,
+                    None if data.error_code == 0 && data.high_watermark <= fetch_offset => Verdict::Done,
+                    None => Verdict::Refused(data.error_code),
+                };
+                vec![(duty, verdict)]
+            },
+        )
     }
 
     fn call<R: Request>(

@@ -70,6 +70,8 @@ impl Witness {
         let replica = self.replica(node, key, offset);
         if let Some(ledger) = self.ledgers.get_mut(&key)
             && let Some((_, _, detail)) = ledger.contradiction(&replica, offset, offset + 1)
+            // A start that completes a rebuild leaves the records to the store.
+            && !(replica.is_empty() && ledger.not_stored(offset..offset + 1).is_none())
         {
             ledger.doubt("a_start_keeps_committed_records", format!("node {} {detail}", node.id));
         }

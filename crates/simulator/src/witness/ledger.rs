@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use super::objects::Objects;
+use super::retention::Retention;
 use super::segments::{Kind, Record, Records};
 use crate::violation::Violation;
 
@@ -32,11 +34,23 @@ pub(super) struct Ledger {
     pub(super) may_lose: bool,
     /// There has been such an election at some time.
     pub(super) may_have_lost: bool,
+    /// The topic has been tiered at some time.
+    pub(super) was_tiered: bool,
+    /// Since the last calm its tiering has been off, which gives up what is uploaded.
+    pub(super) drops_remote: bool,
+    pub(super) objects: Objects,
+    /// A replica relies on the store for the records below this offset.
+    pub(super) offloaded_below: i64,
+    pub(super) retention: Retention,
 }
 
 impl Ledger {
     pub(super) fn end(&self) -> i64 {
         self.records.last_key_value().map_or(0, |(offset, _)| offset + 1)
+    }
+
+    pub(super) fn is_tiered(&self) -> bool {
+        self.was_tiered && !self.drops_remote
     }
 
     pub(super) fn doubt(&mut self, invariant: &'static str, detail: String) {
@@ -137,7 +151,7 @@ impl Ledger {
 }
 
 /// Returns how the first transaction of a producer in these records ends.
-fn commits<'a>(mut records: impl Iterator<Item = (&'a i64, &'a Record)>, of: i64) -> Option<bool> {
+pub(super) fn commits<'a>(mut records: impl Iterator<Item = (&'a i64, &'a Record)>, of: i64) -> Option<bool> {
     records.find_map(|(_, record)| match record.kind {
         Kind::Marker { producer_id, commits } if producer_id == of => Some(commits),
         _ => None,

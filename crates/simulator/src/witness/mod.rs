@@ -7,11 +7,14 @@
 pub(crate) mod files;
 mod ledger;
 mod metadata;
+mod objects;
 mod reports;
+mod retention;
 pub(crate) mod segments;
 mod sessions;
 mod shares;
 mod tap;
+mod tiers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -29,13 +32,14 @@ use ottla_wire::common::uuid::Uuid;
 use self::ledger::Ledger;
 use self::metadata::Metadata;
 use self::reports::Reports;
+use self::retention::Limits;
 use self::segments::{Kind, Record, Records};
 use self::sessions::Omission;
 use self::tap::{Claim, Tap};
 use crate::damage::Damage;
 use crate::kernel::ProcessId;
 use crate::kernel::network::SocketId;
-use crate::load::{INPUT, OUTPUT, Report, Role};
+use crate::load::{INPUT, OUTPUT, Report, Role, TIERING_TOPICS};
 use crate::violation::require;
 
 /// A partition, by the ID of its topic.
@@ -91,6 +95,10 @@ pub(crate) struct Witness {
     pub(crate) elects_uncleanly: bool,
     /// The brokers that stopped cleanly and have not registered since.
     pub(crate) stopped_cleanly: BTreeSet<i32>,
+    /// The store or a connection to it has had a fault since the last calm.
+    pub(crate) store_was_disturbed: bool,
+    /// The objects in the bucket that belong to no partition.
+    unknown_objects: BTreeSet<String>,
     /// How often the history has got to places that few histories reach.
     pub(crate) reached: BTreeMap<&'static str, u64>,
 }
@@ -139,6 +147,8 @@ impl Witness {
             harmed_replicas: Vec::new(),
             elects_uncleanly: false,
             stopped_cleanly: BTreeSet::new(),
+            store_was_disturbed: false,
+            unknown_objects: BTreeSet::new(),
             reached: BTreeMap::new(),
         }
     }
@@ -213,13 +223,15 @@ impl Witness {
         self.harmed_replicas.iter().any(|(id, name, index)| (*id, &**name, *index) == (broker, topic, partition))
     }
 
-    /// Allows that most or all of a partition's records are deleted, and returns the offset after them.
-    pub(crate) fn allow_deletion(&mut self, key: Key, of_all: bool) -> Option<i64> {
-        let ledger = self.ledgers.get_mut(&key)?;
+    /// Returns the offset after most or all of a partition's records.
+    pub(crate) fn offset_after(&self, key: Key, of_all: bool) -> Option<i64> {
+        let ledger = self.ledgers.get(&key)?;
         let most = *ledger.records.keys().nth(ledger.records.len() * 3 / 4)?;
-        let offset = if of_all { ledger.end() } else { most };
-        ledger.deletable_below = ledger.deletable_below.max(offset);
-        Some(offset)
+        Some(if of_all { ledger.end() } else { most })
+    }
+
+    pub(crate) fn allow_deletion(&mut self, key: Key, below: i64) {
+        self.ledgers.entry(key).and_modify(|ledger| ledger.deletable_below = ledger.deletable_below.max(below));
     }
 
     /// Looks at bytes that were sent, and returns whether the sender asks for a snapshot. `node` is
@@ -232,6 +244,10 @@ impl Witness {
                 Claim::WantsSnapshot => wants_snapshot = true,
                 Claim::Hurries => self.reach("hurried fetch sessions"),
                 Claim::Omitted(key, omission) => self.omitted(node, key, omission)?,
+                Claim::Served { key, batches, aborted, is_shared } => {
+                    let counts_as = if is_shared { "remote reads of a share group" } else { "remote reads" };
+                    self.served(node, key, &batches, aborted.as_deref(), counts_as);
+                }
                 Claim::Acquired { key, offsets, delivery_count } => {
                     let partition = self.metadata.image().topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
                     self.reports.shares.acquired(key.1, offsets, delivery_count, partition.is_some_and(|it| it.leader == node.id));
@@ -261,6 +277,7 @@ impl Witness {
                 Claim::HighWatermark { topic_id, partition, offset, log_start_offset } => {
                     let key = (topic_id, partition);
                     self.ledgers.entry(key).and_modify(|ledger| {
+                        ledger.check_log_start(node.id, log_start_offset);
                         ledger.deleted_below = ledger.deleted_below.max(log_start_offset);
                         ledger.log_start_offset = log_start_offset;
                     });
@@ -287,6 +304,8 @@ impl Witness {
     }
 
     fn omitted(&mut self, node: &Node, key: Key, omission: Omission) -> Result<()> {
+        let is_remote =
+            matches!(omission, Omission::Starved { offset, .. } | Omission::OutOfRange(offset) if self.is_remote(node, key, offset));
         let Some(ledger) = self.ledgers.get_mut(&key) else { return Ok(()) };
         match omission {
             Omission::Skipped(offsets) => {
@@ -295,7 +314,14 @@ impl Witness {
                         .doubt("fetches_skip_nothing", format!("node {} answers a fetch without {offset}, up to {}", node.id, offsets.end));
                 }
             }
-            Omission::Starved(times) => {
+            Omission::OutOfRange(offset) => {
+                if is_remote && ledger.contradiction(&Records::new(), offset, offset + 1).is_some() {
+                    ledger.doubt("remote_reads_are_true", format!("node {} calls {offset} out of range", node.id));
+                }
+            }
+            // The other partitions must go on while the store does not answer.
+            Omission::Starved { .. } if is_remote && self.store_was_disturbed => {}
+            Omission::Starved { times, .. } => {
                 require!(false, "no_partition_starves", "node {} passes {}-{} over {times} times in a row", node.id, ledger.topic, key.1);
             }
         }
@@ -369,11 +395,19 @@ impl Witness {
     fn follow_configs(&mut self, image: &MetadataImage, is_calm: bool) {
         for topic in image.topics.iter() {
             let config = |name| image.configs.value(&ConfigResource::topic(&*topic.name), name);
-            let (expires, is_compacted) = (config("retention.ms").is_some(), config("cleanup.policy") == Some("compact"));
+            let limit = |name| config(name).and_then(|value| value.parse::<i64>().ok()).filter(|limit| *limit >= 0);
+            let limits = Limits { ms: limit("retention.ms"), bytes: limit("retention.bytes") };
+            // The coordinator of share groups deletes old records itself.
+            let expires = limits != Limits::default() || topic.name == "__share_group_state";
+            let (is_tiered, is_compacted) = (config("remote.storage.enable") == Some("true"), config("cleanup.policy") == Some("compact"));
             for &partition in topic.partitions.keys() {
                 let new = || Ledger { topic: topic.name.clone(), partition, ..Default::default() };
                 let ledger = self.ledgers.entry((topic.id, partition)).or_insert_with(new);
-                let end = ledger.end();
+                ledger.was_tiered |= is_tiered;
+                if ledger.was_tiered {
+                    ledger.follow_tier_configs(is_tiered, limits, is_calm);
+                }
+                let (end, expires) = (ledger.end(), expires && !ledger.was_tiered);
                 for (below, is_allowed) in [(&mut ledger.deletable_below, expires), (&mut ledger.compactable_below, is_compacted)] {
                     if is_allowed {
                         *below = i64::MAX;
@@ -388,10 +422,19 @@ impl Witness {
 
     /// Returns a node's records of a partition from an offset on. Of two copies, the one that ends
     /// later counts, since the other is on a failed disk or about to be deleted.
+    /// The store continues a copy below its first segment.
     fn replica(&self, node: &Node, key: Key, from: i64) -> Records {
         let directories = segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
-        let mut copies = directories.iter().map(|directory| segments::records(directory, from, &node.damage));
         let ledger = &self.ledgers[&key];
+        let mut copies = directories.iter().map(|directory| {
+            let mut records = segments::records(directory, from, &node.damage);
+            if from < ledger.objects.uploaded_below
+                && let Some(&local_start) = segments::base_offsets(directory).first()
+            {
+                records.extend(ledger.remote_records(from..local_start, &segments::epochs(directory, &node.damage)));
+            }
+            records
+        });
         let rank =
             |copy: &Records| (ledger.contradiction(copy, from, i64::MAX).map_or(i64::MAX, |it| it.0), copy.keys().next_back().copied());
         if directories.len() > 1 { copies.max_by_key(rank) } else { copies.next() }.unwrap_or_default()
@@ -480,6 +523,7 @@ impl Witness {
                     self.claims.remove(&(key, leader.process));
                     self.committed(leader, key, self.ledgers[&key].end());
                     let records = self.replica(leader, key, 0);
+                    self.check_tiers_meet(leader, key, &records)?;
                     if let Some(ledger) = self.ledgers.get_mut(&key).filter(|ledger| ledger.may_lose) {
                         ledger.follow_after_loss(&records);
                         self.claims.retain(|(of, _), _| *of != key);
@@ -498,7 +542,7 @@ impl Witness {
             let places = segments::set_aside(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
             let is_kept = places.into_iter().any(|place| segments::records(&place, offset, &node.damage).get(&offset) == Some(&record));
             require!(
-                is_kept,
+                is_kept || self.ledgers[&key].objects.records(offset..offset + 1).any(|(_, _, stored)| *stored == record),
                 "committed_records_are_set_aside",
                 "{topic}-{}: node {} has destroyed {record:?} at {offset}",
                 key.1,
@@ -512,6 +556,7 @@ impl Witness {
         self.unlisted.clear();
         self.harmed_replicas.clear();
         self.elects_uncleanly = false;
+        self.store_was_disturbed = false;
         Ok(())
     }
 
@@ -539,7 +584,7 @@ impl Witness {
     /// Returns whether all partitions on which transactions and groups rest are sure to be whole.
     fn transactions_hold(&self) -> bool {
         let is_needed = |ledger: &&Ledger| ledger.topic.starts_with("__") || [INPUT, OUTPUT].contains(&&*ledger.topic);
-        self.ledgers.values().filter(is_needed).all(|ledger| !ledger.may_have_lost)
+        self.ledgers.values().filter(is_needed).all(|ledger| !ledger.may_have_lost || TIERING_TOPICS.contains(&&*ledger.topic))
     }
 
     /// Returns a record that the copiers have yet to copy.

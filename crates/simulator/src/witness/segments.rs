@@ -98,6 +98,25 @@ pub(super) fn is_of_topic(directory: &Path, topic_id: Uuid) -> bool {
     }
 }
 
+pub(super) fn base_offset(segment: &Path) -> Option<i64> {
+    segment.file_name()?.to_str()?.split_once('.')?.0.parse().ok()
+}
+
+/// Returns where the segments of a log begin, in ascending order.
+pub(super) fn base_offsets(directory: &Path) -> Vec<i64> {
+    let is_segment = |path: &&PathBuf| [".log", ".log.swap"].iter().any(|suffix| path.to_string_lossy().ends_with(suffix));
+    list(directory).iter().filter(is_segment).filter_map(|path| base_offset(path)).collect()
+}
+
+/// Returns the leader epochs that a log has noted, by their first offsets.
+pub(super) fn epochs(directory: &Path, damage: &[Rc<Damage>]) -> BTreeMap<i64, i32> {
+    let path = directory.join("leader-epoch-checkpoint");
+    let mut content = std::fs::read(&path).unwrap_or_default();
+    damage.iter().for_each(|damage| damage.undo(&path, &mut content));
+    let entry = |line: &str| line.split_once(' ').and_then(|(epoch, offset)| offset.parse::<i64>().ok().zip(epoch.parse::<i32>().ok()));
+    String::from_utf8_lossy(&content).lines().filter_map(entry).collect()
+}
+
 /// Returns the last offset in a segment, if that ends with a whole batch.
 pub(super) fn last_offset(segment: &Path) -> Option<i64> {
     let content = std::fs::read(segment).ok()?;

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 
 /// The session epochs of requests that name all their partitions.
@@ -15,7 +16,9 @@ pub(super) enum Omission {
     /// The response has batches beyond these offsets, and none for them.
     Skipped(Range<i64>),
     /// So many responses in a row had records of other partitions only.
-    Starved(usize),
+    Starved { offset: i64, times: usize },
+    /// The response says that the log does not have this offset.
+    OutOfRange(i64),
 }
 
 #[derive(Clone, Copy, Default)]
@@ -49,6 +52,9 @@ impl Session {
             for data in &topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
                 let Some(wanted) = self.wanted.get_mut(&key) else { continue };
+                if data.error_code == ErrorCode::OffsetOutOfRange.code() && request.replica_state.replica_id < 0 {
+                    omissions.push((key, Omission::OutOfRange(wanted.offset)));
+                }
                 let can_read = data.error_code == 0 && data.diverging_epoch.epoch < 0;
                 let end = if request.isolation_level == 0 { data.high_watermark } else { data.last_stable_offset };
                 wanted.readable_below = if can_read { end } else { 0 };
@@ -64,7 +70,9 @@ impl Session {
         for (key, wanted) in &mut self.wanted {
             let waits = wanted.offset < wanted.readable_below && !served.contains(key);
             wanted.passed_over = if waits { wanted.passed_over + usize::from(!served.is_empty()) } else { 0 };
-            omissions.extend((wanted.passed_over > patience).then_some((*key, Omission::Starved(wanted.passed_over))));
+            omissions.extend(
+                (wanted.passed_over > patience).then_some((*key, Omission::Starved { offset: wanted.offset, times: wanted.passed_over })),
+            );
         }
         omissions
     }
@@ -135,6 +143,6 @@ mod tests {
         let mut session = Session::default();
         assert!((0..20).all(|turn| fetch(&mut session, [(turn + 1) / 2, turn / 2], (turn as i32 % 2, turn / 2)).is_empty()));
         let found: Vec<_> = (10..17).flat_map(|offset| fetch(&mut session, [offset, 10], (0, offset))).collect();
-        assert_eq!(found, [(1, Omission::Starved(7))]);
+        assert_eq!(found, [(1, Omission::Starved { offset: 10, times: 7 })]);
     }
 }

@@ -53,6 +53,14 @@ pub(super) enum Claim {
     Hurries,
     /// The sender has left something of a partition out of its answer to a fetch.
     Omitted((Uuid, i32), Omission),
+    /// The sender answers a fetch with these batches. A reader of committed records gets the producer
+    /// and the first offset of each aborted transaction too.
+    Served {
+        key: (Uuid, i32),
+        batches: Bytes,
+        aborted: Option<Vec<(i64, i64)>>,
+        is_shared: bool,
+    },
     /// The sender hands these records to a member of the share group.
     Acquired {
         key: (Uuid, i32),
@@ -121,7 +129,7 @@ impl Tap {
                     Asked::Fetch(request) => {
                         let response = FetchResponse::decode(&mut reader, version)?;
                         let omissions = connection.session.follow(&request, &response);
-                        claims.extend(fetched(response));
+                        claims.extend(fetched(&request, response));
                         claims.extend(omissions.into_iter().map(|(key, omission)| Claim::Omitted(key, omission)));
                     }
                     Asked::ShareFetch => claims.extend(acquired(&ShareFetchResponse::decode(&mut reader, version)?)),
@@ -151,12 +159,15 @@ fn acquired(response: &ShareFetchResponse) -> Vec<Claim> {
                 offsets: range.first_offset..=range.last_offset,
                 delivery_count: range.delivery_count,
             }));
+            if let Some(batches) = data.records.as_ref().and_then(|records| records.as_bytes().cloned()) {
+                claims.push(Claim::Served { key: (topic.topic_id, data.partition_index), batches, aborted: None, is_shared: true });
+            }
         }
     }
     claims
 }
 
-fn fetched(response: FetchResponse) -> Vec<Claim> {
+fn fetched(request: &FetchRequest, response: FetchResponse) -> Vec<Claim> {
     let mut claims = Vec::new();
     for topic in response.responses {
         for data in topic.partitions.iter().filter(|data| data.error_code == 0 && data.high_watermark > 0) {
@@ -169,6 +180,12 @@ fn fetched(response: FetchResponse) -> Vec<Claim> {
                     log_start_offset: data.log_start_offset,
                 },
             });
+            let batches = data.records.as_ref().and_then(|records| records.as_bytes().cloned());
+            if let Some(batches) = batches.filter(|_| request.replica_state.replica_id < 0) {
+                let aborted = data.aborted_transactions.iter().flatten().map(|it| (it.producer_id, it.first_offset));
+                let aborted = (request.isolation_level == 1).then(|| aborted.collect());
+                claims.push(Claim::Served { key: (topic.topic_id, data.partition_index), batches, aborted, is_shared: false });
+            }
         }
     }
     claims

@@ -1,0 +1,187 @@
+//! The object store of a tiered history: a server of S3 on the simulated network, which can fail,
+//! lie and be slow. The nodes reach it with the client that ships.
+//!
+//! Invariant: an object changes only by a request. No cluster survives a store that loses the only
+//! copy of a record.
+
+mod http;
+mod s3;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::Result;
+use bytes::{Bytes, BytesMut};
+use ottla_wire::common::random::Random;
+
+use self::http::{Request, Response};
+pub(crate) use self::s3::Operation;
+use self::s3::{Bucket, error};
+use crate::chance::pick;
+use crate::kernel::network::{Host, Network, SocketId};
+use crate::kernel::{MILLISECOND, SECOND};
+
+pub(crate) const STORE: Host = 90;
+pub(crate) const STORE_PORT: u16 = 9000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ailment {
+    /// It answers 503, takes the credentials for expired, or closes the connection.
+    Down,
+    Silent,
+    /// It carries requests out late and in any order, also when their sender has given them up.
+    Slow,
+    FlippedBits,
+    /// An object ends early, whether or not the response admits that.
+    ShortReads,
+    /// It denies that an object exists, or leaves objects out of a listing.
+    FalseNotFound,
+    /// It carries a change out, and reports a failure or nothing.
+    LostAnswers,
+    /// It reports a write as done, and stores nothing.
+    LostWrites,
+    NoDeletes,
+}
+
+impl Ailment {
+    fn affects(self, operation: Operation) -> bool {
+        match self {
+            Ailment::Down | Ailment::Silent | Ailment::Slow => true,
+            Ailment::FlippedBits | Ailment::ShortReads => operation == Operation::Get,
+            Ailment::FalseNotFound => matches!(operation, Operation::Get | Operation::Head | Operation::List),
+            Ailment::LostAnswers => matches!(operation, Operation::Put | Operation::Delete),
+            Ailment::LostWrites => operation == Operation::Put,
+            Ailment::NoDeletes => operation == Operation::Delete,
+        }
+    }
+}
+
+/// An ailment, and the requests that meet it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Illness {
+    pub(crate) ailment: Ailment,
+    pub(crate) one_in: u64,
+    pub(crate) only_for: Option<Host>,
+}
+
+/// A request, and what has become of it.
+#[derive(Debug)]
+pub(crate) struct Exchange {
+    pub(crate) from: Host,
+    pub(crate) operation: Operation,
+    pub(crate) keys: Vec<String>,
+    pub(crate) ailment: Option<Ailment>,
+    pub(crate) status: Option<u16>,
+}
+
+struct Pending {
+    due_ns: u64,
+    socket: SocketId,
+    request: Request,
+    exchange: Exchange,
+}
+
+pub(crate) struct Store {
+    pub(crate) illnesses: Vec<Illness>,
+    bucket: Bucket,
+    unfinished: BTreeMap<SocketId, BytesMut>,
+    pending: Vec<Pending>,
+    max_latency_ns: u64,
+    random: Random,
+}
+
+impl Store {
+    pub(crate) fn new(mut random: Random) -> Store {
+        let (illnesses, bucket, unfinished, pending) = Default::default();
+        Store { illnesses, bucket, unfinished, pending, max_latency_ns: pick(&mut random, &[2, 20, 60]) * MILLISECOND, random }
+    }
+
+    pub(crate) fn object(&self, key: &str) -> Option<Bytes> {
+        self.bucket.objects.get(key).map(|object| object.content.clone())
+    }
+
+    /// Writes the objects into a directory.
+    pub(crate) fn save(&self, directory: &Path) -> std::io::Result<()> {
+        self.bucket.objects.iter().try_for_each(|(key, object)| {
+            let path = directory.join(key);
+            path.parent().into_iter().try_for_each(std::fs::create_dir_all)?;
+            std::fs::write(path, &object.content)
+        })
+    }
+
+    /// Takes what has arrived on a connection.
+    pub(crate) fn receive(&mut self, network: &mut Network, socket: SocketId, now_ns: u64) -> Result<()> {
+        let Some(from) = network.remote_host(socket) else { return Ok(()) };
+        let (bytes, has_ended) = network.take_received(socket);
+        let unfinished = self.unfinished.entry(socket).or_default();
+        unfinished.extend_from_slice(&bytes);
+        while let Some(request) = Request::take(unfinished)? {
+            let operation = Operation::of(&request)?;
+            let mut possible =
+                self.illnesses.iter().filter(|it| it.ailment.affects(operation) && it.only_for.is_none_or(|host| host == from));
+            let ailment = possible.find(|it| self.random.one_in(it.one_in)).map(|it| it.ailment);
+            let most_ns = if ailment == Some(Ailment::Slow) { pick(&mut self.random, &[1, 4, 20]) * SECOND } else { self.max_latency_ns };
+            let exchange = Exchange { from, operation, keys: s3::keys(&request), ailment, status: None };
+            self.pending.push(Pending { due_ns: now_ns + self.random.below(most_ns), socket, request, exchange });
+        }
+        if has_ended {
+            self.unfinished.remove(&socket);
+            network.hang_up(socket, now_ns);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn next_due_ns(&self) -> Option<u64> {
+        self.pending.iter().map(|pending| pending.due_ns).min()
+    }
+
+    /// Carries out a request whose time has come.
+    pub(crate) fn serve(&mut self, network: &mut Network, now_ns: u64) -> Result<Option<Exchange>> {
+        let Some(index) = self.pending.iter().position(|pending| pending.due_ns <= now_ns) else { return Ok(None) };
+        let Pending { socket, request, mut exchange, .. } = self.pending.remove(index);
+        if exchange.ailment == Some(Ailment::Silent) {
+            return Ok(Some(exchange));
+        }
+        let mut response = self.answer(&request, exchange.ailment, now_ns)?;
+        let (whole, body_len) = (response.encode(&request), response.body.len() as u64);
+        let has_content = response.status < 300 && body_len > 0;
+        let (bytes, hangs_up) = match exchange.ailment {
+            Some(Ailment::Down | Ailment::LostAnswers) if self.random.one_in(3) => (Vec::new(), true),
+            Some(Ailment::ShortReads) if has_content && self.random.one_in(2) => {
+                (whole[..whole.len() - 1 - self.random.below(body_len) as usize].to_vec(), true)
+            }
+            Some(Ailment::ShortReads) if has_content => {
+                response.body.truncate(self.random.below(body_len) as usize);
+                (response.encode(&request), false)
+            }
+            Some(Ailment::FlippedBits) if has_content => {
+                response.body[self.random.below(body_len) as usize] ^= 1 << self.random.below(8);
+                (response.encode(&request), false)
+            }
+            _ => (whole, false),
+        };
+        exchange.status = (!bytes.is_empty()).then_some(response.status);
+        network.reply(socket, bytes, now_ns);
+        if hangs_up {
+            network.hang_up(socket, now_ns);
+        }
+        Ok(Some(exchange))
+    }
+
+    fn answer(&mut self, request: &Request, ailment: Option<Ailment>, now_ns: u64) -> Result<Response> {
+        match ailment {
+            Some(Ailment::Down) if self.random.one_in(4) => Ok(error(400, "ExpiredToken")),
+            Some(Ailment::Down) => Ok(error(503, "SlowDown")),
+            Some(Ailment::NoDeletes) => Ok(error(403, "AccessDenied")),
+            Some(Ailment::LostAnswers) => self.bucket.answer(request, now_ns).map(|_| error(500, "InternalError")),
+            Some(Ailment::LostWrites) => self.bucket.clone().answer(request, now_ns),
+            Some(Ailment::FalseNotFound) if Operation::of(request)? == Operation::List => {
+                let (mut shown, hides_one_in) = (self.bucket.clone(), pick(&mut self.random, &[1, 5]));
+                shown.objects.retain(|_, _| !self.random.one_in(hides_one_in));
+                shown.answer(request, now_ns)
+            }
+            Some(Ailment::FalseNotFound) => Ok(error(404, "NoSuchKey")),
+            _ => self.bucket.answer(request, now_ns),
+        }
+    }
+}
