@@ -1,1 +1,48 @@
 //! Objects in S3, GCS, Azure or a directory.
+//!
+//! | Job | Modules |
+//! |---|---|
+//! | What callers use | [`Bucket`] checks keys and sizes, and an [`Upload`] writes a large object |
+//! | Which store it is | `open` reads a URL or the `settings` of Aiven's plug-in |
+//! | The stores | `cloud`, `directory`, and [`Memory`] for tests. Each implements the trait of `store` |
+//!
+//! Invariant: "not found" and an empty list come only from a store that is there. A missing bucket
+//! or directory is [`ErrorKind::Unavailable`].
+//! Invariant: every request has a time limit, and no error contains a secret.
+//! Invariant: no metadata service is asked unless a setting asks for a role.
+//!
+//! This crate has no API: any release may change it.
+
+mod bucket;
+mod cloud;
+mod directory;
+mod error;
+mod memory;
+mod open;
+mod settings;
+mod store;
+mod upload;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use crate::bucket::Bucket;
+pub use crate::cloud::aws_login::AwsLogin;
+pub use crate::cloud::s3::S3Options;
+pub use crate::cloud::transport::Connection;
+pub use crate::error::{Answer, Error, ErrorKind};
+pub use crate::memory::{Fault, Memory, Operation};
+pub use crate::store::{Condition, Object, Version};
+pub use crate::upload::Upload;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}
+
+/// Returns a part of a name that no other writer chooses.
+fn unique() -> String {
+    format!("{:016x}", ottla_wire::common::random::Random::from_entropy().next_u64())
+}

@@ -1,0 +1,191 @@
+//! The objects below a prefix of any store, with the checks that all stores share.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::OnceCell;
+
+use crate::error::{Error, ErrorKind, Result, invalid};
+use crate::store::{Condition, OWN, Object, Store, Version};
+use crate::upload::Upload;
+
+/// Clones share their connections. A key consists of parts between slashes, none of which is empty,
+/// `.` or `..`. Requests are already repeated a few times when a method fails.
+#[derive(Clone)]
+pub struct Bucket {
+    store: Arc<dyn Store>,
+    prefix: Arc<str>,
+    honours_conditions: Arc<OnceCell<bool>>,
+}
+
+impl Bucket {
+    pub(crate) fn over(store: impl Store + 'static) -> Bucket {
+        Bucket { store: Arc::new(store), prefix: "".into(), honours_conditions: Arc::default() }
+    }
+
+    /// Appends text to the prefix of all keys. It adds no slash.
+    pub fn with_prefix(&self, prefix: &str) -> Bucket {
+        Bucket { prefix: format!("{}{prefix}", self.prefix).into(), ..self.clone() }
+    }
+
+    /// Returns what a message calls an object.
+    pub fn url_of(&self, key: &str) -> String {
+        format!("{}/{}{key}", self.store.url(), self.prefix)
+    }
+
+    /// Makes a directory a store, and does nothing in a cloud. Until then a missing or empty
+    /// directory counts as not mounted, so call this only if the store is known to be new.
+    pub async fn create(&self) -> Result<(), Error> {
+        self.store.create().await.map_err(self.failed("create", ""))
+    }
+
+    /// Finds a wrong address or login with one small request, which changes nothing.
+    pub async fn check(&self) -> Result<(), Error> {
+        self.store.check(&self.whole_prefix("")?).await.map_err(self.failed("list", ""))
+    }
+
+    /// An object of more than `max_bytes` is [`ErrorKind::Corrupt`].
+    pub async fn get(&self, key: &str, max_bytes: u64) -> Result<Bytes, Error> {
+        Ok(self.get_versioned(key, max_bytes).await?.0)
+    }
+
+    pub async fn get_versioned(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version), Error> {
+        self.store.get(&self.whole(key)?, max_bytes).await.map_err(self.failed("read", key))
+    }
+
+    /// An object that ends before the range does is [`ErrorKind::Corrupt`].
+    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
+        let (start, wanted) = (range.start, range.end.saturating_sub(range.start));
+        let data = self.get_within(key, range).await?;
+        if data.len() as u64 == wanted {
+            return Ok(data);
+        }
+        let cause = format!("it has only {} of the {wanted} bytes from position {start}; restore it from a copy", data.len());
+        Err(Error::new(ErrorKind::Corrupt, cause).about("read", &self.url_of(key)))
+    }
+
+    /// Returns as much of the range as the object has. An empty range needs no request.
+    pub async fn get_within(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        self.store.get_range(&self.whole(key)?, range).await.map_err(self.failed("read", key))
+    }
+
+    pub async fn head(&self, key: &str) -> Result<Object, Error> {
+        let object = self.store.head(&self.whole(key)?).await.map_err(self.failed("find", key))?;
+        Ok(Object { key: key.to_owned(), ..object })
+    }
+
+    /// Makes or replaces an object, durably and as a whole.
+    pub async fn put(&self, key: &str, data: Bytes) -> Result<(), Error> {
+        self.store.put(&self.whole(key)?, data, None).await.map(drop).map_err(self.failed("write", key))
+    }
+
+    /// Some stores ignore the condition: see [`Bucket::honours_conditions`].
+    pub async fn put_if(&self, key: &str, data: Bytes, condition: Condition) -> Result<Version, Error> {
+        self.store.put(&self.whole(key)?, data, Some(condition)).await.map_err(self.failed("write", key))
+    }
+
+    pub fn upload(&self, key: &str) -> Upload {
+        Upload::new(self.url_of(key), self.whole(key).map(|key| Arc::clone(&self.store).writer(key)))
+    }
+
+    /// Returns all objects whose keys begin with this text, sorted by key.
+    pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
+        let found = self.store.list(&self.whole_prefix(prefix)?).await.map_err(self.failed("list", prefix))?;
+        let listed = |object: Object| Some(Object { key: self.listed(&object.key, prefix)?, ..object });
+        let mut objects: Vec<Object> = found.into_iter().filter_map(listed).collect();
+        objects.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+        objects.dedup_by(|a, b| a.key == b.key);
+        Ok(objects)
+    }
+
+    /// Returns the keys that have a slash after this text, cut before that slash, sorted and distinct.
+    pub async fn folders(&self, prefix: &str) -> Result<Vec<String>, Error> {
+        let found = self.store.folders(&self.whole_prefix(prefix)?).await.map_err(self.failed("list", prefix))?;
+        let mut folders: Vec<String> = found.iter().filter_map(|folder| self.listed(folder, prefix)).collect();
+        folders.sort_unstable();
+        folders.dedup();
+        Ok(folders)
+    }
+
+    /// It succeeds for an object that does not exist.
+    pub async fn delete(&self, key: &str) -> Result<(), Error> {
+        match self.store.delete(&self.whole(key)?).await {
+            Err(error) if !error.is_not_found() => Err(error.about("delete", &self.url_of(key))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether [`Bucket::put_if`] works. The first call writes and deletes an object.
+    pub async fn honours_conditions(&self) -> Result<bool, Error> {
+        let probe = async {
+            let key = format!("{OWN}probe-{}", crate::unique());
+            let verdict = self.probe(&key).await;
+            if let (Err(error), Ok(_)) = (self.delete(&key).await, &verdict) {
+                tracing::warn!("{error}");
+            }
+            match verdict {
+                Err(error) if error.kind == ErrorKind::Conflict || error.answer().is_some_and(|answer| answer.status == 501) => Ok(false),
+                verdict => verdict,
+            }
+        };
+        self.honours_conditions.get_or_try_init(|| probe).await.copied()
+    }
+
+    async fn probe(&self, key: &str) -> Result<bool> {
+        let first = Condition::Unchanged(self.put_if(key, "1".into(), Condition::Absent).await?);
+        self.put_if(key, "2".into(), first.clone()).await?;
+        for outdated in [Condition::Absent, first] {
+            match self.put_if(key, "3".into(), outdated).await {
+                Err(error) if error.kind == ErrorKind::Conflict => {}
+                other => return other.map(|_| false),
+            }
+        }
+        Ok(true)
+    }
+
+    fn whole(&self, key: &str) -> Result<String> {
+        let whole = format!("{}{key}", self.prefix);
+        check_key(&whole).map_err(self.failed("use", key))?;
+        Ok(whole)
+    }
+
+    /// A prefix is valid if a key can begin with it.
+    pub(crate) fn whole_prefix(&self, prefix: &str) -> Result<String> {
+        let whole = format!("{}{prefix}", self.prefix);
+        check_key(&format!("{whole}x")).map_err(self.failed("use", prefix))?;
+        Ok(whole)
+    }
+
+    fn listed(&self, whole: &str, prefix: &str) -> Option<String> {
+        let is_own = |key: &str| key.strip_prefix(OWN).is_some_and(|rest| rest.starts_with("probe-"));
+        whole.strip_prefix(&*self.prefix).filter(|key| key.starts_with(prefix) && !is_own(key)).map(str::to_owned)
+    }
+
+    fn failed<'a>(&'a self, verb: &'a str, key: &'a str) -> impl Fn(Error) -> Error + 'a {
+        move |error| error.about(verb, &self.url_of(key))
+    }
+}
+
+fn check_key(key: &str) -> Result<()> {
+    match key.split('/').any(|part| matches!(part, "" | "." | "..")) || key.bytes().any(|byte| byte.is_ascii_control()) {
+        true => Err(invalid("a key cannot have a control character, or a part that is empty, . or ..; check the slashes of the prefix")),
+        false => Ok(()),
+    }
+}
+
+impl fmt::Display for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.url_of("").trim_end_matches('/'))
+    }
+}
+
+impl fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Bucket({self})")
+    }
+}

@@ -1,0 +1,171 @@
+//! Where the keys for S3 come from. The first source that is set up is the only one, so a failure
+//! never leads to another identity.
+
+use std::net::IpAddr;
+
+use hyper::{Request, Uri};
+use ottla_security::internal::{AwsCredentials, AwsSource, Lease, Renewing, ServerCredentials, variable};
+use ottla_security::secret::Secret;
+use ottla_wire::common::properties;
+
+use super::tokens::{METADATA_SERVICE, ask_locally, json, lease, read_file};
+use crate::error::{Result, denied, excerpt};
+use crate::settings::{ASK_FOR_ROLE, Settings};
+
+const KEYS: [&str; 3] = ["aws.access.key.id", "aws.secret.access.key", "aws.session.token"];
+const CLASS: &str = "aws.credentials.provider.class";
+const FILE: &str = "aws.credentials.file";
+const RELATIVE_URI: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
+const FULL_URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+/// The agents of ECS and of EKS Pod Identity.
+const AGENTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
+
+pub struct AwsLogin {
+    source: Source,
+    held: Renewing<Option<AwsCredentials>>,
+}
+
+enum Source {
+    Anonymous,
+    Keys(AwsCredentials),
+    File(String),
+    Process(Box<ServerCredentials>),
+    Container,
+    /// With the URL of the metadata service, if a setting names it.
+    Instance(Option<String>),
+}
+
+impl AwsLogin {
+    /// Without keys, the variables, the web identity or the profile of the process count.
+    pub fn new(keys: Option<AwsCredentials>) -> AwsLogin {
+        AwsLogin::of(keys.map_or_else(|| Source::Process(Box::new(ServerCredentials::usual())), Source::Keys))
+    }
+
+    fn of(source: Source) -> AwsLogin {
+        AwsLogin { source, held: Renewing::new("key for S3") }
+    }
+
+    pub(super) fn read(settings: &mut Settings) -> Result<AwsLogin> {
+        settings.at_most_one(&[KEYS[0], FILE, CLASS, "credentials"])?;
+        if let Some((access_key_id, secret)) = settings.pair(KEYS[0], KEYS[1])? {
+            let (secret_access_key, session_token) = (Secret::new(secret), settings.text(KEYS[2]).map(Secret::new));
+            return Ok(AwsLogin::new(Some(AwsCredentials { access_key_id, secret_access_key, session_token, expires_at_ms: None })));
+        }
+        if let Some(path) = settings.text(FILE) {
+            return Ok(AwsLogin::of(Source::File(path)));
+        }
+        let class = settings.text(CLASS);
+        let class = match class.as_deref() {
+            Some(class) => class.trim_start_matches("software.amazon.awssdk.auth.credentials."),
+            None if !settings.wants_role()? => "DefaultCredentialsProvider",
+            None if settings.has("credentials.endpoint") => "InstanceProfileCredentialsProvider",
+            None if variable("AWS_WEB_IDENTITY_TOKEN_FILE").is_some() => "WebIdentityTokenFileCredentialsProvider",
+            None if variable(RELATIVE_URI).or(variable(FULL_URI)).is_some() => "ContainerCredentialsProvider",
+            None => "InstanceProfileCredentialsProvider",
+        };
+        let among = |places: &'static [AwsSource], what: &str| {
+            Source::Process(Box::new(ServerCredentials::among(places, format!("there are no AWS credentials: set {what}"))))
+        };
+        Ok(AwsLogin::of(match class {
+            "DefaultCredentialsProvider" => among(
+                &[AwsSource::Variables, AwsSource::JavaOptions, AwsSource::Profile],
+                &format!("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; {ASK_FOR_ROLE}"),
+            ),
+            "EnvironmentVariableCredentialsProvider" => among(&[AwsSource::Variables], "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
+            "SystemPropertyCredentialsProvider" => among(&[AwsSource::JavaOptions], "-Daws.accessKeyId and -Daws.secretAccessKey"),
+            "ProfileCredentialsProvider" => among(&[AwsSource::Profile], "AWS_PROFILE"),
+            "WebIdentityTokenFileCredentialsProvider" => among(&[AwsSource::WebIdentity], "AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN"),
+            "ContainerCredentialsProvider" => Source::Container,
+            "InstanceProfileCredentialsProvider" => Source::Instance(settings.endpoint("credentials.endpoint")?),
+            "AnonymousCredentialsProvider" => Source::Anonymous,
+            other => {
+                return Err(
+                    settings.wrong(CLASS, &format!("ottla does not have {}; remove it and set keys; {ASK_FOR_ROLE}", excerpt(other)))
+                );
+            }
+        }))
+    }
+
+    /// Returns `None` if requests are not to be signed.
+    pub(super) async fn get(&self) -> Result<Option<AwsCredentials>> {
+        let now_ms = crate::now_ms();
+        self.held.get(now_ms, Box::pin(self.fetch(now_ms))).await.map_err(denied)
+    }
+
+    async fn fetch(&self, now_ms: i64) -> Result<Lease<Option<AwsCredentials>>, String> {
+        let no_role = |owner: &str, problem: String| format!("cannot get the role of this {owner}: {problem}; check that it has one");
+        let keys = match &self.source {
+            Source::Anonymous => return Ok(lease(None, None, now_ms)),
+            Source::Keys(keys) => keys.clone(),
+            Source::File(path) => of_file(path)?,
+            Source::Process(credentials) => credentials.get(now_ms).await?,
+            Source::Container => of_container().await.map_err(|problem| no_role("container", problem))?,
+            Source::Instance(service) => of_instance(service.clone()).await.map_err(|problem| no_role("instance", problem))?,
+        };
+        let expires_at_ms = keys.expires_at_ms;
+        Ok(lease(Some(keys), expires_at_ms, now_ms))
+    }
+}
+
+fn of_file(path: &str) -> Result<AwsCredentials, String> {
+    let all = properties::parse(&read_file(path)?).map_err(|_| format!("{path} is not a file of properties"))?;
+    let value = |key: &str| all.get(&format!("rsm.config.storage.{key}")).or(all.get(key)).map(|value| value.trim().to_owned());
+    AwsCredentials::named(KEYS, &value).ok().flatten().ok_or_else(|| format!("{path} must set {} and {}", KEYS[0], KEYS[1]))
+}
+
+async fn of_container() -> Result<AwsCredentials, String> {
+    let url = variable(RELATIVE_URI).map(|path| format!("http://{}{path}", AGENTS[0])).or(variable(FULL_URI));
+    let url = url.ok_or_else(|| format!("neither {RELATIVE_URI} nor {FULL_URI} is set"))?;
+    if !is_agent(&url) {
+        return Err(format!("{FULL_URI} must use https, loopback or the address of the container's agent"));
+    }
+    let of_file = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").map(|path| read_file(&path)).transpose()?;
+    let mut request = Request::get(url);
+    if let Some(token) = of_file.or(variable("AWS_CONTAINER_AUTHORIZATION_TOKEN")) {
+        request = request.header("authorization", token);
+    }
+    of_response(&ask_locally(request).await?)
+}
+
+/// The token and the keys must not cross a network in the clear.
+fn is_agent(url: &str) -> bool {
+    let Ok(url) = url.parse::<Uri>() else { return false };
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    url.scheme_str() == Some("https")
+        || host == "localhost"
+        || AGENTS.contains(&host)
+        || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// It speaks only IMDSv2.
+async fn of_instance(named: Option<String>) -> Result<AwsCredentials, String> {
+    if named.is_none() && variable("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+        return Err("AWS_EC2_METADATA_DISABLED is true".to_owned());
+    }
+    let service = named.or(variable("AWS_EC2_METADATA_SERVICE_ENDPOINT")).unwrap_or_else(|| METADATA_SERVICE.to_owned());
+    let service = service.trim_end_matches('/');
+    let session = Request::put(format!("{service}/latest/api/token")).header("x-aws-ec2-metadata-token-ttl-seconds", "60");
+    let token = ask_locally(session.header("content-length", "0")).await?;
+    let request = |role: &str| {
+        Request::get(format!("{service}/latest/meta-data/iam/security-credentials/{role}")).header("x-aws-ec2-metadata-token", token.trim())
+    };
+    let role = ask_locally(request("")).await?;
+    of_response(&ask_locally(request(role.trim())).await?)
+}
+
+fn of_response(text: &str) -> Result<AwsCredentials, String> {
+    let response = json(text);
+    let field = |name: &str| response[if name == "SessionToken" { "Token" } else { name }].as_str().map(str::to_owned);
+    AwsCredentials::of_fields(&field).map_err(|problem| format!("the response has {problem}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_http_leads_only_to_an_agent() {
+        assert!(is_agent("http://[::1]:80/keys") && is_agent("https://agent.invalid/keys"));
+        assert!(!is_agent("http://agent.invalid/keys") && !is_agent("http://localhost@agent.invalid/"));
+    }
+}

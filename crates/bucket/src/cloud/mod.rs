@@ -1,0 +1,188 @@
+//! S3, GCS and Azure. The crate `object_store` writes their requests and reads their responses.
+//!
+//! Our [`transport`] signs, repeats and judges each request. `object_store` would send no checksum
+//! to two of the clouds, take a missing bucket for a missing object, put whole responses into its
+//! errors, and ask a metadata service whenever it lacks credentials.
+
+pub(crate) mod aws_login;
+pub(crate) mod azure;
+pub(crate) mod gcs;
+mod parts;
+pub(crate) mod s3;
+mod tokens;
+pub(crate) mod transport;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
+use object_store::multipart::MultipartStore;
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectMeta, ObjectStore, PutMode, UpdateVersion};
+
+use self::transport::{Expected, Transport};
+use crate::error::{Error, Result, conflict, excerpt, invalid, not_found, unavailable};
+use crate::store::{Condition, Object, Store, Tag, Version, Writer};
+
+/// An upload holds one part in memory. Aiven's plug-in takes 25 MiB.
+const PART_BYTES: u64 = 8 << 20;
+/// S3 and GCS refuse smaller parts.
+const MIN_PART_BYTES: u64 = 5 << 20;
+const MAX_PART_BYTES: u64 = i32::MAX as u64;
+
+trait Api: ObjectStore + MultipartStore + PaginatedListStore {}
+
+impl<T: ObjectStore + MultipartStore + PaginatedListStore> Api for T {}
+
+pub(crate) struct Cloud {
+    url: String,
+    api: Box<dyn Api>,
+    transport: Transport,
+    part_bytes: usize,
+    /// The next upload takes this memory. The allocator would keep some thirty parts that were freed.
+    spare_part: Mutex<Vec<u8>>,
+}
+
+impl Cloud {
+    fn new(url: String, api: object_store::Result<impl Api>, transport: Transport, part_bytes: u64) -> Result<Cloud> {
+        let api = Box::new(api.map_err(|error| invalid(excerpt(&error.to_string())))?);
+        Ok(Cloud { url, api, transport, part_bytes: part_bytes as usize, spare_part: Mutex::default() })
+    }
+
+    async fn read(&self, key: &str, mut options: GetOptions, max_bytes: u64) -> Result<(Bytes, ObjectMeta)> {
+        let is_head = options.head;
+        options.extensions.insert(Expected::AtMost(max_bytes));
+        match self.api.get_opts(&path(key)?, options).await {
+            Ok(found) if is_head => Ok((Bytes::new(), found.meta)),
+            Ok(found) => {
+                let meta = found.meta.clone();
+                Ok((found.bytes().await.map_err(failure)?, meta))
+            }
+            Err(error) => Err(self.judge(key, failure(error)).await),
+        }
+    }
+
+    /// A 404 without a code, as HEAD gets it, may also mean a missing bucket or another kind of
+    /// server. A list tells them apart.
+    async fn judge(&self, key: &str, error: Error) -> Error {
+        if !error.answer().is_some_and(|answer| answer.status == 404 && answer.code.is_empty()) {
+            return error;
+        }
+        match self.page(key, PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() }).await {
+            Ok(page) if page.result.objects.iter().any(|object| object.location.as_ref() == key) => error,
+            Ok(_) => not_found(),
+            Err(error) => error,
+        }
+    }
+
+    async fn page(&self, prefix: &str, mut options: PaginatedListOptions) -> Result<PaginatedListResult> {
+        options.extensions.insert(Expected::List);
+        self.api.list_paginated((!prefix.is_empty()).then_some(prefix), options).await.map_err(failure)
+    }
+
+    async fn pages(&self, prefix: &str, mut options: PaginatedListOptions) -> Result<(Vec<Object>, Vec<String>)> {
+        let (mut objects, mut folders, mut tokens) = (Vec::new(), Vec::new(), BTreeSet::new());
+        loop {
+            let page = self.page(prefix, options.clone()).await?;
+            objects.extend(page.result.objects.into_iter().map(object));
+            folders.extend(page.result.common_prefixes.into_iter().map(String::from));
+            match page.page_token.filter(|token| !token.is_empty()) {
+                None => return Ok((objects, folders)),
+                Some(token) if tokens.insert(token.clone()) => options.page_token = Some(token),
+                Some(_) => return Err(unavailable("the server repeats a page of the list; check the endpoint")),
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Store for Cloud {
+    fn url(&self) -> String {
+        self.url.clone()
+    }
+
+    async fn check(&self, prefix: &str) -> Result<()> {
+        let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
+        let listed = self.api.list_paginated((!prefix.is_empty()).then_some(prefix), options).await;
+        // The first key may be another program's, and one that `object_store` refuses.
+        listed.err().and_then(|error| of_transport(&error)).map_or(Ok(()), Err)
+    }
+
+    async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)> {
+        let (data, meta) = self.read(key, GetOptions::default(), max_bytes).await?;
+        Ok((data, Version(Tag::OfServer(UpdateVersion { e_tag: meta.e_tag, version: meta.version }))))
+    }
+
+    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+        let max_bytes = range.end - range.start;
+        match self.read(key, GetOptions::default().with_range(Some(range)), max_bytes).await {
+            Err(error) if error.answer().is_some_and(|answer| answer.status == 416) => Ok(Bytes::new()),
+            read => Ok(read?.0),
+        }
+    }
+
+    async fn head(&self, key: &str) -> Result<Object> {
+        Ok(object(self.read(key, GetOptions::default().with_head(true), 0).await?.1))
+    }
+
+    async fn put(&self, key: &str, data: Bytes, condition: Option<Condition>) -> Result<Version> {
+        let mode = match condition {
+            None => PutMode::Overwrite,
+            Some(Condition::Absent) => PutMode::Create,
+            Some(Condition::Unchanged(Version(Tag::OfServer(version)))) => PutMode::Update(version),
+            Some(Condition::Unchanged(_)) => return Err(conflict()),
+        };
+        let written = self.api.put_opts(&path(key)?, data.into(), mode.into()).await.map_err(failure)?;
+        Ok(Version(Tag::OfServer(written.into())))
+    }
+
+    fn writer(self: Arc<Self>, key: String) -> Box<dyn Writer> {
+        Box::new(parts::Parts::new(self, key))
+    }
+
+    async fn list(&self, prefix: &str) -> Result<Vec<Object>> {
+        let mut objects = self.pages(prefix, PaginatedListOptions::default()).await?.0;
+        // For Azure, `object_store` leaves out the object whose key is the prefix itself.
+        if self.url.starts_with("az:") && !prefix.is_empty() && !prefix.ends_with(['/', '.']) {
+            match self.head(prefix).await {
+                Err(error) if error.is_not_found() => {}
+                found => objects.push(found?),
+            }
+        }
+        Ok(objects)
+    }
+
+    async fn folders(&self, prefix: &str) -> Result<Vec<String>> {
+        Ok(self.pages(prefix, PaginatedListOptions { delimiter: Some("/".into()), ..PaginatedListOptions::default() }).await?.1)
+    }
+
+    async fn delete(&self, key: &str) -> Result<()> {
+        match self.transport.delete(key).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.judge(key, error).await),
+        }
+    }
+}
+
+/// No cloud takes a longer key, and `object_store` panics on one that does not fit into a URL.
+fn path(key: &str) -> Result<Path> {
+    Path::parse(key).ok().filter(|_| key.len() <= 4096).ok_or_else(|| invalid("the key is too long or not valid"))
+}
+
+fn object(meta: ObjectMeta) -> Object {
+    Object { key: meta.location.into(), size: meta.size, modified_ms: meta.last_modified.timestamp_millis() }
+}
+
+fn of_transport(error: &object_store::Error) -> Option<Error> {
+    let first: &(dyn std::error::Error + 'static) = error;
+    std::iter::successors(Some(first), |&error| error.source()).find_map(|error| error.downcast_ref::<Error>()).cloned()
+}
+
+/// `object_store` sees no credentials and no refusal, so its own messages hold no secret.
+fn failure(error: object_store::Error) -> Error {
+    let unusable = || unavailable(format!("the response is not usable: {}; check the endpoint", excerpt(&error.to_string())));
+    of_transport(&error).unwrap_or_else(unusable)
+}

@@ -1,0 +1,169 @@
+//! The settings and the signatures of S3, and of the servers that imitate it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use hyper::{Method, Response};
+use object_store::StaticCredentialProvider;
+use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredential};
+use object_store::client::HttpRequest;
+use ottla_security::internal::{ServerCredentials, region_of_host, sts_url, variable, xml_text};
+use ottla_security::tls::ClientTls;
+use ring::digest::{SHA256, digest};
+
+use super::aws_login::AwsLogin;
+use super::transport::{Connection, Dialect, Transport, add_md5, hashed, header_value, no_retries};
+use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES};
+use crate::error::{Result, excerpt, invalid};
+use crate::settings::{self, Settings};
+
+/// The storage classes whose objects can be read at once.
+const CLASSES: &[&str] = &[
+    "STANDARD",
+    "STANDARD_IA",
+    "ONEZONE_IA",
+    "INTELLIGENT_TIERING",
+    "GLACIER_IR",
+    "REDUCED_REDUNDANCY",
+    "OUTPOSTS",
+    "SNOW",
+    "FSX_OPENZFS",
+];
+
+pub struct S3Options {
+    pub bucket: String,
+    pub region: String,
+    /// Without it, AWS's own counts.
+    pub endpoint: Option<String>,
+    /// Whether the bucket is in the path of a URL, and not in its host.
+    pub is_path_style: bool,
+    pub login: AwsLogin,
+    /// What a request has that makes an object. The names are in lower case.
+    pub headers: Vec<(&'static str, String)>,
+    /// Whether a body has Content-MD5 beside its signed SHA-256.
+    pub sends_md5: bool,
+    pub part_bytes: u64,
+    pub connection: Connection,
+    /// What messages call the settings of the login.
+    pub login_name: String,
+    /// What messages call the setting of the region.
+    pub region_name: String,
+}
+
+pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
+    // A profile that cannot be read matters only to a login that needs it, which then says so.
+    let of_user = |names: &[&str], key: &str| {
+        names.iter().find_map(|name| variable(name)).or_else(|| ServerCredentials::setting(&[], key).ok().flatten())
+    };
+    let bucket = settings.word("s3.bucket.name")?;
+    settings.fall_back("s3.endpoint.url", "AWS_ENDPOINT_URL", of_user(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url"))?;
+    let endpoint = settings.endpoint("s3.endpoint.url")?;
+    let region = of_user(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region").or_else(|| region_of_host(endpoint.as_deref()?));
+    settings.fall_back("s3.region", "AWS_REGION", Some(region.unwrap_or_else(|| "us-east-1".to_owned())))?;
+
+    let mut connection = Connection::read(settings)?;
+    if let Some(ms) = settings.number("s3.api.call.attempt.timeout", 1..=i64::MAX as u64)? {
+        connection.attempt_timeout = Duration::from_millis(ms);
+        connection.call_timeout = connection.call_timeout.max(connection.attempt_timeout * 2);
+    }
+    if let Some(ms) = settings.number("s3.api.call.timeout", 1..=i64::MAX as u64)? {
+        connection.call_timeout = Duration::from_millis(ms);
+    }
+    if let Some(path) = of_user(&["AWS_CA_BUNDLE"], "ca_bundle").filter(|_| endpoint.as_ref().is_none_or(|url| url.starts_with("https"))) {
+        let trust: ottla_security::settings::Settings = [("ssl.ca.location", path)].into_iter().collect();
+        connection.tls = Some(Arc::new(ClientTls::new(&trust).map_err(|error| invalid(format!("AWS_CA_BUNDLE: {error}")))?));
+    }
+    if settings.flag("aws.certificate.check.enabled")? == Some(false) {
+        settings.warn("aws.certificate.check.enabled", "is false, but ottla always checks certificates; name yours in AWS_CA_BUNDLE");
+    }
+    let class = settings.text("s3.storage.class").filter(|class| class != "STANDARD");
+    if class.as_ref().is_some_and(|class| !CLASSES.contains(&class.as_str())) {
+        return Err(settings.wrong("s3.storage.class", &format!("ottla can read objects only in {}", CLASSES.join(", "))));
+    }
+    let md5_flags = [settings.flag("s3.legacy.md5.plugin.enabled")?, settings.flag("aws.checksum.check.enabled")?];
+    // AWS's certificate does not cover a host with further dots.
+    let fits_host = endpoint.is_none() && !bucket.contains(|character: char| character.is_ascii_uppercase() || "._".contains(character));
+    let options = S3Options {
+        region: settings.word("s3.region")?,
+        is_path_style: settings.flag("s3.path.style.access.enabled")?.unwrap_or(!fits_host),
+        login_name: if settings.has("aws.access.key.id") { settings.name("aws.*") } else { "the AWS credentials".to_owned() },
+        login: AwsLogin::read(settings)?,
+        headers: class.map(|class| ("x-amz-storage-class", class)).into_iter().collect(),
+        sends_md5: md5_flags.contains(&Some(true)),
+        part_bytes: settings.number("s3.multipart.upload.part.size", MIN_PART_BYTES..=MAX_PART_BYTES)?.unwrap_or(PART_BYTES),
+        region_name: settings.name("s3.region"),
+        bucket,
+        endpoint,
+        connection,
+    };
+    options.open()
+}
+
+impl S3Options {
+    pub(crate) fn open(self) -> Result<Cloud> {
+        let S3Options { bucket, region, login, headers, sends_md5, login_name, region_name, .. } = self;
+        let endpoint = self.endpoint.unwrap_or_else(|| sts_url(Some(&region), false).replacen("sts", "s3", 1));
+        let endpoint = settings::endpoint(&endpoint).map_err(invalid)?;
+        // An IP address cannot have a name before it.
+        let in_host = settings::endpoint(&endpoint.replacen("://", &format!("://{bucket}."), 1)).ok().filter(|_| !self.is_path_style);
+        let url = in_host.unwrap_or_else(|| format!("{endpoint}/{bucket}"));
+        let transport = Transport::new(url.clone(), self.connection, S3 { region, login, headers, sends_md5, login_name, region_name });
+        let nobody = AwsCredential { key_id: String::new(), secret_key: String::new(), token: None };
+        let api = AmazonS3Builder::new()
+            .with_bucket_name(&bucket)
+            .with_endpoint(url)
+            .with_virtual_hosted_style_request(true)
+            .with_credentials(Arc::new(StaticCredentialProvider::new(nobody)))
+            .with_skip_signature(true)
+            .with_retry(no_retries())
+            .with_http_connector(transport.clone());
+        Cloud::new(format!("s3://{bucket}"), api.build(), transport, self.part_bytes)
+    }
+}
+
+struct S3 {
+    region: String,
+    login: AwsLogin,
+    headers: Vec<(&'static str, String)>,
+    sends_md5: bool,
+    login_name: String,
+    region_name: String,
+}
+
+#[async_trait]
+impl Dialect for S3 {
+    async fn sign(&self, request: &mut HttpRequest, body: &Bytes) -> Result<()> {
+        let query = request.uri().query().unwrap_or_default();
+        if (request.method() == Method::PUT && query.is_empty()) || query.starts_with("uploads") {
+            for (name, value) in &self.headers {
+                request.headers_mut().insert(*name, header_value(name, value)?);
+            }
+        }
+        let keys = self.login.get().await?;
+        if self.sends_md5 || keys.is_none() {
+            add_md5(request, body).await?;
+        }
+        let Some(keys) = keys else { return Ok(()) };
+        let token = keys.session_token.as_ref().map(|token| token.expose().to_owned());
+        // The signer panics on what a header cannot hold.
+        header_value("authorization", &keys.access_key_id)?;
+        header_value("x-amz-security-token", token.as_deref().unwrap_or_default())?;
+        let credential = AwsCredential { secret_key: keys.secret_access_key.expose().to_owned(), key_id: keys.access_key_id, token };
+        let checksum = hashed(body, |body| digest(&SHA256, body).as_ref().to_vec()).await?;
+        let signed = AwsAuthorizer::new(&credential, "s3", &self.region).try_authorize(request, Some(&checksum));
+        signed.map_err(|error| invalid(error.to_string()))
+    }
+
+    fn login(&self) -> &str {
+        &self.login_name
+    }
+
+    fn advice(&self, refusal: &Response<Bytes>) -> Option<String> {
+        let of_header = refusal.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok()).map(str::to_owned);
+        let region = of_header.or_else(|| xml_text(&String::from_utf8_lossy(refusal.body()), "Region"))?;
+        let is_elsewhere = matches!(refusal.status().as_u16(), 301 | 307 | 400) && region != self.region;
+        is_elsewhere.then(|| format!("set {} to {}", self.region_name, excerpt(&region)))
+    }
+}

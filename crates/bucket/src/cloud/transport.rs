@@ -1,0 +1,304 @@
+//! Sends the requests of `object_store` through ottla's HTTP client, with limits on time and size.
+//! It repeats a request after a failure that may pass, and hands back only a success.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::{Body, Incoming};
+use hyper::header::{CONTENT_LENGTH, HeaderValue, USER_AGENT};
+use hyper::{Method, Request, Response};
+use md5::{Digest, Md5};
+use object_store::client::{self, HttpConnector, HttpRequest, HttpResponse, HttpService};
+use object_store::{ClientOptions, RetryConfig};
+use ottla_security::internal::http_client::{HttpClient, Limits, Socks, Way};
+use ottla_security::internal::xml_text;
+use ottla_security::secret::Secret;
+use ottla_security::tls::ClientTls;
+use ottla_wire::common::random::Random;
+use ottla_wire::internal::Backoff;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::error::{Answer, Error, ErrorKind, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
+use crate::settings::Settings;
+
+/// The limit of a response that is not an object.
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;
+/// The longest pause, unless the first one is longer.
+const MAX_PAUSE: Duration = Duration::from_secs(20);
+const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generation-match"];
+/// The codes of failures that may pass, whatever their status is. The last three mean that the body
+/// was damaged on its way.
+const PASSING: &[&str] =
+    &["RequestTimeout", "InternalError", "SlowDown", "ConditionalRequestConflict", "BadDigest", "Md5Mismatch", "XAmzContentSHA256Mismatch"];
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
+
+/// How a server is reached, and how long it is waited for.
+pub struct Connection {
+    pub way: Way,
+    /// Without it, the system's authorities count.
+    pub tls: Option<Arc<ClientTls>>,
+    pub attempt_timeout: Duration,
+    /// The time for all attempts of a request.
+    pub call_timeout: Duration,
+    pub retries: usize,
+    pub first_pause: Duration,
+    /// Gets a line before each pause.
+    pub on_retry: Box<dyn Fn(String) + Send + Sync>,
+}
+
+impl Connection {
+    pub(super) fn read(settings: &mut Settings) -> Result<Connection> {
+        let mut way = Way::OfEnvironment;
+        if let Some((host, port)) = settings.pair("proxy.host", "proxy.port")? {
+            let port = port.parse().map_err(|_| settings.wrong("proxy.port", "expected a port"))?;
+            let login = settings.pair("proxy.username", "proxy.password")?;
+            way = Way::Socks(Socks { host, port, login: login.map(|(user, password)| (Secret::new(user), Secret::new(password))) });
+        }
+        Ok(Connection {
+            way,
+            tls: None,
+            attempt_timeout: Duration::from_secs(60),
+            call_timeout: Duration::from_secs(120),
+            retries: 3,
+            first_pause: Duration::from_millis(100),
+            on_retry: Box::new(|line| tracing::debug!("{line}")),
+        })
+    }
+}
+
+/// What differs between the clouds.
+#[async_trait]
+pub(super) trait Dialect: Send + Sync {
+    /// Adds the checksum of the body, and the login.
+    async fn sign(&self, request: &mut HttpRequest, body: &Bytes) -> Result<()>;
+
+    /// Returns what to check if the server refuses the login.
+    fn login(&self) -> &str;
+
+    /// Returns the next step for a refusal that only this cloud has.
+    fn advice(&self, _refusal: &Response<Bytes>) -> Option<String> {
+        None
+    }
+}
+
+/// What the response must be. A request carries it as an extension.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Expected {
+    AtMost(u64),
+    List,
+}
+
+#[derive(Clone)]
+pub(super) struct Transport(Arc<Shared>);
+
+struct Shared {
+    client: HttpClient,
+    connection: Connection,
+    dialect: Box<dyn Dialect>,
+    bucket_url: String,
+    /// The scheme, the host and the port, for messages.
+    server: String,
+}
+
+enum Failure {
+    MayPass(Error),
+    Final(Error),
+}
+
+impl Transport {
+    pub(super) fn new(bucket_url: String, connection: Connection, dialect: impl Dialect + 'static) -> Transport {
+        let limits = Limits { response_timeout: connection.attempt_timeout, ..Limits::default() };
+        let client = HttpClient::by(connection.way.clone(), connection.tls.clone(), limits);
+        let server = bucket_url.split('/').take(3).collect::<Vec<_>>().join("/");
+        Transport(Arc::new(Shared { client, connection, dialect: Box::new(dialect), bucket_url, server }))
+    }
+
+    /// `object_store` deletes through batches, which not every server and login allows.
+    pub(super) async fn delete(&self, key: &str) -> Result<()> {
+        let request = Request::delete(format!("{}/{}", self.0.bucket_url, utf8_percent_encode(key, ESCAPED))).body(Bytes::new());
+        self.0.send(request.map_err(|_| invalid("the key is too long"))?).await.map(drop)
+    }
+}
+
+impl Shared {
+    async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
+        if [Method::PUT, Method::POST].contains(request.method()) {
+            let length = HeaderValue::from(request.body().len());
+            request.headers_mut().insert(CONTENT_LENGTH, length);
+        }
+        let Connection { attempt_timeout, call_timeout, retries, first_pause, .. } = self.connection;
+        let (began, pauses, mut failures) = (Instant::now(), Backoff::new(first_pause, MAX_PAUSE.max(first_pause)), 0);
+        loop {
+            let left = call_timeout.saturating_sub(began.elapsed());
+            let attempt = async {
+                let signed = self.signed(&request).await.map_err(Failure::Final)?;
+                timeout(attempt_timeout, self.exchange(&request, signed)).await.unwrap_or_else(|_| Err(self.late(attempt_timeout)))
+            };
+            let error = match timeout(left, attempt).await.unwrap_or_else(|_| Err(self.late(call_timeout))) {
+                Ok(response) => return Ok(response),
+                Err(Failure::Final(error)) if error.kind == ErrorKind::Conflict && failures > 0 => {
+                    return Err(unavailable("the object has changed, perhaps by an attempt of this write whose answer was lost"));
+                }
+                Err(Failure::Final(error)) => return Err(error),
+                Err(Failure::MayPass(error)) => error,
+            };
+            let pause = pauses.spread(failures, &mut Random::from_entropy());
+            if failures as usize >= retries || began.elapsed() + pause >= call_timeout {
+                return Err(error);
+            }
+            (self.connection.on_retry)(format!("{error}; trying again in {} ms", pause.as_millis()));
+            sleep(pause).await;
+            failures = failures.saturating_add(1);
+        }
+    }
+
+    async fn signed(&self, request: &Request<Bytes>) -> Result<Request<Bytes>> {
+        let mut signed: HttpRequest = request.clone().map(Into::into);
+        self.dialect.sign(&mut signed, request.body()).await?;
+        signed.headers_mut().insert(USER_AGENT, HeaderValue::from_static(concat!("ottla/", env!("CARGO_PKG_VERSION"))));
+        Ok(signed.map(|_| request.body().clone()))
+    }
+
+    async fn exchange(&self, request: &Request<Bytes>, signed: Request<Bytes>) -> Result<Response<Bytes>, Failure> {
+        let response = self.client.open(signed).await.map_err(|error| match error.kind.may_pass() {
+            true => self.lost(&error.message),
+            false => Failure::Final(unavailable(format!("{}: {error}", self.server))),
+        })?;
+        let (mut head, body) = response.into_parts();
+        let expected = request.extensions().get::<Expected>().copied().filter(|_| head.status.is_success());
+        let body = self.read(body, if let Some(Expected::AtMost(bytes)) = expected { bytes } else { MAX_RESPONSE_BYTES }).await?;
+        if request.method() == Method::GET {
+            head.headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
+        }
+        let response = Response::from_parts(head, body);
+        let text = || String::from_utf8_lossy(response.body());
+        // The end of an upload can fail after its status has been sent.
+        if !response.status().is_success() || (request.method() == Method::POST && xml_text(&text(), "Code").is_some()) {
+            return Err(self.refusal(request, &response));
+        }
+        // `object_store` takes these words for a failure also where they are part of the key.
+        if request.method() == Method::POST && request.uri().query().is_some_and(|query| query.starts_with("uploadId=")) {
+            let harmless = Bytes::from(text().replace("InternalError", "").replace("SlowDown", ""));
+            return Ok(response.map(|_| harmless));
+        }
+        if expected == Some(Expected::List) && !is_whole_page(&text()) {
+            return Err(self.lost("the response is not a whole list of objects"));
+        }
+        Ok(response)
+    }
+
+    async fn read(&self, mut body: Incoming, max_bytes: u64) -> Result<Bytes, Failure> {
+        let mut data = Vec::with_capacity(body.size_hint().lower().min(max_bytes).min(MAX_RESPONSE_BYTES) as usize);
+        while let Some(frame) = body.frame().await {
+            let piece = frame.map_err(|_| self.lost("the connection ended in the middle of the response"))?.into_data().unwrap_or_default();
+            if (data.len() + piece.len()) as u64 > max_bytes {
+                return Err(Failure::Final(too_large(max_bytes)));
+            }
+            data.extend_from_slice(&piece);
+        }
+        Ok(data.into())
+    }
+
+    fn late(&self, limit: Duration) -> Failure {
+        self.lost(&format!("no response within {} ms", limit.as_millis()))
+    }
+
+    fn lost(&self, cause: &str) -> Failure {
+        Failure::MayPass(unavailable(format!("{}: {cause}; check the endpoint and the network", self.server)))
+    }
+
+    /// Only the code and the message are shown. Other elements repeat the request, with its token.
+    fn refusal(&self, request: &Request<Bytes>, response: &Response<Bytes>) -> Failure {
+        let (text, status) = (String::from_utf8_lossy(response.body()), response.status().as_u16());
+        let of_header = response.headers().get("x-ms-error-code").and_then(|code| code.to_str().ok()).map(str::to_owned);
+        let code = xml_text(&text, "Code").or(of_header).unwrap_or_default();
+        let mut said = format!("{} answered {}", self.server, response.status());
+        for detail in [&code, &xml_text(&text, "Message").unwrap_or_default()].into_iter().filter(|detail| !detail.is_empty()) {
+            said = format!("{said}: {}", excerpt(detail));
+        }
+        let advised = |kind, advice: &str| Error::new(kind, format!("{}; {advice}", said.trim_end_matches('.')));
+        let is_conditional = CONDITIONS.iter().any(|name| request.headers().contains_key(*name));
+        let is_write = [Method::PUT, Method::POST].contains(request.method());
+        let is_list = request.extensions().get() == Some(&Expected::List);
+        let may_pass = matches!(status, 408 | 429 | 500 | 502..) || PASSING.contains(&code.as_str());
+        let mut error = match (status, code.as_str(), self.dialect.advice(response)) {
+            (304 | 412, ..) | (409, "BlobAlreadyExists", _) | (404, "NoSuchKey" | "BlobNotFound", _) if is_conditional => conflict(),
+            (404, "NoSuchKey" | "BlobNotFound", _) if !is_write && !is_list => not_found(),
+            _ if may_pass => advised(ErrorKind::Unavailable, "check the store's health if this lasts"),
+            (.., Some(advice)) => advised(ErrorKind::Unavailable, &advice),
+            (_, "NoSuchBucket" | "ContainerNotFound", _) => advised(ErrorKind::Unavailable, "create the bucket, or correct its name"),
+            (_, "InvalidObjectState" | "BlobArchived", _) => advised(ErrorKind::Unavailable, "bring the object back from the archive"),
+            (_, "RequestTimeTooSkewed", _) => advised(ErrorKind::Denied, "set this machine's clock"),
+            (401, ..) | (_, "ExpiredToken" | "InvalidToken", _) => advised(ErrorKind::Denied, &format!("check {}", self.dialect.login())),
+            (403, ..) => advised(ErrorKind::Denied, &format!("check {}, and the rights of that login", self.dialect.login())),
+            (300..400, ..) => advised(ErrorKind::Unavailable, "redirects are not followed, so check the endpoint"),
+            _ => advised(ErrorKind::Unavailable, "check the endpoint and the bucket"),
+        };
+        error.answer = Some(Answer { status, code });
+        if may_pass { Failure::MayPass(error) } else { Failure::Final(error) }
+    }
+}
+
+/// `object_store` reads any XML as a list, and takes a page without a token for the last one.
+fn is_whole_page(text: &str) -> bool {
+    let is_cut = xml_text(text, "IsTruncated").is_some_and(|value| value == "true");
+    let can_go_on = xml_text(text, "NextContinuationToken").is_some_and(|token| !token.is_empty());
+    (text.contains("</ListBucketResult>") || text.contains("</EnumerationResults>")) && (!is_cut || can_go_on)
+}
+
+#[async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, client::HttpError> {
+        let (head, body) = request.into_parts();
+        let body = body.collect().await?.to_bytes();
+        match self.0.send(Request::from_parts(head, body)).await {
+            Ok(response) => Ok(response.map(Into::into)),
+            Err(error) => Err(client::HttpError::new(client::HttpErrorKind::Unknown, error)),
+        }
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _options: &ClientOptions) -> object_store::Result<client::HttpClient> {
+        Ok(client::HttpClient::new(self.clone()))
+    }
+}
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.server)
+    }
+}
+
+pub(super) fn no_retries() -> RetryConfig {
+    RetryConfig { max_retries: 0, ..RetryConfig::default() }
+}
+
+pub(super) fn header_value(name: &str, value: &str) -> Result<HeaderValue> {
+    let value = HeaderValue::from_str(value).ok().filter(|_| value.is_ascii());
+    value.ok_or_else(|| invalid(format!("a setting has characters that the header {name} cannot hold")))
+}
+
+/// To hash a part takes tens of milliseconds, so another thread does that.
+pub(super) async fn hashed(body: &Bytes, hash: fn(&[u8]) -> Vec<u8>) -> Result<Vec<u8>> {
+    if body.len() <= 64 << 10 {
+        return Ok(hash(body));
+    }
+    let body = body.clone();
+    tokio::task::spawn_blocking(move || hash(&body)).await.map_err(|error| unavailable(error.to_string()))
+}
+
+/// Lets the server refuse a body that has changed on its way.
+pub(super) async fn add_md5(request: &mut HttpRequest, body: &Bytes) -> Result<()> {
+    if request.method() == Method::PUT {
+        let digest = BASE64_STANDARD.encode(hashed(body, |body| Md5::digest(body).to_vec()).await?);
+        request.headers_mut().insert("content-md5", header_value("content-md5", &digest)?);
+    }
+    Ok(())
+}

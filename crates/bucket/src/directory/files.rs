@@ -1,0 +1,227 @@
+//! The blocking work of a directory store.
+//!
+//! Invariant: a file has its name only when it is whole, and a write returns only when the file, its
+//! name and the names of its folders are on the disk.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::error::{Error, Result, conflict, denied, not_found, too_large, unavailable};
+use crate::store::{Condition, Object};
+
+/// The folder for unfinished files and the lock. It also keeps a store without objects from being an
+/// empty directory.
+const WORK: &str = ".ottla-store";
+const LOST_AND_FOUND: &str = "lost+found";
+/// An unfinished file that has not grown for this long was left by a crash.
+const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
+/// How often a write makes its folders, which a deletion beside it removes while they are empty.
+const MAX_TRIES: usize = 100;
+
+pub(super) struct Root(pub(super) PathBuf);
+
+/// A file that has no name yet. Dropping it removes it.
+pub(super) struct Unfinished {
+    file: File,
+    path: PathBuf,
+}
+
+impl Unfinished {
+    pub(super) fn append(mut self, data: &[u8]) -> Result<Unfinished> {
+        self.file.write_all(data).map_err(failure)?;
+        Ok(self)
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
+impl Root {
+    pub(super) fn create(&self) -> Result<()> {
+        let work = self.0.join(WORK);
+        let missing = work.ancestors().take_while(|folder| !folder.exists()).count();
+        fs::create_dir_all(&work).and_then(|()| work.ancestors().skip(1).take(missing).try_for_each(sync)).map_err(failure)
+    }
+
+    /// Fails if the directory is missing or empty, as a mount point without its file system is.
+    pub(super) fn check(&self) -> Result<()> {
+        if self.0.join(WORK).is_dir() {
+            return Ok(());
+        }
+        let state = match if_present(fs::read_dir(&self.0))?.map(|all| all.flatten().any(|entry| entry.file_name() != LOST_AND_FOUND)) {
+            Some(true) => return Ok(()),
+            Some(false) => "is empty",
+            None => "does not exist",
+        };
+        Err(unavailable(format!("the directory {} {state}; check the path, and that its file system is mounted", self.0.display())))
+    }
+
+    fn open(&self, key: &str) -> Result<(File, Metadata)> {
+        let opened = if_present(File::open(self.0.join(key)).and_then(|file| file.metadata().map(|metadata| (file, metadata))))?;
+        opened.filter(|(_, metadata)| metadata.is_file()).ok_or_else(|| self.check().err().unwrap_or_else(not_found))
+    }
+
+    pub(super) fn read(&self, key: &str, range: Range<u64>, max_bytes: u64) -> Result<Bytes> {
+        let (file, metadata) = self.open(key)?;
+        let size = range.end.min(metadata.len()).saturating_sub(range.start);
+        if size > max_bytes {
+            return Err(too_large(max_bytes));
+        }
+        let mut data = vec![0; size as usize];
+        file.read_exact_at(&mut data, range.start).map_err(failure)?;
+        Ok(data.into())
+    }
+
+    pub(super) fn head(&self, key: &str) -> Result<Object> {
+        Ok(object(key.to_owned(), &self.open(key)?.1))
+    }
+
+    /// A store that another program has filled gets the folder with our first change.
+    fn work_folder(&self) -> Result<PathBuf> {
+        self.check()?;
+        let work = self.0.join(WORK);
+        make_folder(&work).map_err(failure)?;
+        Ok(work)
+    }
+
+    pub(super) fn begin(&self) -> Result<Unfinished> {
+        let work = self.work_folder()?;
+        let path = work.join(format!("{}.tmp", crate::unique()));
+        let unfinished = Unfinished { file: File::create_new(&path).map_err(failure)?, path };
+        // The clock of a file server may differ from ours.
+        let now = unfinished.file.metadata().and_then(|metadata| metadata.modified()).map_err(failure)?;
+        for entry in fs::read_dir(work).map_err(failure)?.flatten() {
+            let age = entry.metadata().and_then(|metadata| metadata.modified()).ok().and_then(|then| now.duration_since(then).ok());
+            if age > Some(ABANDONED_AFTER) && entry.path().extension().is_some_and(|extension| extension == "tmp") {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+        Ok(unfinished)
+    }
+
+    pub(super) fn finish(&self, unfinished: &Unfinished, key: &str, condition: Option<Condition>) -> Result<()> {
+        unfinished.file.sync_all().map_err(failure)?;
+        let _lock = condition.map(|condition| self.lock_if(key, &condition)).transpose()?;
+        let folders: Vec<PathBuf> = self.folders_of(key).collect();
+        for tries in 1.. {
+            self.check()?;
+            let made = folders.iter().try_for_each(|folder| make_folder(folder));
+            match made.and_then(|()| fs::rename(&unfinished.path, self.0.join(key))) {
+                Ok(()) => break,
+                Err(error) if error.kind() == io::ErrorKind::NotFound && tries < MAX_TRIES => {}
+                Err(error) => return Err(failure(error)),
+            }
+        }
+        // A folder that exists may be new too, because another writer may have just made it.
+        folders.iter().chain([&self.0]).try_for_each(|folder| sync(folder)).map_err(failure)
+    }
+
+    /// Returns the lock that all conditional writers of all processes take.
+    fn lock_if(&self, key: &str, condition: &Condition) -> Result<File> {
+        let lock = File::options().append(true).create(true).open(self.0.join(WORK).join("lock")).map_err(failure)?;
+        lock.lock().map_err(failure)?;
+        let end = if matches!(condition, Condition::Absent) { 0 } else { u64::MAX };
+        let current = match self.read(key, 0..end, u64::MAX) {
+            Err(error) if error.is_not_found() => None,
+            current => Some(current?),
+        };
+        if condition.holds(current.as_ref()) { Ok(lock) } else { Err(conflict()) }
+    }
+
+    pub(super) fn delete(&self, key: &str) -> Result<()> {
+        self.work_folder()?;
+        let path = self.0.join(key);
+        if if_present(fs::remove_file(&path))?.is_none() {
+            return self.check();
+        }
+        if_present(sync(path.parent().unwrap_or(&self.0)))?;
+        let _ = self.folders_of(key).rev().try_for_each(fs::remove_dir);
+        Ok(())
+    }
+
+    fn folders_of<'a>(&'a self, key: &'a str) -> impl DoubleEndedIterator<Item = PathBuf> + 'a {
+        key.match_indices('/').map(move |(end, _)| self.0.join(&key[..end]))
+    }
+
+    /// Stops once it has `enough` objects.
+    pub(super) fn list(&self, prefix: &str, enough: usize) -> Result<Vec<Object>> {
+        self.check()?;
+        let (mut objects, mut unvisited) = (Vec::new(), vec![prefix.to_owned()]);
+        while let Some(prefix) = unvisited.pop().filter(|_| objects.len() < enough) {
+            for (key, metadata) in self.entries(&prefix)? {
+                if metadata.is_dir() { unvisited.push(key + "/") } else { objects.push(object(key, &metadata)) }
+            }
+        }
+        // The file system may have gone during the walk.
+        self.check().map(|()| objects)
+    }
+
+    pub(super) fn folders(&self, prefix: &str) -> Result<Vec<String>> {
+        self.check()?;
+        let mut folders = Vec::new();
+        for (key, metadata) in self.entries(prefix)? {
+            if metadata.is_dir() && !self.list(&format!("{key}/"), 1)?.is_empty() {
+                folders.push(key);
+            }
+        }
+        self.check().map(|()| folders)
+    }
+
+    /// Returns the files and folders of one folder whose keys begin with the prefix.
+    fn entries(&self, prefix: &str) -> Result<Vec<(String, Metadata)>> {
+        let (folder, beginning) = prefix.split_at(prefix.rfind('/').map_or(0, |slash| slash + 1));
+        let mut entries = Vec::new();
+        for entry in if_present(fs::read_dir(self.0.join(folder)))?.into_iter().flatten() {
+            let entry = entry.map_err(failure)?;
+            if let Ok(name) = entry.file_name().into_string()
+                && name.starts_with(beginning)
+                && ![WORK, LOST_AND_FOUND].contains(&name.as_str())
+                && let Some(metadata) = if_present(fs::metadata(entry.path()))?
+            {
+                entries.push((format!("{folder}{name}"), metadata));
+            }
+        }
+        Ok(entries)
+    }
+}
+
+fn object(key: String, metadata: &Metadata) -> Object {
+    Object {
+        key,
+        size: metadata.len(),
+        modified_ms: metadata.mtime().saturating_mul(1000).saturating_add(metadata.mtime_nsec() / 1_000_000),
+    }
+}
+
+fn make_folder(folder: &Path) -> io::Result<()> {
+    fs::create_dir(folder).or_else(|error| if error.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
+}
+
+fn sync(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+fn if_present<T>(result: io::Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+        result => result.map(Some).map_err(failure),
+    }
+}
+
+fn failure(error: io::Error) -> Error {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+            denied(format!("{error}; let this user read and write the directory"))
+        }
+        _ => unavailable(format!("{error}; check the directory and its file system")),
+    }
+}

@@ -1,0 +1,99 @@
+//! Why a store has not done what it was asked.
+
+use ottla_wire::common::inert;
+
+/// The most characters of a server's text that a message repeats.
+const MAX_EXCERPT: usize = 400;
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The store is there, and says that it has no such object.
+    NotFound,
+    /// The condition of a write does not hold, and nothing was written.
+    Conflict,
+    /// The object is shorter or longer than it must be.
+    Corrupt,
+    /// There are no credentials, or the store refuses them.
+    Denied,
+    /// Nothing is known. A write may have happened.
+    Unavailable,
+    /// A setting or a key is wrong.
+    Invalid,
+}
+
+/// How a server has refused a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Answer {
+    pub status: u16,
+    /// A word such as `NoSuchKey`, or nothing.
+    pub code: String,
+}
+
+/// It shows as one line with the object, the cause and the next step.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{subject}{cause}")]
+pub struct Error {
+    pub(crate) kind: ErrorKind,
+    pub(crate) answer: Option<Answer>,
+    subject: String,
+    cause: String,
+}
+
+impl Error {
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
+        Error { kind, answer: None, subject: String::new(), cause: message.into() }
+    }
+
+    pub fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    pub fn is_not_found(&self) -> bool {
+        self.kind == ErrorKind::NotFound
+    }
+
+    pub fn answer(&self) -> Option<&Answer> {
+        self.answer.as_ref()
+    }
+
+    /// Returns the message without the object, for a caller that names it.
+    pub fn reason(&self) -> &str {
+        &self.cause
+    }
+
+    pub(crate) fn about(self, verb: &str, url: &str) -> Error {
+        Error { subject: format!("cannot {verb} {}: ", inert::line(url)), ..self }
+    }
+}
+
+pub(crate) fn invalid(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Invalid, message)
+}
+
+pub(crate) fn unavailable(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Unavailable, message)
+}
+
+pub(crate) fn denied(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Denied, message)
+}
+
+pub(crate) fn not_found() -> Error {
+    Error::new(ErrorKind::NotFound, "there is no such object")
+}
+
+pub(crate) fn conflict() -> Error {
+    Error::new(ErrorKind::Conflict, "another writer was first")
+}
+
+pub(crate) fn too_large(max_bytes: u64) -> Error {
+    Error::new(ErrorKind::Corrupt, format!("it has more than the {max_bytes} bytes that were expected; check who else writes there"))
+}
+
+/// Returns the beginning of a server's text. Its further lines may repeat the request.
+pub(crate) fn excerpt(text: &str) -> String {
+    let beginning: String = text.trim().lines().next().unwrap_or_default().chars().take(MAX_EXCERPT).collect();
+    inert::line(&beginning).into_owned()
+}

@@ -1,0 +1,89 @@
+//! What each kind of store implements. Its keys are whole, and already checked.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use object_store::UpdateVersion;
+
+use crate::error::Result;
+
+/// The beginning of the names that this crate uses itself. Lists leave them out.
+pub(crate) const OWN: &str = ".ottla-";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Object {
+    pub key: String,
+    pub size: u64,
+    /// By the clock of the store.
+    pub modified_ms: i64,
+}
+
+/// One state of an object. Two states with the same content may count as the same.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Version(pub(crate) Tag);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Tag {
+    OfServer(UpdateVersion),
+    Content(Bytes),
+}
+
+#[derive(Clone, Debug)]
+pub enum Condition {
+    Absent,
+    Unchanged(Version),
+}
+
+impl Condition {
+    /// For the stores whose versions are contents.
+    pub(crate) fn holds(&self, current: Option<&Bytes>) -> bool {
+        match self {
+            Condition::Absent => current.is_none(),
+            Condition::Unchanged(Version(tag)) => matches!(tag, Tag::Content(content) if Some(content) == current),
+        }
+    }
+}
+
+#[async_trait]
+pub(crate) trait Store: Send + Sync {
+    /// Returns the URL to which a slash and a key can be appended.
+    fn url(&self) -> String;
+
+    async fn create(&self) -> Result<()> {
+        Ok(())
+    }
+
+    async fn check(&self, prefix: &str) -> Result<()>;
+
+    async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)>;
+
+    /// The range is not empty. Returns the part of it that the object has.
+    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes>;
+
+    async fn head(&self, key: &str) -> Result<Object>;
+
+    async fn put(&self, key: &str, data: Bytes, condition: Option<Condition>) -> Result<Version>;
+
+    fn writer(self: Arc<Self>, key: String) -> Box<dyn Writer>;
+
+    /// The order is arbitrary.
+    async fn list(&self, prefix: &str) -> Result<Vec<Object>>;
+
+    /// The order is arbitrary, and names may repeat.
+    async fn folders(&self, prefix: &str) -> Result<Vec<String>>;
+
+    async fn delete(&self, key: &str) -> Result<()>;
+}
+
+/// Dropping an unfinished writer removes what it has written.
+#[async_trait]
+pub(crate) trait Writer: Send + Sync {
+    async fn write(&mut self, data: Bytes) -> Result<()>;
+
+    async fn finish(&mut self) -> Result<()>;
+
+    /// Does what a drop would only begin.
+    async fn abort(&mut self) {}
+}

@@ -1,0 +1,51 @@
+//! Writes an object piece by piece, in the memory of one part.
+
+use bytes::Bytes;
+
+use crate::error::{Error, Result, unavailable};
+use crate::store::Writer;
+
+/// Nothing is visible before [`Upload::finish`]. An error or a drop aborts the upload.
+pub struct Upload {
+    url: String,
+    /// After a failure it holds the error, so that no object with a hole can be finished.
+    writer: Result<Box<dyn Writer>>,
+    size: u64,
+}
+
+impl Upload {
+    pub(crate) fn new(url: String, writer: Result<Box<dyn Writer>>) -> Upload {
+        Upload { url, writer, size: 0 }
+    }
+
+    pub async fn write(&mut self, data: Bytes) -> Result<(), Error> {
+        self.size += data.len() as u64;
+        self.step(Some(data)).await
+    }
+
+    /// Returns the size of the object, which is durable by then.
+    pub async fn finish(mut self) -> Result<u64, Error> {
+        self.step(None).await?;
+        Ok(self.size)
+    }
+
+    pub async fn abort(self) {
+        if let Ok(mut writer) = self.writer {
+            writer.abort().await;
+        }
+    }
+
+    async fn step(&mut self, data: Option<Bytes>) -> Result<()> {
+        let writer = std::mem::replace(&mut self.writer, Err(unavailable("an earlier write has not succeeded")));
+        let mut writer = writer.map_err(|error| error.about("write", &self.url))?;
+        let result = match data {
+            Some(data) => writer.write(data).await,
+            None => writer.finish().await,
+        };
+        match result {
+            Ok(()) => self.writer = Ok(writer),
+            Err(_) => writer.abort().await,
+        }
+        result.map_err(|error| error.about("write", &self.url))
+    }
+}
