@@ -174,7 +174,7 @@ fn a_directory_formatted_for_a_later_release_is_refused() {
 }
 
 #[test]
-fn a_topic_in_tiered_storage_is_refused() {
+fn a_topic_in_tiered_storage_does_not_prevent_a_start() {
     let node = Node::new(&["a"]);
     node.append(TopicRecord { name: "far".to_owned(), topic_id: Uuid::from_u128(1 << 100), ..Default::default() });
     let config = |value: &str| ConfigRecord {
@@ -185,8 +185,6 @@ fn a_topic_in_tiered_storage_is_refused() {
         ..Default::default()
     };
     node.append(config("true"));
-    assert_eq!(node.refuses(&[]), "topic 'far' has remote.storage.enable=true: tiered storage is not supported yet");
-    node.append(config("false"));
     let broker = Broker::start_with(&["--config", &node.config(&[])]);
     assert_eq!(broker.terminate(), Some(0));
 }

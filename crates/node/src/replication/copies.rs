@@ -5,12 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
 use super::follower::{EpochEnd, Position, backoff_ms};
 use super::host::Host;
 use super::leader_session::{LeaderSession, PartitionKey};
 use super::partition::{FetchedRecords, Partition, PartitionAppendError};
+use super::tier_rebuild::{Cause, Outcome};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_response::PartitionData;
 
@@ -19,6 +21,20 @@ const THROTTLE_PAUSE_MS: u64 = 100;
 /// A fetch from this offset in the leader's own epoch diverges. So the leader does not count it, and
 /// responds with the start and the end of its log. ListOffsets would need a right on the topic.
 const BEYOND_EVERY_LOG: i64 = i64::MAX;
+
+/// How long a follower that is far behind copies before it asks again how far the uploads are.
+const SKIP_AGAIN_MS: u64 = 1000;
+/// The same after the store has failed twice, so that copying gets most of the time.
+const SKIP_AFTER_FAILURES_MS: u64 = 60_000;
+
+/// The rebuilds of a tiered partition; see [`super::tier_rebuild`].
+#[derive(Default)]
+struct Rebuilds {
+    /// The rebuild ends when this is dropped.
+    running: Option<(Cause, oneshot::Receiver<Outcome>)>,
+    next_skip_ms: u64,
+    failures: u32,
+}
 
 /// A partition that a fetcher copies.
 struct Followed {
@@ -77,6 +93,7 @@ pub(crate) struct Copies {
     pub(crate) session: LeaderSession,
     /// The partitions that are not fetched before a moment, after a failure.
     retries: BTreeMap<PartitionKey, u64>,
+    rebuilds: BTreeMap<PartitionKey, Rebuilds>,
     /// The partitions whose position must not be reported before a sync.
     syncing: Vec<PartitionKey>,
 }
@@ -90,6 +107,7 @@ impl Copies {
             followed: BTreeMap::new(),
             session: LeaderSession::default(),
             retries: BTreeMap::new(),
+            rebuilds: BTreeMap::new(),
             syncing: Vec::new(),
         }
     }
@@ -115,6 +133,7 @@ impl Copies {
 
     pub(crate) fn leave(&mut self, key: PartitionKey) {
         self.followed.remove(&key);
+        self.rebuilds.remove(&key);
         self.retries.remove(&key);
         self.session.forget(key);
         self.session.order.remove(&key);
@@ -168,13 +187,52 @@ impl Copies {
                 Ok(true) => {
                     return unsettled.diverging.push((key, EpochEnd { epoch: asked.last_fetched_epoch, end_offset: asked.fetch_offset }));
                 }
-                Ok(false) => followed.append(&self.host, asked, data),
+                Ok(false) => {
+                    if asked.fetch_offset < data.high_watermark
+                        && let Some(offset) =
+                            followed.partition.worthwhile_skip(records_of(data)).filter(|offset| *offset < data.high_watermark)
+                        && self.rebuilds.get(&key).is_none_or(|rebuilds| rebuilds.next_skip_ms <= self.host.clock.monotonic_ms())
+                    {
+                        return unsettled.tiered.push((key, Cause::Behind(offset)));
+                    }
+                    followed.append(&self.host, asked, data)
+                }
                 Err(error) => Err(error),
             },
+            ErrorCode::OffsetMovedToTieredStorage => return unsettled.tiered.push((key, Cause::Moved)),
             ErrorCode::OffsetOutOfRange => return unsettled.out_of_range.push(key),
             error => Err(PartitionAppendError::Refused(error)),
         };
         self.settle(key, result);
+    }
+
+    /// Stops fetching a partition until its rebuild has sent its outcome and [`Copies::resume`] is called.
+    pub(crate) fn suspend(&mut self, key: PartitionKey, cause: Cause) -> oneshot::Sender<Outcome> {
+        let (sender, receiver) = oneshot::channel();
+        self.session.forget(key);
+        self.rebuilds.entry(key).or_default().running = Some((cause, receiver));
+        sender
+    }
+
+    /// Goes on with a partition if its rebuild has ended.
+    pub(crate) fn resume(&mut self, key: PartitionKey) {
+        let (Some(followed), Some(rebuilds)) = (self.followed.get(&key), self.rebuilds.get_mut(&key)) else { return };
+        let Some((cause, Ok(outcome))) = rebuilds.running.as_mut().map(|(cause, outcome)| (*cause, outcome.try_recv())) else { return };
+        let (now_ms, failures) = (self.host.clock.monotonic_ms(), if outcome.is_ok() { 0 } else { rebuilds.failures + 1 });
+        *rebuilds =
+            Rebuilds { running: None, next_skip_ms: now_ms + if failures > 1 { SKIP_AFTER_FAILURES_MS } else { SKIP_AGAIN_MS }, failures };
+        let Err(problem) = outcome else { return self.begin(key) };
+        let name = followed.partition.topic_partition();
+        // The first try often comes a moment before the list of segments has the latest.
+        if failures > 1 && failures.is_power_of_two() {
+            warn!("{name}: could not continue after the records in remote storage, trying again: {problem}");
+        }
+        if cause == Cause::Moved {
+            followed.partition.copy_state.failed();
+            self.retries.insert(key, now_ms + backoff_ms(failures + 3, self.max_backoff_ms));
+        } else {
+            self.begin(key);
+        }
     }
 
     /// Goes on after the log was cut.
@@ -255,6 +313,8 @@ pub(crate) struct Unsettled {
     pub(crate) diverging: Vec<(PartitionKey, EpochEnd)>,
     /// The leader's log does not have the fetch offset.
     pub(crate) out_of_range: Vec<PartitionKey>,
+    /// The next records are in remote storage, or may be.
+    pub(crate) tiered: Vec<(PartitionKey, Cause)>,
 }
 
 /// Treats a position that did not change as an error, because the leader would only say the same

@@ -14,7 +14,7 @@
 //! over another connection. In Kafka it waits for that response, by default up to 500 ms.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use ottla_log::internal::Task;
@@ -28,6 +28,8 @@ use super::follower::{EpochEnd, backoff_ms};
 use super::host::Host;
 use super::leader_session::{HURRY_EPOCH, PartitionKey};
 use super::partition::Partition;
+use super::tier::RemoteTier;
+use super::tier_rebuild::{Cause, Leader, Rebuilder};
 use crate::client::conn::Connection;
 use crate::client::nodes::{NodeConnections, Purpose};
 use crate::client::troubles::Troubles;
@@ -78,6 +80,7 @@ struct Context {
     host: Arc<Host>,
     connections: Arc<NodeConnections>,
     config: FetcherConfig,
+    rebuilder: OnceLock<Rebuilder>,
 }
 
 impl Context {
@@ -115,6 +118,8 @@ impl State {
 enum Change {
     Follow(Arc<Partition>, i32),
     Leave,
+    /// The partition's rebuild has ended.
+    Resume,
 }
 
 /// Changes that a fetcher has not seen yet.
@@ -131,7 +136,7 @@ impl Inbox {
 
     /// Waits for a partition to follow.
     async fn more(&self) {
-        while !self.changes().values().any(|change| matches!(change, Change::Follow(..))) {
+        while !self.changes().values().any(|change| matches!(change, Change::Follow(..) | Change::Resume)) {
             self.changed.notified().await;
         }
     }
@@ -153,6 +158,7 @@ impl Backlog {
                     self.0.insert(key, (partition, leader_epoch));
                     due.push((key, Change::Leave));
                 }
+                Change::Resume => due.push((key, Change::Resume)),
                 change => {
                     self.0.remove(&key);
                     due.push((key, change));
@@ -174,7 +180,12 @@ impl Backlog {
 impl Fetchers {
     /// Returns no fetchers yet; they will run on the caller's runtime.
     pub fn new(host: Arc<Host>, connections: Arc<NodeConnections>, config: FetcherConfig) -> Fetchers {
-        Fetchers { context: Arc::new(Context { host, connections, config }), runtime: Handle::current(), state: Mutex::default() }
+        let context = Arc::new(Context { host, connections, config, rebuilder: OnceLock::new() });
+        Fetchers { context, runtime: Handle::current(), state: Mutex::default() }
+    }
+
+    pub(super) fn tier_with(&self, remote: Arc<dyn RemoteTier>) {
+        let _ = self.context.rebuilder.set(Rebuilder::new(remote));
     }
 
     /// Has each partition fetched from its present leader, if it follows one. Called after every
@@ -331,6 +342,7 @@ impl Fetcher {
             match change {
                 Change::Follow(partition, leader_epoch) => self.copies.follow(key, partition, leader_epoch),
                 Change::Leave => self.copies.leave(key),
+                Change::Resume => self.copies.resume(key),
             }
         }
     }
@@ -422,12 +434,38 @@ impl Fetcher {
                 }
             }
         }
+        for (key, cause) in unsettled.tiered {
+            self.rebuild(key, cause);
+        }
         for some in unsettled.diverging.chunks(TRUNCATIONS_AT_ONCE) {
             self.truncate(some).await;
         }
         if !unsettled.out_of_range.is_empty() {
             self.restart(unsettled.out_of_range).await;
         }
+    }
+
+    /// Has a partition continue after its records in remote storage, while the others are copied.
+    fn rebuild(&mut self, key: PartitionKey, cause: Cause) {
+        let Some((partition, epoch)) = self.copies.followed(key) else { return };
+        let (mut sender, leader) = (self.copies.suspend(key, cause), self.leader);
+        let (context, inbox) = (Arc::clone(&self.context), Arc::clone(&self.inbox));
+        let rebuild = async move {
+            let rebuilder = context.rebuilder.get().ok_or_else(|| "this broker has no remote storage".to_owned())?;
+            let connection = context.connection(leader, u32::MAX - 1).await?;
+            rebuilder.rebuild(Leader { connection, partition, epoch, replica_id: context.host.broker_id }, cause).await
+        };
+        tokio::spawn(Task::new(async move {
+            let outcome = tokio::select! {
+                biased;
+                () = sender.closed() => return,
+                outcome = rebuild => outcome,
+            };
+            let _ = sender.send(outcome);
+            // Any other change ends the suspension too.
+            inbox.changes().entry(key).or_insert(Change::Resume);
+            inbox.changed.notify_one();
+        }));
     }
 
     /// Cuts logs that have diverged from the leader's. Each waits for the disk, so they do it side by
@@ -524,7 +562,7 @@ mod tests {
             let changes = changes.into_iter().map(|(index, change)| ((TOPIC, index), change)).collect();
             let epoch = |(key, change): (PartitionKey, Change)| match change {
                 Change::Follow(_, leader_epoch) => Some((key.1, leader_epoch)),
-                Change::Leave => None,
+                Change::Leave | Change::Resume => None,
             };
             backlog.admit(changes, 1, 1).into_iter().filter_map(epoch).collect()
         };

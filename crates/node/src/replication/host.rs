@@ -38,6 +38,7 @@ pub struct Host {
     /// A partition may have no log.
     lacks_log: AtomicBool,
     behind: Mutex<BTreeSet<TopicPartition>>,
+    wanted_uploads: Mutex<BTreeSet<TopicPartition>>,
 }
 
 impl Host {
@@ -58,6 +59,7 @@ impl Host {
             isr_changes_wanted: Notify::new(),
             lacks_log: AtomicBool::new(false),
             behind: Mutex::default(),
+            wanted_uploads: Mutex::default(),
         }
     }
 
@@ -69,6 +71,15 @@ impl Host {
     /// Has the partition looked at again as soon as its disk answers or has failed.
     pub(super) fn put_off(&self, topic_partition: &TopicPartition) {
         self.behind().insert(topic_partition.clone());
+    }
+
+    /// Notes that a tiered partition has a new follower, which would rather skip the active segment.
+    pub(super) fn want_upload(&self, topic_partition: &TopicPartition) {
+        self.wanted_uploads.lock().unwrap_or_else(PoisonError::into_inner).insert(topic_partition.clone());
+    }
+
+    pub(super) fn take_wanted_uploads(&self) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut *self.wanted_uploads.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns the newest image. The partitions may not know all of it yet.

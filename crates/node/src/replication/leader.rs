@@ -247,6 +247,12 @@ impl Followers {
         self.progress.iter().filter(is_alive).map(|follower| follower.log_start_offset).fold(log_start_offset, i64::min)
     }
 
+    /// Returns the lowest log start offset of the leader and these replicas.
+    pub(super) fn lowest_start_of(&self, replicas: &[i32], log_start_offset: i64) -> i64 {
+        let chosen = self.progress.iter().filter(|follower| replicas.contains(&follower.replica_id));
+        chosen.map(|follower| follower.log_start_offset).fold(log_start_offset, i64::min)
+    }
+
     /// Returns the in-sync follower in the reader's rack that has the most records, or `None` if the
     /// reader should read from the leader. Sources: `ReplicaManager.findPreferredReadReplica`,
     /// `RackAwareReplicaSelector`.

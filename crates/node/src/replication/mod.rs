@@ -10,6 +10,7 @@
 //! partitions share, [`replica_log`] says what they need of their logs, and [`throttle`] limits how
 //! fast they are copied. `counters` has what the metrics show of all this, and `damage` how the repair
 //! of damaged logs goes. `detour` keeps work on many partitions from waiting for a disk that hangs.
+//! `tier` says what they need of tiered storage, and `tier_rebuild` lets a follower skip what is there.
 //!
 //! Invariant: nothing here responds to a client or to another broker; the handlers do.
 //! Invariant: no lock is held over an `await`.
@@ -36,4 +37,6 @@ pub mod replicas;
 #[cfg(test)]
 mod sim;
 pub mod throttle;
+pub(crate) mod tier;
+mod tier_rebuild;
 pub mod waiters;

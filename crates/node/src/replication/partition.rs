@@ -26,6 +26,7 @@ mod stalls;
 mod state_lock;
 pub(crate) mod succession;
 mod syncs;
+mod tiering;
 
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -341,6 +342,12 @@ impl<L: ReplicaLog> Partition<L> {
             let known = state.registration.partition_epoch;
             if known > registration.partition_epoch {
                 return;
+            }
+            if !registration.adding_replicas.is_empty()
+                && registration.adding_replicas != state.registration.adding_replicas
+                && state.log.as_ref().is_some_and(|log| log.is_tiered())
+            {
+                self.host.want_upload(&self.topic_partition);
             }
             state.registration = Arc::clone(registration);
             state.take_role(&self.host, known < registration.partition_epoch)

@@ -41,6 +41,14 @@ pub trait ReplicaLog {
     #[doc(hidden)]
     fn look_for_damage(&self, _offset: i64, _max_bytes: usize) {}
     #[doc(hidden)]
+    fn is_tiered(&self) -> bool {
+        false
+    }
+    #[doc(hidden)]
+    fn local_log_start_offset(&self) -> i64 {
+        self.log_start_offset()
+    }
+    #[doc(hidden)]
     fn disk(&self) -> Option<Arc<DirHealth>> {
         None
     }
@@ -61,6 +69,14 @@ impl ReplicaLog for Log {
 
     fn log_start_offset(&self) -> i64 {
         self.log_start_offset()
+    }
+
+    fn is_tiered(&self) -> bool {
+        self.is_tiered()
+    }
+
+    fn local_log_start_offset(&self) -> i64 {
+        self.local_log_start_offset()
     }
 
     fn log_end_offset(&self) -> i64 {

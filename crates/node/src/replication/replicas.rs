@@ -13,6 +13,7 @@
 //! - No empty log takes the place of one that may lie in an offline directory.
 
 mod changes;
+mod tiers;
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
@@ -23,6 +24,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 use tracing::{debug, error, info, warn};
 
 use self::changes::{Arrears, Change};
+pub(crate) use self::tiers::TierConfigs;
+use self::tiers::Tiers;
 use super::fencing;
 use super::fetcher::Fetchers;
 use super::group_commit::GroupCommit;
@@ -69,6 +72,7 @@ pub struct Replicas {
     fetchers: OnceLock<Fetchers>,
     group_commit: GroupCommit,
     arrears: Mutex<Arrears>,
+    tiers: Tiers,
     /// Set by [`Replicas::shared`].
     this: Weak<Replicas>,
 }
@@ -100,6 +104,7 @@ impl Replicas {
             lost: Mutex::default(),
             fetchers: OnceLock::new(),
             arrears: Mutex::default(),
+            tiers: Tiers::default(),
             this: Weak::new(),
         }
     }
@@ -189,7 +194,7 @@ impl Replicas {
 
     /// Returns the directory that the controller should know for a replica, if there is one.
     pub(crate) fn directory_to_report(&self, partition: &Partition) -> Option<Uuid> {
-        if self.lost().contains(&key_of(partition)) {
+        if self.lost().contains(&key_of(partition)) || self.tiers.is_refused(key_of(partition)) {
             return Some(directory::LOST);
         }
         // A log that is online and not in use is a copy of one in an offline directory, and may be
@@ -227,7 +232,8 @@ impl Replicas {
         if !self.host.take_missing_log() {
             return;
         }
-        let is_missing = |partition: &Arc<Partition>| partition.is_stalled() || partition.log().is_err();
+        let is_missing =
+            |partition: &Arc<Partition>| partition.is_stalled() || (partition.log().is_err() && !self.tiers.is_refused(key_of(partition)));
         let missing: Vec<_> = self.partitions().into_iter().filter(is_missing).collect();
         if !missing.is_empty() {
             self.host.note_missing_log();
@@ -248,12 +254,13 @@ impl Replicas {
     /// Returns whether the partition has got a log.
     fn open_missing_log(&self, partition: &Arc<Partition>, image: &MetadataImage) -> bool {
         let topic_partition = partition.topic_partition();
-        if partition.log().is_ok() || !self.can_open_log(partition) {
+        if partition.log().is_ok() || self.tiers.is_refused(key_of(partition)) || !self.can_open_log(partition) {
             return false;
         }
         let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
         let config = (self.log_configs)(image, &topic_partition.topic);
         let Ok(log) = self.log_dirs.create(topic_partition, partition.topic_id(), assigned, config) else { return false };
+        self.set_tier_config(&log, self.tier_config(image, &topic_partition.topic));
         info!("created the log of {topic_partition}");
         partition.set_online(log);
         self.share_syncs(partition);
@@ -283,7 +290,7 @@ impl Replicas {
         self.loaded.store(true, Ordering::SeqCst);
         self.assign_fetchers(&partitions);
         info!("serving {} partitions", partitions.len());
-        let offline = partitions.iter().filter(|partition| partition.log().is_err()).count();
+        let offline = partitions.iter().filter(|partition| partition.log().is_err()).count().saturating_sub(self.refused_partitions());
         if offline > 0 {
             warn!(partitions = offline, "replicas are offline without their logs; kafka-log-dirs shows whether a directory has failed");
         }
@@ -390,6 +397,10 @@ impl Replicas {
         registration: &PartitionRegistration,
         image: &MetadataImage,
     ) -> Option<Arc<Log>> {
+        let tier_config = self.tier_config(image, &topic.name);
+        if self.tier_or_refuse(topic, topic_partition, tier_config) {
+            return None;
+        }
         let assigned = assigned_directory(registration, self.host.broker_id);
         if self.log_dirs.may_be_offline(assigned) {
             // The start has one warning for all of them.
@@ -415,7 +426,10 @@ impl Replicas {
             result => result,
         };
         match created {
-            Ok(log) => Some(log),
+            Ok(log) => {
+                self.set_tier_config(&log, tier_config);
+                Some(log)
+            }
             Err(failure) => {
                 error!("could not create the log of {topic_partition}: {failure}");
                 None
@@ -437,6 +451,7 @@ impl Replicas {
         let Some(partition) = removed else { return };
         partition.set_gone();
         self.lost().remove(&key_of(&partition));
+        self.tiers.set_refused(key_of(&partition), false);
         self.assign_fetchers([&partition]);
         if let Err(failure) = self.log_dirs.delete(partition.topic_partition()) {
             error!("the log of {} could not be deleted: {failure}", partition.topic_partition());

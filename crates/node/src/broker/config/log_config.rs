@@ -4,9 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_log::internal::tier::TierConfig;
+
 use super::BrokerConfig;
 use crate::metadata::config::{self, ConfigValue, ConfigValues};
+use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::storage::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
+
+pub(super) const SKIP_UPLOADED: &str = "follower.fetch.last.tiered.offset.enable";
 
 impl BrokerConfig {
     /// Returns the configs of a topic on which `overrides` are set.
@@ -27,6 +32,24 @@ impl BrokerConfig {
         let mut values = self.topic_values.clone();
         values.extend(parsed);
         Arc::new(from_values(&values))
+    }
+
+    /// Returns the configs of a tiered topic. [`LogConfig`] lacks them, because programs construct that.
+    pub(crate) fn tier_config(&self, image: &MetadataImage, topic: &str) -> TierConfig {
+        let resource = ConfigResource::topic(topic);
+        let own = |name: &str| config::topic().get(name)?.parse(image.configs.value(&resource, name)?).ok();
+        let value = |name: &str| own(name).or_else(|| self.topic_values.get(name).cloned()).unwrap_or(ConfigValue::Null);
+        let long = |name: &str| value(name).as_i64().unwrap_or(-1);
+        let local = |name: &str, whole: &str| if long(name) == -2 { long(whole) } else { long(name) };
+        TierConfig {
+            local_retention_ms: local("local.retention.ms", "retention.ms"),
+            local_retention_bytes: local("local.retention.bytes", "retention.bytes"),
+            copy_disable: value("remote.log.copy.disable").as_bool() == Some(true),
+            copy_lag_ms: long("remote.copy.lag.ms"),
+            copy_lag_bytes: long("remote.copy.lag.bytes"),
+            upload_interval_ms: long("remote.upload.interval.ms"),
+            skips_uploaded: self.value(SKIP_UPLOADED).as_bool() == Some(true),
+        }
     }
 }
 

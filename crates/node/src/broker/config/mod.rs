@@ -225,6 +225,10 @@ impl BrokerConfig {
                 originals.entry(name.to_owned()).or_insert_with(|| "1".to_owned());
             }
         }
+        if originals.get("remote.log.storage.system.enable").is_some_and(|text| text.trim().eq_ignore_ascii_case("true")) {
+            // Differs: Kafka has it off, so a new replica copies all that its leader has on the disk.
+            originals.entry(log_config::SKIP_UPLOADED.to_owned()).or_insert_with(|| "true".to_owned());
+        }
         originals.entry("process.roles".to_owned()).or_insert_with(|| "broker,controller".to_owned());
         originals.entry("controller.listener.names".to_owned()).or_insert_with(|| "CONTROLLER".to_owned());
 

@@ -85,9 +85,21 @@ impl BrokerParts {
             let dynamic_config = Arc::clone(dynamic_config);
             Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.max_decompressed_message_bytes(image, topic))
         };
+        let tier_configs = {
+            let dynamic_config = Arc::clone(dynamic_config);
+            Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.current().tier_config(image, topic))
+        };
         let credentials = node.authentication().outgoing.to_brokers();
         // A dynamic `num.replica.fetchers` counts from the next start, which is now.
-        let replicas = replication::replicas(&dynamic_config.current(), clock, log_dirs, log_configs, record_limits, credentials.clone());
+        let replicas = replication::replicas(
+            &dynamic_config.current(),
+            clock,
+            log_dirs,
+            log_configs,
+            record_limits,
+            tier_configs,
+            credentials.clone(),
+        );
         replicas.host().await_registration(registration.incarnation_id);
         let groups = Arc::new(GroupCoordinator::new(Arc::clone(dynamic_config), Arc::clone(clock), Arc::clone(&replicas)));
         let producer_ids = Arc::new(ProducerIds::new(config.node_id));

@@ -19,6 +19,7 @@ use crate::common::uuid::Uuid;
 use crate::metadata::features::MetadataVersion;
 use crate::metadata::image::{MetadataImage, directory};
 use crate::protocol::error_code::ErrorCode;
+use crate::replication::tier::is_tiered;
 use crate::storage::log_dirs::{LogDir, LogDirs};
 
 /// How often the directories are compared with the metadata.
@@ -31,8 +32,16 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// log that it creates in the place of a missing one, or a log with a hole.
 pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> i64 {
     let (epoch, present) = (log_dirs.previous_broker_epoch(), log_dirs.directories());
-    let partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
-    let mut assigned = partitions.filter_map(|partition| partition.directory(broker_id));
+    let mut assigned = image.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().filter_map(move |(&index, partition)| {
+            // A tiered replica that was refused is in the lost directory too, but has kept what it had.
+            let has_log = || log_dirs.log(&TopicPartition::new(topic.name.clone(), index)).is_some();
+            let is_eligible = || partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
+            partition
+                .directory(broker_id)
+                .filter(|&id| id != directory::LOST || !is_tiered(image, &topic.name) || (is_eligible() && !has_log()))
+        })
+    });
     match assigned.find(|&id| id == directory::LOST || (!directory::is_reserved(id) && present.iter().all(|dir| dir.id != id))) {
         Some(id) if epoch >= 0 => {
             warn!("the log directory {id} had replicas and is not in log.dirs, so the last stop does not count as clean");
@@ -103,8 +112,12 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     // The metadata and the directories with which nothing was left to report.
     let mut settled: Option<(Arc<MetadataImage>, Vec<LogDir>)> = None;
+    let mut refusal_changes = 0;
     while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
         let (image, directories) = (broker.image(), broker.replicas.log_dirs().directories());
+        if std::mem::replace(&mut refusal_changes, broker.replicas.refusal_changes()) != refusal_changes {
+            settled = None;
+        }
         if settled.take().is_some_and(|(known, known_directories)| assigns_alike(&known, &image) && known_directories == directories) {
             settled = Some((image, directories));
             continue;

@@ -40,6 +40,9 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     tasks.spawn(boxed(replication::change_isrs(Arc::clone(broker))));
     let producer_ids = Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone());
     tasks.spawn(boxed(until_stopping(broker, producer_ids)));
+    if config.can_tier() {
+        tasks.spawn(boxed(until_stopping(broker, complete_histories(Arc::clone(broker)))));
+    }
     let mut every = |first_ms: i64, interval_ms: i64, work: fn(&Broker)| {
         // Kafka uses an interval of centuries to say never.
         if let Some(interval) = u64::try_from(interval_ms).ok().filter(|&ms| ms > 0 && ms < u64::from(u32::MAX) * 1000) {
@@ -61,6 +64,9 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
         broker.replicas.open_missing_logs();
         broker.replicas.wake_after_retention();
     });
+    if config.can_tier() {
+        every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| broker.replicas.roll_for_uploads());
+    }
     every(initial, config.log_retention_check_interval_ms, |broker| {
         broker.replicas.log_dirs().delete_old_segments();
     });
@@ -126,9 +132,17 @@ async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: GivenUp) {
             _ = shutdown.wait_for(is_stopping) => return,
             rolled = std::future::poll_fn(|context| broker.replicas.log_dirs().poll_rolled(context)) => rolled,
         };
+        broker.replicas.wake_tier(&rolled);
         let broker = Arc::clone(&broker);
         let flush = move || rolled.iter().for_each(|topic_partition| broker.replicas.log_dirs().flush_rolled(topic_partition));
         while !run_blocking(&mut given_up, "syncing rolled segments", flush.clone()).await {}
+    }
+}
+
+async fn complete_histories(broker: Arc<Broker>) {
+    loop {
+        broker.replicas.complete_histories().await;
+        tokio::time::sleep(Duration::from_millis(SWEEP_INTERVAL_MS.unsigned_abs())).await;
     }
 }
 

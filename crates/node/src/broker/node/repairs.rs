@@ -161,8 +161,14 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool) -> R
     let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else {
         return Err(Failure { advice: "the repair waits for the cluster's metadata".to_owned(), has_no_source: false });
     };
+    if log.is_frozen() {
+        return Err(Failure { advice: "the repair waits until this broker has remote storage".to_owned(), has_no_source: false });
+    }
     let peers = Peer::all(broker, &partition);
     if peers.is_empty() {
+        if log.shed_uploaded_damage() {
+            return Err(left_to_the_store());
+        }
         let advice = format!("the partition has no other replica, so {}", how_to_go_on(&log, last));
         return Err(Failure { advice, has_no_source: true });
     }
@@ -183,6 +189,7 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool) -> R
     }
     match failed {
         None => Ok(true),
+        Some(_) if log.shed_uploaded_damage() => Err(left_to_the_store()),
         Some(RepairError::NoSource(reason)) if peers.iter().any(|peer| peer.has_denied()) => {
             Err(Failure { advice: format!("{reason}; Apache Kafka needs that right for a repair"), has_no_source: false })
         }
@@ -193,6 +200,10 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool) -> R
         }
         Some(error) => Err(Failure { advice: format!("the repair failed, and is tried again: {error}"), has_no_source: false }),
     }
+}
+
+fn left_to_the_store() -> Failure {
+    Failure { advice: "the damaged segment is uploaded, and leaves the disk once the store confirms that".to_owned(), has_no_source: false }
 }
 
 /// Calls `repair` with each of `sources` in front, until it succeeds. Otherwise returns the error that

@@ -13,7 +13,7 @@ use crate::common::clock::Clock;
 use crate::replication::fetcher::{FetcherConfig, Fetchers};
 use crate::replication::host::Host;
 use crate::replication::isr_changes;
-use crate::replication::replicas::{LogConfigs, RecordLimits, Replicas};
+use crate::replication::replicas::{LogConfigs, RecordLimits, Replicas, TierConfigs};
 use crate::storage::log_dirs::LogDirs;
 
 /// The space for the fields of a fetch response besides the records.
@@ -25,11 +25,14 @@ pub(super) fn replicas(
     log_dirs: &Arc<LogDirs>,
     log_configs: LogConfigs,
     record_limits: RecordLimits,
+    tier_configs: TierConfigs,
     credentials: NodeCredentials,
 ) -> Arc<Replicas> {
     let max_lag_ms = u64::try_from(config.replica_lag_time_max_ms).unwrap_or(0);
     let host = Arc::new(Host::new(config.node_id, Arc::clone(clock), max_lag_ms));
-    let replicas = Replicas::on(Arc::clone(&host), Arc::clone(log_dirs), log_configs).with_record_limits(record_limits);
+    let replicas = Replicas::on(Arc::clone(&host), Arc::clone(log_dirs), log_configs)
+        .with_record_limits(record_limits)
+        .with_tier_configs(tier_configs);
     let fetcher_config = fetcher_config(config);
     let socket_timeout = Duration::from_millis(fetcher_config.replica_socket_timeout_ms);
     // One batch can be larger than the limit of a response.

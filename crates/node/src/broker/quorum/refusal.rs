@@ -2,13 +2,14 @@
 //! not change.
 
 use crate::metadata::features;
-use crate::metadata::image::{ConfigResourceType, MetadataImage};
+use crate::metadata::image::MetadataImage;
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
 
 /// A feature that the cluster needs and this build does not have.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    #[error("topic '{topic}' has remote.storage.enable=true: tiered storage is not supported yet")]
+    /// A broker starts all the same, and refuses only its replicas of this topic.
+    #[error("topic '{topic}' has remote.storage.enable=true, and this broker has no remote storage")]
     TieredTopic { topic: String },
     #[error("feature {name} is at level {level}, which is not supported: this build reads levels {min} to {max}")]
     FeatureLevel { name: String, level: i16, min: i16, max: i16 },
@@ -31,12 +32,6 @@ pub(super) fn check(image: &MetadataImage) -> Result<(), Refusal> {
     levels.finalized.iter().try_for_each(|(name, &level)| check_level(name, level))?;
     if !SETTLED.contains(&levels.zk_migration_state) {
         return Err(Refusal::ZooKeeperMigration { state: levels.zk_migration_state });
-    }
-    let is_tiered = |value: &String| value.eq_ignore_ascii_case("true");
-    for (resource, set) in image.configs.iter() {
-        if resource.type_ == ConfigResourceType::Topic && set.get("remote.storage.enable").is_some_and(is_tiered) {
-            return Err(Refusal::TieredTopic { topic: resource.name.clone() });
-        }
     }
     Ok(())
 }

@@ -149,7 +149,11 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Changes the log while this broker follows under `leader_epoch`, and returns its position
     /// afterwards.
-    fn follow(&self, leader_epoch: i32, change: impl FnOnce(&L) -> Result<(), AppendError>) -> Result<Position, PartitionAppendError> {
+    pub(super) fn follow(
+        &self,
+        leader_epoch: i32,
+        change: impl FnOnce(&L) -> Result<(), AppendError>,
+    ) -> Result<Position, PartitionAppendError> {
         let changed = {
             let state = self.state();
             let registration = &state.registration;
@@ -179,6 +183,6 @@ impl<L: ReplicaLog> Partition<L> {
 /// with an epoch is not read, because the leader can check it.
 fn has_no_records(log: &impl ReplicaLog) -> bool {
     let start = log.log_start_offset();
-    let has_no_batch = || log.read(start, 1, true, FetchIsolation::LogEnd).is_ok_and(|read| read.records.is_empty());
+    let has_no_batch = || log.read(log.local_log_start_offset(), 1, true, FetchIsolation::LogEnd).is_ok_and(|read| read.records.is_empty());
     start == log.log_end_offset() || (log.latest_epoch().is_none() && has_no_batch())
 }

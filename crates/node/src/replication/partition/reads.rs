@@ -183,6 +183,15 @@ impl<L: ReplicaLog> Partition<L> {
         }
         match log.read(params.fetch_offset, params.max_bytes, params.min_one_message, params.isolation) {
             Ok(info) => Ok(FetchOutcome::Data(info)),
+            Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset })
+                if (log_start_offset..log_end_offset).contains(&offset) =>
+            {
+                if params.isolation == FetchIsolation::LogEnd {
+                    // A follower is about to skip the uploads, and need not copy the active segment either.
+                    self.host.want_upload(&self.topic_partition);
+                }
+                Err(ErrorCode::OffsetMovedToTieredStorage)
+            }
             Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),
             Err(ReadError::Storage(error)) => {
                 // A read holds no lock, so a move may have replaced the log and renamed its files.

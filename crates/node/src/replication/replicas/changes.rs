@@ -107,10 +107,13 @@ impl Replicas {
             Change::Configure => {
                 let partition = hosted()?;
                 partition.set_max_decompressed_message_bytes((self.record_limits)(image, &name.topic));
-                partition.log().ok()?.update_config(round.config(self, &partition));
-                partition.note_config_change();
-                self.share_syncs(&partition);
-                None
+                let has_other_log = self.configure_tier(&partition, image);
+                if let Ok(log) = partition.log() {
+                    log.update_config(round.config(self, &partition));
+                    partition.note_config_change();
+                    self.share_syncs(&partition);
+                }
+                has_other_log.then_some(partition)
             }
             Change::OpenLog => hosted().filter(|partition| self.open_missing_log(partition, image)),
         }

@@ -27,6 +27,7 @@ use crate::broker::node::parts::{NodeParts, format_options, log_dirs_options, me
 use crate::broker::node::server::{check_config, open_listeners};
 use crate::broker::node::start_error::StartError;
 use crate::broker::node::{founding, missing_disk};
+use crate::broker::quorum::refusal::Refusal;
 use crate::broker::quorum::{Quorum, StoredMetadata};
 use crate::broker::schema_validation::validator::OpenValidator;
 use crate::broker::schema_validation::{registry, warn_of_missing_registry};
@@ -36,6 +37,7 @@ use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::metadata::config::directory_names;
 use crate::metadata::image::{self, MetadataImage};
+use crate::replication::tier::is_tiered;
 use crate::storage::log_dirs::{LogDirs, OpenError};
 use crate::storage::meta_properties::MetaProperties;
 
@@ -113,6 +115,7 @@ impl Check {
         if let Some(stored) = &stored {
             self.step(DIRECTORIES, || no_directory_is_left_out(&config, &stored.image));
             self.step(SETTINGS, || no_replica_is_abandoned(&config, &stored.image));
+            self.step(METADATA, || no_topic_is_refused(&config, &stored.image));
         }
     }
 
@@ -157,6 +160,17 @@ impl Check {
 fn refused_setting(message: &str, properties: &BTreeMap<String, String>) -> Option<String> {
     let (name, _) = message.split_once('=')?;
     (properties.contains_key(name) && !directory_names::CONFIGS.contains(&name)).then(|| name.to_owned())
+}
+
+/// The broker would start, but without its replicas of tiered topics.
+fn no_topic_is_refused(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+    match image.topics.iter().find(|topic| is_tiered(image, &topic.name)) {
+        Some(topic) if config.is_broker() && !config.can_tier() => {
+            let refusal = Refusal::TieredTopic { topic: topic.name.clone() };
+            bail!("{refusal}, so its replicas would be offline; set remote.log.storage.system.enable=true and the cluster's store")
+        }
+        _ => Ok(()),
+    }
 }
 
 fn directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<()> {

@@ -1,0 +1,99 @@
+//! What tiered storage does to a partition: expiry and early rolls on the leader, the rebuild on a
+//! follower.
+
+use ottla_log::internal::tier::RemoteEnd;
+
+use super::{Partition, PartitionAppendError};
+use crate::protocol::batch::Batches;
+use crate::protocol::error_code::ErrorCode;
+use crate::replication::follower::Position;
+use crate::replication::gaps::Gaps;
+use crate::storage::errors::{AppendError, ReadError};
+
+impl Partition {
+    /// Moves the log start forward to `offset`, durably, if this broker leads in `leader_epoch`.
+    pub(crate) fn expire_before(&self, leader_epoch: i32, offset: i64) -> Result<(), ErrorCode> {
+        self.check_disk()?;
+        let state = self.state();
+        state.check_leader_epoch(leader_epoch)?;
+        let deleted = state.leader_log(self.host.broker_id)?.delete_records_before(offset);
+        drop(state);
+        self.wake_all();
+        match deleted {
+            Ok(_) => Ok(()),
+            Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),
+            Err(ReadError::Storage(error)) => {
+                self.log_failed(&error);
+                Err(ErrorCode::KafkaStorageError)
+            }
+        }
+    }
+
+    /// Returns the lowest log start offset of the in-sync replicas, as far as this leader has heard.
+    pub(crate) fn isr_log_start_offset(&self) -> Result<i64, ErrorCode> {
+        self.check_disk()?;
+        let state = self.state();
+        let own = state.leader_log(self.host.broker_id)?.log_start_offset();
+        Ok(state.followers().map_or(own, |followers| followers.lowest_start_of(&state.registration.isr, own)))
+    }
+
+    /// Runs `work` while no move or repair replaces the log.
+    pub(in crate::replication) fn with_same_log<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _state = self.state();
+        work()
+    }
+
+    /// Closes the active segment if this broker uploads the partition. Returns false if that must wait:
+    /// while earlier segments are not uploaded, a roll would only make more files.
+    pub(in crate::replication) fn roll_for_upload(&self) -> bool {
+        if self.is_stalled() {
+            return false;
+        }
+        let state = self.state();
+        let Ok(log) = state.leader_log(self.host.broker_id) else { return true };
+        if log.tier_config().is_none_or(|config| config.copy_disable) {
+            return true;
+        }
+        // A failure has taken the directory offline, or the disk is full.
+        let Some((highest, active)) = log.highest_remote_offset().zip(log.local_segments().ok().and_then(|mut all| all.pop())) else {
+            return false;
+        };
+        active.size_bytes == 0 || (active.base_offset <= log.log_start_offset().max(highest + 1) && log.roll().is_ok())
+    }
+
+    /// Returns the offset that the uploads must reach for this follower to skip them. It gives up its
+    /// own records for that, so it must save more than those or a whole segment. `records` are the
+    /// next that it would copy, and show how large an offset is.
+    pub(in crate::replication) fn worthwhile_skip(&self, records: &[u8]) -> Option<i64> {
+        let log = self.log().ok().filter(|log| log.tier_config().is_some_and(|config| config.skips_uploaded))?;
+        let log_end_offset = log.log_end_offset();
+        let offsets = Batches::new(records).map_while(Result::ok).last()?.header().next_offset().saturating_sub(log_end_offset);
+        let offset_bytes = (records.len() as u64).checked_div(u64::try_from(offsets).ok()?)?.max(1);
+        let bytes = log.size_bytes().min(log.config().segment_bytes.unsigned_abs().into());
+        Some(log_end_offset.saturating_add_unsigned(bytes / offset_bytes))
+    }
+
+    /// Empties the log of this follower, which continues after a remote segment.
+    pub(in crate::replication) fn continue_after(
+        &self,
+        leader_epoch: i32,
+        start: i64,
+        end: &RemoteEnd,
+    ) -> Result<Position, PartitionAppendError> {
+        let is_in_sync = self.registration().isr.contains(&self.host.broker_id);
+        let refusal = |reason: &str| Err(AppendError::UnexpectedAppendOffset(reason.to_owned()));
+        self.follow(leader_epoch, |log| {
+            if !log.is_tiered() || start < 0 {
+                return refusal("this broker and the leader do not agree yet that the topic is tiered");
+            }
+            // Only a replica that has asked about a gap can be ahead of the uploads.
+            if is_in_sync && end.next_offset < log.log_end_offset() {
+                return refusal("this replica may have a hole, and keeps its later records until it has left the ISR");
+            }
+            log.continue_after(start, end)?;
+            *self.gaps() = Gaps::default();
+            Ok(())
+        })
+        .inspect(|_| self.waiters.wake_all())
+    }
+}

@@ -1,0 +1,141 @@
+//! Has a follower continue after the records that its leader has uploaded, without copying them
+//! (KIP-405, KIP-1023). Source: `TierStateMachine`.
+//!
+//! Differs: Kafka's fetcher waits for the store, and all its other partitions with it. Here a rebuild
+//! has its own task. And Kafka takes the segment unchecked, although after an unclean election it can
+//! end with records that the leader does not have.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_log::internal::tier::RemoteEnd;
+use tokio::sync::Semaphore;
+
+use super::partition::Partition;
+use super::tier::RemoteTier;
+use crate::client::conn::Connection;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use crate::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use crate::protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
+use crate::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP};
+
+const REBUILDS_AT_ONCE: usize = 32;
+/// How long a follower that could copy from its leader waits for the store.
+const SKIP_TIMEOUT: Duration = Duration::from_secs(5);
+const REBUILD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why a follower turns to the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The leader's disk no longer has the fetch offset.
+    Moved,
+    /// The follower is far behind, and skips the uploads if they reach this offset.
+    Behind(i64),
+}
+
+/// Whether the log was rebuilt, or why that has failed.
+pub(crate) type Outcome = Result<bool, String>;
+
+/// What the rebuilds of a broker share.
+pub(super) struct Rebuilder {
+    remote: Arc<dyn RemoteTier>,
+    turns: Semaphore,
+}
+
+impl Rebuilder {
+    pub(super) fn new(remote: Arc<dyn RemoteTier>) -> Rebuilder {
+        Rebuilder { remote, turns: Semaphore::new(REBUILDS_AT_ONCE) }
+    }
+
+    pub(super) async fn rebuild(&self, leader: Leader, cause: Cause) -> Outcome {
+        let limit = if cause == Cause::Moved { REBUILD_TIMEOUT } else { SKIP_TIMEOUT };
+        let found = tokio::time::timeout(limit, async { (self.turns.acquire().await, self.find_end(&leader, cause).await) });
+        let (_turn, end) = found.await.map_err(|_| format!("the store or its list of segments has not answered within {limit:?}"))?;
+        let Some(end) = end? else { return Ok(false) };
+        let (_, start) = leader.offset(EARLIEST_TIMESTAMP).await?;
+        let continued = tokio::task::spawn_blocking(move || leader.partition.continue_after(leader.epoch, start, &end)).await;
+        continued.map_err(|panic| panic.to_string())?.map(|_| true).map_err(|error| error.to_string())
+    }
+
+    async fn find_end(&self, leader: &Leader, cause: Cause) -> Result<Option<RemoteEnd>, String> {
+        let last_uploaded = leader.offset(LATEST_TIERED_TIMESTAMP).await;
+        if let Cause::Behind(worthwhile) = cause {
+            let (epoch, offset) = last_uploaded?;
+            return if offset >= worthwhile { self.end_at(leader, epoch, offset).await.map(Some) } else { Ok(None) };
+        }
+        let (mut epoch, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
+        if epoch > 0 {
+            let (previous, its_end) = leader.end_of(epoch - 1).await?;
+            epoch = if its_end >= local_start { previous } else { epoch };
+        }
+        let mut places = vec![(epoch, local_start - 1)];
+        // A leader before Kafka 3.9 does not say what it has uploaded.
+        places.extend(last_uploaded.ok().filter(|&(_, offset)| offset >= local_start));
+        if leader.partition.log().is_ok_and(|log| log.tier_config().is_some_and(|config| config.skips_uploaded)) {
+            places.reverse();
+        }
+        let mut problem = String::new();
+        for (epoch, offset) in places {
+            match self.end_at(leader, epoch, offset).await {
+                Ok(end) => return Ok(Some(end)),
+                Err(found) => problem = found,
+            }
+        }
+        Err(problem)
+    }
+
+    /// Returns the end of the segment with this record, if all of that is in the leader's history.
+    async fn end_at(&self, leader: &Leader, epoch: i32, offset: i64) -> Result<RemoteEnd, String> {
+        let end = self.remote.segment_end(&leader.partition, epoch, offset).await?;
+        let end = end.ok_or_else(|| format!("no remote segment with offset {offset} of leader epoch {epoch} is listed"))?;
+        let last_epoch = end.epochs()?.last().map_or(-1, |&(epoch, _)| epoch);
+        match leader.end_of(last_epoch).await? {
+            (found, its_end) if found == last_epoch && its_end >= end.next_offset => Ok(end),
+            _ => Err(format!("the remote segment with offset {offset} ends with records that the leader lacks; waiting for the next one")),
+        }
+    }
+}
+
+/// The leader of a partition in one epoch, as the follower `replica_id` asks it.
+pub(super) struct Leader {
+    pub(super) connection: Connection,
+    pub(super) partition: Arc<Partition>,
+    pub(super) epoch: i32,
+    pub(super) replica_id: i32,
+}
+
+impl Leader {
+    /// Returns the epoch and the offset that a special timestamp stands for.
+    async fn offset(&self, timestamp: i64) -> Result<(i32, i64), String> {
+        let name = self.partition.topic_partition();
+        let asked =
+            ListOffsetsPartition { partition_index: name.partition, current_leader_epoch: self.epoch, timestamp, ..Default::default() };
+        let topics = vec![ListOffsetsTopic { name: name.topic.clone(), partitions: vec![asked], ..Default::default() }];
+        let request = ListOffsetsRequest { replica_id: self.replica_id, topics, ..Default::default() };
+        let response = self.connection.send(&request).await.map_err(|error| error.to_string())?;
+        answer(response.topics.first().and_then(|it| it.partitions.first()).map(|it| (it.error_code, it.leader_epoch, it.offset)))
+    }
+
+    /// Returns the leader's largest epoch that is not above `leader_epoch`, and where it ends.
+    async fn end_of(&self, leader_epoch: i32) -> Result<(i32, i64), String> {
+        let name = self.partition.topic_partition();
+        let asked =
+            OffsetForLeaderPartition { partition: name.partition, current_leader_epoch: self.epoch, leader_epoch, ..Default::default() };
+        let topics = vec![OffsetForLeaderTopic { topic: name.topic.clone(), partitions: vec![asked], ..Default::default() }];
+        let request = OffsetForLeaderEpochRequest { replica_id: self.replica_id, topics, ..Default::default() };
+        let response = self.connection.send(&request).await.map_err(|error| error.to_string())?;
+        answer(response.topics.first().and_then(|it| it.partitions.first()).map(|it| (it.error_code, it.leader_epoch, it.end_offset)))
+    }
+}
+
+fn answer(found: Option<(i16, i32, i64)>) -> Result<(i32, i64), String> {
+    let (code, epoch, offset) = found.ok_or("the leader's response lacks the partition")?;
+    match ErrorCode::from_code(code) {
+        ErrorCode::None => Ok((epoch, offset)),
+        ErrorCode::TopicAuthorizationFailed => {
+            Err("the leader does not say its offsets; give the brokers Describe on the topic".to_owned())
+        }
+        error => Err(format!("the leader responds with {}", error.name())),
+    }
+}
