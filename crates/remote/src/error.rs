@@ -24,3 +24,10 @@ pub enum RemoteError {
     #[error("{0}")]
     Config(String),
 }
+
+/// For callers to whom a missing object means nothing special. The message names the object.
+impl From<ottla_bucket::Error> for RemoteError {
+    fn from(error: ottla_bucket::Error) -> RemoteError {
+        RemoteError::Unavailable(error.to_string())
+    }
+}

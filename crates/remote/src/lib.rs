@@ -1,8 +1,23 @@
 //! The segments and backups that tiered storage keeps in a bucket.
 
+mod batches;
+mod cache;
+mod chunks;
+mod config;
+mod encryption;
 mod error;
+mod history;
+mod indexes;
+mod layout;
+mod manifest;
 pub mod report;
 mod segment;
+mod storage;
 
+pub use cache::CacheStats;
+pub use encryption::Keys;
 pub use error::RemoteError;
+pub use history::{History, OpenTxn};
+pub use layout::Layout;
 pub use segment::{AbortedTxn, IndexType, ListedSegment, SegmentData, SegmentMetadata};
+pub use storage::{AIVEN_CLASS, Batches, FoundRecord, LOCAL_CLASS, RemoteStorage};

@@ -1,0 +1,236 @@
+//! Checks the batches of a segment on their way to or from the store.
+//!
+//! A batch's CRC does not cover its offset and length, so these are checked against its neighbours.
+
+use std::collections::BTreeSet;
+
+use bytes::{Buf, Bytes};
+use ottla_log::storage::inspect::{IndexEntry, OffsetPosition, TimestampOffset};
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader, BatchView, ControlRecordType};
+
+use crate::segment::{AbortedTxn, SegmentMetadata};
+
+/// A reader holds a whole batch in memory, so a larger one is neither uploaded nor read.
+const MAX_BATCH_SIZE: usize = 256 << 20;
+/// The position in a batch from which its CRC counts.
+const CRC_START: usize = 21;
+/// The default of `index.interval.bytes`.
+const INDEX_INTERVAL: u64 = 4096;
+/// A transaction marker is smaller than this.
+const MAX_MARKER_SIZE: usize = 256;
+
+/// What is wrong with the batch at a position of the segment.
+#[derive(Debug)]
+pub(crate) struct Flaw {
+    pub(crate) position: u64,
+    pub(crate) reason: String,
+}
+
+impl std::fmt::Display for Flaw {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "at position {} of the segment, {}", self.position, self.reason)
+    }
+}
+
+/// A place between two batches, which knows what may follow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Walk {
+    pub(crate) position: u64,
+    pub(crate) next_offset: i64,
+    end_offset: i64,
+    size: u64,
+}
+
+impl Walk {
+    pub(crate) fn new(segment: &SegmentMetadata, position: u64) -> Walk {
+        Walk { position, next_offset: segment.start_offset, end_offset: segment.end_offset, size: segment.size_bytes }
+    }
+
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.position >= self.size
+    }
+
+    pub(crate) fn flaw(&self, reason: impl Into<String>) -> Flaw {
+        Flaw { position: self.position, reason: reason.into() }
+    }
+
+    /// Parses the header of the next batch, and checks that the batch can be at this place.
+    pub(crate) fn header(&self, bytes: &[u8]) -> Result<BatchHeader, Flaw> {
+        let header = BatchHeader::parse(bytes).map_err(|_| self.flaw("no batch of format 2 begins"))?;
+        let (first, last, size) = (header.base_offset, header.last_offset(), header.size_bytes());
+        if size > MAX_BATCH_SIZE || self.position + size as u64 > self.size {
+            return Err(self.flaw(format!("a batch claims to have {size} bytes")));
+        }
+        if first < self.next_offset || last < first || last > self.end_offset {
+            return Err(
+                self.flaw(format!("a batch has the offsets {first} to {last}, outside {} to {}", self.next_offset, self.end_offset))
+            );
+        }
+        Ok(header)
+    }
+
+    pub(crate) fn pass(&mut self, header: &BatchHeader) {
+        self.position += header.size_bytes() as u64;
+        self.next_offset = header.next_offset();
+    }
+
+    fn compare_crc(&self, header: &BatchHeader, crc: u32) -> Result<(), Flaw> {
+        if crc == header.crc { Ok(()) } else { Err(self.flaw(format!("the batch with offset {} has a wrong CRC", header.base_offset))) }
+    }
+
+    /// Checks and passes the batches within `max_bytes` that begin below `upper_offset`. `bytes`
+    /// reach one header further, because only the next batch shows that an offset is too high.
+    pub(crate) fn pass_all(mut self, bytes: &[u8], max_bytes: usize, upper_offset: i64) -> Result<Walk, Flaw> {
+        let mut start = 0;
+        while !self.is_at_end() {
+            let header = self.header(&bytes[start..])?;
+            let end = start + header.size_bytes();
+            if end > max_bytes.min(bytes.len()) || header.base_offset >= upper_offset {
+                break;
+            }
+            self.compare_crc(&header, crc32c::crc32c(&bytes[start + CRC_START..end]))?;
+            self.pass(&header);
+            start = end;
+        }
+        Ok(self)
+    }
+}
+
+/// Compares an index with the batches, and builds another in case it does not fit.
+#[derive(Default)]
+pub(crate) struct IndexCheck {
+    /// The entries that no batch has confirmed yet. A wrong entry stays, and blocks those after it.
+    unconfirmed: Bytes,
+    pub(crate) rebuilt: Vec<u8>,
+}
+
+impl IndexCheck {
+    pub(crate) fn fits(&self) -> bool {
+        self.unconfirmed.is_empty()
+    }
+
+    fn confirm<E: IndexEntry<SIZE>, const SIZE: usize>(&mut self, base_offset: i64, is_right: impl Fn(E) -> bool) {
+        while self.unconfirmed.first_chunk::<SIZE>().is_some_and(|entry| is_right(E::parse(entry, base_offset))) {
+            self.unconfirmed.advance(SIZE);
+        }
+    }
+}
+
+/// Checks a whole segment that arrives in pieces of any size, without holding its batches.
+pub(crate) struct Scan {
+    walk: Walk,
+    base_offset: i64,
+    /// The current batch's header, and its record if it is a marker.
+    head: Vec<u8>,
+    /// The current batch, the count of its bytes that are still to come, and the CRC of the others.
+    current: Option<(BatchHeader, usize, u32)>,
+    /// The largest timestamp so far, and the relative offset of its batch.
+    latest: (i64, i32),
+    indexed_position: u64,
+    indexed_timestamp: i64,
+    /// The producers that have records in this segment since their last marker.
+    open: BTreeSet<i64>,
+    txn_index: Vec<AbortedTxn>,
+    pub(crate) offset_index: IndexCheck,
+    pub(crate) time_index: IndexCheck,
+}
+
+impl Scan {
+    pub(crate) fn new(segment: &SegmentMetadata, offset_index: Bytes, time_index: Bytes, txn_index: Vec<AbortedTxn>) -> Scan {
+        Scan {
+            walk: Walk::new(segment, 0),
+            base_offset: segment.start_offset,
+            head: Vec::new(),
+            current: None,
+            latest: (-1, 0),
+            indexed_position: 0,
+            indexed_timestamp: -1,
+            open: BTreeSet::new(),
+            txn_index,
+            offset_index: IndexCheck { unconfirmed: offset_index, rebuilt: Vec::new() },
+            time_index: IndexCheck { unconfirmed: time_index, rebuilt: Vec::new() },
+        }
+    }
+
+    pub(crate) fn feed(&mut self, mut bytes: &[u8]) -> Result<(), Flaw> {
+        while !bytes.is_empty() {
+            let (header, left, crc) = match self.current.take() {
+                Some(current) => current,
+                None => {
+                    let (head, rest) = bytes.split_at(bytes.len().min(BATCH_OVERHEAD - self.head.len()));
+                    self.head.extend_from_slice(head);
+                    bytes = rest;
+                    if self.head.len() < BATCH_OVERHEAD {
+                        break;
+                    }
+                    let header = self.walk.header(&self.head)?;
+                    (header, header.size_bytes() - BATCH_OVERHEAD, crc32c::crc32c(&self.head[CRC_START..]))
+                }
+            };
+            let (body, rest) = bytes.split_at(bytes.len().min(left));
+            bytes = rest;
+            if header.is_control() && header.size_bytes() < MAX_MARKER_SIZE {
+                self.head.extend_from_slice(body);
+            }
+            let crc = crc32c::crc32c_append(crc, body);
+            if body.len() < left {
+                self.current = Some((header, left - body.len(), crc));
+                break;
+            }
+            self.walk.compare_crc(&header, crc)?;
+            self.follow_transaction(&header)?;
+            self.index(&header);
+            self.walk.pass(&header);
+            self.head.clear();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finish(&mut self) -> Result<(), Flaw> {
+        self.index_time();
+        if self.walk.is_at_end() { Ok(()) } else { Err(self.walk.flaw("the last batch is cut short")) }
+    }
+
+    /// Fails if the transaction index lacks an entry, because consumers would then see aborted records.
+    fn follow_transaction(&mut self, header: &BatchHeader) -> Result<(), Flaw> {
+        if !header.is_control() {
+            if header.is_transactional() && header.record_count > 0 {
+                self.open.insert(header.producer_id);
+            }
+        } else if self.open.remove(&header.producer_id) {
+            let key = BatchView::parse(&self.head).ok().and_then(|batch| batch.records().next()?.ok()?.key);
+            let is_abort = key.is_some_and(|key| ControlRecordType::parse(&key) == Some(ControlRecordType::Abort));
+            let wanted = (header.base_offset, header.producer_id);
+            if is_abort && self.txn_index.binary_search_by_key(&wanted, |txn| (txn.last_offset, txn.producer_id)).is_err() {
+                return Err(self.walk.flaw(format!("the transaction index lacks the abort at offset {}", header.base_offset)));
+            }
+        }
+        Ok(())
+    }
+
+    fn index(&mut self, header: &BatchHeader) {
+        let (position, before) = (self.walk.position, self.latest.0);
+        let points_here = |entry: OffsetPosition| u64::try_from(entry.position) == Ok(position) && entry.offset >= header.base_offset;
+        self.offset_index.confirm::<OffsetPosition, 8>(self.base_offset, points_here);
+        let skips_nothing = |entry: TimestampOffset| entry.offset <= header.last_offset() && entry.timestamp >= before;
+        self.time_index.confirm::<TimestampOffset, 12>(self.base_offset, skips_nothing);
+
+        let Ok(relative) = i32::try_from(header.last_offset() - self.base_offset) else { return };
+        if header.max_timestamp > before {
+            self.latest = (header.max_timestamp, relative);
+        }
+        if position - self.indexed_position > INDEX_INTERVAL {
+            self.offset_index.rebuilt.extend(relative.to_be_bytes().into_iter().chain((position as u32).to_be_bytes()));
+            self.indexed_position = position;
+            self.index_time();
+        }
+    }
+
+    fn index_time(&mut self) {
+        let (timestamp, relative) = self.latest;
+        if timestamp > self.indexed_timestamp {
+            self.time_index.rebuilt.extend(timestamp.to_be_bytes().into_iter().chain(relative.to_be_bytes()));
+            self.indexed_timestamp = timestamp;
+        }
+    }
+}

@@ -1,0 +1,292 @@
+//! Keeps manifests, indexes and blocks in memory, under one budget.
+//!
+//! A quarter of the budget is for downloads under way, and the rest for finished ones. Each download
+//! is a task of its own, so all readers share it, and it goes on when a fetch stops waiting.
+//!
+//! Invariant: a failed download leaves no entry.
+//! Invariant: a download never waits for another entry, because both could need the same budget.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use ottla_wire::common::uuid::Uuid;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
+
+use crate::error::RemoteError;
+
+/// What an entry costs besides its content.
+const ENTRY_OVERHEAD: u64 = 256;
+/// The least that a download reserves, which limits the number of concurrent requests.
+const MIN_RESERVATION: u64 = 256 << 10;
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Manifest,
+    Index,
+    Block,
+}
+
+/// A segment's id, and the kind and number of one of its parts.
+pub(crate) type Key = (Uuid, Kind, u64);
+
+/// A download that returns a checked value and its size in memory.
+pub(crate) type Download<T> = BoxFuture<'static, Result<(T, u64), RemoteError>>;
+
+type Value = Arc<dyn Any + Send + Sync>;
+type Outcome = Option<Result<Value, RemoteError>>;
+
+/// The limits for one [`Kind`], within the budget.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Limits {
+    pub(crate) max_bytes: Option<u64>,
+    pub(crate) max_entries: Option<u64>,
+    /// How long an unused entry stays.
+    pub(crate) retention: Option<Duration>,
+    /// How long a reader waits for a download.
+    pub(crate) timeout: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CacheStats {
+    pub hits: u64,
+    /// The number of downloads.
+    pub misses: u64,
+    /// It includes what downloads under way have reserved.
+    pub size_bytes: u64,
+    pub budget_bytes: u64,
+}
+
+pub(crate) struct Cache {
+    budget: u64,
+    /// One permit for each KiB.
+    downloads: Semaphore,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    entries: BTreeMap<Key, Entry>,
+    pools: [Pool; 3],
+    tick: u64,
+    /// The bytes that were read ahead and that no reader has asked for yet.
+    unread: u64,
+    hits: u64,
+    misses: u64,
+    has_expiry_task: bool,
+}
+
+#[derive(Default)]
+struct Pool {
+    limits: Limits,
+    bytes: u64,
+    /// The finished entries by the tick of their last use.
+    by_use: BTreeMap<u64, (Key, Instant)>,
+}
+
+struct Entry {
+    outcome: watch::Receiver<Outcome>,
+    /// `None` during the download.
+    tick: Option<u64>,
+    weight: u64,
+    unread: u64,
+}
+
+impl Cache {
+    pub(crate) fn new(budget: u64, limits: [Limits; 3]) -> Arc<Cache> {
+        let state = State { pools: limits.map(|limits| Pool { limits, ..Pool::default() }), ..State::default() };
+        Arc::new(Cache { budget, downloads: Semaphore::new(permits(budget / 4) as usize), state: Mutex::new(state) })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn change_limits(&self, kind: Kind, change: impl FnOnce(&mut Limits)) {
+        let mut state = self.lock();
+        change(&mut state.pools[kind as usize].limits);
+        state.evict(self.budget);
+    }
+
+    pub(crate) fn stats(&self) -> CacheStats {
+        let reserved = (u64::from(permits(self.budget / 4)) - self.downloads.available_permits() as u64) << 10;
+        let state = self.lock();
+        CacheStats { hits: state.hits, misses: state.misses, size_bytes: state.bytes() + reserved, budget_bytes: self.budget }
+    }
+
+    /// Returns an entry, after a download that needs `size` bytes if it is not there.
+    pub(crate) async fn get<T: Send + Sync + 'static>(
+        self: &Arc<Self>,
+        key: Key,
+        size: u64,
+        download: Download<T>,
+    ) -> Result<Arc<T>, RemoteError> {
+        let (mut outcome, timeout) = self.join(key, size, download);
+        let done = async move { outcome.wait_for(Option::is_some).await.ok().and_then(|outcome| (*outcome).clone()) };
+        let unavailable = |what: &str| RemoteError::Unavailable(format!("a download of the segment {} {what}", key.0));
+        let outcome = match timeout {
+            Some(timeout) => tokio::time::timeout(timeout, done).await.map_err(|_| unavailable("takes longer than get.timeout.ms"))?,
+            None => done.await,
+        };
+        let value = outcome.ok_or_else(|| unavailable("was cancelled"))??;
+        Ok(value.downcast().expect("a key always has the same type"))
+    }
+
+    fn join<T: Send + Sync + 'static>(
+        self: &Arc<Self>,
+        key: Key,
+        size: u64,
+        download: Download<T>,
+    ) -> (watch::Receiver<Outcome>, Option<Duration>) {
+        let mut state = self.lock();
+        let timeout = state.pools[key.1 as usize].limits.timeout;
+        match state.touch(key) {
+            Some(outcome) => (outcome, timeout),
+            None => (self.start(state, key, size, 0, download), timeout),
+        }
+    }
+
+    /// Starts a download that no reader needs yet, if there is room. With many readers it would
+    /// otherwise delay their downloads and evict their blocks.
+    pub(crate) fn prefetch<T: Send + Sync + 'static>(self: &Arc<Self>, key: Key, size: u64, download: impl FnOnce() -> Download<T>) {
+        let state = self.lock();
+        let has_room = state.unread + size <= self.budget / 3 && self.downloads.available_permits() >= permits(size) as usize;
+        if has_room && !state.entries.contains_key(&key) {
+            self.start(state, key, size, size, download());
+        }
+    }
+
+    fn start<T: Send + Sync + 'static>(
+        self: &Arc<Self>,
+        mut state: MutexGuard<'_, State>,
+        key: Key,
+        size: u64,
+        unread: u64,
+        download: Download<T>,
+    ) -> watch::Receiver<Outcome> {
+        let (sender, outcome) = watch::channel(None);
+        state.entries.insert(key, Entry { outcome: outcome.clone(), tick: None, weight: 0, unread });
+        state.unread += unread;
+        state.misses += 1;
+        let has_expiry_task = std::mem::replace(&mut state.has_expiry_task, true);
+        // A runtime that is stopping drops a new task at once, and `Pending` then takes the lock.
+        drop(state);
+        if !has_expiry_task {
+            tokio::spawn(expire(Arc::downgrade(self)));
+        }
+        let (cache, mut pending) = (Arc::clone(self), Pending { cache: Arc::clone(self), key, weight: None });
+        tokio::spawn(async move {
+            let _reserved = cache.downloads.acquire_many(permits(size.max(MIN_RESERVATION).min(cache.budget / 4))).await;
+            let result = download.await;
+            pending.weight = result.as_ref().ok().map(|(_, weight)| weight + ENTRY_OVERHEAD);
+            drop(pending);
+            sender.send_replace(Some(result.map(|(value, _)| Arc::new(value) as Value)));
+        });
+        outcome
+    }
+
+    /// Removes the finished entries of a segment.
+    pub(crate) fn forget(&self, id: Uuid) {
+        let mut state = self.lock();
+        let entries = state.entries.range((id, Kind::Manifest, 0)..=(id, Kind::Block, u64::MAX));
+        let keys: Vec<Key> = entries.filter(|(_, entry)| entry.tick.is_some()).map(|(key, _)| *key).collect();
+        for key in keys {
+            state.remove(key);
+        }
+    }
+}
+
+fn permits(bytes: u64) -> u32 {
+    (bytes >> 10).clamp(1, 1 << 28) as u32
+}
+
+/// Frees unused entries. It ends when the cache is empty, so an idle node has no timer.
+async fn expire(cache: Weak<Cache>) {
+    loop {
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
+        let Some(cache) = cache.upgrade() else { return };
+        let mut state = cache.lock();
+        state.evict(cache.budget);
+        if state.entries.is_empty() {
+            state.has_expiry_task = false;
+            return;
+        }
+    }
+}
+
+/// Completes or removes an entry, however its task ends.
+struct Pending {
+    cache: Arc<Cache>,
+    key: Key,
+    weight: Option<u64>,
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        let mut state = self.cache.lock();
+        // An entry that can never fit must not evict the others first.
+        match self.weight.filter(|weight| *weight <= self.cache.budget / 4 * 3) {
+            Some(weight) => state.complete(self.key, weight),
+            None => state.remove(self.key),
+        }
+        state.evict(self.cache.budget);
+    }
+}
+
+impl State {
+    fn bytes(&self) -> u64 {
+        self.pools.iter().map(|pool| pool.bytes).sum()
+    }
+
+    fn touch(&mut self, key: Key) -> Option<watch::Receiver<Outcome>> {
+        let entry = self.entries.get_mut(&key)?;
+        self.hits += 1;
+        self.unread -= std::mem::take(&mut entry.unread);
+        if let Some(tick) = &mut entry.tick {
+            let by_use = &mut self.pools[key.1 as usize].by_use;
+            self.tick += 1;
+            by_use.remove(&std::mem::replace(tick, self.tick));
+            by_use.insert(self.tick, (key, Instant::now()));
+        }
+        Some(entry.outcome.clone())
+    }
+
+    fn complete(&mut self, key: Key, weight: u64) {
+        let Some(entry) = self.entries.get_mut(&key) else { return };
+        let pool = &mut self.pools[key.1 as usize];
+        self.tick += 1;
+        (entry.tick, entry.weight) = (Some(self.tick), weight);
+        pool.by_use.insert(self.tick, (key, Instant::now()));
+        pool.bytes += weight;
+    }
+
+    fn remove(&mut self, key: Key) {
+        let Some(entry) = self.entries.remove(&key) else { return };
+        let pool = &mut self.pools[key.1 as usize];
+        self.unread -= entry.unread;
+        pool.bytes -= entry.weight;
+        if let Some(tick) = entry.tick {
+            pool.by_use.remove(&tick);
+        }
+    }
+
+    fn evict(&mut self, budget: u64) {
+        loop {
+            let is_full = self.bytes() > budget / 4 * 3;
+            let due = self.pools.iter().filter_map(|pool| {
+                let (tick, (key, used)) = pool.by_use.first_key_value()?;
+                let is_due = is_full
+                    || pool.limits.max_bytes.is_some_and(|max| pool.bytes > max)
+                    || pool.limits.max_entries.is_some_and(|max| pool.by_use.len() as u64 > max)
+                    || pool.limits.retention.is_some_and(|max| used.elapsed() > max);
+                is_due.then_some((*tick, *key))
+            });
+            let Some((_, key)) = due.min() else { return };
+            self.remove(key);
+        }
+    }
+}

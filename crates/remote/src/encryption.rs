@@ -1,0 +1,183 @@
+//! Encryption as in Aiven's plug-in: each segment has its own key for AES-256-GCM, which an RSA key
+//! wraps by OAEP with SHA3-512. Backups are encrypted in the same way.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use rsa::pkcs1::DecodeRsaPrivateKey;
+use rsa::pkcs8::{DecodePrivateKey, DecodePublicKey};
+use rsa::rand_core::{TryCryptoRng, TryRng};
+use rsa::{PrivateKey, PublicKey};
+use sha3::Sha3_512;
+
+use crate::error::RemoteError;
+
+/// The nonce and the tag that encryption adds to each chunk.
+pub(crate) const OVERHEAD: usize = NONCE_LEN + 16;
+
+/// The first line of a sealed object. The second is the wrapped key, and one chunk follows.
+const SEALED: &[u8] = b"ottla sealed 1\n";
+
+/// The RSA keys of `encryption.key.pairs`.
+#[derive(Clone)]
+pub struct Keys {
+    /// The id of the key that wraps new data keys.
+    active: String,
+    by_id: Arc<BTreeMap<String, PrivateKey>>,
+}
+
+impl fmt::Debug for Keys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.by_id.keys()).finish()
+    }
+}
+
+impl Keys {
+    /// Reads the key files that the `encryption.key.*` settings name.
+    pub(crate) fn load(settings: &BTreeMap<String, String>) -> Result<Keys, String> {
+        let setting =
+            |name: &str| settings.get(name).map(|value| value.trim()).ok_or_else(|| format!("encryption needs the setting {name}"));
+        let mut by_id = BTreeMap::new();
+        for id in setting("encryption.key.pairs")?.split(',').map(str::trim) {
+            if id.is_empty() || id.contains([':', '\n']) {
+                return Err(format!("'{id}' in encryption.key.pairs must be a name without a colon"));
+            }
+            let path = setting(&format!("encryption.key.pairs.{id}.private.key.file"))?;
+            let der = read_pem(path)?;
+            let private = PrivateKey::from_pkcs8_der(&der).ok().or_else(|| PrivateKey::from_pkcs1_der(&der).ok());
+            let private = private.ok_or_else(|| format!("{path} is not an RSA private key without a password"))?;
+            // The plug-in would encrypt with a public key that does not fit, and nobody could read the result.
+            if let Ok(public) = setting(&format!("encryption.key.pairs.{id}.public.key.file"))
+                && PublicKey::from_public_key_der(&read_pem(public)?).ok().as_ref() != Some(private.as_public_key())
+            {
+                return Err(format!("{public} is not the public key of {path}"));
+            }
+            by_id.insert(id.to_owned(), private);
+        }
+        let keys = Keys { active: setting("encryption.key.pair.id")?.to_owned(), by_id: Arc::new(by_id) };
+        keys.new_data_key(Vec::new()).map_err(|error| error.to_string())?;
+        Ok(keys)
+    }
+
+    /// Returns a new data key, and its wrapped form `KEYID:BASE64`.
+    pub(crate) fn new_data_key(&self, aad: Vec<u8>) -> Result<(DataKey, String), RemoteError> {
+        let (id, secret) = (&self.active, random::<32>()?);
+        let pair = self.by_id.get(id).ok_or_else(|| RemoteError::Key(format!("the key '{id}' is not in encryption.key.pairs")))?;
+        let wrapped = pair.as_public_key().oaep_encrypt_with_rng::<Sha3_512, _>(&mut SystemRandom, &secret);
+        let wrapped =
+            wrapped.map_err(|error| RemoteError::Key(format!("the key '{id}' cannot encrypt ({error}); use 2048 bits or more")))?;
+        Ok((DataKey::new(&secret, aad).expect("32 bytes are a key"), format!("{id}:{}", STANDARD.encode(wrapped))))
+    }
+
+    /// Encrypts an object that is not a segment. It opens only under the same `name`.
+    pub fn seal(&self, name: &str, plain: &[u8]) -> Result<Vec<u8>, RemoteError> {
+        let (key, wrapped) = self.new_data_key(name.as_bytes().to_vec())?;
+        let mut sealed = [SEALED, wrapped.as_bytes(), b"\n".as_slice()].concat();
+        key.encrypt(plain, &mut sealed)?;
+        Ok(sealed)
+    }
+
+    /// Decrypts what [`Keys::seal`] has returned.
+    pub fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, RemoteError> {
+        let damaged = |reason: &str| RemoteError::Damaged { object: name.to_owned(), reason: reason.to_owned() };
+        let rest = sealed.strip_prefix(SEALED).ok_or_else(|| damaged("it is not encrypted"))?;
+        let end = rest.iter().take(8192).position(|byte| *byte == b'\n').ok_or_else(|| damaged("it has no data key"))?;
+        let key = DataKey::from_wrapped(Some(self), name, &String::from_utf8_lossy(&rest[..end]), name.as_bytes().to_vec())?;
+        key.decrypt(&rest[end + 1..]).map_err(damaged)
+    }
+
+    pub fn is_sealed(bytes: &[u8]) -> bool {
+        bytes.starts_with(SEALED)
+    }
+}
+
+/// Returns the first block of a PEM file. Like the plug-in, it accepts lines of any length.
+fn read_pem(path: &str) -> Result<Vec<u8>, String> {
+    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read the key file {path}: {error}"))?;
+    let lines = text.lines().map(str::trim).skip_while(|line| !line.starts_with("-----BEGIN")).skip(1);
+    let content: String = lines.take_while(|line| !line.starts_with("-----END")).collect();
+    STANDARD.decode(content).ok().filter(|der| !der.is_empty()).ok_or_else(|| format!("{path} is not a PEM file without a password"))
+}
+
+/// The key of one segment, with the additional data that each of its chunks authenticates.
+pub(crate) struct DataKey {
+    key: LessSafeKey,
+    aad: Vec<u8>,
+}
+
+impl DataKey {
+    fn new(secret: &[u8], aad: Vec<u8>) -> Option<DataKey> {
+        Some(DataKey { key: LessSafeKey::new(UnboundKey::new(&AES_256_GCM, secret).ok()?), aad })
+    }
+
+    /// Decrypts the data key of `object`.
+    pub(crate) fn from_wrapped(keys: Option<&Keys>, object: &str, wrapped: &str, aad: Vec<u8>) -> Result<DataKey, RemoteError> {
+        let parts = wrapped.split_once(':').and_then(|(id, rest)| Some((id, STANDARD.decode(rest).ok()?)));
+        let Some((id, encrypted)) = parts else {
+            return Err(RemoteError::Damaged { object: object.to_owned(), reason: "its data key is malformed".to_owned() });
+        };
+        let name = id.escape_debug();
+        let Some(pair) = keys.and_then(|keys| keys.by_id.get(id)) else {
+            return Err(RemoteError::Key(format!(
+                "{object} is encrypted with the key '{name}'; add it to rsm.config.encryption.key.pairs"
+            )));
+        };
+        let secret = pair.oaep_decrypt_with_rng::<Sha3_512, _>(&mut SystemRandom, &encrypted).ok();
+        secret.and_then(|secret| DataKey::new(&secret, aad)).ok_or_else(|| {
+            RemoteError::Key(format!("the key '{name}' does not decrypt {object}: the key file has changed, or the object is damaged"))
+        })
+    }
+
+    /// Appends a nonce, the encrypted bytes and the tag to `out`.
+    pub(crate) fn encrypt(&self, plain: &[u8], out: &mut Vec<u8>) -> Result<(), RemoteError> {
+        let nonce = random::<NONCE_LEN>()?;
+        out.reserve(plain.len() + OVERHEAD);
+        out.extend_from_slice(&nonce);
+        let start = out.len();
+        out.extend_from_slice(plain);
+        let tag = self.key.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), Aad::from(&self.aad), &mut out[start..]);
+        out.extend_from_slice(tag.map_err(|_| RemoteError::Key("a chunk is too large to encrypt".to_owned()))?.as_ref());
+        Ok(())
+    }
+
+    pub(crate) fn decrypt(&self, chunk: &[u8]) -> Result<Vec<u8>, &'static str> {
+        const INVALID: &str = "the encrypted bytes do not match their tag";
+        let (nonce, rest) = chunk.split_first_chunk::<NONCE_LEN>().ok_or(INVALID)?;
+        let mut plain = rest.to_vec();
+        let len =
+            self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&self.aad), &mut plain).map_err(|_| INVALID)?.len();
+        plain.truncate(len);
+        Ok(plain)
+    }
+}
+
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], RemoteError> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(|error| RemoteError::Key(format!("the system gives no random bytes: {error}")))?;
+    Ok(bytes)
+}
+
+/// The system's randomness, for the padding and blinding of RSA.
+struct SystemRandom;
+
+impl TryRng for SystemRandom {
+    type Error = getrandom::Error;
+
+    fn try_next_u32(&mut self) -> Result<u32, getrandom::Error> {
+        getrandom::u32()
+    }
+
+    fn try_next_u64(&mut self) -> Result<u64, getrandom::Error> {
+        getrandom::u64()
+    }
+
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), getrandom::Error> {
+        getrandom::fill(bytes)
+    }
+}
+
+impl TryCryptoRng for SystemRandom {}

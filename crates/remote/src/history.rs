@@ -1,0 +1,125 @@
+//! What a partition's manifests alone say about its log.
+//!
+//! After an unclean election the store can hold two histories for the same offsets. The segment with
+//! the highest leader epoch belongs to the one that survived, and its epochs select the others.
+
+use std::cmp::Reverse;
+use std::ops::Range;
+
+use ottla_wire::common::uuid::Uuid;
+
+use crate::segment::SegmentMetadata;
+
+/// The remote segments of one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct History {
+    pub topic: String,
+    pub topic_id: Uuid,
+    pub partition: i32,
+    /// The epochs from the log start to the end, as of the last upload.
+    pub leader_epochs: Vec<(i32, i64)>,
+    /// The segments that hold the log, in its order. There is at least one. They can overlap, and one
+    /// from before an unclean election counts only in part: see [`History::offsets_of`].
+    pub segments: Vec<SegmentMetadata>,
+    /// The segments that are covered by those, lie below the log start, or are of another history.
+    pub others: Vec<SegmentMetadata>,
+}
+
+/// A transaction whose marker is not in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpenTxn {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub coordinator_epoch: i32,
+    pub first_offset: i64,
+    /// Only decided records are uploaded, but only our manifests record the decision.
+    pub is_aborted: Option<bool>,
+}
+
+impl History {
+    /// Returns the segment whose epochs select the others.
+    pub(crate) fn newest(segments: &[SegmentMetadata]) -> Option<&SegmentMetadata> {
+        segments
+            .iter()
+            .max_by_key(|segment| (epoch_at(&segment.leader_epochs, segment.end_offset), segment.end_offset, segment.event_timestamp_ms))
+    }
+
+    /// Sorts `all` segments by the checkpoint of the `newest`. Returns `None` if that does not fit
+    /// its own segment.
+    pub(crate) fn new(newest: &SegmentMetadata, mut leader_epochs: Vec<(i32, i64)>, mut all: Vec<SegmentMetadata>) -> Option<History> {
+        leader_epochs.retain(|(_, start)| *start <= newest.end_offset);
+        let mut history = History {
+            topic: newest.topic.clone(),
+            topic_id: newest.topic_id,
+            partition: newest.partition,
+            leader_epochs,
+            segments: Vec::new(),
+            others: Vec::new(),
+        };
+        // The newest segments come first, so that they win over those that they cover.
+        all.sort_by_cached_key(|segment| {
+            let offsets = history.offsets_of(segment);
+            (Reverse(offsets.end), offsets.start, Reverse(segment.event_timestamp_ms))
+        });
+        let mut covered_from = i64::MAX;
+        for segment in all {
+            let offsets = history.offsets_of(&segment);
+            // A part of a segment has no producer snapshot, so it cannot end the log or border a hole.
+            let is_usable = offsets.end > segment.end_offset || offsets.end >= covered_from;
+            if !offsets.is_empty() && offsets.start < covered_from && is_usable {
+                covered_from = offsets.start;
+                history.segments.push(segment);
+            } else {
+                history.others.push(segment);
+            }
+        }
+        history.segments.reverse();
+        history.others.reverse();
+        (history.end_offset() == newest.end_offset + 1).then_some(history)
+    }
+
+    /// Returns the offsets at which a segment has the records of this history.
+    pub fn offsets_of(&self, segment: &SegmentMetadata) -> Range<i64> {
+        let (ours, theirs) = (&self.leader_epochs, &segment.leader_epochs);
+        let start = ours.first().into_iter().chain(theirs.first()).map(|(_, start)| *start).fold(segment.start_offset, i64::max);
+        let later =
+            ours[ours.partition_point(|(_, offset)| *offset <= start)..].iter().take_while(|(_, offset)| *offset <= segment.end_offset);
+        let borders = later.chain(theirs).map(|(_, offset)| *offset).chain([start]);
+        let differing = borders.filter(|offset| *offset >= start && epoch_at(ours, *offset) != epoch_at(theirs, *offset));
+        start..differing.fold(segment.end_offset + 1, i64::min)
+    }
+
+    pub fn start_offset(&self) -> i64 {
+        self.segments.first().map_or(0, |first| self.offsets_of(first).start)
+    }
+
+    /// Returns the offset after the last segment.
+    pub fn end_offset(&self) -> i64 {
+        self.segments.last().map_or(0, |last| last.end_offset + 1)
+    }
+
+    /// Returns the offsets between the start and the end that no segment has.
+    pub fn holes(&self) -> Vec<Range<i64>> {
+        self.segments.windows(2).map(|pair| self.between(&pair[0], &pair[1])).filter(|hole| !hole.is_empty()).collect()
+    }
+
+    /// Splits the history at its holes.
+    pub fn runs(&self) -> Vec<History> {
+        let run = |segments: &[SegmentMetadata]| History {
+            topic: self.topic.clone(),
+            leader_epochs: self.leader_epochs.clone(),
+            segments: segments.to_vec(),
+            others: Vec::new(),
+            ..*self
+        };
+        self.segments.chunk_by(|earlier, later| self.between(earlier, later).is_empty()).map(run).collect()
+    }
+
+    fn between(&self, earlier: &SegmentMetadata, later: &SegmentMetadata) -> Range<i64> {
+        self.offsets_of(earlier).end..self.offsets_of(later).start
+    }
+}
+
+fn epoch_at(epochs: &[(i32, i64)], offset: i64) -> Option<i32> {
+    epochs[..epochs.partition_point(|(_, start)| *start <= offset)].last().map(|(epoch, _)| *epoch)
+}

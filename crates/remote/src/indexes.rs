@@ -1,0 +1,88 @@
+//! Reads a segment's indexes from memory. They come from a store, so these parsers refuse
+//! what a broker would repair in its own files.
+
+use bytes::Bytes;
+use ottla_log::storage::inspect::{IndexEntry, OffsetPosition, TimestampOffset, snapshot_producers};
+
+use crate::segment::{AbortedTxn, IndexType};
+
+const TXN_ENTRY_SIZE: usize = 34;
+
+/// Checks an index as far as that is possible without the batches, and removes any padding.
+pub(crate) fn checked(index: IndexType, bytes: Bytes) -> Result<Bytes, String> {
+    match index {
+        IndexType::Offset => ascending::<8>(bytes).ok_or_else(|| "the offset index is malformed".to_owned()),
+        IndexType::Timestamp => ascending::<12>(bytes).ok_or_else(|| "the time index is malformed".to_owned()),
+        IndexType::ProducerSnapshot => snapshot_producers(&bytes).map(|_| bytes).map_err(|problem| problem.to_string()),
+        IndexType::LeaderEpoch => leader_epochs(&bytes).map(|_| bytes),
+        IndexType::Transaction => aborted_txns(&bytes).map(|_| bytes),
+    }
+}
+
+/// An entry is two big-endian numbers, of which the second has four bytes. Neither may be negative or fall.
+fn ascending<const SIZE: usize>(bytes: Bytes) -> Option<Bytes> {
+    let (entries, rest) = bytes.as_chunks::<SIZE>();
+    let entries = &entries[..entries.iter().rposition(|entry| *entry != [0; SIZE]).map_or(0, |last| last + 1)];
+    let second = SIZE - 4;
+    let is_sorted = entries.windows(2).all(|pair| pair[0][..second] <= pair[1][..second] && pair[0][second..] <= pair[1][second..]);
+    let is_positive = entries.last().is_none_or(|last| last[0] < 0x80 && last[second] < 0x80);
+    (rest.is_empty() && is_sorted && is_positive).then(|| bytes.slice(..entries.len() * SIZE))
+}
+
+/// Returns the last entry of an offset index that is below `offset`.
+pub(crate) fn position_before(index: &[u8], base_offset: i64, offset: i64) -> Option<OffsetPosition> {
+    last_where::<OffsetPosition, 8>(index, base_offset, |entry| entry.offset < offset)
+}
+
+/// Returns the last entry of a time index that is below `timestamp_ms`.
+pub(crate) fn time_before(index: &[u8], base_offset: i64, timestamp_ms: i64) -> Option<TimestampOffset> {
+    last_where::<TimestampOffset, 12>(index, base_offset, |entry| entry.timestamp < timestamp_ms)
+}
+
+fn last_where<E: IndexEntry<SIZE>, const SIZE: usize>(index: &[u8], base_offset: i64, holds: impl Fn(E) -> bool) -> Option<E> {
+    let entries = index.as_chunks::<SIZE>().0;
+    entries[..entries.partition_point(|entry| holds(E::parse(entry, base_offset)))].last().map(|entry| E::parse(entry, base_offset))
+}
+
+/// Parses a leader epoch checkpoint.
+pub(crate) fn leader_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, String> {
+    let entry = |line: &str| -> Option<(i32, i64)> {
+        let (epoch, offset) = line.split_once(' ')?;
+        Some((epoch.parse().ok()?, offset.parse().ok()?))
+    };
+    let parse = || {
+        let mut lines = str::from_utf8(bytes).ok().filter(|text| text.ends_with('\n'))?.lines();
+        let (version, count) = (lines.next()?, lines.next()?.parse::<usize>().ok()?);
+        let epochs = lines.map(entry).collect::<Option<Vec<_>>>()?;
+        (version == "0" && count == epochs.len() && are_ascending(&epochs)).then_some(epochs)
+    };
+    parse().ok_or_else(|| "the leader epoch checkpoint is malformed".to_owned())
+}
+
+pub(crate) fn are_ascending(epochs: &[(i32, i64)]) -> bool {
+    epochs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1)
+}
+
+/// Parses a transaction index, whose entries are in the order of their markers.
+pub(crate) fn aborted_txns(bytes: &[u8]) -> Result<Vec<AbortedTxn>, String> {
+    let (entries, rest) = bytes.as_chunks::<TXN_ENTRY_SIZE>();
+    let parse = |entry: &[u8; TXN_ENTRY_SIZE]| {
+        let field = |n: usize| i64::from_be_bytes(entry[2..].as_chunks::<8>().0[n]);
+        let txn = AbortedTxn { producer_id: field(0), first_offset: field(1), last_offset: field(2), last_stable_offset: field(3) };
+        let is_sane = (0..=txn.last_offset).contains(&txn.first_offset) && txn.last_stable_offset <= txn.last_offset.saturating_add(1);
+        (entry.starts_with(&[0, 0]) && is_sane).then_some(txn)
+    };
+    let txns = entries.iter().map(parse).collect::<Option<Vec<_>>>();
+    let txns = txns.filter(|txns| rest.is_empty() && txns.is_sorted_by_key(|txn| txn.last_offset));
+    txns.ok_or_else(|| "the transaction index is malformed".to_owned())
+}
+
+/// Returns the bytes of a transaction index.
+pub(crate) fn txn_index(txns: &[AbortedTxn]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(txns.len() * TXN_ENTRY_SIZE);
+    for txn in txns {
+        bytes.extend_from_slice(&[0, 0]);
+        bytes.extend([txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable_offset].into_iter().flat_map(i64::to_be_bytes));
+    }
+    bytes
+}

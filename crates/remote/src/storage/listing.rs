@@ -1,0 +1,198 @@
+//! Finds segments, partitions and transactions in a bucket without the metadata topic.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesOrdered, StreamExt};
+use ottla_log::storage::inspect::snapshot_producers;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::Batches;
+
+use super::RemoteStorage;
+use crate::error::RemoteError;
+use crate::history::{History, OpenTxn};
+use crate::indexes;
+use crate::layout::{LOG, Layout, MANIFEST};
+use crate::segment::{AbortedTxn, IndexType, ListedSegment, SegmentMetadata};
+
+const CONCURRENT_REQUESTS: usize = 64;
+
+impl RemoteStorage {
+    /// Lists the segments of all topics, or of those with this name, by topic, partition and offset.
+    pub async fn list(&self, topic: Option<&str>) -> Result<Vec<ListedSegment>, RemoteError> {
+        let (prefix, layout) = (&self.0.config.prefix, self.0.layout);
+        let start = topic.map_or_else(|| prefix.clone(), |topic| format!("{prefix}{topic}-"));
+        let objects = self.0.bucket.list(&start).await.map_err(|error| RemoteError::Unavailable(self.mask(error.to_string())))?;
+        let (prefix, wanted) = (prefix.clone(), topic.map(str::to_owned));
+        self.decode(move || {
+            let mut segments = BTreeMap::new();
+            for object in objects {
+                let Some((name, suffix)) = object.key.strip_prefix(prefix.as_str()).and_then(|key| layout.parse(key)) else { continue };
+                let SegmentMetadata { topic, topic_id, partition, start_offset, id, .. } = name;
+                if wanted.as_ref().is_some_and(|wanted| *wanted != topic) {
+                    continue;
+                }
+                let entry = segments.entry((topic.clone(), topic_id, partition, start_offset, id));
+                let listed = entry.or_insert(ListedSegment {
+                    topic,
+                    topic_id,
+                    partition,
+                    start_offset,
+                    id,
+                    is_whole: false,
+                    stored_bytes: 0,
+                    modified_ms: 0,
+                });
+                listed.is_whole |= suffix == layout.suffixes()[0];
+                listed.stored_bytes = listed.stored_bytes.saturating_add(object.size);
+                listed.modified_ms = listed.modified_ms.max(object.modified_ms);
+            }
+            segments.into_values().collect()
+        })
+        .await
+    }
+
+    /// Returns the metadata of a whole segment.
+    pub async fn describe(&self, listed: &ListedSegment) -> Result<SegmentMetadata, RemoteError> {
+        let name = named(listed);
+        if self.0.layout == Layout::LocalTieredStorage {
+            return self.describe_files(name, listed.modified_ms).await;
+        }
+        let (key, manifest) = (self.key(&name, MANIFEST)?, self.download_manifest(&name).await?);
+        // The plug-in's manifest has no CRC, and here no metadata can confirm it.
+        if manifest.additions.is_none() && manifest != self.download_manifest(&name).await? {
+            return Err(self.damaged(&key, "the store has returned two different contents"));
+        }
+        // A prefix need not end with a slash, so a key does not show where the topic's name begins.
+        if manifest.segment.topic != listed.topic {
+            let (name, topic) = (self.name(&key), manifest.segment.topic.escape_debug().to_string());
+            return Err(RemoteError::Config(format!(
+                "{name} is of the topic '{topic:.249}', so it was written with another rsm.config.key.prefix"
+            )));
+        }
+        Ok(manifest.segment)
+    }
+
+    /// Derives the metadata from the indexes and the last batches.
+    async fn describe_files(&self, name: SegmentMetadata, modified_ms: i64) -> Result<SegmentMetadata, RemoteError> {
+        let (start, size_bytes) = (name.start_offset, self.size_of(&self.key(&name, LOG)?).await?);
+        let mut segment = SegmentMetadata { size_bytes, end_offset: i64::MAX - 1, broker_id: -1, event_timestamp_ms: modified_ms, ..name };
+        segment.txn_index_empty = match self.size_of(&self.index_key(&segment, IndexType::Transaction)?).await {
+            Err(RemoteError::Missing { .. }) => true,
+            size => size? == 0,
+        };
+        let (offsets, times) = (self.index(&segment, IndexType::Offset).await?, self.index(&segment, IndexType::Timestamp).await?);
+        segment.max_timestamp_ms = indexes::time_before(&times, start, i64::MAX).map_or(-1, |entry| entry.timestamp);
+        let mut offset = indexes::position_before(&offsets, start, i64::MAX).map_or(start, |entry| entry.offset);
+        let mut end = start;
+        while let Some(read) = self.read(&segment, offset, i64::MAX, 1 << 20, true).await? {
+            let timestamps = Batches::new(&read.records).flatten().map(|batch| batch.header().max_timestamp);
+            segment.max_timestamp_ms = timestamps.fold(segment.max_timestamp_ms, i64::max);
+            (offset, end) = (read.next_offset, read.next_offset - 1);
+        }
+        segment.end_offset = end;
+        let epochs = self.leader_epochs(&segment).await?;
+        let within = &epochs[epochs.partition_point(|(_, offset)| *offset <= start).saturating_sub(1)..];
+        segment.leader_epochs =
+            within.iter().filter(|(_, offset)| *offset <= end).map(|(epoch, offset)| (*epoch, start.max(*offset))).collect();
+        Ok(segment)
+    }
+
+    /// Deletes a listed segment, unless its manifest shows that it belongs to another prefix.
+    pub async fn delete_listed(&self, listed: &ListedSegment) -> Result<(), RemoteError> {
+        if listed.is_whole && self.0.layout == Layout::Aiven {
+            match self.describe(listed).await {
+                Ok(_) | Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.delete(&named(listed)).await
+    }
+
+    /// Returns the partitions of the whole segments among `listed`. Fails if one cannot be described.
+    pub async fn histories(&self, listed: &[ListedSegment]) -> Result<Vec<History>, RemoteError> {
+        let whole: Vec<&ListedSegment> = listed.iter().filter(|listed| listed.is_whole).collect();
+        let mut partitions: BTreeMap<(String, Uuid, i32), Vec<SegmentMetadata>> = BTreeMap::new();
+        for segment in concurrently(whole.len(), |n| Box::pin(self.describe(whole[n]))).await? {
+            partitions.entry((segment.topic.clone(), segment.topic_id, segment.partition)).or_default().push(segment);
+        }
+        let mut partitions: Vec<Vec<SegmentMetadata>> = partitions.into_values().collect();
+        let histories = concurrently(partitions.len(), |n| Box::pin(self.history(std::mem::take(&mut partitions[n])))).await?;
+        Ok(histories.into_iter().flatten().collect())
+    }
+
+    /// Returns the history of one partition's segments, or `None` if there are none.
+    pub async fn history(&self, segments: Vec<SegmentMetadata>) -> Result<Option<History>, RemoteError> {
+        let Some(newest) = History::newest(&segments).cloned() else { return Ok(None) };
+        let (key, epochs) = (self.index_key(&newest, IndexType::LeaderEpoch)?, self.leader_epochs(&newest).await?);
+        let history = self.decode(move || History::new(&newest, epochs, segments)).await?;
+        history.map(Some).ok_or_else(|| self.damaged(&key, "its leader epochs differ from those in the manifest"))
+    }
+
+    /// Returns the transactions that have no marker at the history's end, oldest first.
+    pub async fn open_txns(&self, history: &History) -> Result<Vec<OpenTxn>, RemoteError> {
+        let Some(last) = history.segments.last() else { return Ok(Vec::new()) };
+        let (snapshot, aborted) = (self.index(last, IndexType::ProducerSnapshot).await?, self.aborted_txns(last).await?);
+        let mut open = Vec::new();
+        for producer in snapshot_producers(&snapshot).expect("the download has checked the snapshot") {
+            let Some(first_offset) = producer.current_txn_first_offset else { continue };
+            let is_aborted = aborted.as_ref().map(|txns| {
+                txns.iter().rev().take_while(|txn| txn.last_offset > last.end_offset).any(|txn| txn.producer_id == producer.producer_id)
+            });
+            let (producer_id, producer_epoch) = (producer.producer_id, producer.producer_epoch);
+            open.push(OpenTxn { producer_id, producer_epoch, coordinator_epoch: producer.coordinator_epoch, first_offset, is_aborted });
+        }
+        open.sort_by_key(|txn| txn.first_offset);
+        Ok(open)
+    }
+
+    /// Returns the aborted transactions that overlap segment `n` of a history without holes, except
+    /// the [open ones](RemoteStorage::open_txns) whose end is unknown. They are sorted by producer.
+    pub async fn aborted_in(&self, history: &History, n: usize) -> Result<Vec<AbortedTxn>, RemoteError> {
+        let (wanted, mut found) = (history.offsets_of(&history.segments[n]), Vec::new());
+        for at in n..history.segments.len() {
+            let segment = &history.segments[at];
+            let end = history.offsets_of(segment).end;
+            // The manifest of a segment that counts only in part has the decisions of another history.
+            if (at == n || at + 1 == history.segments.len())
+                && end > segment.end_offset
+                && let Some(all) = self.aborted_txns(segment).await?
+            {
+                found.extend_from_slice(&all);
+                break;
+            }
+            let index = self.txn_index(segment).await?;
+            let index = &index[..index.partition_point(|txn| txn.last_offset < end)];
+            found.extend_from_slice(index);
+            if index.last().is_some_and(|txn| txn.last_stable_offset >= wanted.end) {
+                break;
+            }
+        }
+        found.retain(|txn| txn.first_offset < wanted.end && txn.last_offset >= wanted.start);
+        found.sort();
+        found.dedup();
+        Ok(found)
+    }
+}
+
+fn named(listed: &ListedSegment) -> SegmentMetadata {
+    let ListedSegment { topic_id, partition, start_offset, id, .. } = *listed;
+    SegmentMetadata { topic: listed.topic.clone(), topic_id, partition, start_offset, id, ..SegmentMetadata::default() }
+}
+
+/// Runs `count` requests, several at a time, and returns their results in order.
+async fn concurrently<'a, T>(
+    count: usize,
+    mut request: impl FnMut(usize) -> BoxFuture<'a, Result<T, RemoteError>>,
+) -> Result<Vec<T>, RemoteError> {
+    let (mut running, mut results) = (FuturesOrdered::new(), Vec::with_capacity(count));
+    loop {
+        while running.len() < CONCURRENT_REQUESTS && results.len() + running.len() < count {
+            running.push_back(request(results.len() + running.len()));
+        }
+        match running.next().await {
+            Some(result) => results.push(result?),
+            None => return Ok(results),
+        }
+    }
+}
