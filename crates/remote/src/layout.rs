@@ -48,10 +48,13 @@ impl Layout {
 
     /// Returns the part of a segment's keys between the prefix and the suffix.
     pub(crate) fn path(self, segment: &SegmentMetadata) -> String {
-        let SegmentMetadata { topic, topic_id, partition, start_offset, id, .. } = segment;
+        format!("{}{:020}-{}", self.folder(&segment.topic, segment.topic_id, segment.partition), segment.start_offset, segment.id)
+    }
+
+    pub(crate) fn folder(self, topic: &str, topic_id: Uuid, partition: i32) -> String {
         match self {
-            Layout::Aiven => format!("{topic}-{topic_id}/{partition}/{start_offset:020}-{id}"),
-            Layout::LocalTieredStorage => format!("{topic}-{partition}-{topic_id}/{start_offset:020}-{id}"),
+            Layout::Aiven => format!("{topic}-{topic_id}/{partition}/"),
+            Layout::LocalTieredStorage => format!("{topic}-{partition}-{topic_id}/"),
         }
     }
 

@@ -20,8 +20,17 @@ const CONCURRENT_REQUESTS: usize = 64;
 impl RemoteStorage {
     /// Lists the segments of all topics, or of those with this name, by topic, partition and offset.
     pub async fn list(&self, topic: Option<&str>) -> Result<Vec<ListedSegment>, RemoteError> {
+        self.list_from(&topic.map(|topic| format!("{topic}-")).unwrap_or_default(), topic).await
+    }
+
+    /// Lists the segments of one partition by offset.
+    pub async fn list_partition(&self, topic: &str, topic_id: Uuid, partition: i32) -> Result<Vec<ListedSegment>, RemoteError> {
+        self.list_from(&self.0.layout.folder(topic, topic_id, partition), Some(topic)).await
+    }
+
+    async fn list_from(&self, start: &str, topic: Option<&str>) -> Result<Vec<ListedSegment>, RemoteError> {
         let (prefix, layout) = (&self.0.config.prefix, self.0.layout);
-        let start = topic.map_or_else(|| prefix.clone(), |topic| format!("{prefix}{topic}-"));
+        let start = format!("{prefix}{start}");
         let objects = self.0.bucket.list(&start).await.map_err(|error| RemoteError::Unavailable(self.mask(error.to_string())))?;
         let (prefix, wanted) = (prefix.clone(), topic.map(str::to_owned));
         self.decode(move || {
