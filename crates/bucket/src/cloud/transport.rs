@@ -237,7 +237,7 @@ impl Shared {
             (_, "RequestTimeTooSkewed", _) => advised(ErrorKind::Denied, "set this machine's clock"),
             (401, ..) | (_, "ExpiredToken" | "InvalidToken", _) => advised(ErrorKind::Denied, &format!("check {}", self.dialect.login())),
             (403, ..) => advised(ErrorKind::Denied, &format!("check {}, and the rights of that login", self.dialect.login())),
-            (300..400, ..) => advised(ErrorKind::Unavailable, "redirects are not followed, so check the endpoint"),
+            (300..=399, ..) => advised(ErrorKind::Unavailable, "redirects are not followed, so check the endpoint"),
             _ => advised(ErrorKind::Unavailable, "check the endpoint and the bucket"),
         };
         error.answer = Some(Answer { status, code });

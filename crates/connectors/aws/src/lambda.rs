@@ -2,7 +2,6 @@
 //! Reference of AWS Lambda.
 
 use async_trait::async_trait;
-use hyper::Method;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context, Properties, Result};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::OnBadRecord;
@@ -151,7 +150,7 @@ impl Receiver for Function {
         let call = Call {
             headers: vec![("x-amz-invocation-type", kind.to_owned()), ("content-type", "application/json".to_owned())],
             body: [&b"["[..], &bodies.join(&b','), b"]"].concat().into(),
-            ..Call::new(Method::POST, &self.path)
+            path: self.path.clone(),
         };
         let mut retries = self.retries;
         loop {

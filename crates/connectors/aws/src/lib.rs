@@ -1,7 +1,7 @@
 //! The sinks for S3, directories and Lambda of ottla's Kafka Connect.
 //!
 //! `objects` cuts partitions into objects, which `s3` or `directory` stores. `lambda` calls a
-//! function. `service` signs the requests to AWS.
+//! function. `service` signs those calls.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

@@ -1,4 +1,4 @@
-//! Signs and sends the requests to one service of AWS.
+//! Reads the login to AWS, and signs and sends the requests to a service other than S3.
 //!
 //! Invariant: credentials come from the config, the worker's variables, its profile or its web
 //! identity. No command runs, and no metadata address is asked.
@@ -18,7 +18,6 @@ use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::url;
 use ottla_security::internal::{AwsCredentials, ServerCredentials, SignedRequest, Signer, sts_url};
 use ottla_security::secret::Secret;
-use ring::digest::{SHA256, digest};
 
 pub(crate) const LOGIN: &str = "aws.access.key.id and aws.secret.access.key, or the worker's AWS credentials";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,21 +47,28 @@ pub(crate) fn check_region(region: &str) -> Result<(), String> {
     if is_valid { Ok(()) } else { Err("expected a region such as eu-west-1".to_owned()) }
 }
 
+/// Returns the access key of the config, if it has one.
+pub(crate) fn access_key(config: &Config) -> Checked<Option<AwsCredentials>> {
+    Ok(match ["aws.access.key.id", "aws.secret.access.key", "aws.session.token"].map(|key| config.optional(key)) {
+        [Some(id), Some(secret), token] => Some(AwsCredentials {
+            access_key_id: id.to_owned(),
+            secret_access_key: Secret::new(secret),
+            session_token: token.map(Secret::new),
+            expires_at_ms: None,
+        }),
+        [None, None, None] => None,
+        _ => return Err(problem("aws.secret.access.key", "set it together with aws.access.key.id")),
+    })
+}
+
+/// A POST request.
 #[derive(Clone)]
 pub(crate) struct Call {
-    pub(crate) method: Method,
     /// Its segments are escaped.
     pub(crate) path: String,
-    pub(crate) query: Vec<(&'static str, String)>,
     /// The names are in lower case.
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: Bytes,
-}
-
-impl Call {
-    pub(crate) fn new(method: Method, path: &str) -> Call {
-        Call { method, path: path.to_owned(), query: Vec::new(), headers: Vec::new(), body: Bytes::new() }
-    }
 }
 
 pub(crate) struct Service {
@@ -91,16 +97,7 @@ impl Service {
         timeout: Duration,
     ) -> Checked<Service> {
         let endpoint = url::base(endpoint).and_then(|base| url::parse(&base)).map_err(|reason| problem(key, reason))?;
-        let keys = match ["aws.access.key.id", "aws.secret.access.key", "aws.session.token"].map(|key| config.optional(key)) {
-            [Some(id), Some(secret), token] => Some(AwsCredentials {
-                access_key_id: id.to_owned(),
-                secret_access_key: Secret::new(secret),
-                session_token: token.map(Secret::new),
-                expires_at_ms: None,
-            }),
-            [None, None, None] => None,
-            _ => return Err(problem("aws.secret.access.key", "set it together with aws.access.key.id")),
-        };
+        let keys = access_key(config)?;
         let prefix = endpoint.path().trim_end_matches('/').to_owned();
         Ok(Service {
             client: Client::new(proxy.read(config)?, client_tls(config, "aws.", &[])?, CONNECT_TIMEOUT, timeout),
@@ -119,29 +116,23 @@ impl Service {
                 self.of_worker.get(now_ms).await.map_err(|problem| ConnectError::failed(format!("No aws.access.key.id, and {problem}")))?
             }
         };
-        let (scope, method, body) = (Arc::clone(&self.scope), call.method.clone(), call.body.clone());
-        // To hash a part takes tens of milliseconds.
+        let (scope, body) = (Arc::clone(&self.scope), call.body.clone());
+        // To hash a large body takes tens of milliseconds.
         let signed = tokio::task::spawn_blocking(move || scope.sign(call, &credentials, now_ms));
         let (url, headers) = signed.await.map_err(ConnectError::failed)??;
-        self.client.send(method, &url, headers, body).await
+        self.client.send(Method::POST, &url, headers, body).await
     }
 }
 
 impl Scope {
     fn sign(&self, call: Call, credentials: &AwsCredentials, now_ms: i64) -> Result<(String, HeaderMap)> {
-        let Call { method, path, query, mut headers, body } = call;
+        let Call { path, mut headers, body } = call;
         let path = format!("{}{path}", self.prefix);
-        let fields = url::form(&query.iter().map(|(name, value)| (*name, value.as_str())).collect::<Vec<_>>());
-        let url = format!("{}{path}{}{fields}", self.server, if fields.is_empty() { "" } else { "?" });
+        let url = format!("{}{path}", self.server);
         headers.push(("host", self.server.rsplit('/').next().unwrap_or_default().to_owned()));
-        // S3 signs the path as it is sent. All other services escape it once more.
-        let canonical = if self.name == "s3" {
-            headers.push(("x-amz-content-sha256", digest(&SHA256, &body).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()));
-            path
-        } else {
-            path.replace('%', "%25")
-        };
-        let request = SignedRequest { method: method.as_str(), path: &canonical, query, headers: headers.clone(), body: &body };
+        // All services but S3 sign a path that is escaped once more.
+        let canonical = path.replace('%', "%25");
+        let request = SignedRequest { method: "POST", path: &canonical, query: Vec::new(), headers: headers.clone(), body: &body };
         headers.extend(Signer { credentials, region: &self.region, service: self.name, now_ms }.sign(request));
         let mut map = HeaderMap::new();
         for (name, value) in headers {
