@@ -1,0 +1,199 @@
+//! The replicas of tiered partitions: rebuilds, early rolls, repairs, and brokers without the store.
+
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, wait_until};
+
+const KEEPS_ALL: &str = "local.retention.bytes=-2";
+
+fn await_isr(tiered: &Tiered, topic: &str, isr: &[i32]) {
+    let is_it = |found: Vec<i32>| found.len() == isr.len() && isr.iter().all(|id| found.contains(id));
+    wait_until(&format!("the ISR of {topic} is {isr:?}"), || tiered.partition(topic).is_some_and(|it| is_it(it.isr_nodes)));
+}
+
+fn await_offline(tiered: &Tiered, topic: &str, offline: &[i32]) {
+    wait_until(&format!("{offline:?} of {topic} are offline"), || tiered.partition(topic).is_some_and(|it| it.offline_replicas == offline));
+}
+
+fn reassign(tiered: &Tiered, replicas: &[i32]) {
+    let path = tiered.dir.path().join("plan.json");
+    std::fs::write(&path, format!(r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":{replicas:?}}}]}}"#))
+        .expect("written");
+    tiered.tool(&format!("kafka-reassign-partitions --execute --reassignment-json-file {}", path.display()));
+}
+
+fn stop(tiered: &mut Tiered, id: usize) {
+    assert_eq!(tiered.take(id).terminate(), Some(0));
+}
+
+fn restart(tiered: &mut Tiered, id: usize, settings: &[&str]) {
+    stop(tiered, id);
+    tiered.configure(id, settings);
+    tiered.start_node(id);
+}
+
+#[test]
+fn a_new_replica_continues_at_the_leaders_local_start_and_then_serves_all_epochs() {
+    let mut tiered = Tiered::start(2, &["follower.fetch.last.tiered.offset.enable=false"]);
+    tiered.create("t", "1", &["local.retention.bytes=15000"]);
+    tiered.produce("t", 0..20);
+    // The local start will be the first offset of an epoch.
+    restart(&mut tiered, 1, &[]);
+    tiered.produce("t", 20..35);
+    tiered.await_offset("t", LATEST_TIERED, 29);
+    tiered.await_offset("t", EARLIEST_LOCAL, 20);
+    reassign(&tiered, &[2]);
+    await_isr(&tiered, "t", &[2]);
+    assert_eq!((tiered.offset("t", EARLIEST), tiered.local_segments(2, "t")[0]), (0, 20));
+    tiered.take(2).kill();
+    tiered.start_node(2);
+    tiered.assert_has("t", 0..35);
+}
+
+#[test]
+fn a_new_replica_skips_the_uploads_and_its_leader_uploads_the_rest() {
+    let tiered = Tiered::start(2, &[]);
+    tiered.create("t", "1", &[KEEPS_ALL]);
+    tiered.produce("t", 0..35);
+    tiered.await_offset("t", LATEST_TIERED, 29);
+    reassign(&tiered, &[1, 2]);
+    await_isr(&tiered, "t", &[1, 2]);
+    assert!(tiered.local_segments(2, "t")[0] >= 30);
+    tiered.await_offset("t", LATEST_TIERED, 34);
+}
+
+#[test]
+fn only_a_follower_that_is_far_behind_gives_up_its_records() {
+    let mut tiered = Tiered::start(2, &[]);
+    tiered.create("t", "1:2", &[KEEPS_ALL]);
+    tiered.produce("t", 0..18);
+    tiered.await_offset("t", LATEST_TIERED, 9);
+    for (missed, uploaded, local_start) in [(18..22, 19, 0), (22..65, 59, 60)] {
+        stop(&mut tiered, 2);
+        tiered.produce("t", missed);
+        tiered.await_offset("t", LATEST_TIERED, uploaded);
+        tiered.start_node(2);
+        await_isr(&tiered, "t", &[1, 2]);
+        assert_eq!(tiered.local_segments(2, "t")[0], local_start);
+    }
+    reassign(&tiered, &[2]);
+    await_isr(&tiered, "t", &[2]);
+    tiered.assert_has("t", 0..65);
+}
+
+#[test]
+fn a_follower_copies_from_its_leader_when_the_store_fails() {
+    let tiered = Tiered::start(2, &[]);
+    tiered.create("t", "1", &[KEEPS_ALL]);
+    tiered.produce("t", 0..35);
+    tiered.await_offset("t", LATEST_TIERED, 29);
+    std::fs::rename(tiered.store(), tiered.dir.path().join("away")).expect("renamed");
+    std::fs::write(tiered.store(), "").expect("written");
+    reassign(&tiered, &[1, 2]);
+    await_isr(&tiered, "t", &[1, 2]);
+    assert_eq!(tiered.local_segments(2, "t")[0], 0);
+}
+
+#[test]
+fn kafka_15241_a_replica_follows_an_unclean_leader_from_below_its_local_start() {
+    let mut tiered = Tiered::start(3, &[]);
+    tiered.create("t", "1:2", &["unclean.leader.election.enable=true"]);
+    tiered.produce("t", 0..15);
+    tiered.await_offset("t", LATEST_TIERED, 9);
+    stop(&mut tiered, 2);
+    tiered.produce("t", 1015..1045);
+    tiered.await_offset("t", EARLIEST_LOCAL, 40);
+    stop(&mut tiered, 1);
+    tiered.start_node(2);
+    tiered.produce("t", 15..35);
+    wait_until("the new history has left the disk", || tiered.offset("t", EARLIEST_LOCAL) > 20);
+    tiered.start_node(1);
+    await_isr(&tiered, "t", &[1, 2]);
+    stop(&mut tiered, 2);
+    tiered.assert_has("t", 0..35);
+}
+
+#[test]
+fn the_upload_interval_closes_a_quiet_segment() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create("t", "1", &[KEEPS_ALL]);
+    tiered.produce("t", 0..2);
+    tiered.alter("t", "remote.upload.interval.ms=100");
+    tiered.await_offset("t", LATEST_TIERED, 1);
+    tiered.produce("t", 2..3);
+    tiered.await_offset("t", LATEST_TIERED, 2);
+}
+
+#[test]
+fn lost_epochs_and_checkpoints_cost_no_remote_record() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create("t", "1", &["local.retention.bytes=0"]);
+    tiered.produce("t", 0..15);
+    restart(&mut tiered, 1, &[]);
+    tiered.produce("t", 15..25);
+    tiered.await_offset("t", EARLIEST_LOCAL, 25);
+    stop(&mut tiered, 1);
+    for lost in ["t-0/leader-epoch-checkpoint", "log-start-offset-checkpoint"] {
+        std::fs::remove_file(tiered.data(1).join(lost)).expect("removed");
+    }
+    tiered.start_node(1);
+    tiered.assert_has("t", 0..25);
+}
+
+#[test]
+fn the_store_stands_in_for_a_damaged_segment_of_the_only_replica() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create("t", "1", &[KEEPS_ALL]);
+    tiered.produce("t", 0..35);
+    tiered.await_offset("t", LATEST_TIERED, 29);
+    let file = std::fs::File::options().write(true).open(tiered.data(1).join("t-0/00000000000000000010.log")).expect("opened");
+    std::os::unix::fs::FileExt::write_all_at(&file, b"x", 500).expect("written");
+    tiered.assert_has("t", 0..35);
+    assert_eq!(tiered.offset("t", EARLIEST_LOCAL), 20);
+}
+
+#[test]
+fn a_running_broker_without_the_store_refuses_only_tiered_partitions() {
+    let mut tiered = Tiered::start(2, &[]);
+    restart(&mut tiered, 2, &["remote.log.storage.system.enable=false"]);
+    tiered.create("plain", "2", &["remote.storage.enable=false"]);
+    tiered.create("later", "2:1", &["remote.storage.enable=false", KEEPS_ALL]);
+    tiered.create("t", "2:1", &[]);
+    tiered.produce("later", 0..5);
+    await_offline(&tiered, "t", &[2]);
+    tiered.alter("later", "remote.storage.enable=true");
+    for topic in ["t", "later"] {
+        await_offline(&tiered, topic, &[2]);
+        await_isr(&tiered, topic, &[1]);
+        assert!(tiered.log(2).contains(&format!("topic '{topic}' has remote.storage.enable=true and this broker has no remote storage")));
+    }
+    tiered.produce("later", 5..8);
+    restart(&mut tiered, 2, &[]);
+    tiered.produce("plain", 0..3);
+    tiered.assert_has("plain", 0..3);
+    assert!(!tiered.data(2).join("t-0").exists());
+    assert!(!tiered.log(2).contains("does not count as clean"));
+
+    tiered.alter("later", "remote.storage.enable=false,remote.log.delete.on.disable=true");
+    await_isr(&tiered, "later", &[1, 2]);
+    await_offline(&tiered, "later", &[]);
+}
+
+#[test]
+fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create("t", "1", &["local.retention.bytes=-2"]);
+    tiered.create("plain", "1", &["remote.storage.enable=false", "retention.bytes=1"]);
+    tiered.produce("t", 0..35);
+    tiered.alter("t", "local.retention.bytes=15000");
+    tiered.await_offset("t", EARLIEST_LOCAL, 20);
+    restart(&mut tiered, 1, &["remote.log.storage.system.enable=false", "log.retention.bytes=1"]);
+    await_offline(&tiered, "t", &[1]);
+    let check = std::process::Command::new(env!("CARGO_BIN_EXE_ottla")).args(["check", "--config", &tiered.properties(1)]).output();
+    let check = check.expect("runs");
+    assert!(!check.status.success() && String::from_utf8_lossy(&check.stdout).contains("its replicas would be offline"), "{check:?}");
+    // This shows that retention has run.
+    tiered.produce("plain", 0..11);
+    tiered.await_offset("plain", EARLIEST, 10);
+    restart(&mut tiered, 1, &["remote.log.storage.system.enable=true", "log.retention.bytes=-1"]);
+    assert_eq!(tiered.local_segments(1, "t"), [20, 30]);
+    tiered.assert_has("t", 0..35);
+}
