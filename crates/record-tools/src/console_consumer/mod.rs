@@ -19,6 +19,7 @@ pub(crate) mod key;
 mod look;
 pub(crate) mod options;
 mod partitions;
+mod printer;
 pub(crate) mod printing;
 pub(crate) mod progress;
 mod ranges;
@@ -129,7 +130,7 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
     }
     // This prints everything that was formatted, unless the reader of standard output is gone.
     let printed = tokio::select! {
-        printed = reading.print(&mut writer) => printed,
+        printed = reading.printer.print(&mut writer) => printed,
         () = stop.wait_for_second_signal() => false,
     };
     let count = reading.finish(session, printed, &end);
@@ -148,6 +149,12 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
     if let (Err(reason), true) = (committed, request.by_group) {
         session.warn(format_args!("could not commit the offsets, so the group will read the last records again: {reason}"));
     }
+    let end = close_output(session, writer, &stop, end).await;
+    conclude(session, request.systest_events, count, end)
+}
+
+/// Waits for the writer. Returns the reason for the end, which a failed write changes.
+async fn close_output(session: &mut Session, writer: Writer, stop: &Stop, mut end: End) -> End {
     tokio::select! {
         (out, result) = writer.finish() => {
             session.out = out;
@@ -159,7 +166,7 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
         }
         () = stop.wait_for_second_signal() => end = End::Stopped(Ending::Again),
     }
-    conclude(session, request.systest_events, count, end)
+    end
 }
 
 /// Returns a member of the group that starts with a topic's first record, unless the user has set

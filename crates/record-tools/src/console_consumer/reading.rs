@@ -21,7 +21,7 @@ use super::formatter::FormatError;
 use super::in_pipe::InPipe;
 use super::options::{Request, Start};
 use super::partitions::{self, Choice, Finder};
-use super::progress::Progress;
+use super::printer::Printer;
 use super::search::Search;
 use super::stop::{Ending, Stop};
 use super::waiting::IdleMember;
@@ -32,14 +32,8 @@ use crate::common::clock::{Clock, SystemClock};
 use crate::common::topic_partition::TopicPartition;
 use crate::connect;
 use crate::exit::Failure;
-use crate::readable;
 use crate::session::Session;
-use crate::to_print::{AS_BYTES, Shown, ToPrint};
-
-/// The size at which the buffer is passed to the writer, even if more records are available.
-const BUFFER: usize = 256 << 10;
-/// How long a search keeps the records that it has found, so that it need not write each alone.
-const HELD: Duration = Duration::from_millis(100);
+use crate::to_print::{AS_BYTES, ToPrint};
 
 /// Why reading ended.
 pub(crate) enum End {
@@ -88,21 +82,12 @@ pub(super) struct Reading<'a> {
     consumer: &'a Consumer,
     finder: &'a Finder,
     stop: &'a Stop,
-    decoding: Option<Box<Decoding>>,
-    search: Search,
+    pub(super) printer: Printer<'a>,
     /// Whether the user was told before the end why a search may have found nothing.
     has_explained: bool,
-    progress: Progress,
-    count: u64,
-    /// Formatted records that the writer does not have yet.
-    buffer: Vec<u8>,
     /// In a group, the offset of the first record of each partition that may not have been written.
     unwritten: BTreeMap<TopicPartition, i64>,
     in_pipe: InPipe,
-    /// Whether the user knows that the template prints a deletion like an empty value.
-    knows_of_deletions: bool,
-    /// Whether to say how to decode the next value that seems to have a schema.
-    hints_at_schemas: bool,
     /// If reading stops at the ends of the partitions, their end offsets as far as they are known.
     ends: Option<BTreeMap<TopicPartition, i64>>,
     /// Partitions whose end is not known yet.
@@ -115,7 +100,6 @@ pub(super) struct Reading<'a> {
     began: Instant,
     /// When the leaders were last asked for the ends of partitions.
     asked: Instant,
-    handed_over: Instant,
     idle_since: Instant,
     discovered: Instant,
 }
@@ -139,16 +123,10 @@ impl<'a> Reading<'a> {
             consumer,
             finder,
             stop,
-            decoding,
-            search,
+            printer: Printer::new(session, request, stop, decoding, search),
             has_explained: false,
-            progress: Progress::new(session, request.is_search),
-            count: 0,
-            buffer: Vec::with_capacity(2 * BUFFER),
             unwritten: BTreeMap::new(),
             in_pipe: InPipe::default(),
-            knows_of_deletions: session.quiet() || !request.formatter.hides_deletions(),
-            hints_at_schemas: request.hints_at_schemas,
             ends: None,
             endless: BTreeSet::new(),
             reached: BTreeSet::new(),
@@ -156,7 +134,6 @@ impl<'a> Reading<'a> {
             idle_member: watches.then(IdleMember::default),
             began: now,
             asked: now,
-            handed_over: now,
             idle_since: now,
             discovered: now,
         }
@@ -166,20 +143,15 @@ impl<'a> Reading<'a> {
     /// still contain formatted records.
     pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> End {
         let Err(end) = self.try_run(session, writer).await;
-        self.progress.hide();
-        match (end, self.stop.now()) {
-            // A signal has interrupted a filter.
-            (End::Failed(error), signal @ Ending::Signal(_)) if self.request.is_search && error.is::<FormatError>() => End::Stopped(signal),
-            (end, _) => end,
-        }
+        self.printer.ended(end)
     }
 
     /// Tells the user what a search has left out since the last call, and why it may be wrong.
     fn explain_search(&mut self, session: &mut Session, is_complete: bool) {
-        self.progress.hide();
-        self.search.conclude(session);
+        self.printer.progress.hide();
+        self.printer.search.conclude(session);
         let began_at_end = self.began_at_end();
-        if let Some(key) = self.search.key.as_mut().filter(|_| is_complete) {
+        if let Some(key) = self.printer.search.key.as_mut().filter(|_| is_complete) {
             let is_hashed = matches!(self.request.partitions, Choice::OfKey(_));
             let hashed = is_hashed.then(|| partitions::named(&self.consumer.assignment().into_iter().collect_set()));
             key.not_found(hashed.as_deref(), began_at_end).into_iter().for_each(|notice| session.warn(notice));
@@ -192,8 +164,8 @@ impl<'a> Reading<'a> {
 
     /// Returns whether a user watches a search of old records that has found nothing, and goes on.
     fn owes_explanation(&self) -> bool {
-        let is_watched = self.request.is_search && self.progress.is_wanted() && !self.request.by_group;
-        is_watched && !self.has_explained && self.count == 0 && self.ends.is_none() && !self.began_at_end()
+        let is_watched = self.request.is_search && self.printer.progress.is_wanted() && !self.request.by_group;
+        is_watched && !self.has_explained && self.printer.count == 0 && self.ends.is_none() && !self.began_at_end()
     }
 
     async fn try_run(&mut self, session: &mut Session, writer: &mut Writer) -> Result<Infallible, End> {
@@ -204,7 +176,7 @@ impl<'a> Reading<'a> {
         }
         self.idle_since = Instant::now();
         loop {
-            if self.is_enough() {
+            if self.printer.is_enough() {
                 return Err(End::Done);
             }
             match self.stop.now() {
@@ -212,7 +184,7 @@ impl<'a> Reading<'a> {
                 ending => return Err(End::Stopped(ending)),
             }
             if !self.poll(session, Duration::ZERO).await? {
-                self.hand_over(writer).await?;
+                self.printer.hand_over(writer).await?;
                 tokio::select! {
                     looked = self.look(session) => looked?,
                     ending = stop.wait() => return Err(End::Stopped(ending)),
@@ -224,11 +196,11 @@ impl<'a> Reading<'a> {
             }
             self.idle_since = Instant::now();
             if self.request.by_group {
-                let bytes = self.buffer.len();
-                self.hand_over(writer).await?;
+                let bytes = self.printer.buffer.len();
+                self.printer.hand_over(writer).await?;
                 self.written(writer, bytes).await?;
-            } else if self.buffer.len() >= BUFFER || (self.request.is_search && self.handed_over.elapsed() >= HELD) {
-                self.hand_over(writer).await?;
+            } else if self.printer.is_due() {
+                self.printer.hand_over(writer).await?;
             }
         }
     }
@@ -248,17 +220,17 @@ impl<'a> Reading<'a> {
         }
         // Without a group the consumer never has to return to a record, so the records are borrowed
         // instead of copied.
-        let (count_before, bytes_before) = (self.count, self.buffer.len());
+        let (count_before, bytes_before) = (self.printer.count, self.printer.buffer.len());
         let mut lent = Lent::default();
         let found = tokio::select! {
             biased;
             count = consumer.poll_visit(wait, |record| self.take_lent(session, record, &mut lent)) => count? > 0,
             ending = stop.wait() => return Err(End::Stopped(ending)),
         };
-        if let Err(end) = self.print_all(session, &lent.waiting).await {
+        if let Err(end) = self.printer.print_all(session, &lent.waiting).await {
             lent.end = Some(end);
         }
-        self.progress.add(self.count - count_before, (self.buffer.len().saturating_sub(bytes_before)) as u64);
+        self.printer.progress.add(self.printer.count - count_before, (self.printer.buffer.len().saturating_sub(bytes_before)) as u64);
         // Nothing after the end is needed, so the consumer can stop fetching these partitions.
         if !lent.reached.is_empty() {
             let _ = consumer.pause(&lent.reached);
@@ -275,7 +247,7 @@ impl<'a> Reading<'a> {
         if outcome.end.is_some() {
             return;
         }
-        if self.is_enough() {
+        if self.printer.is_enough() {
             outcome.end = Some(End::Done);
             return;
         }
@@ -309,118 +281,11 @@ impl<'a> Reading<'a> {
             headers: &headers,
             shown: AS_BYTES,
         };
-        let is_done = if outcome.waiting.is_empty() { self.print_one(session, &to_print) } else { Ok(false) };
+        let is_done = if outcome.waiting.is_empty() { self.printer.print_one(session, &to_print) } else { Ok(false) };
         match is_done {
             Ok(true) => {}
             Ok(false) => outcome.waiting.push(to_print.to_record()),
             Err(end) => outcome.end = Some(end),
-        }
-    }
-
-    /// Formats records that were read without a group, and waits for their schemas.
-    async fn print_all(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), End> {
-        for record in records {
-            if self.is_enough() {
-                return Err(End::Done);
-            }
-            let record = ToPrint::from(record);
-            while !self.print_one(session, &record)? {
-                self.fetch_schemas(&record).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn fetch_schemas(&mut self, record: &ToPrint<'_>) -> Result<(), End> {
-        let stop = self.stop;
-        for decoding in [&mut self.search.decoding, &mut self.decoding].into_iter().flatten() {
-            tokio::select! {
-                fetched = decoding.fetch(record) => fetched?,
-                ending = stop.wait() => return Err(End::Stopped(ending)),
-            }
-        }
-        Ok(())
-    }
-
-    fn is_enough(&self) -> bool {
-        self.request.max_messages.is_some_and(|max| self.count >= max)
-    }
-
-    /// Formats a record if it is in the requested time range and passes the filter. Returns false,
-    /// and does nothing, if its schemas have to be fetched first.
-    fn print_one(&mut self, session: &mut Session, record: &ToPrint<'_>) -> Result<bool, End> {
-        let from = if let Start::Time(from) = self.request.start { from } else { i64::MIN };
-        let to = self.request.to.unwrap_or(i64::MAX);
-        let is_early = matches!(self.start, Start::AtLeast(first) if record.offset < first);
-        // A record without a timestamp is in every time range.
-        if is_early || (record.timestamp >= 0 && !(from..to).contains(&record.timestamp)) {
-            return Ok(true);
-        }
-        let start = self.buffer.len();
-        let Some(is_found) = self.search.passes(record) else { return Ok(false) };
-        let selected = self.search.selected();
-        let written = match (is_found, &mut self.decoding) {
-            (Ok(false), _) => Ok(false),
-            (Err(_), _) if self.stop.now() != Ending::No => return Err(End::Stopped(self.stop.now())),
-            (Err(error), _) => Err(error),
-            (Ok(true), None) => write_if_wanted(self.request, record, selected, &mut self.buffer),
-            (Ok(true), Some(decoding)) => {
-                if !decoding.decode(record) {
-                    return Ok(false);
-                }
-                if decoding.problem().is_some() {
-                    self.progress.hide();
-                }
-                decoding.current(session, record).and_then(|decoded| write_if_wanted(self.request, &decoded, selected, &mut self.buffer))
-            }
-        };
-        self.progress.scan();
-        for decoding in [&self.search.decoding, &self.decoding].into_iter().flatten() {
-            decoding.tell(session, || self.progress.hide());
-        }
-        if matches!(written, Ok(false)) {
-            return Ok(true);
-        }
-        if record.value.is_none() && !std::mem::replace(&mut self.knows_of_deletions, true) {
-            self.progress.hide();
-            session.warn("a deletion is printed like an empty value; --formatter-property null.literal=NULL tells them apart");
-        }
-        let stays_bytes = |value| self.decoding.as_ref().is_none_or(|decoding| decoding.takes_for_long(value));
-        if self.hints_at_schemas && record.value.is_some_and(|value| readable::may_have_schema_id(value) && stays_bytes(value)) {
-            self.hints_at_schemas = false;
-            self.progress.hide();
-            session.warn("a value seems to have a schema; --schema-registry URL prints it as JSON");
-        }
-        let Err(error) = written else {
-            self.count += 1;
-            return Ok(true);
-        };
-        // Kafka's tool prints the columns before the one that fails, and counts the record.
-        if self.compat {
-            self.count += 1;
-        } else {
-            self.buffer.truncate(start);
-        }
-        if !self.request.skip_errors {
-            return Err(End::Failed(explained(record, error)));
-        }
-        self.progress.hide();
-        session.warn(format_args!("skipped: {}", crate::exit::one_line(&explained(record, error))));
-        Ok(true)
-    }
-
-    /// Passes the formatted records to the writer.
-    async fn hand_over(&mut self, writer: &mut Writer) -> Result<(), End> {
-        let stop = self.stop;
-        self.handed_over = Instant::now();
-        let must_wait = self.progress.make_room(&self.buffer);
-        let sending = async {
-            writer.send(&mut self.buffer).await?;
-            if must_wait { writer.drain().await } else { Ok(()) }
-        };
-        tokio::select! {
-            sent = sending => sent.map_err(|_| End::Stopped(Ending::HangUp)),
-            ending = stop.wait() => Err(End::Stopped(ending)),
         }
     }
 
@@ -435,15 +300,10 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Prints the rest of the buffer. Returns whether it was written.
-    pub(super) async fn print(&mut self, writer: &mut Writer) -> bool {
-        writer.send(&mut self.buffer).await.is_ok() && writer.drain().await.is_ok()
-    }
-
     /// Sets the positions from which the group will continue. Returns how many records were
     /// printed.
     pub(super) fn finish(mut self, session: &mut Session, printed: bool, end: &End) -> u64 {
-        if let Some(decoding) = &self.decoding {
+        if let Some(decoding) = &self.printer.decoding {
             decoding.conclude(session);
         }
         self.explain_search(session, !matches!(end, End::Failed(_)));
@@ -461,24 +321,8 @@ impl<'a> Reading<'a> {
         for (partition, offset) in &again {
             let _ = self.consumer.seek(partition, *offset);
         }
-        self.count
+        self.printer.count
     }
-}
-
-/// Formats a record if it passes the filter, and returns whether it does. If texts were selected, it
-/// is formatted once with each as its value.
-#[inline]
-fn write_if_wanted(request: &Request, record: &ToPrint<'_>, selected: &[Vec<u8>], out: &mut Vec<u8>) -> Result<bool, FormatError> {
-    if !request.filter.passes(record)? {
-        return Ok(false);
-    }
-    if selected.is_empty() {
-        request.formatter.write(record, out)?;
-    }
-    for text in selected {
-        request.formatter.write(&ToPrint { value: Some(text), shown: &[record.shown[0], Shown::Bytes], ..*record }, out)?;
-    }
-    Ok(true)
 }
 
 fn now_ms() -> i64 {

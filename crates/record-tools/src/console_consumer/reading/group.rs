@@ -12,7 +12,7 @@ use crate::to_print::ToPrint;
 impl Reading<'_> {
     /// Formats records. In a group, it also resets the positions to records that it did not print.
     pub(super) async fn take(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), End> {
-        let (count_before, bytes_before) = (self.count, self.buffer.len());
+        let (count_before, bytes_before) = (self.printer.count, self.printer.buffer.len());
         let mut result = Ok(());
         let mut at = 0;
         for run in records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
@@ -22,7 +22,7 @@ impl Reading<'_> {
                 break;
             }
         }
-        self.progress.add(self.count - count_before, (self.buffer.len().saturating_sub(bytes_before)) as u64);
+        self.printer.progress.add(self.printer.count - count_before, (self.printer.buffer.len().saturating_sub(bytes_before)) as u64);
         result
     }
 
@@ -40,7 +40,7 @@ impl Reading<'_> {
         let too_new = self.request.to.filter(|_| self.request.by_group).and_then(|to| run.iter().find(|record| record.timestamp >= to));
         let end = too_new.map_or(end, |record| record.offset.min(end));
         for (at, record) in run.iter().enumerate() {
-            if self.is_enough() {
+            if self.printer.is_enough() {
                 self.give_back(&rest[at..]);
                 return Err(End::Done);
             }
@@ -50,12 +50,12 @@ impl Reading<'_> {
             }
             let record = ToPrint::from(record);
             loop {
-                let printed = self.print_one(session, &record);
+                let printed = self.printer.print_one(session, &record);
                 let is_skipped = self.compat && matches!(printed, Err(End::Failed(_)));
                 if printed.inspect_err(|_| self.give_back(&rest[at + usize::from(is_skipped)..]))? {
                     break;
                 }
-                let fetched = self.fetch_schemas(&record).await;
+                let fetched = self.printer.fetch_schemas(&record).await;
                 fetched.inspect_err(|_| self.give_back(&rest[at..]))?;
             }
         }

@@ -35,7 +35,7 @@ impl Reading<'_> {
         }
         if ends_now {
             self.find_ends(&found.all).await?;
-        } else if self.request.is_search && self.progress.is_wanted() && !self.request.by_group {
+        } else if self.request.is_search && self.printer.progress.is_wanted() && !self.request.by_group {
             let ends = partitions::offsets(self.consumer, &found.all, OffsetSpec::Latest).await?;
             self.expect(&ends.known).await?;
         }
@@ -121,7 +121,7 @@ impl Reading<'_> {
     pub(super) async fn find_ends(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), End> {
         self.asked = Instant::now();
         let found = partitions::ends(self.consumer, partitions, self.request.end_offset).await?;
-        if self.progress.is_wanted() {
+        if self.printer.progress.is_wanted() {
             let likely_ends = partitions::known_older(self.consumer, &found.known, self.request.to).await?;
             self.expect(&likely_ends).await?;
         }
@@ -142,7 +142,7 @@ impl Reading<'_> {
         let length = |(partition, end): (&TopicPartition, &i64)| {
             starts.get(partition).filter(|start| **start >= 0).map_or(0, |start| (end - least.max(*start)).max(0).unsigned_abs())
         };
-        self.progress.expect_more(ends.iter().map(length).sum());
+        self.printer.progress.expect_more(ends.iter().map(length).sum());
         Ok(())
     }
 
@@ -159,13 +159,13 @@ impl Reading<'_> {
         };
         let extents = beginnings.known.into_iter().map(extent).collect_map();
         let count = usize::try_from(count).unwrap_or_default();
-        let (decoding, search, progress) = (self.decoding.as_deref_mut(), &mut self.search, &mut self.progress);
+        let (decoding, search, progress) = (self.printer.decoding.as_deref_mut(), &mut self.printer.search, &mut self.printer.progress);
         let sieve = Sieve { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
         let last = tail::last_records(self.consumer, &extents, count, sieve).await?;
         // Printing tests these records again, which must not count them twice.
         self.explain_search(session, false);
-        let printed = self.print_all(session, &last).await;
-        self.search.restart();
+        let printed = self.printer.print_all(session, &last).await;
+        self.printer.search.restart();
         printed?;
         let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
         if self.request.ends_now() {

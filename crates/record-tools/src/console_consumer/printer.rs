@@ -1,0 +1,207 @@
+//! Filters, decodes and formats records and passes them to the writer, wherever they were read.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::decoding::Decoding;
+use super::formatter::FormatError;
+use super::options::{Request, Start};
+use super::progress::Progress;
+use super::reading::{End, explained};
+use super::search::Search;
+use super::stop::{Ending, Stop};
+use super::writer::Writer;
+use crate::client::consumer::ConsumerRecord;
+use crate::readable;
+use crate::session::Session;
+use crate::to_print::{Shown, ToPrint};
+
+/// The size at which the buffer is passed to the writer, even if more records are available.
+const BUFFER: usize = 256 << 10;
+/// How long a search keeps the records that it has found, so that it need not write each alone.
+const HELD: Duration = Duration::from_millis(100);
+
+pub(super) struct Printer<'a> {
+    request: &'a Request,
+    compat: bool,
+    stop: &'a Stop,
+    pub(super) decoding: Option<Box<Decoding>>,
+    pub(super) search: Search,
+    pub(super) progress: Progress,
+    pub(super) count: u64,
+    /// Formatted records that the writer does not have yet.
+    pub(super) buffer: Vec<u8>,
+    /// Whether the user knows that the template prints a deletion like an empty value.
+    knows_of_deletions: bool,
+    /// Whether to say how to decode the next value that seems to have a schema.
+    hints_at_schemas: bool,
+    handed_over: Instant,
+}
+
+impl<'a> Printer<'a> {
+    pub(super) fn new(
+        session: &Session,
+        request: &'a Request,
+        stop: &'a Stop,
+        decoding: Option<Box<Decoding>>,
+        search: Search,
+    ) -> Printer<'a> {
+        Printer {
+            request,
+            compat: session.compat(),
+            stop,
+            decoding,
+            search,
+            progress: Progress::new(session, request.is_search),
+            count: 0,
+            buffer: Vec::with_capacity(2 * BUFFER),
+            knows_of_deletions: session.quiet() || !request.formatter.hides_deletions(),
+            hints_at_schemas: request.hints_at_schemas,
+            handed_over: Instant::now(),
+        }
+    }
+
+    /// Returns whether the writer should get the formatted records now, although more are coming.
+    pub(super) fn is_due(&self) -> bool {
+        self.buffer.len() >= BUFFER || (self.request.is_search && self.handed_over.elapsed() >= HELD)
+    }
+
+    /// Formats records that were read without a group, and waits for their schemas.
+    pub(super) async fn print_all(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), End> {
+        for record in records {
+            if self.is_enough() {
+                return Err(End::Done);
+            }
+            let record = ToPrint::from(record);
+            while !self.print_one(session, &record)? {
+                self.fetch_schemas(&record).await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn fetch_schemas(&mut self, record: &ToPrint<'_>) -> Result<(), End> {
+        let stop = self.stop;
+        for decoding in [&mut self.search.decoding, &mut self.decoding].into_iter().flatten() {
+            tokio::select! {
+                fetched = decoding.fetch(record) => fetched?,
+                ending = stop.wait() => return Err(End::Stopped(ending)),
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_enough(&self) -> bool {
+        self.request.max_messages.is_some_and(|max| self.count >= max)
+    }
+
+    /// Formats a record if it is in the requested time range and passes the filter. Returns false,
+    /// and does nothing, if its schemas have to be fetched first.
+    pub(super) fn print_one(&mut self, session: &mut Session, record: &ToPrint<'_>) -> Result<bool, End> {
+        let from = if let Start::Time(from) = self.request.start { from } else { i64::MIN };
+        let to = self.request.to.unwrap_or(i64::MAX);
+        let is_early = matches!(self.request.start, Start::AtLeast(first) if record.offset < first);
+        // A record without a timestamp is in every time range.
+        if is_early || (record.timestamp >= 0 && !(from..to).contains(&record.timestamp)) {
+            return Ok(true);
+        }
+        let start = self.buffer.len();
+        let Some(is_found) = self.search.passes(record) else { return Ok(false) };
+        let selected = self.search.selected();
+        let written = match (is_found, &mut self.decoding) {
+            (Ok(false), _) => Ok(false),
+            (Err(_), _) if self.stop.now() != Ending::No => return Err(End::Stopped(self.stop.now())),
+            (Err(error), _) => Err(error),
+            (Ok(true), None) => write_if_wanted(self.request, record, selected, &mut self.buffer),
+            (Ok(true), Some(decoding)) => {
+                if !decoding.decode(record) {
+                    return Ok(false);
+                }
+                if decoding.problem().is_some() {
+                    self.progress.hide();
+                }
+                decoding.current(session, record).and_then(|decoded| write_if_wanted(self.request, &decoded, selected, &mut self.buffer))
+            }
+        };
+        self.progress.scan();
+        for decoding in [&self.search.decoding, &self.decoding].into_iter().flatten() {
+            decoding.tell(session, || self.progress.hide());
+        }
+        if matches!(written, Ok(false)) {
+            return Ok(true);
+        }
+        if record.value.is_none() && !std::mem::replace(&mut self.knows_of_deletions, true) {
+            self.progress.hide();
+            session.warn("a deletion is printed like an empty value; --formatter-property null.literal=NULL tells them apart");
+        }
+        let stays_bytes = |value| self.decoding.as_ref().is_none_or(|decoding| decoding.takes_for_long(value));
+        if self.hints_at_schemas && record.value.is_some_and(|value| readable::may_have_schema_id(value) && stays_bytes(value)) {
+            self.hints_at_schemas = false;
+            self.progress.hide();
+            session.warn("a value seems to have a schema; --schema-registry URL prints it as JSON");
+        }
+        let Err(error) = written else {
+            self.count += 1;
+            return Ok(true);
+        };
+        // Kafka's tool prints the columns before the one that fails, and counts the record.
+        if self.compat {
+            self.count += 1;
+        } else {
+            self.buffer.truncate(start);
+        }
+        if !self.request.skip_errors {
+            return Err(End::Failed(explained(record, error)));
+        }
+        self.progress.hide();
+        session.warn(format_args!("skipped: {}", crate::exit::one_line(&explained(record, error))));
+        Ok(true)
+    }
+
+    /// Passes the formatted records to the writer.
+    pub(super) async fn hand_over(&mut self, writer: &mut Writer) -> Result<(), End> {
+        let stop = self.stop;
+        self.handed_over = Instant::now();
+        let must_wait = self.progress.make_room(&self.buffer);
+        let sending = async {
+            writer.send(&mut self.buffer).await?;
+            if must_wait { writer.drain().await } else { Ok(()) }
+        };
+        tokio::select! {
+            sent = sending => sent.map_err(|_| End::Stopped(Ending::HangUp)),
+            ending = stop.wait() => Err(End::Stopped(ending)),
+        }
+    }
+
+    /// Prints the rest of the buffer. Returns whether it was written.
+    pub(super) async fn print(&mut self, writer: &mut Writer) -> bool {
+        writer.send(&mut self.buffer).await.is_ok() && writer.drain().await.is_ok()
+    }
+
+    /// Removes the progress line, and returns the true reason for the end.
+    pub(super) fn ended(&mut self, end: End) -> End {
+        self.progress.hide();
+        match (end, self.stop.now()) {
+            // A signal has interrupted a filter.
+            (End::Failed(error), signal @ Ending::Signal(_)) if self.request.is_search && error.is::<FormatError>() => End::Stopped(signal),
+            (end, _) => end,
+        }
+    }
+}
+
+/// Formats a record if it passes the filter, and returns whether it does. If texts were selected, it
+/// is formatted once with each as its value.
+#[inline]
+fn write_if_wanted(request: &Request, record: &ToPrint<'_>, selected: &[Vec<u8>], out: &mut Vec<u8>) -> Result<bool, FormatError> {
+    if !request.filter.passes(record)? {
+        return Ok(false);
+    }
+    if selected.is_empty() {
+        request.formatter.write(record, out)?;
+    }
+    for text in selected {
+        request.formatter.write(&ToPrint { value: Some(text), shown: &[record.shown[0], Shown::Bytes], ..*record }, out)?;
+    }
+    Ok(true)
+}
