@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::cache::{Cache, CacheStats, Kind};
 use crate::config::Config;
-use crate::encryption::Keys;
+use crate::encryption::{self, Keys};
 use crate::error::RemoteError;
 use crate::layout::{self, LOCAL_FOLDER, Layout};
 use crate::segment::SegmentMetadata;
@@ -70,9 +70,11 @@ impl RemoteStorage {
                 RemoteStorage::new(bucket, Layout::Aiven, settings, warnings)
             }
             (LOCAL_CLASS, Some(dir)) => RemoteStorage::with_bucket(Bucket::directory(dir), Layout::LocalTieredStorage, settings),
-            (LOCAL_CLASS, None) => Err(RemoteError::Config(
-                "LocalTieredStorage needs rsm.config.dir, because a temporary directory would lose records".to_owned(),
-            )),
+            (LOCAL_CLASS, None) => {
+                let dir = std::env::temp_dir().join(format!("{LOCAL_FOLDER}-{}", u64::from_be_bytes(encryption::random::<8>()?)));
+                let warning = format!("rsm.config.dir is not set, so remote segments go to {} and are lost at a restart", dir.display());
+                RemoteStorage::new(Bucket::directory(dir), Layout::LocalTieredStorage, settings, vec![warning])
+            }
             (other, _) => Err(RemoteError::Config(format!(
                 "remote.log.storage.manager.class.name={other} is not supported; ottla has the formats of {AIVEN_CLASS} and {LOCAL_CLASS}"
             ))),
