@@ -28,6 +28,7 @@ mod payload;
 pub mod query;
 pub mod readable;
 pub mod record_json;
+pub mod remote_options;
 mod schema_options;
 mod template;
 pub mod to_print;

@@ -24,6 +24,8 @@ const ADDITIONS: &[(&str, &[&str])] = &[
     ("schemas", &["against-include", "strict"]),
     ("producer-perf-test", &["record-key-range", "key-distribution", "random-seed"]),
     ("verifiable-consumer", &["close-timeout"]),
+    ("console-consumer", &["remote*", "topic-id"]),
+    ("check", &["remote*", "topic"]),
 ];
 
 /// Keeps the oldest of these flags.

@@ -24,6 +24,7 @@ pub(crate) mod printing;
 pub(crate) mod progress;
 mod ranges;
 pub(crate) mod reading;
+mod remote;
 pub(crate) mod schemas;
 pub(crate) mod search;
 pub(crate) mod stop;
@@ -41,6 +42,7 @@ use ottla_schema::SchemaType;
 use decoding::Decoding;
 use options::{Request, Start};
 use partitions::{Finder, Source};
+use printer::Printer;
 use reading::{End, Reading};
 use search::Search;
 use stop::{Ending, Stop};
@@ -86,6 +88,10 @@ pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<S
 async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<Decoding>>, mut search: Search) -> anyhow::Result<Exit> {
     let stop = Stop::listen()?;
     search.interrupt_by(&stop);
+    if let Some(bucket) = &request.remote {
+        let printer = Printer::new(session, request, &stop, decoding, search);
+        return Box::pin(remote::consume(session, request, bucket, &stop, printer)).await;
+    }
     // A call that is meant to end by itself must not wait for a broker without end.
     let patience = request.timeout.or(request.ends_now().then(|| connect::call_limit(&request.config)));
     let connected = tokio::select! {

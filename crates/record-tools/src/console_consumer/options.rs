@@ -20,8 +20,10 @@ use super::search::{self, Search};
 use crate::args::{self, Options, connection_args, file, flag, value};
 use crate::client::{ClientConfig, ClientKind};
 use crate::common::clock::{Clock, SystemClock};
+use crate::common::uuid::Uuid;
 use crate::connect::{self, ConnectError};
 use crate::exit::{Failure, Usage};
+use crate::remote_options::{self, Remote};
 use crate::session::Session;
 use crate::time;
 
@@ -33,10 +35,12 @@ pub(super) fn command() -> Command {
             value("consumer-property", "NAME=VALUE", "Former name of --command-property").hide(true),
             file("consumer.config", "Former name of --command-config").alias("consumer-config").hide(true),
         ])
+        .args(remote_options::args("Read this bucket or directory of tiered storage, without a broker"))
         .mut_args(|arg| arg.help_heading("Connection"))
         .next_help_heading("What to read")
         .args([
             value("topic", "TOPIC", "The topic, or several with commas between them"),
+            value("topic-id", "ID", "With --remote: which of several topics that have had the name"),
             value("include", "REGEX", "All topics whose whole name matches, including those created later"),
             value("partition", "N", "Only this partition of the topic, or these, as in 0,2,5-7"),
             value("key", "KEY", "Only records with this key; only its partition is read").long_help(
@@ -138,6 +142,9 @@ pub(super) enum Start {
 
 pub(super) struct Request {
     pub(super) source: Source,
+    /// The bucket that is read in the place of brokers.
+    pub(super) remote: Option<Remote>,
+    pub(super) topic_id: Option<Uuid>,
     pub(super) partitions: Choice,
     pub(super) by_group: bool,
     pub(super) start: Start,
@@ -188,7 +195,12 @@ impl Request {
         } else if options.has("offset") {
             return Err(Usage::new("The partition is required when offset is specified.").into());
         }
-        if session.compat() {
+        options.conflict("remote", &["bootstrap-server", "group", "timeout-ms"])?;
+        options.only_with("topic-id", &["remote"])?;
+        let remote = Remote::read(session, options)?;
+        let topic_id =
+            options.value("topic-id")?.map(str::parse::<Uuid>).transpose().map_err(|error| Usage(format!("--topic-id: {error}")))?;
+        if session.compat() && remote.is_none() {
             options.require("bootstrap-server")?;
         }
         for (name, others) in
@@ -218,6 +230,7 @@ impl Request {
             Start::Offset(offset) if !is_one => Start::AtLeast(offset),
             start => start,
         };
+        let start = if remote.is_some() { start_in_bucket(options, &config, by_group, start)? } else { start };
         if by_group && matches!(start, Start::Tail(_) | Start::Time(_)) {
             let text = "--from and --tail do not work in a group, which goes on where it stopped; \
                         move it with kafka-consumer-groups --reset-offsets";
@@ -260,6 +273,8 @@ impl Request {
         let request = Request {
             hints_at_schemas: is_watched && !is_as_asked,
             source,
+            remote,
+            topic_id,
             partitions,
             by_group,
             start,
@@ -359,8 +374,16 @@ fn config(
         }
     }
     let servers = session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned);
-    let mut builder =
-        ClientConfig::builder(ClientKind::Consumer).profile_from(connect::profile(session)?).environment(servers).file(from_file);
+    let mut builder = ClientConfig::builder(ClientKind::Consumer);
+    if options.has("remote") {
+        // A configuration needs an address, but this one only says what to read and never connects.
+        builder = builder.flag("bootstrap.servers", "unused.invalid:1");
+        from_file.retain(|name, _| name == "isolation.level");
+        from_file.insert("auto.offset.reset".to_owned(), "earliest".to_owned());
+    } else {
+        builder = builder.profile_from(connect::profile(session)?).environment(servers);
+    }
+    builder = builder.file(from_file);
     for (key, value) in properties {
         builder = builder.property(key, value);
     }
@@ -381,6 +404,18 @@ fn config(
     }
     session.warn_of_config(config.warnings());
     Ok((config, group.is_some()))
+}
+
+/// A bucket has no groups, and the tool does not wait for uploads, so the default is the first record.
+fn start_in_bucket(options: &Options, config: &ClientConfig, by_group: bool, start: Start) -> Result<Start, Usage> {
+    match start {
+        _ if by_group => Err(Usage::new("a group needs a broker; with --remote, remove group.id")),
+        Start::Configured | Start::Latest if options.has("offset") || config.string("auto.offset.reset") != Some("earliest") => {
+            Err(Usage::new("--remote does not wait for new records; for the last ones use --tail N or --from TIME"))
+        }
+        Start::Configured | Start::Latest => Ok(Start::Earliest),
+        start => Ok(start),
+    }
 }
 
 fn moment(text: &str) -> Result<i64, Usage> {

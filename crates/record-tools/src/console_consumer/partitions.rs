@@ -107,6 +107,11 @@ impl Finder {
         Finder { auto_create: if creates { AutoCreate::Allowed } else { AutoCreate::Never }, ..self }
     }
 
+    /// Returns whether a topic matches the pattern, if there is one.
+    pub(super) fn matches(&self, topic: &str) -> bool {
+        self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(topic).unwrap_or(false))
+    }
+
     /// Returns the current partitions, or `None` if a topic does not exist.
     pub(super) async fn find(&self, consumer: &Consumer) -> Result<Option<Found>, ClientError> {
         let asked = if self.topics.is_empty() { Topics::All } else { Topics::Named(&self.topics) };

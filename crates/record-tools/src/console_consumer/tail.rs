@@ -22,7 +22,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::to_print::ToPrint;
 
 /// The factor by which the next pass reads more offsets.
-const FURTHER: i64 = 8;
+pub(super) const FURTHER: i64 = 8;
 /// How often positions are checked, because the last offset may not be a record.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -43,7 +43,7 @@ pub(super) struct Sieve<'a> {
 }
 
 impl Sieve<'_> {
-    async fn passes(&mut self, record: &ToPrint<'_>) -> anyhow::Result<bool> {
+    pub(super) async fn passes(&mut self, record: &ToPrint<'_>) -> anyhow::Result<bool> {
         self.progress.scan();
         if let Some(decoding) = &mut self.search.decoding {
             decoding.decode_waiting(record).await?;

@@ -13,12 +13,14 @@
 //! reports only what it finds both times. Replicas are compared only if all nodes are stopped.
 //!
 //! With `--config`, [`start`] says instead whether a node can change from Apache Kafka to ottla.
+//! With `--remote`, [`remote`] checks the bucket of tiered storage.
 //!
 //! Invariant: without one of those three options the tool changes nothing, creates no file and keeps
 //! no lock.
 
 mod metadata;
 mod nodes;
+mod remote;
 mod replicas;
 mod report;
 mod start;
@@ -41,6 +43,7 @@ use ottla_log::internal::accept_loss;
 use ottla_log::storage::check::{CheckedLog, Checker, Finding, Repair, repair, repair_checkpoints, restore, set_aside};
 use ottla_log::storage::fs;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
+use ottla_record_tools::remote_options::{self, Remote};
 use report::Report;
 pub(crate) use start::CheckStart;
 
@@ -69,7 +72,9 @@ pub(super) fn command() -> Command {
                 "Say whether the node with this server.properties can change from Apache Kafka to ottla; it may be running",
             ),
             args::value("override", "NAME=VALUE", "With --config: a property that goes before the file's; may be repeated"),
-        ]),
+        ])
+        .args(remote_options::args("Download and check the segments in this bucket or directory of tiered storage"))
+        .arg(args::value("topic", "TOPIC", "With --remote: only this topic")),
     )
 }
 
@@ -79,6 +84,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
     session.choose(&options);
     if options.has("help") {
         return super::help(session, command(), true, true);
+    }
+    options.only_with("topic", &["remote"])?;
+    if let Some(bucket) = Remote::read(session, &options)? {
+        return remote::run(session, &options, &bucket);
     }
     if let Some(file) = options.value("config")? {
         return start::run(session, &options, file, check_start);
@@ -214,7 +223,7 @@ fn look(session: &Session, nodes: &[Node]) -> anyhow::Result<Report> {
 
 /// Adds the findings of one node to the report. Returns its logs.
 fn look_at_node(session: &Session, directories: &[PathBuf], report: &mut Report) -> anyhow::Result<Vec<CheckedLog>> {
-    let bar = progress_bar(session, directories);
+    let bar = bar_over(session, || size_of_segments(directories));
     let findings = &mut report.findings;
     let mut found = |finding| findings.push(finding);
     let progress = |bytes| bar.inc(bytes);
@@ -243,19 +252,23 @@ fn look_at_node(session: &Session, directories: &[PathBuf], report: &mut Report)
     Ok(logs)
 }
 
-/// Returns a progress bar over the bytes of all segments. It is hidden if nobody can see it.
-fn progress_bar(session: &Session, directories: &[PathBuf]) -> ProgressBar {
-    if session.quiet() || !session.terminals.stderr {
-        return ProgressBar::hidden();
-    }
+fn size_of_segments(directories: &[PathBuf]) -> u64 {
     let mut total = 0;
     for log in directories.iter().flat_map(|directory| fs::list(directory).unwrap_or_default()).filter(|path| fs::is_dir(path)) {
         let segments = fs::list(&log).unwrap_or_default();
         let segments = segments.iter().filter(|path| path.extension().is_some_and(|extension| extension == "log"));
         total += segments.filter_map(|path| fs::size(path).ok().flatten()).sum::<u64>();
     }
+    total
+}
+
+/// Returns a progress bar over a number of bytes. It is hidden if nobody can see it.
+fn bar_over(session: &Session, total: impl FnOnce() -> u64) -> ProgressBar {
+    if session.quiet() || !session.terminals.stderr {
+        return ProgressBar::hidden();
+    }
     let style = ProgressStyle::with_template("{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}");
-    let bar = ProgressBar::new(total).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+    let bar = ProgressBar::new(total()).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
     bar.enable_steady_tick(Duration::from_millis(200));
     bar
 }

@@ -88,6 +88,9 @@ fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
     if follows && sentence.has("exit-at-end") {
         return Err(Usage::new("--follow and --exit-at-end cannot be used together"));
     }
+    if follows && sentence.has("remote") {
+        return Err(Usage::new("--follow needs a broker; --remote reads what the bucket has now"));
+    }
     // `--to` is an end already, which may be in the future.
     if !follows && !sentence.has("to") {
         sentence.set("exit-at-end");
