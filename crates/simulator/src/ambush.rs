@@ -15,8 +15,8 @@ use crate::store::Operation;
 /// How often an ambush that follows its work strikes again.
 const REPEATS: u64 = 8;
 
-/// The file that a log has while it is rebuilt.
-pub(crate) const REBUILD_FILE: &str = "rebuild";
+/// What a node logs before a rebuild, whose first file operations look like those of a truncation.
+pub(crate) const REBUILD_BEGINS: &str = "continuing the log after its remote segments";
 
 /// Work that takes several operations on files or on the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,6 @@ impl Work {
         let name = path.file_name()?.to_str()?;
         Some(match operation {
             FileOperation::Create if name.starts_with("log-start-offset-checkpoint") => Work::Expiry,
-            FileOperation::Create if name.starts_with(REBUILD_FILE) => Work::Rebuild,
             FileOperation::Create if name.ends_with(".part") => Work::Snapshot,
             FileOperation::Create if name.ends_with(".cleaned") => Work::Compaction,
             FileOperation::Create if name.ends_with("-future") => Work::Move,
@@ -132,5 +131,13 @@ impl Ambush {
             self.strikes_at_ns = Some(now_ns + self.delay_ns);
         }
         self.counted = self.counted.map(|counted| counted + 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_log_announces_its_rebuild() {
+        assert!(include_str!("../../log/src/storage/log/continuation.rs").contains(super::REBUILD_BEGINS));
     }
 }

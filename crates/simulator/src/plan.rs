@@ -48,6 +48,8 @@ pub(crate) struct Tiering {
 
 impl Tiering {
     pub(crate) fn new(random: &mut Random, first_offset: i64) -> Tiering {
+        // A cache that keeps everything would hide the faults of the store.
+        let cache_ms = pick(random, &["3000", "3000", "600000"]);
         Tiering {
             topics: [INPUT, OUTPUT, "plain"].into_iter().chain(["synced", "single"].into_iter().filter(|_| random.one_in(2))).collect(),
             // The name of a segment does not say where a tiered log begins.
@@ -55,6 +57,9 @@ impl Tiering {
             local_retention: pick(random, &[("local.retention.ms", 1), ("local.retention.ms", 2000), ("local.retention.bytes", 1000)]),
             settings: vec![
                 ("rsm.config.chunk.size", pick(random, &["300", "2000", "4194304"])),
+                ("rsm.config.fetch.manifest.cache.retention.ms", cache_ms),
+                ("rsm.config.fetch.indexes.cache.retention.ms", cache_ms),
+                ("rsm.config.fetch.chunk.cache.retention.ms", cache_ms),
                 ("rsm.config.compression.enabled", pick(random, &["false", "false", "true"])),
                 ("rlmm.config.remote.log.metadata.topic.num.partitions", pick(random, &["1", "2"])),
                 ("remote.log.index.file.cache.total.size.bytes", pick(random, &["2000", "1000000"])),

@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::common::random::Random;
 
-use crate::ambush::{Ambush, Blow, REBUILD_FILE, Work};
+use crate::ambush::{Ambush, Blow, REBUILD_BEGINS, Work};
 use crate::endings::{Cause, ENDINGS};
 use crate::kernel::disk::Health;
 use crate::kernel::network::{Host, address_of};
@@ -373,7 +373,7 @@ impl<'a> World<'a> {
             FileOperation::Write if has_suffix(".log") => self.witness.measure(path),
             FileOperation::Rename if has_suffix(".log.deleted") => self.witness.segment_left(&node, path),
             FileOperation::Remove if has_suffix(".log") => self.witness.segment_left(&node, path),
-            FileOperation::Remove if has_suffix(REBUILD_FILE) => self.witness.reach("rebuilds"),
+            FileOperation::Create if has_suffix(".log") => self.witness.segment_came(&node, path),
             _ => {}
         }
         match operation {
@@ -402,6 +402,7 @@ impl<'a> World<'a> {
         // The node's own time stamp says the same as the history's.
         self.tell(who.as_deref().unwrap_or("tool"), line.split_once("Z ").filter(|_| line.starts_with("20")).map_or(&line, |it| it.1));
         require!(!line.contains("panicked at"), "nothing_panics", "{}: {line}", who.unwrap_or_default());
+        index.filter(|_| line.contains(REBUILD_BEGINS)).into_iter().for_each(|index| self.begins(index, Work::Rebuild));
         if let Some(life) = index.and_then(|index| self.machines[index].life.as_mut()) {
             life.is_ready |= line.starts_with("ottla ready");
             life.is_ending |= !life.bad_disks.is_empty() && line.ends_with("serve: shutting down");

@@ -68,7 +68,7 @@ impl Ledger {
     fn offloaded(&mut self, node: i32, offsets: Range<i64>) {
         self.offloaded_below = self.offloaded_below.max(offsets.end);
         if let Some(offset) = self.not_stored(offsets) {
-            self.doubt("records_are_on_disk_or_in_the_store", format!("node {node} deletes {offset}, which is not whole in the store"));
+            self.doubt("records_are_on_disk_or_in_the_store", format!("node {node} gives up {offset}, which is not whole in the store"));
         }
     }
 
@@ -189,6 +189,18 @@ impl Witness {
             && let Some(&local_start) = segments::base_offsets(directory).first().filter(|first| **first > base_offset)
         {
             ledger.offloaded(node.id, base_offset..local_start);
+        }
+    }
+
+    /// Looks at a new segment. If it is the only one and has earlier epochs, it completes a rebuild.
+    pub(crate) fn segment_came(&mut self, node: &Node, segment: &Path) {
+        if let Some(directory) = segment.parent()
+            && let Some(ledger) = self.ledger_in(directory).filter(|ledger| ledger.was_tiered)
+            && let [local_start] = segments::base_offsets(directory)[..]
+            && let Some(start) = segments::epochs(directory, &node.damage).into_keys().next().filter(|start| *start < local_start)
+        {
+            ledger.offloaded(node.id, start..local_start);
+            self.reach("rebuilds");
         }
     }
 
