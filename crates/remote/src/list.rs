@@ -1,0 +1,216 @@
+//! The remote segments of a partition, as `__remote_log_metadata` lists them. A [`View`] decides what
+//! they mean for one replica. Nothing here has a clock or does I/O. Source: `RemoteLogMetadataCache`.
+
+#[cfg(test)]
+mod tests;
+mod view;
+
+use std::cmp::Reverse;
+use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_wire::common::uuid::Uuid;
+
+pub use self::view::{Expiry, Garbage, Retention, Span, View};
+use crate::records::{Event, SegmentState, is_possible};
+use crate::segment::SegmentMetadata;
+
+/// A segment in 64 bytes, because a broker may know millions.
+#[derive(Clone, Debug)]
+struct Entry {
+    id: Uuid,
+    start_offset: i64,
+    end_offset: i64,
+    max_timestamp_ms: i64,
+    size_bytes: u32,
+    last_epoch: i32,
+    state: SegmentState,
+    txn_index_empty: bool,
+    rare: Option<Box<Rare>>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Rare {
+    /// Empty if one epoch has the whole segment.
+    epochs: Box<[(i32, i64)]>,
+    custom_metadata: Option<Box<[u8]>>,
+}
+
+impl Entry {
+    fn new(segment: &SegmentMetadata, state: SegmentState) -> Option<Entry> {
+        let &(last_epoch, _) = segment.leader_epochs.last().filter(|_| is_possible(segment))?;
+        let is_plain = segment.leader_epochs == [(last_epoch, segment.start_offset)];
+        let mut entry = Entry {
+            id: segment.id,
+            start_offset: segment.start_offset,
+            end_offset: segment.end_offset,
+            max_timestamp_ms: segment.max_timestamp_ms,
+            size_bytes: u32::try_from(segment.size_bytes).ok()?,
+            last_epoch,
+            state,
+            txn_index_empty: segment.txn_index_empty,
+            rare: (!is_plain).then(|| Box::new(Rare { epochs: segment.leader_epochs[..].into(), custom_metadata: None })),
+        };
+        entry.take_custom_metadata(segment);
+        Some(entry)
+    }
+
+    /// An update without custom metadata keeps the old, which may say where the objects are.
+    fn take_custom_metadata(&mut self, segment: &SegmentMetadata) {
+        if let Some(bytes) = &segment.custom_metadata {
+            self.rare.get_or_insert_default().custom_metadata = Some(bytes[..].into());
+        }
+    }
+
+    fn with_epochs<T>(&self, look: impl FnOnce(&[(i32, i64)]) -> T) -> T {
+        match self.rare.as_deref().filter(|rare| !rare.epochs.is_empty()) {
+            Some(rare) => look(&rare.epochs),
+            None => look(&[(self.last_epoch, self.start_offset)]),
+        }
+    }
+
+    fn offsets_of(&self, epoch: i32) -> Option<Range<i64>> {
+        let offsets = self.with_epochs(|epochs| offsets_of(epochs, epoch, self.end_offset + 1))?;
+        Some(offsets.start.max(self.start_offset)..offsets.end)
+    }
+}
+
+/// Returns the offsets below `end` that an epoch has.
+fn offsets_of(epochs: &[(i32, i64)], epoch: i32, end: i64) -> Option<Range<i64>> {
+    let at = epochs.binary_search_by_key(&epoch, |&(epoch, _)| epoch).ok()?;
+    Some(epochs[at].1..epochs.get(at + 1).map_or(end, |next| next.1.min(end)))
+}
+
+/// The segments of one partition whose deletion has not finished, of all its histories.
+#[derive(Clone, Debug, Default)]
+pub struct SegmentList {
+    topic: String,
+    topic_id: Uuid,
+    partition: i32,
+    /// By end offset, and the newer of two first, because it may replace one that is damaged.
+    entries: VecDeque<Entry>,
+    end_offsets: HashMap<Uuid, i64>,
+    /// The offsets of finished segments that a leader has begun to delete. No two ranges touch.
+    deleted: Vec<Range<i64>>,
+}
+
+impl SegmentList {
+    /// Applies a record of this partition. As in Kafka, an impossible change of state is dropped.
+    pub fn apply(&mut self, event: &Event) {
+        let Event { segment, state, is_update } = event;
+        match self.position(segment.id) {
+            Some(at) if self.entries[at].state.may_become(*state) => self.update(at, segment, *state),
+            None if !is_update && *state != SegmentState::DeleteFinished => self.add(segment, *state),
+            _ => {}
+        }
+    }
+
+    fn add(&mut self, segment: &SegmentMetadata, state: SegmentState) {
+        let Some(entry) = Entry::new(segment, state) else { return };
+        if self.topic.is_empty() {
+            (self.topic, self.topic_id, self.partition) = (segment.topic.clone(), segment.topic_id, segment.partition);
+        }
+        if self.entries.len() == self.entries.capacity() {
+            // Doubling would waste up to 64 bytes for each segment.
+            self.entries.reserve_exact(self.entries.len() / 4 + 1);
+        }
+        self.end_offsets.insert(entry.id, entry.end_offset);
+        self.entries.insert(self.first_reaching(entry.end_offset), entry);
+    }
+
+    fn update(&mut self, at: usize, segment: &SegmentMetadata, state: SegmentState) {
+        let entry = &mut self.entries[at];
+        entry.take_custom_metadata(segment);
+        match (std::mem::replace(&mut entry.state, state), state) {
+            (SegmentState::CopyFinished, SegmentState::DeleteStarted) => {
+                let offsets = entry.start_offset..entry.end_offset + 1;
+                let touched =
+                    self.deleted.partition_point(|it| it.end < offsets.start)..self.deleted.partition_point(|it| it.start <= offsets.end);
+                let joined = self.deleted[touched.clone()].iter().fold(offsets, |all, it| all.start.min(it.start)..all.end.max(it.end));
+                self.deleted.splice(touched, [joined]);
+            }
+            (_, SegmentState::DeleteFinished) => {
+                self.entries.remove(at);
+                self.end_offsets.remove(&segment.id);
+                if self.entries.len() <= self.entries.capacity() / 2 {
+                    self.entries.shrink_to_fit();
+                    self.end_offsets.shrink_to_fit();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn first_reaching(&self, offset: i64) -> usize {
+        self.entries.partition_point(|entry| entry.end_offset < offset)
+    }
+
+    fn position(&self, id: Uuid) -> Option<usize> {
+        let first = self.first_reaching(*self.end_offsets.get(&id)?);
+        self.entries.range(first..).position(|entry| entry.id == id).map(|at| first + at)
+    }
+
+    /// Returns the finished segments that end at `offset` or later.
+    fn finished_from(&self, offset: i64) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.entries.range(self.first_reaching(offset)..).filter(|entry| entry.state == SegmentState::CopyFinished)
+    }
+
+    /// The list does not keep who announced a segment, or when.
+    fn metadata(&self, entry: &Entry) -> SegmentMetadata {
+        SegmentMetadata {
+            topic: self.topic.clone(),
+            topic_id: self.topic_id,
+            partition: self.partition,
+            id: entry.id,
+            start_offset: entry.start_offset,
+            end_offset: entry.end_offset,
+            max_timestamp_ms: entry.max_timestamp_ms,
+            broker_id: -1,
+            event_timestamp_ms: -1,
+            leader_epochs: entry.with_epochs(<[_]>::to_vec),
+            size_bytes: entry.size_bytes.into(),
+            custom_metadata: entry.rare.as_ref().and_then(|rare| rare.custom_metadata.as_deref()).map(Bytes::copy_from_slice),
+            txn_index_empty: entry.txn_index_empty,
+        }
+    }
+
+    /// Returns the topic's name, which is empty if no segment was ever added.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub fn state(&self, id: Uuid) -> Option<SegmentState> {
+        self.position(id).map(|at| self.entries[at].state)
+    }
+
+    pub fn segment(&self, id: Uuid) -> Option<SegmentMetadata> {
+        self.position(id).map(|at| self.metadata(&self.entries[at]))
+    }
+
+    /// Returns the segments in any state, oldest first.
+    pub fn segments(&self) -> impl Iterator<Item = SegmentMetadata> {
+        self.entries.iter().map(|entry| self.metadata(entry))
+    }
+
+    pub fn last_finished(&self) -> Option<SegmentMetadata> {
+        self.finished_from(0).next_back().map(|entry| self.metadata(entry))
+    }
+
+    /// Returns the number and the size of the finished segments.
+    pub fn totals(&self) -> (u64, u64) {
+        self.finished_from(0).fold((0, 0), |(count, bytes), entry| (count + 1, bytes + u64::from(entry.size_bytes)))
+    }
+
+    /// Returns a finished segment with this offset in this epoch, for a replica without a history.
+    /// What follows the offset may have been lost in an unclean election. So it prefers a segment that
+    /// ends there, and then the one that reaches the latest epoch.
+    pub fn holding(&self, epoch: i32, offset: i64) -> Option<SegmentMetadata> {
+        let holding = self.finished_from(offset).filter(|entry| entry.offsets_of(epoch).is_some_and(|it| it.contains(&offset)));
+        holding.min_by_key(|entry| (entry.end_offset > offset, Reverse(entry.last_epoch))).map(|entry| self.metadata(entry))
+    }
+}

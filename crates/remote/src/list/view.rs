@@ -1,0 +1,269 @@
+//! What a list of segments means for one replica: what it can read, drop, expire and delete.
+//! `docs/internals/steps/tiering.md` says where these rules differ from Kafka's `RemoteLogManager`.
+
+use std::ops::Range;
+
+use ottla_wire::common::uuid::Uuid;
+
+use super::{Entry, SegmentList, offsets_of};
+use crate::records::Event;
+use crate::records::SegmentState::{self, CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+use crate::segment::SegmentMetadata;
+
+/// A list beside the history of a replica.
+#[derive(Clone, Copy, Debug)]
+pub struct View<'a> {
+    pub list: &'a SegmentList,
+    /// Each epoch from the log start on, with its first offset.
+    pub epochs: &'a [(i32, i64)],
+    pub log_start_offset: i64,
+    pub local_log_start_offset: i64,
+    pub log_end_offset: i64,
+    /// Finished segments that do not count, because the store lacks them.
+    pub without: &'a [Uuid],
+}
+
+/// The offsets of a finished segment that belong to a replica's log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Span {
+    pub segment: SegmentMetadata,
+    pub start_offset: i64,
+    /// Inclusive. It is below the segment's end if an unclean election has replaced the rest.
+    pub end_offset: i64,
+}
+
+/// `retention.ms` and `retention.bytes`. A negative one does not limit anything.
+#[derive(Clone, Copy, Debug)]
+pub struct Retention {
+    pub ms: i64,
+    pub bytes: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expiry {
+    pub log_start_offset: i64,
+    /// When the oldest segment that stays will be too old.
+    pub next_ms: Option<i64>,
+}
+
+/// A listed segment that the log does not need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Garbage {
+    pub id: Uuid,
+    pub end_offset: i64,
+    pub size_bytes: u64,
+    pub state: SegmentState,
+}
+
+/// A segment, and those of its offsets that the replica's log has.
+type Part<'a> = (&'a Entry, Range<i64>);
+
+fn is_whole((entry, offsets): &Part<'_>) -> bool {
+    offsets.end > entry.end_offset
+}
+
+fn overlap(a: &Range<i64>, b: &Range<i64>) -> bool {
+    a.start.max(b.start) < a.end.min(b.end)
+}
+
+impl<'a> View<'a> {
+    /// Two logs that have an offset in the same epoch are equal up to there. So a segment belongs to
+    /// this log up to the last such offset.
+    fn shared(self, entry: &Entry) -> Option<Range<i64>> {
+        let shared_end = |&(epoch, _): &(i32, i64)| {
+            let (theirs, ours) = (entry.offsets_of(epoch)?, offsets_of(self.epochs, epoch, self.log_end_offset)?);
+            overlap(&theirs, &ours).then(|| theirs.end.min(ours.end))
+        };
+        let end = entry.with_epochs(|epochs| epochs.iter().rev().find_map(shared_end))?;
+        Some(entry.start_offset.max(self.log_start_offset)..end).filter(|offsets| !offsets.is_empty())
+    }
+
+    /// Returns the part with this offset, or else the next one. It prefers whole segments.
+    fn part(self, offset: i64) -> Option<Part<'a>> {
+        let offset = offset.max(self.log_start_offset);
+        let rank = |part: &Part<'_>| (part.1.start.max(offset), !is_whole(part));
+        let mut best: Option<Part<'a>> = None;
+        for entry in self.list.finished_from(offset).filter(|entry| !self.without.contains(&entry.id)) {
+            let Some(offsets) = self.shared(entry).filter(|offsets| offsets.end > offset) else { continue };
+            let part = (entry, offsets);
+            if rank(&part) == (offset, false) {
+                return Some(part);
+            }
+            if best.as_ref().is_none_or(|best| rank(&part) < rank(best)) {
+                best = Some(part);
+            }
+        }
+        best
+    }
+
+    /// Returns the parts that follow each other from `offset` up to the first hole.
+    fn chain(self, offset: i64) -> impl Iterator<Item = Part<'a>> {
+        let mut next = offset.max(self.log_start_offset);
+        std::iter::from_fn(move || {
+            let part = self.part(next).filter(|(_, offsets)| offsets.start <= next)?;
+            next = part.1.end;
+            Some(part)
+        })
+    }
+
+    fn span_of(self, (entry, offsets): Part<'_>) -> Span {
+        Span { segment: self.list.metadata(entry), start_offset: offsets.start, end_offset: offsets.end - 1 }
+    }
+
+    /// Returns the span with this offset, or else the next one.
+    pub fn span(self, offset: i64) -> Option<Span> {
+        self.part(offset).map(|part| self.span_of(part))
+    }
+
+    /// Returns the first span from `offset` on for whose largest timestamp and `txn_index_empty` the
+    /// function `wanted` is true. Fails with the first offset on the way that neither tier has.
+    pub fn find_span(self, offset: i64, wanted: &mut dyn FnMut(i64, bool) -> bool) -> Result<Option<Span>, i64> {
+        let mut next = offset.max(self.log_start_offset);
+        for part in self.chain(next) {
+            if wanted(part.0.max_timestamp_ms, part.0.txn_index_empty) {
+                return Ok(Some(self.span_of(part)));
+            }
+            next = part.1.end;
+        }
+        if next < self.local_log_start_offset { Err(next) } else { Ok(None) }
+    }
+
+    /// Returns spans that have all these offsets, unless one is not uploaded.
+    pub fn covering(self, offsets: Range<i64>) -> Option<Vec<Span>> {
+        let (mut next, mut spans) = (offsets.start.max(self.log_start_offset), Vec::new());
+        let mut chain = self.chain(next);
+        while next < offsets.end {
+            let part = chain.next()?;
+            next = part.1.end;
+            spans.push(self.span_of(part));
+        }
+        Some(spans)
+    }
+
+    /// Returns the offset up to which everything on the disk is uploaded, or -1. It is the end of a
+    /// whole segment if possible, because a new replica can begin only there.
+    pub fn highest_remote_offset(self) -> i64 {
+        let first = self.local_log_start_offset.max(self.log_start_offset);
+        let before = || {
+            let kept = self.list.finished_from(0).next_back().map(|entry| entry.end_offset + 1);
+            kept.max(self.list.deleted.last().map(|it| it.end)).map_or(0, |end| end.min(first))
+        };
+        self.chain(first).filter(is_whole).last().map_or_else(before, |(_, offsets)| offsets.end) - 1
+    }
+
+    /// Returns the offsets of the log that are neither on the disk nor in a finished segment.
+    pub fn holes(self) -> Vec<Range<i64>> {
+        let (mut next, end, mut holes) = (self.log_start_offset, self.local_log_start_offset, Vec::new());
+        while next < end {
+            let offsets = self.part(next).map_or(end..end, |(_, offsets)| offsets);
+            if offsets.start > next {
+                holes.push(next..offsets.start.min(end));
+            }
+            next = offsets.end;
+        }
+        holes
+    }
+
+    fn fills(self, entry: &Entry, holes: &[Range<i64>]) -> bool {
+        self.shared(entry).is_some_and(|offsets| holes.iter().any(|hole| overlap(hole, &offsets)))
+    }
+
+    /// Returns the records that list those segments of the store which fill a hole.
+    pub fn mending(self, stored: &[SegmentMetadata]) -> Vec<Event> {
+        let (holes, mut events) = (self.holes(), Vec::new());
+        for segment in stored.iter().filter(|it| Entry::new(it, CopyFinished).is_some_and(|entry| self.fills(&entry, &holes))) {
+            let states: &[SegmentState] = match self.list.state(segment.id) {
+                Some(DeleteStarted) => &[DeleteFinished, CopyStarted, CopyFinished],
+                Some(_) => &[CopyFinished],
+                None => &[CopyStarted, CopyFinished],
+            };
+            events.extend(states.iter().map(|&state| Event::new(segment, state)));
+        }
+        let mut mended = self.list.clone();
+        events.iter().for_each(|event| mended.apply(event));
+        if !(View { list: &mended, ..self }).holes().is_empty() {
+            // A deletion has got too far to be undone, and its remains would hide the log start.
+            events.retain(|event| self.list.state(event.segment.id) != Some(DeleteStarted));
+        }
+        events
+    }
+
+    /// Returns the log start of an earlier leader, if this replica has not learnt it and the list
+    /// records that the segments before it were deleted. A list that merely lacks them proves nothing.
+    pub fn proven_log_start_offset(self) -> Option<i64> {
+        let hole = self.holes().into_iter().next().filter(|hole| hole.start == self.log_start_offset)?;
+        self.list.deleted.iter().find(|deleted| deleted.contains(&hole.start)).map(|deleted| deleted.end.min(hole.end))
+    }
+
+    /// Applies retention to both tiers. `local` has the base offset and size of each local segment.
+    pub fn expiry(self, retention: Retention, local: &[(i64, u64)], now_ms: i64) -> Expiry {
+        let parts: Vec<Part<'_>> = self.chain(self.log_start_offset).collect();
+        let mut expiry = Expiry { log_start_offset: self.log_start_offset, next_ms: None };
+        let too_large = u64::try_from(retention.bytes).map_or(0, |limit| surplus(&parts, local, limit));
+        for (at, (entry, offsets)) in parts.iter().enumerate() {
+            let last_ms = entry.max_timestamp_ms.checked_add(retention.ms).filter(|_| retention.ms >= 0);
+            if at >= too_large && last_ms.is_none_or(|last_ms| now_ms <= last_ms) {
+                expiry.next_ms = last_ms.and_then(|last_ms| last_ms.checked_add(1));
+                break;
+            }
+            expiry.log_start_offset = offsets.end;
+        }
+        expiry
+    }
+
+    /// A segment of another history stays until then too, because another unclean election may
+    /// bring that history back.
+    fn is_passed(self, entry: &Entry) -> bool {
+        let precedes = |&(epoch, offset): &(i32, i64)| offset <= self.log_start_offset && entry.last_epoch < epoch;
+        entry.end_offset < self.log_start_offset || self.epochs.first().is_some_and(precedes)
+    }
+
+    /// Returns the finished segments that make this one needless, which are none if the log has
+    /// passed it. Returns `None` if it has records that they lack.
+    pub fn replacements(self, segment: &SegmentMetadata) -> Option<Vec<Span>> {
+        let entry = Entry::new(segment, CopyFinished)?;
+        if self.is_passed(&entry) {
+            return Some(Vec::new());
+        }
+        self.covering(self.shared(&entry).filter(|offsets| offsets.end > entry.end_offset)?)
+    }
+
+    /// Returns what the leader of an epoch may delete, oldest first.
+    pub fn garbage(self, leader_epoch: i32, is_tiered: bool) -> Vec<Garbage> {
+        let holes = self.holes();
+        let is_needless = |entry: &Entry| match entry.state {
+            CopyFinished => false,
+            // A deposed leader may still finish it, and followers would then rely on it.
+            CopyStarted => self.shared(entry).is_none_or(|offsets| self.covering(offsets).is_some()),
+            DeleteStarted | DeleteFinished => !self.fills(entry, &holes),
+        };
+        let is_switched_off = !is_tiered && self.log_start_offset >= self.local_log_start_offset;
+        let known = self.list.entries.iter().filter(|entry| entry.last_epoch <= leader_epoch);
+        known
+            .filter(|entry| is_switched_off || self.is_passed(entry) || is_needless(entry))
+            .map(|entry| Garbage { id: entry.id, end_offset: entry.end_offset, size_bytes: entry.size_bytes.into(), state: entry.state })
+            .collect()
+    }
+}
+
+/// Returns how many parts can go while at least `limit` bytes stay. It counts only segments that do
+/// not overlap, because the size of an overlap is unknown.
+fn surplus(parts: &[Part<'_>], local: &[(i64, u64)], limit: u64) -> usize {
+    let (mut kept, mut counted_from) = (0, i64::MAX);
+    let mut local = local.iter().rev().peekable();
+    let mut remote = parts.iter().rev().peekable();
+    for (at, (_, offsets)) in parts.iter().enumerate().rev() {
+        while let Some(&(base_offset, size_bytes)) = local.next_if(|it| it.0 >= offsets.end) {
+            (kept, counted_from) = (kept + size_bytes, base_offset);
+        }
+        while let Some(part) = remote.next_if(|it| it.0.start_offset >= offsets.end) {
+            if local.peek().is_none() && is_whole(part) && part.1.end <= counted_from {
+                (kept, counted_from) = (kept + u64::from(part.0.size_bytes), part.0.start_offset);
+            }
+        }
+        if kept >= limit {
+            return at + 1;
+        }
+    }
+    0
+}

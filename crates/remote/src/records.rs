@@ -1,0 +1,169 @@
+//! The records of `__remote_log_metadata`. Sources: `RemoteLogMetadataSerde`,
+//! `RemoteLogMetadataTopicPartitioner`.
+
+use bytes::Bytes;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
+use ottla_wire::protocol::messages::{
+    RemoteLogSegmentMetadataRecord, RemoteLogSegmentMetadataUpdateRecord, remote_log_segment_metadata_record as added,
+    remote_log_segment_metadata_update_record as updated,
+};
+
+use crate::segment::SegmentMetadata;
+
+/// Kafka's topic with the list of remote segments.
+pub const METADATA_TOPIC: &str = "__remote_log_metadata";
+/// The topic with which a cluster proves that a store is its own. Kafka does not have it.
+pub const OWNER_TOPIC: &str = "__remote_log_owner";
+
+/// Returns whether brokers keep their knowledge of the store in this topic.
+pub fn is_own_topic(name: &str) -> bool {
+    name == METADATA_TOPIC || name == OWNER_TOPIC
+}
+
+const FRAME_VERSION: u8 = 1;
+
+/// Kafka's `RemoteLogSegmentState`, with its numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SegmentState {
+    CopyStarted = 0,
+    CopyFinished = 1,
+    DeleteStarted = 2,
+    DeleteFinished = 3,
+}
+
+impl SegmentState {
+    fn from_id(id: i8) -> Result<SegmentState, String> {
+        let all = [Self::CopyStarted, Self::CopyFinished, Self::DeleteStarted, Self::DeleteFinished];
+        all.into_iter().find(|state| *state as i8 == id).ok_or_else(|| format!("unknown state {id}"))
+    }
+
+    pub(crate) fn may_become(self, next: SegmentState) -> bool {
+        self == next || next as i8 == self as i8 + 1 || (self, next) == (Self::CopyStarted, Self::DeleteStarted)
+    }
+}
+
+/// One record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// An update has only the ids, the broker, the time and the custom metadata.
+    pub segment: SegmentMetadata,
+    pub state: SegmentState,
+    pub is_update: bool,
+}
+
+impl Event {
+    /// Returns the record that brings a segment into this state.
+    pub fn new(segment: &SegmentMetadata, state: SegmentState) -> Event {
+        Event { segment: segment.clone(), state, is_update: state != SegmentState::CopyStarted }
+    }
+
+    /// Returns `None` for the types that Kafka defines but does not write.
+    pub fn decode(value: Bytes) -> Result<Option<Event>, String> {
+        let malformed = |error: DecodeError| error.to_string();
+        let mut reader = Reader::new(value);
+        let mut number = || reader.uvarint().map_err(malformed);
+        let (frame, kind, version) = (number()?, number()?, number()?);
+        if frame != u32::from(FRAME_VERSION) || kind > 3 || version != 0 {
+            return Err(format!("unknown frame {frame}, type {kind} or version {version}"));
+        }
+        match kind {
+            0 => Event::of_addition(Message::decode(&mut reader, 0).map_err(malformed)?).map(Some),
+            1 => Event::of_update(Message::decode(&mut reader, 0).map_err(malformed)?).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    fn of_addition(record: RemoteLogSegmentMetadataRecord) -> Result<Event, String> {
+        let mut leader_epochs: Vec<_> = record.segment_leader_epochs.iter().map(|entry| (entry.leader_epoch, entry.offset)).collect();
+        leader_epochs.sort_unstable();
+        let id = record.remote_log_segment_id;
+        let segment = SegmentMetadata {
+            topic: id.topic_id_partition.name,
+            topic_id: id.topic_id_partition.id,
+            partition: id.topic_id_partition.partition,
+            id: id.id,
+            start_offset: record.start_offset,
+            end_offset: record.end_offset,
+            max_timestamp_ms: record.max_timestamp_ms,
+            broker_id: record.broker_id,
+            event_timestamp_ms: record.event_timestamp_ms,
+            leader_epochs,
+            size_bytes: u64::try_from(record.segment_size_in_bytes).map_err(|_| "a negative size")?,
+            custom_metadata: record.custom_metadata,
+            txn_index_empty: record.txn_index_empty,
+        };
+        if !is_possible(&segment) {
+            return Err(format!("segment {} has impossible offsets or epochs", segment.id));
+        }
+        Ok(Event { segment, state: SegmentState::from_id(record.remote_log_segment_state)?, is_update: false })
+    }
+
+    fn of_update(record: RemoteLogSegmentMetadataUpdateRecord) -> Result<Event, String> {
+        let id = record.remote_log_segment_id;
+        let segment = SegmentMetadata {
+            topic: id.topic_id_partition.name,
+            topic_id: id.topic_id_partition.id,
+            partition: id.topic_id_partition.partition,
+            id: id.id,
+            broker_id: record.broker_id,
+            event_timestamp_ms: record.event_timestamp_ms,
+            custom_metadata: record.custom_metadata,
+            ..Default::default()
+        };
+        Ok(Event { segment, state: SegmentState::from_id(record.remote_log_segment_state)?, is_update: true })
+    }
+
+    /// Returns the record's value. It refuses a segment on which Kafka's reader would stop.
+    pub fn encode(&self) -> Result<Bytes, String> {
+        let it = &self.segment;
+        let (name, id, partition) = (it.topic.clone(), it.topic_id, it.partition);
+        let body = if self.is_update {
+            let topic_id_partition = updated::TopicIdPartitionEntry { name, id, partition, ..Default::default() };
+            let record = RemoteLogSegmentMetadataUpdateRecord {
+                remote_log_segment_id: updated::RemoteLogSegmentIdEntry { topic_id_partition, id: it.id, ..Default::default() },
+                broker_id: it.broker_id,
+                event_timestamp_ms: it.event_timestamp_ms,
+                custom_metadata: it.custom_metadata.clone(),
+                remote_log_segment_state: self.state as i8,
+                ..Default::default()
+            };
+            record.to_bytes(0)
+        } else {
+            let size = i32::try_from(it.size_bytes).ok().filter(|_| is_possible(it));
+            let topic_id_partition = added::TopicIdPartitionEntry { name, id, partition, ..Default::default() };
+            let epoch =
+                |&(leader_epoch, offset): &(i32, i64)| added::SegmentLeaderEpochEntry { leader_epoch, offset, ..Default::default() };
+            let record = RemoteLogSegmentMetadataRecord {
+                remote_log_segment_id: added::RemoteLogSegmentIdEntry { topic_id_partition, id: it.id, ..Default::default() },
+                start_offset: it.start_offset,
+                end_offset: it.end_offset,
+                broker_id: it.broker_id,
+                max_timestamp_ms: it.max_timestamp_ms,
+                event_timestamp_ms: it.event_timestamp_ms,
+                segment_leader_epochs: it.leader_epochs.iter().map(epoch).collect(),
+                segment_size_in_bytes: size
+                    .ok_or_else(|| format!("the segment at {} has no epoch or an impossible size", it.start_offset))?,
+                custom_metadata: it.custom_metadata.clone(),
+                remote_log_segment_state: self.state as i8,
+                txn_index_empty: it.txn_index_empty,
+                ..Default::default()
+            };
+            record.to_bytes(0)
+        };
+        let body = body.map_err(|error| error.to_string())?;
+        Ok([&[FRAME_VERSION, u8::from(self.is_update), 0][..], &body[..]].concat().into())
+    }
+}
+
+pub(crate) fn is_possible(segment: &SegmentMetadata) -> bool {
+    let has_epochs = !segment.leader_epochs.is_empty() && segment.leader_epochs.iter().all(|&(_, offset)| offset >= 0);
+    has_epochs && (0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX
+}
+
+/// Returns the bytes that choose the metadata topic's partition, as a record's key would.
+pub fn partitioning_key(topic_id: Uuid, partition: i32) -> [u8; 4] {
+    let (high, low) = topic_id.halves();
+    let fold = |half: i64| (half ^ (half >> 32)) as i32;
+    [fold(low), fold(high), partition].into_iter().fold(1_i32, |hash, part| hash.wrapping_mul(31).wrapping_add(part)).to_be_bytes()
+}
