@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_remote::records::is_own_topic;
+
 use super::Controller;
 use super::api_error::ApiError;
 use super::brokers::MIN_ISR;
@@ -17,7 +19,8 @@ type Accepted = BTreeMap<ConfigResource, Configs>;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
-const JUDGED: [&str; 5] = [MIN_ISR, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG];
+const TIERED: &str = "remote.storage.enable";
+const JUDGED: [&str; 6] = [MIN_ISR, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG, TIERED];
 
 /// A change of a config that a rule may forbid.
 enum Risk {
@@ -27,6 +30,19 @@ enum Risk {
 }
 
 impl Controller {
+    /// Applies `log.remote.storage.enable`. The topic gets the config itself, because Apache Kafka has
+    /// no default for it, and because a later change of the default must not delete remote records.
+    pub(super) fn maybe_tier_new_topic(&self, topic: &str, configs: &mut Configs) {
+        let (broker, cluster) =
+            (self.configs_of(&ConfigResource::broker(self.node_id)), self.configs_of(&ConfigResource::broker_default()));
+        if self.topic_policy.tiers_new_topics([broker, cluster]) && !topic.starts_with("__") && !configs.contains_key(TIERED) {
+            let policy = self.schema.effective_topic_value(CLEANUP_POLICY, configs, broker, cluster).unwrap_or_default();
+            if !policy.contains("compact") {
+                configs.insert(TIERED.to_owned(), "true".to_owned());
+            }
+        }
+    }
+
     pub(super) fn check_policy_of_new_configs(&self, topic: &str, configs: &Configs) -> Result<(), ApiError> {
         if !self.topic_policy.has_rules_for_configs() {
             return Ok(());
@@ -96,7 +112,7 @@ impl Controller {
     /// Checks new defaults for each topic that has no value of its own.
     fn check_defaults(&self, accepted: &Accepted, risks: Vec<(String, Risk)>) -> Result<(), ApiError> {
         for (config, risk) in risks {
-            for topic in self.image.topics.iter() {
+            for topic in self.image.topics.iter().filter(|topic| config != COMPACTION_LAG || !is_own_topic(&topic.name)) {
                 if !self.accepted_configs(accepted, &ConfigResource::topic(&topic.name)).contains_key(&config) {
                     self.check_risk(&topic.name, &risk)?;
                 }
@@ -126,6 +142,10 @@ impl Controller {
         }
         let name = after.name.as_str();
         let [old, new] = [before, after].map(|config| config.value.as_deref().unwrap_or_default().trim());
+        if name == TIERED {
+            let is_switched_off = old.eq_ignore_ascii_case("true") && !new.eq_ignore_ascii_case("true");
+            return is_switched_off.then(|| Risk::Loss("its remote records cannot be deleted by switching tiering off".to_owned()));
+        }
         // The brokers' files may have a default that a separate controller's file lacks.
         let is_unknown = |config: &EffectiveConfig| config.source == DEFAULT && self.image.cluster.broker(self.node_id).is_none();
         // An old value that only brokers can resolve, such as `${env:NAME}`, may be the highest.

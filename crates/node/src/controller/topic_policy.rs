@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_remote::records::is_own_topic;
 use tracing::warn;
 
 use super::api_error::ApiError;
@@ -23,6 +24,7 @@ const MIN_ISR: &str = "topic.policy.min.insync.replicas";
 const MAX_PARTITIONS: &str = "topic.policy.max.partitions";
 const NAME: &str = "topic.policy.name.pattern";
 const EXEMPT: &str = "topic.policy.exempt.pattern";
+const TIERS_NEW_TOPICS: &str = "log.remote.storage.enable";
 const PROTECTED: &str = "topic.policy.protected.pattern";
 pub(crate) const NAMES: [&str; 6] = [MIN_REPLICAS, MIN_ISR, MAX_PARTITIONS, NAME, EXEMPT, PROTECTED];
 
@@ -55,6 +57,9 @@ pub(crate) struct TopicPolicy {
     name: Option<Rule<Pattern>>,
     exempt: Option<Rule<Pattern>>,
     protected: Option<Rule<Pattern>>,
+    /// The topics of tiered storage are then protected too.
+    can_tier: bool,
+    tiers_new_topics: bool,
 }
 
 impl TopicPolicy {
@@ -66,12 +71,15 @@ impl TopicPolicy {
             name: Rule::read(properties, NAME, pattern)?,
             exempt: Rule::read(properties, EXEMPT, pattern)?,
             protected: Rule::read(properties, PROTECTED, pattern)?,
+            can_tier: is_true(properties.get("remote.log.storage.system.enable")),
+            tiers_new_topics: is_true(properties.get(TIERS_NEW_TOPICS)),
         })
     }
 
     /// Returns a warning if a node with only one of the two roles cannot enforce all its rules.
     pub(crate) fn warning_for_roles(&self, is_broker: bool, is_controller: bool) -> Option<String> {
-        let has_rules = self.has_rules_for_configs() || self.min_replicas.is_some() || self.max_partitions.is_some() || self.name.is_some();
+        let has_counts = self.min_isr.is_some() || self.min_replicas.is_some() || self.max_partitions.is_some();
+        let has_rules = has_counts || self.protected.is_some() || self.name.is_some();
         if has_rules && !is_controller {
             return Some(
                 "topic.policy.* stops only the deletion of records on this node; every controller needs these settings too".to_owned(),
@@ -94,12 +102,29 @@ impl TopicPolicy {
     }
 
     pub(super) fn has_rules_for_configs(&self) -> bool {
-        self.min_isr.is_some() || self.protected.is_some()
+        self.min_isr.is_some() || self.protected.is_some() || self.can_tier
     }
 
-    /// The coordinators' topics have settings of their own, and groups cannot work without them.
+    /// Returns `log.remote.storage.enable`. `dynamic` has the configs of this node and of the cluster.
+    pub(super) fn tiers_new_topics(&self, dynamic: [&BTreeMap<String, String>; 2]) -> bool {
+        let set = dynamic.iter().find_map(|configs| configs.get(TIERS_NEW_TOPICS));
+        if set.is_some() { is_true(set) } else { self.tiers_new_topics }
+    }
+
+    /// Refuses a change by which brokers would forget what the store has, and says its `consequence`.
+    pub(super) fn check_tiering(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
+        if !self.can_tier || !is_own_topic(topic) {
+            return Ok(());
+        }
+        let text = format!("Tiered storage needs topic '{topic}', so {consequence} (remote.log.storage.system.enable=true).");
+        Err(ApiError::new(ErrorCode::PolicyViolation, text))
+    }
+
+    /// The brokers' own topics have their own settings, and groups and tiering need them.
     fn is_exempt(&self, topic: &str) -> bool {
-        topic_name::is_internal(topic) || self.exempt.as_ref().is_some_and(|rule| rule.value.is_match(topic).unwrap_or(false))
+        topic_name::is_internal(topic)
+            || is_own_topic(topic)
+            || self.exempt.as_ref().is_some_and(|rule| rule.value.is_match(topic).unwrap_or(false))
     }
 
     fn protection_of(&self, topic: &str) -> Option<&Rule<Pattern>> {
@@ -145,6 +170,7 @@ impl TopicPolicy {
 
     /// Refuses a change that loses records if the topic is protected, and says its `consequence`.
     pub(crate) fn check_loss(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
+        self.check_tiering(topic, consequence)?;
         self.protection_of(topic).map_or(Ok(()), |rule| rule.refuse(topic, &format!("is protected, so {consequence}")))
     }
 }
@@ -179,6 +205,10 @@ fn alternatives(text: &str) -> impl Iterator<Item = &str> {
 fn ends_in_wildcard(part: &str) -> bool {
     let is_literal = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
     part.strip_suffix('*').and_then(|rest| rest.strip_suffix(is_literal)).is_some_and(|rest| !rest.ends_with('\\'))
+}
+
+fn is_true(text: Option<&String>) -> bool {
+    text.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }
 
 fn count(text: &str) -> Result<usize, String> {

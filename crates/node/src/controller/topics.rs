@@ -164,6 +164,7 @@ impl Controller {
         for config in &topic.configs {
             configs.insert(config.name.clone(), config.value.clone().unwrap_or_default());
         }
+        self.maybe_tier_new_topic(&topic.name, &mut configs);
         let resource = ConfigResource::topic(&topic.name);
         let config_records = self.new_topic_config_records(&resource, &configs)?;
         let partitions = self.new_partitions(topic)?;
@@ -389,6 +390,7 @@ impl Controller {
                 format!("The topic {} currently has {current} partition(s); {} would not be an increase.", wanted.name, wanted.count);
             return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
+        self.topic_policy.check_tiering(&wanted.name, "its number of partitions cannot change")?;
         let additional = (wanted.count - current) as usize;
         if let Some(assignments) = &wanted.assignments
             && assignments.len() != additional
