@@ -39,6 +39,7 @@ use super::request_context::{ListenerKind, RequestContext};
 use super::schema_validation::SchemaValidation;
 use super::share::SharePartitions;
 use super::tasks::spawn_blocking;
+use super::tiering::Tiering;
 use crate::broker::net::follower_connections::FollowerConnections;
 use crate::common::clock::Clock;
 use crate::metadata::cache::MetadataCache;
@@ -136,6 +137,8 @@ pub(crate) struct Broker {
     pub(crate) shares: Arc<SharePartitions>,
     pub(crate) append_queue: AppendQueue,
     pub(crate) schema_validation: Arc<SchemaValidation>,
+    /// `None` without `remote.log.storage.system.enable`.
+    pub(crate) tiering: Option<Arc<Tiering>>,
 }
 
 /// Lets the handlers of a broker use the fields of its node directly, such as `broker.clock`.

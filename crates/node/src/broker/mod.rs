@@ -13,6 +13,7 @@
 //! | `coordinators` | groups, transactions and the state of share groups |
 //! | `share` | which member of a share group has which records |
 //! | `schema_validation` | which records a topic with schemas takes |
+//! | `tiering` | the uploads and the expiry of remote segments |
 //! | `inter_broker` | calls to the other brokers of the cluster |
 //! | [`quorum`] | the metadata log, Raft and the controller |
 //! | `controller_link` | what connects a broker with a controller in another process |
@@ -67,6 +68,7 @@ mod service_states;
 mod share;
 mod side_by_side;
 mod tasks;
+mod tiering;
 
 #[doc(hidden)]
 pub use node::container;

@@ -29,5 +29,5 @@ pub(crate) fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
     let enable = image.configs.value(&ConfigResource::topic(topic), "remote.storage.enable");
     enable.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
         && !topic_name::is_internal(topic)
-        && !matches!(topic, "__remote_log_metadata" | "__remote_log_owner")
+        && !ottla_remote::records::is_own_topic(topic)
 }

@@ -19,6 +19,7 @@ mod schema;
 pub(crate) mod schema_validation;
 mod scrub;
 mod structured;
+pub(crate) mod tiering;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -616,6 +617,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
     let name = metrics::tls_setting(name).unwrap_or(name);
     name == metrics::PASSWORD
         || schema_validation::is_secret(name)
+        || tiering::is_secret(name)
         || definition(name).is_some_and(Definition::is_sensitive)
         || BEYOND_KAFKA.contains(&(variables::without_prefixes(name), true))
 }
@@ -650,7 +652,7 @@ fn unknown_config(name: &str) -> String {
 /// ignores.
 fn warnings(originals: &BTreeMap<String, String>) -> Vec<String> {
     let mut warnings = Vec::new();
-    let unknown: Vec<&String> = originals.keys().filter(|name| !is_known(name)).collect();
+    let unknown: Vec<&String> = originals.keys().filter(|name| !is_known(name) && !tiering::has_own_prefix(originals, name)).collect();
     match unknown[..] {
         [] => {}
         [name] => warnings.push(unknown_config(name)),

@@ -295,24 +295,30 @@ impl ControllerLink {
     /// Waits until this node has published all that the active controller has committed by now, so
     /// that a client which was told of a change finds it here.
     pub(crate) async fn catch_up(&self) {
-        let caught_up = async {
-            let leader = self.leader.borrow().clone();
-            let Some((host, port)) = &leader.address else { return };
-            let partition = describe_quorum_request::PartitionData { partition_index: 0, ..Default::default() };
-            let topic = describe_quorum_request::TopicData {
-                topic_name: CLUSTER_METADATA.to_owned(),
-                partitions: vec![partition],
-                ..Default::default()
-            };
-            let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-            let Ok(response) = self.connections.call(Purpose::Changes, (host, *port), &request, self.response_limit).await else { return };
-            let partition = response.topics.first().and_then(|topic| topic.partitions.first());
-            let high_watermark = partition.map_or(-1, |partition| partition.high_watermark);
-            let mut published = self.published_offset.clone();
-            let _ = published.wait_for(|&offset| offset + 1 >= high_watermark).await;
-        };
-        if timeout(PUBLICATION_LIMIT, caught_up).await.is_err() {
+        if timeout(PUBLICATION_LIMIT, self.read_committed()).await.is_err() {
             tracing::warn!("this node is behind the active controller; a client may not find yet what it has changed");
         }
+    }
+
+    /// Asks the active controller what it has committed, and waits until this node has published that.
+    pub(crate) async fn read_committed(&self) -> ErrorCode {
+        let leader = self.leader.borrow().clone();
+        let Some((host, port)) = &leader.address else { return ErrorCode::NotController };
+        let partition = describe_quorum_request::PartitionData { partition_index: 0, ..Default::default() };
+        let topic = describe_quorum_request::TopicData {
+            topic_name: CLUSTER_METADATA.to_owned(),
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
+        let Ok(response) = self.connections.call(Purpose::Changes, (host, *port), &request, self.response_limit).await else {
+            return ErrorCode::NetworkException;
+        };
+        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+        let Some(partition) = partition else { return ErrorCode::from_code(response.error_code) };
+        let mut published = self.published_offset.clone();
+        let is_published =
+            partition.high_watermark >= 0 && published.wait_for(|&offset| offset + 1 >= partition.high_watermark).await.is_ok();
+        if is_published { ErrorCode::from_code(partition.error_code) } else { ErrorCode::NotController }
     }
 }

@@ -12,6 +12,7 @@ use super::hung_disks::{GivenUp, HungDisks};
 use super::parts::NodeParts;
 use super::start_error::StartError;
 use super::{housekeeping, replication};
+use crate::broker::config::tiering::TieringConfig;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Broker, Node, Role};
 use crate::broker::controller_link::lifecycle::{CordonedDirectories, Lifecycle, LifecycleOptions};
@@ -33,6 +34,7 @@ use crate::broker::quorum::{BrokerOptions, QuorumError};
 use crate::broker::schema_validation::SchemaValidation;
 use crate::broker::share::SharePartitions;
 use crate::broker::tasks::boxed;
+use crate::broker::tiering::{Tier, Tiering, TieringParts};
 use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::metadata::image::MetadataImage;
@@ -66,6 +68,7 @@ pub(super) struct BrokerParts {
     share_persister: Arc<SharePersister>,
     shares: Arc<SharePartitions>,
     schema_validation: Arc<SchemaValidation>,
+    tier: Option<Arc<Tier>>,
 }
 
 impl BrokerParts {
@@ -74,6 +77,7 @@ impl BrokerParts {
         node: &NodeParts,
         log_dirs: &Arc<LogDirs>,
         registration: BrokerOptions,
+        tiering: Option<TieringConfig>,
         mut random: Random,
     ) -> BrokerParts {
         let (dynamic_config, clock): (&Arc<DynamicConfig>, &Arc<dyn Clock>) = (node.dynamic_config(), node.clock());
@@ -101,6 +105,10 @@ impl BrokerParts {
             credentials.clone(),
         );
         replicas.host().await_registration(registration.incarnation_id);
+        let tier = tiering.map(Tier::new);
+        if let Some(tier) = &tier {
+            replicas.tier_with(Arc::clone(tier) as _);
+        }
         let groups = Arc::new(GroupCoordinator::new(Arc::clone(dynamic_config), Arc::clone(clock), Arc::clone(&replicas)));
         let producer_ids = Arc::new(ProducerIds::new(config.node_id));
         let inter_broker = InterBroker::new(&config, Arc::clone(node.metadata()), credentials);
@@ -131,6 +139,7 @@ impl BrokerParts {
             share_persister,
             shares,
             schema_validation: Arc::default(),
+            tier,
         }
     }
 
@@ -141,7 +150,7 @@ impl BrokerParts {
     /// Returns the parts that follow the metadata. The partitions come before the coordinators that
     /// read them, and after the rules for what they may take.
     pub(super) fn publishers(&self) -> Vec<Arc<dyn Publisher>> {
-        vec![
+        let mut publishers: Vec<Arc<dyn Publisher>> = vec![
             Arc::clone(&self.telemetry) as _,
             Arc::clone(&self.schema_validation) as _,
             Arc::clone(&self.replicas) as _,
@@ -149,7 +158,9 @@ impl BrokerParts {
             Arc::clone(&self.transactions) as _,
             Arc::clone(&self.share_coordinator) as _,
             Arc::clone(&self.shares) as _,
-        ]
+        ];
+        publishers.extend(self.tier.clone().map(|tier| tier as Arc<dyn Publisher>));
+        publishers
     }
 
     /// Registers the broker, and returns when clients can connect on the listeners in `reserved`.
@@ -173,6 +184,17 @@ impl BrokerParts {
         }
         let bound = reserved.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
         let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
+        let tiering = self.tier.map(|tier| {
+            let parts = TieringParts {
+                cluster_id: node.cluster_id.clone(),
+                config: Arc::clone(&node.dynamic_config),
+                controller: node.controller.clone(),
+                metadata: Arc::clone(&node.metadata),
+                replicas: Arc::clone(&self.replicas),
+                credentials: node.authentication.outgoing.to_brokers(),
+            };
+            Tiering::new(tier, parts)
+        });
         let broker = Arc::new(Broker {
             streams_topics: Arc::new(StreamsTopics::new(node.controller.clone(), Arc::clone(&node.clock))),
             fetch_sessions: FetchSessions::new(slots, self.random),
@@ -191,6 +213,7 @@ impl BrokerParts {
             share_persister: self.share_persister,
             shares: self.shares,
             schema_validation: self.schema_validation,
+            tiering,
         });
         let accepting = tokio::spawn(boxed(acceptors::run(Role::Broker(Arc::clone(&broker)), Arc::clone(&config), bound, admissions)));
         let housekeeping = housekeeping::start(&config, &broker, &given_up);

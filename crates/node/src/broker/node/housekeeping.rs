@@ -33,6 +33,9 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
     tasks.spawn(boxed(repairs::run(Arc::clone(broker))));
     tasks.spawn(boxed(until_stopping(broker, dead_letters::writer::run(Arc::clone(broker)))));
+    if let Some(tiering) = &broker.tiering {
+        tasks.spawn(boxed(until_stopping(broker, Arc::clone(tiering).run())));
+    }
     let initial_delay = Duration::from_millis(u64::try_from(config.log_initial_task_delay_ms).unwrap_or(0));
     for dir in 0..broker.replicas.log_dirs().directories().len() {
         tasks.spawn(boxed(scrubs::run(Arc::clone(broker), dir, ScrubConfig::of(config.originals()).unwrap_or_default(), initial_delay)));

@@ -26,6 +26,7 @@ use super::hung_disks::HungDisks;
 use super::parts::{NodeParts, format_options, log_dirs_options};
 pub use super::start_error::StartError;
 use super::{directories, founding, full_disks, pauses};
+use crate::broker::config::tiering::TieringConfig;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Node, Role};
 use crate::broker::delegation_tokens;
@@ -89,6 +90,7 @@ impl Server {
         stop: impl Future<Output = T>,
     ) -> Result<Result<Server, T>, StartError> {
         check_config(&config)?;
+        let tiering = tiering_config(&config)?;
         // Loading the logs and finding the other nodes can take minutes, and a probe without an answer
         // would have the node restarted.
         let observed = Observed::new(&config).map_err(StartError::Config)?;
@@ -145,8 +147,9 @@ impl Server {
             previous_broker_epoch,
             incarnation_id: Uuid::random(&mut random),
         });
-        let broker =
-            registration.clone().map(|registration| BrokerParts::new(Arc::clone(&config), &parts, &log_dirs, registration, random));
+        let broker = registration
+            .clone()
+            .map(|registration| BrokerParts::new(Arc::clone(&config), &parts, &log_dirs, registration, tiering, random));
         let publishers = broker.as_ref().map(BrokerParts::publishers).unwrap_or_default();
         let metadata_without_space = quorum.writes_without_space();
         let node = parts.start(quorum, registration, publishers)?;
@@ -339,4 +342,11 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
         }
         None => Ok(()),
     }
+}
+
+/// Reads the settings of the store, and logs those that have no effect.
+pub(super) fn tiering_config(config: &BrokerConfig) -> Result<Option<TieringConfig>, StartError> {
+    let tiering = TieringConfig::of(config).map_err(StartError::Config)?;
+    tiering.iter().flat_map(|tiering| &tiering.warnings).for_each(|warning| warn!("{warning}"));
+    Ok(tiering)
 }

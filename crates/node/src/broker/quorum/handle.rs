@@ -175,6 +175,22 @@ impl ControllerHandle {
         response
     }
 
+    /// Waits until this node has published all that the active controller has committed by now.
+    /// Returns false if that cannot be known.
+    pub(crate) async fn confirm_current(&self) -> bool {
+        let confirmed = async {
+            let leads = self.leader().borrow().id == self.node_id();
+            let answer = if leads { None } else { Some(self.link.read_committed().await) };
+            // A node that may not describe the cluster relies on its last fetch from the quorum.
+            if matches!(answer, None | Some(ErrorCode::ClusterAuthorizationFailed)) {
+                self.published().await;
+                return self.is_caught_up();
+            }
+            answer == Some(ErrorCode::None)
+        };
+        tokio::time::timeout(Duration::from_secs(10), confirmed).await.unwrap_or(false)
+    }
+
     /// Waits until this node has published all that it knows to be committed.
     async fn published(&self) {
         let Some(quorum) = self.describe_quorum().await else { return };

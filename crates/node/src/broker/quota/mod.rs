@@ -15,7 +15,7 @@
 pub(crate) mod account;
 mod clients;
 pub(crate) mod connections;
-mod rate;
+pub(crate) mod rate;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -24,7 +24,7 @@ use crate::broker::metrics::endpoint::Observed;
 use crate::broker::net::endpoints;
 use crate::broker::net::ports::host_and_port;
 use crate::broker::node::parts::{NodeParts, format_options, log_dirs_options, metadata_only_dir};
-use crate::broker::node::server::{check_config, open_listeners};
+use crate::broker::node::server::{check_config, open_listeners, tiering_config};
 use crate::broker::node::start_error::StartError;
 use crate::broker::node::{founding, missing_disk};
 use crate::broker::quorum::refusal::Refusal;
@@ -95,7 +95,9 @@ impl Check {
             Ok(())
         });
         let clock: Arc<dyn Clock> = SystemClock::shared();
-        let is_valid = self.step(SETTINGS, || check_config(&config).map_err(advice::explained)).is_some();
+        let is_valid = self
+            .step(SETTINGS, || check_config(&config).and_then(|()| tiering_config(&config).map(drop)).map_err(advice::explained))
+            .is_some();
         let is_running = config.log_dirs.iter().chain(metadata_only_dir(&config)).any(|dir| is_in_use(dir).unwrap_or(false));
         self.found.is_running = is_running;
         let has_directories = is_valid && self.step(DIRECTORIES, || directories(&config, &clock)).is_some();

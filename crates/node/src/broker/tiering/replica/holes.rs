@@ -1,0 +1,68 @@
+//! Mends a list that lacks segments which have left the disk, from the manifests in the store. That is
+//! needed when `__remote_log_metadata` was lost or cut, and after a restore.
+//!
+//! Differs: Kafka raises the log start over what its list lacks.
+
+use ottla_remote::records::SegmentState;
+use ottla_remote::{ListedSegment, RemoteError};
+
+use super::{Round, SEARCHES};
+use crate::broker::side_by_side::side_by_side;
+use crate::broker::tiering::{AT_ONCE, text};
+
+impl Round<'_> {
+    pub(super) async fn mend(&mut self) -> Result<(), String> {
+        if self.view(|view| view.holes().is_empty())? {
+            return Ok(());
+        }
+        if !self.history.is_complete() {
+            return Err("the log has lost its old leader epochs, and has not got them back from the store yet".to_owned());
+        }
+        let (tiering, name) = (self.tiering, self.replica.partition.topic_partition());
+        let turn = tiering.limits.searches.turn(SEARCHES).await;
+        self.catch_up().await?;
+        let Some(last) = self.view(|view| view.holes().pop())? else { return Ok(()) };
+        let mut listed = self.list_store().await?;
+        listed.retain(|it| it.is_whole && it.start_offset < last.end);
+        self.view(|view| listed.retain(|it| view.list.state(it.id) != Some(SegmentState::CopyFinished)))?;
+        let (mut stored, mut unreadable) = (Vec::new(), None);
+        for some in listed.chunks(AT_ONCE) {
+            for result in side_by_side((0..some.len()).collect(), |at: usize| tiering.storage().describe(&some[at])).await {
+                match result {
+                    Ok(segment) => stored.push(segment),
+                    Err(error) => unreadable = Some(error),
+                }
+            }
+            if matches!(unreadable, Some(RemoteError::Unavailable(_))) {
+                break;
+            }
+        }
+        drop(turn);
+        let events = self.view(|view| view.mending(&stored))?;
+        let count = events.iter().filter(|event| event.state == SegmentState::CopyFinished).count();
+        tiering.write(events).await?;
+        if count > 0 {
+            tracing::info!("{name}: added {count} segments of the store to the list of remote segments");
+            self.plan_sweep();
+        }
+        self.look()?;
+        if let Some(offset) = self.view(|view| view.proven_log_start_offset())?.filter(|_| unreadable.is_none()) {
+            tiering.check_store(false).await?;
+            self.raise_log_start(offset, "an earlier leader's deletion").await?;
+        }
+        let Some(hole) = self.view(|view| view.holes().pop())? else { return Ok(()) };
+        let (first, end, store) = (hole.start, hole.end, tiering.storage().bucket());
+        Err(unreadable.map(text).unwrap_or_else(|| {
+            format!(
+                "{store} lacks the offsets {first} to {} of {name}; bring the objects back, or give up all before offset {end} with \
+                 kafka-delete-records",
+                end - 1
+            )
+        }))
+    }
+
+    pub(super) async fn list_store(&self) -> Result<Vec<ListedSegment>, String> {
+        let (partition, name) = (&self.replica.partition, self.replica.partition.topic_partition());
+        self.tiering.storage().list_partition(&name.topic, partition.topic_id(), name.partition).await.map_err(text)
+    }
+}
