@@ -117,10 +117,10 @@ impl Store for Cloud {
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
-        let max_bytes = range.end - range.start;
-        match self.read(key, GetOptions::default().with_range(Some(range)), max_bytes).await {
+        match self.transport.get_range(key, range).await {
             Err(error) if error.answer().is_some_and(|answer| answer.status == 416) => Ok(Bytes::new()),
-            read => Ok(read?.0),
+            Err(error) => Err(self.judge(key, error).await),
+            read => read,
         }
     }
 

@@ -2,6 +2,7 @@
 //! It repeats a request after a failure that may pass, and hands back only a success.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
-use hyper::header::{CONTENT_LENGTH, HeaderValue, USER_AGENT};
+use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderValue, RANGE, USER_AGENT};
+use hyper::http::request::Builder;
 use hyper::{Method, Request, Response};
 use md5::{Digest, Md5};
 use object_store::client::{self, HttpConnector, HttpRequest, HttpResponse, HttpService};
@@ -91,6 +93,8 @@ pub(super) trait Dialect: Send + Sync {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Expected {
     AtMost(u64),
+    /// Only this many bytes are read.
+    First(u64),
     List,
 }
 
@@ -121,8 +125,23 @@ impl Transport {
 
     /// `object_store` deletes through batches, which not every server and login allows.
     pub(super) async fn delete(&self, key: &str) -> Result<()> {
-        let request = Request::delete(format!("{}/{}", self.0.bucket_url, utf8_percent_encode(key, ESCAPED))).body(Bytes::new());
-        self.0.send(request.map_err(|_| invalid("the key is too long"))?).await.map(drop)
+        self.about(key, Request::builder().method(Method::DELETE)).await.map(drop)
+    }
+
+    /// `object_store` refuses the whole object in place of its beginning, which HTTP allows.
+    pub(super) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+        let request = Request::builder().header(RANGE, format!("bytes={}-{}", range.start, range.end - 1));
+        let response = self.about(key, request.extension(Expected::First(range.end - range.start))).await?;
+        let given = response.headers().get(CONTENT_RANGE).and_then(|given| given.to_str().ok()).unwrap_or("bytes 0-");
+        if !given.starts_with(&format!("bytes {}-", range.start)) {
+            return Err(unavailable(format!("{} answered with another range; check the endpoint, and any proxy", self.0.server)));
+        }
+        Ok(response.into_body())
+    }
+
+    async fn about(&self, key: &str, request: Builder) -> Result<Response<Bytes>> {
+        let url = format!("{}/{}", self.0.bucket_url, utf8_percent_encode(key, ESCAPED));
+        self.0.send(request.uri(url).body(Bytes::new()).map_err(|_| invalid("the key is too long"))?).await
     }
 }
 
@@ -172,7 +191,7 @@ impl Shared {
         })?;
         let (mut head, body) = response.into_parts();
         let expected = request.extensions().get::<Expected>().copied().filter(|_| head.status.is_success());
-        let body = self.read(body, if let Some(Expected::AtMost(bytes)) = expected { bytes } else { MAX_RESPONSE_BYTES }).await?;
+        let body = self.read(body, expected).await?;
         if request.method() == Method::GET {
             head.headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
         }
@@ -193,12 +212,18 @@ impl Shared {
         Ok(response)
     }
 
-    async fn read(&self, mut body: Incoming, max_bytes: u64) -> Result<Bytes, Failure> {
+    async fn read(&self, mut body: Incoming, expected: Option<Expected>) -> Result<Bytes, Failure> {
+        let max_bytes = if let Some(Expected::AtMost(bytes) | Expected::First(bytes)) = expected { bytes } else { MAX_RESPONSE_BYTES };
         let mut data = Vec::with_capacity(body.size_hint().lower().min(max_bytes).min(MAX_RESPONSE_BYTES) as usize);
         while let Some(frame) = body.frame().await {
             let piece = frame.map_err(|_| self.lost("the connection ended in the middle of the response"))?.into_data().unwrap_or_default();
             if (data.len() + piece.len()) as u64 > max_bytes {
-                return Err(Failure::Final(too_large(max_bytes)));
+                if expected != Some(Expected::First(max_bytes)) {
+                    return Err(Failure::Final(too_large(max_bytes)));
+                }
+                let room = max_bytes as usize - data.len();
+                data.extend_from_slice(&piece[..room]);
+                break;
             }
             data.extend_from_slice(&piece);
         }
