@@ -172,3 +172,15 @@ fn a_variable_that_cannot_be_obeyed_is_refused() {
         Container::new().with("KAFKA_LISTENERS=PLAINTEXT://{clients}").with(variables).refuses(words);
     }
 }
+
+#[test]
+fn one_variable_gives_the_node_a_bucket() {
+    let container = Container::with_roles(1).with("OTTLA_REMOTE={dir}/store");
+    let node = container.start();
+    node.connect().create_topic_with("t", 1, &[("internal.segment.bytes", "1500")]);
+    for _ in 0..2 {
+        assert_eq!(node.connect().produce("t", 0, crate::broker::batch(&[&"x".repeat(1000)]), -1).error_code, 0);
+    }
+    let read = || container.ottla(&["consume", "--remote", "store", "t"]).output().expect("runs").stdout;
+    crate::tiered::fixture::wait_until("the store has a record", || read().len() > 1000);
+}

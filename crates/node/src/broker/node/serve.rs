@@ -12,6 +12,7 @@ mod companions;
 mod environment;
 mod nodes;
 mod own_registry;
+mod remote;
 mod secure;
 mod stays_secure;
 
@@ -46,6 +47,7 @@ use crate::common::errors::one_line;
 use crate::common::properties::PropertiesFile;
 use crate::metadata::image::MetadataImage;
 use crate::storage::load_progress::LoadProgress;
+use crate::storage::meta_properties::MetaProperties;
 
 /// How long the process waits for its other threads after the node has stopped.
 const LAST_WORK_PATIENCE: Duration = Duration::from_secs(2);
@@ -98,6 +100,13 @@ fn run(mut options: Options, open_validator: OpenValidator) -> anyhow::Result<()
     if !options.expects_no_data() {
         missing_disk::check_node(&config)?;
     }
+    let start = remote_start(&options, &config);
+    if start.check()? && config.is_broker() {
+        // A file may make an empty node join a cluster that exists.
+        let is_alone =
+            ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].iter().all(|key| !file.properties.contains_key(*key));
+        start.try_store(&config.log_dirs, is_alone && matches!(MetaProperties::read(start.dir), Ok(None))).context("--remote")?;
+    }
     let has_registry = companions::has_registry(&options.companions) || std::env::var_os(own_registry::ON_STDIN).is_some();
     registry::prepare(open_validator, config.originals(), has_registry);
     open_files::raise_limit();
@@ -107,6 +116,10 @@ fn run(mut options: Options, open_validator: OpenValidator) -> anyhow::Result<()
     Workers::stop(runtime, LAST_WORK_PATIENCE);
     drop(temporary);
     result
+}
+
+fn remote_start<'a>(options: &'a Options, config: &'a BrokerConfig) -> remote::Start<'a> {
+    remote::Start { url: options.remote.as_deref(), properties: config.originals(), dir: &config.metadata_log_dir }
 }
 
 fn parse_config(properties: &BTreeMap<String, String>) -> anyhow::Result<BrokerConfig> {
@@ -147,6 +160,7 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
         if !options.ephemeral {
             missing_disk::note(config);
         }
+        remote_start(options, config).note().map_err(|error| one_line(&error))?;
         stays_secure::note_node(options, config, image, certificates.as_deref()).map_err(|error| one_line(&error))
     };
     let started = Server::start_until(Arc::clone(&config), SystemClock::shared(), progress, before_ports, stop.received()).await;

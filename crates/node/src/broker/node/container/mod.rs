@@ -76,8 +76,10 @@ fn launch(file: &Path) -> anyhow::Result<()> {
     }
     let mut node = process::Command::new(program);
     node.arg0("ottla").args(["serve", "--config"]).arg(file).env(IN_CONTAINER, "1").env("KAFKA_LOG", filter);
-    if let Some(services) = environment.get("OTTLA_WITH").filter(|services| !services.is_empty()) {
-        node.arg("--with").arg(services);
+    for (variable, option) in [("OTTLA_WITH", "--with"), ("OTTLA_REMOTE", "--remote")] {
+        if let Some(value) = environment.get(variable).filter(|value| !value.is_empty()) {
+            node.arg(option).arg(value);
+        }
     }
     if config.is_broker() {
         for (name, value) in small_cluster(&config, variables, others.is_none()).map_err(anyhow::Error::msg)? {

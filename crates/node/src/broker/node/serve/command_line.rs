@@ -13,6 +13,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 
 use super::companions::{self, Chosen};
+use super::remote;
 use crate::broker::config::is_secret;
 use crate::broker::net::ports::is_wildcard;
 use crate::common::properties::{self, PropertiesFile};
@@ -34,6 +35,8 @@ pub(super) struct Options {
     listen: Option<String>,
     config: Option<PathBuf>,
     overrides: Vec<(String, String)>,
+    /// The URL or the absolute directory of `--remote`.
+    pub(super) remote: Option<String>,
     pub(super) ephemeral: bool,
     new_cluster: bool,
     pub(super) secure: bool,
@@ -90,6 +93,14 @@ pub fn command() -> Command {
                 .help("Set one property, over the file and the other options; may be repeated")
                 .action(ArgAction::Append)
                 .value_parser(parse_override),
+        )
+        .arg(
+            Arg::new("remote")
+                .long("remote")
+                .value_name("URL")
+                .help("Tier new topics to a bucket, and back the cluster up there: s3://BUCKET/PREFIX, gs://…, az://… or a directory")
+                .value_parser(value_parser!(PathBuf))
+                .value_hint(ValueHint::DirPath),
         )
         .arg(
             Arg::new("log-format")
@@ -195,6 +206,7 @@ impl Options {
             listen: matches.get_one("listen").cloned(),
             config: path("config").or_else(|| path("file")),
             overrides: matches.get_many("override").into_iter().flatten().cloned().collect(),
+            remote: path("remote").map(|url| remote::absolute(&url.to_string_lossy())),
             ephemeral: matches.get_flag("ephemeral"),
             new_cluster: matches.get_flag("new-cluster"),
             secure: matches.contains_id("secure"),
@@ -308,6 +320,9 @@ impl Options {
                 }
                 all.entry("listeners".to_owned()).or_insert_with(|| format!("{}://{address}", self.listener_name()));
             }
+        }
+        if let Some(url) = &self.remote {
+            remote::add_properties(url, all);
         }
         all.extend(self.overrides.iter().cloned());
         let secrets = self.overrides.iter().filter(|(key, value)| is_secret(key) && !value.contains("${"));

@@ -25,7 +25,7 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use super::command_line::{MAX_NODES, Options};
 use super::companions::{Companions, Host, has_registry};
 use super::secure::{Secured, node_security};
-use super::{own_registry, stays_secure};
+use super::{own_registry, remote, stays_secure};
 use crate::broker::config::schema_validation::URL;
 use crate::broker::node::missing_disk;
 use crate::broker::service_states;
@@ -99,6 +99,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         })
         .collect();
     nodes.iter().try_for_each(|node| stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file()))?;
+    let tiering = prepare_remote(options, &dir, &data, found == 0)?;
     let secured = options.secure.then(|| Secured::cluster(options, &dir, &host, &data)).transpose()?;
     let security = secured.as_ref().map(|secured| node_security(options, &secured.directory));
     format(&nodes)?;
@@ -106,12 +107,34 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         stays_secure::note(options, &node.data(), secured.as_ref().map(Secured::path).as_deref())?;
         let lines = node_properties(node, &nodes, options.listener_name(), &host)
             .into_iter()
+            .map(|(key, value)| (key.to_owned(), value))
+            .chain(tiering.clone())
             .map(|(key, value)| format!("{key}={}\n", value.replace('\\', r"\\")));
         let text: String = lines.chain(security.clone()).collect();
         std::fs::write(node.properties_file(), text).with_context(|| format!("cannot write {}", node.properties_file().display()))?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     runtime.block_on(supervise(options, &nodes, &dir, secured.as_ref()))
+}
+
+/// Checks the store once for all nodes, and returns what `--remote` adds to their files.
+fn prepare_remote(options: &Options, dir: &Path, data: &[PathBuf], is_new: bool) -> anyhow::Result<BTreeMap<String, String>> {
+    let (url, mut added) = (options.remote.as_deref(), BTreeMap::new());
+    if let Some(url) = url {
+        remote::add_properties(url, &mut added);
+    }
+    let mut properties = added.clone();
+    properties.extend(options.overridden());
+    let start = remote::Start { url, properties: &properties, dir };
+    if start.check()? {
+        // The settings of the store may refer to secrets in files or variables.
+        let mut of_store = properties.clone();
+        of_store.retain(|key, _| key.starts_with("rsm.config.") || key.starts_with("config.providers"));
+        let resolved = super::parse_config(&of_store)?;
+        remote::Start { properties: resolved.originals(), ..start }.try_store(data, is_new).context("--remote")?;
+    }
+    start.note()?;
+    Ok(added)
 }
 
 /// Starts the processes, says when all are ready, and stops them in turn.

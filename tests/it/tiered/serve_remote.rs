@@ -1,0 +1,80 @@
+//! `ottla serve --remote`, with a directory as the store.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use super::fixture::wait_until;
+use crate::broker::{Broker, command};
+use crate::cluster::tool;
+
+fn serve(dir: &Path, options: &str) -> Command {
+    let mut node = command(&["--listen", "127.0.0.1:0", "--until-stdin-ends"]);
+    node.args(options.split(' ')).current_dir(dir);
+    node
+}
+
+fn start(dir: &Path, options: &str) -> Broker {
+    Broker::start_command(serve(dir, options).stdin(Stdio::piped()))
+}
+
+fn assert_refuses(dir: &Path, options: &str, words: &str) {
+    let output = serve(dir, options).output().unwrap();
+    assert!(output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains(words), "{options}: {output:?}");
+}
+
+fn uploads_and_stays_with_its_store(data: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, store) = (dir.path(), dir.path().canonicalize().unwrap().join("store").display().to_string());
+    let node = start(dir, &format!("{data} --remote store"));
+    let address = node.address.to_string();
+    tool("kafka-topics", &["--bootstrap-server", &address, "--create", "--topic", "t", "--config", "segment.bytes=1048576"]);
+    let records = ["--num-records", "3", "--record-size", "600000", "--throughput", "-1"];
+    tool("kafka-producer-perf-test", &[["--bootstrap-server", &address, "--topic", "t"].as_slice(), &records].concat());
+    wait_until("the store has two records", || {
+        let read = Command::new(env!("CARGO_BIN_EXE_ottla")).args(["consume", "--remote", &store, "t"]).output().unwrap();
+        read.stdout.len() >= 1_200_000
+    });
+    assert_eq!(node.terminate(), Some(0));
+
+    assert_refuses(dir, data, &format!("start it with --remote {store}"));
+    assert_refuses(dir, &format!("{data} --remote other"), "in another store");
+    assert_refuses(dir, &format!("{data}-new --remote store"), &format!("ottla restore --from {store}"));
+    // A store that is away stops no start, and no empty one takes its place.
+    std::fs::rename(&store, dir.join("away")).unwrap();
+    assert_eq!(start(dir, &format!("{data} --remote file://{store}/")).terminate(), Some(0));
+    assert!(!Path::new(&store).exists());
+}
+
+#[test]
+fn one_node_needs_no_other_setting() {
+    uploads_and_stays_with_its_store("--data data");
+}
+
+#[test]
+fn the_nodes_of_a_cluster_share_the_store() {
+    uploads_and_stays_with_its_store("--nodes 2 --data data");
+}
+
+#[test]
+fn new_topics_are_tiered_unless_they_say_otherwise_or_are_compacted() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(dir.path(), "--data data --remote store");
+    for (topic, config) in
+        [("usual", ("retention.ms", "1")), ("off", ("remote.storage.enable", "false")), ("table", ("cleanup.policy", "compact"))]
+    {
+        node.connect().create_topic_with(topic, 1, &[config]);
+        let described = tool("kafka-configs", &["--bootstrap-server", &node.address.to_string(), "--describe", "--topic", topic]);
+        assert_eq!(described.contains(" remote.storage.enable=true"), topic == "usual", "{described}");
+    }
+    wait_until("a backup", || dir.path().join("store/ottla/backup").exists());
+}
+
+#[test]
+fn a_store_can_be_added_and_given_up() {
+    let dir = tempfile::tempdir().unwrap();
+    assert_refuses(dir.path(), "--data data --remote data/store", "inside the data directory");
+    assert_refuses(dir.path(), "--data data --remote s3:/bucket", "expected s3://BUCKET/PREFIX");
+    for options in ["", " --remote store", " --override remote.log.storage.system.enable=false", ""] {
+        assert_eq!(start(dir.path(), &format!("--data data{options}")).terminate(), Some(0));
+    }
+}
