@@ -1,5 +1,7 @@
 //! Tiered storage on real nodes.
 
+mod buckets;
 pub(crate) mod fixture;
 mod logs;
 mod replicas;
+mod serve_remote;

@@ -1,0 +1,12 @@
+//! The URL of a bucket, and the settings that have a syntax of their own. Opening sends no request.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla_bucket::Bucket;
+
+fuzz_target!(|text: &str| {
+    let _ = Bucket::from_url(text);
+    for (url, key) in [("az://b", "storage.azure.connection.string"), ("gs://b", "storage.gcs.credentials.json")] {
+        let _ = Bucket::from_settings(&[("storage.url", url), (key, text)].map(|(key, value)| (key.to_owned(), value.to_owned())).into());
+    }
+});

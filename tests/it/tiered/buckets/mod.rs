@@ -1,0 +1,7 @@
+//! The stores below tiered storage. The clouds and their metadata services are mocks on loopback.
+
+mod clouds;
+mod logins;
+mod mock;
+mod settings;
+mod stores;
