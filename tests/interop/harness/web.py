@@ -42,12 +42,14 @@ class Response:
 
 
 def fetch(port: int, request: Request) -> Response:
-    """Sends a request to a port on loopback. Of the response's headers, only ETag is kept."""
+    """Sends a request to a port on loopback. The response keeps the headers about an object."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=120)) as server:
         server.request(request.method, request.path, request.body or None, request.headers)
         response = server.getresponse()
-        tag = response.getheader("ETag")
-        return Response(response.status, response.read(), {"ETag": tag} if tag else {})
+        names = ["ETag", "Last-Modified", "Content-Range"]
+        names += ["Content-Length"] if request.method == "HEAD" else []
+        kept = {name: value for name in names if (value := response.getheader(name))}
+        return Response(response.status, response.read(), kept)
 
 
 class Scripted:
