@@ -2,6 +2,7 @@
 
 mod buckets;
 pub(crate) mod fixture;
+mod formats;
 mod logs;
 mod replicas;
 mod serve_remote;
