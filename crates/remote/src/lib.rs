@@ -1,5 +1,6 @@
 //! The segments and backups that tiered storage keeps in a bucket.
 
+pub mod backup;
 mod batches;
 mod cache;
 mod chunks;

@@ -1,0 +1,248 @@
+//! The backup of a cluster's metadata, and of the offsets at which its partitions start and end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::snapshot;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::ConfigRecord;
+
+use super::format::stored;
+use super::logs;
+use super::store::{Result, Store, failed, last_number, next_number};
+use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
+
+/// Returns whether a topic only describes the bucket, so that a restored cluster makes it again.
+pub fn is_bookkeeping(topic: &str) -> bool {
+    [METADATA_TOPIC, OWNER_TOPIC].contains(&topic)
+}
+
+#[derive(Clone, Default, PartialEq)]
+pub struct Metadata {
+    pub time_ms: i64,
+    /// The values of a snapshot's records.
+    pub(super) records: Vec<Bytes>,
+    /// Names the secrets that were left out for lack of a key.
+    pub withheld: Vec<String>,
+    pub deleted: Vec<DeletedTopic>,
+}
+stored!(Metadata: time_ms, records, withheld, deleted);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DeletedTopic {
+    pub name: String,
+    pub id: Uuid,
+    pub deleted_ms: i64,
+    /// When the cluster begins to delete its objects.
+    pub kept_until_ms: i64,
+    pub configs: Vec<(String, String)>,
+    pub partitions: i32,
+    pub replication_factor: i16,
+    /// The highest of all partitions.
+    pub leader_epoch: i32,
+}
+stored!(DeletedTopic: name, id, deleted_ms, kept_until_ms, configs, partitions, replication_factor, leader_epoch);
+
+impl Metadata {
+    /// Takes all of `image` that `store` may hold.
+    pub fn of(store: &Store, image: &MetadataImage, is_secret: fn(&ConfigRecord) -> bool, time_ms: i64) -> Result<Metadata> {
+        let (mut records, mut withheld) = (Vec::new(), BTreeSet::new());
+        for record in snapshot::records(image) {
+            let secret = match &record.record {
+                _ if store.is_encrypted() => None,
+                MetadataRecord::UserScramCredential(user) => Some(format!("the password of the user {}", user.name)),
+                MetadataRecord::DelegationToken(token) => Some(format!("the delegation tokens of {}", token.owner)),
+                MetadataRecord::Config(config) if is_secret(config) => Some(format!("the dynamic config {}", config.name)),
+                _ => None,
+            };
+            if secret.is_none() {
+                records.push(record);
+            }
+            withheld.extend(secret);
+        }
+        Ok(Metadata { time_ms, records: values(&records)?, withheld: withheld.into_iter().collect(), deleted: Vec::new() })
+    }
+
+    pub fn image(&self) -> Result<MetadataImage> {
+        let unreadable = |reason: String| failed(format!("cannot read the metadata in the backup: {reason}; use the ottla that wrote it"));
+        let mut delta = MetadataDelta::new(Arc::default());
+        for value in &self.records {
+            let (record, _) = MetadataRecord::from_value(value.clone()).map_err(|error| unreadable(error.to_string()))?;
+            delta.replay(&record).map_err(|error| unreadable(error.to_string()))?;
+        }
+        Ok(delta.next().clone())
+    }
+
+    /// Returns the topics that this backup knows and `image` lacks.
+    fn deleted_in(&self, image: &MetadataImage, now_ms: i64, grace_ms: i64) -> Result<Vec<DeletedTopic>> {
+        let (old, mut deleted) = (self.image()?, self.deleted.clone());
+        deleted.retain(|topic| image.topics.topic_by_id(topic.id).is_none());
+        deleted.extend(old.topics.iter().filter(|topic| image.topics.topic_by_id(topic.id).is_none()).map(|topic| DeletedTopic {
+            name: topic.name.clone(),
+            id: topic.id,
+            deleted_ms: now_ms,
+            kept_until_ms: now_ms,
+            configs: topic_configs(&old, &topic.name),
+            partitions: topic.partition_count() as i32,
+            replication_factor: topic.partition(0).map_or(1, |partition| target_replicas(partition).len() as i16),
+            leader_epoch: topic.partitions.values().map(|partition| partition.leader_epoch).max().unwrap_or(0),
+        }));
+        deleted.iter_mut().for_each(|topic| topic.kept_until_ms = topic.deleted_ms.saturating_add(grace_ms));
+        Ok(deleted)
+    }
+
+    /// Stores this backup of `image`, and deletes the backups of topics whose grace time is over.
+    /// Returns when the next grace time ends, or `None` if the bucket has metadata after `image`.
+    pub async fn save(mut self, store: &Store, cluster_id: &str, image: &MetadataImage, grace_ms: i64) -> Result<Option<i64>> {
+        let (name, now_ms) = (metadata_name(cluster_id, image.provenance.offset), self.time_ms);
+        let mut versions = store.list(&metadata_folder(cluster_id)).await?;
+        if last_number(&versions) > image.provenance.offset {
+            return Ok(None);
+        }
+        let (previous_name, previous) = store.newest::<Metadata>(&versions).await?.sound.unwrap_or_default();
+        for topic in previous.deleted_in(image, now_ms, grace_ms)? {
+            if topic.kept_until_ms > now_ms {
+                self.deleted.push(topic);
+            } else {
+                logs::delete_topic(store, topic.id).await?;
+            }
+        }
+        // All brokers see each change, and the first one stores it. A restored cluster stores its
+        // first change, which is the registration of a broker.
+        let is_known = (&previous.records, &previous.withheld, &previous.deleted) == (&self.records, &self.withheld, &self.deleted);
+        if !is_known && previous_name != name {
+            store.put(&name, &self).await?;
+            versions.retain(|version| *version != previous_name && *version != name);
+            store.delete(&versions).await?;
+        }
+        Ok(Some(self.deleted.iter().map(|topic| topic.kept_until_ms).min().unwrap_or(i64::MAX)))
+    }
+}
+
+pub(super) fn values(records: &[VersionedRecord]) -> Result<Vec<Bytes>> {
+    records.iter().map(|record| record.to_value().map_err(failed)).collect()
+}
+
+pub(super) fn topic_configs(image: &MetadataImage, topic: &str) -> Vec<(String, String)> {
+    image.configs.resource(&ConfigResource::topic(topic)).map(|configs| BTreeMap::clone(configs).into_iter().collect()).unwrap_or_default()
+}
+
+/// Returns the replicas that a partition has after its reassignment.
+pub(super) fn target_replicas(partition: &PartitionRegistration) -> Vec<i32> {
+    partition.replicas.iter().copied().filter(|id| !partition.removing_replicas.contains(id)).collect()
+}
+
+pub(super) fn metadata_folder(cluster_id: &str) -> String {
+    format!("clusters/{cluster_id}/metadata/")
+}
+
+pub(super) fn metadata_name(cluster_id: &str, offset: i64) -> String {
+    format!("{}{offset:020}", metadata_folder(cluster_id))
+}
+
+pub(super) fn positions_folder(cluster_id: &str, broker_id: i32) -> String {
+    format!("clusters/{cluster_id}/positions/{broker_id}/")
+}
+
+/// Where a replica starts and ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    pub topic_id: Uuid,
+    pub partition: i32,
+    pub leader_epoch: i32,
+    pub log_start_offset: i64,
+    pub high_watermark: i64,
+    pub is_compacted: bool,
+}
+stored!(Position: topic_id, partition, leader_epoch, log_start_offset, high_watermark, is_compacted);
+
+/// The replicas of one broker.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Positions {
+    pub(super) time_ms: i64,
+    pub(super) present: Vec<Position>,
+    /// Those that it has lost, and when. The restore of a deleted topic needs them.
+    pub(super) gone: Vec<(i64, Position)>,
+}
+stored!(Positions: time_ms, present, gone);
+
+impl Positions {
+    pub fn new(present: Vec<Position>, time_ms: i64) -> Positions {
+        Positions { time_ms, present, gone: Vec::new() }
+    }
+
+    pub async fn save(mut self, store: &Store, cluster_id: &str, broker_id: i32, grace_ms: i64) -> Result<()> {
+        let folder = positions_folder(cluster_id, broker_id);
+        let mut versions = store.list(&folder).await?;
+        let (previous_name, previous) = store.newest::<Positions>(&versions).await?.sound.unwrap_or_default();
+        let present: BTreeSet<_> = self.present.iter().map(|it| (it.topic_id, it.partition)).collect();
+        let now_ms = self.time_ms;
+        self.gone.extend(previous.gone.into_iter().chain(previous.present.into_iter().map(|position| (now_ms, position))));
+        self.gone.retain(|(since_ms, it)| now_ms.saturating_sub(*since_ms) <= grace_ms && !present.contains(&(it.topic_id, it.partition)));
+        store.put(&format!("{folder}{:020}", next_number(&versions, now_ms)), &self).await?;
+        versions.retain(|version| *version != previous_name);
+        store.delete(&versions).await
+    }
+}
+
+/// All that a cluster has backed up, but for its logs.
+pub struct Backup {
+    pub cluster_id: String,
+    pub metadata: Metadata,
+    /// By topic id and partition, each with its time.
+    pub(super) positions: BTreeMap<(Uuid, i32), (i64, Position)>,
+    pub warnings: Vec<String>,
+}
+
+impl Backup {
+    pub async fn load(store: &Store, cluster_id: &str) -> Result<Backup> {
+        let mut warnings = Vec::new();
+        let versions = store.list(&metadata_folder(cluster_id)).await?;
+        let Some(metadata) = store.newest(&versions).await?.or_fail(&mut warnings)? else {
+            return Err(failed(format!("{} has no backup of the cluster {cluster_id}; {}", store.storage.bucket(), advice(store).await?)));
+        };
+        let mut backup = Backup { cluster_id: cluster_id.to_owned(), metadata, positions: BTreeMap::new(), warnings };
+        let mut by_broker: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for name in store.list(&format!("clusters/{cluster_id}/positions/")).await? {
+            by_broker.entry(name.rsplit('/').nth(1).unwrap_or_default().to_owned()).or_default().push(name);
+        }
+        for versions in by_broker.into_values() {
+            let positions: Positions = store.newest(&versions).await?.or_fail(&mut backup.warnings)?.unwrap_or_default();
+            backup.merge(positions);
+        }
+        Ok(backup)
+    }
+
+    /// The replica that has come furthest says where a partition ends, and any can raise its start.
+    fn merge(&mut self, positions: Positions) {
+        let rank = |(time_ms, position): (i64, Position)| (position.leader_epoch, position.high_watermark, time_ms);
+        let time_ms = positions.time_ms;
+        for new in positions.gone.into_iter().chain(positions.present.into_iter().map(|position| (time_ms, position))) {
+            let known = self.positions.entry((new.1.topic_id, new.1.partition)).or_insert(new);
+            let log_start_offset = known.1.log_start_offset.max(new.1.log_start_offset);
+            if rank(new) > rank(*known) {
+                *known = new;
+            }
+            known.1.log_start_offset = log_start_offset;
+        }
+    }
+
+    /// Returns when the cluster has last backed up a change.
+    pub fn time_ms(&self) -> i64 {
+        self.positions.values().map(|(time_ms, _)| *time_ms).fold(self.metadata.time_ms, i64::max)
+    }
+}
+
+/// Returns what to do if the expected backup is missing.
+pub(super) async fn advice(store: &Store) -> Result<String> {
+    let names = store.list("clusters/").await?;
+    let ids: BTreeSet<&str> = names.iter().filter(|name| name.contains("/metadata/")).filter_map(|name| name.split('/').nth(1)).collect();
+    Ok(match ids.is_empty() {
+        true => "check the URL, and whether the brokers had remote.backup.enable=true".to_owned(),
+        false => format!("it has backups of {}, which --of-cluster ID restores as a whole", Vec::from_iter(ids).join(", ")),
+    })
+}

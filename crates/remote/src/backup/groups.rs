@@ -1,0 +1,203 @@
+//! Makes the logs of groups fit the restored partitions. Members are dropped, because they must join
+//! again anyway, and no offset stays beyond its partition's end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use ottla_wire::common::topic_name::{CONSUMER_OFFSETS, SHARE_GROUP_STATE};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::codec::{Message, Reader};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::{
+    OffsetCommitKey, OffsetCommitValue, ShareGroupMetadataKey, ShareGroupStatePartitionMetadataValue, ShareSnapshotKey, ShareSnapshotValue,
+    ShareUpdateValue,
+};
+
+use super::logs::Index;
+use super::partition::RestoredPartition;
+use super::store::{Result, Store, failed, side_by_side};
+
+// The types of records in `__consumer_offsets`.
+const LEGACY_OFFSET_COMMIT: i16 = 0;
+const OFFSET_COMMIT: i16 = 1;
+const SHARE_GROUP: i16 = 11;
+const SHARE_GROUP_PARTITIONS: i16 = 15;
+// The types of records in `__share_group_state`.
+const SHARE_SNAPSHOT: i16 = 0;
+const SHARE_UPDATE: i16 = 1;
+
+const RECORDS_IN_BATCH: usize = 100;
+
+/// Splits a key into its type and the rest, or a value into its version and the rest.
+pub(super) fn split(bytes: Bytes) -> Result<(i16, Bytes)> {
+    let mut reader = Reader::new(bytes);
+    Ok((reader.i16().map_err(failed)?, reader.into_rest()))
+}
+
+pub(super) fn message<M: Message>(version: i16, bytes: Bytes) -> Result<M> {
+    let read = M::decode(&mut Reader::new(bytes), version);
+    read.map_err(|error| failed(format!("cannot read a record {} in the backup: {error}", M::NAME)))
+}
+
+fn joined(number: i16, rest: &[u8]) -> Bytes {
+    [&number.to_be_bytes()[..], rest].concat().into()
+}
+
+/// A record that still counts.
+pub(super) struct Entry {
+    kind: i16,
+    key: Bytes,
+    version: i16,
+    value: Bytes,
+}
+
+impl Entry {
+    fn change<M: Message>(&mut self, change: impl FnOnce(&mut M)) -> Result<()> {
+        let mut value = message(self.version, self.value.clone())?;
+        change(&mut value);
+        self.value = value.to_bytes(self.version).map_err(failed)?;
+        Ok(())
+    }
+
+    /// For an entry of `__consumer_offsets`.
+    pub(super) fn offset_commit(&self) -> Result<Option<(OffsetCommitKey, OffsetCommitValue)>> {
+        (self.kind == OFFSET_COMMIT).then(|| Ok((message(0, self.key.clone())?, message(self.version, self.value.clone())?))).transpose()
+    }
+}
+
+/// Returns the entries of each partition of the two topics, without what was written after `until_ms`
+/// and without the effect of tombstones after `tombstones_until_ms`.
+pub(super) async fn read(store: &Store, logs: &[RestoredPartition], until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<Vec<Entry>>> {
+    let parts = logs.iter().map(|log| read_one(store, log, until_ms, tombstones_until_ms).boxed()).collect();
+    side_by_side(16, parts).await
+}
+
+async fn read_one(store: &Store, log: &RestoredPartition, until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<Entry>> {
+    let Some(index) = &log.index else { return Ok(Vec::new()) };
+    let mut by_key: BTreeMap<(i16, Bytes), Vec<Entry>> = BTreeMap::new();
+    index
+        .each_record(store, &mut |record| {
+            let limit_ms = if record.value.is_some() { until_ms } else { tombstones_until_ms };
+            let Some(key) = record.key.filter(|_| record.timestamp <= limit_ms) else { return Ok(()) };
+            let (kind, key) = split(key)?;
+            // An update adds to the snapshot before it. Every other record replaces what its key had.
+            let (kind, family) = match (log.topic.as_str(), kind) {
+                (CONSUMER_OFFSETS, LEGACY_OFFSET_COMMIT | OFFSET_COMMIT) => (OFFSET_COMMIT, OFFSET_COMMIT),
+                (CONSUMER_OFFSETS, SHARE_GROUP | SHARE_GROUP_PARTITIONS) => (kind, kind),
+                (SHARE_GROUP_STATE, SHARE_SNAPSHOT | SHARE_UPDATE) => (kind, SHARE_SNAPSHOT),
+                _ => return Ok(()),
+            };
+            let entries = by_key.entry((family, key.clone())).or_default();
+            if kind == family {
+                entries.clear();
+            }
+            entries.extend(record.value.map(split).transpose()?.map(|(version, value)| Entry { kind, key, version, value }));
+            Ok(())
+        })
+        .await?;
+    Ok(by_key.into_values().flatten().collect())
+}
+
+/// Cuts the state of a share partition at the end of its log. Snapshots and updates have the same
+/// fields for it, but no common type.
+macro_rules! cut_state {
+    ($state:ident, $partition:ident) => {{
+        let (start, end) = ($partition.fit($state.start_offset), $partition.end_offset);
+        let is_cut = start != $state.start_offset || $state.state_batches.iter().any(|batch| batch.last_offset >= end);
+        if is_cut {
+            $state.start_offset = start;
+            $state.state_batches.retain(|batch| batch.first_offset < end && start < end);
+            $state.state_batches.iter_mut().for_each(|batch| batch.last_offset = batch.last_offset.min(end - 1));
+            // The partition's leader counts them again when it loads the state.
+            $state.delivery_complete_count = -1;
+        }
+        is_cut
+    }};
+}
+
+struct Fitting<'a> {
+    by_name: BTreeMap<(&'a str, i32), &'a RestoredPartition>,
+    by_id: BTreeMap<(Uuid, i32), &'a RestoredPartition>,
+    share_states: BTreeSet<(String, Uuid, i32)>,
+    /// The groups, with the partitions in which their offsets have moved.
+    groups: BTreeMap<String, BTreeSet<String>>,
+    now_ms: i64,
+}
+
+impl Fitting<'_> {
+    /// Returns whether the entry stays.
+    fn share_state(&mut self, entry: &mut Entry) -> Result<bool> {
+        let key: ShareSnapshotKey = message(0, entry.key.clone())?;
+        let Some(partition) = self.by_id.get(&(key.topic_id, key.partition)) else { return Ok(false) };
+        let mut is_cut = false;
+        match entry.kind {
+            SHARE_SNAPSHOT => entry.change(|state: &mut ShareSnapshotValue| is_cut = cut_state!(state, partition))?,
+            _ => entry.change(|state: &mut ShareUpdateValue| is_cut = cut_state!(state, partition))?,
+        }
+        self.groups.entry(key.group_id.clone()).or_default().extend(is_cut.then(|| partition.name().to_string()));
+        self.share_states.insert((key.group_id, key.topic_id, key.partition));
+        Ok(true)
+    }
+
+    /// Returns whether the entry stays.
+    fn group(&mut self, entry: &mut Entry) -> Result<bool> {
+        if entry.kind == SHARE_GROUP_PARTITIONS {
+            // The two topics are backed up at different times. The group initializes what it lacks.
+            let group = message::<ShareGroupMetadataKey>(0, entry.key.clone())?.group_id;
+            entry.change(|known: &mut ShareGroupStatePartitionMetadataValue| {
+                known.initialized_topics.retain_mut(|topic| {
+                    topic.partitions.retain(|&index| self.share_states.contains(&(group.clone(), topic.topic_id, index)));
+                    !topic.partitions.is_empty()
+                });
+            })?;
+        }
+        let Some((key, old)) = entry.offset_commit()? else { return Ok(true) };
+        let partition = self.by_name.get(&(key.topic.as_str(), key.partition)).copied();
+        let Some(partition) = partition.filter(|it| old.topic_id.is_zero() || old.topic_id == it.topic_id) else { return Ok(false) };
+        let offset = partition.fit(old.offset);
+        self.groups.entry(key.group).or_default().extend((offset != old.offset).then(|| partition.name().to_string()));
+        // The log may lack the old epoch. And without members an offset expires by its own age.
+        entry.change(|new: &mut OffsetCommitValue| (new.offset, new.leader_epoch, new.commit_timestamp) = (offset, -1, self.now_ms))?;
+        Ok(true)
+    }
+}
+
+/// Replaces the content of `logs`, which are the partitions of the two topics. Returns the groups,
+/// each with the partitions in which its offset has moved.
+pub(super) async fn fit(
+    store: &Store,
+    logs: &mut [RestoredPartition],
+    partitions: &[RestoredPartition],
+    now_ms: i64,
+) -> Result<Vec<(String, Vec<String>)>> {
+    logs.sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
+    let entries = read(store, logs, i64::MAX, i64::MAX).await?;
+    let mut fitting = Fitting {
+        by_name: partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect(),
+        by_id: partitions.iter().map(|it| ((it.topic_id, it.partition), it)).collect(),
+        share_states: BTreeSet::new(),
+        groups: BTreeMap::new(),
+        now_ms,
+    };
+    for (log, entries) in logs.iter_mut().zip(entries) {
+        let mut kept = Vec::new();
+        for mut entry in entries {
+            let stays = if log.topic == SHARE_GROUP_STATE { fitting.share_state(&mut entry)? } else { fitting.group(&mut entry)? };
+            kept.extend(stays.then_some(entry));
+        }
+        let mut batches = Vec::new();
+        for (entries, base_offset) in kept.chunks(RECORDS_IN_BATCH).zip((0..).step_by(RECORDS_IN_BATCH)) {
+            let mut batch = BatchBuilder::new(Compression::None).base_offset(base_offset).partition_leader_epoch(log.leader_epoch);
+            for entry in entries {
+                let (key, value) = (joined(entry.kind, &entry.key), joined(entry.version, &entry.value));
+                batch.append(now_ms, Some(&key), Some(&value), &[]).map_err(failed)?;
+            }
+            batches.push(batch.finish().map_err(failed)?);
+        }
+        (log.log_start_offset, log.end_offset, log.producers) = (0, kept.len() as i64, Vec::new());
+        log.index = (!kept.is_empty()).then(|| Index::holding(&batches)).transpose()?;
+    }
+    Ok(fitting.groups.into_iter().map(|(group, moved)| (group, moved.into_iter().collect())).collect())
+}

@@ -1,0 +1,276 @@
+//! The backup of a compacted partition: an index, and the pieces of batches that it lists.
+//!
+//! It grows with the log, and is written again when the log has shrunk. It has only batches below
+//! the last stable offset, and no aborted ones, so every record in it is committed.
+//!
+//! Each name has the writer's leader epoch. So a former leader neither hides nor deletes what its
+//! successor has written.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_log::storage::log::{FetchIsolation, Log};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, Record};
+
+use super::format::stored;
+use super::store::{Result, Store, blocking, failed, next_number};
+
+const READ_BYTES: usize = 1 << 20;
+const PIECE_BYTES: usize = 4 << 20;
+/// Fewer bytes than this stay in the index, so that a slow topic does not leave a piece each round.
+const TAIL_BYTES: usize = 64 << 10;
+/// An index forgets a producer that has been silent for this long while others wrote.
+const PRODUCER_MS: i64 = 24 * 3_600_000;
+
+/// The last that a partition has seen of a transactional producer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Producer {
+    pub(super) id: i64,
+    pub(super) epoch: i16,
+    pub(super) last_timestamp: i64,
+    /// The first offset of a transaction that lacks its marker.
+    pub(super) open_since: Option<i64>,
+    /// How that transaction has ended, if the bucket says so.
+    pub(super) is_aborted: Option<bool>,
+}
+stored!(Producer: id, epoch, last_timestamp, open_since, is_aborted);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Index {
+    pub(super) time_ms: i64,
+    is_encrypted: bool,
+    pub(super) log_start_offset: i64,
+    /// The offset after the last batch.
+    pub(super) end_offset: i64,
+    /// The leader epoch of the last batch.
+    pub(super) last_epoch: i32,
+    pub(super) max_timestamp: i64,
+    size_bytes: i64,
+    pub(super) producers: Vec<Producer>,
+    pieces: Vec<String>,
+    /// The batches after the last piece.
+    tail: Bytes,
+}
+stored!(Index: time_ms, is_encrypted, log_start_offset, end_offset, last_epoch, max_timestamp, size_bytes, producers, pieces, tail);
+
+impl Index {
+    /// Returns an index that has all its batches in itself.
+    pub(super) fn holding(batches: &[Bytes]) -> Result<Index> {
+        let mut growing = Growing::from(Index::default());
+        for batch in batches {
+            growing.add(&BatchView::parse(batch).map_err(failed)?);
+        }
+        Ok(growing.into_index())
+    }
+
+    pub(super) async fn load(store: &Store, topic_id: Uuid, partition: i32, warnings: &mut Vec<String>) -> Result<Option<Index>> {
+        let names = store.list(&folder(topic_id, partition)).await?;
+        let index: Option<Index> = store.newest(&indexes_among(&names)).await?.or_fail(warnings)?;
+        match index.as_ref().and_then(|index| index.missing_piece(&names)) {
+            Some(piece) => {
+                Err(failed(format!("the backup lacks its object {piece}; put it back, or remove its folder to go on without it")))
+            }
+            None => Ok(index),
+        }
+    }
+
+    /// Stores the first index of a partition.
+    pub(super) async fn save(&self, store: &Store, topic_id: Uuid, partition: i32) -> Result<()> {
+        store.put(&index_name(&folder(topic_id, partition), self.last_epoch, 0), self).await
+    }
+
+    fn missing_piece(&self, names: &[String]) -> Option<&String> {
+        self.pieces.iter().find(|piece| names.binary_search(piece).is_err())
+    }
+
+    pub(super) fn part_count(&self) -> usize {
+        self.pieces.len() + 1
+    }
+
+    /// Returns the batches of a piece, or of the tail.
+    pub(super) async fn part(&self, store: &Store, number: usize) -> Result<Bytes> {
+        match self.pieces.get(number) {
+            Some(piece) => store.get(piece).await,
+            None => Ok(self.tail.clone()),
+        }
+    }
+
+    pub(super) async fn each_record(&self, store: &Store, visit: &mut (dyn FnMut(Record) -> Result<()> + Send)) -> Result<()> {
+        for number in 0..self.part_count() {
+            let part = self.part(store, number).await?;
+            for batch in Batches::new(&part) {
+                let batch = batch.map_err(failed)?;
+                if !batch.header().is_control() {
+                    batch.records().try_for_each(|record| visit(record.map_err(failed)?))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the log continues this backup, and is not much smaller.
+    fn fits(&self, log: &Log) -> bool {
+        let shares_history =
+            log.end_offset_for_epoch(self.last_epoch).is_some_and(|(epoch, end)| epoch == self.last_epoch && end >= self.end_offset);
+        shares_history && log.log_start_offset() <= self.end_offset && self.size_bytes as u64 <= log.size_bytes() + log.size_bytes() / 4
+    }
+}
+
+/// An index to which batches are being added.
+struct Growing {
+    index: Index,
+    tail: Vec<u8>,
+    producers: BTreeMap<i64, Producer>,
+    next_offset: i64,
+    /// Whether compaction has removed any of the records that were to be read.
+    has_gap: bool,
+}
+
+impl From<Index> for Growing {
+    fn from(index: Index) -> Growing {
+        let producers = index.producers.iter().map(|producer| (producer.id, *producer)).collect();
+        Growing { tail: index.tail.to_vec(), producers, next_offset: index.end_offset, has_gap: false, index }
+    }
+}
+
+impl Growing {
+    fn starting_at(offset: i64) -> Growing {
+        Index { end_offset: offset, last_epoch: -1, ..Index::default() }.into()
+    }
+
+    fn add(&mut self, batch: &BatchView<'_>) {
+        let (header, index) = (batch.header(), &mut self.index);
+        self.tail.extend_from_slice(batch.bytes());
+        index.size_bytes += batch.bytes().len() as i64;
+        (index.end_offset, index.last_epoch) = (header.next_offset(), header.partition_leader_epoch);
+        index.max_timestamp = index.max_timestamp.max(header.max_timestamp);
+        if header.is_transactional() {
+            let (id, epoch, last_timestamp) = (header.producer_id, header.producer_epoch, header.max_timestamp);
+            let known = self.producers.get(&id).and_then(|producer| producer.open_since);
+            let open_since = match header.is_control() {
+                // A log takes a marker that compaction has emptied for no marker.
+                true => known.filter(|_| header.record_count == 0),
+                false => known.or(Some(header.base_offset)),
+            };
+            self.producers.insert(id, Producer { id, epoch, last_timestamp, open_since, is_aborted: Some(false) });
+        }
+    }
+
+    /// Reads the next batches below `end_offset`.
+    fn read(&mut self, log: &Log, end_offset: i64) -> Result<()> {
+        let from = self.next_offset;
+        let read = || log.read_verified_up_to(from, READ_BYTES, FetchIsolation::TransactionCommitted).map_err(failed);
+        let bytes = read()?;
+        let batches: Vec<BatchView<'_>> = Batches::new(&bytes).map(|batch| batch.map_err(failed)).collect::<Result<_>>()?;
+        let Some(to) = batches.last().map(|last| last.header().next_offset()) else {
+            (self.next_offset, self.has_gap) = (end_offset, true);
+            return Ok(());
+        };
+        let mut aborted = BTreeSet::new();
+        if batches.iter().any(|batch| batch.header().is_transactional()) {
+            aborted.extend(log.aborted_transactions(from, to).map_err(failed)?.iter().map(|it| (it.producer_id, it.first_offset)));
+            // The cleaner removes an aborted transaction from the index together with its records.
+            // If that has just happened, the caller comes back for the same offset.
+            if !read()?.starts_with(&bytes) {
+                return Ok(());
+            }
+        }
+        for batch in &batches {
+            let header = batch.header();
+            self.has_gap |= header.base_offset > self.next_offset || i64::from(header.record_count) < header.count_from_offsets();
+            self.next_offset = header.next_offset();
+            if !is_aborted(header, &mut aborted) {
+                self.add(batch);
+            }
+        }
+        Ok(())
+    }
+
+    async fn store_tail(&mut self, store: &Store, folder: &str, leader_epoch: i32) -> Result<()> {
+        let name = format!("{folder}{leader_epoch:010}-piece-{:016x}", Random::from_entropy().next_u64());
+        store.put(&name, &Bytes::from(std::mem::take(&mut self.tail))).await?;
+        self.index.pieces.push(name);
+        Ok(())
+    }
+
+    fn into_index(self) -> Index {
+        let since_ms = self.index.max_timestamp.saturating_sub(PRODUCER_MS);
+        let producers = self.producers.into_values().filter(|it| it.open_since.is_some() || it.last_timestamp >= since_ms).collect();
+        Index { tail: self.tail.into(), producers, ..self.index }
+    }
+}
+
+/// `aborted` has the producers and first offsets of the transactions whose markers are still to come.
+fn is_aborted(header: &BatchHeader, aborted: &mut BTreeSet<(i64, i64)>) -> bool {
+    let begun = (header.producer_id, i64::MIN)..=(header.producer_id, header.last_offset());
+    let Some(&transaction) = aborted.range(begun).next().filter(|_| header.is_transactional()) else { return false };
+    if header.is_control() {
+        aborted.remove(&transaction);
+    }
+    !header.is_control()
+}
+
+fn folder(topic_id: Uuid, partition: i32) -> String {
+    format!("logs/{topic_id}/{partition}/")
+}
+
+fn index_name(folder: &str, leader_epoch: i32, number: i64) -> String {
+    format!("{folder}{leader_epoch:010}-index-{number:020}")
+}
+
+fn indexes_among(names: &[String]) -> Vec<String> {
+    names.iter().filter(|name| name.rsplit('-').nth(1) == Some("index")).cloned().collect()
+}
+
+/// Brings the backup of a leader's log up to its last stable offset. `is_leader` says whether the
+/// broker still leads in `leader_epoch`.
+pub async fn back_up(
+    store: &Store,
+    log: &Arc<Log>,
+    topic_id: Uuid,
+    leader_epoch: i32,
+    now_ms: i64,
+    is_leader: &(dyn Fn() -> bool + Sync),
+) -> Result<()> {
+    let folder = folder(topic_id, log.topic_partition().partition);
+    let mut names = store.list(&folder).await?;
+    if names.last().is_some_and(|last| *last >= format!("{folder}{:010}", i64::from(leader_epoch) + 1)) {
+        return Err(failed("a later leader has written to its backup"));
+    }
+    let indexes = indexes_among(&names);
+    let (previous_name, previous) = store.newest::<Index>(&indexes).await?.sound.unwrap_or_default();
+    let (log_start_offset, end_offset, is_encrypted) = (log.log_start_offset(), log.last_stable_offset(), store.is_encrypted());
+    let is_usable = !previous_name.is_empty() && previous.is_encrypted == is_encrypted && previous.missing_piece(&names).is_none();
+    let mut continues = is_usable && previous.fits(log);
+    // A new leader may not know yet how much is committed, and must not write a shorter backup.
+    let is_behind = end_offset < previous.end_offset.min(log.log_end_offset());
+    if is_behind || (continues && end_offset == previous.end_offset) {
+        return Ok(());
+    }
+    let mut growing = if continues { Growing::from(previous.clone()) } else { Growing::starting_at(log_start_offset) };
+    while growing.next_offset < end_offset && is_leader() {
+        let log = Arc::clone(log);
+        growing = blocking(move || growing.read(&log, end_offset).map(|()| growing)).await?;
+        if continues && growing.has_gap {
+            // The gap may have held a tombstone for a record that the backup still has.
+            (continues, growing) = (false, Growing::starting_at(log_start_offset));
+        } else if growing.tail.len() >= if growing.next_offset < end_offset { PIECE_BYTES } else { TAIL_BYTES } {
+            growing.store_tail(store, &folder, leader_epoch).await?;
+        }
+    }
+    if !is_leader() {
+        return Ok(());
+    }
+    let index = Index { time_ms: now_ms, is_encrypted, log_start_offset, ..growing.into_index() };
+    store.put(&index_name(&folder, leader_epoch, next_number(&indexes, now_ms)), &index).await?;
+    let kept: BTreeSet<&String> = previous.pieces.iter().chain([&previous_name]).collect();
+    names.retain(|name| !kept.contains(name));
+    store.delete(&names).await
+}
+
+pub(super) async fn delete_topic(store: &Store, topic_id: Uuid) -> Result<()> {
+    store.delete(&store.list(&format!("logs/{topic_id}/")).await?).await
+}

@@ -1,0 +1,40 @@
+//! What a cluster keeps in its bucket beside the tiered segments, and how a restore uses both.
+//!
+//! | Below `ottla/backup/` | Holds | Written by |
+//! |---|---|---|
+//! | `clusters/ID/metadata/OFFSET` | The metadata, and the topics that were deleted lately | The first broker that sees a change |
+//! | `clusters/ID/positions/BROKER/NUMBER` | Where that broker's replicas start and end | That broker |
+//! | `logs/TOPICID/PARTITION/` | The committed batches of a compacted partition | Its leader |
+//! | `clusters/ID/plan` | The state with which a restored cluster begins | `ottla restore` |
+//!
+//! Invariant: a new version gets a new key and is read back, and the version before it stays. So a
+//! write that fails or lies costs no backup. Invariant: a restored cluster has a new id, so it never
+//! writes below the id of the old one.
+
+pub mod cluster;
+mod format;
+mod groups;
+pub mod install;
+pub mod logs;
+pub mod partition;
+pub mod plan;
+mod store;
+pub mod topic;
+pub mod torn;
+
+pub use store::{BackupError, Store};
+
+/// Parses bytes as each kind of object and request, for tests and fuzzers.
+pub fn parse_all(bytes: &[u8]) {
+    let bytes = bytes::Bytes::copy_from_slice(bytes);
+    let _ = format::unframe("name", &bytes);
+    let _ = format::decode::<plan::Plan>(bytes.clone()).map(|plan| plan.metadata.image());
+    let _ = format::decode::<cluster::Metadata>(bytes.clone()).map(|metadata| metadata.image());
+    let _ = format::decode::<cluster::Positions>(bytes.clone());
+    let _ = format::decode::<logs::Index>(bytes.clone());
+    let _ = topic::Commit::parse(&String::from_utf8_lossy(&bytes));
+    let _ = format::decode::<topic::Prepare>(bytes);
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,286 @@
+//! The state with which a restored cluster begins. The first node stores it in the bucket and the
+//! others read it there, so all replicas are equal whatever reaches the bucket in between.
+//!
+//! It is the state of a cluster whose brokers have all stopped cleanly. So the controller's usual
+//! rules keep a broker from leading if it was formatted instead of restored.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use ottla_log::metadata::features::{LATEST_METADATA_VERSION, MetadataVersion};
+use ottla_log::metadata::image::{
+    BrokerRegistration, ConfigResourceType, LeaderRecoveryState, MetadataImage, NO_LEADER, PartitionRegistration, directory,
+};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::snapshot;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_wire::common::placement::{UsableBroker, place};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_name::{self, TRANSACTION_STATE};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+
+use super::cluster::{self, Backup, Metadata, Position, Positions, is_bookkeeping, target_replicas, topic_configs};
+use super::format::stored;
+use super::groups;
+use super::partition::{self, Manifests, RestoredPartition, Wanted};
+use super::store::{Result, Store, failed, last_number, side_by_side};
+use super::torn::{self, Torn};
+use crate::marker;
+
+/// Where the metadata log begins. It is ahead of an empty log, so that a controller that was only
+/// formatted gets no vote of a restored one.
+pub(super) const SNAPSHOT: SnapshotId = SnapshotId { end_offset: 2, epoch: 1 };
+/// The epoch in which all brokers count as stopped.
+pub(super) const BROKER_EPOCH: i64 = 1;
+/// More producer ids than the old cluster can have given out since its last backup.
+const PRODUCER_ID_STEP: i64 = 1 << 40;
+/// Stands for the restore among the brokers that have stored positions.
+const NO_BROKER: i32 = -1;
+
+#[derive(Clone, Default, PartialEq)]
+pub struct Plan {
+    pub cluster_id: String,
+    pub old_cluster_id: String,
+    /// The cluster from which the bucket is taken.
+    pub old_owner: Option<String>,
+    pub brokers: Vec<i32>,
+    /// Its time is that of the old cluster's last backup.
+    pub metadata: Metadata,
+    pub partitions: Vec<RestoredPartition>,
+    /// Each with the partitions in which its offset has moved.
+    pub groups: Vec<(String, Vec<String>)>,
+    pub torn: Vec<Torn>,
+    pub warnings: Vec<String>,
+    pub(super) positions: Positions,
+}
+stored!(Plan: cluster_id, old_cluster_id, old_owner, brokers, metadata, partitions, groups, torn, warnings, positions);
+
+/// What the user has asked for.
+pub struct Request {
+    /// The id of the new cluster.
+    pub cluster_id: String,
+    /// `None` for the cluster that owns the bucket.
+    pub of_cluster: Option<String>,
+    /// `None` for those of the old cluster.
+    pub brokers: Option<BTreeSet<i32>>,
+    pub manifests: Manifests,
+    pub now_ms: i64,
+}
+
+fn name(cluster_id: &str) -> String {
+    format!("clusters/{cluster_id}/plan")
+}
+
+/// Returns whether a cluster has backed up its metadata by itself.
+async fn has_run(store: &Store, cluster_id: &str) -> Result<bool> {
+    Ok(last_number(&store.list(&cluster::metadata_folder(cluster_id)).await?) >= SNAPSHOT.end_offset)
+}
+
+/// Returns the partitions of the topics that `is_wanted` accepts.
+pub(super) fn partitions_in(image: &MetadataImage, is_wanted: fn(&str) -> bool) -> Vec<Wanted> {
+    let mut wanted = Vec::new();
+    for topic in image.topics.iter().filter(|topic| is_wanted(&topic.name)) {
+        let is_tiered = partition::is_tiered(&topic.name, &topic_configs(image, &topic.name));
+        wanted.extend(topic.partitions.iter().map(|(&index, partition)| Wanted {
+            name: TopicPartition::new(topic.name.clone(), index),
+            topic_id: topic.id,
+            leader_epoch: partition.leader_epoch,
+            is_tiered,
+        }));
+    }
+    wanted
+}
+
+impl Plan {
+    /// Returns the plan of a restore that has begun.
+    pub async fn load(store: &Store, cluster_id: &str) -> Result<Option<Plan>> {
+        store.newest(&store.list(&name(cluster_id)).await?).await?.or_fail(&mut Vec::new())
+    }
+
+    /// Reads the bucket and changes nothing.
+    pub async fn make(store: &Store, request: &Request) -> Result<Plan> {
+        let old_owner = marker::owner(&store.storage).await?;
+        let backup = Backup::load(store, &old_cluster(store, request, old_owner.as_ref()).await?).await?;
+        let image = backup.metadata.image()?;
+        if let Some(reason) = image.topics.iter().find_map(|topic| topic_name::validate(&topic.name).err()) {
+            return Err(failed(format!("the backup has an invalid topic: {reason}")));
+        }
+        let mut partitions =
+            partition::survey(store, &backup, partitions_in(&image, |topic| !is_bookkeeping(topic)), request.manifests).await?;
+        // The coordinators begin without transactions. So they refuse every old producer, and a
+        // transactional id gets a new producer id.
+        let states: Vec<_> = partitions.extract_if(.., |partition| partition.topic == TRANSACTION_STATE).collect();
+        let torn = torn::find(store, &partitions, &states).await?;
+        let mut of_groups: Vec<_> = partitions.extract_if(.., |partition| topic_name::is_internal(&partition.topic)).collect();
+        let groups = groups::fit(store, &mut of_groups, &partitions, request.now_ms).await?;
+        // These are other logs than before, so their backups must not mix with the old ones.
+        let (mut random, mut new_ids) = (Random::from_entropy(), BTreeMap::new());
+        for partition in &mut of_groups {
+            partition.topic_id = *new_ids.entry(partition.topic_id).or_insert_with(|| Uuid::random(&mut random));
+        }
+        partitions.extend(of_groups);
+        let mut plan = Plan {
+            cluster_id: request.cluster_id.clone(),
+            brokers: request.brokers.clone().unwrap_or_else(|| old_brokers(&image)).into_iter().collect(),
+            positions: positions(&backup, &partitions),
+            metadata: Metadata { time_ms: backup.time_ms(), ..backup.metadata },
+            old_cluster_id: backup.cluster_id,
+            warnings: backup.warnings,
+            old_owner,
+            partitions,
+            groups,
+            torn,
+        };
+        plan.metadata.records = cluster::values(&plan.records(image, &mut random)?)?;
+        Ok(plan)
+    }
+
+    /// Turns the old cluster's metadata into that of the new one.
+    fn records(&mut self, mut image: MetadataImage, random: &mut Random) -> Result<Vec<VersionedRecord>> {
+        let keeps_replicas = old_brokers(&image).iter().eq(&self.brokers);
+        let old = std::mem::take(&mut image.cluster);
+        let rack = |id: i32| old.broker(id).and_then(|broker| broker.rack.clone());
+        for &id in &self.brokers {
+            let like = old.broker(id).or(old.brokers.values().next());
+            let supported_features = like.map(|broker| broker.supported_features.clone()).unwrap_or_default();
+            let broker =
+                BrokerRegistration { id, epoch: BROKER_EPOCH, fenced: true, rack: rack(id), supported_features, ..Default::default() };
+            image.cluster.brokers.insert(id, Arc::new(broker));
+        }
+        image.producer_ids.next_producer_id = Some(image.producer_ids.next_producer_id.unwrap_or(0).saturating_add(PRODUCER_ID_STEP));
+        let ids: BTreeMap<&str, Uuid> = self.partitions.iter().map(|it| (it.topic.as_str(), it.topic_id)).collect();
+        let mut records = snapshot::records(&image);
+        records.retain_mut(|record| match &mut record.record {
+            MetadataRecord::Topic(topic) => ids.get(topic.name.as_str()).map(|id| topic.topic_id = *id).is_some(),
+            MetadataRecord::Partition(_) => false,
+            MetadataRecord::Config(config) if config.resource_type == ConfigResourceType::Topic.code() => {
+                ids.contains_key(config.resource_name.as_str())
+            }
+            MetadataRecord::Config(config) => config.name != "remote.log.storage.takeover",
+            _ => true,
+        });
+        let version = image.features.metadata_version.map_or(LATEST_METADATA_VERSION, MetadataVersion);
+        let mut has_fewer_replicas = false;
+        for partitions in self.partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
+            let known = partitions.iter().filter_map(|it| image.topics.partition(&it.topic, it.partition));
+            let mut placed: Vec<Vec<i32>> = known.map(|partition| target_replicas(partition)).collect();
+            if !keeps_replicas {
+                let factor = placed.iter().map(Vec::len).max().unwrap_or(1);
+                has_fewer_replicas |= factor > self.brokers.len();
+                let brokers = self.brokers.iter().map(|&id| UsableBroker { id, rack: rack(id), fenced: false });
+                placed = place(brokers, partitions.len(), factor.min(self.brokers.len()) as i16, random).map_err(failed)?;
+            }
+            for (partition, replicas) in partitions.iter().zip(placed) {
+                let stopped = stopped(replicas, partition.leader_epoch, image.features.elr_enabled());
+                records.push(snapshot::partition_record(partition.topic_id, partition.partition, &stopped, version));
+            }
+        }
+        if has_fewer_replicas {
+            self.warnings.push(format!("replication factors are lowered to {}, the number of brokers", self.brokers.len()));
+        }
+        Ok(records)
+    }
+
+    /// Stores the plan, and returns the one that counts, which another node may have stored first.
+    pub async fn save(self, store: &Store) -> Result<Plan> {
+        if let Some(first) = Plan::load(store, &self.cluster_id).await? {
+            return Ok(first);
+        }
+        let of_groups = self.partitions.iter().filter(|partition| topic_name::is_internal(&partition.topic));
+        let parts = of_groups.filter_map(|it| Some(it.index.as_ref()?.save(store, it.topic_id, it.partition).boxed())).collect();
+        side_by_side(16, parts).await?;
+        store.put_once(&name(&self.cluster_id), &self).await
+    }
+
+    /// Fails if the plan would take this node back behind what it has done since.
+    pub async fn check_is_current(&self, store: &Store, node_id: i32) -> Result<()> {
+        let id = &self.cluster_id;
+        let is_late_broker = self.brokers.contains(&node_id) && store.list(&cluster::positions_folder(id, node_id)).await?.is_empty();
+        if !is_late_broker && has_run(store, id).await? {
+            return Err(failed(format!(
+                "the cluster {id} has run since its restore; format the node with kafka-storage to let it join, or restore all nodes with a \
+                 new --cluster-id"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Gives the bucket to the new cluster, after which the old one neither uploads nor deletes.
+    pub async fn take_bucket(&self, store: &Store) -> Result<()> {
+        let (id, owner) = (&self.cluster_id, marker::owner(&store.storage).await?);
+        if owner.as_ref() == Some(id) {
+            return Ok(());
+        }
+        if owner != self.old_owner {
+            let owner = owner.unwrap_or_else(|| "nobody".to_owned());
+            return Err(failed(format!(
+                "the bucket has passed to {owner} since the restore as {id} began; begin again with another --cluster-id"
+            )));
+        }
+        // The owner always has a backup, even if it is lost again before it starts.
+        store.put_once(&format!("{}0", cluster::positions_folder(id, NO_BROKER)), &self.positions).await?;
+        store.put_once(&cluster::metadata_name(id, SNAPSHOT.end_offset - 1), &self.metadata).await?;
+        Ok(marker::hand_over(&store.storage, id).await?)
+    }
+}
+
+/// Returns the id of the cluster to restore.
+async fn old_cluster(store: &Store, request: &Request, owner: Option<&String>) -> Result<String> {
+    let Some(old) = request.of_cluster.as_ref().or(owner) else {
+        return Err(failed(format!("no cluster owns {}; {}", store.storage.bucket(), cluster::advice(store).await?)));
+    };
+    let new = &request.cluster_id;
+    // Another node may just have stored the plan for `new`, and then that one counts.
+    let has_plan = !store.list(&name(new)).await?.is_empty();
+    if !has_plan && (owner == Some(new) || has_run(store, new).await?) {
+        return Err(failed(format!("the id {new} was used before; make a new --cluster-id with 'ottla storage random-uuid'")));
+    }
+    if !has_plan && request.of_cluster.is_none() && !store.list(&name(old)).await?.is_empty() && !has_run(store, old).await? {
+        return Err(failed(format!(
+            "a restore as the cluster {old} has begun; go on with --cluster-id {old}, or give it up and begin again with --of-cluster {}",
+            store.get::<Plan>(&name(old)).await?.old_cluster_id
+        )));
+    }
+    Ok(old.clone())
+}
+
+/// Returns the brokers that were running or had replicas.
+fn old_brokers(image: &MetadataImage) -> BTreeSet<i32> {
+    let replicas = image.topics.iter().flat_map(|topic| topic.partitions.values()).flat_map(|partition| target_replicas(partition));
+    replicas.chain(image.cluster.brokers.values().filter(|broker| !broker.fenced).map(|broker| broker.id)).collect()
+}
+
+/// Returns a partition as it is after all its brokers have stopped cleanly.
+fn stopped(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> PartitionRegistration {
+    let (isr, elr) = if has_elr { (Vec::new(), replicas.clone()) } else { (replicas.iter().copied().take(1).collect(), Vec::new()) };
+    PartitionRegistration {
+        directories: vec![directory::UNASSIGNED; replicas.len()],
+        replicas,
+        isr,
+        removing_replicas: Vec::new(),
+        adding_replicas: Vec::new(),
+        elr,
+        last_known_elr: Vec::new(),
+        leader: NO_LEADER,
+        leader_recovery_state: LeaderRecoveryState::Recovered,
+        leader_epoch,
+        partition_epoch: leader_epoch,
+    }
+}
+
+/// Returns the first positions of the new cluster.
+fn positions(backup: &Backup, partitions: &[RestoredPartition]) -> Positions {
+    let present = partitions.iter().map(|it| Position {
+        topic_id: it.topic_id,
+        partition: it.partition,
+        leader_epoch: it.leader_epoch,
+        log_start_offset: it.log_start_offset,
+        high_watermark: it.end_offset,
+        is_compacted: !it.is_only_local && it.tiered.is_none(),
+    });
+    let deleted: BTreeSet<Uuid> = backup.metadata.deleted.iter().map(|topic| topic.id).collect();
+    let gone = backup.positions.values().filter(|(_, position)| deleted.contains(&position.topic_id)).copied().collect();
+    Positions { time_ms: backup.time_ms(), present: present.collect(), gone }
+}

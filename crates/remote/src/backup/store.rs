@@ -1,0 +1,174 @@
+//! Reads and writes the objects of backups, checked and, if the segments are, encrypted.
+
+use std::fmt::Display;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesOrdered, StreamExt};
+use ottla_bucket::{Condition, ErrorKind};
+
+use super::format::{self, Stored, Unreadable};
+use crate::{RemoteError, RemoteStorage};
+
+const MAX_OBJECT_BYTES: u64 = 2 << 30;
+
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<ottla_bucket::Error> for BackupError {
+    fn from(error: ottla_bucket::Error) -> BackupError {
+        RemoteError::Unavailable(error.to_string()).into()
+    }
+}
+
+pub(super) type Result<T> = std::result::Result<T, BackupError>;
+
+pub(super) fn failed(reason: impl Display) -> BackupError {
+    BackupError::Failed(reason.to_string())
+}
+
+/// Runs work that uses the disk or much CPU time.
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(failed)?
+}
+
+/// Runs `width` parts at a time, and returns their results in their order.
+pub(super) async fn side_by_side<T>(width: usize, parts: Vec<BoxFuture<'_, Result<T>>>) -> Result<Vec<T>> {
+    let (mut parts, mut running, mut results) = (parts.into_iter(), FuturesOrdered::new(), Vec::new());
+    loop {
+        let room = width - running.len();
+        running.extend(parts.by_ref().take(room));
+        let Some(result) = running.next().await else { return Ok(results) };
+        results.push(result?);
+    }
+}
+
+/// The newest version of an object that is not damaged.
+pub(super) struct Newest<T> {
+    pub(super) sound: Option<(String, T)>,
+    /// What is wrong with the newer ones.
+    damage: Vec<String>,
+}
+
+impl<T> Newest<T> {
+    /// Returns the value for a restore, which must not take a damaged backup for a missing one.
+    pub(super) fn or_fail(self, warnings: &mut Vec<String>) -> Result<Option<T>> {
+        if let (None, Some(damage)) = (&self.sound, self.damage.first()) {
+            return Err(failed(format!("{damage}, and no older version is sound; put it back, or remove it to go on without it")));
+        }
+        warnings.extend(self.damage.iter().map(|damage| format!("{damage}; an older version is used")));
+        Ok(self.sound.map(|(_, value)| value))
+    }
+}
+
+/// The backups in one bucket.
+#[derive(Clone)]
+pub struct Store {
+    pub(super) storage: RemoteStorage,
+}
+
+impl Store {
+    pub fn new(storage: RemoteStorage) -> Store {
+        Store { storage }
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        self.storage.keys().is_some()
+    }
+
+    fn key(&self, name: &str) -> String {
+        self.storage.own_key(&format!("backup/{name}"))
+    }
+
+    fn url(&self, name: &str) -> String {
+        self.storage.bucket().url_of(&self.key(name))
+    }
+
+    fn damaged(&self, name: &str, reason: impl Display) -> BackupError {
+        RemoteError::Damaged { object: self.url(name), reason: reason.to_string() }.into()
+    }
+
+    /// Returns the sorted names that begin with `prefix`.
+    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
+        let (objects, root) = (self.storage.bucket().list(&self.key(prefix)).await?, self.key(""));
+        Ok(objects.iter().filter_map(|object| object.key.strip_prefix(&root).map(str::to_owned)).collect())
+    }
+
+    pub(super) async fn get<T: Stored>(&self, name: &str) -> Result<T> {
+        let bytes = self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await?;
+        let body = match (format::unframe(name, &bytes), self.storage.keys().cloned()) {
+            (Ok((false, body)), _) => body,
+            (Ok((true, body)), Some(keys)) => {
+                let name = name.to_owned();
+                blocking(move || Ok(Bytes::from(keys.open(&name, &body)?))).await?
+            }
+            (Ok((true, _)), None) => {
+                return Err(failed(format!("{} is encrypted; give a config with the cluster's rsm.config.encryption.*", self.url(name))));
+            }
+            (Err(Unreadable::Damaged), _) => return Err(self.damaged(name, "its checksum is wrong")),
+            (Err(Unreadable::Version(version)), _) => {
+                return Err(failed(format!("{} has version {version} of the format; use a newer ottla", self.url(name))));
+            }
+        };
+        format::decode(body).map_err(|error| self.damaged(name, error))
+    }
+
+    /// `versions` are sorted, the oldest first.
+    pub(super) async fn newest<T: Stored>(&self, versions: &[String]) -> Result<Newest<T>> {
+        let mut damage = Vec::new();
+        for name in versions.iter().rev() {
+            match self.get(name).await {
+                Ok(value) => return Ok(Newest { sound: Some((name.clone(), value)), damage }),
+                Err(BackupError::Remote(error @ RemoteError::Damaged { .. })) => damage.push(error.to_string()),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Newest { sound: None, damage })
+    }
+
+    async fn pack(&self, name: &str, value: &impl Stored) -> Result<Bytes> {
+        let (body, name) = (format::encode(value).map_err(failed)?, name.to_owned());
+        match self.storage.keys().cloned() {
+            Some(keys) => blocking(move || Ok(format::frame(&name, true, &keys.seal(&name, &body)?))).await,
+            None => Ok(format::frame(&name, false, &body)),
+        }
+    }
+
+    /// Writes an object and reads it back, because the caller may go on to delete an older one.
+    pub(super) async fn put(&self, name: &str, value: &impl Stored) -> Result<()> {
+        let (bucket, key) = (self.storage.bucket(), self.key(name));
+        bucket.put(&key, self.pack(name, value).await?).await?;
+        let stored = bucket.get(&key, MAX_OBJECT_BYTES).await?;
+        format::unframe(name, &stored).map(drop).map_err(|_| self.damaged(name, "the store has not kept what was written"))
+    }
+
+    /// Writes an object unless it exists, and returns what it holds then.
+    pub(super) async fn put_once<T: Stored>(&self, name: &str, value: &T) -> Result<T> {
+        match self.storage.bucket().put_if(&self.key(name), self.pack(name, value).await?, Condition::Absent).await {
+            Err(error) if error.kind() != ErrorKind::Conflict => Err(error.into()),
+            _ => self.get(name).await,
+        }
+    }
+
+    pub(super) async fn delete(&self, names: &[String]) -> Result<()> {
+        for name in names {
+            self.storage.bucket().delete(&self.key(name)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the number with which the name of the last version ends, or -1.
+pub(super) fn last_number(versions: &[String]) -> i64 {
+    versions.iter().rev().find_map(|name| name.rsplit(['/', '-']).next()?.parse().ok()).unwrap_or(-1)
+}
+
+/// Returns the number of a new version. The time keeps it above one that the listing has missed.
+pub(super) fn next_number(versions: &[String], now_ms: i64) -> i64 {
+    last_number(versions).saturating_add(1).max(now_ms)
+}

@@ -1,0 +1,160 @@
+//! Brings a deleted topic back into a running cluster.
+//!
+//! First each future leader builds its logs ([`Prepare`]). Then the controller creates the topic
+//! under its old id, with only those replicas in sync ([`Commit`]). So clients never see it empty,
+//! and a restore that is interrupted has changed nothing for them.
+
+use std::collections::BTreeMap;
+
+use ottla_wire::common::topic_name::{self, CONSUMER_OFFSETS};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
+
+use super::cluster::{Backup, DeletedTopic};
+use super::format::{self, Stored, stored};
+use super::partition::{self, Manifests, RestoredPartition, Wanted};
+use super::store::{Result, Store, failed};
+use super::torn::{self, Torn};
+use super::{groups, plan};
+
+/// The tagged field of AlterReplicaLogDirs that carries [`Prepare`] and [`Progress`].
+const TAG: u32 = 10_010;
+
+/// A group's offset that was deleted so shortly before the backup noticed the topic's end counts as
+/// deleted with the topic.
+const NOTICE_MS: i64 = 5 * 60_000;
+
+/// What the bucket has of a deleted topic.
+pub struct TopicPlan {
+    pub partitions: Vec<RestoredPartition>,
+    pub torn: Vec<Torn>,
+    /// By group and partition.
+    pub offsets: BTreeMap<String, BTreeMap<TopicPartition, GroupOffset>>,
+}
+
+pub struct GroupOffset {
+    pub offset: i64,
+    pub metadata: String,
+    pub has_moved: bool,
+}
+
+/// Finds out where these partitions of a deleted topic start and end.
+pub async fn survey(
+    store: &Store,
+    backup: &Backup,
+    topic: &DeletedTopic,
+    indexes: &[i32],
+    manifests: Manifests,
+) -> Result<Vec<RestoredPartition>> {
+    topic_name::validate(&topic.name).map_err(failed)?;
+    let (topic_id, leader_epoch, is_tiered) = (topic.id, topic.leader_epoch, partition::is_tiered(&topic.name, &topic.configs));
+    let wanted = indexes
+        .iter()
+        .map(|&index| Wanted { name: TopicPartition::new(topic.name.clone(), index), topic_id, leader_epoch, is_tiered })
+        .collect();
+    partition::survey(store, backup, wanted, manifests).await
+}
+
+impl TopicPlan {
+    pub async fn make(store: &Store, backup: &Backup, topic: &DeletedTopic, manifests: Manifests) -> Result<TopicPlan> {
+        let partitions = survey(store, backup, topic, &Vec::from_iter(0..topic.partitions), manifests).await?;
+        let internal =
+            plan::partitions_in(&backup.metadata.image()?, |name| [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name));
+        let mut states = partition::survey(store, backup, internal, manifests).await?;
+        let of_groups: Vec<_> = states.extract_if(.., |partition| partition.topic == CONSUMER_OFFSETS).collect();
+        let mut plan = TopicPlan { torn: torn::find(store, &partitions, &states).await?, partitions, offsets: BTreeMap::new() };
+        for entry in groups::read(store, &of_groups, topic.deleted_ms, topic.deleted_ms.saturating_sub(NOTICE_MS)).await?.iter().flatten() {
+            if let Some((key, value)) = entry.offset_commit()?
+                && key.topic == topic.name
+                && (value.topic_id.is_zero() || value.topic_id == topic.id)
+                && let Some(partition) = usize::try_from(key.partition).ok().and_then(|index| plan.partitions.get(index))
+            {
+                let offset = partition.fit(value.offset);
+                let fitted = GroupOffset { offset, metadata: value.metadata, has_moved: offset != value.offset };
+                plan.offsets.entry(key.group).or_default().insert(partition.name(), fitted);
+            }
+        }
+        Ok(plan)
+    }
+}
+
+/// Asks a broker to build logs of a deleted topic. The tool repeats it until they are ready.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Prepare {
+    pub topic_id: Uuid,
+    pub leader_epoch: i32,
+    /// Each with the end that the user was told.
+    pub partitions: Vec<(i32, i64)>,
+}
+stored!(Prepare: topic_id, leader_epoch, partitions);
+
+/// The answer to [`Prepare`]. It is empty while the broker works.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The broker's epoch, once its logs are ready.
+    pub ready_in_epoch: Option<i64>,
+    pub failure: Option<String>,
+}
+stored!(Progress: ready_in_epoch, failure);
+
+fn to_fields(value: &impl Stored) -> TaggedFields {
+    let mut fields = TaggedFields::default();
+    fields.push(TaggedField { tag: TAG, data: format::encode(value).unwrap_or_default() });
+    fields
+}
+
+fn from_fields<T: Stored>(fields: &TaggedFields) -> Option<T> {
+    format::decode(fields.as_slice().iter().find(|field| field.tag == TAG)?.data.clone()).ok()
+}
+
+impl Prepare {
+    pub fn to_fields(&self) -> TaggedFields {
+        to_fields(self)
+    }
+
+    pub fn from_fields(fields: &TaggedFields) -> Option<Prepare> {
+        from_fields(fields)
+    }
+}
+
+impl Progress {
+    pub fn to_fields(&self) -> TaggedFields {
+        to_fields(self)
+    }
+
+    pub fn from_fields(fields: &TaggedFields) -> Option<Progress> {
+        from_fields(fields)
+    }
+}
+
+/// Asks the controller to create a topic whose leaders have its logs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Commit {
+    pub topic_id: Uuid,
+    pub leader_epoch: i32,
+    /// The epochs in which the brokers have built the logs. A restart sets such logs aside.
+    pub broker_epochs: BTreeMap<i32, i64>,
+}
+
+impl Commit {
+    /// It travels as this config of CreateTopics, which a controller that does not know it refuses.
+    /// A tagged field would be ignored, and the topic created empty.
+    pub const CONFIG: &'static str = "ottla.restore";
+
+    pub fn to_text(&self) -> String {
+        let brokers = self.broker_epochs.iter().map(|(id, epoch)| format!("{id}:{epoch}"));
+        [self.topic_id.to_string(), self.leader_epoch.to_string()].into_iter().chain(brokers).collect::<Vec<_>>().join(" ")
+    }
+
+    pub fn parse(text: &str) -> Option<Commit> {
+        let mut words = text.split(' ');
+        let (topic_id, leader_epoch) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let brokers = words.map(|word| word.split_once(':').and_then(|(id, epoch)| Some((id.parse().ok()?, epoch.parse().ok()?))));
+        partition::EPOCHS.contains(&leader_epoch).then_some(Commit {
+            topic_id,
+            leader_epoch,
+            broker_epochs: brokers.collect::<Option<_>>()?,
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! Names the producers whose last transactions a restore may bring back only in part, because each
+//! partition is uploaded at its own times.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::FutureExt;
+use ottla_wire::protocol::messages::{TransactionLogKey, TransactionLogValue};
+
+use super::format::stored;
+use super::groups::{message, split};
+use super::logs::{Index, Producer};
+use super::partition::RestoredPartition;
+use super::store::{Result, Store, side_by_side};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Torn {
+    pub producer_id: i64,
+    pub transactional_id: Option<String>,
+    /// The partitions that end inside a committed transaction, with its first offset there.
+    pub cut: Vec<(String, i64)>,
+    /// The same for a transaction whose outcome is unknown, and which the restore aborts.
+    pub undecided: Vec<(String, i64)>,
+    /// The partitions that end before the producer's last write to another one.
+    pub behind: Vec<String>,
+}
+stored!(Torn: producer_id, transactional_id, cut, undecided, behind);
+
+/// By producer id: the transactional id, and the partitions that its transactions have had.
+type Coordinated = BTreeMap<i64, (String, BTreeSet<(String, i32)>)>;
+
+async fn read(store: &Store, index: &Index) -> Result<Coordinated> {
+    let mut known = Coordinated::new();
+    index
+        .each_record(store, &mut |record| {
+            let (Some((0, key)), Some(value)) = (record.key.map(split).transpose()?, record.value) else { return Ok(()) };
+            let (version, value) = split(value)?;
+            let (key, value): (TransactionLogKey, TransactionLogValue) = (message(0, key)?, message(version, value)?);
+            let (_, partitions) = known.entry(value.producer_id).or_insert_with(|| (key.transactional_id, BTreeSet::new()));
+            for topic in value.transaction_partitions.unwrap_or_default() {
+                partitions.extend(topic.partition_ids.iter().map(|&index| (topic.topic.clone(), index)));
+            }
+            Ok(())
+        })
+        .await?;
+    Ok(known)
+}
+
+/// `states` are the partitions of `__transaction_state`.
+pub(super) async fn find(store: &Store, partitions: &[RestoredPartition], states: &[RestoredPartition]) -> Result<Vec<Torn>> {
+    let parts = states.iter().filter_map(|state| state.index.as_ref()).map(|index| read(store, index).boxed()).collect();
+    let coordinated: Coordinated = side_by_side(16, parts).await?.into_iter().flatten().collect();
+    let places: BTreeMap<_, usize> = partitions.iter().enumerate().map(|(at, it)| ((it.topic.as_str(), it.partition), at)).collect();
+    let mut producers: BTreeMap<i64, BTreeMap<usize, Producer>> = BTreeMap::new();
+    for (at, partition) in partitions.iter().enumerate() {
+        for producer in &partition.producers {
+            producers.entry(producer.id).or_default().insert(at, *producer);
+        }
+    }
+    let mut all = Vec::new();
+    for (producer_id, mut seen) in producers {
+        let mut torn = Torn { producer_id, ..Torn::default() };
+        if let Some((transactional_id, used)) = coordinated.get(&producer_id) {
+            torn.transactional_id = Some(transactional_id.clone());
+            for at in used.iter().filter_map(|(topic, index)| places.get(&(topic.as_str(), *index))) {
+                seen.entry(*at).or_default();
+            }
+        }
+        let last_write_ms = seen.values().map(|producer| producer.last_timestamp).max().unwrap_or_default();
+        for (at, producer) in seen {
+            let name = partitions[at].name().to_string();
+            match (producer.open_since, producer.is_aborted) {
+                (Some(offset), Some(false)) => torn.cut.push((name, offset)),
+                (Some(offset), None) => torn.undecided.push((name, offset)),
+                _ if partitions[at].complete_until_ms.max(producer.last_timestamp) < last_write_ms => torn.behind.push(name),
+                _ => {}
+            }
+        }
+        if torn.cut.len() + torn.undecided.len() + torn.behind.len() > 0 {
+            all.push(torn);
+        }
+    }
+    Ok(all)
+}
