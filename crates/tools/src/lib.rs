@@ -56,6 +56,7 @@ mod names;
 mod overview;
 mod profile;
 mod quickstart;
+mod restore;
 mod schemas;
 mod short;
 
@@ -275,6 +276,7 @@ const BUILT_IN: &[BuiltIn] = &[
     BuiltIn { command: links::command, run: |session, words, _| links::run(session, words) },
     BuiltIn { command: profile::command, run: |session, words, _| profile::run(session, words) },
     BuiltIn { command: quickstart::command, run: |session, words, _| quickstart::run(session, words) },
+    BuiltIn { command: restore::command, run: |session, words, _| restore::run(session, words) },
     BuiltIn { command: schemas::command, run: |session, words, _| schemas::run(session, words) },
 ];
 

@@ -50,7 +50,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Records", &["console-producer", "console-consumer", "console-share-consumer", "get-offsets", "delete-records"]),
     ("Topics and brokers", &["log-dirs", "reassign-partitions", "leader-election", "replica-verification", "client-metrics"]),
     ("Groups and transactions", &["consumer-groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
-    ("The cluster", &["health", "cluster", "features", "metadata-quorum", "broker-api-versions"]),
+    ("The cluster", &["health", "cluster", "restore", "features", "metadata-quorum", "broker-api-versions"]),
     ("The Schema Registry", &["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]),
     (
         "Kafka Connect",

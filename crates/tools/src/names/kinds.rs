@@ -139,6 +139,7 @@ fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
         ("profile", "name") => Kind::Profiles,
         ("profile", "password-command" | "token-command") => Kind::Files,
         ("producer-perf-test", "record-key-range" | "random-seed") => Kind::Free,
+        ("restore", "brokers" | "of-cluster" | "topic" | "topic-id") => Kind::Free,
         ("run-class", "class") => Kind::Classes,
         ("transactional-message-copier", "input-partition" | "transaction-size") => Kind::Free,
         (_, "broker-list") if value == "ID" => Kind::Cluster(Names::Brokers),

@@ -15,37 +15,44 @@ use crate::session::Session;
 
 /// The properties that matter here.
 #[derive(Clone, Debug)]
-pub(super) struct NodeConfig {
-    pub(super) node_id: i32,
-    pub(super) is_controller: bool,
+pub(crate) struct NodeConfig {
+    pub(crate) node_id: i32,
+    pub(crate) is_broker: bool,
+    pub(crate) is_controller: bool,
+    pub(crate) log_dirs: Vec<String>,
     /// Sorted. They include the metadata log's directory.
     pub(super) directories: Vec<String>,
-    pub(super) metadata_log_dir: String,
+    pub(crate) metadata_log_dir: String,
     pub(super) controller_listener_names: Vec<String>,
     /// Whether `controller.quorum.voters` is set.
-    pub(super) has_static_voters: bool,
+    pub(crate) has_static_voters: bool,
     pub(super) unstable_features: bool,
     /// The host and port of the node's controller.
     pub(super) controller_address: Option<(String, u16)>,
 }
 
+/// Reads a node's properties, with their references resolved.
+pub(crate) fn read_properties(session: &mut Session, path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+    let name = || path.display().to_string();
+    let mut file = properties::read(&std::fs::read(path).with_context(name)?).with_context(name)?;
+    let mut doubts = config_providers::resolve(&mut file.properties).map_err(|error| Failure::new(error.to_string()))?;
+    match config::directory_names::check(&file.properties) {
+        Ok(warnings) => doubts.extend(warnings),
+        Err(error) if session.compat() => doubts.push(error.to_string()),
+        Err(error) => return Err(Failure::new(error.to_string()).into()),
+    }
+    for warning in file.warnings.iter().chain(&doubts) {
+        session.warn(format_args!("{}: {warning}", path.display()));
+    }
+    Ok(file.properties)
+}
+
 impl NodeConfig {
     pub(super) fn read(session: &mut Session, path: &Path) -> anyhow::Result<NodeConfig> {
-        let name = || path.display().to_string();
-        let mut file = properties::read(&std::fs::read(path).with_context(name)?).with_context(name)?;
-        let mut doubts = config_providers::resolve(&mut file.properties).map_err(|error| Failure::new(error.to_string()))?;
-        match config::directory_names::check(&file.properties) {
-            Ok(warnings) => doubts.extend(warnings),
-            Err(error) if session.compat() => doubts.push(error.to_string()),
-            Err(error) => return Err(Failure::new(error.to_string()).into()),
-        }
-        for warning in file.warnings.iter().chain(&doubts) {
-            session.warn(format_args!("{}: {warning}", path.display()));
-        }
-        Ok(NodeConfig::from_properties(&file.properties)?)
+        Ok(NodeConfig::from_properties(&read_properties(session, path)?)?)
     }
 
-    fn from_properties(properties: &BTreeMap<String, String>) -> Result<NodeConfig, Failure> {
+    pub(crate) fn from_properties(properties: &BTreeMap<String, String>) -> Result<NodeConfig, Failure> {
         for (name, other) in [("process.roles", "process.roles"), ("node.id", "broker.id")] {
             if ![name, other].iter().any(|name| properties.contains_key(*name)) {
                 return Err(Failure::new(format!("Missing required configuration \"{name}\" which has no default value.")));
@@ -58,7 +65,7 @@ impl NodeConfig {
         let is_controller = roles.iter().any(|role| role == "controller");
         let log_dirs = Some(list("log.dirs")).filter(|dirs| !dirs.is_empty()).unwrap_or_else(|| list("log.dir"));
         let metadata_log_dir = text("metadata.log.dir").or_else(|| log_dirs.first().cloned()).unwrap_or_default();
-        let mut directories = log_dirs;
+        let mut directories = log_dirs.clone();
         directories.push(metadata_log_dir.clone());
         directories.sort();
         directories.dedup();
@@ -80,7 +87,9 @@ impl NodeConfig {
         let node_id = values.get(if properties.contains_key("node.id") { "node.id" } else { "broker.id" }).and_then(ConfigValue::as_i32);
         Ok(NodeConfig {
             node_id: node_id.unwrap_or(-1),
+            is_broker: roles.iter().any(|role| role == "broker"),
             is_controller,
+            log_dirs,
             directories,
             metadata_log_dir,
             controller_listener_names,

@@ -119,7 +119,7 @@ fn levels(arguments: &[&str]) -> Result<BTreeMap<String, i16>, Failure> {
 }
 
 /// Returns the voters with which the metadata log starts, from the flags.
-fn voters(options: &Options, config: &NodeConfig, random: &mut Random) -> Result<Option<VoterSet>, Failure> {
+pub(crate) fn voters(options: &Options, config: &NodeConfig, random: &mut Random) -> Result<Option<VoterSet>, Failure> {
     let given = options.last("initial-controllers").filter(|_| options.has("initial-controllers"));
     if config.has_static_voters && (given.is_some() || options.has("standalone")) {
         return fail(

@@ -5,10 +5,10 @@
 //! as formatted. Beyond Kafka: `--output json`. Source: `kafka.tools.StorageTool`,
 //! `org.apache.kafka.metadata.storage.Formatter`.
 
-mod config;
-mod format;
+pub(crate) mod config;
+pub(crate) mod format;
 mod info;
-mod scram;
+pub(crate) mod scram;
 
 use std::io::Write;
 

@@ -21,7 +21,7 @@ fn fail<T>(text: impl Into<String>) -> Result<T, Failure> {
 }
 
 /// Returns the record for one `--add-scram`.
-pub(super) fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialRecord, Failure> {
+pub(crate) fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialRecord, Failure> {
     let argument = argument.trim();
     let Some((name, configs)) = argument.split_once('=') else {
         return fail(format!("Failed to find equals sign in SCRAM argument '{argument}'"));

@@ -1,0 +1,130 @@
+//! Restores nodes of a cluster into empty directories, in place of `kafka-storage format`.
+
+use std::path::PathBuf;
+
+use ottla_remote::backup::Store;
+use ottla_remote::backup::install::{self, Claim, Found};
+use ottla_remote::backup::plan::{Plan, Request};
+
+use super::nodes::Target;
+use super::report::Report;
+use crate::args::Options;
+use crate::common::clock::SystemClock;
+use crate::common::inert::shell_word;
+use crate::common::random::Random;
+use crate::common::uuid::Uuid;
+use crate::exit::{Exit, Failure, Usage};
+use crate::metadata::record::VersionedRecord;
+use crate::session::Session;
+use crate::storage::scram;
+use crate::time::utc_text;
+
+pub(super) async fn run(session: &mut Session, options: &Options, store: &Store, target: &Target) -> anyhow::Result<Exit> {
+    let is_dry = options.has("dry-run");
+    let dirs: Vec<&PathBuf> = target.nodes.iter().flat_map(|node| node.dirs()).collect();
+    let found = match install::inspect(&dirs) {
+        Err(error) if is_dry => {
+            session.warn(error);
+            Found::Nothing
+        }
+        found => found?,
+    };
+    let cluster_id = cluster_id(options, target, &found)?;
+    // All voters must come to the same salts.
+    let mut random = Random::new(cluster_id.halves().0.cast_unsigned());
+    let users = options.values("add-scram").into_iter().map(|user| Ok(VersionedRecord::new(scram::parse(user, &mut random)?, 0)));
+    let users = users.collect::<Result<Vec<_>, Failure>>()?;
+    let request = Request {
+        cluster_id: cluster_id.to_string(),
+        of_cluster: options.value("of-cluster")?.map(str::to_owned),
+        brokers: target.brokers.clone(),
+        manifests: super::manifests(options),
+        now_ms: SystemClock::shared().now_ms(),
+    };
+    let begun = Plan::load(store, &request.cluster_id).await?;
+    let is_new = begun.is_none();
+    let mut plan = match begun {
+        Some(plan) => plan,
+        None => session.with_progress("Reading the bucket", Plan::make(store, &request)).await?,
+    };
+    check(store, &plan, &request, target).await?;
+    if is_dry {
+        return Report::of_cluster(&plan, true).print(session);
+    }
+    if is_new && !session.confirm(&question(&plan), true)? {
+        return Ok(Exit::FAILURE);
+    }
+    if found == Found::Whole(plan.cluster_id.clone()) {
+        install::remove_marks(&dirs)?;
+    } else {
+        // A directory that cannot be written shows before the bucket changes its owner.
+        let claim = Claim::new(&dirs, &plan.cluster_id)?;
+        if is_new {
+            plan = plan.save(store).await?;
+            check(store, &plan, &request, target).await?;
+        }
+        plan.take_bucket(store).await?;
+        for node in &target.nodes {
+            session.with_progress(&format!("Restoring node {}", node.id), node.restore(store, &plan, &users)).await?;
+        }
+        claim.finish(&dirs, &plan.cluster_id)?;
+    }
+    let exit = Report::of_cluster(&plan, false).print(session)?;
+    session.out.flush()?;
+    let next = next_step(options, target, &plan)?;
+    session.warn(next);
+    Ok(exit)
+}
+
+fn cluster_id(options: &Options, target: &Target, found: &Found) -> Result<Uuid, Usage> {
+    const HOW: &str = "make one with 'ottla storage random-uuid', and give it on every node";
+    let new = Uuid::random(&mut Random::from_entropy());
+    match (options.value("cluster-id")?, found) {
+        (Some(text), _) => text.parse().map_err(|_| Usage(format!("--cluster-id {text} is not an id; {HOW}"))),
+        (None, _) if target.is_part && !options.has("dry-run") => {
+            Err(Usage(format!("the restored cluster needs a new --cluster-id; {HOW}")))
+        }
+        (None, Found::Unfinished(id) | Found::Whole(id)) if !options.has("of-cluster") => Ok(id.parse().unwrap_or(new)),
+        (None, _) => Ok(new),
+    }
+}
+
+/// Checks that the plan, which another run may have made, is what this run asks for.
+async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -> anyhow::Result<()> {
+    for node in &target.nodes {
+        plan.check_is_current(store, node.id).await?;
+    }
+    let (old, brokers) = (&plan.old_cluster_id, plan.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(","));
+    let has_other_brokers = request.brokers.as_ref().is_some_and(|asked| !asked.iter().eq(&plan.brokers));
+    if has_other_brokers || request.of_cluster.as_ref().is_some_and(|asked| asked != old) {
+        let failure =
+            Failure::new(format!("the restore as {} has begun from the cluster {old}, with the brokers {brokers}", plan.cluster_id));
+        return Err(failure.advise(format!("keep to that, or begin again with a new --cluster-id and --of-cluster {old}")).into());
+    }
+    if let Some(node) = target.nodes.iter().find(|node| node.is_broker != plan.brokers.contains(&node.id)) {
+        let role = if node.is_broker { "a broker" } else { "not a broker" };
+        let failure = Failure::new(format!("node {} is {role}, but the brokers are {brokers}", node.id));
+        return Err(failure.advise("name the new cluster's brokers with --brokers").into());
+    }
+    Ok(())
+}
+
+fn question(plan: &Plan) -> String {
+    let (old, time) = (&plan.old_cluster_id, utc_text(plan.metadata.time_ms));
+    let owner = plan.old_owner.as_ref().unwrap_or(old);
+    format!("Restore the backup of {time}? If the cluster {owner} still runs, it can no longer upload or delete.")
+}
+
+fn next_step(options: &Options, target: &Target, plan: &Plan) -> Result<String, Usage> {
+    if target.is_part {
+        let brokers = plan.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+        return Ok(format!("restore all controllers and the brokers {brokers} with --cluster-id {}, then start them", plan.cluster_id));
+    }
+    let mut line = "start it with: ottla serve".to_owned();
+    for (given, flag) in [("config", "config"), ("data", "data"), ("nodes", "nodes"), ("from", "remote")] {
+        if let Some(value) = options.value(given)? {
+            line.push_str(&format!(" --{flag} {}", shell_word(value)));
+        }
+    }
+    Ok(line)
+}
