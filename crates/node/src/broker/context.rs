@@ -13,10 +13,12 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use ottla_log::internal::damage::report::DamageReport;
+use ottla_remote::report::BackupReport;
 use tokio::sync::{Notify, watch};
 
 use super::access::{Access, AccessControl};
 use super::authentication::Authentication;
+use super::backup::state::Backups;
 use super::config::{BrokerConfig, DynamicConfig};
 use super::controller_link::heartbeat_connections::HeartbeatConnections;
 use super::coordinators::add_partitions_to_txn::AddPartitionsToTxn;
@@ -120,6 +122,7 @@ impl Node {
 pub(crate) struct Broker {
     pub(crate) node: Arc<Node>,
     pub(crate) replicas: Arc<Replicas>,
+    pub(crate) backups: Option<Arc<Backups>>,
     pub(crate) fetch_sessions: FetchSessions,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) groups: Arc<GroupCoordinator>,
@@ -155,6 +158,10 @@ impl Broker {
         let replicas = Arc::clone(&self.replicas);
         let report = spawn_blocking(move || replicas.host().repairs.report(replicas.log_dirs(), replicas.host().clock.now_ms()));
         report.await.unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)))
+    }
+
+    pub(crate) fn backup_status(&self) -> Option<BackupReport> {
+        self.backups.as_deref().map(Backups::report)
     }
 
     /// Returns whether the cluster has share groups (KIP-932).

@@ -14,6 +14,7 @@
 //! | `share` | which member of a share group has which records |
 //! | `schema_validation` | which records a topic with schemas takes |
 //! | `tiering` | the uploads and the expiry of remote segments |
+//! | `backup` | what a restore needs in the bucket beside the tiered segments |
 //! | `inter_broker` | calls to the other brokers of the cluster |
 //! | [`quorum`] | the metadata log, Raft and the controller |
 //! | `controller_link` | what connects a broker with a controller in another process |
@@ -45,6 +46,7 @@
 
 mod access;
 mod authentication;
+mod backup;
 pub mod config;
 mod context;
 pub(crate) mod controller_link;

@@ -30,6 +30,7 @@ pub mod producer_ids;
 pub mod quotas;
 pub mod reassignments;
 pub mod refusal;
+mod restored_topic;
 pub(crate) mod schema_validation;
 pub mod scram;
 pub mod sessions;

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_remote::backup::topic::Commit;
 use ottla_wire::internal::Collect;
 
 use super::api_error::{ApiError, error_of};
@@ -165,16 +166,18 @@ impl Controller {
             configs.insert(config.name.clone(), config.value.clone().unwrap_or_default());
         }
         self.maybe_tier_new_topic(&topic.name, &mut configs);
+        let restore = configs.remove(Commit::CONFIG);
         let resource = ConfigResource::topic(&topic.name);
         let config_records = self.new_topic_config_records(&resource, &configs)?;
-        let partitions = self.new_partitions(topic)?;
+        let mut partitions = self.new_partitions(topic)?;
+        let old_id = restore.map(|commit| self.continue_deleted(&commit, &mut partitions)).transpose()?;
         self.topic_policy.check_name(&topic.name)?;
         self.topic_policy.check_partitions(&topic.name, partitions.len())?;
         self.topic_policy.check_replicas(&topic.name, partitions.first().map_or(0, |partition| partition.replicas.len()))?;
         self.check_policy_of_new_configs(&topic.name, &configs)?;
         apply_quota(quota, partitions.len())?;
 
-        let topic_id = Uuid::random(&mut self.random);
+        let topic_id = old_id.unwrap_or_else(|| Uuid::random(&mut self.random));
         if shown.is_of.as_ref() != Some(&configs) {
             *shown = ShownConfigs { configs: self.show_configs(&configs), is_of: Some(configs) };
         }

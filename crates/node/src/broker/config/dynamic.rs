@@ -315,6 +315,7 @@ fn is_static(name: &str) -> bool {
     OF_AUTHORIZER.contains(&name)
         || super::metrics::is_known(name)
         || super::schema_validation::is_known(name)
+        || super::backup::NAMES.contains(&name)
         || super::scrub::NAMES.contains(&name)
         || crate::controller::topic_policy::NAMES.contains(&name)
         || name == super::HANG_TIMEOUT

@@ -6,6 +6,7 @@
 //! `AbstractKafkaConfig`, `DynamicBrokerConfig`.
 
 pub(crate) mod alter;
+mod backup;
 mod describe;
 mod dynamic;
 pub(crate) mod endpoint;
@@ -27,6 +28,7 @@ use std::sync::Arc;
 
 use ottla_wire::internal::Collect;
 
+pub(crate) use backup::BackupConfig;
 pub use describe::describe;
 pub use dynamic::DynamicConfig;
 pub(crate) use dynamic::{Reconfigurable, is_reconfigurable};
@@ -522,6 +524,7 @@ impl BrokerConfig {
             return Err(ConfigError::Config(format!("{DEATH_WATCH_ENABLE}={text}: expected true or false")));
         }
         ScrubConfig::of(&self.originals)?;
+        BackupConfig::of(&self.originals)?;
         self.originals.iter().try_for_each(|(name, text)| definition(name).map_or(Ok(()), |definition| definition.check_effect(text)))?;
         let require = |holds: bool, text: &str| if holds { Ok(()) } else { Err(ConfigError::Requirement(text.to_owned())) };
         if self.value("broker.id") != self.value("node.id") {
@@ -622,6 +625,11 @@ pub(crate) fn is_secret(name: &str) -> bool {
         || BEYOND_KAFKA.contains(&(variables::without_prefixes(name), true))
 }
 
+/// As [`is_secret`], and true for the config of a plug-in, which may be anything.
+pub(crate) fn may_be_secret(name: &str) -> bool {
+    is_secret(name) || (definition(name).is_none() && !topic_policy::NAMES.contains(&name))
+}
+
 /// Returns whether this program knows a config, or whether it belongs to a plug-in that is refused
 /// elsewhere.
 fn is_known(name: &str) -> bool {
@@ -629,6 +637,7 @@ fn is_known(name: &str) -> bool {
     [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, HANG_TIMEOUT, DEATH_WATCH_ENABLE].contains(&name)
         || metrics::is_known(name)
         || schema_validation::is_known(name)
+        || backup::NAMES.contains(&name)
         || scrub::NAMES.contains(&name)
         || topic_policy::NAMES.contains(&name)
         || variables::is_known(name)

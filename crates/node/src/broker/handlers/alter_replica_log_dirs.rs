@@ -6,15 +6,18 @@
 //! yet, the response has an error, but the broker remembers the directory and later creates the
 //! replica there.
 //!
-//! Differs: a request without directories can start a scrub; see [`report`].
+//! Differs: a request without directories can start a scrub ([`report`]), or have the logs of a
+//! deleted topic built ([`Prepare`]).
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use ottla_log::internal::damage::report;
+use ottla_remote::backup::topic::Prepare;
 use tracing::warn;
 
+use crate::broker::backup::deleted_topic;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_partition::TopicPartition;
@@ -31,6 +34,10 @@ pub(crate) async fn handle(
     if request.dirs.is_empty() && report::is_requested(&request.unknown_tagged_fields) {
         let unknown_tagged_fields = broker.damage_report().await.to_fields();
         broker.replicas.host().repairs.scrubs_requested.send_modify(|requests| *requests += 1);
+        return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
+    }
+    if let Some(prepare) = Prepare::from_fields(&request.unknown_tagged_fields).filter(|_| request.dirs.is_empty()) {
+        let unknown_tagged_fields = deleted_topic::prepare(broker, prepare).to_fields();
         return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
     }
     let broker = Arc::clone(broker);

@@ -5,13 +5,15 @@
 //! When the client receives the response, this broker already serves the new partitions that it
 //! leads.
 
+use ottla_remote::backup::topic::Commit;
+
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name::CLUSTER_METADATA;
 use crate::controller::api_error::ApiError;
 use crate::controller::topics::{failed, repeated};
-use crate::protocol::acls::AclOperation::{Create, DescribeConfigs};
+use crate::protocol::acls::AclOperation::{Alter, Create, DescribeConfigs};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::create_topics_response::CreatableTopicResult;
 use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
@@ -21,7 +23,12 @@ const STRICT_QUOTA_SINCE: i16 = 6;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: CreateTopicsRequest) -> CreateTopicsResponse {
     let access = node.access(ctx);
-    let denied = take_denied(access.or_on_cluster(Create), &mut request);
+    let mut denied = take_denied(access.or_on_cluster(Create), &mut request);
+    // A restore names the id of the topic, and so could reach the records of any deleted one.
+    let restores = request
+        .topics
+        .extract_if(.., |topic| topic.configs.iter().any(|config| config.name == Commit::CONFIG) && !access.may(Alter, Resource::CLUSTER));
+    denied.extend(restores.map(|topic| failed(&topic.name, ApiError::generic(ErrorCode::ClusterAuthorizationFailed))));
     let quota = node.quotas.partition_changes(ctx, STRICT_QUOTA_SINCE);
     let mut response = node.controller.on_behalf_of(ctx).create_topics(request, quota).await;
     for topic in response.topics.iter_mut().filter(|topic| topic.error_code == ErrorCode::None.code()) {

@@ -5,6 +5,8 @@
 //! protected with POLICY_VIOLATION, and internal topics with INVALID_TOPIC_EXCEPTION, because
 //! coordinators prune their own topics. The broker answers when all replicas whose brokers are alive
 //! have moved their log's start, or with REQUEST_TIMED_OUT.
+//!
+//! Differs: a broker that makes backups also waits briefly until the bucket has the new starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +34,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     let image = broker.image();
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::with_capacity(request.topics.len());
     let mut pending = Vec::new();
+    let mut concerns_bucket = false;
     for topic in request.topics {
         let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
         let is_allowed = broker.access(ctx).may(Delete, Resource::topic(&result.name));
@@ -44,6 +47,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
                 Some(_) if is_protected => Err(ErrorCode::PolicyViolation),
                 Some(_) => broker.replicas.partition(&result.name, wanted.partition_index).and_then(|partition| {
                     let offset = partition.delete_records(wanted.offset)?;
+                    concerns_bucket |= partition.log().is_ok_and(|log| log.is_tiered() || log.config().cleanup_policy.compact);
                     let low_watermark = partition.low_watermark()?;
                     if low_watermark < offset {
                         pending.push(Pending { partition, topic_at: topics.len(), partition_at: result.partitions.len(), offset });
@@ -55,9 +59,13 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         }
         topics.push(result);
     }
-    if !pending.is_empty() {
-        wait_for_replicas(&mut topics, pending, request.timeout_ms).await;
-    }
+    let timeout_ms = request.timeout_ms;
+    let bucket = async {
+        if let Some(backups) = broker.backups.as_ref().filter(|_| concerns_bucket) {
+            backups.store_log_starts(Duration::from_millis(u64::try_from(timeout_ms / 2).unwrap_or(0))).await;
+        }
+    };
+    tokio::join!(bucket, wait_for_replicas(&mut topics, pending, timeout_ms));
     DeleteRecordsResponse { topics, ..Default::default() }
 }
 

@@ -12,6 +12,7 @@ use super::hung_disks::{GivenUp, HungDisks};
 use super::parts::NodeParts;
 use super::start_error::StartError;
 use super::{housekeeping, replication};
+use crate::broker::backup::state::Backups;
 use crate::broker::config::tiering::TieringConfig;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Broker, Node, Role};
@@ -198,6 +199,7 @@ impl BrokerParts {
         let broker = Arc::new(Broker {
             streams_topics: Arc::new(StreamsTopics::new(node.controller.clone(), Arc::clone(&node.clock))),
             fetch_sessions: FetchSessions::new(slots, self.random),
+            backups: Backups::new(&config).map(Arc::new),
             topics_in_creation: Arc::default(),
             replica_moves: Notify::new(),
             append_queue: AppendQueue::new(Arc::clone(&node.clock)).trusting(config.trusts_compressed_batches()),

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ottla_remote::backup::install::UNFINISHED;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
@@ -319,6 +320,9 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
     let is_set = |name: &str| config.originals().get(name).is_some_and(|value| !value.trim().is_empty());
     let is_true = |name: &str| config.originals().get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let refuse = |text: String| Err(StartError::Config(text));
+    if let Some(dir) = config.log_dirs.iter().chain([&config.metadata_log_dir]).find(|dir| dir.join(UNFINISHED).exists()) {
+        return refuse(format!("the restore into {} has not finished; run 'ottla restore' again", dir.display()));
+    }
     if is_true("zookeeper.metadata.migration.enable") {
         return refuse("zookeeper.metadata.migration.enable=true: migrate to KRaft with Kafka 3.9 first".to_owned());
     }

@@ -1,0 +1,46 @@
+//! The settings of backups, which Kafka does not have. They are read at the start.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::common::pattern::Pattern;
+use crate::metadata::config::ConfigError;
+
+const ENABLE: &str = "remote.backup.enable";
+const INTERVAL_MS: &str = "remote.backup.interval.ms";
+const SECRET_TOPICS: &str = "remote.backup.secret.topics";
+pub(super) const NAMES: [&str; 3] = [ENABLE, INTERVAL_MS, SECRET_TOPICS];
+
+/// The usual names of the topics in which Connect and MirrorMaker keep their connectors' passwords.
+const CONNECT_CONFIGS: &str = ".*connect.*config.*|mm2-configs.*";
+
+pub(crate) struct BackupConfig {
+    pub(crate) interval: Duration,
+    secret_topics: Pattern,
+}
+
+impl BackupConfig {
+    /// Returns `None` if the node makes no backups.
+    pub(crate) fn of(properties: &BTreeMap<String, String>) -> Result<Option<BackupConfig>, ConfigError> {
+        let text = |name: &str| properties.get(name).map(|text| text.trim());
+        let invalid = |name: &str, reason: &str| ConfigError::Config(format!("{name}={}: {reason}", text(name).unwrap_or_default()));
+        let is_on = |name: &str| text(name).map_or(Ok(false), |text| text.to_ascii_lowercase().parse::<bool>());
+        if !is_on(ENABLE).map_err(|_| invalid(ENABLE, "expected true or false"))? {
+            let orphan = [INTERVAL_MS, SECRET_TOPICS].into_iter().find(|name| text(name).is_some() && text(ENABLE).is_none());
+            return orphan.map_or(Ok(None), |name| Err(invalid(name, "there are no backups without remote.backup.enable=true")));
+        }
+        if is_on("remote.log.storage.system.enable") != Ok(true) {
+            return Err(invalid(ENABLE, "backups go to the bucket of tiered storage; set remote.log.storage.system.enable=true"));
+        }
+        let interval_ms = text(INTERVAL_MS).map_or(Some(60_000), |text| text.parse::<u32>().ok().filter(|&ms| ms > 0));
+        let interval_ms = interval_ms.ok_or_else(|| invalid(INTERVAL_MS, "expected a whole number above 0"))?;
+        let secret_topics = Pattern::whole(text(SECRET_TOPICS).unwrap_or(CONNECT_CONFIGS));
+        let secret_topics = secret_topics.map_err(|error| invalid(SECRET_TOPICS, &error.to_string()))?;
+        Ok(Some(BackupConfig { interval: Duration::from_millis(interval_ms.into()), secret_topics }))
+    }
+
+    /// Returns whether a topic is backed up only with encryption.
+    pub(crate) fn is_secret(&self, topic: &str) -> bool {
+        self.secret_topics.is_match(topic).unwrap_or(true)
+    }
+}
