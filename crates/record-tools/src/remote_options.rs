@@ -28,7 +28,12 @@ impl Remote {
     pub fn read(session: &mut Session, options: &Options) -> anyhow::Result<Option<Remote>> {
         options.only_with("remote-config", &["remote"])?;
         let Some(url) = options.value("remote")? else { return Ok(None) };
-        let mut properties = match options.value("remote-config")? {
+        Remote::at(session, url, options.value("remote-config")?).map(Some)
+    }
+
+    /// `config` is the path of a broker's properties.
+    pub fn at(session: &mut Session, url: &str, config: Option<&str>) -> anyhow::Result<Remote> {
+        let mut properties = match config {
             Some(path) => connect::properties_file(session, path)?,
             None => BTreeMap::new(),
         };
@@ -38,7 +43,7 @@ impl Remote {
         }
         config_providers::resolve(&mut properties)?;
         properties.retain(|name, _| !name.starts_with("config.providers"));
-        Ok(Some(Remote { url: url.to_owned(), properties }))
+        Ok(Remote { url: url.to_owned(), properties })
     }
 
     pub async fn open(&self, session: &mut Session) -> anyhow::Result<RemoteStorage> {

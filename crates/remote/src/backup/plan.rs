@@ -20,6 +20,7 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name::{self, TRANSACTION_STATE};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::cluster::{self, Backup, Metadata, Position, Positions, is_bookkeeping, target_replicas, topic_configs};
 use super::format::stored;
@@ -46,6 +47,7 @@ pub struct Plan {
     /// The cluster from which the bucket is taken.
     pub old_owner: Option<String>,
     pub brokers: Vec<i32>,
+    pub keeps_expired: bool,
     /// Its time is that of the old cluster's last backup.
     pub metadata: Metadata,
     pub partitions: Vec<RestoredPartition>,
@@ -55,7 +57,7 @@ pub struct Plan {
     pub warnings: Vec<String>,
     pub(super) positions: Positions,
 }
-stored!(Plan: cluster_id, old_cluster_id, old_owner, brokers, metadata, partitions, groups, torn, warnings, positions);
+stored!(Plan: cluster_id, old_cluster_id, old_owner, brokers, keeps_expired, metadata, partitions, groups, torn, warnings, positions);
 
 /// What the user has asked for.
 pub struct Request {
@@ -66,6 +68,8 @@ pub struct Request {
     /// `None` for those of the old cluster.
     pub brokers: Option<BTreeSet<i32>>,
     pub manifests: Manifests,
+    /// Whether the topics with restored records get `retention.ms=-1`.
+    pub keeps_expired: bool,
     pub now_ms: i64,
 }
 
@@ -124,6 +128,7 @@ impl Plan {
         let mut plan = Plan {
             cluster_id: request.cluster_id.clone(),
             brokers: request.brokers.clone().unwrap_or_else(|| old_brokers(&image)).into_iter().collect(),
+            keeps_expired: request.keeps_expired,
             positions: positions(&backup, &partitions),
             metadata: Metadata { time_ms: backup.time_ms(), ..backup.metadata },
             old_cluster_id: backup.cluster_id,
@@ -164,6 +169,8 @@ impl Plan {
         let version = image.features.metadata_version.map_or(LATEST_METADATA_VERSION, MetadataVersion);
         let mut has_fewer_replicas = false;
         for partitions in self.partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
+            let with_records = partitions.iter().find(|it| it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic));
+            records.extend(with_records.filter(|_| self.keeps_expired).map(|it| kept_for_ever(&it.topic)));
             let known = partitions.iter().filter_map(|it| image.topics.partition(&it.topic, it.partition));
             let mut placed: Vec<Vec<i32>> = known.map(|partition| target_replicas(partition)).collect();
             if !keeps_replicas {
@@ -250,6 +257,12 @@ async fn old_cluster(store: &Store, request: &Request, owner: Option<&String>) -
 fn old_brokers(image: &MetadataImage) -> BTreeSet<i32> {
     let replicas = image.topics.iter().flat_map(|topic| topic.partitions.values()).flat_map(|partition| target_replicas(partition));
     replicas.chain(image.cluster.brokers.values().filter(|broker| !broker.fenced).map(|broker| broker.id)).collect()
+}
+
+fn kept_for_ever(topic: &str) -> VersionedRecord {
+    let (name, value) = ("retention.ms".to_owned(), Some("-1".to_owned()));
+    let (resource_type, resource_name) = (ConfigResourceType::Topic.code(), topic.to_owned());
+    VersionedRecord::new(ConfigRecord { resource_type, resource_name, name, value, ..Default::default() }, 0)
 }
 
 /// Returns a partition as it is after all its brokers have stopped cleanly.

@@ -108,7 +108,10 @@ impl Store {
                 blocking(move || Ok(Bytes::from(keys.open(&name, &body)?))).await?
             }
             (Ok((true, _)), None) => {
-                return Err(failed(format!("{} is encrypted; give a config with the cluster's rsm.config.encryption.*", self.url(name))));
+                return Err(failed(format!(
+                    "{} is encrypted; give the cluster's rsm.config.encryption.*, to a tool with --remote-config",
+                    self.url(name)
+                )));
             }
             (Err(Unreadable::Damaged), _) => return Err(self.damaged(name, "its checksum is wrong")),
             (Err(Unreadable::Version(version)), _) => {

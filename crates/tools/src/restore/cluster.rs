@@ -19,8 +19,10 @@ use crate::session::Session;
 use crate::storage::scram;
 use crate::time::utc_text;
 
+const OLD_AFTER_MS: i64 = 24 * 3_600_000;
+
 pub(super) async fn run(session: &mut Session, options: &Options, store: &Store, target: &Target) -> anyhow::Result<Exit> {
-    let is_dry = options.has("dry-run");
+    let (is_dry, is_copy) = (options.has("dry-run"), options.has("read-only"));
     let dirs: Vec<&PathBuf> = target.nodes.iter().flat_map(|node| node.dirs()).collect();
     let found = match install::inspect(&dirs) {
         Err(error) if is_dry => {
@@ -39,6 +41,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         of_cluster: options.value("of-cluster")?.map(str::to_owned),
         brokers: target.brokers.clone(),
         manifests: super::manifests(options),
+        keeps_expired: options.has("keep-expired"),
         now_ms: SystemClock::shared().now_ms(),
     };
     let begun = Plan::load(store, &request.cluster_id).await?;
@@ -48,22 +51,27 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         None => session.with_progress("Reading the bucket", Plan::make(store, &request)).await?,
     };
     check(store, &plan, &request, target).await?;
+    if is_new && !request.keeps_expired && request.now_ms.saturating_sub(plan.metadata.time_ms) > OLD_AFTER_MS {
+        session.warn("the backup is more than a day old, and the cluster will delete what has expired since; --keep-expired prevents that");
+    }
     if is_dry {
         return Report::of_cluster(&plan, true).print(session);
     }
-    if is_new && !session.confirm(&question(&plan), true)? {
+    if is_new && !is_copy && !session.confirm(&question(&plan), true)? {
         return Ok(Exit::FAILURE);
     }
-    if found == Found::Whole(plan.cluster_id.clone()) {
+    if found == Found::Whole(plan.cluster_id.clone()) && !is_new {
         install::remove_marks(&dirs)?;
     } else {
         // A directory that cannot be written shows before the bucket changes its owner.
         let claim = Claim::new(&dirs, &plan.cluster_id)?;
-        if is_new {
+        if is_new && !is_copy {
             plan = plan.save(store).await?;
             check(store, &plan, &request, target).await?;
         }
-        plan.take_bucket(store).await?;
+        if !is_copy {
+            plan.take_bucket(store).await?;
+        }
         for node in &target.nodes {
             session.with_progress(&format!("Restoring node {}", node.id), node.restore(store, &plan, &users)).await?;
         }
@@ -84,7 +92,9 @@ fn cluster_id(options: &Options, target: &Target, found: &Found) -> Result<Uuid,
         (None, _) if target.is_part && !options.has("dry-run") => {
             Err(Usage(format!("the restored cluster needs a new --cluster-id; {HOW}")))
         }
-        (None, Found::Unfinished(id) | Found::Whole(id)) if !options.has("of-cluster") => Ok(id.parse().unwrap_or(new)),
+        // A copy must not get the id of a restore that has taken the bucket.
+        (None, _) if options.has("of-cluster") || options.has("read-only") => Ok(new),
+        (None, Found::Unfinished(id) | Found::Whole(id)) => Ok(id.parse().unwrap_or(new)),
         (None, _) => Ok(new),
     }
 }
@@ -95,10 +105,14 @@ async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -
         plan.check_is_current(store, node.id).await?;
     }
     let (old, brokers) = (&plan.old_cluster_id, plan.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(","));
+    let retention = if plan.keeps_expired { "" } else { " and without --keep-expired" };
     let has_other_brokers = request.brokers.as_ref().is_some_and(|asked| !asked.iter().eq(&plan.brokers));
-    if has_other_brokers || request.of_cluster.as_ref().is_some_and(|asked| asked != old) {
-        let failure =
-            Failure::new(format!("the restore as {} has begun from the cluster {old}, with the brokers {brokers}", plan.cluster_id));
+    if has_other_brokers || (request.keeps_expired && !plan.keeps_expired) || request.of_cluster.as_ref().is_some_and(|asked| asked != old)
+    {
+        let failure = Failure::new(format!(
+            "the restore as {} has begun from the cluster {old}, with the brokers {brokers}{retention}",
+            plan.cluster_id
+        ));
         return Err(failure.advise(format!("keep to that, or begin again with a new --cluster-id and --of-cluster {old}")).into());
     }
     if let Some(node) = target.nodes.iter().find(|node| node.is_broker != plan.brokers.contains(&node.id)) {
@@ -121,10 +135,18 @@ fn next_step(options: &Options, target: &Target, plan: &Plan) -> Result<String, 
         return Ok(format!("restore all controllers and the brokers {brokers} with --cluster-id {}, then start them", plan.cluster_id));
     }
     let mut line = "start it with: ottla serve".to_owned();
-    for (given, flag) in [("config", "config"), ("data", "data"), ("nodes", "nodes"), ("from", "remote")] {
+    // A config names its bucket by itself.
+    let bucket = if options.has("config") { ("config", "config") } else { ("from", "remote") };
+    for (given, flag) in [("data", "data"), ("nodes", "nodes"), bucket] {
         if let Some(value) = options.value(given)? {
             line.push_str(&format!(" --{flag} {}", shell_word(value)));
         }
+    }
+    if options.has("read-only") {
+        line.push_str(" --override remote.backup.enable=false");
+    }
+    if options.has("remote-config") {
+        line.push_str(", and the bucket's rsm.config.*");
     }
     Ok(line)
 }

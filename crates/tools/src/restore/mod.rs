@@ -8,12 +8,11 @@ mod nodes;
 mod report;
 mod topic;
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 
 use clap::{Command, ValueHint};
-use ottla_remote::RemoteStorage;
+use ottla_record_tools::remote_options::Remote;
 use ottla_remote::backup::Store;
 use ottla_remote::backup::partition::Manifests;
 
@@ -24,20 +23,33 @@ use crate::session::{Session, runtime};
 use crate::storage::config::read_properties;
 
 /// The options that only the restore of a whole cluster has.
-const OF_CLUSTER: [&str; 9] =
-    ["data", "nodes", "cluster-id", "brokers", "of-cluster", "standalone", "initial-controllers", "no-initial-controllers", "add-scram"];
+const OF_CLUSTER: [&str; 10] = [
+    "data",
+    "nodes",
+    "read-only",
+    "cluster-id",
+    "brokers",
+    "of-cluster",
+    "standalone",
+    "initial-controllers",
+    "no-initial-controllers",
+    "add-scram",
+];
 
 pub(super) fn command() -> Command {
     let command = args::command("restore", "Bring back a cluster, or one deleted topic, from its bucket")
         .args([
             value("from", "URL", "The bucket and prefix, or the directory, of the cluster").value_hint(ValueHint::DirPath),
-            file("config", "The server.properties of the node to restore. With --data or --topic, only for its rsm.config.*"),
+            file("config", "The server.properties of the node to restore"),
+            file("remote-config", "Properties whose rsm.config.* have the bucket's login and encryption keys [default: --config]"),
+            flag("keep-expired", "Set retention.ms=-1 on the restored topics, so that an old backup's records are not deleted"),
             flag("dry-run", "Only say where each partition would end, and what the bucket lacks"),
         ])
         .next_help_heading("A cluster")
         .args([
             value("data", "DIR", "Restore into this new directory, for 'ottla serve --data DIR'").value_hint(ValueHint::DirPath),
             value("nodes", "COUNT", "Restore so many nodes into it, for 'ottla serve --nodes COUNT'"),
+            flag("read-only", "Make a copy that only reads the bucket, and leave the running cluster alone"),
             value("cluster-id", "ID", "The new cluster's id, the same on all its nodes; see 'ottla storage random-uuid'"),
             value("brokers", "ID,...", "The ids of the new cluster's brokers [default: the old ones]"),
             value("of-cluster", "ID", "The cluster to restore [default: the one that owns the bucket]"),
@@ -74,21 +86,24 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     session.warn_of_secrets(&options);
     options.require("from")?;
     options.conflict("topic", &OF_CLUSTER)?;
-    options.only_with("nodes", &["data"])?;
+    options.conflict("read-only", &["cluster-id"])?;
+    ["nodes", "read-only"].iter().try_for_each(|name| options.only_with(name, &["data"]))?;
     ["topic-id", "bootstrap-server", "command-config", "profile"].iter().try_for_each(|name| options.only_with(name, &["topic"]))?;
     let properties = options.value("config")?.map(|path| read_properties(session, Path::new(path))).transpose()?.unwrap_or_default();
+    let remote_config = options.value("remote-config")?.or(options.value("config")?);
+    let remote = Remote::at(session, options.value("from")?.unwrap_or_default(), remote_config)?;
     if let Some(name) = options.value("topic")? {
         let config = connect::admin_config(session, &options, None)?;
         return connect::with_client(session, &config, async |session, admin| {
-            topic::run(session, &options, admin, &open(&options, &properties).await?, name).await
+            let store = Store::new(remote.open(session).await?);
+            topic::run(session, &options, admin, &store, name).await
         });
     }
     let target = nodes::Target::read(&options, &properties)?;
-    runtime()?.block_on(async { cluster::run(session, &options, &open(&options, &properties).await?, &target).await })
-}
-
-async fn open(options: &Options, properties: &BTreeMap<String, String>) -> anyhow::Result<Store> {
-    Ok(Store::new(RemoteStorage::discover(options.value("from")?.unwrap_or_default(), properties).await?))
+    runtime()?.block_on(async {
+        let store = Store::new(remote.open(session).await?);
+        cluster::run(session, &options, &store, &target).await
+    })
 }
 
 /// A dry run has time to look for holes, and a restore must not take longer for a larger topic.

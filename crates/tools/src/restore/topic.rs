@@ -50,6 +50,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         replicas_assignments: (0..).zip(replicas).collect(),
         configs: topic.configs.iter().cloned().collect(),
     };
+    new.configs.extend(options.has("keep-expired").then(|| ("retention.ms".to_owned(), "-1".to_owned())));
     let mut report = Report::of_topic(&backup, &plan, options.has("dry-run"));
     if factor < topic.replication_factor {
         report.warnings.push(format!("the replication factor is lowered to {factor}, the number of running brokers"));
