@@ -267,7 +267,7 @@ fn replaced<'a>(old: impl Iterator<Item = &'a str>, new: &[&'a str]) -> Vec<&'a 
 }
 
 /// Returns the files below a directory that a node may be changing, sorted.
-fn files(dir: &Path) -> Vec<PathBuf> {
+pub(crate) fn files(dir: &Path) -> Vec<PathBuf> {
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut found: Vec<PathBuf> = paths.flat_map(|path| if path.is_file() { vec![path] } else { files(&path) }).collect();
     found.sort();

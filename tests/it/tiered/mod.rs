@@ -6,3 +6,4 @@ mod formats;
 mod logs;
 mod replicas;
 mod serve_remote;
+mod restore;

@@ -1,0 +1,6 @@
+//! The objects of a cluster's backup, and the requests that restore a deleted topic.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|data: &[u8]| ottla_remote::backup::parse_all(data));
