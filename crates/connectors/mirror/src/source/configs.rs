@@ -4,6 +4,8 @@
 //!
 //! Differs: Java never touches a config that the source takes from its broker's file. So a retention
 //! that is removed from such a topic stays on its copy for ever.
+//!
+//! Differs: a tiered copy stays tiered. To follow a source that is not would delete its remote records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +43,17 @@ fn copied<'a>(flow: &'a Flow, entries: &'a [ConfigEntry]) -> impl Iterator<Item 
     entries.iter().filter(|it| !it.is_read_only && !it.is_sensitive && !flow.excluded_configs.has(&it.name))
 }
 
+fn keep_tiered(wanted: &mut Wanted, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) {
+    let is_tiered = |entries: &[ConfigEntry]| own_value(entries, "remote.storage.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    match copy {
+        _ if is_tiered(source) => {}
+        Some(copy) if is_tiered(copy) => wanted.retain(|name, _| !name.starts_with("remote.") && !name.starts_with("local.retention.")),
+        Some(_) => {}
+        // Without this consent, the target refuses to switch tiering off.
+        None => _ = wanted.get_mut("remote.log.delete.on.disable").and_then(Option::take),
+    }
+}
+
 impl Followed {
     /// `copy` is `None` if its configs are unknown.
     pub(super) fn wanted(&mut self, flow: &Flow, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) -> Wanted {
@@ -60,6 +73,7 @@ impl Followed {
                 }
             }
         }
+        keep_tiered(&mut wanted, source, copy);
         wanted
     }
 
@@ -88,6 +102,17 @@ mod tests {
         let (name, value) = ("retention.ms".to_owned(), Some(value.to_owned()));
         let (synonyms, type_) = (Vec::new(), ConfigType::Long);
         [ConfigEntry { name, value, source, is_sensitive: false, is_read_only: false, synonyms, type_, documentation: None }]
+    }
+
+    #[test]
+    fn a_source_that_stops_being_tiered_does_not_empty_its_copy() {
+        let entry = |name: &str, value| ConfigEntry { name: name.to_owned(), ..retention(value, DynamicTopicConfig)[0].clone() };
+        let properties = [("source.cluster.alias".to_owned(), "A".to_owned())];
+        let flow = Flow::new(&crate::keys::definition().parse(&properties.into()).unwrap(), &Properties::new()).unwrap();
+        let source = [entry("remote.storage.enable", "false"), entry("remote.log.delete.on.disable", "true"), entry("retention.ms", "7")];
+        let wanted = Followed::default().wanted(&flow, &source, Some(&[entry("remote.storage.enable", "true")]));
+        assert_eq!(Vec::from_iter(wanted.into_keys()), ["retention.ms"]);
+        assert_eq!(Followed::default().wanted(&flow, &source, None)["remote.log.delete.on.disable"], None);
     }
 
     #[test]
