@@ -1,6 +1,7 @@
 //! Share groups over the wire: members join, share the records of a partition, say what became of them, and come back after a kill.
 
 mod dead_letters;
+mod tiered;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! What a broker tells `ottla health` and the console about its bucket. Kafka's protocol has no field
 //! for that, so it travels as JSON in a tagged field of DescribeLogDirs, which Apache Kafka ignores.
-//! The report has the tiered partitions that the request names, or all if it names none.
+//! The report has the tiered partitions that the request names, or all if it asks for all.
 
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;

@@ -3,7 +3,10 @@
 mod buckets;
 pub(crate) mod fixture;
 mod formats;
+mod in_memory;
 mod logs;
+mod reads;
 mod replicas;
 mod serve_remote;
 mod restore;
+mod watching;

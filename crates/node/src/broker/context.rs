@@ -37,6 +37,7 @@ use super::net::complaints::Complaints;
 use super::net::request_memory::RequestMemory;
 use super::quorum::ControllerHandle;
 use super::quota::Quotas;
+use super::remote_reads::RemoteReads;
 use super::request_context::{ListenerKind, RequestContext};
 use super::schema_validation::SchemaValidation;
 use super::share::SharePartitions;
@@ -142,6 +143,7 @@ pub(crate) struct Broker {
     pub(crate) schema_validation: Arc<SchemaValidation>,
     /// `None` without `remote.log.storage.system.enable`.
     pub(crate) tiering: Option<Arc<Tiering>>,
+    pub(crate) remote_reads: Option<Arc<RemoteReads>>,
 }
 
 /// Lets the handlers of a broker use the fields of its node directly, such as `broker.clock`.

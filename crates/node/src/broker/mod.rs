@@ -13,6 +13,7 @@
 //! | `coordinators` | groups, transactions and the state of share groups |
 //! | `share` | which member of a share group has which records |
 //! | `schema_validation` | which records a topic with schemas takes |
+//! | `remote_reads` | reads of the records that only the bucket has |
 //! | `tiering` | the uploads and the expiry of remote segments |
 //! | `backup` | what a restore needs in the bucket beside the tiered segments |
 //! | `inter_broker` | calls to the other brokers of the cluster |
@@ -63,6 +64,7 @@ mod node;
 pub mod quorum;
 mod quorum_parts;
 mod quota;
+mod remote_reads;
 mod reply;
 pub mod request_context;
 pub(crate) mod schema_validation;
@@ -70,6 +72,7 @@ mod service_states;
 mod share;
 mod side_by_side;
 mod tasks;
+mod tier_report;
 mod tiering;
 
 #[doc(hidden)]

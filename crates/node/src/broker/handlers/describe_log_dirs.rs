@@ -1,7 +1,7 @@
 //! DescribeLogDirs, versions 1-5: returns the log directories, and the partitions in them with
 //! their sizes (KIP-113, KIP-827). Source: `ReplicaManager.describeLogDirs`.
 //!
-//! Differs: a client can also ask for the [`report`] on damage.
+//! Differs: a client can also ask for the [`report`] on damage, and for the [`tier_report`].
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
@@ -13,7 +13,8 @@ use ottla_wire::internal::service_report;
 
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::broker::service_states;
+use crate::broker::{service_states, tier_report};
+use crate::common::topic_partition::TopicPartition;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
 use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
@@ -48,6 +49,13 @@ pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request:
     if report::is_requested(&request.unknown_tagged_fields) {
         response.unknown_tagged_fields = broker.damage_report().await.to_fields();
         service_report::add_to(&mut response.unknown_tagged_fields, &service_states::all());
+    }
+    if ottla_remote::report::is_requested(&request.unknown_tagged_fields) {
+        let is_wanted =
+            |name: &TopicPartition| wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)));
+        if let Some(report) = tier_report::of_broker(broker, is_wanted) {
+            report.add_to(&mut response.unknown_tagged_fields);
+        }
     }
     response
 }

@@ -12,6 +12,7 @@
 //!   the leader names a replica in the consumer's rack (KIP-392).
 //! - A follower reads up to the log's end, and no client quota holds it back. Its first read shows
 //!   the leader how far it has come.
+//! - Offsets that only the bucket has are left to [`remote`].
 //! - In a session, the broker does not read a partition again whose end the reader has reached, until
 //!   the partition changes. One with an error, or with records that were left out, is read each time.
 //!
@@ -20,6 +21,8 @@
 //!
 //! Differs: a follower that knows a new leader epoch before this broker does is not refused at once.
 //! It would pause before its next try, and writes with `acks=all` would wait for it.
+
+mod remote;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -177,7 +180,12 @@ fn has_rack_aware_selector(broker: &Broker) -> bool {
 }
 
 async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &Limits) -> FetchResponse {
-    let (Pass { results, exhausted, .. }, partitions) = read_or_wait(broker, ctx, context, limits).await;
+    let (pass, partitions) = read_or_wait(broker, ctx, context, limits).await;
+    let (Pass { results, exhausted, .. }, partitions) = match pass.urgent && remote::is_needed(&pass) {
+        // The box keeps the future of all other requests small.
+        true => Box::pin(remote::complete(broker, ctx, context, limits, (pass, partitions))).await,
+        false => (pass, partitions),
+    };
     if ctx.account.is_some() && limits.follower.is_none() {
         let throttle_ms = broker.quotas.settle_fetch(ctx, response_bytes(&results));
         if throttle_ms > 0 {
@@ -327,14 +335,7 @@ fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limits: &
             pass.results.push((wanted.topic.clone(), data));
             continue;
         }
-        let params = FetchParams {
-            fetch_offset: wanted.fetch_offset,
-            current_leader_epoch: wanted.current_leader_epoch,
-            last_fetched_epoch: wanted.last_fetched_epoch,
-            max_bytes: usize::try_from(wanted.max_bytes).unwrap_or(0).min(limits.max_bytes.saturating_sub(pass.bytes)),
-            min_one_message: pass.bytes == 0,
-            isolation: limits.isolation,
-        };
+        let params = params_of(wanted, limits, pass.bytes);
         let outcome = match (partition, limits.follower) {
             (Err(error), _) => Err(*error),
             (Ok(partition), None) if limits.reads_followers => partition.fetch_from_replica(&params),
@@ -349,27 +350,9 @@ fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limits: &
                 if context.is_incremental() && is_exhausted(&info, wanted.fetch_offset, limits.isolation) {
                     pass.exhausted.push((pass.results.len(), wake_ups));
                 }
-                // A reader cannot use a part of a batch, and since KIP-74 it never gets one.
-                let records = if info.first_entry_incomplete { Records::default() } else { info.records };
-                pass.bytes += records.len();
-                PartitionData {
-                    partition_index: wanted.partition,
-                    high_watermark: info.high_watermark,
-                    last_stable_offset: info.last_stable_offset,
-                    log_start_offset: info.log_start_offset,
-                    aborted_transactions: info.aborted_transactions.map(|aborted| {
-                        aborted
-                            .into_iter()
-                            .map(|it| AbortedTransaction {
-                                producer_id: it.producer_id,
-                                first_offset: it.first_offset,
-                                ..Default::default()
-                            })
-                            .collect()
-                    }),
-                    records: Some(records),
-                    ..Default::default()
-                }
+                let data = with_records(wanted.partition, info);
+                pass.bytes += data.records.as_ref().map_or(0, Records::len);
+                data
             }
             Ok(FetchOutcome::Diverging { epoch, end_offset, high_watermark, log_start_offset, last_stable_offset }) => {
                 pass.urgent = true;
@@ -403,6 +386,38 @@ fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limits: &
         pass.results.push((wanted.topic.clone(), data));
     }
     pass
+}
+
+/// Returns what to read of a partition if the response already has `bytes` of records.
+#[inline(always)]
+fn params_of(wanted: &WantedPartition, limits: &Limits, bytes: usize) -> FetchParams {
+    FetchParams {
+        fetch_offset: wanted.fetch_offset,
+        current_leader_epoch: wanted.current_leader_epoch,
+        last_fetched_epoch: wanted.last_fetched_epoch,
+        max_bytes: usize::try_from(wanted.max_bytes).unwrap_or(0).min(limits.max_bytes.saturating_sub(bytes)),
+        min_one_message: bytes == 0,
+        isolation: limits.isolation,
+    }
+}
+
+#[inline(always)]
+fn with_records(partition_index: i32, info: ReadInfo) -> PartitionData {
+    PartitionData {
+        partition_index,
+        high_watermark: info.high_watermark,
+        last_stable_offset: info.last_stable_offset,
+        log_start_offset: info.log_start_offset,
+        aborted_transactions: info.aborted_transactions.map(|aborted| {
+            aborted
+                .into_iter()
+                .map(|it| AbortedTransaction { producer_id: it.producer_id, first_offset: it.first_offset, ..Default::default() })
+                .collect()
+        }),
+        // A reader cannot use a part of a batch, and since KIP-74 it never gets one.
+        records: Some(if info.first_entry_incomplete { Records::default() } else { info.records }),
+        ..Default::default()
+    }
 }
 
 /// Returns whether the same read would return the same until the partition wakes its reader.

@@ -12,22 +12,25 @@
 //! - A new leader whose high watermark has not reached its leader epoch tells consumers
 //!   OFFSET_NOT_AVAILABLE, because the offset that they get must not be before an earlier one
 //!   (KIP-207). Before version 5 the error is LEADER_NOT_AVAILABLE.
-//!
-//! This broker has no tiered storage. So the earliest local offset is the earliest offset, and
-//! there is no latest tiered offset and no earliest pending upload.
+//! - A search by time in a tiered partition asks the bucket too. After the request's `timeout_ms`
+//!   (version 10), that partition gets REQUEST_TIMED_OUT (KIP-1075).
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
+use crate::broker::remote_reads::RemoteReads;
 use crate::broker::request_context::RequestContext;
+use crate::broker::side_by_side::side_by_side;
 use crate::protocol::acls::AclOperation::Describe;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::replication::leader_session::DEBUGGING_REPLICA;
+use crate::replication::partition::Partition;
 use crate::storage::log::{
     EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP,
     MAX_TIMESTAMP, TimestampAndOffset,
@@ -36,10 +39,37 @@ use crate::storage::log::{
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
 
+type Found = Result<Option<TimestampAndOffset>, ErrorCode>;
+
+enum Listed {
+    Now(Option<TimestampAndOffset>),
+    /// The answer may lie in the bucket.
+    Later(Search),
+}
+
+struct Search {
+    partition: Arc<Partition>,
+    timestamp: i64,
+    last_fetchable: i64,
+    /// The high watermark has not reached the leader's epoch.
+    is_behind: bool,
+}
+
+impl Search {
+    /// Returns what the client may see of the result.
+    fn visible(&self, found: Option<TimestampAndOffset>) -> Found {
+        match found.filter(|found| found.offset < self.last_fetchable) {
+            None if self.is_behind => Err(ErrorCode::OffsetNotAvailable),
+            found => Ok(found),
+        }
+    }
+}
+
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: ListOffsetsRequest) -> ListOffsetsResponse {
     let denied = broker.access(ctx).take_denied(Describe, &mut request.topics, |topic| Resource::topic(&topic.name));
     let duplicates = duplicates(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
+    let mut searches = Vec::new();
     for topic in &request.topics {
         let mut response = ListOffsetsTopicResponse { name: topic.name.clone(), ..Default::default() };
         let mut told = HashSet::new();
@@ -53,31 +83,60 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
             } else if !is_supported(partition.timestamp, ctx.api_version) {
                 Err(ErrorCode::UnsupportedVersion)
             } else {
-                let found = list(broker, &topic.name, partition, request.replica_id, request.isolation_level);
-                found.map_err(|error| match error {
-                    ErrorCode::OffsetNotAvailable if ctx.api_version < 5 => ErrorCode::LeaderNotAvailable,
-                    error => error,
+                list(broker, &topic.name, partition, request.replica_id, request.isolation_level).map(|listed| match listed {
+                    Listed::Now(found) => found,
+                    Listed::Later(search) => {
+                        searches.push((topics.len(), response.partitions.len(), search));
+                        None
+                    }
                 })
             };
-            let partition_index = partition.partition_index;
-            response.partitions.push(match found {
-                Ok(Some(found)) => ListOffsetsPartitionResponse {
-                    partition_index,
-                    timestamp: found.timestamp,
-                    offset: found.offset,
-                    leader_epoch: if ctx.api_version >= 4 { found.leader_epoch } else { -1 },
-                    ..Default::default()
-                },
-                Ok(None) => ListOffsetsPartitionResponse { partition_index, ..Default::default() },
-                Err(error) => ListOffsetsPartitionResponse { partition_index, error_code: error.code(), ..Default::default() },
-            });
+            response.partitions.push(result_of(partition.partition_index, found, ctx.api_version));
         }
         if !response.partitions.is_empty() {
             topics.push(response);
         }
     }
+    if let Some(reads) = broker.remote_reads.as_ref().filter(|_| !searches.is_empty()) {
+        Box::pin(search_both_tiers(reads, ctx, searches, request.timeout_ms, &mut topics)).await;
+    }
     topics.extend(denied.into_iter().map(denied_topic));
     ListOffsetsResponse { topics, ..Default::default() }
+}
+
+/// Each search comes with the positions of its topic and partition in `topics`.
+async fn search_both_tiers(
+    reads: &RemoteReads,
+    ctx: &RequestContext,
+    searches: Vec<(usize, usize, Search)>,
+    timeout_ms: i32,
+    topics: &mut [ListOffsetsTopicResponse],
+) {
+    let limit = if timeout_ms > 0 { Duration::from_millis(timeout_ms.unsigned_abs().into()) } else { reads.search_limit() };
+    let begun = tokio::time::Instant::now();
+    let run = |(topic_at, at, search): (usize, usize, Search)| async move {
+        let found = reads.offset_for_timestamp(&search.partition, search.timestamp, begun + limit).await;
+        (topic_at, at, found.and_then(|found| search.visible(found)))
+    };
+    for (topic_at, at, found) in side_by_side(searches, run).await {
+        let result = &mut topics[topic_at].partitions[at];
+        *result = result_of(result.partition_index, found, ctx.api_version);
+    }
+    ctx.waited.add(begun.elapsed());
+}
+
+fn result_of(partition_index: i32, found: Found, version: i16) -> ListOffsetsPartitionResponse {
+    let mut result = ListOffsetsPartitionResponse { partition_index, ..Default::default() };
+    match found {
+        Ok(Some(found)) => {
+            (result.timestamp, result.offset) = (found.timestamp, found.offset);
+            result.leader_epoch = if version >= 4 { found.leader_epoch } else { -1 };
+        }
+        Ok(None) => {}
+        Err(ErrorCode::OffsetNotAvailable) if version < 5 => result.error_code = ErrorCode::LeaderNotAvailable.code(),
+        Err(error) => result.error_code = error.code(),
+    }
+    result
 }
 
 fn denied_topic(topic: ListOffsetsTopic) -> ListOffsetsTopicResponse {
@@ -87,13 +146,7 @@ fn denied_topic(topic: ListOffsetsTopic) -> ListOffsetsTopicResponse {
     ListOffsetsTopicResponse { name: topic.name, partitions, ..Default::default() }
 }
 
-fn list(
-    broker: &Broker,
-    topic: &str,
-    wanted: &ListOffsetsPartition,
-    replica_id: i32,
-    isolation_level: i8,
-) -> Result<Option<TimestampAndOffset>, ErrorCode> {
+fn list(broker: &Broker, topic: &str, wanted: &ListOffsetsPartition, replica_id: i32, isolation_level: i8) -> Result<Listed, ErrorCode> {
     let partition = broker.replicas.partition(topic, wanted.partition_index)?;
     partition.check_disk()?;
     let log = match replica_id {
@@ -106,19 +159,17 @@ fn list(
         _ => log.log_end_offset(),
     };
     let is_behind = replica_id == CONSUMER && !partition.knows_committed_offsets();
-    let found = match wanted.timestamp {
+    let search = Search { partition, timestamp: wanted.timestamp, last_fetchable, is_behind };
+    let on_disk = || log.offset_for_timestamp(wanted.timestamp).map_err(|error| search.partition.read_error_code(&error));
+    Ok(Listed::Now(match wanted.timestamp {
         LATEST_TIMESTAMP if is_behind => return Err(ErrorCode::OffsetNotAvailable),
         LATEST_TIMESTAMP => {
-            return Ok(Some(TimestampAndOffset { timestamp: -1, offset: last_fetchable, leader_epoch: partition.leader_epoch() }));
+            Some(TimestampAndOffset { timestamp: -1, offset: last_fetchable, leader_epoch: search.partition.leader_epoch() })
         }
-        LATEST_TIERED_TIMESTAMP | EARLIEST_PENDING_UPLOAD_TIMESTAMP => return Ok(None),
-        timestamp => log.offset_for_timestamp(timestamp).map_err(|error| partition.read_error_code(&error))?,
-    };
-    let always = [EARLIEST_TIMESTAMP, EARLIEST_LOCAL_TIMESTAMP].contains(&wanted.timestamp);
-    match found.filter(|found| always || found.offset < last_fetchable) {
-        None if is_behind => Err(ErrorCode::OffsetNotAvailable),
-        found => Ok(found),
-    }
+        0.. | MAX_TIMESTAMP if broker.remote_reads.is_some() && log.is_tiered() => return Ok(Listed::Later(search)),
+        0.. | MAX_TIMESTAMP => search.visible(on_disk()?)?,
+        _ => on_disk()?,
+    }))
 }
 
 fn is_supported(timestamp: i64, version: i16) -> bool {

@@ -9,6 +9,7 @@ mod node;
 mod partitions;
 mod replication;
 mod requests;
+mod tiering;
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -96,6 +97,7 @@ fn of_broker(out: &mut Exposition, broker: &Broker, per_partition: bool, now: &R
     partitions::directories(out, broker, now, earlier);
     partitions::cleaner(out, broker);
     replication::replication(out, broker);
+    tiering::tiering(out, broker, &image, per_partition);
     groups::share_coordinator(out, broker, per_partition);
     broker.shares.metrics(out);
     node::telemetry(out, broker);

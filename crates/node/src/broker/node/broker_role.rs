@@ -32,6 +32,7 @@ use crate::broker::net::endpoints::Bound;
 use crate::broker::net::listener::Admissions;
 use crate::broker::net::ports::Reserved;
 use crate::broker::quorum::{BrokerOptions, QuorumError};
+use crate::broker::remote_reads::RemoteReads;
 use crate::broker::schema_validation::SchemaValidation;
 use crate::broker::share::SharePartitions;
 use crate::broker::tasks::boxed;
@@ -68,6 +69,7 @@ pub(super) struct BrokerParts {
     share_coordinator: Arc<ShareCoordinator>,
     share_persister: Arc<SharePersister>,
     shares: Arc<SharePartitions>,
+    remote_reads: Option<Arc<RemoteReads>>,
     schema_validation: Arc<SchemaValidation>,
     tier: Option<Arc<Tier>>,
 }
@@ -124,8 +126,14 @@ impl BrokerParts {
         let telemetry = Arc::new(Telemetry::new(config.long("telemetry.max.bytes"), Arc::clone(clock), Random::new(random.next_u64())));
         let share_coordinator = ShareCoordinator::new(&config, Arc::clone(clock), Arc::clone(&replicas));
         let share_persister = SharePersister::new(Arc::clone(&share_coordinator), Arc::clone(&inter_broker));
-        let shares =
-            SharePartitions::new(Arc::clone(dynamic_config), Arc::clone(clock), Arc::clone(&replicas), Arc::clone(&share_persister));
+        let remote_reads = tier.clone().map(|tier| RemoteReads::new(tier, Arc::clone(dynamic_config), Arc::clone(clock)));
+        let shares = SharePartitions::new(
+            Arc::clone(dynamic_config),
+            Arc::clone(clock),
+            Arc::clone(&replicas),
+            Arc::clone(&share_persister),
+            remote_reads.clone(),
+        );
         BrokerParts {
             lifecycle: LifecycleOptions::new(&config, registration, cordoned_directories(dynamic_config, log_dirs)),
             config,
@@ -139,6 +147,7 @@ impl BrokerParts {
             share_coordinator,
             share_persister,
             shares,
+            remote_reads,
             schema_validation: Arc::default(),
             tier,
         }
@@ -214,6 +223,7 @@ impl BrokerParts {
             share_coordinator: self.share_coordinator,
             share_persister: self.share_persister,
             shares: self.shares,
+            remote_reads: self.remote_reads,
             schema_validation: self.schema_validation,
             tiering,
         });

@@ -16,11 +16,15 @@ use std::time::Duration;
 use super::log_batches::{self, PlacedBatch};
 use super::share_partition::{AcquireMode, AcquireParams, Acquired, LogBatch};
 use super::{Loaded, ShareError, SharePartitions, State, TopicIdPartition};
+use crate::broker::remote_reads::Round;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::records::Records;
 use crate::replication::partition::{FetchOutcome, FetchParams};
 use crate::replication::waiters::Waiter;
 use crate::storage::log::{FetchIsolation, ReadInfo};
+
+/// A member acquires only a part of what is read, and the next read begins there again.
+const REMOTE_READ_BYTES: usize = 1 << 20;
 
 /// What a member asks for.
 #[derive(Clone, Debug)]
@@ -59,6 +63,7 @@ struct Candidate {
     at: usize,
     fetch_offset: i64,
     read: Result<ReadInfo, ErrorCode>,
+    is_remote: bool,
 }
 
 struct Fetching<'a> {
@@ -90,15 +95,17 @@ impl Fetching<'_> {
         let _of_groups: Vec<_> = loaded().map(|it| it.waiters.register(&waiter)).collect();
         let _of_logs: Vec<_> = loaded().map(|it| it.partition.register(&waiter)).collect();
         let mut is_late = self.fetch.max_wait_ms == 0;
+        let mut round = None;
         loop {
             let mut failed = self.failed();
             if failed.len() == self.partitions.len() {
                 return failed;
             }
-            let candidates = self.candidates();
+            let candidates = self.candidates(&waiter, &mut round);
             let bytes: usize = candidates.iter().filter_map(|it| it.read.as_ref().ok()).map(|read| read.records.len()).sum();
-            let has_error = candidates.iter().any(|it| it.read.is_err());
-            if is_late || has_error || (!candidates.is_empty() && bytes >= self.fetch.min_bytes) {
+            // A failed remote read does not end the wait, because the member would ask again at once.
+            let is_due = |it: &Candidate| it.read.as_ref().map_or(!it.is_remote, |read| it.is_remote && !read.records.is_empty());
+            if is_late || candidates.iter().any(is_due) || (!candidates.is_empty() && bytes >= self.fetch.min_bytes) {
                 let (fetched, again) = self.acquire(candidates);
                 let has_news = fetched.iter().any(|it| it.error.is_some() || !it.acquired.is_empty());
                 if again && !has_news {
@@ -126,7 +133,7 @@ impl Fetching<'_> {
     }
 
     /// Reads the logs of the partitions in which records may be acquired.
-    fn candidates(&self) -> Vec<Candidate> {
+    fn candidates(&self, waiter: &Arc<Waiter>, round: &mut Option<Box<Round>>) -> Vec<Candidate> {
         let settings = self.shares.settings(&self.fetch.group_id);
         let mut offsets = Vec::new();
         for (at, (_, loaded)) in self.partitions.iter().enumerate() {
@@ -142,23 +149,23 @@ impl Fetching<'_> {
         let mut candidates = Vec::with_capacity(offsets.len());
         for (at, fetch_offset) in offsets {
             let Ok(loaded) = &self.partitions[at].1 else { continue };
-            let read = self.read(loaded, fetch_offset, max_bytes, !has_records);
+            let (min_one_message, isolation) = (!has_records, self.isolation);
+            let params =
+                FetchParams { fetch_offset, current_leader_epoch: -1, last_fetched_epoch: -1, max_bytes, min_one_message, isolation };
+            let mut read = Self::read(loaded, &params);
+            let is_remote = matches!(read, Err(ErrorCode::OffsetMovedToTieredStorage));
+            if is_remote && let Some(reads) = &self.shares.remote_reads {
+                let round = round.get_or_insert_with(|| Box::new(Round::new(reads, waiter, self.fetch.max_bytes)));
+                read = round.fetch(at, &loaded.partition, &FetchParams { max_bytes: max_bytes.min(REMOTE_READ_BYTES), ..params });
+            }
             has_records |= read.as_ref().is_ok_and(|read| !read.records.is_empty());
-            candidates.push(Candidate { at, fetch_offset, read });
+            candidates.push(Candidate { at, fetch_offset, read, is_remote });
         }
         candidates
     }
 
-    fn read(&self, loaded: &Loaded, fetch_offset: i64, max_bytes: usize, min_one_message: bool) -> Result<ReadInfo, ErrorCode> {
-        let params = FetchParams {
-            fetch_offset,
-            current_leader_epoch: -1,
-            last_fetched_epoch: -1,
-            max_bytes,
-            min_one_message,
-            isolation: self.isolation,
-        };
-        match loaded.partition.fetch(&params)? {
+    fn read(loaded: &Loaded, params: &FetchParams) -> Result<ReadInfo, ErrorCode> {
+        match loaded.partition.fetch(params)? {
             FetchOutcome::Data(mut info) => {
                 if info.first_entry_incomplete {
                     info.records = Records::default();

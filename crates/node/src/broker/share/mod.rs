@@ -48,6 +48,7 @@ pub(crate) use self::share_partition::{AcknowledgementBatch, AcquireMode, acknow
 use self::share_partition::{Change, SharePartition, ShareSettings};
 use super::config::DynamicConfig;
 use super::coordinators::share_persister::SharePersister;
+use super::remote_reads::RemoteReads;
 use crate::broker::tasks::boxed;
 use crate::common::clock::Clock;
 use crate::common::uuid::Uuid;
@@ -192,6 +193,7 @@ pub(crate) struct SharePartitions {
     request_archiving: mpsc::UnboundedSender<Arc<Loaded>>,
     archiving_requests: tokio::sync::Mutex<mpsc::UnboundedReceiver<Arc<Loaded>>>,
     replicas: Arc<Replicas>,
+    remote_reads: Option<Arc<RemoteReads>>,
     config: Arc<DynamicConfig>,
     clock: Arc<dyn Clock>,
     tasks: tokio::runtime::Handle,
@@ -206,6 +208,7 @@ impl SharePartitions {
         clock: Arc<dyn Clock>,
         replicas: Arc<Replicas>,
         persister: Arc<SharePersister>,
+        remote_reads: Option<Arc<RemoteReads>>,
     ) -> Arc<SharePartitions> {
         let max_sessions = usize::try_from(config.static_config().long("group.share.max.share.sessions")).unwrap_or(0);
         let (request_archiving, archiving_requests) = mpsc::unbounded_channel();
@@ -217,6 +220,7 @@ impl SharePartitions {
             request_archiving,
             archiving_requests: archiving_requests.into(),
             replicas,
+            remote_reads,
             config,
             clock,
             tasks: tokio::runtime::Handle::current(),
@@ -477,7 +481,10 @@ async fn restore(shares: &SharePartitions, loaded: &Loaded) -> Result<ShareParti
     let read = shares.persister.read(&loaded.key, leader_epoch).await?;
     loaded.lock().persisted_start_offset = Some(read.start_offset);
     let reset = (read.start_offset == UNINITIALIZED_START_OFFSET).then(|| offset_reset_of(shares, loaded));
-    let start_offset = reset.map_or(Ok(read.start_offset), |reset| initial_offset(shares, loaded, reset))?;
+    let start_offset = match reset {
+        Some(reset) => initial_offset(shares, loaded, reset).await?,
+        None => read.start_offset,
+    };
     let partition = SharePartition::new(leader_epoch, start_offset, &read).map_err(|problem| {
         tracing::error!("the share group state of {} is damaged: {problem}", loaded.key);
         ShareError {
@@ -499,14 +506,24 @@ fn offset_reset_of(shares: &SharePartitions, loaded: &Loaded) -> OffsetReset {
 }
 
 /// Returns the offset at which a group begins if it has none yet.
-fn initial_offset(shares: &SharePartitions, loaded: &Loaded, reset: OffsetReset) -> Result<i64, ShareError> {
+async fn initial_offset(shares: &SharePartitions, loaded: &Loaded, reset: OffsetReset) -> Result<i64, ShareError> {
     let log = loaded.partition.leader_log(-1)?;
     match reset {
         OffsetReset::Earliest => Ok(log.log_start_offset()),
         OffsetReset::Latest => Ok(log.high_watermark()),
         OffsetReset::ByDuration(duration_ms) => {
             let timestamp = shares.clock.now_ms().saturating_sub(duration_ms).max(0);
-            let found = log.offset_for_timestamp(timestamp).map_err(|error| loaded.partition.read_error_code(&error))?;
+            let found = match shares.remote_reads.as_ref().filter(|_| log.is_tiered()) {
+                Some(reads) => {
+                    let search =
+                        reads.offset_for_timestamp(&loaded.partition, timestamp, tokio::time::Instant::now() + reads.search_limit());
+                    // Members do not expect REQUEST_TIMED_OUT of a partition, and would give up.
+                    Box::pin(search)
+                        .await
+                        .map_err(|code| if code == ErrorCode::RequestTimedOut { ErrorCode::OffsetNotAvailable } else { code })?
+                }
+                None => log.offset_for_timestamp(timestamp).map_err(|error| loaded.partition.read_error_code(&error))?,
+            };
             let found = found.map(|found| found.offset).filter(|&offset| offset < log.high_watermark());
             found.ok_or_else(|| {
                 let message = format!("Offset for timestamp {timestamp} not found for topic partition: {}", loaded.key);

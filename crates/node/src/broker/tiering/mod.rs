@@ -79,6 +79,34 @@ pub(crate) struct TieringParts {
     pub(crate) credentials: NodeCredentials,
 }
 
+/// What remote reads need.
+impl Tier {
+    pub(crate) fn storage(&self) -> &RemoteStorage {
+        &self.settings.storage
+    }
+
+    /// Returns the remote span of a replica that has this offset, or else the next one. Fails with
+    /// REPLICA_NOT_AVAILABLE until the list of segments is loaded.
+    pub(crate) fn span(&self, partition: &Partition, offset: i64) -> Result<Option<Span>, ErrorCode> {
+        self.look(partition, |view| view.span(offset))
+    }
+
+    /// As [`View::find_span`]. The inner error is the first offset of a hole.
+    pub(crate) fn find_span(
+        &self,
+        partition: &Partition,
+        offset: i64,
+        wanted: &mut dyn FnMut(i64, bool) -> bool,
+    ) -> Result<Result<Option<Span>, i64>, ErrorCode> {
+        self.look(partition, |view| view.find_span(offset, wanted))
+    }
+
+    fn look<T>(&self, partition: &Partition, look: impl FnOnce(View<'_>) -> T) -> Result<T, ErrorCode> {
+        let history = partition.log()?.history();
+        self.lists.with(key_of(partition), |list| look(view(list, &history))).map_err(|_| ErrorCode::ReplicaNotAvailable)
+    }
+}
+
 impl Tiering {
     pub(crate) fn new(tier: Arc<Tier>, parts: TieringParts) -> Arc<Tiering> {
         Arc::new(Tiering {
@@ -98,27 +126,6 @@ impl Tiering {
 
     pub(crate) fn storage(&self) -> &RemoteStorage {
         &self.tier.settings.storage
-    }
-
-    /// Returns the remote span of a replica that has this offset, or else the next one. Fails with
-    /// REPLICA_NOT_AVAILABLE until the list of segments is loaded.
-    pub(crate) fn span(&self, partition: &Partition, offset: i64) -> Result<Option<Span>, ErrorCode> {
-        self.look(partition, |view| view.span(offset))
-    }
-
-    /// As [`View::find_span`]. A hole gives REPLICA_NOT_AVAILABLE.
-    pub(crate) fn find_span(
-        &self,
-        partition: &Partition,
-        offset: i64,
-        wanted: &mut dyn FnMut(i64, bool) -> bool,
-    ) -> Result<Option<Span>, ErrorCode> {
-        self.look(partition, |view| view.find_span(offset, wanted))?.map_err(|_| ErrorCode::ReplicaNotAvailable)
-    }
-
-    fn look<T>(&self, partition: &Partition, look: impl FnOnce(View<'_>) -> T) -> Result<T, ErrorCode> {
-        let history = partition.log()?.history();
-        self.tier.lists.with(key_of(partition), |list| look(view(list, &history))).map_err(|_| ErrorCode::ReplicaNotAvailable)
     }
 
     pub(crate) fn status(&self) -> Status {

@@ -13,7 +13,7 @@ use crate::protocol::compression::Compression;
 use crate::storage::log::Log;
 
 /// The bytes that are read, copied and sent at once, unless one batch or record is larger.
-const CHUNK_BYTES: usize = 1 << 20;
+pub(super) const CHUNK_BYTES: usize = 1 << 20;
 const NO_RECORD: &str = "the topic has no record at this offset";
 
 /// What a letter has of its record.
@@ -84,15 +84,18 @@ pub(super) fn batch(
 }
 
 /// Reads the log once, and returns letters with copies for the first of these sorted records, at
-/// least one. A record above `max_bytes` is not copied.
-pub(super) fn copy(log: &Log, records: &[DeadRecord], max_bytes: usize) -> Result<Vec<Letter>, String> {
+/// least one. A record above `max_bytes` is not copied. `remote` has their batches if the disk does not.
+pub(super) fn copy(log: &Log, remote: Option<&Bytes>, records: &[DeadRecord], max_bytes: usize) -> Result<Vec<Letter>, String> {
     let mut copier = Copier { records, letters: Vec::new(), copied_bytes: 0, max_bytes };
     copier.skip_to(log.log_start_offset(), "the record was deleted from its topic");
     let Some(first) = copier.wanted() else { return Ok(copier.letters) };
-    let bytes = match first.offset < log.log_end_offset() {
-        true => log.read_verified(first.offset, CHUNK_BYTES).map_err(|error| format!("offset {} cannot be read: {error}", first.offset))?,
+    let bytes = match remote {
+        Some(bytes) => bytes.clone(),
+        None if first.offset < log.log_end_offset() => {
+            log.read_verified(first.offset, CHUNK_BYTES).map_err(|error| format!("offset {} cannot be read: {error}", first.offset))?
+        }
         // An unclean election has shortened the log.
-        false => Bytes::new(),
+        None => Bytes::new(),
     };
     if bytes.is_empty() {
         copier.skip_to(i64::MAX, NO_RECORD);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_wire::internal::Backoff;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -23,7 +24,9 @@ use crate::broker::tasks::boxed;
 use crate::coordinator::share::ShareStateError;
 use crate::coordinator::share::batches::delivery_state::ARCHIVING;
 use crate::metadata::image::ConfigResource;
+use crate::protocol::batch::Batches;
 use crate::protocol::error_code::ErrorCode;
+use crate::storage::log::Log;
 
 /// So many share partitions write at once.
 const TURNS: usize = 16;
@@ -124,24 +127,45 @@ impl Writer {
         let group = broker.shares.dead_letter_groups.of(group_id);
         let queue = Queue::open(broker, name, loaded.key.partition).await?;
         let _turns = (group.turns.acquire().await, self.turns.acquire().await);
-        let records = self.dead_records(loaded);
+        let mut records = self.dead_records(loaded);
         let log = loaded.partition.leader_log(-1).map_err(|code| format!("the records cannot be read: {}", code.name()))?;
+        let remote = self.read_remote(loaded, &log, &mut records).await?;
         let mut letters = if is_true(&image, &resource, "errors.deadletterqueue.copy.record.enable") {
-            broker.append_queue.run_heavy(|| letter::copy(&log, &records, queue.max_message_bytes)).await?
+            broker.append_queue.run_heavy(|| letter::copy(&log, remote.as_ref(), &records, queue.max_message_bytes)).await?
         } else {
             records.into_iter().map(|record| Letter { record, content: Content::HeadersOnly }).collect()
         };
         // Members acquire markers like records, and one that crashes never reports them as gaps.
         let markers = broker.append_queue.run_heavy(|| {
+            let is_marker = |offset| match &remote {
+                Some(bytes) => {
+                    Batches::new(bytes).map_while(Result::ok).any(|it| it.header().is_control() && it.header().base_offset == offset)
+                }
+                None => log_batches::is_marker(&log, offset),
+            };
             let uncopied = letters.iter().filter(|it| !matches!(it.content, Content::Copied { .. }));
-            uncopied.map(|it| it.record).filter(|it| log_batches::is_marker(&log, it.offset)).collect::<Vec<_>>()
+            uncopied.map(|it| it.record).filter(|it| is_marker(it.offset)).collect::<Vec<_>>()
         });
         let markers = markers.await;
+        drop(remote);
         if !markers.is_empty() {
             letters.retain(|it| markers.binary_search_by_key(&it.record.offset, |marker| marker.offset).is_err());
             self.archive(loaded, &markers).await?;
         }
         self.send(loaded, &group, &queue, &mut letters).await
+    }
+
+    /// Returns the batches of the first records if only the bucket has them, and leaves the later records
+    /// to the next turn.
+    async fn read_remote(&self, loaded: &Loaded, log: &Log, records: &mut Vec<DeadRecord>) -> Result<Option<Bytes>, String> {
+        let remote = log.log_start_offset()..log.local_log_start_offset();
+        let first = records.iter().map(|record| record.offset).find(|offset| remote.contains(offset));
+        let (Some(reads), Some(first)) = (&self.broker.remote_reads, first) else { return Ok(None) };
+        let read = reads.read_verified(&loaded.partition, first, letter::CHUNK_BYTES).await;
+        let bytes = read.map_err(|code| format!("offset {first} cannot be read from the bucket: {}", code.name()))?;
+        let last = Batches::new(&bytes).map_while(Result::ok).last().map_or(first, |batch| batch.header().last_offset());
+        records.retain(|record| record.offset <= last);
+        Ok(Some(bytes))
     }
 
     /// Sends letters in their order. A refused batch is halved until the letter at fault is alone,

@@ -1,0 +1,216 @@
+//! Reads and searches a replica's remote segments and its disk as one log. Sources:
+//! `RemoteLogManager.read`, `collectAbortedTransactions`, `findOffsetByTimestamp`.
+//!
+//! The local start rises at any time. So each walk looks at it again after it has read the disk, and
+//! goes back to the bucket for the segments that have left the disk meanwhile.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_remote::list::Span;
+use ottla_remote::{RemoteError, RemoteStorage};
+
+use crate::broker::tiering::Tier;
+use crate::protocol::batch::Batches;
+use crate::protocol::error_code::ErrorCode;
+use crate::replication::partition::Partition;
+use crate::storage::errors::{ReadError, StorageError};
+use crate::storage::log::{AbortedTransaction, FetchIsolation, Log, MAX_TIMESTAMP, TimestampAndOffset};
+
+/// Whole batches.
+#[derive(Default)]
+pub(super) struct Read {
+    pub(super) records: Bytes,
+    /// Empty unless the reader wants only committed records.
+    pub(super) aborted: Vec<AbortedTransaction>,
+}
+
+pub(super) enum Failure {
+    /// The list of segments is not loaded, or the disk has failed. Their owners report that.
+    Replica(ErrorCode),
+    /// The store or the list lacks something, for this reason.
+    Store(String),
+}
+
+impl From<ErrorCode> for Failure {
+    fn from(code: ErrorCode) -> Failure {
+        Failure::Replica(code)
+    }
+}
+
+/// Adds the offsets of the segment, which an operator needs to give its records up.
+fn of_segment(span: &Span) -> impl FnOnce(RemoteError) -> Failure {
+    move |error| Failure::Store(format!("{error} (the segment of the offsets {} to {})", span.segment.start_offset, span.end_offset))
+}
+
+pub(super) struct Tiers<'a> {
+    tier: &'a Tier,
+    storage: &'a RemoteStorage,
+    partition: &'a Partition,
+    log: Arc<Log>,
+}
+
+impl<'a> Tiers<'a> {
+    pub(super) fn new(tier: &'a Tier, partition: &'a Partition) -> Result<Tiers<'a>, ErrorCode> {
+        Ok(Tiers { tier, storage: tier.storage(), partition, log: partition.log()? })
+    }
+
+    pub(super) fn is_deleted(&self, offset: i64) -> bool {
+        offset < self.log.log_start_offset()
+    }
+
+    /// Returns batches from the one that holds `offset` on: at least one, and else at most `max_bytes`.
+    pub(super) async fn read(&self, mut offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Read, Failure> {
+        let is_committed = isolation == FetchIsolation::TransactionCommitted;
+        let end = if is_committed { self.log.last_stable_offset() } else { self.log.high_watermark() };
+        let records = loop {
+            if offset >= end {
+                return Ok(Read::default());
+            }
+            if offset >= self.log.local_log_start_offset() {
+                break self.log.read_verified_up_to(offset, max_bytes, isolation).map_err(|error| match error {
+                    ReadError::Storage(error) => self.disk_failed(&error),
+                    ReadError::OffsetOutOfRange { .. } => ErrorCode::ReplicaNotAvailable.into(),
+                })?;
+            }
+            let span = self.span_at(offset)?;
+            let next = span.end_offset + 1;
+            match self.storage.read(&span.segment, offset, end.min(next), max_bytes, true).await.map_err(of_segment(&span))? {
+                Some(batches) if !batches.records.is_empty() => {
+                    if batches.is_near_end
+                        && next < self.log.local_log_start_offset()
+                        && let Ok(following) = self.span_at(next)
+                    {
+                        self.storage.prefetch(&following.segment);
+                    }
+                    break batches.records;
+                }
+                // Compaction removed the rest of the segment before the topic was tiered.
+                _ => offset = next,
+            }
+        };
+        let in_transaction = || Batches::new(&records).map_while(Result::ok).filter(|batch| batch.header().is_transactional());
+        let aborted = match is_committed.then(|| in_transaction().last().map(|batch| batch.header().next_offset())).flatten() {
+            Some(to) => self.aborted(offset, to).await?,
+            None => Vec::new(),
+        };
+        Ok(Read { records, aborted })
+    }
+
+    /// Returns the aborted transactions that overlap `from..to`. A manifest may list them too, but
+    /// after an unclean election or a restore only the markers of this replica's history count.
+    async fn aborted(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, Failure> {
+        let (mut found, mut at) = (Vec::new(), from);
+        loop {
+            while let Some(span) = self.next_span(&mut at, |_, txn_index_empty| !txn_index_empty)? {
+                let index = self.storage.txn_index(&span.segment).await.map_err(of_segment(&span))?;
+                let first = index.partition_point(|txn| txn.last_offset < span.start_offset);
+                for txn in index[first..].iter().take_while(|txn| txn.last_offset <= span.end_offset) {
+                    if txn.first_offset < to {
+                        found.push(AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset });
+                    }
+                    if txn.last_stable_offset >= to {
+                        return Ok(found);
+                    }
+                }
+            }
+            let local = self.log.aborted_transactions(at, to).map_err(|error| self.disk_failed(&error))?;
+            if self.log.local_log_start_offset() <= at {
+                found.extend(local);
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Returns the first record whose timestamp is at least `timestamp`.
+    pub(super) async fn first_since(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, Failure> {
+        let mut at = self.log.log_start_offset();
+        loop {
+            while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= timestamp)? {
+                if let Some(found) = self.find_in(&span, timestamp).await? {
+                    return Ok(Some(found));
+                }
+            }
+            let local = self.log.offset_for_timestamp(timestamp).map_err(|error| self.disk_failed(&error))?;
+            if self.log.local_log_start_offset() <= at {
+                return Ok(local);
+            }
+        }
+    }
+
+    /// Returns the first record with the largest timestamp. Differs: Kafka looks only at the disk.
+    pub(super) async fn latest_record(&self) -> Result<Option<TimestampAndOffset>, Failure> {
+        // The disk comes first here, so a segment that leaves it meanwhile is seen twice.
+        let mut best = self.log.offset_for_timestamp(MAX_TIMESTAMP).map_err(|error| self.disk_failed(&error))?;
+        let rank = |timestamp: i64, offset: i64| (timestamp, std::cmp::Reverse(offset));
+        let (least, mut at, mut candidates) = (best.map_or(0, |best| best.timestamp), self.log.log_start_offset(), Vec::new());
+        while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= least)? {
+            candidates.push((span.segment.max_timestamp_ms, span.start_offset));
+            tokio::task::consume_budget().await;
+        }
+        candidates.sort_unstable_by_key(|&(timestamp, offset)| rank(timestamp, offset));
+        while let Some((timestamp, offset)) = candidates.pop()
+            && best.is_none_or(|best| rank(timestamp, offset) > rank(best.timestamp, best.offset))
+        {
+            let found = self.latest_in(&self.span_at(offset)?).await?;
+            best = best.into_iter().chain(found).max_by_key(|it| rank(it.timestamp, it.offset));
+        }
+        Ok(best)
+    }
+
+    /// The segment's latest record may lie outside the span. Then this halves the range of times.
+    async fn latest_in(&self, span: &Span) -> Result<Option<TimestampAndOffset>, Failure> {
+        let (mut low, mut high, mut best) = (0_i64, span.segment.max_timestamp_ms, None);
+        let mut probe = high;
+        while low <= high {
+            match self.find_in(span, probe).await? {
+                Some(found) if found.timestamp >= high => return Ok(Some(found)),
+                Some(found) => (low, best) = (found.timestamp + 1, Some(found)),
+                None => high = probe - 1,
+            }
+            probe = low.midpoint(high);
+        }
+        Ok(best)
+    }
+
+    async fn find_in(&self, span: &Span, timestamp: i64) -> Result<Option<TimestampAndOffset>, Failure> {
+        let found = self.storage.find_by_timestamp(&span.segment, timestamp, span.start_offset).await.map_err(of_segment(span))?;
+        let found = found.filter(|found| found.offset <= span.end_offset);
+        Ok(found.map(|found| TimestampAndOffset { timestamp: found.timestamp_ms, offset: found.offset, leader_epoch: found.leader_epoch }))
+    }
+
+    /// Returns the part of a segment that begins at `offset`.
+    fn span_at(&self, offset: i64) -> Result<Span, Failure> {
+        match self.tier.span(self.partition, offset)? {
+            Some(span) if span.start_offset <= offset => Ok(Span { start_offset: offset, ..span }),
+            _ if self.is_deleted(offset) => Err(ErrorCode::ReplicaNotAvailable.into()),
+            next => {
+                let last = next.map_or(self.log.local_log_start_offset(), |next| next.start_offset) - 1;
+                Err(Failure::Store(format!("__remote_log_metadata lists no segment for the offsets {offset} to {last}")))
+            }
+        }
+    }
+
+    /// Returns the next span from `at` on whose largest timestamp and lack of a transaction index are
+    /// `wanted`, and moves `at` behind it. If the disk begins before one, moves `at` onto the disk.
+    fn next_span(&self, at: &mut i64, mut wanted: impl FnMut(i64, bool) -> bool) -> Result<Option<Span>, Failure> {
+        let (from, local_start) = (*at, self.log.local_log_start_offset());
+        if from >= local_start {
+            return Ok(None);
+        }
+        let span = self.tier.find_span(self.partition, from, &mut wanted)?;
+        // The lookup of a hole says where it ends, unless it was filled meanwhile.
+        let span = span.map_err(|hole| self.span_at(hole).err().unwrap_or(ErrorCode::ReplicaNotAvailable.into()))?;
+        let span = span.filter(|span| span.start_offset < local_start);
+        // The list leaves out what retention has just passed, and a marker there would be missed.
+        if self.is_deleted(from) {
+            return Err(ErrorCode::ReplicaNotAvailable.into());
+        }
+        *at = span.as_ref().map_or(local_start, |span| span.end_offset + 1);
+        Ok(span.map(|span| Span { start_offset: span.start_offset.max(from), ..span }))
+    }
+
+    fn disk_failed(&self, error: &StorageError) -> Failure {
+        self.partition.read_error_code(error).into()
+    }
+}

@@ -1,0 +1,108 @@
+//! A node in the test's own process, whose store is in memory and fails or hangs on demand.
+
+use std::ops::Range;
+use std::path::Path;
+
+use ottla::broker::TemporaryBroker;
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::ListOffsetsRequest;
+use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_bucket::{Fault, Memory, Operation};
+
+use super::fixture::{EARLIEST_LOCAL, value, wait_until};
+use crate::broker::{Connection, batch, free_address, metrics};
+
+pub(super) struct Node {
+    broker: TemporaryBroker,
+    pub(super) store: Memory,
+    metrics: String,
+}
+
+impl Node {
+    pub(super) fn start(settings: &[(&str, &str)]) -> Node {
+        let metrics = free_address();
+        let (name, metrics) = (format!("store{}", metrics.port()), metrics.to_string());
+        let (store, url) = (Memory::named(&name), format!("memory://{name}"));
+        let own = [
+            ("remote.log.storage.system.enable", "true"),
+            ("rsm.config.storage.url", url.as_str()),
+            ("remote.log.manager.task.interval.ms", "100"),
+            ("rlmm.config.remote.log.metadata.topic.num.partitions", "1"),
+            ("log.retention.check.interval.ms", "100"),
+            ("log.initial.task.delay.ms", "0"),
+            ("transaction.state.log.num.partitions", "1"),
+            ("metrics.listener", metrics.as_str()),
+        ];
+        Node { broker: TemporaryBroker::start_with(&[&own[..], settings].concat()).expect("a broker"), store, metrics }
+    }
+
+    pub(super) fn connect(&self) -> Connection {
+        Connection::to(self.broker.address().parse().expect("an address"))
+    }
+
+    /// Returns the exit code of a tool's command line, and all that it prints.
+    pub(super) fn run(&self, line: &str) -> (Option<i32>, String) {
+        let mut words = line.split_whitespace();
+        let program = Path::new(env!("CARGO_BIN_EXE_ottla")).with_file_name(words.next().expect("a tool"));
+        let output =
+            std::process::Command::new(program).args(words).args(["--bootstrap-server", self.broker.address()]).output().expect("runs");
+        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
+    }
+
+    pub(super) fn tool(&self, line: &str) -> String {
+        let (code, text) = self.run(line);
+        assert_eq!(code, Some(0), "{line}: {text}");
+        text
+    }
+
+    /// Creates `t`, which is not tiered yet. A segment holds ten records of [`Node::produce`].
+    pub(super) fn create(&self, partitions: i32) {
+        self.connect().create_topic_with("t", partitions, &[("internal.segment.bytes", "11000"), ("retention.ms", "-1")]);
+    }
+
+    pub(super) fn alter(&self, configs: &str) {
+        self.tool(&format!("kafka-configs --alter --topic t --add-config {configs}"));
+    }
+
+    pub(super) fn produce(&self, partition: i32, numbers: Range<i64>) {
+        let mut connection = self.connect();
+        numbers.for_each(|number| assert_eq!(connection.produce("t", partition, batch(&[&value(number)]), -1).error_code, 0));
+    }
+
+    /// Tiers `t`, and waits until these partitions have nothing below `offset` on the disk.
+    pub(super) fn offload(&self, partitions: Range<i32>, offset: i64) {
+        self.alter("remote.storage.enable=true,local.retention.bytes=1");
+        for partition in partitions {
+            wait_until("the records leave the disk", || self.list(partition, EARLIEST_LOCAL, 0).is_ok_and(|found| found.0 >= offset));
+        }
+    }
+
+    /// Returns a node whose partitions have the offsets below 30 in the bucket, and five more on disk.
+    pub(super) fn filled(partitions: i32, settings: &[(&str, &str)]) -> Node {
+        let node = Node::start(settings);
+        node.create(partitions);
+        (0..partitions).for_each(|partition| node.produce(partition, 0..35));
+        node.offload(0..partitions, 30);
+        node
+    }
+
+    /// Returns the offset, the timestamp and the epoch that ListOffsets finds in `t`.
+    pub(super) fn list(&self, partition_index: i32, timestamp: i64, timeout_ms: i32) -> Result<(i64, i64, i32), ErrorCode> {
+        let partitions = vec![ListOffsetsPartition { partition_index, timestamp, ..Default::default() }];
+        let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions, ..Default::default() }];
+        let request = ListOffsetsRequest { replica_id: -1, topics, timeout_ms, ..Default::default() };
+        let found = self.connect().call(&request, 11).topics.remove(0).partitions.remove(0);
+        ErrorCode::from_code(found.error_code).into_result().map(|()| (found.offset, found.timestamp, found.leader_epoch))
+    }
+
+    /// Disturbs one operation on the objects whose keys contain `part`.
+    pub(super) fn disturb(&self, disturbed: Operation, part: &'static str, fault: Fault) {
+        self.store.set_faults(move |operation, key| (operation == disturbed && key.contains(part)).then_some(fault));
+    }
+
+    pub(super) fn metric(&self, series: &str) -> f64 {
+        let page = metrics::get(&self.metrics, "GET /metrics").1;
+        let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok());
+        value.unwrap_or_else(|| panic!("there is no {series}"))
+    }
+}

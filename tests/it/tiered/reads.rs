@@ -1,0 +1,366 @@
+//! Reads below the local start. Most tests ask the same before and after the records leave the disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla::common::random::Random;
+use ottla::protocol::batch::{BatchBuilder, Batches};
+use ottla::protocol::compression::Compression;
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::FetchRequest;
+use ottla::protocol::messages::fetch_request::FetchPartition;
+use ottla::protocol::messages::fetch_response::PartitionData;
+use ottla::protocol::records::Records;
+use ottla_bucket::{ErrorKind, Fault, Operation};
+
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, value, wait_for, wait_until};
+use super::in_memory::Node;
+use crate::broker::transactions::Producer;
+use crate::broker::{Connection, batch, fetch_request, only_partition, values};
+
+/// A fetch ends with its records, however loaded the machine is.
+const PATIENT: (&str, &str) = ("remote.fetch.max.wait.ms", "600000");
+const HASTY: (&str, &str) = ("remote.fetch.max.wait.ms", "20");
+/// It is smaller than a batch.
+const SMALL_CHUNKS: (&str, &str) = ("rsm.config.chunk.size", "1024");
+const HANG: Fault = Fault::Delay(Duration::from_secs(3600));
+const MAX_TIMESTAMP: i64 = -3;
+
+fn bytes_of(data: &PartitionData) -> Bytes {
+    data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default()
+}
+
+fn one_record(timestamp: i64, key: &str) -> Bytes {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.append(timestamp, Some(key.as_bytes()), Some(value(0).as_bytes()), &[]).expect("a small record");
+    builder.finish().expect("a batch")
+}
+
+/// Returns the offset and checksum of each whole batch, and whether a consumer drops it as aborted.
+fn batches(data: &PartitionData) -> Vec<(i64, u32, bool)> {
+    assert_eq!(ErrorCode::from_code(data.error_code), ErrorCode::None);
+    let (mut aborted, mut aborting, mut found) = (data.aborted_transactions.clone().unwrap_or_default(), BTreeSet::new(), Vec::new());
+    for batch in Batches::new(&bytes_of(data)).map_while(Result::ok) {
+        let header = batch.header();
+        aborting.extend(aborted.extract_if(.., |txn| txn.first_offset <= header.last_offset()).map(|txn| txn.producer_id));
+        found.push((header.base_offset, crc32c::crc32c(batch.bytes()), aborting.contains(&header.producer_id)));
+        if header.is_control() {
+            aborting.remove(&header.producer_id);
+        }
+    }
+    found
+}
+
+/// Fetches at each offset, with each isolation and several limits, before and after `offload`. Returns
+/// the number of aborted batches that it has seen.
+fn assert_reads_stay(node: &Node, offload: impl FnOnce()) -> usize {
+    let (mut connection, end) = (node.connect(), node.list(0, -1, 0).expect("an end").0);
+    let mut read_all = || {
+        let mut all = Vec::new();
+        for (max_bytes, isolation_level) in [(1 << 20, 0), (1 << 20, 1), (3500, 0), (3500, 1), (1, 0), (1, 1)] {
+            for offset in 0..end {
+                let data =
+                    only_partition(connection.call(&FetchRequest { isolation_level, max_bytes, ..fetch_request("t", 0, offset) }, 12));
+                let ends = (data.log_start_offset, data.last_stable_offset, data.high_watermark);
+                all.push(((offset, max_bytes, isolation_level), ends, batches(&data)));
+            }
+        }
+        all
+    };
+    let local = read_all();
+    offload();
+    read_all().iter().zip(&local).for_each(|(remote, local)| assert_eq!(remote, local));
+    local.iter().flat_map(|read| &read.2).filter(|batch| batch.2).count()
+}
+
+#[test]
+fn kafka_17801_transactions_over_many_segments_and_both_tiers_read_as_on_disk() {
+    let node = Node::start(&[PATIENT, SMALL_CHUNKS]);
+    node.create(1);
+    let [mut a, mut b, mut c] = [(); 3].map(|()| node.connect());
+    let (mut long, mut short) = (Producer::new(&mut a, "long", true), [Producer::new(&mut b, "b", true), Producer::new(&mut c, "c", true)]);
+    let mut random = Random::new(17801);
+    for number in 0..80 {
+        if number >= 40 && number % 10 == 0 {
+            assert_eq!(long.send("t", 0, &value(number)), ErrorCode::None);
+        }
+        let producer = &mut short[if number < 78 { random.next_u64() % 2 } else { number as u64 % 2 } as usize];
+        assert_eq!(producer.send("t", 0, &value(number)), ErrorCode::None);
+        if number >= 78 || random.next_u64().is_multiple_of(5) {
+            producer.finish(random.next_u64().is_multiple_of(2));
+        }
+    }
+    long.finish(false);
+    wait_until("all markers are written", || {
+        let data = node.connect().fetch("t", 0, 0);
+        data.last_stable_offset == data.high_watermark
+    });
+    assert!(assert_reads_stay(&node, || node.offload(0..1, 80)) > 100);
+}
+
+#[test]
+fn kafka_15388_gaps_from_former_compaction_read_as_on_disk() {
+    let node = Node::start(&[PATIENT, SMALL_CHUNKS, ("log.cleaner.backoff.ms", "50")]);
+    node.create(1);
+    let mut connection = node.connect();
+    // Each segment loses its middle and its end, and one loses all.
+    for number in 0..55 {
+        let key = if [0, 4].contains(&(number % 10)) && number / 10 != 2 { number.to_string() } else { "same".to_owned() };
+        assert_eq!(connection.produce("t", 0, one_record(1000, &key), -1).error_code, 0);
+    }
+    node.alter("cleanup.policy=compact");
+    wait_until("the log is compacted", || values(&connection.fetch("t", 0, 45))[0].0 == 49);
+    node.alter("cleanup.policy=delete");
+    assert_reads_stay(&node, || node.offload(0..1, 50));
+}
+
+#[test]
+fn kafka_17995_a_huge_retention_keeps_every_record_readable() {
+    let node = Node::start(&[PATIENT]);
+    node.create(1);
+    node.produce(0, 0..35);
+    node.alter(&format!("retention.ms={}", i64::MAX));
+    assert_reads_stay(&node, || node.offload(0..1, 30));
+}
+
+#[test]
+fn times_out_of_order_and_in_the_future_are_found_as_on_disk() {
+    const FUTURE_MS: i64 = 4_000_000_000_000;
+    let node = Node::start(&[PATIENT, SMALL_CHUNKS]);
+    node.create(1);
+    node.alter(&format!("message.timestamp.after.max.ms={0},segment.ms={0}", i64::MAX));
+    let (mut connection, mut random) = (node.connect(), Random::new(3));
+    let mut times: Vec<i64> = (0..45).map(|number| 1000 + number * 10 + (random.next_u64() % 200) as i64).collect();
+    (times[32], times[33], times[37]) = (FUTURE_MS, FUTURE_MS, 5000);
+    times.iter().for_each(|time| assert_eq!(connection.produce("t", 0, one_record(*time, "k"), -1).error_code, 0));
+    let asked = || times.iter().flat_map(|time| [*time, time + 1]).chain([0, EARLIEST, MAX_TIMESTAMP]);
+    let search = || asked().map(|time| node.list(0, time, 0)).collect::<Vec<_>>();
+    let local = search();
+    node.offload(0..1, 40);
+    assert_eq!(search(), local);
+    assert_eq!(node.list(0, MAX_TIMESTAMP, 0), Ok((32, FUTURE_MS, 0)));
+    assert_eq!(
+        [EARLIEST_LOCAL, LATEST_TIERED, -6].map(|place| node.list(0, place, 0)),
+        [Ok((40, -1, 0)), Ok((39, -1, 0)), Ok((40, -1, 0))]
+    );
+
+    node.tool("kafka-delete-records --topic t --before-offset 35 --yes");
+    assert_eq!([EARLIEST, 0, MAX_TIMESTAMP].map(|time| node.list(0, time, 0).map(|found| found.0)), [Ok(35), Ok(35), Ok(37)]);
+    assert_eq!(connection.fetch("t", 0, 34).error_code, ErrorCode::OffsetOutOfRange.code());
+    assert_eq!(values(&connection.fetch("t", 0, 35))[0].0, 35);
+    assert_eq!(connection.produce("t", 0, one_record(6000, "k"), -1).error_code, 0);
+    assert_eq!([5001, MAX_TIMESTAMP].map(|time| node.list(0, time, 0)), [Ok((45, 6000, 0)); 2]);
+}
+
+#[test]
+fn a_search_that_the_store_does_not_answer_fails_and_does_not_skip_to_the_disk() {
+    let node = Node::filled(1, &[("remote.list.offsets.request.timeout.ms", "50")]);
+    node.disturb(Operation::Get, ".log", Fault::Fail(ErrorKind::Unavailable));
+    assert_eq!([0, MAX_TIMESTAMP].map(|time| node.list(0, time, 60_000)), [Err(ErrorCode::KafkaStorageError); 2]);
+    node.disturb(Operation::Get, ".log", HANG);
+    assert_eq!([0, 50].map(|timeout_ms| node.list(0, 0, timeout_ms)), [Err(ErrorCode::RequestTimedOut); 2]);
+}
+
+/// Waits until a fetch brings records or an error.
+fn outcome(connection: &mut Connection, offset: i64) -> Result<Vec<(i64, String)>, ErrorCode> {
+    let data = wait_for("an outcome", || Some(connection.fetch("t", 0, offset)).filter(|it| it.error_code != 0 || !values(it).is_empty()));
+    ErrorCode::from_code(data.error_code).into_result().map(|()| values(&data))
+}
+
+#[test]
+fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
+    let tiered = Tiered::start(1, &["remote.fetch.max.wait.ms=20"]);
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..65);
+    tiered.await_offset("t", EARLIEST_LOCAL, 60);
+    let object = |offset: i64, suffix: &str| {
+        let is_it = |name: &str| name.contains(&format!("/{offset:020}-")) && name.ends_with(suffix);
+        let path = tiered.objects("t").into_iter().find(|path| is_it(&path.to_string_lossy())).expect("an object");
+        (std::fs::read(&path).expect("read"), path)
+    };
+    let objects = [object(0, ".log"), object(10, ".log"), object(20, ".log"), object(30, ".log"), object(40, ".rsm-manifest")];
+    std::fs::remove_file(&objects[0].1).expect("removed");
+    std::fs::write(&objects[1].1, &objects[1].0[..500]).expect("written");
+    // A batch's own checksum covers its records, but not its offset.
+    for ((bytes, path), at) in [(&objects[2], 500), (&objects[3], 7)] {
+        std::fs::write(path, [&bytes[..at], &[bytes[at] ^ 1], &bytes[at + 1..]].concat()).expect("written");
+    }
+    std::fs::write(&objects[4].1, "{").expect("written");
+    let mut leader = tiered.leader("t");
+    for offset in [0, 10, 20, 30].repeat(5) {
+        assert_eq!(outcome(&mut leader, offset), Err(ErrorCode::KafkaStorageError), "offset {offset}");
+    }
+    let (log, name) = (tiered.log(1), objects[0].1.file_name().expect("a name").to_string_lossy());
+    assert!(log.contains(&*name) && log.matches("cannot be read").count() < 4, "{log}");
+    assert_eq!(outcome(&mut leader, 40), Err(ErrorCode::KafkaStorageError));
+    tiered.assert_has("t", 50..65);
+    objects.iter().for_each(|(bytes, path)| std::fs::write(path, bytes).expect("written"));
+    tiered.assert_has("t", 0..65);
+}
+
+#[test]
+fn a_hole_in_the_list_is_an_error_and_not_a_jump() {
+    let mut tiered = Tiered::start(1, &["remote.fetch.max.wait.ms=20"]);
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..35);
+    tiered.await_offset("t", EARLIEST_LOCAL, 30);
+    tiered.take(1).terminate();
+    // The leader makes a new list from the objects, of which the middle ones are gone.
+    for partition in 0..3 {
+        for file in std::fs::read_dir(tiered.data(1).join(format!("__remote_log_metadata-{partition}"))).expect("listed").flatten() {
+            if file.file_name() != "partition.metadata" {
+                std::fs::remove_file(file.path()).expect("removed");
+            }
+        }
+    }
+    for path in tiered.objects("t").iter().filter(|path| path.to_string_lossy().contains(&format!("/{:020}-", 10))) {
+        std::fs::remove_file(path).expect("removed");
+    }
+    tiered.start_node(1);
+    tiered.assert_has("t", 20..35);
+    tiered.assert_has("t", 0..10);
+    assert_eq!(outcome(&mut tiered.leader("t"), 10), Err(ErrorCode::KafkaStorageError));
+    let health = String::from_utf8(tiered.try_tool("ottla health --output json").stdout).expect("text");
+    assert!(health.contains("no segment for the offsets 10 to 19"), "{health}");
+}
+
+#[test]
+fn a_store_that_is_slower_than_the_wait_serves_each_object_once_to_all_readers() {
+    let (node, gets) = (Node::filled(1, &[HASTY]), Arc::new(Mutex::new(BTreeMap::<String, u32>::new())));
+    let counted = Arc::clone(&gets);
+    node.store.set_faults(move |operation, key| {
+        (operation == Operation::Get && key.starts_with("t-")).then(|| {
+            *counted.lock().expect("not poisoned").entry(key.to_owned()).or_default() += 1;
+            Fault::Delay(Duration::from_millis(200))
+        })
+    });
+    std::thread::scope(|scope| {
+        for (first, mut connection) in (0..20).map(|reader| (reader % 10, node.connect())) {
+            scope.spawn(move || {
+                let read = [first, 10, 20].into_iter().flat_map(|offset| outcome(&mut connection, offset).expect("records"));
+                assert!(read.eq((first..30).map(|offset| (offset, value(offset)))));
+            });
+        }
+    });
+    let gets = gets.lock().expect("not poisoned");
+    assert!((3..=9).contains(&gets.len()) && gets.values().all(|count| *count == 1), "{gets:?}");
+}
+
+/// Returns a fetch of the partitions of `t` at these offsets.
+fn fetch_all(offsets: &[i64], max_bytes: i32) -> FetchRequest {
+    let mut request = FetchRequest { max_bytes, ..fetch_request("t", 0, 0) };
+    let wanted = |(partition, offset): (i32, &i64)| FetchPartition {
+        partition,
+        fetch_offset: *offset,
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    };
+    request.topics[0].partitions = (0..).zip(offsets).map(wanted).collect();
+    request
+}
+
+#[test]
+fn kafka_14915_one_request_reads_many_remote_partitions() {
+    let node = Node::filled(4, &[PATIENT]);
+    let response = node.connect().call(&fetch_all(&[0, 5, 10, 29], 50 << 20), 12);
+    assert_eq!(response.responses[0].partitions.iter().map(|it| values(it).len()).collect::<Vec<_>>(), [10, 5, 10, 1]);
+}
+
+#[test]
+fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_none() {
+    let node = Node::filled(4, &[HASTY]);
+    node.disturb(Operation::Get, "/0/", HANG);
+    // Partition 1 stays at its offset on the disk, so it always has enough to fill the response.
+    let (mut connection, mut offsets, mut session) = (node.connect(), [0, 30, 0, 0], (0, 0));
+    wait_until("the remote partitions are read", || {
+        let response = connection.call(&FetchRequest { session_id: session.0, session_epoch: session.1, ..fetch_all(&offsets, 5000) }, 12);
+        session = (response.session_id, session.1 + 1);
+        let partitions = || response.responses.iter().flat_map(|topic| &topic.partitions);
+        assert!(partitions().map(|it| bytes_of(it).len()).sum::<usize>() <= 5000);
+        for data in partitions().filter(|it| it.partition_index > 1) {
+            let next = &mut offsets[data.partition_index as usize];
+            for record in values(data) {
+                assert_eq!(record, (*next, value(*next)));
+                *next += 1;
+            }
+        }
+        offsets[2..] == [35, 35]
+    });
+}
+
+#[test]
+fn kafka_19763_consumers_that_do_not_read_their_sockets_stay_within_the_budget() {
+    const MEMORY: &str = "ottla_remote_fetch_memory_bytes";
+    let node = Node::start(&[PATIENT]);
+    let (mut connection, large) = (node.connect(), batch(&[&"x".repeat(100_000)]));
+    connection.create_topic_with("t", 1, &[("segment.bytes", "12000000"), ("retention.ms", "-1")]);
+    (0..125).for_each(|_| assert_eq!(connection.produce("t", 0, large.clone(), -1).error_code, 0));
+    node.offload(0..1, 100);
+    let mut stuck = Vec::new();
+    for offset in 0..20 {
+        let (mut consumer, mut request) = (node.connect(), fetch_all(&[offset], 50 << 20));
+        request.topics[0].partitions[0].partition_max_bytes = 50 << 20;
+        consumer.send(&request, 12);
+        stuck.push(consumer);
+        let reads = || node.metric("kafka_server_brokertopicmetrics_remotefetchrequests_total{topic=\"t\"}");
+        wait_until("the read has ended", || reads() > offset as f64);
+    }
+    assert!(node.metric(MEMORY) > 0.0, "a response counts until it is sent");
+    assert_eq!(outcome(&mut connection, 50).expect("records")[0].0, 50);
+    drop(stuck);
+    wait_until("the memory is free again", || node.metric(MEMORY) == 0.0);
+}
+
+#[test]
+fn records_on_the_disk_do_not_wait_for_a_store_that_hangs() {
+    let node = Node::filled(2, &[PATIENT]);
+    node.disturb(Operation::Get, ".log", HANG);
+    let mut connection = node.connect();
+    connection.send(&fetch_all(&[0, 35], 1 << 20), 12);
+    wait_until("the read hangs", || node.metric("kafka_log_remote_remotestoragethreadpool_remotelogreadertaskqueuesize") == 1.0);
+    node.produce(1, 35..36);
+    for response in [connection.receive::<FetchRequest>(12).expect("a response"), connection.call(&fetch_all(&[0, 35], 1 << 20), 12)] {
+        let found: Vec<_> =
+            response.responses[0].partitions.iter().map(|it| (it.error_code, it.high_watermark, values(it).len())).collect();
+        assert_eq!(found, [(0, 35, 0), (0, 36, 1)]);
+    }
+}
+
+#[test]
+fn the_quota_holds_only_remote_reads_back() {
+    let quota =
+        [HASTY, ("remote.log.manager.fetch.max.bytes.per.second", "1"), ("remote.log.manager.fetch.quota.window.size.seconds", "100")];
+    let node = Node::filled(1, &quota);
+    let mut connection = node.connect();
+    assert_eq!(outcome(&mut connection, 0).expect("records").len(), 10);
+    assert!((0..10).all(|_| batches(&connection.fetch("t", 0, 10)).is_empty()) && node.metric("ottla_remote_fetch_throttle_ms") > 0.0);
+    assert_eq!(values(&connection.fetch("t", 0, 30)).len(), 5);
+    node.tool("kafka-configs --alter --broker 1 --add-config remote.log.manager.fetch.max.bytes.per.second=1000000");
+    assert_eq!(outcome(&mut connection, 10).expect("records").len(), 10);
+}
+
+#[test]
+fn kafka_16073_a_reader_at_the_moving_local_start_is_never_out_of_range() {
+    let node = Node::filled(1, &[PATIENT]);
+    let mut connection = node.connect();
+    for first in (30..130).step_by(10) {
+        node.produce(0, first + 5..first + 15);
+        wait_until("the segment leaves the disk", || {
+            (0..50).for_each(|_| assert_eq!(batches(&connection.fetch("t", 0, first + 9))[0].0, first + 9));
+            node.list(0, EARLIEST_LOCAL, 0).is_ok_and(|found| found.0 > first)
+        });
+    }
+}
+
+#[test]
+fn a_consumer_reads_the_bucket_through_a_follower_and_a_follower_is_sent_there() {
+    let tiered = Tiered::start(2, &[]);
+    tiered.create("t", "1:2", &[]);
+    tiered.produce("t", 0..25);
+    wait_until("both disks have one segment", || [1, 2].iter().all(|id| tiered.local_segments(*id, "t") == [20]));
+    assert_eq!(outcome(&mut tiered.node(2).connect(), 9), Ok(vec![(9, value(9))]));
+    let moved = only_partition(tiered.leader("t").call(&FetchRequest { replica_id: 2, ..fetch_request("t", 0, 9) }, 12));
+    assert_eq!((moved.error_code, moved.log_start_offset, moved.high_watermark), (ErrorCode::OffsetMovedToTieredStorage.code(), 0, 25));
+}

@@ -1,0 +1,97 @@
+//! What the metrics, `ottla health` and the tools say about a tiered topic.
+
+use std::time::Duration;
+
+use ottla_bucket::{ErrorKind, Fault, Operation};
+use serde_json::Value;
+
+use super::fixture::{Tiered, value, wait_for, wait_until};
+use super::in_memory::Node;
+use crate::broker::{batch, values};
+
+const HEALTH: &str = "ottla health --output json";
+
+fn bucket_row(report: &[u8]) -> Value {
+    let report: Value = serde_json::from_slice(report).expect("JSON");
+    report["checks"].as_array().expect("checks").iter().find(|check| check["name"] == "bucket").cloned().unwrap_or_default()
+}
+
+fn row(node: &Node) -> Value {
+    bucket_row(node.run(HEALTH).1.as_bytes())
+}
+
+fn finding(row: &Value, kind: &str) -> Option<String> {
+    Some(row["findings"].as_array()?.iter().find(|finding| finding["kind"] == kind)?["message"].as_str()?.to_owned())
+}
+
+fn of_topic(node: &Node, name: &str) -> f64 {
+    node.metric(&format!("kafka_server_brokertopicmetrics_remote{name}{{topic=\"t\"}}"))
+}
+
+#[test]
+fn uploads_that_fail_show_with_their_cause_until_they_go_on() {
+    let (node, segment_bytes) = (Node::filled(1, &[]), 10.0 * batch(&[&value(0)]).len() as f64);
+    wait_until("three segments are counted", || of_topic(&node, "logmetadatacount") == 3.0);
+    assert_eq!(["logsizebytes", "copybytes_total"].map(|name| of_topic(&node, name)), [3.0 * segment_bytes; 2]);
+    let healthy = row(&node);
+    assert!(healthy["summary"].as_str().is_some_and(|it| it.starts_with("5 records of 1 partition not uploaded yet")), "{healthy}");
+
+    node.disturb(Operation::Put, ".log", Fault::Fail(ErrorKind::Denied));
+    node.produce(0, 35..55);
+    wait_until("two segments wait", || of_topic(&node, "copylagsegments") == 2.0 && of_topic(&node, "copyerrors_total") > 0.0);
+    assert_eq!(of_topic(&node, "copylagbytes"), 2.0 * segment_bytes);
+    let message = wait_for("a finding", || finding(&row(&node), "tieringFailing"));
+    assert!(message.contains("t-0 on broker 1 (26.12 KiB not uploaded)") && message.contains(".log"), "{message}");
+    let gauges = || ["upload_stalled_seconds", "failing_partitions"].map(|name| node.metric(&format!("ottla_remote_{name}")) > 0.0);
+    assert_eq!(gauges(), [true; 2]);
+    node.store.clear_faults();
+    wait_until("all is well", || row(&node)["status"] == "ok" && gauges() == [false; 2]);
+}
+
+#[test]
+fn an_unreadable_object_is_a_problem_until_its_records_are_given_up() {
+    let node = Node::filled(1, &[("remote.fetch.max.wait.ms", "20")]);
+    let key = node.store.objects().into_keys().find(|key| key.starts_with("t-") && key.ends_with(".log")).expect("an object");
+    node.store.remove(&key);
+    wait_until("the read fails", || node.connect().fetch("t", 0, 0).error_code != 0);
+    let message = finding(&row(&node), "remoteReadFailing").expect("a finding");
+    assert!(message.contains(&key) && message.contains("offsets 0 to 9"), "{message}");
+    assert!(of_topic(&node, "fetcherrors_total") > 0.0 && node.metric("ottla_remote_unreadable_partitions") == 1.0);
+    node.tool("kafka-delete-records --topic t --before-offset 10 --yes");
+    assert_eq!(finding(&row(&node), "remoteReadFailing"), None);
+    wait_until("the next segment is read", || values(&node.connect().fetch("t", 0, 19)).len() == 1);
+    assert_eq!(of_topic(&node, "fetchbytes_total"), batch(&[&value(0)]).len() as f64);
+}
+
+#[test]
+fn a_backup_that_fails_shows_with_its_age() {
+    let node = Node::filled(1, &[("remote.backup.interval.ms", "100")]);
+    wait_until("the backup has an age", || row(&node)["summary"].as_str().is_some_and(|it| it.contains("the backup is")));
+    node.disturb(Operation::Put, "backup", Fault::Fail(ErrorKind::Denied));
+    node.connect().create_topic("new", 1);
+    wait_for("a finding", || finding(&row(&node), "backupBehind"));
+    wait_until("the backup ages", || node.metric("ottla_backup_age_seconds") > 10.0 * node.metric("ottla_backup_interval_seconds"));
+    node.store.clear_faults();
+    wait_until("all is well", || row(&node)["status"] == "ok");
+}
+
+#[test]
+fn a_broker_that_refuses_a_tiered_partition_is_a_problem() {
+    let mut tiered = Tiered::formatted(2, &[]);
+    tiered.configure(2, &["remote.log.storage.system.enable=false"]);
+    (0..=2).for_each(|id| tiered.start_node(id));
+    tiered.create("t", "1:2", &[]);
+    let message = wait_for("a finding", || finding(&bucket_row(&tiered.try_tool(HEALTH).stdout), "tieredPartitionRefused"));
+    assert_eq!(message, "1 broker refusing tiered partitions: 2 (1 partition)");
+}
+
+#[test]
+fn a_copy_counts_the_bytes_in_the_bucket_and_waits_for_a_slow_one() {
+    let node = Node::filled(1, &[("remote.fetch.max.wait.ms", "50")]);
+    node.connect().create_topic_with("small", 1, &[("retention.bytes", "20000"), ("retention.ms", "-1")]);
+    node.disturb(Operation::Get, ".log", Fault::Delay(Duration::from_millis(200)));
+    let (_, text) = node.run("ottla copy t small --dry-run");
+    assert!(text.contains("retention.bytes=20000 will delete"), "{text}");
+    node.tool("ottla copy t whole --yes");
+    assert_eq!(node.connect().everything("whole"), Vec::from_iter((0..35).map(|offset| (offset, value(offset)))));
+}
