@@ -128,6 +128,34 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses more than 80 % of its file descriptors."
           description: Raise the limit, or look for clients that leak connections.
+      - alert: KafkaRemoteUnreadable
+        expr: ottla_remote_unreadable_partitions > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "Consumers of {{ $labels.instance }} wait for records that its bucket does not return."
+          description: ottla health names the object. Bring it or the store back.
+      - alert: KafkaTieredPartitionRefused
+        expr: ottla_remote_refused_partitions > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses tiered partitions, because it has no store."
+          description: Restart it with the settings for tiered storage that the other brokers have.
+      - alert: KafkaBucketBehind
+        expr: ottla_remote_upload_stalled_seconds > 600 or ottla_remote_failing_partitions > 0 or ottla_remote_unusable > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot upload or delete segments, so its disks may fill."
+          description: ottla health gives the cause.
+      - alert: KafkaBackupBehind
+        expr: ottla_backup_age_seconds - ottla_backup_interval_seconds > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.instance }} is late, so a restore would lack recent changes."
+          description: ottla health gives the cause.
   # Give the workers of Kafka Connect a job of their own. docs/connect/running.md has their metrics.
   - name: ottla-connect
     rules:

@@ -14,5 +14,6 @@ mod produce;
 mod records;
 mod rules;
 mod serving;
+mod tiered;
 #[path = "../support/watchdog.rs"]
 mod watchdog;

@@ -460,3 +460,53 @@ tests:
             exp_annotations:
               summary: Group h lacks current offsets in the target, so it cannot fail over.
               description: Read the log of MirrorMaker. Without an error there, the group is behind all offset syncs.
+  - interval: 1m
+    input_series:
+      - {series: 'ottla_remote_unreadable_partitions{job="k",instance="a"}', values: 1x60}
+      - {series: 'ottla_remote_unreadable_partitions{job="quiet",instance="b"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaRemoteUnreadable
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: Consumers of a wait for records that its bucket does not return.
+              description: ottla health names the object. Bring it or the store back.
+  - interval: 1m
+    input_series:
+      - {series: 'ottla_remote_refused_partitions{job="k",instance="a"}', values: 1x60}
+      - {series: 'ottla_remote_refused_partitions{job="quiet",instance="b"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaTieredPartitionRefused
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: a refuses tiered partitions, because it has no store.
+              description: Restart it with the settings for tiered storage that the other brokers have.
+  - interval: 1m
+    input_series:
+      - {series: 'ottla_remote_upload_stalled_seconds{job="k",instance="a"}', values: 900x60}
+      - {series: 'ottla_remote_upload_stalled_seconds{job="quiet",instance="b"}', values: 20x60}
+    alert_rule_test:
+      - alertname: KafkaBucketBehind
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a"}
+            exp_annotations:
+              summary: a cannot upload or delete segments, so its disks may fill.
+              description: ottla health gives the cause.
+  - interval: 1m
+    input_series:
+      - {series: 'ottla_backup_age_seconds{job="k",instance="a"}', values: 900x60}
+      - {series: 'ottla_backup_age_seconds{job="quiet",instance="b"}', values: 900x60}
+      - {series: 'ottla_backup_interval_seconds{job="k",instance="a"}', values: 60x60}
+      - {series: 'ottla_backup_interval_seconds{job="quiet",instance="b"}', values: 3600x60}
+    alert_rule_test:
+      - alertname: KafkaBackupBehind
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a"}
+            exp_annotations:
+              summary: The backup of a is late, so a restore would lack recent changes.
+              description: ottla health gives the cause.
