@@ -156,6 +156,15 @@ impl DirCheckpoints {
         Ok(())
     }
 
+    /// Gives the partition an entry in one file if it has none, even for the offset 0.
+    pub(super) fn ensure(&self, name: &'static str, topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
+        let Some((dir, mut files)) = self.files_to_change() else { return Ok(()) };
+        if files.entry(dir, name, topic_partition)?.is_some() {
+            return Ok(());
+        }
+        files.change(dir, name, |entries| entries.extend([(topic_partition.clone(), offset)]))
+    }
+
     /// Sets the partition's entry in one file.
     pub(super) fn set(&self, name: &'static str, topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
         let Some((dir, mut files)) = self.files_to_change() else { return Ok(()) };

@@ -240,7 +240,10 @@ impl LogLoader<'_> {
         let first_epoch_start = epochs.earliest().map(|(_, start)| start);
         let earlier_start = if is_start_known || has_lost_epochs { Some(self.options.log_start_offset) } else { first_epoch_start };
         let earlier_start = earlier_start.filter(|start| *start < log_start_offset);
-        epochs.write_news()?;
+        match earlier_start.filter(|_| has_lost_epochs && !self.options.records_count_when_flushed).map(|start| self.keep_start(start)) {
+            Some(Err(error)) if !error.is_full() => return Err(error),
+            _ => epochs.write_news()?,
+        }
         let mut producers = self.new_producer_state()?;
         let was_cut = producers.latest_snapshot_offset().is_some_and(|offset| offset > log_end_offset);
         producers.remove_stray_snapshots(&segments.keys().copied().collect::<Vec<_>>())?;
@@ -267,6 +270,11 @@ impl LogLoader<'_> {
             unsynced_tail: self.unsynced_tail,
             txn_indexes,
         })
+    }
+
+    /// Writes the log start down before rebuilt epochs, which begin at the first segment, could pass for it.
+    fn keep_start(&self, start: i64) -> Result<(), StorageError> {
+        self.options.dir_health.checkpoints.ensure(checkpoint::LOG_START_OFFSET_CHECKPOINT, &self.options.topic_partition, start)
     }
 
     /// Returns the offset below which closed segments were synced. The mark moves with each roll, long

@@ -7,10 +7,12 @@ use super::CheckedLog;
 use crate::common::clock::SystemClock;
 use crate::storage::checkpoint;
 use crate::storage::config::LogConfig;
+use crate::storage::dir_checkpoints::DirCheckpoints;
 use crate::storage::dir_names::stray_name;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
+use crate::storage::log_dirs::CLUSTER_METADATA_DIR;
 
 /// Recovers a whole log as after a crash, whatever its checkpoints say.
 pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
@@ -18,6 +20,14 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
     if !log.remote_epochs.is_empty() {
         fs::write_atomically(&epochs, checkpoint::epochs_text(&log.remote_epochs).as_bytes())?;
     } else if log.bad_epochs {
+        if let Some(dir) =
+            log.dir.parent().filter(|_| log.checkpointed_start < log.log_start_offset && !log.dir.ends_with(CLUSTER_METADATA_DIR))
+        {
+            // The new epochs begin at the first segment, which must not pass for the start of a tiered log.
+            let checkpoints = DirCheckpoints::default();
+            checkpoints.attach(dir);
+            checkpoints.ensure(checkpoint::LOG_START_OFFSET_CHECKPOINT, &log.topic_partition, log.checkpointed_start)?;
+        }
         fs::remove_file(&epochs)?;
     }
     let options = LogOptions {

@@ -84,6 +84,7 @@ impl Log {
         let (segment, old) = self.empty_in_memory(start, offset);
         checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, start)?;
         self.delete_files(writer, old.into_values().rev())?;
+        self.epochs().clear()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
         checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, start)?;
         writer.producers.store_snapshot(offset, snapshot)?;
@@ -91,7 +92,6 @@ impl Log {
         self.update_first_unstable(writer)?;
         {
             let mut own = self.epochs();
-            own.clear()?;
             own.replace(epochs);
             own.truncate_from_start(start)?;
         }

@@ -149,6 +149,9 @@ impl Log {
             let (mut offsets, mut tier) = (self.offsets(), self.tier.lock());
             offsets.log_start_offset = tier.earlier_start.take().unwrap_or(offsets.log_start_offset);
             tier.config = config;
+            drop((offsets, tier));
+            // An open transaction may begin in the remote records.
+            self.note(self.update_first_unstable(&writer))?;
         } else {
             let start = self.local_log_start_offset();
             if self.note(self.increment_log_start_offset(&mut writer, start))? {

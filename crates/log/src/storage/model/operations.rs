@@ -7,7 +7,9 @@ use crate::storage::check::{Checker, Finding};
 use crate::storage::cleaner::tests::{batch, clean_within, committed, compacted, end_transaction};
 use crate::storage::config::LogConfig;
 use crate::storage::fs::faults::{self, Disk};
+use crate::storage::log::continuation::RemoteEnd;
 use crate::storage::log::tests::{Fixture, produce};
+use crate::storage::log::tier::TierConfig;
 use crate::storage::log::{Log, LogOptions};
 
 /// The number of segments that [`fill`] writes. Each has three offsets.
@@ -75,6 +77,40 @@ fn an_interrupted_truncation_leaves_a_prefix() {
 fn an_interrupted_full_truncation_leaves_a_prefix_or_nothing() {
     let check = |log: &Log| assert!(log.log_start_offset() == 0 || log.size_bytes() == 0, "{log:?}");
     interrupt(&Fixture::new(LogConfig::default()), true, |log| log.truncate_fully_and_start_at(100).is_ok(), check);
+}
+
+#[test]
+fn an_interrupted_rebuild_leaves_a_prefix_or_the_whole_new_history() {
+    let rebuild = |log: &Log| {
+        let Ok(Some(upload)) = log.prepare_upload(0) else { return false };
+        let end = RemoteEnd {
+            next_offset: 100,
+            leader_epoch_checkpoint: "0\n2\n70 0\n80 50\n".into(),
+            producer_snapshot: upload.producer_snapshot,
+        };
+        log.continue_after(0, &end).is_ok()
+    };
+    let check = |log: &Log| {
+        log.set_tier_config(Some(TierConfig::default())).expect("set");
+        let is_rebuilt = log.log_end_offset() == 100;
+        assert_eq!((log.log_start_offset(), log.epoch_of(0) == Some(70)), (0, is_rebuilt), "{log:?}");
+        assert!(!is_rebuilt || log.dir().join("00000000000000000100.snapshot").exists());
+    };
+    interrupt(&Fixture::new(LogConfig::default()), true, rebuild, check);
+}
+
+#[test]
+fn interrupted_local_retention_moves_neither_end() {
+    let config = Some(TierConfig { local_retention_bytes: 1, ..TierConfig::default() });
+    let delete = |log: &Log| {
+        log.set_tier_config(config).expect("set");
+        log.set_highest_remote_offset(&log.history(), Some(8)) && log.confirm_remote(&log.history(), 8) && log.delete_old_segments().is_ok()
+    };
+    let check = |log: &Log| {
+        log.set_tier_config(config).expect("set");
+        assert_eq!((log.log_start_offset(), log.log_end_offset(), log.history().is_complete()), (0, 3 * i64::from(SEGMENTS), true));
+    };
+    interrupt(&Fixture::new(LogConfig::default()), true, delete, check);
 }
 
 #[test]

@@ -206,7 +206,8 @@ impl<L: ReplicaLog> Partition<L> {
     /// Returns the code for a read that has failed. Clients try again after KAFKA_STORAGE_ERROR, which
     /// is right until damage is repaired. Where it cannot be, they get Kafka's code, and tell their user.
     pub(crate) fn read_error_code(&self, error: &StorageError) -> ErrorCode {
-        let is_lost = || self.state().registration.replicas.len() == 1 || self.host.repairs.is_lost(&self.topic_partition);
+        let is_only_copy = || self.registration().replicas.len() == 1 && !self.log().is_ok_and(|log| log.is_tiered());
+        let is_lost = || is_only_copy() || self.host.repairs.is_lost(&self.topic_partition);
         if error.is_damage() && is_lost() { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }
     }
 
