@@ -65,7 +65,7 @@ fn an_unreadable_object_is_a_problem_until_its_records_are_given_up() {
 
 #[test]
 fn a_backup_that_fails_shows_with_its_age() {
-    let node = Node::filled(1, &[("remote.backup.interval.ms", "100")]);
+    let node = Node::filled(1, &[("remote.backup.enable", "true"), ("remote.backup.interval.ms", "100")]);
     wait_until("the backup has an age", || row(&node)["summary"].as_str().is_some_and(|it| it.contains("the backup is")));
     node.disturb(Operation::Put, "backup", Fault::Fail(ErrorKind::Denied));
     node.connect().create_topic("new", 1);
