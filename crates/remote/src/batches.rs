@@ -191,7 +191,8 @@ impl Scan {
         if self.walk.is_at_end() { Ok(()) } else { Err(self.walk.flaw("the last batch is cut short")) }
     }
 
-    /// Fails if the transaction index lacks an entry, because consumers would then see aborted records.
+    /// Fails if the transaction index lacks an entry, because consumers would then see aborted
+    /// records.
     fn follow_transaction(&mut self, header: &BatchHeader) -> Result<(), Flaw> {
         if !header.is_control() {
             if header.is_transactional() && header.record_count > 0 {

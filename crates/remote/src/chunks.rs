@@ -1,4 +1,5 @@
-//! Where the chunks of a `.log` object are. Sources: Aiven's `ChunkIndex` and `ChunkSizesBinaryCodec`.
+//! Where the chunks of a `.log` object are. Sources: Aiven's `ChunkIndex` and
+//! `ChunkSizesBinaryCodec`.
 //!
 //! A *chunk* is compressed, encrypted and checksummed by itself. A *block* is what one request
 //! fetches and the cache keeps: one chunk, or several if they are small.

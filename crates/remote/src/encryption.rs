@@ -50,7 +50,8 @@ impl Keys {
             let der = read_pem(path)?;
             let private = PrivateKey::from_pkcs8_der(&der).ok().or_else(|| PrivateKey::from_pkcs1_der(&der).ok());
             let private = private.ok_or_else(|| format!("{path} is not an RSA private key without a password"))?;
-            // The plug-in would encrypt with a public key that does not fit, and nobody could read the result.
+            // The plug-in would encrypt with a public key that does not fit, and nobody could read
+            // the result.
             if let Ok(public) = setting(&format!("encryption.key.pairs.{id}.public.key.file"))
                 && PublicKey::from_public_key_der(&read_pem(public)?).ok().as_ref() != Some(private.as_public_key())
             {

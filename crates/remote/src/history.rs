@@ -64,7 +64,8 @@ impl History {
         let mut covered_from = i64::MAX;
         for segment in all {
             let offsets = history.offsets_of(&segment);
-            // A part of a segment has no producer snapshot, so it cannot end the log or border a hole.
+            // A part of a segment has no producer snapshot, so it cannot end the log or border a
+            // hole.
             let is_usable = offsets.end > segment.end_offset || offsets.end >= covered_from;
             if !offsets.is_empty() && offsets.start < covered_from && is_usable {
                 covered_from = offsets.start;

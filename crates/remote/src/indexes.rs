@@ -19,7 +19,8 @@ pub(crate) fn checked(index: IndexType, bytes: Bytes) -> Result<Bytes, String> {
     }
 }
 
-/// An entry is two big-endian numbers, of which the second has four bytes. Neither may be negative or fall.
+/// An entry is two big-endian numbers, of which the second has four bytes. Neither may be negative
+/// or fall.
 fn ascending<const SIZE: usize>(bytes: Bytes) -> Option<Bytes> {
     let (entries, rest) = bytes.as_chunks::<SIZE>();
     let entries = &entries[..entries.iter().rposition(|entry| *entry != [0; SIZE]).map_or(0, |last| last + 1)];

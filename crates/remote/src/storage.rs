@@ -241,7 +241,8 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
         .map_err(|error| RemoteError::Unavailable(format!("work on a remote segment has stopped: {error}")))
 }
 
-/// Returns the plug-in's settings in a broker's properties, or all properties if none has their prefix.
+/// Returns the plug-in's settings in a broker's properties, or all properties if none has their
+/// prefix.
 fn settings_in(properties: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let prefix = properties.get("remote.log.storage.manager.impl.prefix").map_or("rsm.config.", |prefix| prefix.trim());
     let settings: BTreeMap<String, String> =

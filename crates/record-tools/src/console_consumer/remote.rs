@@ -191,7 +191,8 @@ impl<'a> Partition<'a> {
         Ok(wanted)
     }
 
-    /// Merges this partition's last `count` records into `newest`. Returns the offsets that it has covered.
+    /// Merges this partition's last `count` records into `newest`. Returns the offsets that it has
+    /// covered.
     async fn keep_last(
         &self,
         printer: &mut Printer<'_>,

@@ -141,6 +141,10 @@ impl RemoteStorage {
     /// Returns the transactions that have no marker at the history's end, oldest first.
     pub async fn open_txns(&self, history: &History) -> Result<Vec<OpenTxn>, RemoteError> {
         let Some(last) = history.segments.last() else { return Ok(Vec::new()) };
+        self.open_after(last).await
+    }
+
+    async fn open_after(&self, last: &SegmentMetadata) -> Result<Vec<OpenTxn>, RemoteError> {
         let (snapshot, aborted) = (self.index(last, IndexType::ProducerSnapshot).await?, self.aborted_txns(last).await?);
         let mut open = Vec::new();
         for producer in snapshot_producers(&snapshot).expect("the download has checked the snapshot") {
@@ -162,18 +166,22 @@ impl RemoteStorage {
         for at in n..history.segments.len() {
             let segment = &history.segments[at];
             let end = history.offsets_of(segment).end;
-            // The manifest of a segment that counts only in part has the decisions of another history.
-            if (at == n || at + 1 == history.segments.len())
-                && end > segment.end_offset
+            // The manifest of a segment that counts only in part has the decisions of another
+            // history.
+            if end > segment.end_offset
                 && let Some(all) = self.aborted_txns(segment).await?
             {
                 found.extend_from_slice(&all);
                 break;
             }
-            let index = self.txn_index(segment).await?;
+            // Without a manifest, only the batches show whether a missing index was empty or is lost.
+            let txn_index_empty = segment.txn_index_empty && self.0.layout == Layout::Aiven;
+            let index = self.txn_index(&SegmentMetadata { txn_index_empty, ..segment.clone() }).await?;
             let index = &index[..index.partition_point(|txn| txn.last_offset < end)];
             found.extend_from_slice(index);
-            if index.last().is_some_and(|txn| txn.last_stable_offset >= wanted.end) {
+            if index.last().is_some_and(|txn| txn.last_stable_offset >= wanted.end)
+                || (end > segment.end_offset && self.open_after(segment).await?.iter().all(|txn| txn.first_offset >= wanted.end))
+            {
                 break;
             }
         }

@@ -147,7 +147,8 @@ impl RemoteStorage {
         let download: Download<T> = Box::pin(async move {
             let is_optional = index == IndexType::Transaction && storage.0.layout == Layout::LocalTieredStorage;
             let bytes = match storage.download_index(&owned, &shared, index).await {
-                // Brokers before 4.0 did not note whether the file exists, so the batches must show it.
+                // Brokers before 4.0 did not note whether the file exists, so the batches must show
+                // it.
                 Err(RemoteError::Missing { .. }) if is_optional => {
                     storage.scan(&shared, Scan::new(&owned, Bytes::new(), Bytes::new(), Vec::new())).await?;
                     Bytes::new()

@@ -139,7 +139,8 @@ async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
     for (suffix, byte) in in_log.chain((0..16).map(|byte| (".indexes", byte))) {
         let key = key(&memory, suffix);
         let sound = memory.objects()[&key].clone();
-        for bit in 0..8 {
+        // The CRC notices any bit from byte 21 on, so one of each such byte is enough.
+        for bit in 0..if byte % size < 21 { 8 } else { 1 } {
             let (storage, mut flipped) = (open(&memory, ""), sound.to_vec());
             flipped[byte] ^= 1_u8 << bit;
             memory.insert(&key, Bytes::from(flipped));
@@ -171,6 +172,8 @@ async fn a_lost_transaction_index_is_not_taken_for_an_empty_one() {
     let of_an_old_broker = SegmentMetadata { txn_index_empty: false, ..log.upload(&storage, 2..4).await };
     memory.remove(&key(&memory, ".txnindex"));
     assert!(storage.txn_index(&aborted).await.is_err());
+    let listed = storage.list(None).await.unwrap();
+    assert!(storage.aborted_in(&storage.histories(&listed).await.unwrap()[0], 0).await.is_err());
     assert!(storage.txn_index(&of_an_old_broker).await.unwrap().is_empty());
 }
 
