@@ -180,12 +180,12 @@ fn has_rack_aware_selector(broker: &Broker) -> bool {
 }
 
 async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &Limits) -> FetchResponse {
-    let (pass, partitions) = read_or_wait(broker, ctx, context, limits).await;
-    let (Pass { results, exhausted, .. }, partitions) = match pass.urgent && remote::is_needed(&pass) {
+    let (mut pass, mut partitions) = read_or_wait(broker, ctx, context, limits).await;
+    if pass.urgent && remote::is_needed(&pass) {
         // The box keeps the future of all other requests small.
-        true => Box::pin(remote::complete(broker, ctx, context, limits, (pass, partitions))).await,
-        false => (pass, partitions),
-    };
+        Box::pin(remote::complete(broker, ctx, context, limits, &mut pass, &mut partitions)).await;
+    }
+    let Pass { results, exhausted, .. } = pass;
     if ctx.account.is_some() && limits.follower.is_none() {
         let throttle_ms = broker.quotas.settle_fetch(ctx, response_bytes(&results));
         if throttle_ms > 0 {
@@ -350,9 +350,7 @@ fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limits: &
                 if context.is_incremental() && is_exhausted(&info, wanted.fetch_offset, limits.isolation) {
                     pass.exhausted.push((pass.results.len(), wake_ups));
                 }
-                let data = with_records(wanted.partition, info);
-                pass.bytes += data.records.as_ref().map_or(0, Records::len);
-                data
+                with_records(wanted.partition, info, &mut pass.bytes)
             }
             Ok(FetchOutcome::Diverging { epoch, end_offset, high_watermark, log_start_offset, last_stable_offset }) => {
                 pass.urgent = true;
@@ -401,8 +399,12 @@ fn params_of(wanted: &WantedPartition, limits: &Limits, bytes: usize) -> FetchPa
     }
 }
 
+/// Returns a partition's part of the response, and adds the size of its records to `bytes`.
 #[inline(always)]
-fn with_records(partition_index: i32, info: ReadInfo) -> PartitionData {
+fn with_records(partition_index: i32, info: ReadInfo, bytes: &mut usize) -> PartitionData {
+    // A reader cannot use a part of a batch, and since KIP-74 it never gets one.
+    let records = if info.first_entry_incomplete { Records::default() } else { info.records };
+    *bytes += records.len();
     PartitionData {
         partition_index,
         high_watermark: info.high_watermark,
@@ -414,8 +416,7 @@ fn with_records(partition_index: i32, info: ReadInfo) -> PartitionData {
                 .map(|it| AbortedTransaction { producer_id: it.producer_id, first_offset: it.first_offset, ..Default::default() })
                 .collect()
         }),
-        // A reader cannot use a part of a batch, and since KIP-74 it never gets one.
-        records: Some(if info.first_entry_incomplete { Records::default() } else { info.records }),
+        records: Some(records),
         ..Default::default()
     }
 }

@@ -30,26 +30,27 @@ pub(super) async fn complete(
     ctx: &RequestContext,
     context: &mut FetchContext,
     limits: &Limits,
-    (mut pass, mut partitions): (Pass, Vec<Found>),
-) -> (Pass, Vec<Found>) {
+    pass: &mut Pass,
+    partitions: &mut Vec<Found>,
+) {
     let Some(reads) = broker.remote_reads.as_ref().filter(|_| limits.follower.is_none()) else {
-        add_offsets(&mut pass, &partitions);
-        return (pass, partitions);
+        add_offsets(pass, partitions);
+        return;
     };
     let waiter = Waiter::new();
     let mut round = Round::new(reads, &waiter, limits.max_bytes);
     let deadline = Instant::now() + round.max_wait;
-    if fill(&mut round, context, &partitions, limits, &mut pass) {
-        return (pass, partitions);
+    if fill(&mut round, context, partitions, limits, pass) {
+        return;
     }
     context.send_news_to(&waiter);
     let (mut registrations, mut registered, mut is_over) = (Vec::new(), 0, false);
     loop {
         registrations.extend(partitions[registered..].iter().flatten().map(|partition| partition.register(&waiter)));
         registered = partitions.len();
-        pass = read(broker, context, &partitions, limits, false);
-        if fill(&mut round, context, &partitions, limits, &mut pass) || is_over {
-            return (pass, partitions);
+        *pass = read(broker, context, partitions, limits, false);
+        if fill(&mut round, context, partitions, limits, pass) || is_over {
+            return;
         }
         let (asleep, _waiting) = (Instant::now(), broker.metrics.requests.waits(ctx.api));
         is_over = timeout_at(deadline, waiter.woken()).await.is_err() || Instant::now() >= deadline;
@@ -80,7 +81,7 @@ fn fill(round: &mut Round, context: &FetchContext, partitions: &[Found], limits:
         match &partitions[at] {
             Ok(partition) if is_remote(data) => {
                 match round.fetch(at, partition, &params_of(&context.wanted[at], limits, bytes)) {
-                    Ok(info) => *data = with_records(data.partition_index, info),
+                    Ok(info) => *data = with_records(data.partition_index, info, &mut bytes),
                     Err(error) => data.error_code = error.code(),
                 }
                 has_remote_records |= size(data) > 0;
@@ -88,9 +89,11 @@ fn fill(round: &mut Round, context: &FetchContext, partitions: &[Found], limits:
             _ if has_remote_records && size(data) > params_of(&context.wanted[at], limits, bytes).max_bytes => {
                 data.records = Some(Records::default());
             }
-            _ => is_due |= data.error_code != 0 || data.preferred_read_replica >= 0 || data.diverging_epoch.epoch >= 0,
+            _ => {
+                bytes += size(data);
+                is_due |= data.error_code != 0 || data.preferred_read_replica >= 0 || data.diverging_epoch.epoch >= 0;
+            }
         }
-        bytes += size(data);
     }
     is_due || (has_remote_records && !round.is_reading())
 }
