@@ -221,7 +221,8 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
 
     // A producer from before is refused, and its transactional id works for a new one.
     zombie.begin_transaction().expect("begun");
-    clients.runtime.block_on(send(&zombie, "orders", 0)).expect_err("refused");
+    let refusal = format!("{:?}", clients.runtime.block_on(send(&zombie, "orders", 0)));
+    assert!(refusal.contains("InvalidProducerIdMapping"), "{refusal}");
     let new = clients.write("orders", 500_000..500_025, true);
     expected[0].extend(new.clone());
     expected[2].extend(clients.write("state", 500_000..500_003, true));
@@ -436,6 +437,24 @@ fn neither_the_old_cluster_nor_an_empty_one_changes_the_bucket() {
     assert_eq!(Clients::of(nodes.address.to_string()).read("t", None).len(), 20);
     nodes.terminate();
     assert_eq!(tiered.remote_segments("t"), [0, 10]);
+}
+
+#[test]
+fn a_node_that_is_formatted_with_the_restored_id_keeps_off_the_backup() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..15);
+    let report = await_backup(&tiered, "", |it| stated(it, "t").end == 10);
+    lose_disks(&mut tiered, &[1]);
+    let id = new_id();
+    restore(&tiered, &format!("--data {} --cluster-id {id}", tiered.data(9).display()));
+    succeeded(ottla(&format!("storage format --config {} --cluster-id {id}", tiered.properties(1))));
+    tiered.start_node(1);
+    wait_until("it is refused", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("but not its past"));
+    tiered.take(1).kill();
+    for cluster in [id.to_string().as_str(), report["oldClusterId"].as_str().expect("an id")] {
+        assert_eq!(stated(&restore(&tiered, &format!("--dry-run --of-cluster {cluster}")), "t"), 0..10);
+    }
 }
 
 #[test]

@@ -77,9 +77,16 @@ impl Metadata {
         Ok(delta.next().clone())
     }
 
-    /// Returns the topics that this backup knows and `image` lacks.
+    /// Returns the topics that this backup knows and `image` lacks. It fails if `image` is of an empty
+    /// cluster with the same id, which lacks them all.
     fn deleted_in(&self, image: &MetadataImage, now_ms: i64, grace_ms: i64) -> Result<Vec<DeletedTopic>> {
         let (old, mut deleted) = (self.image()?, self.deleted.clone());
+        // Producer ids never go back, and a restore raises them far.
+        if old.producer_ids.next_producer_id > image.producer_ids.next_producer_id {
+            return Err(failed(
+                "this cluster has the id of the one in the bucket, but not its past; stop it, and restore it with a new id",
+            ));
+        }
         deleted.retain(|topic| image.topics.topic_by_id(topic.id).is_none());
         deleted.extend(old.topics.iter().filter(|topic| image.topics.topic_by_id(topic.id).is_none()).map(|topic| DeletedTopic {
             name: topic.name.clone(),

@@ -92,6 +92,11 @@ async fn survey_one(store: &Store, backup: &Backup, wanted: Wanted, manifests: M
     {
         restored.take_index(index);
     }
+    if known.is_none() && restored.end_offset == 0 {
+        restored
+            .warnings
+            .push(format!("no broker has backed up where {} ends, so its empty partitions may have had records", restored.topic));
+    }
     restored.lost_offsets = position.high_watermark.saturating_sub(restored.end_offset.max(restored.log_start_offset)).max(0);
     if restored.lost_offsets == 0 {
         restored.complete_until_ms = restored.complete_until_ms.max(position_ms);

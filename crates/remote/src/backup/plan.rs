@@ -1,8 +1,8 @@
 //! The state with which a restored cluster begins. The first node stores it in the bucket and the
 //! others read it there, so all replicas are equal whatever reaches the bucket in between.
 //!
-//! It is the state of a cluster whose brokers have all stopped cleanly. So the controller's usual
-//! rules keep a broker from leading if it was formatted instead of restored.
+//! It is the state of a cluster whose brokers have all stopped cleanly. So with eligible leader
+//! replicas (KIP-966), a broker does not lead if it was formatted instead of restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -113,18 +113,22 @@ impl Plan {
         }
         let mut partitions =
             partition::survey(store, &backup, partitions_in(&image, |topic| !is_bookkeeping(topic)), request.manifests).await?;
-        // The coordinators begin without transactions. So they refuse every old producer, and a
-        // transactional id gets a new producer id.
         let states: Vec<_> = partitions.extract_if(.., |partition| partition.topic == TRANSACTION_STATE).collect();
         let torn = torn::find(store, &partitions, &states).await?;
-        let mut of_groups: Vec<_> = partitions.extract_if(.., |partition| topic_name::is_internal(&partition.topic)).collect();
-        let groups = groups::fit(store, &mut of_groups, &partitions, request.now_ms).await?;
+        let mut internal: Vec<_> = partitions.extract_if(.., |partition| topic_name::is_internal(&partition.topic)).collect();
+        let groups = groups::fit(store, &mut internal, &partitions, request.now_ms).await?;
+        // The coordinators begin without transactions. So they refuse every old producer, and a
+        // transactional id gets a new producer id. Without their topic, old producers would hang.
+        internal.extend(states.into_iter().map(|old| {
+            let RestoredPartition { topic, topic_id, partition, leader_epoch, .. } = old;
+            RestoredPartition { topic, topic_id, partition, leader_epoch, ..RestoredPartition::default() }
+        }));
         // These are other logs than before, so their backups must not mix with the old ones.
         let (mut random, mut new_ids) = (Random::from_entropy(), BTreeMap::new());
-        for partition in &mut of_groups {
+        for partition in &mut internal {
             partition.topic_id = *new_ids.entry(partition.topic_id).or_insert_with(|| Uuid::random(&mut random));
         }
-        partitions.extend(of_groups);
+        partitions.extend(internal);
         let mut plan = Plan {
             cluster_id: request.cluster_id.clone(),
             brokers: request.brokers.clone().unwrap_or_else(|| old_brokers(&image)).into_iter().collect(),
@@ -195,8 +199,8 @@ impl Plan {
         if let Some(first) = Plan::load(store, &self.cluster_id).await? {
             return Ok(first);
         }
-        let of_groups = self.partitions.iter().filter(|partition| topic_name::is_internal(&partition.topic));
-        let parts = of_groups.filter_map(|it| Some(it.index.as_ref()?.save(store, it.topic_id, it.partition).boxed())).collect();
+        let internal = self.partitions.iter().filter(|partition| topic_name::is_internal(&partition.topic));
+        let parts = internal.filter_map(|it| Some(it.index.as_ref()?.save(store, it.topic_id, it.partition).boxed())).collect();
         side_by_side(16, parts).await?;
         store.put_once(&name(&self.cluster_id), &self).await
     }

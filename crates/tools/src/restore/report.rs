@@ -144,7 +144,9 @@ impl<'a> Report<'a> {
 }
 
 fn warnings(general: &[String], partitions: &[RestoredPartition]) -> Vec<String> {
-    general.iter().chain(partitions.iter().flat_map(|partition| &partition.warnings)).cloned().collect()
+    let mut all: Vec<String> = general.iter().chain(partitions.iter().flat_map(|partition| &partition.warnings)).cloned().collect();
+    all.dedup();
+    all
 }
 
 fn section(session: &mut Session, heading: &str, lines: Vec<String>) -> io::Result<()> {

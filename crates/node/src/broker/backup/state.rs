@@ -62,8 +62,10 @@ impl Backups {
         self.prepared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs the backup of a part and notes how it went. Only the first of many failures is logged.
+    /// Runs the backup of a part and notes how it went. A single failure is usual while brokers start
+    /// and stop, so only the second is a problem, and only the first of many problems is logged.
     pub(super) async fn attempt<T>(&self, part: Part, work: impl Future<Output = Result<T, String>>) -> Option<T> {
+        let has_failed = self.due().contains_key(&part);
         let since = self.due().entry(part.clone()).or_insert(Due { since: Instant::now(), problem: None }).since;
         let result = work.await;
         let has_problem = |due: &BTreeMap<Part, Due>| due.values().any(|due| due.problem.is_some());
@@ -75,6 +77,7 @@ impl Backups {
             return result.ok();
         };
         let problem = match &part {
+            _ if !has_failed => return None,
             Part::Metadata => format!("cannot back up the metadata: {reason}"),
             Part::Positions => format!("cannot back up where the partitions start and end: {reason}"),
             Part::Log(name) => format!("cannot back up {name}: {reason}"),
