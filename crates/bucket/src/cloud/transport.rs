@@ -11,13 +11,13 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
-use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderValue, RANGE, USER_AGENT};
+use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderValue, RANGE, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Response};
 use md5::{Digest, Md5};
 use object_store::client::{self, HttpConnector, HttpRequest, HttpResponse, HttpService};
 use object_store::{ClientOptions, RetryConfig};
-use ottla_security::internal::http_client::{HttpClient, Limits, Socks, Way};
+use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits, Socks, Way};
 use ottla_security::internal::xml_text;
 use ottla_security::secret::Secret;
 use ottla_security::tls::ClientTls;
@@ -187,6 +187,9 @@ impl Shared {
     async fn exchange(&self, request: &Request<Bytes>, signed: Request<Bytes>) -> Result<Response<Bytes>, Failure> {
         let response = self.client.open(signed).await.map_err(|error| match error.kind.may_pass() {
             true => self.lost(&error.message),
+            false if error.kind == HttpErrorKind::Tls => {
+                Failure::Final(unavailable(format!("{}: {error}; check the endpoint, and which authorities are trusted", self.server)))
+            }
             false => Failure::Final(unavailable(format!("{}: {error}", self.server))),
         })?;
         let (mut head, body) = response.into_parts();
@@ -194,6 +197,10 @@ impl Shared {
         let body = self.read(body, expected).await?;
         if request.method() == Method::GET {
             head.headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
+        }
+        // `object_store` insists on an ETag, which only parts and conditions need.
+        if request.method() == Method::PUT && request.uri().query().is_none() {
+            head.headers.entry(ETAG).or_insert(HeaderValue::from_static("\"unknown\""));
         }
         let response = Response::from_parts(head, body);
         let text = || String::from_utf8_lossy(response.body());

@@ -23,8 +23,9 @@ async fn a_missing_bucket_or_another_server_is_not_a_missing_object() {
 }
 
 #[tokio::test]
-async fn a_server_that_ignores_ranges_gives_only_beginnings() {
-    let bucket = Mock::start(|_| response(200, "0123")).bucket(S3);
+async fn a_server_without_ranges_and_etags_takes_objects_and_gives_only_beginnings() {
+    let bucket = Mock::start(|_| response(200, "0123").replace("etag", "other")).bucket(S3);
+    bucket.put("a", "0123".into()).await.unwrap();
     assert_eq!(bucket.get_range("a", 0..2).await.unwrap(), "01");
     assert_eq!(bucket.get_range("a", 2..4).await.unwrap_err().kind(), ErrorKind::Unavailable);
 }

@@ -36,7 +36,7 @@ fn cloud() -> Mock {
 /// Returns why a node with only these variables does not start. `{}` stands for the mock.
 fn refused_start(mock: &Mock, url: &str, variables: &str) -> String {
     let dir = tempfile::tempdir().unwrap();
-    let (key, issuer) = (include_str!("../../../golden/oauth/rsa.pem"), format!("{}/google", mock.url));
+    let (key, issuer) = (include_str!("../../../golden/aiven/private.pem"), format!("{}/google", mock.url));
     let account = json!({"type": "service_account", "client_email": "a", "private_key": key, "token_uri": issuer});
     let user = json!({"type": "authorized_user", "client_id": "a", "client_secret": "b", "refresh_token": "proof", "token_uri": issuer});
     for (name, text) in [("token", "proof\n".to_owned()), ("account", account.to_string()), ("user", user.to_string())] {
