@@ -175,7 +175,7 @@ fn a_variable_that_cannot_be_obeyed_is_refused() {
 
 #[test]
 fn one_variable_gives_the_node_a_bucket() {
-    let container = Container::with_roles(1).with("OTTLA_REMOTE={dir}/store");
+    let container = Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{controller} OTTLA_REMOTE={dir}/store");
     let node = container.start();
     node.connect().create_topic_with("t", 1, &[("internal.segment.bytes", "1500")]);
     for _ in 0..2 {

@@ -74,6 +74,7 @@ fn a_store_can_be_added_and_given_up() {
     let dir = tempfile::tempdir().unwrap();
     assert_refuses(dir.path(), "--data data --remote data/store", "inside the data directory");
     assert_refuses(dir.path(), "--data data --remote s3:/bucket", "expected s3://BUCKET/PREFIX");
+    assert_refuses(dir.path(), "--data data --remote store --override rsm.config.storage.url=other", "would have no effect");
     for options in ["", " --remote store", " --override remote.log.storage.system.enable=false", ""] {
         assert_eq!(start(dir.path(), &format!("--data data{options}")).terminate(), Some(0));
     }

@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use ottla_bucket::Bucket;
-use ottla_remote::{RemoteStorage, marker};
+use ottla_remote::{AIVEN_CLASS, RemoteStorage, marker};
 
 use crate::common::inert::shell_word;
 use crate::storage::fs;
 
 const MARK: &str = "served-with-remote";
 const ENABLE: &str = "remote.log.storage.system.enable";
+const CLASS: &str = "remote.log.storage.manager.class.name";
 const URL: &str = "rsm.config.storage.url";
 
 /// A file may set these otherwise. Without the interval, a quiet partition would upload nothing for
@@ -49,6 +50,13 @@ impl Start<'_> {
     /// Refuses a start with no store or another one than before. Returns whether it is the first
     /// one with a store.
     pub(super) fn check(&self) -> anyhow::Result<bool> {
+        if let Some(url) = self.url {
+            let needed = [(ENABLE, "true"), (URL, url), (CLASS, AIVEN_CLASS), ("remote.log.storage.manager.impl.prefix", "rsm.config.")];
+            if let Some((key, _)) = needed.iter().find(|(key, value)| self.properties.get(*key).is_some_and(|given| given.trim() != *value))
+            {
+                bail!("--remote would have no effect with this value of {key}: remove one of the two");
+            }
+        }
         let mark = self.dir.join(MARK);
         if !mark.exists() {
             return Ok(self.url.is_some());
@@ -61,7 +69,7 @@ impl Start<'_> {
                 bail!("{dir} keeps its records in another store: {again}, or copy all objects and then delete {}", mark.display())
             }
             None if !self.properties.contains_key(ENABLE) => {
-                bail!("{dir} keeps records and backups in a store: {again}, or give that up with --override {ENABLE}=false")
+                bail!("{dir} uses a store: {again}, or do without tiered topics and backups with --override {ENABLE}=false")
             }
             _ => Ok(false),
         }
@@ -70,8 +78,7 @@ impl Start<'_> {
     /// Finds a wrong address, login or right, and a new cluster on the objects of another one.
     pub(super) fn try_store(&self, log_dirs: &[PathBuf], is_new_cluster: bool) -> anyhow::Result<()> {
         let settings = self.properties.iter().filter_map(|(key, value)| Some((key.strip_prefix("rsm.config.")?.to_owned(), value.clone())));
-        let class = self.properties.get("remote.log.storage.manager.class.name").map_or("", String::as_str);
-        let storage = RemoteStorage::from_config(class, &settings.collect())?;
+        let storage = RemoteStorage::from_config(AIVEN_CLASS, &settings.collect())?;
         let (bucket, url) = (storage.bucket(), self.url.unwrap_or_default());
         let is_directory = url.starts_with('/');
         if is_directory {
