@@ -15,9 +15,6 @@ impl Round<'_> {
         if self.view(|view| view.holes().is_empty())? {
             return Ok(());
         }
-        if !self.history.is_complete() {
-            return Err("the log has lost its old leader epochs, and has not got them back from the store yet".to_owned());
-        }
         let (tiering, name) = (self.tiering, self.replica.partition.topic_partition());
         let turn = tiering.limits.searches.turn(SEARCHES).await;
         self.catch_up().await?;
@@ -51,6 +48,9 @@ impl Round<'_> {
             self.raise_log_start(offset, "an earlier leader's deletion").await?;
         }
         let Some(hole) = self.view(|view| view.holes().pop())? else { return Ok(()) };
+        if !self.history.is_complete() && self.view(|view| view.list.segments().any(|it| hole.contains(&it.end_offset)))? {
+            return Err("the log has lost its old leader epochs, and has not got them back from the store yet".to_owned());
+        }
         let (first, end, store) = (hole.start, hole.end, tiering.storage().bucket());
         Err(unreadable.map(text).unwrap_or_else(|| {
             format!(
