@@ -121,7 +121,7 @@ fn properties_that_ask_for_more_than_there_is_are_refused() {
     for (line, said) in [
         (
             "remote.log.storage.system.enable=true",
-            "remote.log.storage.system.enable=true: tiered storage is not supported yet; remove the setting to go on without it",
+            "remote.log.storage.system.enable=true needs a store; set rsm.config.storage.url=s3://BUCKET/PREFIX",
         ),
         (
             "authorizer.class.name=com.example.Authorizer",

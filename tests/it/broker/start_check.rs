@@ -91,7 +91,7 @@ fn the_verdict_on_stored_configs_is_that_of_a_start() {
 #[test]
 fn several_problems_are_found_at_once() {
     let node = Node::new(&["a"]);
-    let config = node.config(&[ANY_PORT, "alter.config.policy.class.name=com.example.Policy", "remote.log.storage.system.enable=true"]);
+    let config = node.config(&[ANY_PORT, "alter.config.policy.class.name=com.example.Policy", "client.quota.callback.class=a.B"]);
     let (code, said) = check(&["--config", &config, "--override", "node.id=2", "--output", "json"]);
     let report: Value = serde_json::from_str(&said).expect("JSON");
     assert_eq!((code, &report["canChange"], &report["nodeId"]), (Some(1), &json!(false), &json!(2)), "{said}");

@@ -6,9 +6,10 @@ use std::process::Output;
 use std::time::{Duration, Instant};
 
 use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla::protocol::messages::metadata_response::MetadataResponsePartition;
-use ottla::protocol::messages::{ListOffsetsRequest, MetadataRequest};
+use ottla::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest, MetadataRequest};
 use tempfile::TempDir;
 
 use crate::broker::{Broker, Connection, batch, command, free_address, values};
@@ -157,6 +158,35 @@ impl Tiered {
         self.tool(&format!("kafka-configs --alter --topic {topic} --add-config {configs}"));
     }
 
+    pub(crate) fn alter_brokers(&self, configs: &str) {
+        self.tool(&format!("kafka-configs --alter --broker-defaults --add-config {configs}"));
+    }
+
+    /// Creates a topic with 35 records, and waits until the first 30 have left the leader's disk.
+    pub(crate) fn fill(&self, topic: &str, assignment: &str) {
+        self.create(topic, assignment, &[]);
+        self.produce(topic, 0..35);
+        self.await_offset(topic, EARLIEST_LOCAL, 30);
+    }
+
+    /// Deletes records of partition 0, without waiting for followers.
+    pub(crate) fn delete_records(&self, topic: &str, offset: i64) -> ErrorCode {
+        let partitions = vec![DeleteRecordsPartition { offset, ..Default::default() }];
+        let topics = vec![DeleteRecordsTopic { name: topic.to_owned(), partitions, ..Default::default() }];
+        let response = self.leader(topic).call(&DeleteRecordsRequest { topics, ..Default::default() }, 2);
+        ErrorCode::from_code(response.topics[0].partitions[0].error_code)
+    }
+
+    pub(crate) fn await_log(&self, id: usize, text: &str) {
+        wait_until(&format!("node {id} logs '{text}'"), || self.log(id).contains(text));
+    }
+
+    /// Waits until the store has the three objects of each of these segments, and no others.
+    pub(crate) fn await_remote_segments(&self, topic: &str, first_offsets: &[i64]) {
+        let has_them = || self.remote_segments(topic) == first_offsets && self.objects(topic).len() == 3 * first_offsets.len();
+        wait_until(&format!("the store has {first_offsets:?} of {topic}"), has_them);
+    }
+
     /// Returns the metadata of partition 0.
     pub(crate) fn partition(&self, topic: &str) -> Option<MetadataResponsePartition> {
         let topics = self.any_broker().connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
@@ -253,7 +283,7 @@ pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     wait_for(what, || holds().then_some(()));
 }
 
-fn list_offset(broker: &mut Connection, topic: &str, timestamp: i64) -> Option<i64> {
+pub(crate) fn list_offset(broker: &mut Connection, topic: &str, timestamp: i64) -> Option<i64> {
     let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions, ..Default::default() }];
     let request = ListOffsetsRequest { replica_id: -1, topics, timeout_ms: 30_000, ..Default::default() };

@@ -1,12 +1,16 @@
 //! Tiered storage on real nodes.
 
 mod buckets;
+mod expiry;
 pub(crate) mod fixture;
 mod formats;
 mod in_memory;
 mod logs;
+mod metadata_topic;
+mod ownership;
 mod reads;
 mod replicas;
-mod serve_remote;
 mod restore;
+mod serve_remote;
+mod uploads;
 mod watching;

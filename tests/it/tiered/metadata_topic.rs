@@ -1,0 +1,162 @@
+//! `__remote_log_metadata`: its guards, its loss, and its logins.
+
+use ottla::client::producer::partition_for_key;
+use ottla::common::uuid::Uuid;
+use ottla::protocol::error_code::ErrorCode;
+use ottla_remote::SegmentMetadata;
+use ottla_remote::list::SegmentList;
+use ottla_remote::records::{Event, METADATA_TOPIC, OWNER_TOPIC, SegmentState, partitioning_key};
+
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, Tiered, wait_until};
+use crate::broker::{batch, free_address};
+
+const ONE_PARTITION: &str = "rlmm.config.remote.log.metadata.topic.num.partitions=1";
+
+#[test]
+fn records_go_to_the_partition_that_kafka_chooses() {
+    let key = partitioning_key("e9zgLXAPQ4WIEAODV1D62g".parse().expect("an id"), 0);
+    assert_eq!([7, 50].map(|count| partition_for_key(&key, count)), [0, 15]);
+}
+
+#[test]
+fn a_segment_takes_less_than_150_bytes() {
+    // The table of ids has just doubled at the last count.
+    for count in [1000, 20_000, 28_700] {
+        let mut list = SegmentList::default();
+        let held = allocation_counter::measure(|| {
+            for offset in 0..count {
+                let (id, leader_epochs) = (Uuid::from_u128(offset as u128), vec![(0, offset)]);
+                let segment = SegmentMetadata { id, start_offset: offset, end_offset: offset, leader_epochs, ..Default::default() };
+                list.apply(&Event::new(&segment, SegmentState::CopyStarted));
+            }
+        });
+        assert!((count * 64..count * 150).contains(&held.bytes_current), "{count}: {held:?}");
+    }
+}
+
+#[test]
+fn the_topics_cannot_be_deleted_cut_or_repartitioned() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.fill("t", "1");
+    for topic in [METADATA_TOPIC, OWNER_TOPIC] {
+        for line in [
+            "kafka-topics --delete",
+            "kafka-topics --alter --partitions 9",
+            "kafka-configs --alter --add-config retention.bytes=1",
+            "kafka-configs --alter --delete-config retention.ms",
+        ] {
+            let refused = tiered.try_tool(&format!("{line} --topic {topic}"));
+            assert!(!refused.status.success() && format!("{refused:?}").contains("Tiered storage needs topic"), "{line}: {refused:?}");
+        }
+        assert_eq!(tiered.delete_records(topic, -1), ErrorCode::PolicyViolation);
+    }
+    tiered.alter_brokers("log.retention.ms=1000,log.retention.bytes=1000");
+}
+
+/// Returns a filled cluster whose controller, like Apache Kafka's, does not guard the topic.
+fn unguarded() -> Tiered {
+    let mut tiered = Tiered::start(2, &[ONE_PARTITION]);
+    tiered.fill("t", "1:2");
+    tiered.take(0).terminate();
+    tiered.configure(0, &["remote.log.storage.system.enable=false"]);
+    tiered.start_node(0);
+    tiered
+}
+
+fn assert_rebuilt(mut tiered: Tiered) {
+    tiered.await_log(1, "added 3 segments");
+    tiered.produce("t", 35..45);
+    tiered.await_offset("t", EARLIEST_LOCAL, 40);
+    tiered.take(1).terminate();
+    tiered.assert_has("t", 0..45);
+    assert_eq!((tiered.offset("t", EARLIEST), tiered.remote_segments("t")), (0, vec![0, 10, 20, 30]));
+}
+
+#[test]
+fn a_deleted_topic_is_rebuilt_from_the_manifests() {
+    let tiered = unguarded();
+    tiered.tool(&format!("kafka-topics --delete --topic {METADATA_TOPIC}"));
+    assert_rebuilt(tiered);
+}
+
+#[test]
+fn a_topic_that_retention_has_cut_is_rebuilt() {
+    let tiered = unguarded();
+    tiered.alter(METADATA_TOPIC, "retention.ms=1");
+    wait_until("the topic is cut", || tiered.offset(METADATA_TOPIC, EARLIEST) > 0);
+    tiered.alter(METADATA_TOPIC, "retention.ms=-1");
+    assert_rebuilt(tiered);
+}
+
+#[test]
+fn a_repartitioned_topic_is_rebuilt() {
+    let tiered = unguarded();
+    let description = tiered.tool("kafka-topics --describe --topic t");
+    let id = description.split_whitespace().skip_while(|word| *word != "TopicId:").nth(1).expect("an id");
+    let key = partitioning_key(id.parse().expect("an id"), 0);
+    let count = (2..99).find(|&count| partition_for_key(&key, count) != 0).expect("a count that moves the records");
+    tiered.tool(&format!("kafka-topics --alter --topic {METADATA_TOPIC} --partitions {count}"));
+    assert_rebuilt(tiered);
+}
+
+#[test]
+fn an_empty_list_beside_an_empty_store_does_not_move_the_log_start() {
+    let tiered = unguarded();
+    let (folder, aside) = (tiered.objects("t")[0].parent().expect("a folder").to_owned(), tiered.dir.path().join("aside"));
+    std::fs::rename(&folder, &aside).expect("moved");
+    tiered.tool(&format!("kafka-topics --delete --topic {METADATA_TOPIC}"));
+    tiered.await_log(1, "lacks the offsets 0 to 29 of t-0");
+    assert_eq!(tiered.offset("t", EARLIEST), 0);
+    std::fs::rename(&aside, &folder).expect("moved");
+    assert_rebuilt(tiered);
+}
+
+#[test]
+fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
+    let mut tiered = Tiered::start(2, &[]);
+    tiered.tool(&format!("kafka-topics --create --topic {METADATA_TOPIC} --replica-assignment 2 --config retention.ms=-1"));
+    assert_eq!(tiered.leader(METADATA_TOPIC).produce(METADATA_TOPIC, 0, batch(&["not a record of Kafka's"]), -1).error_code, 0);
+    tiered.fill("t", "1");
+    tiered.take(2).terminate();
+    tiered.take(1).terminate();
+    tiered.start_node(1);
+    tiered.produce("t", 35..45);
+    tiered.await_log(1, "__remote_log_metadata-0 has no leader");
+    assert_eq!(ErrorCode::from_code(tiered.leader("t").fetch("t", 0, 0).error_code), ErrorCode::ReplicaNotAvailable);
+    assert_eq!((tiered.offset("t", EARLIEST), tiered.local_segments(1, "t")), (0, vec![30, 40]));
+    tiered.start_node(2);
+    tiered.await_offset("t", EARLIEST_LOCAL, 40);
+    tiered.assert_has("t", 0..45);
+}
+
+#[test]
+fn brokers_log_in_as_themselves_or_as_the_configured_client() {
+    let login = "org.apache.kafka.common.security.plain.PlainLoginModule required password=\"p\" user_node=\"p\" user_list=\"p\" username=";
+    let mut tiered = Tiered::formatted(
+        2,
+        &[
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users=User:ANONYMOUS;User:node",
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,INNER:SASL_PLAINTEXT",
+        ],
+    );
+    for id in 1..=2 {
+        let listeners = format!("listeners=PLAINTEXT://{},INNER://{}", free_address(), free_address());
+        tiered.configure(id, &[&listeners, &format!("listener.name.inner.plain.sasl.jaas.config={login}\"node\";")]);
+        tiered.configure(
+            id,
+            &["inter.broker.listener.name=INNER", "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN"],
+        );
+    }
+    for setting in ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", &format!("sasl.jaas.config={login}\"list\";")] {
+        tiered.configure(2, &[&format!("rlmm.config.remote.log.metadata.common.client.{setting}")]);
+    }
+    (0..=2).for_each(|id| tiered.start_node(id));
+    // The first upload needs all partitions, and each broker leads some.
+    tiered.fill("t", "1");
+    tiered.await_log(2, "may not use the topic __remote_log_metadata");
+    tiered.tool(&format!("kafka-acls --add --allow-principal User:list --operation Read --operation Write --topic {METADATA_TOPIC}"));
+    tiered.create("u", "2:1", &[]);
+    tiered.produce("u", 0..15);
+    wait_until("both disks have let go", || [1, 2].iter().all(|&id| tiered.local_segments(id, "u") == [10]));
+}

@@ -1,0 +1,69 @@
+//! What a broker asks of a store in memory that counts requests and fails on demand.
+
+use std::ops::Range;
+
+use ottla::broker::TemporaryBroker;
+use ottla_bucket::{ErrorKind, Fault, Memory, Operation};
+
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, list_offset, value, wait_until};
+use crate::broker::{Connection, batch, data_dir};
+
+fn start(store: &str, more: &[(&str, &str)]) -> (TemporaryBroker, Connection) {
+    let url = format!("memory://{store}");
+    let settings = [
+        ("remote.log.storage.system.enable", "true"),
+        ("log.remote.storage.enable", "true"),
+        ("rsm.config.storage.url", url.as_str()),
+        ("rlmm.config.remote.log.metadata.topic.num.partitions", "1"),
+        ("remote.log.manager.task.interval.ms", "20"),
+        ("remote.log.delete.delay.ms", "0"),
+        ("log.retention.ms", "-1"),
+    ];
+    let broker = TemporaryBroker::start_with(&[&settings[..], more].concat()).expect("started");
+    let connection = Connection::to(broker.address().parse().expect("an address"));
+    (broker, connection)
+}
+
+fn produce(broker: &mut Connection, numbers: Range<i64>) {
+    numbers.for_each(|number| assert_eq!(broker.produce("t", 0, batch(&[&value(number)]), -1).error_code, 0));
+}
+
+#[test]
+fn kafka_17062_failed_uploads_cost_no_record_and_refused_deletions_no_upload() {
+    let store = Memory::named("failing");
+    let (_node, mut broker) = start("failing", &[]);
+    broker.create_topic_with("t", 1, &[("internal.segment.bytes", "11000"), ("local.retention.bytes", "1"), ("retention.bytes", "40000")]);
+    produce(&mut broker, 0..25);
+    wait_until("two segments have left the disk", || list_offset(&mut broker, "t", EARLIEST_LOCAL) == Some(20));
+    let mut losses = 0..5;
+    store.set_faults(move |operation, key| match operation {
+        Operation::Put if key.ends_with("manifest") => losses.next().map(|_| Fault::LoseAnswer),
+        Operation::Delete => Some(Fault::Fail(ErrorKind::Denied)),
+        _ => None,
+    });
+    produce(&mut broker, 25..35);
+    wait_until("the third has left the disk", || list_offset(&mut broker, "t", EARLIEST_LOCAL) == Some(30));
+    let objects = || store.objects().keys().filter(|key| key.starts_with("t-")).count();
+    assert_eq!(objects(), 3 * (3 + 5));
+    store.clear_faults();
+    wait_until("the failed uploads are deleted", || objects() == 3 * 3);
+    assert_eq!(list_offset(&mut broker, "t", EARLIEST), Some(0));
+}
+
+#[test]
+fn an_idle_partition_causes_no_request_not_even_at_a_start() {
+    let (store, (_dir, data)) = (Memory::named("idle"), data_dir());
+    let settings = [("log.dirs", data.to_str().expect("text"))];
+    let (node, mut broker) = start("idle", &settings);
+    broker.create_topic_with("t", 3, &[("internal.segment.bytes", "11000"), ("local.retention.bytes", "15000")]);
+    produce(&mut broker, 0..35);
+    wait_until("all is done", || [EARLIEST_LOCAL, LATEST_TIERED].map(|it| list_offset(&mut broker, "t", it)) == [Some(20), Some(29)]);
+    drop(node);
+    let requests = || [Operation::Get, Operation::Head, Operation::Put, Operation::List, Operation::Delete].map(|it| store.requests(it));
+    let before = requests();
+    let (_node, mut broker) = start("idle", &settings);
+    wait_until("the list is loaded", || list_offset(&mut broker, "t", LATEST_TIERED) == Some(29));
+    // Twenty intervals. A slow machine can only hide a request.
+    std::thread::sleep(std::time::Duration::from_millis(400));
+    assert_eq!(requests(), before);
+}
