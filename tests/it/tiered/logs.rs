@@ -272,7 +272,9 @@ fn a_rebuilt_log_knows_the_epochs_producers_and_open_transactions() {
 #[test]
 fn a_rebuild_that_fails_halfway_leaves_no_log_without_its_epochs() {
     let (_leader_disks, _leader_dirs, leader) = Disks::filled(0);
-    for blocked in ["00000000000000000006.snapshot.tmp", "leader-epoch-checkpoint.tmp", "00000000000000000006.log"] {
+    // The old epochs go before the log start moves.
+    for (blocked, start) in [("leader-epoch-checkpoint.tmp", 0), ("00000000000000000006.snapshot.tmp", 2), ("00000000000000000006.log", 2)]
+    {
         let disks = Disks::new();
         let (dirs, log) = disks.start();
         log.append_as_follower(&leader.read_verified(0, 1000).expect("read")).expect("appended");
@@ -281,7 +283,7 @@ fn a_rebuild_that_fails_halfway_leaves_no_log_without_its_epochs() {
         std::fs::remove_dir(log.dir().join(blocked)).expect("removed");
         drop((dirs, log));
         let (_dirs, log) = disks.start();
-        assert_eq!((ends(&log), log.latest_epoch(), log.producer_id_count()), ((2, 2, 2), None, 0), "{blocked}");
+        assert_eq!((ends(&log), log.latest_epoch(), log.producer_id_count()), ((start, start, start), None, 0), "{blocked}");
     }
 }
 
