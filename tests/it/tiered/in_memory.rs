@@ -13,7 +13,7 @@ use super::fixture::{EARLIEST_LOCAL, value, wait_until};
 use crate::broker::{Connection, batch, free_address, metrics};
 
 pub(super) struct Node {
-    broker: TemporaryBroker,
+    pub(super) broker: TemporaryBroker,
     pub(super) store: Memory,
     metrics: String,
 }

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use ottla::client::admin::IsolationLevel;
+use ottla::client::internal::{Peek, peek};
+use ottla::client::{ClientConfig, ClientKind, Cluster};
 use ottla_bucket::{ErrorKind, Fault, Operation};
 use serde_json::Value;
 
@@ -33,6 +36,7 @@ fn uploads_that_fail_show_with_their_cause_until_they_go_on() {
     let (node, segment_bytes) = (Node::filled(1, &[]), 10.0 * batch(&[&value(0)]).len() as f64);
     wait_until("three segments are counted", || of_topic(&node, "logmetadatacount") == 3.0);
     assert_eq!(["logsizebytes", "copybytes_total"].map(|name| of_topic(&node, name)), [3.0 * segment_bytes; 2]);
+    assert!(node.run("ottla health").1.contains("2 topics with at least 1 replica"), "its own topics count as internal");
     let healthy = row(&node);
     assert!(healthy["summary"].as_str().is_some_and(|it| it.starts_with("5 records of 1 partition not uploaded yet")), "{healthy}");
 
@@ -94,4 +98,17 @@ fn a_copy_counts_the_bytes_in_the_bucket_and_waits_for_a_slow_one() {
     assert!(text.contains("retention.bytes=20000 will delete"), "{text}");
     node.tool("ottla copy t whole --yes");
     assert_eq!(node.connect().everything("whole"), Vec::from_iter((0..35).map(|offset| (offset, value(offset)))));
+}
+
+#[test]
+fn the_browsers_get_a_remote_partition_that_is_asked_together_with_a_local_one() {
+    let node = Node::filled(2, &[("remote.fetch.max.wait.ms", "600000")]);
+    node.disturb(Operation::Get, ".log", Fault::Delay(Duration::from_millis(200)));
+    let config = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", node.broker.address()).build().expect("valid");
+    let wanted = [(0, 5), (1, 32)].map(|(partition, offset)| Peek { partition, offset, max_bytes: 5000 });
+    let peeked = tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let cluster = Cluster::connect(&config, "test").await.expect("connected");
+        peek(&cluster, "t", &wanted, 1 << 20, IsolationLevel::ReadUncommitted).await.expect("records")
+    });
+    assert_eq!(peeked.into_iter().map(|mut it| it.next_record().expect("sound").expect("a record").offset).collect::<Vec<_>>(), [5, 32]);
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_log::internal::damage::report::{self, DamageReport};
+use ottla_remote::records::METADATA_TOPIC;
 use ottla_remote::report::TierReport;
 use ottla_security::tls::{CertificateInfo, ClientTls};
 use ottla_security::transport::TlsStream;
@@ -125,7 +126,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     }
     let (found, gap) = hanging::find(&connections, &facts).await;
     (facts.hanging, facts.unlisted_hanging) = (found, gap);
-    if !facts.tiers.is_empty() || facts.topics.iter().any(|topic| topic.name == uploads::METADATA_TOPIC) {
+    if !facts.tiers.is_empty() || facts.topics.iter().any(|topic| topic.name == METADATA_TOPIC) {
         (facts.uploads, facts.unlisted_uploads) = uploads::find(&source, &connections, &facts, &sizes).await;
     }
     // This comes last, because a request that the controller leaves unanswered ends the connection.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use indicatif::HumanBytes;
+use ottla_remote::records::{METADATA_TOPIC, OWNER_TOPIC};
 use ottla_wire::internal::service_report::{ServiceReport, State};
 
 use super::facts::{Broker, Facts, Gap, Quorum, Unreachable};
@@ -307,7 +308,11 @@ fn internal_topics(facts: &Facts) -> Check {
     let mut check = Check::new("internal topics");
     let wanted = facts.brokers.len().min(INTERNAL_REPLICAS);
     let (mut total, mut few) = (0, Items::of("topic"));
-    for topic in facts.topics.iter().filter(|topic| topic_name::is_internal(&topic.name)) {
+    for topic in facts
+        .topics
+        .iter()
+        .filter(|topic| topic_name::is_internal(&topic.name) || [METADATA_TOPIC, OWNER_TOPIC].contains(&topic.name.as_str()))
+    {
         total += 1;
         if let Some(least) = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().filter(|least| *least < wanted) {
             few.add(format_args!("{} ({least})", topic.name));

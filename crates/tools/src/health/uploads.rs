@@ -11,8 +11,6 @@ use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::protocol::messages::ListOffsetsRequest;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
-/// Only a cluster with this topic has uploaded anything.
-pub(super) const METADATA_TOPIC: &str = "__remote_log_metadata";
 /// ListOffsets' timestamps for the local start, the highest remote offset, and the end.
 const PLACES: [i64; 3] = [-4, -5, -1];
 
