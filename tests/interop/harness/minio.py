@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import signal
 from pathlib import Path
@@ -58,10 +59,11 @@ class Minio:
         request = Request("GET", "/minio/health/cluster", {}, b"")
         return connects(self.port) and fetch(self.port, request).status == 200
 
-    def keys(self) -> list[str]:
-        """Returns the keys of all objects. MinIO keeps a folder for each."""
+    def keys(self, folder: str = "") -> list[str]:
+        """Returns the keys of all objects below a folder. MinIO keeps a folder for each."""
         root = self.dir / "data" / self.bucket
-        return sorted(str(file.parent.relative_to(root)) for file in root.rglob("xl.meta"))
+        found = (path for path, _, files in os.walk(root / folder) if "xl.meta" in files)
+        return sorted(os.path.relpath(path, root) for path in found)
 
     def freeze(self, is_frozen: bool) -> None:
         self.process.send_signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)
