@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Arg, ArgAction, Command, value_parser};
 
 use crate::faults::{FAULTS, Fault, TIER_FAULTS};
-use crate::history::histories_for_all_pairs;
+use crate::history::{ROUNDS, histories_for_all_pairs};
 use crate::kernel::tracee::become_program;
 use crate::load::Task;
 use crate::runs::{self, Options, Tiered};
@@ -25,6 +25,7 @@ fn command() -> Command {
         path("ottla", "The program to test [default: the ottla beside this one]"),
         number("seed", "The first seed [default: 0]".to_owned()),
         number("histories", format!("The number of histories [default: {}, for every pair of faults]", histories_for_all_pairs())),
+        number("rounds", format!("The number of rounds in a history [default: {ROUNDS}]")),
         number("seconds", "Begins histories for this long".to_owned()),
         number("jobs", "The number of processors to use [default: all]".to_owned()),
         Arg::new("fault")
@@ -81,6 +82,7 @@ pub fn run() -> Result<bool> {
         programs: Programs { ottla, simulator, tells: matches.get_one::<String>("tell").cloned() },
         first_seed: number("seed").unwrap_or(0),
         histories: number("histories").or(number("seconds").map(|_| u64::from(u32::MAX))).unwrap_or_else(histories_for_all_pairs),
+        rounds: number("rounds").unwrap_or(ROUNDS),
         focus,
         tiered,
         time_limit: number("seconds").map_or(Duration::MAX, Duration::from_secs),

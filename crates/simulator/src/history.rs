@@ -26,7 +26,7 @@ use crate::violation::{Violation, require};
 use crate::witness::segments::list;
 use crate::world::{Client, World, registered, topics};
 
-const ROUNDS: u64 = 5;
+pub(crate) const ROUNDS: u64 = 5;
 
 /// The time in which a healed cluster must serve again: some of its longest timeouts in a row.
 const CALM_WITHIN_NS: u64 = 60 * SECOND;
@@ -39,12 +39,12 @@ pub(crate) fn histories_for_all_pairs() -> u64 {
     (FAULTS.len() as u64).pow(2).div_ceil(ROUNDS)
 }
 
-pub(crate) fn play(world: &mut World<'_>, seed: u64, focus: Option<Fault>) -> Result<()> {
+pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<Fault>) -> Result<()> {
     found(world)?;
     let mut old_disks = copy_disks(world)?;
     let habits: Vec<_> = (0..world.random.below(4)).map(|_| pick(&mut world.random, HABITS)).collect();
     let answers_late = world.random.one_in(3);
-    for number in 0..ROUNDS {
+    for number in 0..rounds {
         let mut round = Round::new(world, old_disks.clone());
         if world.random.one_in(12) {
             round.replace_voter(world)?;

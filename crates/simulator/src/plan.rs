@@ -47,7 +47,7 @@ pub(crate) struct Tiering {
 }
 
 impl Tiering {
-    pub(crate) fn new(random: &mut Random, first_offset: i64) -> Tiering {
+    fn new(random: &mut Random, first_offset: i64) -> Tiering {
         // A cache that keeps everything would hide the faults of the store.
         let cache_ms = pick(random, &["3000", "3000", "600000"]);
         Tiering {
@@ -60,11 +60,13 @@ impl Tiering {
                 ("rsm.config.fetch.manifest.cache.retention.ms", cache_ms),
                 ("rsm.config.fetch.indexes.cache.retention.ms", cache_ms),
                 ("rsm.config.fetch.chunk.cache.retention.ms", cache_ms),
+                ("remote.log.index.file.cache.ttl.ms", cache_ms),
                 ("rsm.config.compression.enabled", pick(random, &["false", "false", "true"])),
                 ("rlmm.config.remote.log.metadata.topic.num.partitions", pick(random, &["1", "2"])),
                 ("remote.log.index.file.cache.total.size.bytes", pick(random, &["2000", "1000000"])),
                 ("remote.log.delete.delay.ms", pick(random, &["0", "4000"])),
                 ("follower.fetch.last.tiered.offset.enable", pick(random, &["false", "true"])),
+                ("remote.backup.enable", pick(random, &["false", "false", "true"])),
             ],
         }
     }
@@ -137,6 +139,12 @@ impl Plan {
                 ("share.coordinator.snapshot.update.records.per.snapshot", pick(random, &[5, 500])),
             ],
         }
+    }
+
+    pub(crate) fn add_tiering(&mut self, random: &mut Random) {
+        self.tiering = Some(Tiering::new(random, self.first_offset));
+        // More segments would spend the time on uploads without a fault, and fewer would not meet one.
+        self.settings.iter_mut().filter(|(name, _)| *name == "log.roll.ms").for_each(|(_, ms)| *ms = (*ms).clamp(3000, 8000));
     }
 
     /// Returns the voters as `controller.quorum.voters` or `--initial-controllers` takes them.
@@ -233,6 +241,7 @@ remote.log.metadata.manager.listener.name=PLAINTEXT
 remote.log.manager.task.interval.ms=2000
 remote.log.deleted.topic.retention.ms=8000
 remote.log.sweep.interval.ms=15000
+remote.backup.interval.ms=15000
 rlmm.config.remote.log.metadata.topic.replication.factor=3
 rlmm.config.remote.log.metadata.topic.min.isr=2
 rlmm.config.remote.log.metadata.consume.wait.ms=15000

@@ -30,6 +30,7 @@ pub(crate) struct Options {
     pub(crate) programs: Programs,
     pub(crate) first_seed: u64,
     pub(crate) histories: u64,
+    pub(crate) rounds: u64,
     /// Every round has this fault too.
     pub(crate) focus: Option<Fault>,
     pub(crate) tiered: Tiered,
@@ -62,7 +63,7 @@ fn play(seed: u64, options: &Options) -> Result<Outcome> {
     let root = tempfile::Builder::new().prefix("ottla-").disable_cleanup(options.keep.is_some()).tempdir_in(parent.canonicalize()?)?;
     let is_tiered = options.tiered == Tiered::Always || (options.tiered == Tiered::EveryThird && seed % 3 == 1);
     let mut world = World::new(seed, is_tiered, &options.programs, root.path());
-    let failure = history::play(&mut world, seed, options.focus).err().map(|error| match error.downcast::<Violation>() {
+    let failure = history::play(&mut world, seed, options.rounds, options.focus).err().map(|error| match error.downcast::<Violation>() {
         Ok(Violation { invariant, detail }) => (invariant, detail),
         Err(error) => ("the simulator failed", format!("{error:#}")),
     });

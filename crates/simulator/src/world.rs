@@ -20,7 +20,7 @@ use crate::kernel::tracee::Program;
 use crate::kernel::{End, Event, FileOperation, Kernel, MILLISECOND, ProcessId, SECOND, WALL_LEAD_NS};
 use crate::load::{Role, Task};
 use crate::machine::{Life, Machine};
-use crate::plan::{BROKER_PORT, Plan, TOPICS, Tiering, servers};
+use crate::plan::{BROKER_PORT, Plan, TOPICS, servers};
 use crate::store::{Exchange, Operation, STORE, STORE_PORT, Store};
 use crate::violation::require;
 use crate::witness::{Amnesia, Witness, files};
@@ -80,7 +80,7 @@ impl<'a> World<'a> {
         let (machines, clients, ambushes, tools, started_clients) = Default::default();
         let (witness, root) = (Witness::new(plan.syncs_all), root.to_owned());
         if is_tiered {
-            plan.tiering = Some(Tiering::new(&mut random, plan.first_offset));
+            plan.add_tiering(&mut random);
             kernel.network.serve(STORE, STORE_PORT);
         }
         let store = Store::new(Random::new(!seed));
