@@ -84,7 +84,13 @@ pub(crate) fn len(range: Range<u64>) -> u64 {
 
 /// Returns a zstd frame that states its size, as the plug-in requires.
 pub(crate) fn compress(bytes: &[u8]) -> Vec<u8> {
-    zstd::bulk::compress(bytes, zstd::DEFAULT_COMPRESSION_LEVEL).expect("zstd compresses any bytes into a buffer of its own bound")
+    compress_into(bytes, &mut Vec::new()).to_vec()
+}
+
+pub(crate) fn compress_into<'a>(bytes: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
+    buffer.resize(zstd::zstd_safe::compress_bound(bytes.len()), 0);
+    let size = zstd::bulk::compress_to_buffer(bytes, buffer.as_mut_slice(), zstd::DEFAULT_COMPRESSION_LEVEL);
+    &buffer[..size.expect("zstd compresses any bytes into a buffer of its own bound")]
 }
 
 /// Packs the sizes of compressed chunks: their count, the smallest size, the width of a difference

@@ -146,13 +146,19 @@ impl DataKey {
     }
 
     pub(crate) fn decrypt(&self, chunk: &[u8]) -> Result<Vec<u8>, &'static str> {
+        let mut plain = Vec::new();
+        self.decrypt_into(chunk, &mut plain)?;
+        Ok(plain)
+    }
+
+    pub(crate) fn decrypt_into<'a>(&self, chunk: &[u8], plain: &'a mut Vec<u8>) -> Result<&'a [u8], &'static str> {
         const INVALID: &str = "the encrypted bytes do not match their tag";
         let (nonce, rest) = chunk.split_first_chunk::<NONCE_LEN>().ok_or(INVALID)?;
-        let mut plain = rest.to_vec();
-        let len =
-            self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&self.aad), &mut plain).map_err(|_| INVALID)?.len();
+        plain.clear();
+        plain.extend_from_slice(rest);
+        let len = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&self.aad), plain).map_err(|_| INVALID)?.len();
         plain.truncate(len);
-        Ok(plain)
+        Ok(plain.as_slice())
     }
 }
 

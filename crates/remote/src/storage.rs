@@ -2,6 +2,8 @@
 //!
 //! Invariant: nothing that the store returns reaches a caller unchecked.
 //! Invariant: files, checksums, compression and encryption are handled on blocking threads.
+//! Invariant: their caller allocates the buffers of blocks. The allocator keeps freed memory with the
+//! thread that took it, and hundreds of blocking threads would keep gigabytes.
 
 mod download;
 mod listing;

@@ -20,6 +20,8 @@ use crate::store::{Condition, Object, Store, Tag, Version, Writer};
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// A store that hangs must leave threads for the logs of the node.
 const MAX_THREADS: usize = 32;
+/// A range may reach far beyond its file.
+const MAX_RESERVED_BYTES: u64 = 64 << 20;
 
 pub(crate) struct Directory {
     root: Arc<Root>,
@@ -62,12 +64,14 @@ impl Store for Directory {
     }
 
     async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)> {
-        let data = self.run(key, move |root, key| root.read(key, 0..u64::MAX, max_bytes)).await?;
+        let data = self.run(key, move |root, key| root.read(key, 0..u64::MAX, max_bytes, Vec::new())).await?;
         Ok((data.clone(), Version(Tag::Content(data))))
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
-        self.run(key, move |root, key| root.read(key, range, u64::MAX)).await
+        // The allocator keeps freed memory with the thread that took it, and blocking threads are many.
+        let buffer = Vec::with_capacity(range.end.saturating_sub(range.start).min(MAX_RESERVED_BYTES) as usize);
+        self.run(key, move |root, key| root.read(key, range, u64::MAX, buffer)).await
     }
 
     async fn head(&self, key: &str) -> Result<Object> {

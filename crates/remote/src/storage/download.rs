@@ -40,39 +40,53 @@ impl Opened {
         self.key.is_none() && !self.manifest.chunks.is_compressed()
     }
 
-    /// Checks the CRC of a chunk or an index, and decrypts it.
+    fn check(&self, stored: &[u8], crc: impl FnOnce(&Additions) -> u32) -> Result<(), &'static str> {
+        let differs = self.manifest.additions.as_ref().is_some_and(|ours| crc(ours) != crc32c::crc32c(stored));
+        if differs { Err("the bytes do not match the CRC in the manifest") } else { Ok(()) }
+    }
+
+    /// Checks the CRC of an index, and decrypts it.
     fn unseal(&self, stored: Bytes, crc: impl FnOnce(&Additions) -> u32) -> Result<Bytes, &'static str> {
-        if self.manifest.additions.as_ref().is_some_and(|ours| crc(ours) != crc32c::crc32c(&stored)) {
-            return Err("the bytes do not match the CRC in the manifest");
-        }
+        self.check(&stored, crc)?;
         match &self.key {
             Some(key) if !stored.is_empty() => key.decrypt(&stored).map(Bytes::from),
             _ => Ok(stored),
         }
     }
 
-    fn decode_block(&self, block: u64, stored: Bytes) -> Result<Bytes, String> {
+    /// Returns room for a decrypted chunk, and for the decoded block.
+    fn buffers(&self, block: u64, stored_len: usize) -> [Vec<u8>; 2] {
+        let index = &self.manifest.chunks;
+        let size = if self.is_plain() { 0 } else { chunks::len(index.original(index.chunks_of(block))) as usize };
+        [if self.key.is_some() { stored_len } else { 0 }, size].map(Vec::with_capacity)
+    }
+
+    fn decode_block(&self, block: u64, stored: Bytes, [mut decrypted, mut decoded]: [Vec<u8>; 2]) -> Result<Bytes, String> {
         let index = &self.manifest.chunks;
         if stored.len() as u64 != chunks::len(index.stored(index.chunks_of(block))) {
             return Err("it is cut short".to_owned());
         }
-        let (mut rest, mut decoded) = (stored.clone(), Vec::new());
+        let mut rest = stored.clone();
         for chunk in index.chunks_of(block) {
             let size = chunks::len(index.original(chunk..chunk + 1)) as usize;
             let bytes = rest.split_to(chunks::len(index.stored(chunk..chunk + 1)) as usize);
-            let mut bytes =
-                self.unseal(bytes, |ours| ours.chunk_crcs[chunk as usize]).map_err(|reason| format!("in chunk {chunk}, {reason}"))?;
+            let in_chunk = |reason: &str| format!("in chunk {chunk}, {reason}");
+            self.check(&bytes, |ours| ours.chunk_crcs[chunk as usize]).map_err(in_chunk)?;
+            let bytes = match &self.key {
+                Some(key) => key.decrypt_into(&bytes, &mut decrypted).map_err(in_chunk)?,
+                None => &bytes[..],
+            };
             if index.is_compressed() {
-                let inflated = zstd::bulk::decompress(&bytes, size).ok().filter(|inflated| inflated.len() == size);
-                bytes = Bytes::from(inflated.ok_or_else(|| format!("chunk {chunk} does not decompress to {size} bytes"))?);
+                let start = decoded.len();
+                decoded.resize(start + size, 0);
+                if zstd::bulk::decompress_to_buffer(bytes, &mut decoded[start..]).ok() != Some(size) {
+                    return Err(format!("chunk {chunk} does not decompress to {size} bytes"));
+                }
+            } else if self.key.is_some() {
+                decoded.extend_from_slice(bytes);
             }
-            decoded.push(bytes);
         }
-        Ok(match decoded.as_slice() {
-            _ if self.is_plain() => stored,
-            [only] => only.clone(),
-            several => Bytes::from(several.concat()),
-        })
+        Ok(if self.is_plain() { stored } else { Bytes::from(decoded) })
     }
 }
 
@@ -149,8 +163,11 @@ impl RemoteStorage {
         Box::pin(async move {
             let (key, range) = (opened.log_key.clone(), opened.manifest.chunks.stored(opened.manifest.chunks.chunks_of(block)));
             let stored = storage.0.bucket.get_range(&key, range).await.map_err(|error| storage.failed(&key, &error))?;
-            let bytes =
-                storage.decode(move || opened.decode_block(block, stored)).await?.map_err(|reason| storage.damaged(&key, reason))?;
+            let buffers = opened.buffers(block, stored.len());
+            let bytes = storage
+                .decode(move || opened.decode_block(block, stored, buffers))
+                .await?
+                .map_err(|reason| storage.damaged(&key, reason))?;
             let weight = bytes.len() as u64;
             Ok((bytes, weight))
         })

@@ -61,8 +61,9 @@ impl RemoteStorage {
     async fn upload_log(&self, key: &str, mut encoder: Box<Encoder>) -> Result<Box<Encoder>, RemoteError> {
         let mut upload = self.0.bucket.upload(key);
         for block in encoder.chunks.blocks(0..u64::MAX) {
+            let buffers = encoder.buffers(block);
             let bytes;
-            (encoder, bytes) = match blocking(move || encoder.block(block).map(|bytes| (encoder, bytes))).await? {
+            (encoder, bytes) = match blocking(move || encoder.block(block, buffers).map(|bytes| (encoder, bytes))).await? {
                 Ok(encoded) => encoded,
                 Err(error) => {
                     upload.abort().await;
@@ -139,10 +140,18 @@ impl Encoder {
         Ok(Box::new(Encoder { segment, data, scan, chunks, chunk_crcs: Vec::new(), key }))
     }
 
+    /// Returns room for a block's records, for one compressed chunk, and for its stored form.
+    fn buffers(&self, block: u64) -> [Vec<u8>; 3] {
+        let size = chunks::len(self.chunks.original(self.chunks.chunks_of(block))) as usize;
+        let bound = zstd::zstd_safe::compress_bound(size) + encryption::OVERHEAD;
+        let room = |is_needed: bool| Vec::with_capacity(if is_needed { bound } else { 0 });
+        [Vec::with_capacity(size), room(self.chunks.is_compressed()), room(self.chunks.is_compressed() || self.key.is_some())]
+    }
+
     /// Returns the stored form of the next block.
-    fn block(&mut self, block: u64) -> Result<Bytes, RemoteError> {
+    fn block(&mut self, block: u64, [plain, mut compressed, mut stored]: [Vec<u8>; 3]) -> Result<Bytes, RemoteError> {
         let positions = self.chunks.original(self.chunks.chunks_of(block));
-        let plain = read(&self.data, positions.start, chunks::len(positions.clone()) as usize)?;
+        let plain = read(&self.data, positions.start, chunks::len(positions.clone()) as usize, plain)?;
         self.scan.feed(&plain).map_err(|flaw| local_damage(&self.data, flaw))?;
         if positions.end == self.chunks.file_size {
             self.scan.finish().map_err(|flaw| local_damage(&self.data, flaw))?;
@@ -152,10 +161,9 @@ impl Encoder {
             self.chunk_crcs.extend(pieces.map(crc32c::crc32c));
             return Ok(Bytes::from(plain));
         }
-        let mut stored = Vec::new();
         for chunk in pieces {
-            let compressed = self.chunks.is_compressed().then(|| chunks::compress(chunk));
-            let (chunk, start) = (compressed.as_deref().unwrap_or(chunk), stored.len());
+            let chunk = if self.chunks.is_compressed() { chunks::compress_into(chunk, &mut compressed) } else { chunk };
+            let start = stored.len();
             match &self.key {
                 Some((key, _)) => key.encrypt(chunk, &mut stored)?,
                 None => stored.extend_from_slice(chunk),
@@ -190,8 +198,8 @@ impl Encoder {
     }
 }
 
-fn read(data: &SegmentData, position: u64, len: usize) -> Result<Vec<u8>, RemoteError> {
-    let mut bytes = vec![0; len];
+fn read(data: &SegmentData, position: u64, len: usize, mut bytes: Vec<u8>) -> Result<Vec<u8>, RemoteError> {
+    bytes.resize(len, 0);
     match fs::read_at(&data.log.file, &data.log_path, &mut bytes, data.log.position + position) {
         Ok(read) if read == len => Ok(bytes),
         Ok(read) => Err(local_damage(data, Flaw { position: position + read as u64, reason: "the file ends too early".to_owned() })),
@@ -200,7 +208,7 @@ fn read(data: &SegmentData, position: u64, len: usize) -> Result<Vec<u8>, Remote
 }
 
 fn begins_compressed(data: &SegmentData) -> Result<bool, RemoteError> {
-    let head = read(data, 0, data.log.len.min(BATCH_OVERHEAD))?;
+    let head = read(data, 0, data.log.len.min(BATCH_OVERHEAD), Vec::new())?;
     Ok(BatchHeader::parse(&head).is_ok_and(|header| header.compression() != Ok(Compression::None)))
 }
 
