@@ -6,8 +6,9 @@
 
 use std::ops::Range;
 
-/// The size that Aiven advises.
-pub(crate) const DEFAULT_CHUNK_SIZE: u64 = 4 << 20;
+/// What a consumer fetches of a partition. With the 4 MiB that Aiven advises, a reader of many
+/// partitions evicts each chunk before it comes back for the rest.
+pub(crate) const DEFAULT_CHUNK_SIZE: u64 = 1 << 20;
 /// The largest chunk that an upload writes.
 pub(crate) const MAX_CHUNK_SIZE: u64 = 64 << 20;
 /// The most chunks that a manifest may list, which limits the memory for its tables.
