@@ -8,8 +8,15 @@ use bytes::Bytes;
 use tokio::sync::OnceCell;
 
 use crate::error::{Error, ErrorKind, Result, invalid};
-use crate::store::{Condition, OWN, Object, Store, Version};
+use crate::store::{Condition, Object, Store, Version};
 use crate::upload::Upload;
+
+/// The beginning of the keys of probes. Lists leave them out.
+const PROBE: &str = ".ottla-probe-";
+/// Some stores refuse every condition, even one that holds. A single refusal may be an accident.
+const PROBES: usize = 3;
+/// Longer than the time limits of a probe's requests.
+const PROBE_LIFE_MS: i64 = 3_600_000;
 
 /// Clones share their connections. A key consists of parts between slashes, none of which is empty,
 /// `.` or `..`. Requests are already repeated a few times when a method fails.
@@ -122,18 +129,39 @@ impl Bucket {
 
     /// Returns whether [`Bucket::put_if`] works. The first call writes and deletes an object.
     pub async fn honours_conditions(&self) -> Result<bool, Error> {
-        let probe = async {
-            let key = format!("{OWN}probe-{}", crate::unique());
+        self.honours_conditions.get_or_try_init(|| self.verdict()).await.copied()
+    }
+
+    async fn verdict(&self) -> Result<bool> {
+        for _ in 0..PROBES {
+            let key = format!("{PROBE}{}", crate::unique());
             let verdict = self.probe(&key).await;
-            if let (Err(error), Ok(_)) = (self.delete(&key).await, &verdict) {
+            if let (Err(error), Ok(_)) = (self.remove_probes(&key).await, &verdict) {
                 tracing::warn!("{error}");
             }
             match verdict {
-                Err(error) if error.kind == ErrorKind::Conflict || error.answer().is_some_and(|answer| answer.status == 501) => Ok(false),
-                verdict => verdict,
+                Err(error) if error.kind == ErrorKind::Conflict => {}
+                Err(error) if error.answer().is_some_and(|answer| answer.status == 501) => break,
+                Ok(false) => break,
+                verdict => return verdict,
             }
-        };
-        self.honours_conditions.get_or_try_init(|| probe).await.copied()
+        }
+        tracing::warn!("{self} does not honour conditional writes, so two clusters could claim it at once; give each its own prefix");
+        Ok(false)
+    }
+
+    /// Also deletes the objects that earlier probes have left, because of a crash or a late write.
+    async fn remove_probes(&self, own: &str) -> Result<()> {
+        let all = self.store.list(&self.whole_prefix(PROBE)?).await.unwrap_or_default();
+        self.delete(own).await?;
+        let newest_ms = all.iter().map(|object| object.modified_ms).max().unwrap_or_default();
+        for object in &all {
+            let key = object.key.strip_prefix(&*self.prefix).unwrap_or_default();
+            if key.starts_with(PROBE) && newest_ms.saturating_sub(object.modified_ms) > PROBE_LIFE_MS {
+                self.delete(key).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn probe(&self, key: &str) -> Result<bool> {
@@ -162,8 +190,7 @@ impl Bucket {
     }
 
     fn listed(&self, whole: &str, prefix: &str) -> Option<String> {
-        let is_own = |key: &str| key.strip_prefix(OWN).is_some_and(|rest| rest.starts_with("probe-"));
-        whole.strip_prefix(&*self.prefix).filter(|key| key.starts_with(prefix) && !is_own(key)).map(str::to_owned)
+        whole.strip_prefix(&*self.prefix).filter(|key| key.starts_with(prefix) && !key.starts_with(PROBE)).map(str::to_owned)
     }
 
     fn failed<'a>(&'a self, verb: &'a str, key: &'a str) -> impl Fn(Error) -> Error + 'a {

@@ -9,9 +9,6 @@ use object_store::UpdateVersion;
 
 use crate::error::Result;
 
-/// The beginning of the names that this crate uses itself. Lists leave them out.
-pub(crate) const OWN: &str = ".ottla-";
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
     pub key: String,

@@ -120,3 +120,15 @@ async fn the_probe_tells_ignored_conditions_from_an_outage() {
     memory.set_faults(|_, _| Some(Fault::IgnoreCondition));
     assert_eq!((bucket.honours_conditions().await, memory.objects().len()), (Ok(false), 0));
 }
+
+#[tokio::test]
+async fn the_probe_outlasts_a_stray_conflict_and_removes_old_probes() {
+    let (memory, mut first) = (Memory::new(), Some(Fault::Fail(ErrorKind::Conflict)));
+    for (key, at_ms) in [(".ottla-probe-left", 0), ("other", 0), (".ottla-probe-running", 86_400_000)] {
+        memory.set_clock(move || at_ms);
+        memory.insert(key, Bytes::new());
+    }
+    memory.set_faults(move |_, _| first.take());
+    assert_eq!(memory.bucket().honours_conditions().await, Ok(true));
+    assert_eq!(Vec::from_iter(memory.objects().into_keys()), [".ottla-probe-running", "other"]);
+}
