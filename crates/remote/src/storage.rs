@@ -109,6 +109,12 @@ impl RemoteStorage {
             _ => url,
         };
         let storage = RemoteStorage::from_url(url, &settings)?;
+        // The login may allow only the prefix. This also keeps the other layout's folder out of errors.
+        let prefix = &storage.0.config.prefix;
+        let top = storage.bucket().folders(prefix).await?;
+        if !prefix.is_empty() || !top.iter().any(|folder| folder == LOCAL_FOLDER) {
+            return Ok(storage);
+        }
         let folders = storage.bucket().folders(&format!("{LOCAL_FOLDER}/")).await?;
         // The folder's name could also be a prefix for the plug-in, whose keys have one more part.
         if let Some(folder) = folders.first()

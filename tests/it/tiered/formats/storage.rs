@@ -100,6 +100,17 @@ async fn custom_metadata_finds_a_segment_after_the_prefix_has_changed() {
 }
 
 #[tokio::test]
+async fn a_tool_needs_rights_only_below_the_prefix() {
+    let memory = Memory::named("formats");
+    Partition::new(".").upload(&open(&memory, "key.prefix=prod/"), 0..1).await;
+    memory.set_faults(|_, key| (!key.starts_with("prod/")).then_some(Fault::Fail(ErrorKind::Denied)));
+    for url in ["memory://formats", "memory://formats/prod"] {
+        let storage = RemoteStorage::discover(url, &settings("rsm.config.key.prefix=prod/")).await.unwrap();
+        assert_eq!(storage.list(None).await.unwrap().len(), 1);
+    }
+}
+
+#[tokio::test]
 async fn a_sweep_leaves_the_segments_of_a_longer_prefix() {
     let memory = Memory::new();
     Partition::new(".").upload(&open(&memory, "key.prefix=other-"), 0..1).await;
