@@ -96,6 +96,10 @@ def place_ottla(program: Path) -> None:
         link.symlink_to("/opt/ottla/ottla")
     (scripts / "kafka-run-class.sh").rename(native / "kafka-run-class.sh")
     (scripts / "kafka-run-class.sh").symlink_to("/opt/shims/run-class")
+    # Tests look for the jar with LocalTieredStorage, which is built into ottla.
+    jars = Path("opt/kafka-dev/core/build/dependant-testlibs")
+    jars.mkdir(parents=True)
+    (jars / "kafka-storage-dev-test-fixtures.jar").touch()
 
 
 def place_releases(releases: list[Path]) -> None:
