@@ -253,14 +253,23 @@ def damaged_objects(day: Day) -> None:
             body[len(body) // 2] ^= 1
         return Response(response.status, bytes(body), response.headers | {"Content-Length": len(body)})
 
-    for damage, suffix in itertools.product(("missing", "short", "flipped"), SUFFIXES):
-        day.fill()
-        key = [key for key in day.cluster.store.objects() if key.endswith(f".{suffix}")][-3]
+    def is_handled(key: str) -> bool:
+        # A read needs the index only if it begins inside the segment.
+        inside = int(OBJECT.search(key)[1]) + 1
+        if day.read(0, ROUNDS_SECONDS) or day.read(inside, ROUNDS_SECONDS):
+            return key in day.leader.said()
+        # The damage in another object may be in a part that no read needs.
+        return not key.endswith(".log")
+
+    day.fill()
+    day.fill()
+    cases = itertools.product(("missing", "short", "flipped"), SUFFIXES)
+    for segment, (damage, suffix) in enumerate(cases):
+        key = [key for key in day.cluster.store.objects() if key.endswith(f".{suffix}")][segment]
+        # The restart empties the caches.
         day.bring_back(day.leader)
         with day.store_answers(partial(answer, damage, key)):
-            # A broker may do without an index.
-            if day.read(0, ROUNDS_SECONDS) or suffix == "log":
-                soon(lambda key=key: day.read(0, 1) and key in day.leader.said(), f"{damage}: {key}")
+            soon(partial(is_handled, key), f"the log to name the {damage} object {key}")
         day.check_records()
 
 
@@ -390,6 +399,7 @@ def retention_is_lowered(day: Day) -> None:
     soon(lambda: records_left() * 1000 < kept_bytes + SEGMENT_BYTES, "the expiry")
     time.sleep(ROUNDS_SECONDS)
     assert records_left() * 1080 >= kept_bytes, f"only {records_left()} records are left"
+    day.configure("retention.bytes=-1")
 
 
 def move_between_disks(day: Day) -> None:

@@ -195,6 +195,8 @@ class Ledger(Partition):
             assert not lacking, f"the store lacks objects of {lacking}"
             return bool(listed)
 
+        # A deposed leader's unfinished upload stays until its offsets are uploaded anew.
+        self.send(20)
         soon(is_tidy, "a store that holds only the log")
 
     def judge(self) -> None:

@@ -1,7 +1,7 @@
 """Tiered storage together with Apache Kafka, on the same server.properties and the same store."""
 
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 
 from harness import Suite
@@ -12,12 +12,22 @@ from tiered_ledger import QUICK, SMALL_CHUNKS, Ledger
 OTHER = {"apache": "ottla", "ottla": "apache"}
 
 
-def swap(cluster: Cluster, signals: Sequence[int]) -> None:
+def swap_short(cluster: Cluster) -> None:
+    """Each program reads what the other has uploaded."""
+    (node,) = cluster.nodes
+    ledger = Ledger(cluster, node)
+    for _ in range(2):
+        ledger.fill()
+        node.restart(OTHER[node.kind])
+        ledger.check_records()
+
+
+def swap(cluster: Cluster) -> None:
     """Each program reads and expires what the other has uploaded, and ends its transaction."""
     (node,) = cluster.nodes
     ledger = Ledger(cluster, node)
     ledger.fill()
-    for turn, with_signal in enumerate(signals):
+    for turn, with_signal in enumerate((signal.SIGTERM, signal.SIGKILL)):
         ledger.send(20, "across")
         node.restart(OTHER[node.kind], with_signal)
         ledger.end("across", commits=turn % 2 == 1)
@@ -109,10 +119,9 @@ def tiered_with_apache(suite: Suite) -> None:
     def case(name: str, layout: str, kinds: list[str], test: Callable[[Cluster], None]) -> None:
         suite.test(f"tiered-{name}", partial(run, f"tiered-{name}", layout, kinds, test))
 
-    stop, kill = signal.SIGTERM, signal.SIGKILL
-    case("swap-short", "directory", ["ottla"], partial(swap, signals=[stop, stop]))
+    case("swap-short", "directory", ["ottla"], swap_short)
     for layout in ("directory", "s3", "encrypted"):
-        case(f"swap-{layout}", layout, ["apache"], partial(swap, signals=[stop, kill]))
+        case(f"swap-{layout}", layout, ["apache"], swap)
         # The first node is the controller, and each program is that in some test.
         kinds = ["ottla", "apache"] if layout == "s3" else ["apache", "ottla"]
         case(f"mixed-{layout}", layout, kinds, mixed)

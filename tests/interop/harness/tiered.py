@@ -167,7 +167,7 @@ class Cluster:
         """Runs `ottla restore`, and returns its report."""
         assert isinstance(self.store, Proxied)
         words = ["restore", "--from", self.store.url, "--config", node.config(), "--output", "json"]
-        words += ["--dry-run"] if is_dry else ["--cluster-id", self.id]
+        words += ["--dry-run"] if is_dry else ["--cluster-id", self.id, "--yes"]
         env = self.store.minio.env | {"AWS_ENDPOINT_URL": self.store.endpoint(node.id)}
         return json.loads(sh(self.suite.tool("ottla"), *words, env=env, input=b""))
 
