@@ -5,7 +5,6 @@
 mod tests;
 mod view;
 
-use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 
@@ -207,10 +206,12 @@ impl SegmentList {
     }
 
     /// Returns a finished segment with this offset in this epoch, for a replica without a history.
-    /// What follows the offset may have been lost in an unclean election. So it prefers a segment that
-    /// ends there, and then the one that reaches the latest epoch.
-    pub fn holding(&self, epoch: i32, offset: i64) -> Option<SegmentMetadata> {
-        let holding = self.finished_from(offset).filter(|entry| entry.offsets_of(epoch).is_some_and(|it| it.contains(&offset)));
-        holding.min_by_key(|entry| (entry.end_offset > offset, Reverse(entry.last_epoch))).map(|entry| self.metadata(entry))
+    /// What follows the offset may have been lost in an unclean election, and the caller then asks
+    /// again. So unless a segment ends there, `choice` picks any of them.
+    pub fn holding(&self, epoch: i32, offset: i64, choice: usize) -> Option<SegmentMetadata> {
+        let holds = |entry: &&Entry| entry.offsets_of(epoch).is_some_and(|it| it.contains(&offset));
+        let holding: Vec<&Entry> = self.finished_from(offset).filter(holds).collect();
+        let at = if holding.first()?.end_offset == offset { 0 } else { choice % holding.len() };
+        Some(self.metadata(holding[at]))
     }
 }

@@ -104,3 +104,30 @@ fn leftovers_of_a_late_upload_are_swept() {
     tiered.alter_brokers("remote.log.sweep.interval.ms=1");
     tiered.await_remote_segments("t", &[0, 10, 20]);
 }
+
+#[test]
+fn a_lost_key_costs_no_record_once_it_is_back() {
+    let file = |id: &str| {
+        format!(
+            "rsm.config.encryption.key.pairs.{id}.private.key.file={}/private.pem",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/aiven")
+        )
+    };
+    let mut tiered =
+        Tiered::formatted(1, &["rsm.config.encryption.enabled=true", &file("old"), &file("new"), "remote.log.sweep.interval.ms=1"]);
+    tiered.configure(1, &["rsm.config.encryption.key.pair.id=old", "rsm.config.encryption.key.pairs=old"]);
+    tiered.start_node(1);
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..15);
+    tiered.await_offset("t", EARLIEST_LOCAL, 10);
+    tiered.take(1).terminate();
+    tiered.configure(1, &["rsm.config.encryption.key.pair.id=new", "rsm.config.encryption.key.pairs=new"]);
+    tiered.start_node(1);
+    tiered.produce("t", 15..25);
+    tiered.await_offset("t", EARLIEST_LOCAL, 20);
+    wait_until("a read names the key", || tiered.leader("t").fetch("t", 0, 0).error_code != 0 && tiered.log(1).contains("the key 'old'"));
+    tiered.take(1).terminate();
+    tiered.configure(1, &["rsm.config.encryption.key.pairs=old,new"]);
+    tiered.start_node(1);
+    tiered.assert_has("t", 0..25);
+}

@@ -72,7 +72,7 @@ fn kafka_15241_another_history_is_not_read_or_continued() {
     assert!(garbage(unclean).is_empty());
     write(&mut list, &segment(3, 12..25, &elected), FINISHED);
     assert_eq!(view(&list, &elected, 0..40).highest_remote_offset(), 24);
-    assert_eq!(list.holding(0, 13).map(|it| it.end_offset), Some(24));
+    assert_eq!([0, 1].map(|choice| list.holding(0, 13, choice).map(|it| it.end_offset)), [Some(19), Some(24)]);
     assert_eq!(garbage(view(&list, &[(1, 16)], 25..40)), [0, 1, 2]);
 }
 

@@ -12,6 +12,7 @@ use super::lists::Lists;
 use super::status::TopicCounters;
 use super::{key_of, locked, text};
 use crate::broker::config::tiering::TieringConfig;
+use crate::common::random::Random;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::delta::MetadataDelta;
@@ -90,7 +91,8 @@ impl RemoteTier for Tier {
     fn segment_end<'a>(&'a self, partition: &'a Partition, epoch: i32, offset: i64) -> SegmentEnd<'a> {
         Box::pin(async move {
             self.lists.ready(key_of(partition)).await;
-            let Some(segment) = self.lists.with(key_of(partition), |list| list.holding(epoch, offset))? else { return Ok(None) };
+            let choice = Random::from_entropy().next_u64() as usize;
+            let Some(segment) = self.lists.with(key_of(partition), |list| list.holding(epoch, offset, choice))? else { return Ok(None) };
             let end = self.download_end(&segment).await;
             self.count(&segment.topic, |counters| {
                 counters.rebuild_requests += 1;
