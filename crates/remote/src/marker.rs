@@ -79,7 +79,8 @@ pub async fn write(storage: &RemoteStorage, marker: &Marker, condition: Conditio
     let Some(error) = bucket.put_if(&key, marker.to_bytes(), condition).await.err().filter(|it| it.kind() != ErrorKind::Conflict) else {
         return Ok(());
     };
-    let lacks_conditions = matches!(bucket.honours_conditions().await, Ok(false));
+    let is_refused = error.answer().is_some_and(|answer| matches!(answer.status, 400 | 501));
+    let lacks_conditions = is_refused && matches!(bucket.honours_conditions().await, Ok(false));
     let written = if lacks_conditions { bucket.put(&key, marker.to_bytes()).await } else { Err(error) };
     written.map_err(|error| RemoteError::Unavailable(error.to_string()))
 }
