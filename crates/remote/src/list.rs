@@ -92,6 +92,7 @@ pub struct SegmentList {
     end_offsets: HashMap<Uuid, i64>,
     /// The offsets of finished segments that a leader has begun to delete. No two ranges touch.
     deleted: Vec<Range<i64>>,
+    abandoned_uploads: u64,
 }
 
 impl SegmentList {
@@ -129,6 +130,7 @@ impl SegmentList {
                 let joined = self.deleted[touched.clone()].iter().fold(offsets, |all, it| all.start.min(it.start)..all.end.max(it.end));
                 self.deleted.splice(touched, [joined]);
             }
+            (SegmentState::CopyStarted, SegmentState::DeleteStarted) => self.abandoned_uploads += 1,
             (_, SegmentState::DeleteFinished) => {
                 self.entries.remove(at);
                 self.end_offsets.remove(&segment.id);
@@ -181,6 +183,11 @@ impl SegmentList {
 
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// Returns how many uploads were ever given up. Their objects can arrive after their deletion.
+    pub fn abandoned_uploads(&self) -> u64 {
+        self.abandoned_uploads
     }
 
     pub fn state(&self, id: Uuid) -> Option<SegmentState> {

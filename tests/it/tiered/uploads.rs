@@ -31,7 +31,9 @@ fn produce(broker: &mut Connection, numbers: Range<i64>) {
 #[test]
 fn kafka_17062_failed_uploads_cost_no_record_and_refused_deletions_no_upload() {
     let store = Memory::named("failing");
-    let (_node, mut broker) = start("failing", &[]);
+    let (_dir, data) = data_dir();
+    let dirs = ("log.dirs", data.to_str().expect("text"));
+    let (node, mut broker) = start("failing", &[dirs]);
     broker.create_topic_with("t", 1, &[("internal.segment.bytes", "11000"), ("local.retention.bytes", "1"), ("retention.bytes", "40000")]);
     produce(&mut broker, 0..25);
     wait_until("two segments have left the disk", || list_offset(&mut broker, "t", EARLIEST_LOCAL) == Some(20));
@@ -45,9 +47,16 @@ fn kafka_17062_failed_uploads_cost_no_record_and_refused_deletions_no_upload() {
     wait_until("the third has left the disk", || list_offset(&mut broker, "t", EARLIEST_LOCAL) == Some(30));
     let objects = || store.objects().keys().filter(|key| key.starts_with("t-")).count();
     assert_eq!(objects(), 3 * (3 + 5));
+    let all = store.objects();
     store.clear_faults();
     wait_until("the failed uploads are deleted", || objects() == 3 * 3);
     assert_eq!(list_offset(&mut broker, "t", EARLIEST), Some(0));
+
+    // The writes arrive late, and the next leader has nothing else to do.
+    drop(node);
+    all.into_iter().filter(|(key, _)| key.starts_with("t-")).for_each(|(key, bytes)| store.insert(&key, bytes));
+    let _node = start("failing", &[dirs, ("remote.log.sweep.interval.ms", "20")]);
+    wait_until("they are swept", || objects() == 3 * 3);
 }
 
 #[test]

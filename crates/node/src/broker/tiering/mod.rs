@@ -165,7 +165,8 @@ impl Tiering {
         let hosted = self.replicas.partition(&name.topic, name.partition).ok();
         let assigned = image.topics.partition(&name.topic, name.partition).filter(|it| it.replicas.contains(&self.broker_id()));
         let is_settled = assigned.and(image.topics.topic(&name.topic)).map(|topic| topic.id) == hosted.as_ref().map(|it| it.topic_id());
-        let has_segments = |partition: &Partition| self.tier.lists.with(key_of(partition), SegmentList::is_empty) == Ok(false);
+        let is_clean = |list: &SegmentList| list.is_empty() && list.abandoned_uploads() == 0;
+        let has_segments = |partition: &Partition| self.tier.lists.with(key_of(partition), is_clean) == Ok(false);
         let wanted = hosted.filter(|partition| is_tiered(&image, &name.topic) || has_segments(partition));
         let mut tiered = locked(&self.tiered);
         match (tiered.get(name), wanted) {

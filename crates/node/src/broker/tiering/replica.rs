@@ -105,6 +105,8 @@ struct Memory {
     needless_since_ms: BTreeMap<Uuid, u64>,
     /// When the store was first changed after the last sweep.
     unswept_since_ms: Option<u64>,
+    /// The list's count of abandoned uploads before the last sweep.
+    swept_uploads: u64,
     due_ms: Option<u64>,
     /// The last stable offset for which the next upload waits.
     awaited_offset: Option<i64>,
@@ -187,7 +189,7 @@ async fn round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut Me
     }
     let steps: &[Step] = match (role.leader_epoch, role.is_tiered) {
         (Some(_), true) => &[Step::Mend, Step::Release, Step::Expire, Step::Copy, Step::Delete, Step::Sweep],
-        (Some(_), false) => &[Step::Delete],
+        (Some(_), false) => &[Step::Delete, Step::Sweep],
         (None, true) => &[Step::Release],
         (None, false) => &[],
     };

@@ -116,6 +116,10 @@ impl Round<'_> {
 
     /// Deletes objects that the list does not have, such as those that a deposed leader wrote late.
     pub(super) async fn sweep(&mut self) -> Result<(), String> {
+        let abandoned_uploads = self.view(|view| view.list.abandoned_uploads())?;
+        if abandoned_uploads != self.memory.swept_uploads {
+            self.plan_sweep();
+        }
         let (tiering, Some(since_ms)) = (self.tiering, self.memory.unswept_since_ms) else { return Ok(()) };
         if !self.is_due(since_ms.saturating_add(tiering.setting("remote.log.sweep.interval.ms"))) {
             return Ok(());
@@ -135,16 +139,19 @@ impl Round<'_> {
                 some_wait = true;
                 continue;
             }
-            let described = if listed.is_whole { Some(tiering.storage().describe(&listed).await) } else { None };
+            let described = if listed.is_whole && self.role.is_tiered { Some(tiering.storage().describe(&listed).await) } else { None };
             let is_leftover = match described {
                 Some(Ok(segment)) => self.is_replaced(&segment).await?,
                 Some(Err(ottla_remote::RemoteError::Unavailable(cause))) => return Err(cause),
                 Some(Err(_)) => listed.start_offset < self.history.log_start_offset,
                 None => true,
             };
+            some_wait |= !is_leftover;
             leftovers.extend(is_leftover.then_some(listed));
         }
         tiering.delete_unlisted(&leftovers, &|| self.has_role()).await?;
+        // The last of those uploads may have been given up a moment ago, so one more sweep follows.
+        some_wait |= std::mem::replace(&mut self.memory.swept_uploads, abandoned_uploads) != abandoned_uploads;
         self.memory.unswept_since_ms = some_wait.then(|| self.now_ms());
         self.again_in(0);
         Ok(())
