@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla::client::admin::{IsolationLevel, OffsetSpec};
+use ottla::client::admin::{IsolationLevel, NewTopic, OffsetSpec};
 use ottla::client::config::{ClientConfig, ClientKind};
 use ottla::client::consumer::{Consumer, OffsetAndMetadata};
 use ottla::client::{Admin, ClientError, Producer, ProducerRecord};
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use super::fixture::{EARLIEST, LATEST_TIERED, Tiered, files, value, wait_for, wait_until};
-use crate::broker::{Broker, command, free_address};
+use crate::broker::{Broker, command, copy_dir, free_address};
 
 const BACKUP: [&str; 3] = ["remote.backup.enable=true", "remote.backup.interval.ms=200", "remote.log.deleted.topic.retention.ms=3600000"];
 const COMPACTED: [&str; 3] = ["remote.storage.enable=false", "local.retention.bytes=-2", "cleanup.policy=compact"];
@@ -531,6 +531,37 @@ fn a_share_group_goes_on_at_the_restored_end() {
     restore_and_start(&mut tiered, &[1]);
     tiered.produce("t", 100..101);
     assert_eq!(tiered.tool(&consume(1)).trim(), value(100));
+}
+
+#[test]
+fn the_first_format_stays_readable_and_a_damaged_version_gives_way_to_the_one_before() {
+    let mut tiered = Tiered::formatted(1, &BACKUP);
+    std::fs::remove_dir_all(tiered.data(1)).expect("removed");
+    copy_dir(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-v1"), &tiered.store());
+    assert_eq!(restore(&tiered, "--dry-run")["warnings"], json!([]));
+    let newest = files(&tiered.store()).into_iter().rfind(|path| path.to_string_lossy().contains("/metadata/")).expect("a backup");
+    std::fs::write(newest, "ottla-backup").expect("written");
+    assert!(restore_and_start(&mut tiered, &[1])["warnings"].to_string().contains("an older version is used"));
+    tiered.assert_has("state", 0..5);
+    assert_eq!(Clients::of(tiered.bootstrap()).read("t", Some("readers")), BTreeMap::from([(3, 3), (4, 4)]));
+}
+
+#[test]
+fn only_who_may_alter_the_cluster_restores_a_topic() {
+    let tiered = Tiered::start(1, &[&BACKUP[..], &[WITH_ACLS[0], "allow.everyone.if.no.acl.found=true"]].concat());
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..15);
+    let id = await_backup(&tiered, "", |it| stated(it, "t").end == 10)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+    tiered.tool("kafka-topics --delete --topic t");
+    let of_topic = format!("--topic t --bootstrap-server {}", tiered.bootstrap());
+    await_backup(&tiered, &of_topic, |_| true);
+    let configs = BTreeMap::from([("ottla.restore".to_owned(), format!("{id} 1000000 1:-5"))]);
+    let (topics, clients) = ([NewTopic { name: "t".to_owned(), configs, ..Default::default() }], Clients::of(tiered.bootstrap()));
+    let create = || format!("{:?}", clients.runtime.block_on(clients.admin().create_topics(&topics, false)));
+    assert!(create().contains("has stopped since it built its logs"));
+    tiered.tool("kafka-acls --add --allow-principal User:* --cluster --operation Create --operation Describe --operation ClusterAction");
+    assert!(create().contains("ClusterAuthorizationFailed"));
+    assert_refused(&try_restore(&tiered, &of_topic), "Alter the cluster");
 }
 
 #[test]
