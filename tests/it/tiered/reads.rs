@@ -269,6 +269,16 @@ fn kafka_14915_one_request_reads_many_remote_partitions() {
 }
 
 #[test]
+fn records_from_the_disk_overtake_a_remote_read_only_twice() {
+    let node = Node::filled(2, &[PATIENT]);
+    node.disturb(Operation::Get, ".log", Fault::Delay(Duration::from_secs(1)));
+    let mut connection = node.connect();
+    // A read that ends while the third response is made goes with the fourth.
+    let mut responses = (0..4).map(|_| connection.call(&fetch_all(&[0, 30], 1 << 20), 12));
+    assert!(responses.any(|response| !values(&response.responses[0].partitions[0]).is_empty()));
+}
+
+#[test]
 fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_none() {
     let node = Node::filled(4, &[HASTY]);
     node.disturb(Operation::Get, "/0/", HANG);

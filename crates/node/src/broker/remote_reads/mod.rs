@@ -20,6 +20,7 @@ mod round;
 mod tiers;
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -67,6 +68,9 @@ struct Place {
 struct Job {
     place: Place,
     max_bytes: usize,
+    begun: Instant,
+    /// The number of requests that have asked for it.
+    requests: AtomicUsize,
     outcome: OnceLock<Result<Read, ErrorCode>>,
     waiters: Arc<WaiterSet>,
     /// Notified when a request has got the outcome.
@@ -161,7 +165,15 @@ impl RemoteReads {
         if max_bytes == 0 || jobs.len() >= MAX_JOBS || self.account.is_over_quota(&self.config.current()) {
             return None;
         }
-        let job = Job { place, max_bytes, outcome: OnceLock::new(), waiters: Arc::default(), collected: Notify::new() };
+        let job = Job {
+            place,
+            max_bytes,
+            begun: Instant::now(),
+            requests: AtomicUsize::new(0),
+            outcome: OnceLock::new(),
+            waiters: Arc::default(),
+            collected: Notify::new(),
+        };
         let job = Arc::clone(jobs.entry(place).or_insert(Arc::new(job)));
         drop(jobs);
         tokio::spawn(boxed(Arc::clone(self).run(Arc::clone(partition), Arc::clone(&job))));

@@ -2,7 +2,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::{Job, Place, RemoteReads, duration};
 use crate::protocol::batch::BatchView;
@@ -16,6 +19,9 @@ use crate::storage::log::{FetchIsolation, ReadInfo};
 /// sockets leave some for the others.
 const SHARE_OF_MEMORY: usize = 8;
 const LEAST_ALLOWANCE_BYTES: usize = 256 << 10;
+
+/// So many responses may leave without the records of a read that is under way.
+const OVERTAKES: usize = 2;
 
 pub(crate) struct Round {
     reads: Arc<RemoteReads>,
@@ -32,6 +38,7 @@ struct Joined {
     job: Arc<Job>,
     /// What it has taken from the allowance.
     bytes: usize,
+    is_overtaken: bool,
     _registration: Registration,
 }
 
@@ -94,9 +101,17 @@ impl Round {
             // An earlier read costs nothing, so one that hangs or fails does not starve those behind it.
             let bytes = if is_new { job.max_bytes } else { 0 };
             self.allowance -= bytes;
-            self.joined.insert(at, Joined { _registration: job.waiters.register(&self.waiter), job, bytes });
+            let is_overtaken = job.requests.fetch_add(1, Ordering::Relaxed) >= OVERTAKES;
+            self.joined.insert(at, Joined { _registration: job.waiters.register(&self.waiter), job, bytes, is_overtaken });
         }
         self.joined.get(&at).map(|joined| &*joined.job)
+    }
+
+    /// Returns until when the response waits for a read that earlier ones have left behind. The time
+    /// counts from the start of the read, so one that hangs holds the other partitions up only once.
+    pub(crate) fn held_until(&self) -> Option<Instant> {
+        let awaited = self.joined.values().filter(|joined| joined.is_overtaken && joined.job.outcome.get().is_none());
+        awaited.map(|joined| joined.job.begun + self.max_wait).max().filter(|until| *until > Instant::now())
     }
 
     /// Returns whether a read that this request has started is still under way.

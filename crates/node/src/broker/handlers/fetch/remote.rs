@@ -1,7 +1,8 @@
 //! The part of a Fetch that lies below the local start of tiered partitions. A follower is told to
 //! rebuild its log, and any other reader gets records from the bucket. Source: `DelayedRemoteFetch`.
 //!
-//! Differs: records from the disk do not wait for those from the bucket, which go with a later response.
+//! Differs: records from the disk wait for those from the bucket only when two responses have left
+//! without them. Kafka always waits.
 
 use tokio::time::{Instant, timeout_at};
 
@@ -40,7 +41,7 @@ pub(super) async fn complete(
     let waiter = Waiter::new();
     let mut round = Round::new(reads, &waiter, limits.max_bytes);
     let deadline = Instant::now() + round.max_wait;
-    if fill(&mut round, context, partitions, limits, pass) {
+    if fill(&mut round, context, partitions, limits, pass) && round.held_until().is_none() {
         return;
     }
     context.send_news_to(&waiter);
@@ -49,11 +50,13 @@ pub(super) async fn complete(
         registrations.extend(partitions[registered..].iter().flatten().map(|partition| partition.register(&waiter)));
         registered = partitions.len();
         *pass = read(broker, context, partitions, limits, false);
-        if fill(&mut round, context, partitions, limits, pass) || is_over {
+        let is_due = fill(&mut round, context, partitions, limits, pass);
+        let held_until = round.held_until().filter(|_| is_due);
+        if (is_due && held_until.is_none()) || is_over {
             return;
         }
         let (asleep, _waiting) = (Instant::now(), broker.metrics.requests.waits(ctx.api));
-        is_over = timeout_at(deadline, waiter.woken()).await.is_err() || Instant::now() >= deadline;
+        is_over = timeout_at(held_until.unwrap_or(deadline).min(deadline), waiter.woken()).await.is_err() || Instant::now() >= deadline;
         ctx.waited.add(asleep.elapsed());
         context.take_news();
         partitions.extend(find(broker, broker.access(ctx), &context.wanted[registered..], limits));
