@@ -263,9 +263,9 @@ fn fetch_all(offsets: &[i64], max_bytes: i32) -> FetchRequest {
 
 #[test]
 fn kafka_14915_one_request_reads_many_remote_partitions() {
-    let node = Node::filled(4, &[PATIENT]);
-    let response = node.connect().call(&fetch_all(&[0, 5, 10, 29], 50 << 20), 12);
-    assert_eq!(response.responses[0].partitions.iter().map(|it| values(it).len()).collect::<Vec<_>>(), [10, 5, 10, 1]);
+    let node = Node::filled(12, &[PATIENT]);
+    let response = node.connect().call(&fetch_all(&[0, 5, 10, 29].repeat(3), 50 << 20), 12);
+    assert_eq!(response.responses[0].partitions.iter().map(|it| values(it).len()).collect::<Vec<_>>(), [10, 5, 10, 1].repeat(3));
 }
 
 #[test]

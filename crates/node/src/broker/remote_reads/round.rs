@@ -99,12 +99,18 @@ impl Round {
             self.allowance += self.joined.remove(&at).map_or(0, |left| left.bytes);
             let (job, is_new) = self.reads.job(partition, place, max_bytes.min(self.allowance))?;
             // An earlier read costs nothing, so one that hangs or fails does not starve those behind it.
-            let bytes = if is_new { job.max_bytes } else { 0 };
+            let bytes = if is_new { self.expected_bytes(partition, &job) } else { 0 };
             self.allowance -= bytes;
             let is_overtaken = job.requests.fetch_add(1, Ordering::Relaxed) >= OVERTAKES;
             self.joined.insert(at, Joined { _registration: job.waiters.register(&self.waiter), job, bytes, is_overtaken });
         }
         self.joined.get(&at).map(|joined| &*joined.job)
+    }
+
+    /// A read ends with its segment, so a request can start many reads of small segments.
+    fn expected_bytes(&self, partition: &Partition, job: &Job) -> usize {
+        let span = self.reads.tier.span(partition, job.place.offset).ok().flatten();
+        span.and_then(|span| usize::try_from(span.segment.size_bytes).ok()).unwrap_or(usize::MAX).clamp(1, job.max_bytes)
     }
 
     /// Returns until when the response waits for a read that earlier ones have left behind. The time
