@@ -173,6 +173,28 @@ fn kafka_15351_and_16146_no_restart_raises_the_log_start() {
 }
 
 #[test]
+fn recovery_without_the_first_snapshot_keeps_a_transaction_that_began_in_the_store() {
+    // The index shows where it began in the first case, and the next snapshot in the second.
+    for (local_start, loses_index) in [(9, false), (6, true)] {
+        let (disks, ..) = Disks::filled(local_start);
+        std::fs::write(disks.segment(local_start, "snapshot"), "torn").expect("written");
+        if loses_index {
+            std::fs::remove_file(disks.segment(9, "txnindex")).expect("removed");
+        }
+        assert_whole(&disks.start().1, local_start);
+    }
+}
+
+#[test]
+fn an_emptied_log_claims_no_remote_records_after_a_kill() {
+    let (disks, dirs, log) = Disks::filled(6);
+    dirs.checkpoint_offsets();
+    log.truncate_fully_and_start_at(50).expect("emptied");
+    drop((dirs, log));
+    assert_eq!(ends(&disks.start().1), (50, 50, 50));
+}
+
+#[test]
 fn deleted_remote_records_stay_deleted_without_the_checkpoint() {
     let (disks, dirs, log) = Disks::filled(6);
     log.delete_records_before(4).expect("deleted");

@@ -101,6 +101,32 @@ fn kafka_17801_transactions_over_many_segments_and_both_tiers_read_as_on_disk() 
 }
 
 #[test]
+fn an_abort_stays_known_when_the_disk_has_lost_its_snapshots_and_indexes() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create("t", "1", &[]);
+    let mut connection = tiered.leader("t");
+    let mut producer = Producer::new(&mut connection, "p", true);
+    for (count, commits) in [(2, true), (22, false)] {
+        (0..count).for_each(|number| assert_eq!(producer.send("t", 0, &value(number)), ErrorCode::None));
+        producer.finish(commits);
+    }
+    tiered.await_offset("t", EARLIEST_LOCAL, 21);
+    assert_eq!(tiered.take(1).terminate(), Some(0));
+    for lost in super::fixture::files(&tiered.data(1).join("t-0")) {
+        if lost.extension().is_some_and(|it| it == "snapshot" || it == "txnindex" || it == "index") {
+            std::fs::remove_file(lost).expect("removed");
+        }
+    }
+    tiered.start_node(1);
+    for offset in [0, 11, 21] {
+        let request = FetchRequest { isolation_level: 1, ..fetch_request("t", 0, offset) };
+        let data =
+            wait_for("records", || Some(only_partition(tiered.leader("t").call(&request, 12))).filter(|it| !bytes_of(it).is_empty()));
+        batches(&data).into_iter().for_each(|(offset, _, is_dropped)| assert_eq!(is_dropped, offset > 2, "offset {offset}"));
+    }
+}
+
+#[test]
 fn kafka_15388_gaps_from_former_compaction_read_as_on_disk() {
     let node = Node::start(&[PATIENT, SMALL_CHUNKS, ("log.cleaner.backoff.ms", "50")]);
     node.create(1);

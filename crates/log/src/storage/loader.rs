@@ -35,7 +35,7 @@ use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
 use super::fs;
 use super::log::{AppendOrigin, LogOptions};
-use super::producer_state::ProducerState;
+use super::producer_state::{ProducerState, snapshot_producers};
 use super::segment::{
     Boundary, DELETED_SUFFIX, Found, INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker,
     producer_batch, segment_path,
@@ -173,6 +173,7 @@ impl LogLoader<'_> {
         };
         let had_epochs = epochs.latest().is_some();
         let txn_indexes = if self.has(TXN_INDEX_LIST) { TxnIndexList::read(self.dir())? } else { TxnIndexList::default() };
+        self.salvage_first_snapshot(&found, &epochs)?;
         let mut segments = self.open_segments(found, &txn_indexes, &mut epochs)?;
         if !had_epochs {
             epochs = LeaderEpochs::new(self.dir());
@@ -270,6 +271,37 @@ impl LogLoader<'_> {
             unsynced_tail: self.unsynced_tail,
             txn_indexes,
         })
+    }
+
+    /// Replaces a lost snapshot at the first segment of a log that may be tiered. No batch here shows
+    /// where a transaction began in the store. The transaction indexes and the later snapshots do,
+    /// until recovery rebuilds them.
+    fn salvage_first_snapshot(&self, found: &[PathBuf], epochs: &LeaderEpochs) -> Result<(), StorageError> {
+        let bases = segment_base_offsets(found);
+        let start = epochs.earliest().map_or(0, |(_, start)| start).max(self.options.log_start_offset);
+        let Some(&first) = bases.first().filter(|first| start < **first && !self.options.config.cleanup_policy.compact) else {
+            return Ok(());
+        };
+        let mut producers = self.new_producer_state()?;
+        if producers.read_snapshot(first)?.is_some() {
+            return Ok(());
+        }
+        let mut aborted = Vec::new();
+        for &base_offset in &bases {
+            self.open(base_offset)?.collect_aborted(first, first, &mut aborted)?;
+        }
+        let mut open: Vec<(i64, i64)> = aborted.iter().map(|txn| (txn.producer_id, txn.first_offset)).collect();
+        for offset in found.iter().filter_map(|path| ProducerState::snapshot_offset(path)).filter(|offset| *offset > first) {
+            let later = producers.read_snapshot(offset)?.and_then(|content| snapshot_producers(&content).ok()).unwrap_or_default();
+            open.extend(later.iter().filter_map(|it| Some((it.producer_id, it.current_txn_first_offset?))));
+        }
+        open.retain(|(_, first_offset)| (0..first).contains(first_offset));
+        if open.is_empty() {
+            return Ok(());
+        }
+        tracing::warn!(dir = %self.dir().display(), offset = first, "rebuilding a missing or damaged producer snapshot");
+        self.listing_is_stale.set(true);
+        producers.store_snapshot(first, &self.new_producer_state()?.into_snapshot(open.into_iter()))
     }
 
     /// Writes the log start down before rebuilt epochs, which begin at the first segment, could pass for it.

@@ -161,6 +161,10 @@ impl Log {
         self.delete_files(writer, old.into_values().rev())?;
         self.epochs().clear()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
+        if self.is_tiered() {
+            // The old entry would claim remote records before the new segment.
+            self.dir_health.checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, offset)?;
+        }
         segment.create_files()?;
         fs::sync_dir(&self.dir())
     }

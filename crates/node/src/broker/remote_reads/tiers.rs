@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_remote::list::Span;
-use ottla_remote::{RemoteError, RemoteStorage};
+use ottla_remote::{AbortedTxn, RemoteError, RemoteStorage};
 
+use crate::broker::share::is_abort_marker;
 use crate::broker::tiering::Tier;
 use crate::protocol::batch::Batches;
 use crate::protocol::error_code::ErrorCode;
@@ -17,8 +18,10 @@ use crate::replication::partition::Partition;
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::log::{AbortedTransaction, FetchIsolation, Log, MAX_TIMESTAMP, TimestampAndOffset};
 
+/// The search for a marker reads this much at a time.
+const SEARCH_BYTES: usize = 256 << 10;
+
 /// Whole batches.
-#[derive(Default)]
 pub(super) struct Read {
     pub(super) records: Bytes,
     /// Empty unless the reader wants only committed records.
@@ -60,18 +63,34 @@ impl<'a> Tiers<'a> {
     }
 
     /// Returns batches from the one that holds `offset` on: at least one, and else at most `max_bytes`.
-    pub(super) async fn read(&self, mut offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Read, Failure> {
+    pub(super) async fn read(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Read, Failure> {
+        let (records, span) = self.batches(offset, max_bytes, isolation).await?;
+        let in_transaction = || Batches::new(&records).map_while(Result::ok).filter(|batch| batch.header().is_transactional());
+        let is_committed = isolation == FetchIsolation::TransactionCommitted;
+        let Some(to) = is_committed.then(|| in_transaction().last().map(|batch| batch.header().next_offset())).flatten() else {
+            return Ok(Read { records, aborted: Vec::new() });
+        };
+        let mut aborted = self.aborted(span.as_ref().map_or(offset, |span| span.start_offset), to).await?;
+        if let Some(span) = span {
+            self.add_forgotten(&span, to, &mut aborted).await?;
+        }
+        Ok(Read { records, aborted })
+    }
+
+    /// Returns the batches of a read, and their span unless they are from the disk.
+    async fn batches(&self, mut offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<(Bytes, Option<Span>), Failure> {
         let is_committed = isolation == FetchIsolation::TransactionCommitted;
         let end = if is_committed { self.log.last_stable_offset() } else { self.log.high_watermark() };
-        let records = loop {
+        loop {
             if offset >= end {
-                return Ok(Read::default());
+                return Ok((Bytes::new(), None));
             }
             if offset >= self.log.local_log_start_offset() {
-                break self.log.read_verified_up_to(offset, max_bytes, isolation).map_err(|error| match error {
+                let records = self.log.read_verified_up_to(offset, max_bytes, isolation).map_err(|error| match error {
                     ReadError::Storage(error) => self.disk_failed(&error),
                     ReadError::OffsetOutOfRange { .. } => ErrorCode::ReplicaNotAvailable.into(),
                 })?;
+                return Ok((records, None));
             }
             let span = self.span_at(offset)?;
             let next = span.end_offset + 1;
@@ -83,18 +102,44 @@ impl<'a> Tiers<'a> {
                     {
                         self.storage.prefetch(&following.segment);
                     }
-                    break batches.records;
+                    return Ok((batches.records, Some(span)));
                 }
                 // Compaction removed the rest of the segment before the topic was tiered.
                 _ => offset = next,
             }
-        };
-        let in_transaction = || Batches::new(&records).map_while(Result::ok).filter(|batch| batch.header().is_transactional());
-        let aborted = match is_committed.then(|| in_transaction().last().map(|batch| batch.header().next_offset())).flatten() {
-            Some(to) => self.aborted(offset, to).await?,
-            None => Vec::new(),
-        };
-        Ok(Read { records, aborted })
+        }
+    }
+
+    /// Adds the aborts before `to` that the span's manifest has and later indexes lack. A replica that
+    /// has lost its producer snapshots cannot index where a transaction began in the store.
+    async fn add_forgotten(&self, span: &Span, to: i64, found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
+        let Some(listed) = self.storage.aborted_txns(&span.segment).await.map_err(of_segment(span))? else { return Ok(()) };
+        for txn in &listed[listed.partition_point(|txn| txn.last_offset <= span.end_offset)..] {
+            let known = AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
+            if txn.first_offset < to && !found.contains(&known) && self.is_aborted_here(span, txn).await? {
+                found.retain(|other| other.producer_id != txn.producer_id || other.first_offset < txn.first_offset);
+                found.push(known);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether this log too aborts a transaction that is open after `span`. Its history can
+    /// leave the uploader's with a new epoch, and the producer's next marker from there on decides.
+    async fn is_aborted_here(&self, span: &Span, txn: &AbortedTxn) -> Result<bool, Failure> {
+        let epoch_end = self.log.epoch_of(span.end_offset).and_then(|epoch| self.log.end_offset_for_epoch(epoch));
+        let mut offset = epoch_end.map_or(span.end_offset + 1, |(_, end)| end.min(txn.last_offset));
+        while offset <= txn.last_offset {
+            let (records, _) = self.batches(offset, SEARCH_BYTES, FetchIsolation::HighWatermark).await?;
+            let batches = || Batches::new(&records).map_while(Result::ok);
+            if let Some(marker) = batches().find(|batch| batch.header().is_control() && batch.header().producer_id == txn.producer_id) {
+                return Ok(is_abort_marker(marker.bytes()));
+            }
+            let Some(last) = batches().last() else { break };
+            offset = last.header().next_offset();
+        }
+        // A replica that has not seen the marker yet must not show the records.
+        if offset <= txn.last_offset { Err(ErrorCode::ReplicaNotAvailable.into()) } else { Ok(false) }
     }
 
     /// Returns the aborted transactions that overlap `from..to`. A manifest may list them too, but

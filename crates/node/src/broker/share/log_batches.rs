@@ -108,7 +108,7 @@ pub(super) fn is_marker(log: &Log, offset: i64) -> bool {
     !read.first_entry_incomplete && header.is_some_and(|header| header.is_control() && header.base_offset == offset)
 }
 
-fn is_abort_marker(bytes: &[u8]) -> bool {
+pub(in crate::broker) fn is_abort_marker(bytes: &[u8]) -> bool {
     let Ok(view) = BatchView::parse(bytes) else { return false };
     let first = view.records().next().and_then(Result::ok).and_then(|record| record.key);
     first.as_deref().and_then(ControlRecordType::parse) == Some(ControlRecordType::Abort)
