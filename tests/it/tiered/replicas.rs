@@ -1,5 +1,7 @@
 //! The replicas of tiered partitions: rebuilds, early rolls, repairs, and brokers without the store.
 
+use ottla::protocol::error_code::ErrorCode;
+
 use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, wait_until};
 
 const KEEPS_ALL: &str = "local.retention.bytes=-2";
@@ -109,6 +111,53 @@ fn kafka_15241_a_replica_follows_an_unclean_leader_from_below_its_local_start() 
     await_isr(&tiered, "t", &[1, 2]);
     stop(&mut tiered, 2);
     tiered.assert_has("t", 0..35);
+}
+
+#[test]
+fn an_empty_replica_that_is_elected_continues_after_the_store() {
+    let mut tiered = Tiered::start(3, &[]);
+    tiered.create("t", "1:2", &["unclean.leader.election.enable=true"]);
+    tiered.fill("other", "3");
+    stop(&mut tiered, 2);
+    tiered.produce("t", 0..30);
+    tiered.produce("t", 1030..1035);
+    tiered.await_offset("t", EARLIEST_LOCAL, 30);
+    stop(&mut tiered, 1);
+    tiered.start_node(2);
+    assert_eq!((tiered.offset("t", EARLIEST), tiered.offset("t", -1)), (0, 30));
+    tiered.produce("t", 30..33);
+    tiered.start_node(1);
+    await_isr(&tiered, "t", &[1, 2]);
+    stop(&mut tiered, 2);
+    tiered.assert_has("t", 0..33);
+}
+
+#[test]
+fn the_only_replica_waits_for_the_store_after_it_has_lost_its_log() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create("empty", "1", &[]);
+    for topic in ["t", "given-up"] {
+        tiered.fill(topic, "1");
+    }
+    stop(&mut tiered, 1);
+    for lost in ["t-0", "given-up-0"] {
+        std::fs::remove_dir_all(tiered.data(1).join(lost)).expect("removed");
+    }
+    let away = tiered.dir.path().join("away");
+    std::fs::rename(tiered.store(), &away).expect("renamed");
+    std::fs::write(tiered.store(), "").expect("written");
+    tiered.start_node(1);
+    tiered.produce("empty", 0..1);
+    tiered.await_log(1, "the leader has an empty log");
+    // OFFSET_OUT_OF_RANGE would reset the consumer.
+    assert_eq!(tiered.node(1).connect().fetch("t", 0, 20).error_code, ErrorCode::NotLeaderOrFollower.code());
+    tiered.alter("given-up", "remote.storage.enable=false,remote.log.delete.on.disable=true");
+    assert_eq!(tiered.offset("given-up", -1), 0);
+
+    std::fs::remove_file(tiered.store()).expect("removed");
+    std::fs::rename(away, tiered.store()).expect("renamed");
+    tiered.produce("t", 30..32);
+    tiered.assert_has("t", 0..32);
 }
 
 #[test]

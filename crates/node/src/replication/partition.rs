@@ -51,6 +51,7 @@ pub use isr::AcceptedIsr;
 pub use reads::{FetchOutcome, FetchParams};
 use state_lock::StateLock;
 use syncs::SyncState;
+use tiering::Standing;
 
 /// Why a partition refused an append.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -125,6 +126,7 @@ struct State<L> {
     deposed_ms: Option<u64>,
     /// The other replicas of a partition that this broker leads. `None` if there are none.
     followers: Option<Mutex<Followers>>,
+    standing: Standing,
 }
 
 impl<L: ReplicaLog> Partition<L> {
@@ -140,7 +142,8 @@ impl<L: ReplicaLog> Partition<L> {
         // A failure has taken the directory offline.
         let gaps = log.as_ref().filter(|_| registration.replicas.len() > 1).and_then(|log| log.unexplained_gaps().ok());
         let disk = log.as_ref().and_then(|log| log.disk());
-        let state = State { log, registration, gone: false, leading_since: None, deposed_ms: None, followers: None };
+        let state =
+            State { log, registration, gone: false, leading_since: None, deposed_ms: None, followers: None, standing: Standing::Unknown };
         let partition = Partition {
             host: Arc::clone(host),
             topic_partition,
@@ -484,8 +487,9 @@ impl<L: ReplicaLog> State<L> {
     /// Begins, continues or ends the leadership of this broker, as the registration says. `is_new`
     /// is false if the registration has the partition epoch that was known already.
     fn take_role(&mut self, host: &Host, is_new: bool) -> Result<(), StorageError> {
+        self.standing = self.next_standing(host);
         let registration = &self.registration;
-        let leads = registration.leader == host.broker_id && host.is_registered();
+        let leads = registration.leader == host.broker_id && host.is_registered() && self.standing != Standing::AwaitsStore;
         let Some(log) = self.log.as_ref().filter(|_| leads) else {
             if self.leading_since.take().is_some() {
                 self.deposed_ms = Some(host.clock.monotonic_ms());

@@ -195,6 +195,16 @@ impl<'a> View<'a> {
         self.list.deleted.iter().find(|deleted| deleted.contains(&hole.start)).map(|deleted| deleted.end.min(hole.end))
     }
 
+    /// For an empty log that is about to lead in `leader_epoch`: returns its new start, and the last
+    /// segment of the latest history. Returns `None` if that has nothing beyond this log.
+    pub fn inheritance(self, leader_epoch: i32) -> Option<(i64, SegmentMetadata)> {
+        let earlier = || self.list.finished_from(0).filter(|entry| entry.last_epoch < leader_epoch);
+        // Of equal ones this takes the newest upload.
+        let last = earlier().rev().max_by_key(|entry| (entry.last_epoch, entry.end_offset)).filter(|last| !self.is_passed(last))?;
+        let start = earlier().map(|entry| entry.start_offset).min()?;
+        Some((start.max(self.log_start_offset), self.list.metadata(last)))
+    }
+
     /// Applies retention to both tiers. `local` has the base offset and size of each local segment.
     pub fn expiry(self, retention: Retention, local: &[(i64, u64)], now_ms: i64) -> Expiry {
         let parts: Vec<Part<'_>> = self.chain(self.log_start_offset).collect();

@@ -67,7 +67,7 @@ fn shard_of((topic_id, partition): Key, count: usize) -> i32 {
     partition_for_key(&partitioning_key(topic_id, partition), count)
 }
 
-fn not_ready() -> String {
+pub(super) fn not_ready() -> String {
     format!("{METADATA_TOPIC} has not been read yet")
 }
 

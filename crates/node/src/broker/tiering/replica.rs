@@ -3,6 +3,7 @@
 //! an election or a move between disks (KAFKA-16711).
 
 mod copy;
+mod empty_leader;
 mod expiry;
 mod holes;
 
@@ -64,6 +65,7 @@ impl Replica {
 /// deletions still gets uploads.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
+    Inherit,
     Mend,
     Release,
     Expire,
@@ -75,6 +77,7 @@ enum Step {
 impl Step {
     fn effect_of_failure(self) -> &'static str {
         match self {
+            Step::Inherit => "the leader has an empty log, and serves nobody until it knows the remote records",
             Step::Mend => "old records cannot be read",
             Step::Release => "segments stay on the disk",
             Step::Expire => "retention is not applied",
@@ -177,12 +180,18 @@ async fn becomes_stable(partition: &Partition, offset: Option<i64>) {
 
 async fn round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut Memory) {
     let partition = &replica.partition;
-    let log = partition.check_disk().and_then(|()| role.leader_epoch.map_or_else(|| partition.log(), |epoch| partition.leader_log(epoch)));
+    let inherits = !partition.is_stalled() && partition.awaits_store();
+    let serving_epoch = role.leader_epoch.filter(|_| !inherits);
+    let log = partition.check_disk().and_then(|()| serving_epoch.map_or_else(|| partition.log(), |epoch| partition.leader_log(epoch)));
     let Some(log) = log.ok().filter(|log| log.is_tiered() == role.is_tiered) else {
         memory.due_ms = Some(tiering.clock.monotonic_ms() + tiering.interval().as_millis() as u64);
         return;
     };
     let mut round = Round { tiering, replica, role, history: log.history(), log, local: Vec::new(), highest_remote_offset: -1, memory };
+    if inherits {
+        return round.take(Step::Inherit).await;
+    }
+    round.memory.failures.remove(&Step::Inherit);
     if round.look().is_err() {
         tiering.tier.lists.ready(key_of(partition)).await;
         return replica.wake();
@@ -277,6 +286,7 @@ impl Round<'_> {
         }
         // Thousands of rounds may wait at a time, and most steps have nothing to do.
         let result = match step {
+            Step::Inherit => Box::pin(self.inherit()).await,
             Step::Mend => Box::pin(self.mend()).await,
             Step::Release => Box::pin(self.release()).await,
             Step::Expire => Box::pin(self.expire()).await,

@@ -77,7 +77,7 @@ impl Tier {
         locked(&self.counters).retain(|topic, _| image.topics.topic(topic).is_some());
     }
 
-    async fn download_end(&self, segment: &SegmentMetadata) -> Result<RemoteEnd, RemoteError> {
+    pub(super) async fn download_end(&self, segment: &SegmentMetadata) -> Result<RemoteEnd, RemoteError> {
         let storage = &self.settings.storage;
         Ok(RemoteEnd {
             next_offset: segment.end_offset + 1,

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::Partition;
+use super::tiering::Standing;
 use crate::protocol::error_code::ErrorCode;
 use crate::replication::leader::{FollowerFetch, Moment, Reader};
 use crate::replication::replica_log::ReplicaLog;
@@ -57,7 +58,7 @@ impl<L: ReplicaLog> Partition<L> {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
             // The log of a replaced process stands still, and would call good positions out of range.
-            if state.gone || !self.host.is_registered() {
+            if state.gone || !self.host.is_registered() || state.standing == Standing::AwaitsStore {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
             state.log.clone().ok_or(ErrorCode::KafkaStorageError)?

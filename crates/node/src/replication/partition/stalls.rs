@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_log::internal::Stall;
 
+use super::tiering::Standing;
 use super::{Partition, State};
 use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration};
 use crate::protocol::error_code::ErrorCode;
@@ -60,7 +61,15 @@ impl<L: ReplicaLog> Partition<L> {
         } else {
             let known = known();
             let (gone, registration) = (known.is_none(), known.unwrap_or_else(unassigned));
-            if !self.state.replace(State { log: None, registration, gone, leading_since: None, deposed_ms: None, followers: None }) {
+            if !self.state.replace(State {
+                log: None,
+                registration,
+                gone,
+                leading_since: None,
+                deposed_ms: None,
+                followers: None,
+                standing: Standing::Unknown,
+            }) {
                 // The next call tries the lock again.
                 return false;
             }

@@ -2,15 +2,74 @@
 //! follower.
 
 use ottla_log::internal::tier::RemoteEnd;
+use ottla_remote::records::METADATA_TOPIC;
 
-use super::{Partition, PartitionAppendError};
+use super::{Partition, PartitionAppendError, State};
+use crate::metadata::image::LeaderRecoveryState;
 use crate::protocol::batch::Batches;
 use crate::protocol::error_code::ErrorCode;
 use crate::replication::follower::Position;
 use crate::replication::gaps::Gaps;
+use crate::replication::host::Host;
+use crate::replication::replica_log::ReplicaLog;
 use crate::storage::errors::{AppendError, ReadError};
 
+/// Whether an empty log means that a tiered partition has no records. A replica is also empty when it is
+/// new, has lost its disk, was cut below its local start, or was killed during a rebuild.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Standing {
+    Unknown,
+    /// It follows in the ISR, so it has all committed records.
+    InSync,
+    /// It was elected, and serves nobody until it knows what the store has.
+    AwaitsStore,
+    /// It was elected, and has taken what the store has.
+    Compared,
+}
+
+impl<L: ReplicaLog> State<L> {
+    pub(super) fn next_standing(&self, host: &Host) -> Standing {
+        let registration = &self.registration;
+        let Some(log) = self.log.as_ref().filter(|log| log.is_tiered() && host.is_registered()) else { return Standing::Unknown };
+        if registration.leader != host.broker_id {
+            return if registration.has_leader() && registration.isr.contains(&host.broker_id) {
+                Standing::InSync
+            } else {
+                Standing::Unknown
+            };
+        }
+        let is_clean = self.standing == Standing::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
+        let is_trusted = is_clean || self.standing == Standing::Compared || self.leading_since.is_some() || registration.leader_epoch == 0;
+        let must_ask = !is_trusted && log.log_start_offset() == log.log_end_offset() && host.image().topics.topic(METADATA_TOPIC).is_some();
+        if must_ask { Standing::AwaitsStore } else { Standing::Unknown }
+    }
+}
+
 impl Partition {
+    /// Returns whether this broker was elected with an empty log, and waits for [`Partition::lead_after`].
+    pub(crate) fn awaits_store(&self) -> bool {
+        self.state().standing == Standing::AwaitsStore
+    }
+
+    /// Begins to lead in `leader_epoch`, after the remote records with this start and end if there are any.
+    pub(crate) fn lead_after(&self, leader_epoch: i32, remote: Option<(i64, RemoteEnd)>) -> Result<(), ErrorCode> {
+        self.check_disk()?;
+        let begun = {
+            let mut state = self.state_mut();
+            state.check_leader_epoch(leader_epoch)?;
+            if state.gone || state.standing != Standing::AwaitsStore {
+                return Ok(());
+            }
+            let log = state.log.clone().ok_or(ErrorCode::KafkaStorageError)?;
+            remote.filter(|_| log.is_tiered()).map_or(Ok(()), |(start, end)| log.continue_after(start, &end)).and_then(|()| {
+                state.standing = Standing::Compared;
+                state.take_role(&self.host, true)
+            })
+        };
+        self.wake_all();
+        begun.inspect_err(|error| self.log_failed(error)).map_err(|_| ErrorCode::KafkaStorageError)
+    }
+
     /// Moves the log start forward to `offset`, durably, if this broker leads in `leader_epoch`.
     pub(crate) fn expire_before(&self, leader_epoch: i32, offset: i64) -> Result<(), ErrorCode> {
         self.check_disk()?;

@@ -141,6 +141,9 @@ impl Replicas {
             partition.set_offline();
             return true;
         }
+        if config.is_none() && partition.awaits_store() {
+            partition.update(&partition.registration());
+        }
         let was_refused = self.tiers.set_refused(key_of(partition), false);
         if was_refused {
             match self.open_log(name, topic, &partition.registration(), image) {

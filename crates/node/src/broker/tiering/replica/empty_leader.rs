@@ -1,0 +1,42 @@
+//! Has a replica that was elected with an empty log continue after the records in the store.
+//!
+//! Differs: in Kafka it gives their offsets out again, and then deletes all remote segments.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::{Round, SEARCHES};
+use crate::broker::tiering::lists::not_ready;
+use crate::broker::tiering::{key_of, text};
+
+/// A list that takes longer counts as a failure, so that the operator hears of it.
+const LIST_PATIENCE: Duration = Duration::from_secs(10);
+
+impl Round<'_> {
+    pub(super) async fn inherit(&mut self) -> Result<(), String> {
+        // The metadata here is about to follow the partition's, which wakes this task.
+        let Some(leader_epoch) = self.role.leader_epoch else { return Ok(()) };
+        let (tiering, partition) = (self.tiering, Arc::clone(&self.replica.partition));
+        timeout(LIST_PATIENCE, tiering.tier.lists.ready(key_of(&partition))).await.map_err(|_| not_ready())?;
+        let _turn = tiering.limits.searches.turn(SEARCHES).await;
+        self.catch_up().await?;
+        let mut remote = None;
+        if let Some((start, segment)) = self.view(|view| view.inheritance(leader_epoch))? {
+            let advice = |error| format!("{error}; mend the store, or give its records up by switching the topic's tiering off");
+            let end = tiering.tier.download_end(&segment).await.map_err(advice)?;
+            let start = end.epochs()?.first().map_or(start, |&(_, known)| start.max(known));
+            tracing::warn!(
+                "{}: this replica was elected with an empty log, so it continues after the offsets {start} to {} in the store; any later \
+                 records are lost",
+                partition.topic_partition(),
+                segment.end_offset
+            );
+            remote = Some((start, end));
+        }
+        tiering.limits.on_disk(move || partition.lead_after(leader_epoch, remote).map_err(|code| text(code.message()))).await?;
+        self.again_in(0);
+        Ok(())
+    }
+}
