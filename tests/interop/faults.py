@@ -220,7 +220,26 @@ def full_disk(suite):
         broker.start()
         broker.expect_all("after", 2)
         broker.stop()
+
+    def tiered() -> None:
+        """Producers stop before an outage of the store fills the disk, so that the uploads can free it afterwards."""
+        disk, store = Disk.in_memory(suite, "small-tiered", "24m"), os.path.join(suite.work, "full-tiered-store")
+        broker = OnDisk(suite, "full-tiered", disk, "remote.log.storage.system.enable=true", f"rsm.config.storage.url={store}",
+                        "log.remote.storage.enable=true", "log.roll.ms=1", "remote.log.manager.task.interval.ms=200")
+        disk.run(f"mkdir -p {store} && mount -t tmpfs -o ro tmpfs {store}")
+        broker.expect({"ok"}, "create", "probed", "4")
+        for _ in range(2):
+            broker.expect_all("probed", 4)
+        there = broker.on_disk("probed")
+        assert there
+        disk.run(f"fallocate -l $(($(df -k --output=avail {disk.path} | tail -1) - 1000))K {disk.path}/filler")
+        wait_for(lambda: "is almost full" in broker.said(), "the broker's error")
+        broker.expect({f"{p} {'KAFKA_STORAGE_ERROR' if p in there else 'ok'}" for p in "0123"}, "probe", "probed")
+        disk.run(f"umount -l {store}")
+        wait_for(lambda: set(broker.ask("probe", "probed")) == {f"{p} ok" for p in range(4)}, "writes after the uploads")
+        broker.stop()
     suite.test("full-disk", body)
+    suite.test("full-tiered-disk", tiered)
     suite.test("full-metadata-disk", metadata)
 
 

@@ -8,13 +8,14 @@ use ottla::common::topic_partition::TopicPartition;
 use ottla::common::uuid::Uuid;
 use ottla::protocol::batch::{BatchBuilder, ControlRecord};
 use ottla::protocol::compression::Compression;
-use ottla::storage::check::{Checker, Finding, repair};
+use ottla::storage::check::{CheckedLog, Checker, Finding, repair, restore};
 use ottla::storage::checkpoint::{LEADER_EPOCH_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, read_offsets};
 use ottla::storage::config::LogConfig;
 use ottla::storage::errors::ReadError;
 use ottla::storage::log::{AbortedTransaction, AppendOrigin, FetchIsolation, Log};
 use ottla::storage::log_dirs::{LogDirs, LogDirsOptions};
 use ottla::storage::meta_properties::MetaProperties;
+use ottla_log::internal::accept_loss;
 use ottla_log::internal::tier::{RemoteEnd, TierConfig};
 use proptest::prelude::*;
 
@@ -345,6 +346,38 @@ fn an_offline_repair_keeps_the_epochs_and_transactions_of_remote_records() {
     repair(&check().0).expect("repaired");
     assert_eq!(check().1, [""; 0]);
     assert_whole(&disks.start().1, 6);
+}
+
+fn checked(disks: &Disks) -> Vec<CheckedLog> {
+    let mut report = |_: Finding| {};
+    let mut checker = Checker::new(&mut report, &|_| {});
+    checker.check_dir(&disks.path("a")).expect("read");
+    std::mem::take(&mut checker.logs)
+}
+
+#[test]
+fn accepting_the_loss_of_a_marker_keeps_the_remote_records_and_their_abort() {
+    let (disks, dirs, _log) = Disks::filled(9);
+    dirs.shutdown(1);
+    let mut bytes = std::fs::read(disks.segment(9, "log")).expect("read");
+    bytes[batch(&["plain"]).len() + 65] ^= 1;
+    std::fs::write(disks.segment(9, "log"), bytes).expect("written");
+    assert_eq!(accept_loss(&checked(&disks)[0]).expect("accepted")[0].offsets, 10..11);
+    assert_whole(&disks.start().1, 9);
+}
+
+#[test]
+fn restoring_cut_records_keeps_the_remote_records_and_their_abort() {
+    for cut in [6, 8] {
+        let (disks, dirs, log) = Disks::filled(6);
+        log.truncate_keeping_committed(cut).expect("cut");
+        log.append_as_leader(&batch(&["other"]), 4, AppendOrigin::Client).expect("appended");
+        dirs.shutdown(1);
+        let mut paths = std::fs::read_dir(disks.path("a")).expect("listed").map(|entry| entry.expect("listed").path());
+        let stray = paths.find(|path| path.to_string_lossy().ends_with("-stray")).expect("set aside");
+        assert_eq!(restore(&stray, &checked(&disks)).expect("restored"), 12);
+        assert_whole(&disks.start().1, 6);
+    }
 }
 
 #[test]

@@ -105,6 +105,8 @@ pub struct Partition<L = Log> {
     sync_state: SyncState,
     /// Set after each change that can leave a follower or the high watermark behind the log's end.
     may_lag: AtomicBool,
+    /// Clients may not append, because uploads need the disk's last space.
+    pub(super) spares_disk: AtomicBool,
     /// 0 for no limit.
     max_decompressed_message_bytes: AtomicU32,
     state: StateLock<State<L>>,
@@ -152,6 +154,7 @@ impl<L: ReplicaLog> Partition<L> {
             follower_waiters: Arc::default(),
             sync_state: SyncState::default(),
             may_lag: AtomicBool::new(true),
+            spares_disk: AtomicBool::new(false),
             max_decompressed_message_bytes: AtomicU32::new(0),
             state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
@@ -444,6 +447,9 @@ impl Partition {
         append: LeaderAppend,
         required_acks: i16,
     ) -> Result<AppendInfo, PartitionAppendError> {
+        if self.spares_disk.load(Ordering::Relaxed) {
+            return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
+        }
         let limit = self.max_decompressed_message_bytes();
         self.append(required_acks, i32::MAX, |log, leader_epoch| log.append_inspected(records, content, limit, leader_epoch, append))
     }

@@ -14,6 +14,7 @@
 
 mod changes;
 mod tiers;
+mod upload_room;
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};

@@ -20,6 +20,8 @@ pub(super) struct Limits {
     pub(super) deletions: Pool,
     /// Listings, and the checks before segments leave the disk.
     pub(super) searches: Pool,
+    /// Empty leaders that catch up with their lists. A store that hangs must not hold them up.
+    pub(super) elections: Pool,
     disk: Pool,
     uploaded: Mutex<TokenBucket>,
 }

@@ -5,6 +5,7 @@
 //! that its directory is lost, so other replicas lead and Metadata lists this one as offline.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -34,6 +35,8 @@ pub(crate) type TierConfigs = Box<dyn Fn(&MetadataImage, &str) -> TierConfig + S
 pub(super) struct Tiers {
     configs: Option<TierConfigs>,
     remote: OnceLock<Arc<dyn RemoteTier>>,
+    /// Some partitions refuse appends; see [`Replicas::keep_room_for_uploads`].
+    pub(super) spares_disk: AtomicBool,
     /// The lock is a leaf.
     state: Mutex<State>,
 }

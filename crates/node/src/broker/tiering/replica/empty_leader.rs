@@ -20,10 +20,12 @@ impl Round<'_> {
         let Some(leader_epoch) = self.role.leader_epoch else { return Ok(()) };
         let (tiering, partition) = (self.tiering, Arc::clone(&self.replica.partition));
         timeout(LIST_PATIENCE, tiering.tier.lists.ready(key_of(&partition))).await.map_err(|_| not_ready())?;
-        let _turn = tiering.limits.searches.turn(SEARCHES).await;
+        let turn = tiering.limits.elections.turn(SEARCHES).await;
         self.catch_up().await?;
+        drop(turn);
         let mut remote = None;
         if let Some((start, segment)) = self.view(|view| view.inheritance(leader_epoch))? {
+            let _turn = tiering.limits.searches.turn(SEARCHES).await;
             let advice = |error| format!("{error}; mend the store, or give its records up by switching the topic's tiering off");
             let end = tiering.tier.download_end(&segment).await.map_err(advice)?;
             let start = end.epochs()?.first().map_or(start, |&(_, known)| start.max(known));
