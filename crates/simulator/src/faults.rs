@@ -11,7 +11,7 @@ use crate::damage::Part;
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::network::{Connection, Host};
 use crate::kernel::{MILLISECOND, ProcessId, SECOND};
-use crate::load::{OFFSETS, REMOTE_METADATA, Role};
+use crate::load::{OFFSETS, REMOTE_METADATA, Role, TIERING_TOPICS};
 use crate::operator::{CROWD, Format, TierMode, is_disposable};
 use crate::plan::{CONTROLLER_PORT, MIN_INSYNC_REPLICAS, TOPICS};
 use crate::service;
@@ -90,6 +90,8 @@ pub(crate) enum Fault {
     DeleteRemoteRecords,
     /// A replica misses some uploads, and is then elected uncleanly.
     StaleLeader,
+    /// The same happens to a topic that describes the store.
+    StaleList,
 }
 
 pub(crate) const FAULTS: &[Fault] = &[
@@ -172,6 +174,7 @@ pub(crate) const TIER_FAULTS: &[Fault] = &[
     Fault::RetentionBytes,
     Fault::DeleteRemoteRecords,
     Fault::StaleLeader,
+    Fault::StaleList,
 ];
 
 /// The faults that take no node out of service, and so can happen again and again beside the others.
@@ -335,7 +338,14 @@ impl Round {
                 world.tier(topic, mode)?;
             }
             Fault::RetentionBytes | Fault::DeleteRemoteRecords => self.expire(world, fault)?,
-            Fault::StaleLeader => self.elect_stale(world)?,
+            Fault::StaleLeader => {
+                let (topic, partition) = self.tiered_partition(world, false);
+                self.elect_stale(world, topic, partition)?;
+            }
+            Fault::StaleList => {
+                let topic = pick(&mut world.random, &TIERING_TOPICS);
+                self.elect_stale(world, topic, 0)?;
+            }
         }
         Ok(())
     }
@@ -381,8 +391,7 @@ impl Round {
 
     /// Leaves a partition two replicas, so that the quorum can outlast the loss of each in turn, and
     /// elects the one that is behind the store, once or twice.
-    fn elect_stale(&mut self, world: &mut World<'_>) -> Result<()> {
-        let (topic, partition) = self.tiered_partition(world, false);
+    fn elect_stale(&mut self, world: &mut World<'_>, topic: &str, partition: i32) -> Result<()> {
         let mut pair = world.plan.brokers.clone();
         world.random.shuffle(&mut pair);
         pair.sort_by_key(|id| world.plan.controllers.contains(id));

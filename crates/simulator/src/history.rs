@@ -190,6 +190,9 @@ fn settle(world: &mut World<'_>) -> Result<()> {
         {
             world.create(topic)?;
         }
+        if is_idle && in_service(world).iter().all(|&index| world.machines[index].is_ready()) {
+            world.take_store_back()?;
+        }
         world.run_for(100 * MILLISECOND)?;
     }
     // Before the clients begin, the logs must stay empty for `begin_at`.
@@ -284,6 +287,7 @@ fn trouble(world: &World<'_>) -> Option<String> {
 fn examine_bucket(world: &mut World<'_>) -> Result<()> {
     let deadline_ns = world.kernel.now_ns + CALM_WITHIN_NS;
     loop {
+        world.take_store_back()?;
         let nodes: Vec<_> = world.machines.iter().filter_map(|machine| machine.node()).collect();
         match world.witness.unfinished_tiering(&nodes) {
             None => return judge(world),

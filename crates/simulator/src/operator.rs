@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::chance::{pick, within};
 use crate::kernel::ProcessId;
 use crate::kernel::network::Host;
-use crate::load::{INPUT, OUTPUT};
+use crate::load::{INPUT, OUTPUT, REMOTE_OWNER};
 use crate::machine::Machine;
 use crate::plan::Topic;
 use crate::world::World;
@@ -149,6 +149,18 @@ impl World<'_> {
             TierMode::Off => "remote.storage.enable=false,remote.log.delete.on.disable=true".to_owned(),
         };
         self.set(topic, &configs)
+    }
+
+    /// Follows the advice of a cluster that has lost its token for the store, and so cannot tell itself
+    /// from a clone. Without a permitted loss, a cluster must need no help.
+    pub(crate) fn take_store_back(&mut self) -> Result<()> {
+        if let Some(config) = self.takeover.take()
+            && self.witness.permitted_losses().contains(&format!("{REMOTE_OWNER}-0"))
+        {
+            self.witness.reach("takeovers of the store");
+            self.ask("configs", &format!("--alter --entity-type brokers --entity-default --add-config {config}"))?;
+        }
+        Ok(())
     }
 
     pub(crate) fn set(&mut self, topic: &str, configs: &str) -> Result<ProcessId> {

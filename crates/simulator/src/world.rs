@@ -54,6 +54,8 @@ pub(crate) struct World<'a> {
     pub(crate) ambushes: Vec<Ambush>,
     /// The tools that run or have ended, each with its end and its output.
     pub(crate) tools: BTreeMap<ProcessId, (Option<End>, String)>,
+    /// The config with which a node has advised to take the store back.
+    pub(crate) takeover: Option<String>,
     pub(crate) programs: &'a Programs,
     pub(crate) root: PathBuf,
     started_clients: u32,
@@ -84,7 +86,7 @@ impl<'a> World<'a> {
             kernel.network.serve(STORE, STORE_PORT);
         }
         let store = Store::new(Random::new(!seed));
-        World { kernel, store, witness, plan, random, machines, clients, ambushes, tools, programs, root, started_clients }
+        World { kernel, store, witness, plan, random, machines, clients, ambushes, tools, takeover: None, programs, root, started_clients }
     }
 
     pub(crate) fn tell(&self, who: &str, what: &str) {
@@ -403,6 +405,9 @@ impl<'a> World<'a> {
         self.tell(who.as_deref().unwrap_or("tool"), line.split_once("Z ").filter(|_| line.starts_with("20")).map_or(&line, |it| it.1));
         require!(!line.contains("panicked at"), "nothing_panics", "{}: {line}", who.unwrap_or_default());
         index.filter(|_| line.contains(REBUILD_BEGINS)).into_iter().for_each(|index| self.begins(index, Work::Rebuild));
+        if line.contains("another cluster with the same id") {
+            self.takeover = line.split(' ').find(|word| word.starts_with("remote.log.storage.takeover=")).map(str::to_owned);
+        }
         if let Some(life) = index.and_then(|index| self.machines[index].life.as_mut()) {
             life.is_ready |= line.starts_with("ottla ready");
             life.is_ending |= !life.bad_disks.is_empty() && line.ends_with("serve: shutting down");

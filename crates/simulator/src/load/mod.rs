@@ -25,7 +25,8 @@ pub(crate) const OFFSETS: &str = "__consumer_offsets";
 
 /// The topics on which tiered storage rests.
 pub(crate) const REMOTE_METADATA: &str = "__remote_log_metadata";
-pub(crate) const TIERING_TOPICS: [&str; 2] = [REMOTE_METADATA, "__remote_log_owner"];
+pub(crate) const REMOTE_OWNER: &str = "__remote_log_owner";
+pub(crate) const TIERING_TOPICS: [&str; 2] = [REMOTE_METADATA, REMOTE_OWNER];
 
 /// A limit for the fetches of a partition that holds a few usual batches, but not a large one.
 pub(crate) const SMALL_FETCH_BYTES: i32 = 400;
