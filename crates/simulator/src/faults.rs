@@ -11,7 +11,7 @@ use crate::damage::Part;
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::network::{Connection, Host};
 use crate::kernel::{MILLISECOND, ProcessId, SECOND};
-use crate::load::{OFFSETS, REMOTE_METADATA, Role, TIERING_TOPICS};
+use crate::load::{INPUT, OFFSETS, REMOTE_METADATA, Role, TIERING_TOPICS};
 use crate::operator::{CROWD, Format, TierMode, is_disposable};
 use crate::plan::{CONTROLLER_PORT, MIN_INSYNC_REPLICAS, TOPICS};
 use crate::service;
@@ -92,6 +92,8 @@ pub(crate) enum Fault {
     StaleLeader,
     /// The same happens to a topic that describes the store.
     StaleList,
+    /// The groups pause until their next records have left the disks.
+    Laggards,
 }
 
 pub(crate) const FAULTS: &[Fault] = &[
@@ -175,6 +177,7 @@ pub(crate) const TIER_FAULTS: &[Fault] = &[
     Fault::DeleteRemoteRecords,
     Fault::StaleLeader,
     Fault::StaleList,
+    Fault::Laggards,
 ];
 
 /// The faults that take no node out of service, and so can happen again and again beside the others.
@@ -342,6 +345,11 @@ impl Round {
                 let (topic, partition) = self.tiered_partition(world, false);
                 self.elect_stale(world, topic, partition)?;
             }
+            Fault::Laggards => {
+                let readers: Vec<_> = world.clients.iter().filter(|it| it.role != Role::Writer).map(|it| it.process).collect();
+                readers.into_iter().for_each(|process| self.pause(world, process));
+                let_offload(world, (INPUT, 0))?;
+            }
             Fault::StaleList => {
                 let topic = pick(&mut world.random, &TIERING_TOPICS);
                 self.elect_stale(world, topic, 0)?;
@@ -383,10 +391,8 @@ impl Round {
     /// Keeps a broker down until the others have left records to the store that it lacks.
     fn leave_behind(&mut self, world: &mut World<'_>, index: usize) -> Result<()> {
         self.bring_down(world, Fault::Kill, index)?;
-        let (topic, partition) = self.tiered_partition(world, false);
-        let Some(key) = world.witness.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
-        let end = world.witness.offset_after(key, true).unwrap_or(0);
-        world.run_until(20 * SECOND, |world| world.witness.offloaded().get(&key).is_some_and(|offsets| offsets.end > end + 3)).map(drop)
+        let partition = self.tiered_partition(world, false);
+        let_offload(world, partition)
     }
 
     /// Leaves a partition two replicas, so that the quorum can outlast the loss of each in turn, and
@@ -731,6 +737,13 @@ impl Round {
         }
         Ok(())
     }
+}
+
+/// Gives a partition time to leave its next few records to the store.
+fn let_offload(world: &mut World<'_>, (topic, partition): (&str, i32)) -> Result<()> {
+    let Some(key) = world.witness.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
+    let end = world.witness.offset_after(key, true).unwrap_or(0);
+    world.run_until(20 * SECOND, |world| world.witness.offloaded().get(&key).is_some_and(|offsets| offsets.end > end + 3)).map(drop)
 }
 
 fn switch_tiering(world: &mut World<'_>, topic: &str) -> Result<()> {
