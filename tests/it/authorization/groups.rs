@@ -78,6 +78,23 @@ fn a_revoked_right_ends_in_a_share_session() {
 }
 
 #[test]
+fn a_topology_cannot_give_its_topic_the_id_of_a_deleted_one() {
+    let (_node, mut alice) = alice_with(&[read_group(), (Describe, topic("*")), (Create, topic("store"))]);
+    let topology = request!(streams_group_heartbeat_request::Topology {
+        subtopologies[{
+            subtopology_id: "0", source_topics: "t",
+            state_changelog_topics[{ name: "store", topic_configs[{ key: "ottla.restore", value: "kO7w5vI7RwicuO58NcxI3Q 1000000 1:5" }] }]
+        }]
+    });
+    let join = request!(StreamsGroupHeartbeatRequest {
+        group_id: "g", member_id: "m", process_id: "p", rebalance_timeout_ms = 60_000, topology = Some(topology),
+        active_tasks = Some(Vec::new()), standby_tasks = Some(Vec::new()), warmup_tasks = Some(Vec::new())
+    });
+    let status = alice.call(&join, 0).status.expect("a status");
+    assert!(status.iter().any(|it| it.status_detail.ends_with("; Unauthorized to CREATE on topics store.")), "{status:?}");
+}
+
+#[test]
 fn internal_topics_of_streams_need_the_members_right() {
     let rights = [read_group(), (Describe, topic("*")), (Create, topic("store"))];
     let (node, mut alice) = alice_with(&rights[..2]);

@@ -15,19 +15,22 @@ use crate::controller::api_error::ApiError;
 use crate::controller::topics::{failed, repeated};
 use crate::protocol::acls::AclOperation::{Alter, Create, DescribeConfigs};
 use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::create_topics_request::CreatableTopic;
 use crate::protocol::messages::create_topics_response::CreatableTopicResult;
 use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 /// From this version on the controller refuses a client that has used up its quota (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 6;
 
+/// A restore names the id of the topic, and so could reach the records of any deleted one.
+pub(super) fn is_restore(topic: &CreatableTopic) -> bool {
+    topic.configs.iter().any(|config| config.name == Commit::CONFIG)
+}
+
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: CreateTopicsRequest) -> CreateTopicsResponse {
     let access = node.access(ctx);
     let mut denied = take_denied(access.or_on_cluster(Create), &mut request);
-    // A restore names the id of the topic, and so could reach the records of any deleted one.
-    let restores = request
-        .topics
-        .extract_if(.., |topic| topic.configs.iter().any(|config| config.name == Commit::CONFIG) && !access.may(Alter, Resource::CLUSTER));
+    let restores = request.topics.extract_if(.., |topic| is_restore(topic) && !access.may(Alter, Resource::CLUSTER));
     denied.extend(restores.map(|topic| failed(&topic.name, ApiError::generic(ErrorCode::ClusterAuthorizationFailed))));
     let quota = node.quotas.partition_changes(ctx, STRICT_QUOTA_SINCE);
     let mut response = node.controller.on_behalf_of(ctx).create_topics(request, quota).await;
