@@ -517,6 +517,32 @@ fn deleted_topics_come_back_into_the_running_cluster() {
 }
 
 #[test]
+fn workers_of_any_group_keep_their_passwords_out_and_hear_that_sources_would_skip() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    let records = [
+        ("etl-offsets", r#"["db",{"table":"t"}]"#, "{}"),
+        ("etl-status", "status-connector-db", "{}"),
+        ("etl-configs", "connector-db", r#"{"properties":{"password":"open-sesame"}}"#),
+        ("sensor-offsets", "a", "1"),
+        ("sensor-configs", "a", "1"),
+    ];
+    let clients = Clients::of(tiered.bootstrap());
+    let producer = clients.runtime.block_on(Producer::connect(&clients.config(ClientKind::Producer, &[]))).expect("connects");
+    for (topic, key, value) in records {
+        tiered.create(topic, "1", &COMPACTED);
+        let record = ProducerRecord { topic, key: Some(key.as_bytes()), value: Some(value.as_bytes()), ..Default::default() };
+        clients.runtime.block_on(async { producer.send(record).await.expect("sent").wait().await.expect("written") });
+    }
+    let report =
+        await_backup(&tiered, "", |it| ["etl-offsets", "sensor-offsets", "sensor-configs"].iter().all(|topic| stated(it, topic) == (0..1)));
+    assert_eq!(report["notInBucket"]["secrets"], json!(["the records of etl-configs"]));
+    let warnings = report["warnings"].to_string();
+    assert!(warnings.contains("offsets in etl-offsets will skip") && !warnings.contains("offsets in sensor"), "{warnings}");
+    tiered.take(1).kill();
+    assert!(!backup_mentions(&tiered, "open-sesame"));
+}
+
+#[test]
 fn a_share_group_goes_on_at_the_restored_end() {
     let mut tiered = Tiered::start(1, &BACKUP);
     tiered.create("t", "1", &[]);

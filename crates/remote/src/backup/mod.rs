@@ -18,6 +18,7 @@ pub mod install;
 pub mod logs;
 pub mod partition;
 pub mod plan;
+mod sources;
 mod store;
 pub mod topic;
 pub mod torn;

@@ -24,10 +24,10 @@ use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::cluster::{self, Backup, Metadata, Position, Positions, is_bookkeeping, target_replicas, topic_configs};
 use super::format::stored;
-use super::groups;
 use super::partition::{self, Manifests, RestoredPartition, Wanted};
 use super::store::{Result, Store, failed, last_number, side_by_side};
 use super::torn::{self, Torn};
+use super::{groups, sources};
 use crate::marker;
 
 /// Where the metadata log begins. It is ahead of an empty log, so that a controller that was only
@@ -117,6 +117,7 @@ impl Plan {
         let torn = torn::find(store, &partitions, &states).await?;
         let mut internal: Vec<_> = partitions.extract_if(.., |partition| topic_name::is_internal(&partition.topic)).collect();
         let groups = groups::fit(store, &mut internal, &partitions, request.now_ms).await?;
+        let of_sources = sources::warnings(store, &partitions).await?;
         // The coordinators begin without transactions. So they refuse every old producer, and a
         // transactional id gets a new producer id. Without their topic, old producers would hang.
         internal.extend(states.into_iter().map(|old| {
@@ -136,7 +137,7 @@ impl Plan {
             positions: positions(&backup, &partitions),
             metadata: Metadata { time_ms: backup.time_ms(), ..backup.metadata },
             old_cluster_id: backup.cluster_id,
-            warnings: backup.warnings,
+            warnings: [backup.warnings, of_sources].concat(),
             old_owner,
             partitions,
             groups,

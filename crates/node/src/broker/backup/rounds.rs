@@ -73,7 +73,7 @@ impl Rounds {
     }
 
     fn is_withheld(&self, topic: &str) -> bool {
-        !self.store.is_encrypted() && self.backups.config.is_secret(topic)
+        !self.store.is_encrypted() && self.backups.config.is_secret(topic, &|name| self.broker.image().topics.topic(name).is_some())
     }
 
     async fn metadata(self: &Arc<Self>) {

@@ -17,6 +17,7 @@ const CONNECT_CONFIGS: &str = ".*connect.*config.*|mm2-configs.*";
 pub(crate) struct BackupConfig {
     pub(crate) interval: Duration,
     secret_topics: Pattern,
+    has_default_topics: bool,
 }
 
 impl BackupConfig {
@@ -36,11 +37,23 @@ impl BackupConfig {
         let interval_ms = interval_ms.ok_or_else(|| invalid(INTERVAL_MS, "expected a whole number above 0"))?;
         let secret_topics = Pattern::whole(text(SECRET_TOPICS).unwrap_or(CONNECT_CONFIGS));
         let secret_topics = secret_topics.map_err(|error| invalid(SECRET_TOPICS, &error.to_string()))?;
-        Ok(Some(BackupConfig { interval: Duration::from_millis(interval_ms.into()), secret_topics }))
+        Ok(Some(BackupConfig {
+            interval: Duration::from_millis(interval_ms.into()),
+            secret_topics,
+            has_default_topics: text(SECRET_TOPICS).is_none(),
+        }))
     }
 
-    /// Returns whether a topic is backed up only with encryption.
-    pub(crate) fn is_secret(&self, topic: &str) -> bool {
-        self.secret_topics.is_match(topic).unwrap_or(true)
+    /// Returns whether a topic is backed up only with encryption. `exists` says whether the cluster
+    /// has a topic.
+    pub(crate) fn is_secret(&self, topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
+        self.secret_topics.is_match(topic).unwrap_or(true) || (self.has_default_topics && is_of_workers(topic, exists))
     }
+}
+
+/// Returns whether a topic is the one for configs among Connect's three, which are named after the
+/// workers' `group.id` by default.
+fn is_of_workers(topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
+    let Some((stem, "" | "s" | "-java" | "s-java")) = topic.rsplit_once("config") else { return false };
+    [["offsets", "offset"], ["status", "statuses"]].iter().all(|words| words.iter().any(|word| exists(&format!("{stem}{word}"))))
 }
