@@ -543,6 +543,16 @@ fn workers_of_any_group_keep_their_passwords_out_and_hear_that_sources_would_ski
 }
 
 #[test]
+fn a_schema_does_not_wait_for_the_interval() {
+    let tiered = Tiered::start(1, &[BACKUP[0], "remote.backup.interval.ms=3600000"]);
+    tiered.create("_schemas", "1", &COMPACTED);
+    // The cluster has claimed its bucket.
+    await_backup(&tiered, "", |_| true);
+    Clients::of(tiered.bootstrap()).write("_schemas", 0..1, true);
+    await_backup(&tiered, "", |it| stated(it, "_schemas") == (0..2));
+}
+
+#[test]
 fn a_share_group_goes_on_at_the_restored_end() {
     let mut tiered = Tiered::start(1, &BACKUP);
     tiered.create("t", "1", &[]);

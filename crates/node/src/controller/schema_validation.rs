@@ -21,7 +21,7 @@ pub(crate) const ADVICE: &str =
     "it must be an `ottla serve` that was started with a valid confluent.schema.registry.url or with --with schema-registry";
 
 /// The registry's own topic. Its records have no schemas.
-const SCHEMAS_TOPIC: &str = "_schemas";
+pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// How the subject of a record's schema is named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

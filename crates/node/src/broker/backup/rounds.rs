@@ -19,6 +19,7 @@ use crate::broker::tiering::Tiering;
 use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
+use crate::controller::schema_validation::SCHEMAS_TOPIC;
 use crate::controller::validation_backup;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::protocol::messages::ConfigRecord;
@@ -168,6 +169,8 @@ impl Rounds {
                 running.remove(&name);
                 stored.extend(mark.map(|mark| (name, mark)));
             }
+            // A backup that is under way may lack the last schemas.
+            let schemas_end = self.schemas_end().filter(|_| running.iter().all(|name| name.topic != SCHEMAS_TOPIC));
             let led = self.each_log(|this, partition, log| this.mark(partition, log).map(|mark| (Arc::clone(partition), mark))).await;
             let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect();
             stored.retain(|name, old| led.get(name).is_some_and(|(_, mark)| *mark == *old));
@@ -181,7 +184,21 @@ impl Rounds {
                     }));
                 }
             }
-            sleep(self.backups.config.interval).await;
+            let _ = timeout(self.backups.config.interval, self.until_new_schema(schemas_end)).await;
+        }
+    }
+
+    fn schemas_end(&self) -> Option<i64> {
+        let partition = self.broker.replicas.partition(SCHEMAS_TOPIC, 0).ok().filter(|it| it.is_leader() && !it.is_stalled())?;
+        partition.log().ok().map(|log| log.high_watermark())
+    }
+
+    /// A schema cannot wait for the interval. If its records reached the bucket without it, a restored
+    /// registry would give their id to another schema.
+    async fn until_new_schema(&self, known_end: Option<i64>) {
+        sleep(PAUSE).await;
+        while self.schemas_end() == known_end {
+            sleep(PAUSE).await;
         }
     }
 
