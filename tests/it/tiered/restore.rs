@@ -553,6 +553,25 @@ fn a_schema_does_not_wait_for_the_interval() {
 }
 
 #[test]
+fn health_shows_a_broker_without_backups_and_a_backup_that_a_transaction_holds_back() {
+    let mut tiered = Tiered::formatted(2, &BACKUP);
+    tiered.configure(2, &["remote.backup.enable=false"]);
+    (0..=2).for_each(|id| tiered.start_node(id));
+    let health = || String::from_utf8_lossy(&tiered.try_tool("ottla health --output json").stdout).into_owned();
+    wait_until("the broker is named", || health().contains("1 broker without backups: 2"));
+    let age_s = || health().split("the backup is ").nth(1).and_then(|rest| rest.split(' ').next()?.parse::<u64>().ok());
+    tiered.create("state", "1", &COMPACTED);
+    let clients = Clients::of(tiered.bootstrap());
+    let producer = clients.producer("slow");
+    wait_until("the backup is current", || age_s() == Some(0));
+    producer.begin_transaction().expect("begun");
+    clients.runtime.block_on(send(&producer, "state", 0)).expect("written");
+    wait_until("the backup ages", || age_s() >= Some(2));
+    clients.runtime.block_on(end(&producer, true)).expect("ended");
+    wait_until("the backup is current again", || age_s() == Some(0));
+}
+
+#[test]
 fn a_share_group_goes_on_at_the_restored_end() {
     let mut tiered = Tiered::start(1, &BACKUP);
     tiered.create("t", "1", &[]);

@@ -89,10 +89,18 @@ fn backups(check: &mut Check, facts: &Facts) -> String {
         let behind_s = backup.behind_ms / 1000;
         oldest_s = oldest_s.max(Some(behind_s));
         if backup.problem.is_some() || backup.behind_ms > backup.interval_ms.saturating_add(LATE_MS) {
-            let cause = backup.problem.as_deref().unwrap_or("its round has not ended");
+            let cause = backup.problem.as_deref().unwrap_or("its round has not ended, or an open transaction holds a partition back");
             let advice = "a restore would lack the changes since then; the broker's log has more";
             check.warn("backupBehind", format!("the backup of broker {id} is {behind_s} s behind: {cause}"), advice);
         }
     }
+    let mut without = Items::of("broker");
+    for (id, broker) in facts.brokers.iter().filter(|_| oldest_s.is_some()) {
+        if matches!(broker, Broker::Running { disks: Ok(_), .. }) && facts.tiers.get(id).is_none_or(|report| report.backup.is_none()) {
+            without.add(format_args!("{id}"));
+        }
+    }
+    let advice = "a restore would lack the groups and compacted partitions that they lead; run ottla there with remote.backup.enable=true";
+    check.list(Status::Warning, "backupMissing", without, "without backups", advice);
     oldest_s.map(|seconds| format!("; the backup is {seconds} s old")).unwrap_or_default()
 }

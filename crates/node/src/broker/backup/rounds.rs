@@ -48,6 +48,7 @@ struct Mark {
     topic_id: Uuid,
     leader_epoch: i32,
     last_stable_offset: i64,
+    high_watermark: i64,
     size_bytes: u64,
 }
 
@@ -155,6 +156,7 @@ impl Rounds {
         (partition.is_leader() && is_compacted(topic, log) && log.log_end_offset() > 0 && !self.is_withheld(topic)).then(|| Mark {
             topic_id: partition.topic_id(),
             leader_epoch: partition.leader_epoch(),
+            high_watermark: log.high_watermark(),
             last_stable_offset: log.last_stable_offset(),
             size_bytes: log.size_bytes(),
         })
@@ -175,6 +177,10 @@ impl Rounds {
             let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect();
             stored.retain(|name, old| led.get(name).is_some_and(|(_, mark)| *mark == *old));
             self.backups.due().retain(|part, _| !matches!(part, Part::Log(name) if !led.contains_key(name)));
+            let unstable = |(name, (_, mark)): (&TopicPartition, &(Arc<Partition>, Mark))| {
+                (mark.last_stable_offset < mark.high_watermark).then(|| Part::Unstable(name.clone(), mark.last_stable_offset))
+            };
+            self.backups.set_unstable(led.iter().filter_map(unstable).collect());
             for (name, (partition, mark)) in led {
                 if !stored.contains_key(&name) && running.insert(name.clone()) {
                     let this = Arc::clone(self);

@@ -1,6 +1,6 @@
 //! What the tasks of the backup share with the handlers of requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ pub(super) enum Part {
     Metadata,
     Positions,
     Log(TopicPartition),
+    /// The rest of a log, which waits for the transaction at this offset.
+    Unstable(TopicPartition, i64),
 }
 
 /// A part with changes that the bucket lacks.
@@ -80,13 +82,22 @@ impl Backups {
             _ if !has_failed => return None,
             Part::Metadata => format!("cannot back up the metadata: {reason}"),
             Part::Positions => format!("cannot back up where the partitions start and end: {reason}"),
-            Part::Log(name) => format!("cannot back up {name}: {reason}"),
+            Part::Log(name) | Part::Unstable(name, _) => format!("cannot back up {name}: {reason}"),
         };
         if !has_problem(&due) {
             warn!("{problem}");
         }
         due.insert(part, Due { since, problem: Some(problem) });
         None
+    }
+
+    /// Replaces the parts that wait for a transaction. Those that go on waiting keep their age.
+    pub(super) fn set_unstable(&self, parts: BTreeSet<Part>) {
+        let mut due = self.due();
+        due.retain(|part, _| !matches!(part, Part::Unstable(..)) || parts.contains(part));
+        for part in parts {
+            due.entry(part).or_insert(Due { since: Instant::now(), problem: None });
+        }
     }
 
     pub(crate) fn report(&self) -> BackupReport {
