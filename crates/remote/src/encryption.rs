@@ -82,6 +82,11 @@ impl Keys {
         Ok(sealed)
     }
 
+    /// Returns whether [`Keys::seal`] has used the key that is active now.
+    pub(crate) fn is_active_in(&self, sealed: &[u8]) -> bool {
+        sealed.starts_with(&[SEALED, self.active.as_bytes(), b":".as_slice()].concat())
+    }
+
     /// Decrypts what [`Keys::seal`] has returned.
     pub fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, RemoteError> {
         let damaged = |reason: &str| RemoteError::Damaged { object: name.to_owned(), reason: reason.to_owned() };

@@ -244,7 +244,9 @@ pub async fn back_up(
     let (previous_name, previous) = store.newest::<Index>(&indexes).await?.sound.unwrap_or_default();
     let (log_start_offset, end_offset, is_encrypted) = (log.log_start_offset(), log.last_stable_offset(), store.is_encrypted());
     let is_usable = !previous_name.is_empty() && previous.is_encrypted == is_encrypted && previous.missing_piece(&names).is_none();
-    let mut continues = is_usable && previous.fits(log);
+    // Pieces do not expire as segments do, and nobody reads them before a restore. So they must not
+    // depend on a key that the operator is about to retire.
+    let mut continues = is_usable && previous.fits(log) && !store.has_old_key(&previous_name).await?;
     // A new leader may not know yet how much is committed, and must not write a shorter backup.
     let is_behind = end_offset < previous.end_offset.min(log.log_end_offset());
     if is_behind || (continues && end_offset == previous.end_offset) {

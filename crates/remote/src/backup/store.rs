@@ -121,6 +121,13 @@ impl Store {
         format::decode(body).map_err(|error| self.damaged(name, error))
     }
 
+    /// Returns whether this store encrypts with another key than an object has.
+    pub(super) async fn has_old_key(&self, name: &str) -> Result<bool> {
+        let Some(keys) = self.storage.keys() else { return Ok(false) };
+        let bytes = self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await?;
+        Ok(!format::unframe(name, &bytes).is_ok_and(|(_, body)| keys.is_active_in(&body)))
+    }
+
     /// `versions` are sorted, the oldest first.
     pub(super) async fn newest<T: Stored>(&self, versions: &[String]) -> Result<Newest<T>> {
         let mut damage = Vec::new();

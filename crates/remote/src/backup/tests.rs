@@ -152,3 +152,18 @@ async fn a_backup_follows_a_new_leader_whose_log_is_compacted_or_differs() {
         assert!(memory.objects().keys().all(|key| key.contains("/0000000001-")), "nothing of the old backup is used");
     }
 }
+
+#[tokio::test]
+async fn a_backup_does_not_need_a_retired_key() {
+    let mut leader = Leader::on(&Memory::new());
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/aiven/private.pem");
+    for (offset, active, all) in [(0, "old", "old"), (1, "old", "old"), (2, "new", "old,new"), (3, "new", "new")] {
+        let named = [("enabled", "true"), ("key.pair.id", active), ("key.pairs", all)];
+        let mut settings = BTreeMap::from(named.map(|(name, value)| (format!("encryption.{name}"), value.to_owned())));
+        settings.extend(all.split(',').map(|id| (format!("encryption.key.pairs.{id}.private.key.file"), file.to_owned())));
+        leader.store = Store::new(RemoteStorage::with_bucket(leader.memory.bucket(), Layout::Aiven, &settings).expect("a store"));
+        leader.write(at(offset, 0));
+        assert!(leader.back_up(0).await);
+    }
+    assert_eq!(leader.stored().await, [0, 1, 2, 3]);
+}
