@@ -5,7 +5,7 @@ use ottla::protocol::messages::IncrementalAlterConfigsRequest;
 use ottla::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 use super::{at, call, done, refused};
-use crate::broker::{Broker, batch, command};
+use crate::broker::{Broker, batch, command, data_dir};
 
 fn broker(rules: &[&str]) -> Broker {
     let settings: Vec<String> = rules.iter().map(|rule| format!("--override=topic.policy.{rule}")).collect();
@@ -114,4 +114,18 @@ async fn a_default_behind_a_reference_cannot_be_undercut() {
     broker.connect().create_topic("kept", 1);
     refused(at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|retention.ms=1"), "is protected").await;
     done(at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|retention.ms=-1")).await;
+}
+
+#[tokio::test]
+async fn a_dynamic_retention_outlasts_a_start_with_configs_that_contradict_each_other() {
+    let (_keep, dir) = data_dir();
+    let dir = dir.display().to_string();
+    let broker = Broker::start_with(&["--data", &dir]);
+    broker.connect().create_topic("kept", 1);
+    done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=-1,log.cleaner.dedupe.buffer.size=2000000"))
+        .await;
+    broker.kill();
+    let broker = Broker::start_with(&["--data", &dir, "--override=log.cleaner.threads=2"]);
+    let described = done(at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
+    assert!(described.contains(" retention.ms=-1 "), "{described}");
 }

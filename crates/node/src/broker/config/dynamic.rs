@@ -4,6 +4,9 @@
 //! Invariant: the current configs are always valid as a whole. A change that would make them
 //! invalid has no effect and is logged, because a record in the metadata log can no longer be
 //! refused. Source: `DynamicBrokerConfig`.
+//!
+//! Differs: the configs that decide which records are kept take effect even then. A node that starts
+//! would otherwise delete records by the retention in its file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -28,6 +31,15 @@ type Properties = BTreeMap<String, String>;
 
 /// Most configs of a listener must be set for each broker. These may also be set for all brokers.
 const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "num.network.threads"];
+
+/// The dynamic configs that decide which records a topic keeps.
+const RETENTION: [&str; 5] = [
+    "log.retention.ms",
+    "log.retention.bytes",
+    "log.cleanup.policy",
+    "log.cleaner.min.compaction.lag.ms",
+    "log.cleaner.delete.retention.ms",
+];
 
 /// Thread counts that one change may at most double or halve.
 const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
@@ -133,19 +145,20 @@ impl DynamicConfig {
         let old = self.snapshot();
         let defaults = applicable(set_on(&ConfigResource::broker_default()), &old.defaults, false, &self.static_config);
         let broker = applicable(set_on(&own), &old.broker, true, &self.static_config);
-        if (&defaults, &broker) == (&old.defaults, &old.broker) {
-            return false;
-        }
-        match self.merged(&[&defaults, &broker]) {
-            Ok(current) => {
-                self.snapshot.send_replace(Arc::new(Snapshot { defaults, broker, current: Arc::new(current) }));
-                true
+        let apply = |defaults: &Properties, broker: &Properties| -> Result<bool, ConfigError> {
+            if (defaults, broker) == (&old.defaults, &old.broker) {
+                return Ok(false);
             }
-            Err(error) => {
-                tracing::error!(%error, "the dynamic broker configs could not be applied and stay as they were");
-                false
-            }
-        }
+            let current = Arc::new(self.merged(&[defaults, broker])?);
+            self.snapshot.send_replace(Arc::new(Snapshot { defaults: defaults.clone(), broker: broker.clone(), current }));
+            Ok(true)
+        };
+        apply(&defaults, &broker).unwrap_or_else(|error| {
+            let applied = apply(&with_retention(&old.defaults, &defaults), &with_retention(&old.broker, &broker));
+            let exception = if applied.is_ok() { ", except for retention and the cleanup policy" } else { "" };
+            tracing::error!(%error, "the dynamic broker configs could not be applied and stay as they were{exception}");
+            applied.unwrap_or(false)
+        })
     }
 
     /// Checks whether these configs would be valid as all the configs that are set for this broker
@@ -247,6 +260,13 @@ impl DynamicConfig {
         }
         self.reconfigurable.get().map_or(Ok(()), |part| part.validate(&current, new).map_err(|reason| refused(&reason)))
     }
+}
+
+/// Returns `old` with the [`RETENTION`] of `new`.
+fn with_retention(old: &Properties, new: &Properties) -> Properties {
+    let kept = old.iter().filter(|(name, _)| !RETENTION.contains(&name.as_str()));
+    let taken = new.iter().filter(|(name, _)| RETENTION.contains(&name.as_str()));
+    kept.chain(taken).map(|(name, value)| (name.clone(), value.clone())).collect_map()
 }
 
 /// Returns Kafka's text for a change that a part of the node cannot follow. The text is odd because
