@@ -321,3 +321,25 @@ fn a_session_that_outlives_its_member_keeps_no_records_from_a_group_that_was_res
         }
     }
 }
+
+#[test]
+fn a_reset_is_noticed_at_the_stored_start_offset_and_by_a_session_that_gains_the_partition() {
+    let it = Fixture::new(3);
+    let mut left = Vec::new();
+    for (name, gains_it_later) in [("a", false), ("b", false), ("c", true)] {
+        it.run("kafka-share-groups", "--group g --reset-offsets --topic t --to-earliest --execute");
+        let mut member = Member::join(&it.broker, name);
+        let mut request = member.fetch_request(3);
+        if gains_it_later {
+            let topics = std::mem::take(&mut request.topics);
+            assert_eq!(member.connection.call(&request, 2).error_code, 0);
+            request = ShareFetchRequest { topics, ..member.fetch_request(3) };
+        }
+        assert_eq!(acquired(&member.fetched(&request)), [(0, 2, 1)], "member {name}");
+        // A single write leaves the stored start offset at 0.
+        assert_eq!(member.acknowledge(0, 2, ACCEPT), ErrorCode::None);
+        assert_eq!(member.beat(-1, None).error_code, 0);
+        left.push(member);
+        it.run("kafka-share-groups", "--group g --delete");
+    }
+}

@@ -22,7 +22,8 @@
 //!
 //! Differs: a write to a new state is fenced until a leader has read that state. A group that is
 //! deleted and created again repeats its epochs, so they cannot fence a leader's old copy. Such a
-//! state is stored with the leader epoch -1, which Kafka's coordinator also replaces at a read.
+//! state is stored with the leader epoch -1. Kafka's coordinator accepts that, but keeps it until it
+//! sees a higher epoch than ever before, so a leader may be fenced once when this one takes over.
 
 pub mod batches;
 mod offsets;

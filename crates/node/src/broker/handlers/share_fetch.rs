@@ -63,9 +63,6 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         }
         Err(error) => return failed(error),
     };
-    if let SessionContext::Initial(partitions) = &context {
-        shares.drop_outdated(&key.group_id, partitions).await;
-    }
 
     let acknowledgements = if has_acknowledgements {
         let batches = request.topics.iter().flat_map(|topic| {
@@ -83,6 +80,11 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     } else {
         None
     };
+    if let SessionContext::Initial(added) | SessionContext::Subsequent { added, .. } = &context
+        && !added.is_empty()
+    {
+        shares.drop_outdated(&key.group_id, added).await;
+    }
     let mut fetched = if renews { Vec::new() } else { fetch(broker, ctx, &request, &key, &context, max_wait_ms).await };
     if ctx.account.is_some() {
         let bytes = fetched.iter().map(|it| it.records.len()).sum();

@@ -125,8 +125,7 @@ struct Inner {
     is_writing: bool,
     /// Whether a task is writing dead letters.
     is_archiving: bool,
-    /// The start offset that the coordinator has last confirmed.
-    persisted_start_offset: Option<i64>,
+    persisted: resets::Persisted,
 }
 
 impl Inner {
@@ -306,7 +305,7 @@ impl SharePartitions {
                 writes: Vec::new(),
                 is_writing: false,
                 is_archiving: false,
-                persisted_start_offset: None,
+                persisted: resets::Persisted::default(),
             }),
             waiters: Arc::default(),
             locks_changed: Arc::default(),
@@ -480,7 +479,7 @@ async fn load(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
 async fn restore(shares: &SharePartitions, loaded: &Loaded) -> Result<SharePartition, ShareError> {
     let leader_epoch = loaded.partition.leader_epoch();
     let read = shares.persister.read(&loaded.key, leader_epoch).await?;
-    loaded.lock().persisted_start_offset = Some(read.start_offset);
+    loaded.lock().persisted = resets::Persisted::read(&read);
     let reset = (read.start_offset == UNINITIALIZED_START_OFFSET).then(|| offset_reset_of(shares, loaded));
     let start_offset = match reset {
         Some(reset) => initial_offset(shares, loaded, reset).await?,
@@ -494,8 +493,7 @@ async fn restore(shares: &SharePartitions, loaded: &Loaded) -> Result<ShareParti
         }
     })?;
     if reset.is_some_and(|reset| reset != OffsetReset::Earliest) {
-        shares.persister.write(&loaded.key, &partition.write_state(Vec::new())).await?;
-        loaded.lock().persisted_start_offset = Some(start_offset);
+        shares.persist(loaded, &partition.write_state(Vec::new())).await?;
     }
     Ok(partition)
 }
@@ -552,7 +550,7 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
             let state_batches = writes.iter().flat_map(|write| write.state_batches.iter().copied()).collect();
             (writes, partition.write_state(state_batches))
         };
-        let result = shares.persister.write(&loaded.key, &request).await;
+        let result = shares.persist(&loaded, &request).await;
         let result = result.map_err(ShareError::from);
         if let Err(error) = &result {
             tracing::warn!("the share group state of {} could not be written: {error}", loaded.key);
@@ -560,9 +558,6 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
         let settings = shares.settings(&loaded.key.group_id);
         {
             let mut inner = loaded.lock();
-            if result.is_ok() {
-                inner.persisted_start_offset = Some(request.start_offset);
-            }
             if let State::Active(partition) = &mut inner.state {
                 for transition in writes.iter().filter_map(|write| write.transition) {
                     partition.complete(shares.clock.monotonic_ms(), &settings, transition, result.is_ok());

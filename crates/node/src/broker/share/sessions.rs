@@ -59,8 +59,8 @@ pub(crate) enum SessionContext {
     /// The session is new, so the response includes every requested partition.
     Initial(Vec<TopicIdPartition>),
     /// The request reads all partitions of the session, and the response includes only those with
-    /// news. `epoch` is the session's epoch after the request.
-    Subsequent { partitions: Vec<TopicIdPartition>, epoch: i32 },
+    /// news. `epoch` is the session's epoch after the request, and `added` has its new partitions.
+    Subsequent { partitions: Vec<TopicIdPartition>, added: Vec<TopicIdPartition>, epoch: i32 },
     /// The session ends, and the request reads nothing.
     Final,
 }
@@ -116,10 +116,11 @@ impl ShareSessions {
                 if session.epoch != epoch {
                     return Err(ErrorCode::InvalidShareSessionEpoch);
                 }
+                let mut added: Vec<TopicIdPartition> = Vec::new();
                 if !requested.is_empty() {
                     let mut known: HashSet<TopicIdPartition> = session.partitions.iter().map(|cached| cached.partition).collect();
-                    let added = requested.iter().filter(|partition| known.insert(**partition));
-                    session.partitions.extend(added.map(|&partition| CachedPartition { partition, requires_update: true }));
+                    added.extend(requested.iter().filter(|partition| known.insert(**partition)));
+                    session.partitions.extend(added.iter().map(|&partition| CachedPartition { partition, requires_update: true }));
                 }
                 if !forgotten.is_empty() {
                     let forgotten: HashSet<&TopicIdPartition> = forgotten.iter().collect();
@@ -127,7 +128,7 @@ impl ShareSessions {
                 }
                 session.epoch = next_epoch(session.epoch);
                 let partitions = session.partitions.iter().map(|cached| cached.partition).collect();
-                Ok(SessionContext::Subsequent { partitions, epoch: session.epoch })
+                Ok(SessionContext::Subsequent { partitions, added, epoch: session.epoch })
             }
         }
     }
@@ -226,9 +227,9 @@ mod tests {
         let it = ShareSessions::new(1);
         assert_eq!(open(&it, 1, &[], &[]), Err(ErrorCode::ShareSessionNotFound));
         assert_eq!(open(&it, 0, &[A], &[]), Ok(SessionContext::Initial(vec![A])));
-        assert_eq!(open(&it, 1, &[B], &[]), Ok(SessionContext::Subsequent { partitions: vec![A, B], epoch: 2 }));
+        assert_eq!(open(&it, 1, &[B], &[]), Ok(SessionContext::Subsequent { partitions: vec![A, B], added: vec![B], epoch: 2 }));
         assert_eq!(open(&it, 1, &[], &[]), Err(ErrorCode::InvalidShareSessionEpoch));
-        assert_eq!(open(&it, 2, &[], &[A]), Ok(SessionContext::Subsequent { partitions: vec![B], epoch: 3 }));
+        assert_eq!(open(&it, 2, &[], &[A]), Ok(SessionContext::Subsequent { partitions: vec![B], added: vec![], epoch: 3 }));
         assert_eq!(it.acknowledge(&key("m"), 3), Ok(()));
         assert_eq!(it.acknowledge(&key("m"), 3), Err(ErrorCode::InvalidShareSessionEpoch));
         assert_eq!(it.acknowledge(&key("m"), 0), Err(ErrorCode::InvalidShareSessionEpoch));
@@ -270,7 +271,7 @@ mod tests {
         let it = ShareSessions::new(1);
         open(&it, 0, &[A, B], &[]).expect("a session");
         it.select(&key("m"), 1, &[(A, true, false), (B, false, false)]).expect("selected");
-        assert_eq!(open(&it, 1, &[], &[]), Ok(SessionContext::Subsequent { partitions: vec![B, A], epoch: 2 }));
+        assert_eq!(open(&it, 1, &[], &[]), Ok(SessionContext::Subsequent { partitions: vec![B, A], added: vec![], epoch: 2 }));
     }
 
     #[test]
