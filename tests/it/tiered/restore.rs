@@ -572,6 +572,26 @@ fn health_shows_a_broker_without_backups_and_a_backup_that_a_transaction_holds_b
 }
 
 #[test]
+fn a_partition_that_has_lost_its_only_replica_does_not_overwrite_its_backup() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    tiered.create("state", "1", &COMPACTED);
+    let written = Clients::of(tiered.bootstrap()).write("state", 0..5, true);
+    let id = await_backup(&tiered, "", |it| stated(it, "state") == (0..6))["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+    tiered.take(1).terminate();
+    std::fs::remove_dir_all(tiered.data(1).join("state-0")).expect("removed");
+    tiered.start_node(1);
+    Clients::of(tiered.bootstrap()).write("state", 9..10, true);
+    wait_until("health warns", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("its log has begun again"));
+
+    let data = tiered.data(9).display().to_string();
+    restore(&tiered, &format!("--data {data} --read-only"));
+    std::fs::remove_dir_all(tiered.store().join(format!("ottla/backup/logs/{id}/0"))).expect("removed");
+    let copy = serve(&tiered, &["--data", &data]);
+    assert_eq!(Clients::of(copy.address.to_string()).read("state", None), written);
+    await_backup(&tiered, "", |it| stated(it, "state") == (0..2));
+}
+
+#[test]
 fn a_share_group_goes_on_at_the_restored_end() {
     let mut tiered = Tiered::start(1, &BACKUP);
     tiered.create("t", "1", &[]);

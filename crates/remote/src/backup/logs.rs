@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_log::storage::log::{FetchIsolation, Log};
 use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, Record};
 
@@ -109,6 +110,13 @@ impl Index {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the log has begun again without any of these records, as after the loss of its
+    /// only disk.
+    fn is_last_copy(&self, log: &Log) -> bool {
+        let shares_nothing = log.end_offset_for_epoch(self.last_epoch).is_some_and(|(_, end)| end <= self.log_start_offset);
+        shares_nothing && self.size_bytes > 0 && self.log_start_offset < self.end_offset
     }
 
     /// Returns whether the log continues this backup, and is not much smaller.
@@ -242,6 +250,14 @@ pub async fn back_up(
     }
     let indexes = indexes_among(&names);
     let (previous_name, previous) = store.newest::<Index>(&indexes).await?.sound.unwrap_or_default();
+    // The coordinators' new records make their old ones worthless.
+    if previous.is_last_copy(log) && !topic_name::is_internal(&log.topic_partition().topic) {
+        return Err(failed(format!(
+            "its log has begun again, and only the backup has the earlier records; save them with 'ottla restore --from URL --data DIR \
+             --read-only', then remove {}",
+            store.url(&folder)
+        )));
+    }
     let (log_start_offset, end_offset, is_encrypted) = (log.log_start_offset(), log.last_stable_offset(), store.is_encrypted());
     let is_usable = !previous_name.is_empty() && previous.is_encrypted == is_encrypted && previous.missing_piece(&names).is_none();
     // Pieces do not expire as segments do, and nobody reads them before a restore. So they must not

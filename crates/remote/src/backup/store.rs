@@ -85,7 +85,7 @@ impl Store {
         self.storage.own_key(&format!("backup/{name}"))
     }
 
-    fn url(&self, name: &str) -> String {
+    pub(super) fn url(&self, name: &str) -> String {
         self.storage.bucket().url_of(&self.key(name))
     }
 
