@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::fixture::wait_until;
-use crate::broker::{Broker, command};
+use super::fixture::{files, wait_until};
+use crate::broker::{Broker, batch, command};
 use crate::cluster::tool;
 
 fn serve(dir: &Path, options: &str) -> Command {
@@ -78,4 +78,29 @@ fn a_store_can_be_added_and_given_up() {
     for options in ["", " --remote store", " --override remote.log.storage.system.enable=false", ""] {
         assert_eq!(start(dir.path(), &format!("--data data{options}")).terminate(), Some(0));
     }
+}
+
+const QUICK: &str = "--override remote.backup.interval.ms=100 --override log.remote.upload.interval.ms=1000";
+
+/// Returns both outputs of a tool, with one space between words.
+fn said(dir: &Path, line: &str) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_ottla")).args(line.split(' ')).current_dir(dir).output().unwrap();
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn await_dry_run(dir: &Path, words: &str) {
+    wait_until(words, || said(dir, "restore --from store --dry-run").contains(words));
+}
+
+#[test]
+fn a_backup_that_vanishes_is_stored_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = start(dir, &format!("--data data --remote store {QUICK} --override remote.log.sweep.interval.ms=500"));
+    node.connect().create_topic_with("table", 1, &[("remote.storage.enable", "false"), ("min.compaction.lag.ms", "9000000000000")]);
+    node.connect().produce("table", 0, batch(&["a"]), -1);
+    said(dir, &format!("configs --bootstrap-server {} --alter --topic table --add-config cleanup.policy=compact --yes", node.address));
+    await_dry_run(dir, "table 0 0 1 0 backup");
+    std::fs::rename(dir.join("store/ottla/backup"), dir.join("expired")).unwrap();
+    await_dry_run(dir, "table 0 0 1 0 backup");
 }

@@ -9,7 +9,7 @@ use ottla_remote::backup::cluster::{Metadata, Position, Positions, is_bookkeepin
 use ottla_remote::backup::{Store, logs};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::state::{Backups, Part};
 use crate::broker::config::may_be_secret;
@@ -74,6 +74,17 @@ impl Rounds {
         if has_succeeded { self.backups.config.interval } else { self.backups.config.interval.min(RETRY) }
     }
 
+    /// Returns whether it is time to compare an unchanged part with the bucket, where a lifecycle rule
+    /// or a person may have deleted it.
+    fn is_check_due(&self, checked_at: &mut Instant) -> bool {
+        let interval = Duration::from_millis(self.broker.config().long("remote.log.sweep.interval.ms").unsigned_abs());
+        let is_due = checked_at.elapsed() >= interval;
+        if is_due {
+            *checked_at = Instant::now();
+        }
+        is_due
+    }
+
     fn is_withheld(&self, topic: &str) -> bool {
         !self.store.is_encrypted() && self.backups.config.is_secret(topic, &|name| self.broker.image().topics.topic(name).is_some())
     }
@@ -81,7 +92,11 @@ impl Rounds {
     async fn metadata(self: &Arc<Self>) {
         // The image in the bucket, and when the next deleted topic's backup is to go.
         let mut stored: Option<(Arc<MetadataImage>, i64)> = None;
+        let mut checked_at = Instant::now();
         loop {
+            if self.is_check_due(&mut checked_at) {
+                stored = None;
+            }
             let image = self.broker.image();
             if !stored.as_ref().is_some_and(|(old, due_ms)| self.broker.clock.now_ms() < *due_ms && old.same_state(&image)) {
                 stored = self.backups.attempt(Part::Metadata, self.save_metadata()).await;
@@ -129,11 +144,12 @@ impl Rounds {
 
     async fn positions(self: &Arc<Self>) {
         let (mut stored, mut requests) = (None, self.backups.positions_requested.subscribe());
+        let mut checked_at = Instant::now();
         loop {
             let (requested, now_ms) = (*requests.borrow_and_update(), self.broker.clock.now_ms());
             let mut present = self.each_log(|_, partition, log| Some(position(partition, log))).await;
             present.sort_unstable_by_key(|position| (position.topic_id, position.partition));
-            if stored.as_ref() != Some(&present) {
+            if self.is_check_due(&mut checked_at) || stored.as_ref() != Some(&present) {
                 let positions = Positions::new(present.clone(), now_ms);
                 stored = self.backups.attempt(Part::Positions, self.save_positions(positions)).await.map(|()| present);
             }
@@ -166,7 +182,11 @@ impl Rounds {
         let mut stored: BTreeMap<TopicPartition, Mark> = BTreeMap::new();
         let mut running: BTreeSet<TopicPartition> = BTreeSet::new();
         let mut tasks: JoinSet<(TopicPartition, Option<Mark>)> = JoinSet::new();
+        let mut checked_at = Instant::now();
         loop {
+            if self.is_check_due(&mut checked_at) {
+                stored.clear();
+            }
             for (name, mark) in std::iter::from_fn(|| tasks.try_join_next()).flatten() {
                 running.remove(&name);
                 stored.extend(mark.map(|mark| (name, mark)));
