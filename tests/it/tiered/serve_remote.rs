@@ -104,3 +104,21 @@ fn a_backup_that_vanishes_is_stored_again() {
     std::fs::rename(dir.join("store/ottla/backup"), dir.join("expired")).unwrap();
     await_dry_run(dir, "table 0 0 1 0 backup");
 }
+
+#[test]
+fn neither_a_long_name_nor_a_stray_file_stops_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = start(dir, &format!("--data data --remote store {QUICK}"));
+    node.connect().create_topic(&"x".repeat(249), 1);
+    node.connect().produce(&"x".repeat(249), 0, batch(&["a"]), -1);
+    await_dry_run(dir, " 1 none");
+    node.kill();
+    let before = said(dir, "restore --from store --dry-run");
+    for file in files(&dir.join("store/ottla/backup")) {
+        for folder in file.ancestors().skip(1).take(3) {
+            [".DS_Store", "Thumbs.db"].iter().for_each(|name| std::fs::write(folder.join(name), "x").unwrap());
+        }
+    }
+    assert_eq!(said(dir, "restore --from store --dry-run"), before);
+}

@@ -93,10 +93,13 @@ impl Store {
         RemoteError::Damaged { object: self.url(name), reason: reason.to_string() }.into()
     }
 
-    /// Returns the sorted names that begin with `prefix`.
+    /// Returns the sorted names that begin with `prefix`, without files such as `.DS_Store`.
     pub(super) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
         let (objects, root) = (self.storage.bucket().list(&self.key(prefix)).await?, self.key(""));
-        Ok(objects.iter().filter_map(|object| object.key.strip_prefix(&root).map(str::to_owned)).collect())
+        let names = objects.iter().filter_map(|object| object.key.strip_prefix(&root));
+        let is_ours =
+            |name: &&str| name.rsplit('/').next().unwrap_or_default().bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        Ok(names.filter(is_ours).map(str::to_owned).collect())
     }
 
     pub(super) async fn get<T: Stored>(&self, name: &str) -> Result<T> {
