@@ -122,3 +122,16 @@ fn neither_a_long_name_nor_a_stray_file_stops_a_restore() {
     }
     assert_eq!(said(dir, "restore --from store --dry-run"), before);
 }
+
+#[test]
+fn a_restored_cluster_does_not_claim_a_mistyped_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = start(dir, &format!("--data data --remote store {QUICK}"));
+    await_dry_run(dir, "Would restore");
+    node.kill();
+    assert!(said(dir, "restore --from store --data new --yes").ends_with("ottla serve --data new --remote store"));
+    let node = start(dir, &format!("--data new --remote stor {QUICK}"));
+    wait_until("it is refused", || said(dir, &format!("health --bootstrap-server {}", node.address)).contains("restored from another"));
+    assert!(!dir.join("stor/ottla").exists());
+}

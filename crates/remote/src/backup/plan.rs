@@ -258,6 +258,11 @@ async fn old_cluster(store: &Store, request: &Request, owner: Option<&String>) -
     Ok(old.clone())
 }
 
+/// Returns whether a cluster has come from a restore. No other one has used so many producer ids.
+pub fn is_restored(image: &MetadataImage) -> bool {
+    image.producer_ids.next_producer_id >= Some(PRODUCER_ID_STEP)
+}
+
 /// Returns the brokers that were running or had replicas.
 fn old_brokers(image: &MetadataImage) -> BTreeSet<i32> {
     let replicas = image.topics.iter().flat_map(|topic| topic.partitions.values()).flat_map(|partition| target_replicas(partition));

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_bucket::Condition;
+use ottla_remote::backup::plan::is_restored;
 use ottla_remote::marker::{self, DeletedTopic, Found, Marker, Note, Notes, Verdict};
 use ottla_remote::records::OWNER_TOPIC;
 use tokio::time::Instant;
@@ -117,7 +118,14 @@ impl Tiering {
                 ownership.read_notes(state).await?;
             }
             let has_changed = *first_found.get_or_insert_with(|| found.clone()) != found;
-            match (state.notes.judge(&found, &ownership.cluster_id), found) {
+            let verdict = match state.notes.judge(&found, &ownership.cluster_id) {
+                Verdict::Free if found == Found::Nothing && is_restored(&self.replicas.image()) => Verdict::Foreign {
+                    reason: "is missing, so this cluster was restored from another bucket or prefix".to_owned(),
+                    code: ownership.cluster_id.clone(),
+                },
+                verdict => verdict,
+            };
+            match (verdict, found) {
                 // Another broker has made the first claim since the marker was read.
                 _ if state.notes.store_id != store_id => {}
                 (Verdict::Ours | Verdict::Free, _) if !claims => return Ok(()),

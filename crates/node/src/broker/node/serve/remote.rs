@@ -66,7 +66,7 @@ impl Start<'_> {
         let dir = self.dir.display();
         match self.url {
             Some(url) if place(url) != place(before.trim_end()) => {
-                bail!("{dir} keeps its records in another store: {again}, or copy all objects and then delete {}", mark.display())
+                bail!("{dir} keeps its records in another store: {again}, or, if the new store has all objects, delete {}", mark.display())
             }
             None if !self.properties.contains_key(ENABLE) => {
                 bail!("{dir} uses a store: {again}, or do without tiered topics and backups with --override {ENABLE}=false")

@@ -54,8 +54,8 @@ impl Round<'_> {
         let (first, end, store) = (hole.start, hole.end, tiering.storage().bucket());
         Err(unreadable.map(text).unwrap_or_else(|| {
             format!(
-                "{store} lacks the offsets {first} to {} of {name}; bring the objects back, or give up all before offset {end} with \
-                 kafka-delete-records",
+                "{store} lacks the offsets {first} to {} of {name}; check the bucket and prefix, bring the objects back, or give up \
+                 all before offset {end} with kafka-delete-records",
                 end - 1
             )
         }))
