@@ -135,3 +135,13 @@ fn a_restored_cluster_does_not_claim_a_mistyped_store() {
     wait_until("it is refused", || said(dir, &format!("health --bootstrap-server {}", node.address)).contains("restored from another"));
     assert!(!dir.join("stor/ottla").exists());
 }
+
+#[test]
+fn a_restore_does_not_advise_to_open_a_secured_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = start(dir, &format!("--data data --secure --remote store {QUICK}"));
+    await_dry_run(dir, "lets everybody in");
+    node.kill();
+    assert!(said(dir, "restore --from store --data new --yes").ends_with("ottla serve --data new --remote store --secure"));
+}

@@ -37,6 +37,8 @@ pub(super) const SNAPSHOT: SnapshotId = SnapshotId { end_offset: 2, epoch: 1 };
 pub(super) const BROKER_EPOCH: i64 = 1;
 /// More producer ids than the old cluster can have given out since its last backup.
 const PRODUCER_ID_STEP: i64 = 1 << 40;
+const PLAINTEXT: i16 = 0;
+const WAS_SECURED: &str = "the old cluster had TLS or logins; without --secure or the old properties, the new one lets everybody in";
 /// Stands for the restore among the brokers that have stored positions.
 const NO_BROKER: i32 = -1;
 
@@ -103,6 +105,11 @@ impl Plan {
         store.newest(&store.list(&name(cluster_id)).await?).await?.or_fail(&mut Vec::new())
     }
 
+    /// Returns whether the old cluster had a listener with TLS or a login.
+    pub fn was_secured(&self) -> bool {
+        self.warnings.iter().any(|warning| warning == WAS_SECURED)
+    }
+
     /// Reads the bucket and changes nothing.
     pub async fn make(store: &Store, request: &Request) -> Result<Plan> {
         let old_owner = marker::owner(&store.storage).await?;
@@ -151,6 +158,9 @@ impl Plan {
     fn records(&mut self, mut image: MetadataImage, random: &mut Random) -> Result<Vec<VersionedRecord>> {
         let keeps_replicas = old_brokers(&image).iter().eq(&self.brokers);
         let old = std::mem::take(&mut image.cluster);
+        if old.brokers.values().flat_map(|broker| &broker.listeners).any(|listener| listener.security_protocol != PLAINTEXT) {
+            self.warnings.push(WAS_SECURED.to_owned());
+        }
         let rack = |id: i32| old.broker(id).and_then(|broker| broker.rack.clone());
         for &id in &self.brokers {
             let like = old.broker(id).or(old.brokers.values().next());

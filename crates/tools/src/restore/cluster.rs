@@ -145,6 +145,9 @@ fn next_step(options: &Options, target: &Target, plan: &Plan) -> Result<String, 
     if options.has("read-only") {
         line.push_str(" --override remote.backup.enable=false");
     }
+    if plan.was_secured() && !options.has("config") {
+        line.push_str(" --secure");
+    }
     if options.has("remote-config") {
         line.push_str(", and the bucket's rsm.config.*");
     }
