@@ -58,7 +58,7 @@ fn the_nodes_of_a_cluster_share_the_store() {
 #[test]
 fn new_topics_are_tiered_unless_they_say_otherwise_or_are_compacted() {
     let dir = tempfile::tempdir().unwrap();
-    let node = start(dir.path(), "--data data --remote store");
+    let node = start(dir.path(), "--data data --remote store --override log.local.retention.ms=3600000");
     for (topic, config) in
         [("usual", ("retention.ms", "1")), ("off", ("remote.storage.enable", "false")), ("table", ("cleanup.policy", "compact"))]
     {

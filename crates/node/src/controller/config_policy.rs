@@ -39,6 +39,14 @@ impl Controller {
             let policy = self.schema.effective_topic_value(CLEANUP_POLICY, configs, broker, cluster).unwrap_or_default();
             if !policy.contains("compact") {
                 configs.insert(TIERED.to_owned(), "true".to_owned());
+                // The client has not asked for tiering, so the brokers' local retention must not make
+                // its shorter retention invalid.
+                for (whole, local) in [("retention.ms", "local.retention.ms"), ("retention.bytes", "local.retention.bytes")] {
+                    let limit = |name: &str| self.schema.effective_topic_value(name, configs, broker, cluster)?.trim().parse::<i64>().ok();
+                    if limit(whole).zip(limit(local)).is_some_and(|(whole, local)| whole >= 0 && (local == -1 || local > whole)) {
+                        configs.entry(local.to_owned()).or_insert_with(|| "-2".to_owned());
+                    }
+                }
             }
         }
     }
