@@ -18,7 +18,13 @@ pub(crate) fn replicas(flow: &Flow, key: &str, admin: &Admin) -> Option<i16> {
 
 /// Returns the error of a topic that was to get the replicas of `key`.
 pub(crate) fn not_created(flow: &Flow, side: Side, name: &str, key: &str, error: &ClientError) -> ConnectError {
-    let advice = if error.is(ErrorCode::InvalidReplicationFactor) { format!("; lower or remove {key}") } else { String::new() };
+    let advice = if error.is(ErrorCode::InvalidReplicationFactor) {
+        format!("; lower or remove {key}")
+    } else if error.to_string().contains("Tiered Storage functionality is disabled") {
+        "; give that cluster a store, or add remote.storage.enable to config.properties.exclude".to_owned()
+    } else {
+        String::new()
+    };
     flow.failure(side, &format!("create the topic {name}"), &format!("{}{advice}", error.to_string().trim_end_matches('.')))
 }
 
