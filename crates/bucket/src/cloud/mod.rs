@@ -145,6 +145,12 @@ impl Store for Cloud {
 
     async fn list(&self, prefix: &str) -> Result<Vec<Object>> {
         let mut objects = self.pages(prefix, PaginatedListOptions::default()).await?.0;
+        // Some programs store an empty object for each folder, and `object_store` cuts off its slash.
+        if objects.iter().any(|object| object.size == 0) {
+            let parents = objects.iter().flat_map(|object| object.key.match_indices('/').map(move |(end, _)| &object.key[..end]));
+            let folders: BTreeSet<String> = parents.collect::<BTreeSet<&str>>().into_iter().map(str::to_owned).collect();
+            objects.retain(|object| object.size > 0 || !folders.contains(&object.key));
+        }
         // For Azure, `object_store` leaves out the object whose key is the prefix itself.
         if self.url.starts_with("az:") && !prefix.is_empty() && !prefix.ends_with(['/', '.']) {
             match self.head(prefix).await {

@@ -45,6 +45,14 @@ async fn a_list_is_whole_or_an_error() {
 }
 
 #[tokio::test]
+async fn a_list_leaves_out_the_objects_that_stand_for_folders() {
+    let object = |key| format!("<Contents><Key>{key}</Key><Size>0</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>");
+    let page = format!("<ListBucketResult>{}</ListBucketResult>", ["a/", "a/b/", "a/b/c"].map(object).concat());
+    let listed = Mock::start(move |_| response(200, &page)).bucket(S3).list("").await.unwrap();
+    assert_eq!(Vec::from_iter(listed.iter().map(|object| object.key.as_str())), ["a/b/c"]);
+}
+
+#[tokio::test]
 async fn an_error_names_the_object_and_the_next_step_but_no_secret() {
     for settings in [S3, GCS, AZURE] {
         let echo = |request: &str| format!("<Error><Code>AccessDenied</Code><Message>No.\n{request}</Message></Error>");
