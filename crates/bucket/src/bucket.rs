@@ -96,6 +96,17 @@ impl Bucket {
         self.store.put(&self.whole(key)?, data, Some(condition)).await.map_err(self.failed("write", key))
     }
 
+    /// Writes unless the condition fails, and without it if the store refuses all conditions. So only
+    /// the next read tells who has won.
+    pub async fn try_put(&self, key: &str, data: Bytes, condition: Condition) -> Result<(), Error> {
+        let Some(error) = self.put_if(key, data.clone(), condition).await.err().filter(|it| it.kind != ErrorKind::Conflict) else {
+            return Ok(());
+        };
+        let is_refused = error.answer().is_some_and(|answer| matches!(answer.status, 400 | 501));
+        let lacks_conditions = is_refused && matches!(self.honours_conditions().await, Ok(false));
+        if lacks_conditions { self.put(key, data).await } else { Err(error) }
+    }
+
     pub fn upload(&self, key: &str) -> Upload {
         Upload::new(self.url_of(key), self.whole(key).map(|key| Arc::clone(&self.store).writer(key)))
     }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_bucket::{Condition, ErrorKind};
+use ottla_bucket::Condition;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use serde_json::{Value, json};
@@ -75,13 +75,7 @@ pub async fn read(storage: &RemoteStorage) -> Result<(Found, Condition), RemoteE
 /// Tries to replace the marker. Only the next [`read`] tells who has won, because some stores ignore
 /// conditions.
 pub async fn write(storage: &RemoteStorage, marker: &Marker, condition: Condition) -> Result<(), RemoteError> {
-    let (bucket, key) = (storage.bucket(), storage.own_key(NAME));
-    let Some(error) = bucket.put_if(&key, marker.to_bytes(), condition).await.err().filter(|it| it.kind() != ErrorKind::Conflict) else {
-        return Ok(());
-    };
-    let is_refused = error.answer().is_some_and(|answer| matches!(answer.status, 400 | 501));
-    let lacks_conditions = is_refused && matches!(bucket.honours_conditions().await, Ok(false));
-    let written = if lacks_conditions { bucket.put(&key, marker.to_bytes()).await } else { Err(error) };
+    let written = storage.bucket().try_put(&storage.own_key(NAME), marker.to_bytes(), condition).await;
     written.map_err(|error| RemoteError::Unavailable(error.to_string()))
 }
 

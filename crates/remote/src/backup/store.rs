@@ -5,7 +5,7 @@ use std::fmt::Display;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
-use ottla_bucket::{Condition, ErrorKind};
+use ottla_bucket::Condition;
 
 use super::format::{self, Stored, Unreadable};
 use crate::{RemoteError, RemoteStorage};
@@ -162,10 +162,8 @@ impl Store {
 
     /// Writes an object unless it exists, and returns what it holds then.
     pub(super) async fn put_once<T: Stored>(&self, name: &str, value: &T) -> Result<T> {
-        match self.storage.bucket().put_if(&self.key(name), self.pack(name, value).await?, Condition::Absent).await {
-            Err(error) if error.kind() != ErrorKind::Conflict => Err(error.into()),
-            _ => self.get(name).await,
-        }
+        self.storage.bucket().try_put(&self.key(name), self.pack(name, value).await?, Condition::Absent).await?;
+        self.get(name).await
     }
 
     pub(super) async fn delete(&self, names: &[String]) -> Result<()> {

@@ -53,6 +53,14 @@ async fn a_list_leaves_out_the_objects_that_stand_for_folders() {
 }
 
 #[tokio::test]
+async fn a_server_that_refuses_conditions_gets_the_object_without_one() {
+    let mock =
+        Mock::start(|request| if request.contains("if-none-match") { refusal(501, "NotImplemented") } else { response(200, EMPTY_LIST) });
+    mock.bucket(S3).try_put("plan", "1".into(), Condition::Absent).await.unwrap();
+    assert_eq!((mock.count(&["PUT /b/plan"]), mock.count(&["PUT /b/plan", "if-none-match"])), (2, 1));
+}
+
+#[tokio::test]
 async fn an_error_names_the_object_and_the_next_step_but_no_secret() {
     for settings in [S3, GCS, AZURE] {
         let echo = |request: &str| format!("<Error><Code>AccessDenied</Code><Message>No.\n{request}</Message></Error>");
