@@ -98,18 +98,38 @@ fn the_changes_of_one_request_are_judged_together() {
     }
 }
 
-#[tokio::test]
-async fn a_default_behind_a_reference_cannot_be_undercut() {
-    let mut serve = command(&["--ephemeral", "--listen", "127.0.0.1:0"]);
+fn with_provider(storage: &str) -> std::process::Command {
+    let mut serve = command(&[storage, "--listen", "127.0.0.1:0"]);
     for setting in [
         "topic.policy.protected.pattern=kept",
         "config.providers=env",
         "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider",
-        "config.providers.env.param.allowlist.pattern=KEEP",
+        "config.providers.env.param.allowlist.pattern=KEEP.*",
     ] {
         serve.args(["--override", setting]);
     }
-    let broker = Broker::start_command(serve.env("KEEP", "-1"));
+    serve
+}
+
+#[tokio::test]
+async fn a_default_behind_a_lost_reference_deletes_nothing() {
+    let (_keep, dir) = data_dir();
+    let data = format!("--data={}", dir.display());
+    let broker = Broker::start_command(with_provider(&data).env("KEEP", "31536000000").env("KEEP_BY", "compact"));
+    let defaults = "log.retention.ms=${env:KEEP},log.cleaner.min.compaction.lag.ms=${env:KEEP},log.cleanup.policy=${env:KEEP_BY}";
+    done(at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{defaults}"))).await;
+    broker.connect().create_topic("kept", 1);
+    broker.kill();
+    let broker = Broker::start_command(&mut with_provider(&data));
+    let described = done(at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
+    for config in [" retention.ms=-1 ", " cleanup.policy= ", " min.compaction.lag.ms=9223372036854775807 "] {
+        assert!(described.contains(config), "{config}: {described}");
+    }
+}
+
+#[tokio::test]
+async fn a_default_behind_a_reference_cannot_be_undercut() {
+    let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "-1"));
     done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=${env:KEEP}")).await;
     broker.connect().create_topic("kept", 1);
     refused(at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|retention.ms=1"), "is protected").await;

@@ -387,6 +387,16 @@ fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
         .try_for_each(|(definition, text)| definition.parse(text).and_then(|_| definition.check_effect(text)))
 }
 
+/// Returns the value that stands in for an unresolved reference, which may keep more than the file does.
+fn keeping_everything(name: &str) -> Option<&'static str> {
+    match name {
+        "log.retention.ms" | "log.retention.bytes" => Some("-1"),
+        "log.cleanup.policy" => Some(""),
+        "log.cleaner.min.compaction.lag.ms" => Some("9223372036854775807"),
+        _ => None,
+    }
+}
+
 /// Removes the configs that cannot be applied: static configs, invalid values, and per-broker
 /// configs that are set for all brokers. What is in `applied` stays, even if the file behind its
 /// reference is missing for a moment.
@@ -396,8 +406,13 @@ fn applicable(mut configs: Properties, applied: &Properties, per_broker: bool, n
         if applied.get(name) == Some(&*text) {
             return true;
         }
-        let checked =
-            references::resolve(name, text, &all, node).and_then(|value| validate_values(&BTreeMap::from([(name.clone(), value)])));
+        let value = references::resolve(name, text, &all, node);
+        if let (Err(error), Some(unlimited)) = (&value, keeping_everything(name)) {
+            tracing::error!(config = name, per_broker, "a dynamic broker config deletes no records until it can be read: {error}");
+            unlimited.clone_into(text);
+            return true;
+        }
+        let checked = value.and_then(|value| validate_values(&BTreeMap::from([(name.clone(), value)])));
         let applies = checked.is_ok() && !is_static(name) && !is_security(name) && (per_broker || !is_per_broker(name));
         if !applies {
             let reason = checked.err().map_or_else(|| "it cannot be set there".to_owned(), |error| error.to_string());
