@@ -35,7 +35,7 @@ pub(super) const BROKER: &[Definition] = &[
     no_default("remote.log.metadata.manager.listener.name", String, NonEmptyString, Medium),
     define("remote.log.metadata.custom.metadata.max.bytes", Int, "128", AtLeast(0), Low),
     define("remote.log.index.file.cache.total.size.bytes", Long, "1073741824", AtLeast(1), Low).cluster_wide(),
-    define("remote.log.index.file.cache.ttl.ms", Long, "900000", AtLeast(-1), Low).internal().harmless("indexes are cached in memory until others need their room"),
+    define("remote.log.index.file.cache.ttl.ms", Long, "900000", AtLeast(-1), Low).internal(),
     define("remote.log.manager.thread.pool.size", Int, "2", AtLeast(1), Medium).harmless(THREADS),
     define("remote.log.manager.copier.thread.pool.size", Int, "10", AtLeast(1), Medium).cluster_wide(),
     define("remote.log.manager.expiration.thread.pool.size", Int, "10", AtLeast(1), Medium).cluster_wide(),
