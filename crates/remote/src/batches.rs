@@ -19,6 +19,12 @@ const INDEX_INTERVAL: u64 = 4096;
 /// A transaction marker is smaller than this.
 const MAX_MARKER_SIZE: usize = 256;
 
+/// Returns whether this control batch aborts a transaction.
+pub fn is_abort_marker(batch: &[u8]) -> bool {
+    let key = BatchView::parse(batch).ok().and_then(|batch| batch.records().next()?.ok()?.key);
+    key.is_some_and(|key| ControlRecordType::parse(&key) == Some(ControlRecordType::Abort))
+}
+
 /// What is wrong with the batch at a position of the segment.
 #[derive(Debug)]
 pub(crate) struct Flaw {
@@ -199,8 +205,7 @@ impl Scan {
                 self.open.insert(header.producer_id);
             }
         } else if self.open.remove(&header.producer_id) {
-            let key = BatchView::parse(&self.head).ok().and_then(|batch| batch.records().next()?.ok()?.key);
-            let is_abort = key.is_some_and(|key| ControlRecordType::parse(&key) == Some(ControlRecordType::Abort));
+            let is_abort = is_abort_marker(&self.head);
             let wanted = (header.base_offset, header.producer_id);
             if is_abort && self.txn_index.binary_search_by_key(&wanted, |txn| (txn.last_offset, txn.producer_id)).is_err() {
                 return Err(self.walk.flaw(format!("the transaction index lacks the abort at offset {}", header.base_offset)));

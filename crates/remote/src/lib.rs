@@ -19,6 +19,7 @@ pub mod report;
 mod segment;
 mod storage;
 
+pub use batches::is_abort_marker;
 pub use cache::CacheStats;
 pub use encryption::Keys;
 pub use error::RemoteError;

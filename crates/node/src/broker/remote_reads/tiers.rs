@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_remote::list::Span;
-use ottla_remote::{AbortedTxn, RemoteError, RemoteStorage};
+use ottla_remote::{AbortedTxn, RemoteError, RemoteStorage, is_abort_marker};
 
-use crate::broker::share::is_abort_marker;
 use crate::broker::tiering::Tier;
 use crate::protocol::batch::Batches;
 use crate::protocol::error_code::ErrorCode;

@@ -6,10 +6,11 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use bytes::Bytes;
+use ottla_remote::is_abort_marker;
 
 use super::share_partition::LogBatch;
 use crate::common::file_slice::FileSlice;
-use crate::protocol::batch::{BATCH_OVERHEAD, BatchHeader, BatchView, ControlRecordType};
+use crate::protocol::batch::{BATCH_OVERHEAD, BatchHeader};
 use crate::protocol::records::Records;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
@@ -106,12 +107,6 @@ pub(super) fn is_marker(log: &Log, offset: i64) -> bool {
     let mut window = Window { records: &read.records, dir: &dir, bytes: Bytes::new(), start: 0 };
     let header = window.at(0, BATCH_OVERHEAD).ok().and_then(|bytes| BatchHeader::parse(bytes).ok());
     !read.first_entry_incomplete && header.is_some_and(|header| header.is_control() && header.base_offset == offset)
-}
-
-pub(in crate::broker) fn is_abort_marker(bytes: &[u8]) -> bool {
-    let Ok(view) = BatchView::parse(bytes) else { return false };
-    let first = view.records().next().and_then(Result::ok).and_then(|record| record.key);
-    first.as_deref().and_then(ControlRecordType::parse) == Some(ControlRecordType::Abort)
 }
 
 /// Returns the part of `records` that contains the offsets from `first` to `last`, in whole

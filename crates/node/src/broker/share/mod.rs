@@ -42,7 +42,6 @@ use ottla_service::exposition::Exposition;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 pub(crate) use self::fetch::{FetchedPartition, ShareFetch};
-pub(in crate::broker) use self::log_batches::is_abort_marker;
 use self::offset_reset::OffsetReset;
 pub(crate) use self::sessions::{FINAL_EPOCH, SessionContext, SessionKey, ShareSessions, TopicIdPartition};
 pub(crate) use self::share_partition::{AcknowledgementBatch, AcquireMode, acknowledge_type};
