@@ -553,12 +553,18 @@ fn a_schema_does_not_wait_for_the_interval() {
 }
 
 #[test]
-fn health_shows_a_broker_without_backups_and_a_backup_that_a_transaction_holds_back() {
+fn health_shows_a_broker_without_backups() {
     let mut tiered = Tiered::formatted(2, &BACKUP);
     tiered.configure(2, &["remote.backup.enable=false"]);
     (0..=2).for_each(|id| tiered.start_node(id));
     let health = || String::from_utf8_lossy(&tiered.try_tool("ottla health --output json").stdout).into_owned();
     wait_until("the broker is named", || health().contains("1 broker without backups: 2"));
+}
+
+#[test]
+fn a_backup_ages_while_a_transaction_holds_it_back() {
+    let tiered = Tiered::start(1, &BACKUP);
+    let health = || String::from_utf8_lossy(&tiered.try_tool("ottla health --output json").stdout).into_owned();
     let age_s = || health().split("the backup is ").nth(1).and_then(|rest| rest.split(' ').next()?.parse::<u64>().ok());
     tiered.create("state", "1", &COMPACTED);
     let clients = Clients::of(tiered.bootstrap());
