@@ -79,6 +79,7 @@ fn the_verdict_on_properties_is_that_of_a_start() {
 fn the_verdict_on_stored_configs_is_that_of_a_start() {
     for (resource_type, resource, name, value, words) in [
         (2, "orders", "preallocate", "true", "preallocate=true has no effect"),
+        (2, "orders", "retention.ms", "-2", "to protect records, '-1' applies"),
         (4, "1", "log.retention.ms", "soon", "a dynamic broker config is ignored"),
     ] {
         let node = Node::new(&["a"]);

@@ -128,6 +128,30 @@ async fn a_default_behind_a_lost_reference_deletes_nothing() {
 }
 
 #[tokio::test]
+async fn a_start_applies_every_default_that_it_can_and_names_each_other_once() {
+    let (_keep, dir) = data_dir();
+    let data = format!("--data={}", dir.display());
+    let broker = Broker::start_command(with_provider(&data).envs([("KEEP", "-1"), ("KEEP_BY", "compact"), ("KEEP_LOST", "99")]));
+    let defaults = "config.providers=own,config.providers.own.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider,\
+        log.cleanup.policy=${own:KEEP_BY},log.retention.ms=${env:KEEP},log.cleaner.delete.retention.ms=${env:KEEP_LOST},\
+        log.cleaner.dedupe.buffer.size=2000000,min.insync.replicas=2";
+    done(at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{defaults}"))).await;
+    broker.kill();
+    let log = tempfile::NamedTempFile::new().expect("a file");
+    let mut serve = with_provider(&data);
+    serve.stderr(log.reopen().expect("the file opens"));
+    let broker = Broker::start_command(serve.arg("--override=log.cleaner.threads=2").envs([("KEEP", "0"), ("KEEP_BY", "compact")]));
+    broker.connect().create_topic("kept", 1);
+    let described = done(at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
+    for config in [" retention.ms=-1 ", " cleanup.policy=compact ", " delete.retention.ms=31536000000 ", " min.insync.replicas=2 "] {
+        assert!(described.contains(config), "{config}: {described}");
+    }
+    assert_eq!(broker.terminate(), Some(0));
+    let log = std::fs::read_to_string(log.path()).expect("the log");
+    assert_eq!(log.matches("a dynamic broker config").count(), 3, "{log}");
+}
+
+#[tokio::test]
 async fn a_default_behind_a_reference_cannot_be_undercut() {
     let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "-1"));
     done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=${env:KEEP}")).await;

@@ -5,8 +5,8 @@
 //! invalid has no effect and is logged, because a record in the metadata log can no longer be
 //! refused. Source: `DynamicBrokerConfig`.
 //!
-//! Differs: the configs that decide which records are kept take effect even then. A node that starts
-//! would otherwise delete records by the retention in its file.
+//! Differs: Kafka then drops all other changes too. A node that starts would run on its file alone,
+//! and delete records by the retention there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -17,7 +17,7 @@ use ottla_wire::internal::Collect;
 use tokio::sync::watch;
 
 use super::references::{self, resolved};
-use super::{BrokerConfig, Endpoint};
+use super::{BrokerConfig, Endpoint, stand_ins};
 use crate::broker::access::settings::OF_AUTHORIZER;
 use crate::common::properties::BEYOND_KAFKA;
 use crate::controller::validation_backup;
@@ -32,14 +32,8 @@ type Properties = BTreeMap<String, String>;
 /// Most configs of a listener must be set for each broker. These may also be set for all brokers.
 const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "num.network.threads"];
 
-/// The dynamic configs that decide which records a topic keeps.
-const RETENTION: [&str; 5] = [
-    "log.retention.ms",
-    "log.retention.bytes",
-    "log.cleanup.policy",
-    "log.cleaner.min.compaction.lag.ms",
-    "log.cleaner.delete.retention.ms",
-];
+/// The configs with these prefixes change together, so that no listener opens with half of its security.
+const LISTENER_PREFIXES: [&str; 5] = ["listener", "advertised.listeners", "ssl.", "sasl.", "principal."];
 
 /// Thread counts that one change may at most double or halve.
 const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
@@ -54,6 +48,37 @@ const READ_AT_START: [(&str, &str); 2] = [
 /// A part of the node that can refuse a change of the configs.
 pub(crate) trait Reconfigurable: std::fmt::Debug + Send + Sync {
     fn validate(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String>;
+}
+
+/// A config as it is stored, and with its references resolved.
+#[derive(Clone, Debug, PartialEq)]
+struct Entry {
+    text: String,
+    value: String,
+}
+
+impl Entry {
+    fn literal(text: &str) -> Entry {
+        Entry { text: text.to_owned(), value: text.to_owned() }
+    }
+}
+
+/// The configs for all brokers, and then those for this one.
+type Layers = [BTreeMap<String, Entry>; 2];
+
+/// The stored configs that are valid one by one, and the errors for the log.
+#[derive(Debug, Default, PartialEq)]
+struct Reading {
+    layers: Layers,
+    errors: BTreeSet<String>,
+}
+
+/// What an update remembers, so that the next one repeats neither its work nor its errors.
+#[derive(Debug, Default)]
+struct LastUpdate {
+    seen: Reading,
+    applied: Layers,
+    logged: BTreeSet<String>,
 }
 
 /// The configs from each source, and the result.
@@ -74,6 +99,7 @@ pub struct DynamicConfig {
     /// The configs without effect that were already mentioned in the log, so that each is mentioned
     /// only once.
     mentioned: Mutex<BTreeSet<String>>,
+    last_update: Mutex<LastUpdate>,
     /// The wrapper keeps this public type unwind safe.
     reconfigurable: OnceLock<AssertUnwindSafe<Arc<dyn Reconfigurable>>>,
 }
@@ -87,6 +113,7 @@ impl DynamicConfig {
             static_config,
             snapshot: watch::Sender::new(Arc::new(snapshot)),
             mentioned: Mutex::default(),
+            last_update: Mutex::default(),
             reconfigurable: OnceLock::new(),
         }
     }
@@ -140,25 +167,106 @@ impl DynamicConfig {
     /// Applies the configs that `image` sets for brokers. Returns whether the current configs have
     /// changed.
     pub fn update(&self, image: &MetadataImage) -> bool {
-        let set_on = |resource: &ConfigResource| image.configs.resource(resource).map(|set| (**set).clone()).unwrap_or_default();
-        let own = ConfigResource { type_: ConfigResourceType::Broker, name: self.static_config.node_id.to_string() };
-        let old = self.snapshot();
-        let defaults = applicable(set_on(&ConfigResource::broker_default()), &old.defaults, false, &self.static_config);
-        let broker = applicable(set_on(&own), &old.broker, true, &self.static_config);
-        let apply = |defaults: &Properties, broker: &Properties| -> Result<bool, ConfigError> {
-            if (defaults, broker) == (&old.defaults, &old.broker) {
-                return Ok(false);
-            }
-            let current = Arc::new(self.merged(&[defaults, broker])?);
-            self.snapshot.send_replace(Arc::new(Snapshot { defaults: defaults.clone(), broker: broker.clone(), current }));
-            Ok(true)
+        let mut last = self.last_update.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.read(image, &last.applied, false);
+        if seen == last.seen {
+            return false;
+        }
+        last.seen = seen;
+        let Reading { layers: wanted, mut errors } = self.read(image, &last.applied, true);
+        let (layers, current) = match self.config_of(&wanted) {
+            Ok(current) => (wanted, Arc::new(current)),
+            Err(_) => self.closest(&last.applied, &wanted, &mut errors),
         };
-        apply(&defaults, &broker).unwrap_or_else(|error| {
-            let applied = apply(&with_retention(&old.defaults, &defaults), &with_retention(&old.broker, &broker));
-            let exception = if applied.is_ok() { ", except for retention and the cleanup policy" } else { "" };
-            tracing::error!(%error, "the dynamic broker configs could not be applied and stay as they were{exception}");
-            applied.unwrap_or(false)
-        })
+        for error in errors.difference(&last.logged) {
+            tracing::error!("{error}");
+        }
+        last.logged = errors;
+        if layers == last.applied {
+            return false;
+        }
+        let [defaults, broker] = texts(&layers);
+        self.snapshot.send_replace(Arc::new(Snapshot { defaults, broker, current }));
+        last.applied = layers;
+        true
+    }
+
+    /// Reads the configs that `image` sets for this node. Those in `applied` are resolved again only
+    /// with `refresh`, and keep their value if the file behind a reference is missing.
+    fn read(&self, image: &MetadataImage, applied: &Layers, refresh: bool) -> Reading {
+        let own = ConfigResource { type_: ConfigResourceType::Broker, name: self.static_config.node_id.to_string() };
+        let mut reading = Reading::default();
+        for (resource, per_broker, scope) in [(ConfigResource::broker_default(), false, "all brokers"), (own, true, "this broker")] {
+            let Some(set) = image.configs.resource(&resource) else { continue };
+            let at = usize::from(per_broker);
+            for (name, text) in set.iter() {
+                let known = applied[at].get(name).filter(|entry| entry.text == *text);
+                let value = match known {
+                    Some(entry) if !refresh => Ok(entry.value.clone()),
+                    _ => applicable(name, text, set, per_broker, &self.static_config),
+                };
+                let entry = match value {
+                    Ok(value) => Some(Entry { text: text.clone(), value }),
+                    Err(error) if known.is_some() => {
+                        reading.errors.insert(format!("a dynamic broker config keeps its last value: {name} of {scope}: {error}"));
+                        known.cloned()
+                    }
+                    Err(error) => {
+                        let stand_in = stand_ins::of_broker_config(name);
+                        let remark = stand_ins::remark(stand_in);
+                        reading.errors.insert(format!("a dynamic broker config is ignored: {name} of {scope}: {error}{remark}"));
+                        stand_in.map(Entry::literal)
+                    }
+                };
+                reading.layers[at].extend(entry.map(|entry| (name.clone(), entry)));
+            }
+        }
+        reading
+    }
+
+    /// Makes each change from `applied` to `wanted` that leaves the configs valid, and adds the others
+    /// to `errors`. A config changes in both layers at once, so that a hidden default stays hidden.
+    fn closest(&self, applied: &Layers, wanted: &Layers, errors: &mut BTreeSet<String>) -> (Layers, Arc<BrokerConfig>) {
+        let names = applied.iter().chain(wanted).flat_map(BTreeMap::keys).map(String::as_str);
+        let changed = names.filter(|name| applied.iter().zip(wanted).any(|(old, new)| old.get(*name) != new.get(*name))).collect_set();
+        let (of_listeners, others): (Vec<&str>, Vec<&str>) =
+            changed.into_iter().partition(|name| LISTENER_PREFIXES.iter().any(|prefix| name.starts_with(*prefix)));
+        let mut steps: Vec<Vec<&str>> = others.into_iter().map(|name| vec![name]).chain([of_listeners]).collect();
+        let mut reached = (applied.clone(), self.current());
+        let mut take = |names: &[&str], stand_in: Option<&str>| -> Result<(), ConfigError> {
+            let mut layers = reached.0.clone();
+            for (layer, wanted) in layers.iter_mut().zip(wanted) {
+                for &name in names {
+                    match wanted.get(name) {
+                        Some(entry) => layer.insert(name.to_owned(), stand_in.map_or_else(|| entry.clone(), Entry::literal)),
+                        None => layer.remove(name),
+                    };
+                }
+            }
+            let current = Arc::new(self.config_of(&layers)?);
+            reached = (layers, current);
+            Ok(())
+        };
+        // One change may make room for another.
+        loop {
+            let before = steps.len();
+            steps.retain(|names| take(names, None).is_err());
+            if steps.len() == before {
+                break;
+            }
+        }
+        for names in &steps {
+            let Err(error) = take(names, None) else { continue };
+            let stand_in = names.first().copied().and_then(stand_ins::of_broker_config);
+            let remark = stand_ins::remark(stand_in.filter(|_| take(names, stand_in).is_ok()));
+            errors.insert(format!("a dynamic broker config could not be applied: {}: {error}{remark}", names.join(", ")));
+        }
+        reached
+    }
+
+    fn config_of(&self, layers: &Layers) -> Result<BrokerConfig, ConfigError> {
+        let entries = layers.iter().flatten().filter(|(name, _)| !name.starts_with(references::PROVIDERS));
+        self.overridden(entries.map(|(name, entry)| (name.clone(), entry.value.clone())).collect(), &texts(layers).each_ref())
     }
 
     /// Checks whether these configs would be valid as all the configs that are set for this broker
@@ -188,19 +296,26 @@ impl DynamicConfig {
         self.validate_change(&merged)
     }
 
-    /// Returns the node's properties, overridden by each of the `layers` in turn. A config in a
-    /// layer also replaces its synonyms from earlier ones.
+    /// Returns the node's properties, overridden by each of the `layers` in turn.
     fn merged(&self, layers: &[&Properties]) -> Result<BrokerConfig, ConfigError> {
-        let mut merged = self.static_config.originals().clone();
+        let mut values = Vec::new();
         for layer in layers {
-            for (name, value) in resolved(layer, &self.static_config)? {
-                if synonyms::without_listener_prefix(&name).is_none() {
-                    for synonym in synonyms::of_broker_config(&name) {
-                        merged.remove(synonym);
-                    }
+            values.extend(resolved(layer, &self.static_config)?);
+        }
+        self.overridden(values, layers)
+    }
+
+    /// Returns the node's properties, overridden by the resolved `values` of `layers`. A config also
+    /// replaces its earlier synonyms.
+    fn overridden(&self, values: Vec<(String, String)>, layers: &[&Properties]) -> Result<BrokerConfig, ConfigError> {
+        let mut merged = self.static_config.originals().clone();
+        for (name, value) in values {
+            if synonyms::without_listener_prefix(&name).is_none() {
+                for synonym in synonyms::of_broker_config(&name) {
+                    merged.remove(synonym);
                 }
-                merged.insert(name, value);
             }
+            merged.insert(name, value);
         }
         let mut config = BrokerConfig::reparsed(merged, &self.static_config)?;
         config.references = references::renewable(layers, &self.static_config);
@@ -262,11 +377,8 @@ impl DynamicConfig {
     }
 }
 
-/// Returns `old` with the [`RETENTION`] of `new`.
-fn with_retention(old: &Properties, new: &Properties) -> Properties {
-    let kept = old.iter().filter(|(name, _)| !RETENTION.contains(&name.as_str()));
-    let taken = new.iter().filter(|(name, _)| RETENTION.contains(&name.as_str()));
-    kept.chain(taken).map(|(name, value)| (name.clone(), value.clone())).collect_map()
+fn texts(layers: &Layers) -> [Properties; 2] {
+    layers.each_ref().map(|layer| layer.iter().map(|(name, entry)| (name.clone(), entry.text.clone())).collect_map())
 }
 
 /// Returns Kafka's text for a change that a part of the node cannot follow. The text is odd because
@@ -297,6 +409,9 @@ impl DynamicConfig {
         };
         // The warning does not contain the value of an unknown config, which may be a secret.
         let said = match definition {
+            Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => {
+                Some(format!("{name}={text} is invalid and is ignored{}", stand_ins::remark(stand_ins::of_topic_config(name))))
+            }
             Some(definition) => definition.no_effect(text).map(|reason| format!("{name}={text} has no effect: {reason}")),
             None if super::is_known(name) => None,
             None => Some(super::unknown_config(name)),
@@ -387,40 +502,15 @@ fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
         .try_for_each(|(definition, text)| definition.parse(text).and_then(|_| definition.check_effect(text)))
 }
 
-/// Returns the value that stands in for an unresolved reference, which may keep more than the file does.
-fn keeping_everything(name: &str) -> Option<&'static str> {
-    match name {
-        "log.retention.ms" | "log.retention.bytes" => Some("-1"),
-        "log.cleanup.policy" => Some(""),
-        "log.cleaner.min.compaction.lag.ms" => Some("9223372036854775807"),
-        _ => None,
+/// Returns the value of one of `configs`. Refuses static configs, invalid values, and per-broker
+/// configs that are set for all brokers.
+fn applicable(name: &str, text: &str, configs: &Properties, per_broker: bool, node: &BrokerConfig) -> Result<String, ConfigError> {
+    let value = references::resolve(name, text, configs, node)?;
+    validate_values(&BTreeMap::from([(name.to_owned(), value.clone())]))?;
+    if is_static(name) || is_security(name) || (!per_broker && is_per_broker(name)) {
+        return Err(ConfigError::Config("it cannot be set there".to_owned()));
     }
-}
-
-/// Removes the configs that cannot be applied: static configs, invalid values, and per-broker
-/// configs that are set for all brokers. What is in `applied` stays, even if the file behind its
-/// reference is missing for a moment.
-fn applicable(mut configs: Properties, applied: &Properties, per_broker: bool, node: &BrokerConfig) -> Properties {
-    let all = configs.clone();
-    configs.retain(|name, text| {
-        if applied.get(name) == Some(&*text) {
-            return true;
-        }
-        let value = references::resolve(name, text, &all, node);
-        if let (Err(error), Some(unlimited)) = (&value, keeping_everything(name)) {
-            tracing::error!(config = name, per_broker, "a dynamic broker config deletes no records until it can be read: {error}");
-            unlimited.clone_into(text);
-            return true;
-        }
-        let checked = value.and_then(|value| validate_values(&BTreeMap::from([(name.clone(), value)])));
-        let applies = checked.is_ok() && !is_static(name) && !is_security(name) && (per_broker || !is_per_broker(name));
-        if !applies {
-            let reason = checked.err().map_or_else(|| "it cannot be set there".to_owned(), |error| error.to_string());
-            tracing::error!(config = name, per_broker, "a dynamic broker config is ignored: {reason}");
-        }
-        applies
-    });
-    configs
+    Ok(value)
 }
 
 #[cfg(test)]
@@ -488,10 +578,10 @@ mod tests {
     }
 
     #[test]
-    fn configs_that_contradict_each_other_leave_all_as_it_was() {
+    fn a_change_that_cannot_be_applied_holds_back_no_other() {
         let node = node(&[]);
         node.update(&image(&[("", "message.max.bytes", "200")]));
-        assert!(!node.update(&image(&[("", "message.max.bytes", "300"), ("", "log.roll.ms", "0")])));
-        assert_eq!(node.current().message_max_bytes, 200);
+        assert!(node.update(&image(&[("", "message.max.bytes", "300"), ("", "log.roll.ms", "0")])));
+        assert_eq!(node.current().message_max_bytes, 300);
     }
 }

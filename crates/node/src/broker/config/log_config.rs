@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ottla_log::internal::tier::TierConfig;
 
-use super::BrokerConfig;
+use super::{BrokerConfig, stand_ins};
 use crate::metadata::config::{self, ConfigValue, ConfigValues};
 use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::storage::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
@@ -18,12 +18,13 @@ impl BrokerConfig {
     ///
     /// The controller checks configs before it writes them to records. An override may still be
     /// invalid here, because another release wrote it or because only its own broker accepts it. It
-    /// is then ignored, because the log must open in any case. Topics without overrides share one
-    /// value, because a node may have hundreds of thousands of partitions.
+    /// is then ignored or replaced by a value that keeps records, because the log must open in any case.
+    /// Topics without overrides share one value, because a node may have hundreds of thousands of
+    /// partitions.
     pub fn log_config(&self, overrides: &BTreeMap<String, String>) -> Arc<LogConfig> {
         let parsed = overrides.iter().filter_map(|(name, text)| {
             let definition = config::topic().get(name)?;
-            Some((definition.name, definition.parse(text).ok()?))
+            Some((definition.name, stand_ins::topic_value(definition, text)?))
         });
         let parsed: Vec<_> = parsed.collect();
         if parsed.is_empty() {
@@ -37,7 +38,7 @@ impl BrokerConfig {
     /// Returns the configs of a tiered topic. [`LogConfig`] lacks them, because programs construct that.
     pub(crate) fn tier_config(&self, image: &MetadataImage, topic: &str) -> TierConfig {
         let resource = ConfigResource::topic(topic);
-        let own = |name: &str| config::topic().get(name)?.parse(image.configs.value(&resource, name)?).ok();
+        let own = |name: &str| stand_ins::topic_value(config::topic().get(name)?, image.configs.value(&resource, name)?);
         let value = |name: &str| own(name).or_else(|| self.topic_values.get(name).cloned()).unwrap_or(ConfigValue::Null);
         let long = |name: &str| value(name).as_i64().unwrap_or(-1);
         let local = |name: &str, whole: &str| if long(name) == -2 { long(whole) } else { long(name) };
@@ -128,5 +129,6 @@ mod tests {
         let config = BrokerConfig::from_properties(&BTreeMap::new()).expect("defaults are valid");
         let log = config.log_config(&properties(&[("segment.bytes", "1"), ("retention.ms", "5")]));
         assert_eq!((log.segment_bytes, log.retention_ms), (1 << 30, 5));
+        assert_eq!(config.log_config(&properties(&[("retention.ms", "-2")])).retention_ms, -1);
     }
 }

@@ -19,6 +19,7 @@ mod references;
 mod schema;
 pub(crate) mod schema_validation;
 mod scrub;
+mod stand_ins;
 mod structured;
 pub(crate) mod tiering;
 

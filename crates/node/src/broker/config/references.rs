@@ -19,7 +19,7 @@ type Properties = BTreeMap<String, String>;
 /// The settings of each provider, such as `class`, by its name.
 type Providers = BTreeMap<String, Properties>;
 
-const PROVIDERS: &str = "config.providers";
+pub(super) const PROVIDERS: &str = "config.providers";
 const ALLOWED_VARIABLES: &str = "param.allowlist.pattern";
 const ALLOWED_PATHS: &str = "param.allowed.paths";
 

@@ -1,0 +1,35 @@
+//! The values that stand in for stored configs that a node cannot apply.
+//!
+//! Differs: Kafka falls back to the next default, which may delete records that the config keeps.
+
+use crate::metadata::config::{self, ConfigValue, Definition};
+
+/// Returns the cautious value of a topic config, if it has one.
+pub(super) fn of_topic_config(name: &str) -> Option<&'static str> {
+    match name {
+        "retention.ms" | "retention.bytes" => Some("-1"),
+        "cleanup.policy" => Some(""),
+        "min.compaction.lag.ms" => Some("9223372036854775807"),
+        // A year. The cleaner writes the deadline into batches, so an endless one could not be undone.
+        "delete.retention.ms" => Some("31536000000"),
+        // A partition never requires more replicas than it has.
+        "min.insync.replicas" => Some("2147483647"),
+        "unclean.leader.election.enable" => Some("false"),
+        _ => None,
+    }
+}
+
+/// Returns the cautious value of a broker config, if it has one.
+pub(super) fn of_broker_config(name: &str) -> Option<&'static str> {
+    of_topic_config(config::topic().iter().find(|definition| definition.synonym == Some(name))?.name)
+}
+
+/// Returns the value of a config that is set on a topic, or its stand-in if `text` is invalid.
+pub(super) fn topic_value(definition: &Definition, text: &str) -> Option<ConfigValue> {
+    definition.parse(text).ok().or_else(|| definition.parse(of_topic_config(definition.name)?).ok())
+}
+
+/// Returns what the log adds about a config that is ignored.
+pub(super) fn remark(stand_in: Option<&str>) -> String {
+    stand_in.map(|value| format!("; to protect records, '{value}' applies until it is corrected")).unwrap_or_default()
+}
