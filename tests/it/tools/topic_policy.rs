@@ -152,6 +152,33 @@ async fn a_start_applies_every_default_that_it_can_and_names_each_other_once() {
 }
 
 #[tokio::test]
+async fn open_logs_follow_a_default_whose_file_comes_back() {
+    let ((_keep, dir), values) = (data_dir(), tempfile::tempdir().expect("a directory"));
+    let file = values.path().join("values");
+    let start = || {
+        Broker::start_with(&[
+            &format!("--data={}", dir.display()),
+            "--override=config.providers=file",
+            "--override=config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider",
+            &format!("--override=config.providers.file.param.allowed.paths={}", values.path().display()),
+        ])
+    };
+    std::fs::write(&file, "max=200").expect("written");
+    let broker = start();
+    let default = format!("message.max.bytes=${{file:{}:max}}", file.display());
+    done(at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{default}"))).await;
+    broker.kill();
+    std::fs::remove_file(&file).expect("removed");
+    let broker = start();
+    broker.connect().create_topic("open", 1);
+    let produce = || broker.connect().produce("open", 0, batch(&[&"x".repeat(300)]), 1).error_code;
+    assert_eq!(produce(), 0);
+    std::fs::write(&file, "max=200").expect("written");
+    broker.connect().create_topic("any-change", 1);
+    crate::registry::eventually("the limit applies", || (produce() == ErrorCode::MessageTooLarge.code()).then_some(()));
+}
+
+#[tokio::test]
 async fn a_default_behind_a_reference_cannot_be_undercut() {
     let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "-1"));
     done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=${env:KEEP}")).await;

@@ -58,6 +58,8 @@ pub struct Replicas {
     host: Arc<Host>,
     log_dirs: Arc<LogDirs>,
     log_configs: LogConfigs,
+    /// The configs of a topic without overrides, as of the last image.
+    log_defaults: Mutex<Arc<LogConfig>>,
     record_limits: RecordLimits,
     topics: RwLock<HashMap<String, HostedTopic>>,
     /// The last image that was applied to the partitions.
@@ -97,6 +99,7 @@ impl Replicas {
             host,
             log_dirs,
             log_configs,
+            log_defaults: Mutex::default(),
             record_limits: Box::new(|_, _| None),
             topics: RwLock::default(),
             image: RwLock::default(),
@@ -279,7 +282,16 @@ impl Replicas {
     }
 
     /// Creates all partitions of this broker, with the logs that are on its disks.
+    /// Returns whether the defaults of logs have changed since the last call. They change without a
+    /// record when the file behind a config's reference appears.
+    fn renew_log_defaults(&self, image: &MetadataImage) -> bool {
+        let new = (self.log_configs)(image, "");
+        let mut known = self.log_defaults.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *known, Arc::clone(&new)) != new
+    }
+
     fn apply_first(&self, image: &MetadataImage) {
+        self.renew_log_defaults(image);
         self.log_dirs.settle(&|found| {
             let topic = image.topics.topic(&found.topic)?;
             topic.partition(found.partition)?.replicas.contains(&self.host.broker_id).then_some(topic.id)
@@ -313,9 +325,11 @@ impl Replicas {
         }
         self.change_all(image, changes);
         let changed = delta.changed_configs();
-        if !changed.is_empty() {
-            let concerns_all =
-                changed.contains(&ConfigResource::broker_default()) || changed.contains(&ConfigResource::broker(self.host.broker_id));
+        let has_new_defaults = self.renew_log_defaults(image);
+        if has_new_defaults || !changed.is_empty() {
+            let concerns_all = has_new_defaults
+                || changed.contains(&ConfigResource::broker_default())
+                || changed.contains(&ConfigResource::broker(self.host.broker_id));
             let concerns = |topic: &str| concerns_all || changed.contains(&ConfigResource::topic(topic));
             self.change_hosted(image, Change::Configure, concerns);
         }
