@@ -161,6 +161,21 @@ fn the_only_replica_waits_for_the_store_after_it_has_lost_its_log() {
 }
 
 #[test]
+fn the_only_replica_continues_after_the_store_when_the_list_is_lost_too() {
+    let mut tiered = Tiered::start(1, &["rlmm.config.remote.log.metadata.topic.num.partitions=1", "remote.log.sweep.interval.ms=1"]);
+    tiered.fill("t", "1");
+    stop(&mut tiered, 1);
+    for lost in ["t-0", "__remote_log_metadata-0"] {
+        std::fs::remove_dir_all(tiered.data(1).join(lost)).expect("removed");
+    }
+    tiered.start_node(1);
+    assert_eq!(tiered.offset("t", -1), 30);
+    tiered.produce("t", 30..45);
+    tiered.await_offset("t", EARLIEST_LOCAL, 40);
+    tiered.assert_has("t", 0..45);
+}
+
+#[test]
 fn the_upload_interval_closes_a_quiet_segment() {
     let tiered = Tiered::start(1, &[]);
     tiered.create("t", "1", &[KEEPS_ALL]);

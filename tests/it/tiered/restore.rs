@@ -458,6 +458,33 @@ fn a_node_that_is_formatted_with_the_restored_id_keeps_off_the_backup() {
 }
 
 #[test]
+fn a_formatted_broker_that_leads_costs_no_record_of_the_bucket() {
+    let mut tiered = Tiered::start(2, &BACKUP);
+    tiered.tool("kafka-features downgrade --feature eligible.leader.replicas.version=0");
+    tiered.fill("t", "1:2");
+    tiered.create("state", "1:2", &COMPACTED);
+    let state = Clients::of(tiered.bootstrap()).write("state", 0..5, true);
+    let old = await_backup(&tiered, "", |it| stated(it, "t").end == 30 && stated(it, "state").end == 6);
+    lose_disks(&mut tiered, &[0, 1, 2]);
+    let id = new_id();
+    for node in [0, 2] {
+        restore(&tiered, &format!("--config {} --cluster-id {id}", tiered.properties(node)));
+    }
+    succeeded(ottla(&format!("storage format --config {} --cluster-id {id}", tiered.properties(1))));
+    (0..=2).for_each(|node| tiered.start_node(node));
+    assert_eq!(tiered.offset("t", -1), 30);
+    tiered.assert_has("t", 0..30);
+
+    Clients::of(tiered.bootstrap()).write("state", 9..10, true);
+    wait_until("health warns", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("its log has begun again"));
+    lose_disks(&mut tiered, &[0, 1, 2]);
+    let data = tiered.data(9).display().to_string();
+    restore(&tiered, &format!("--data {data} --of-cluster {}", old["oldClusterId"].as_str().expect("an id")));
+    let node = serve(&tiered, &["--data", &data]);
+    assert_eq!(Clients::of(node.address.to_string()).read("state", None), state);
+}
+
+#[test]
 fn a_read_only_copy_leaves_the_bucket_alone() {
     let mut tiered = Tiered::start(1, &BACKUP);
     tiered.create("t", "1", &["retention.ms=9000000000000"]);

@@ -197,12 +197,18 @@ impl<'a> View<'a> {
 
     /// For an empty log that is about to lead in `leader_epoch`: returns its new start, and the last
     /// segment of the latest history. Returns `None` if that has nothing beyond this log.
-    pub fn inheritance(self, leader_epoch: i32) -> Option<(i64, SegmentMetadata)> {
-        let earlier = || self.list.finished_from(0).filter(|entry| entry.last_epoch < leader_epoch);
+    /// `stored` are whole segments of the store that the list may have lost.
+    pub fn inheritance(self, leader_epoch: i32, stored: &[SegmentMetadata]) -> Option<(i64, SegmentMetadata)> {
+        let mut list = self.list.clone();
+        for segment in stored.iter().filter(|it| self.list.deleted.last().is_none_or(|deleted| it.end_offset >= deleted.end)) {
+            list.apply(&Event::new(segment, CopyStarted));
+            list.apply(&Event::new(segment, CopyFinished));
+        }
+        let earlier = || list.finished_from(0).filter(|entry| entry.last_epoch < leader_epoch);
         // Of equal ones this takes the newest upload.
         let last = earlier().rev().max_by_key(|entry| (entry.last_epoch, entry.end_offset)).filter(|last| !self.is_passed(last))?;
         let start = earlier().map(|entry| entry.start_offset).min()?;
-        Some((start.max(self.log_start_offset), self.list.metadata(last)))
+        Some((start.max(self.log_start_offset), list.metadata(last)))
     }
 
     /// Applies retention to both tiers. `local` has the base offset and size of each local segment.
@@ -232,7 +238,8 @@ impl<'a> View<'a> {
     /// passed it. Returns `None` if it has records that they lack.
     pub fn replacements(self, segment: &SegmentMetadata) -> Option<Vec<Span>> {
         let entry = Entry::new(segment, CopyFinished)?;
-        if self.is_passed(&entry) {
+        // A log that still starts at 0 has given nothing up. It may have begun without knowing the store.
+        if self.is_passed(&entry) && self.log_start_offset > 0 {
             return Some(Vec::new());
         }
         self.covering(self.shared(&entry).filter(|offsets| offsets.end > entry.end_offset)?)

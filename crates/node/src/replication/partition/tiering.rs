@@ -2,6 +2,7 @@
 //! follower.
 
 use ottla_log::internal::tier::RemoteEnd;
+use ottla_remote::backup::plan::is_restored;
 use ottla_remote::records::METADATA_TOPIC;
 
 use super::{Partition, PartitionAppendError, State};
@@ -40,7 +41,8 @@ impl<L: ReplicaLog> State<L> {
         }
         let is_clean = self.standing == Standing::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
         let is_trusted = is_clean || self.standing == Standing::Compared || self.leading_since.is_some() || registration.leader_epoch == 0;
-        let must_ask = !is_trusted && log.log_start_offset() == log.log_end_offset() && host.image().topics.topic(METADATA_TOPIC).is_some();
+        let has_tiered = || host.image().topics.topic(METADATA_TOPIC).is_some() || is_restored(&host.image());
+        let must_ask = !is_trusted && log.log_start_offset() == log.log_end_offset() && has_tiered();
         if must_ask { Standing::AwaitsStore } else { Standing::Unknown }
     }
 }

@@ -5,6 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_remote::SegmentMetadata;
+use ottla_remote::records::SegmentState;
 use tokio::time::timeout;
 
 use super::{Round, SEARCHES};
@@ -13,6 +15,10 @@ use crate::broker::tiering::{key_of, text};
 
 /// A list that takes longer counts as a failure, so that the operator hears of it.
 const LIST_PATIENCE: Duration = Duration::from_secs(10);
+
+fn advice(error: impl std::fmt::Display) -> String {
+    format!("{error}; mend the store, or give its records up by switching the topic's tiering off")
+}
 
 impl Round<'_> {
     pub(super) async fn inherit(&mut self) -> Result<(), String> {
@@ -23,10 +29,10 @@ impl Round<'_> {
         let turn = tiering.limits.elections.turn(SEARCHES).await;
         self.catch_up().await?;
         drop(turn);
+        let stored = if self.history.log_end_offset == 0 { self.unlisted_segments().await.map_err(advice)? } else { Vec::new() };
         let mut remote = None;
-        if let Some((start, segment)) = self.view(|view| view.inheritance(leader_epoch))? {
+        if let Some((start, segment)) = self.view(|view| view.inheritance(leader_epoch, &stored))? {
             let _turn = tiering.limits.searches.turn(SEARCHES).await;
-            let advice = |error| format!("{error}; mend the store, or give its records up by switching the topic's tiering off");
             let end = tiering.tier.download_end(&segment).await.map_err(advice)?;
             let start = end.epochs()?.first().map_or(start, |&(_, known)| start.max(known));
             tracing::warn!(
@@ -40,5 +46,29 @@ impl Round<'_> {
         tiering.limits.on_disk(move || partition.lead_after(leader_epoch, remote).map_err(|code| text(code.message()))).await?;
         self.again_in(0);
         Ok(())
+    }
+
+    /// Returns the whole segments that the list lacks. It may have been on the lost disk too, and a
+    /// restored cluster begins without one.
+    async fn unlisted_segments(&self) -> Result<Vec<SegmentMetadata>, String> {
+        let listed = timeout(LIST_PATIENCE, self.list_store()).await.unwrap_or_else(|_| Err("the store does not answer".to_owned()));
+        let mut listed = match listed {
+            Ok(listed) => listed,
+            // An outage must not stop the partitions that never had a record, so a list with any segment counts.
+            Err(error) => {
+                let mut has_segments = false;
+                self.tiering.tier.lists.each(&mut |_, _| has_segments = true);
+                return if has_segments { Ok(Vec::new()) } else { Err(error) };
+            }
+        };
+        self.view(|view| {
+            listed.retain(|it| it.is_whole && matches!(view.list.state(it.id), None | Some(SegmentState::CopyStarted)));
+            // Unfinished uploads alone are no sign of a loss.
+            if listed.iter().all(|it| view.list.state(it.id).is_some()) {
+                listed.clear();
+            }
+        })?;
+        let (stored, unreadable) = self.read_manifests(&listed).await;
+        unreadable.map_or(Ok(stored), |error| Err(text(error)))
     }
 }

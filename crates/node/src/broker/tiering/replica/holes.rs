@@ -4,7 +4,7 @@
 //! Differs: Kafka raises the log start over what its list lacks.
 
 use ottla_remote::records::SegmentState;
-use ottla_remote::{ListedSegment, RemoteError};
+use ottla_remote::{ListedSegment, RemoteError, SegmentMetadata};
 
 use super::{Round, SEARCHES};
 use crate::broker::side_by_side::side_by_side;
@@ -22,18 +22,7 @@ impl Round<'_> {
         let mut listed = self.list_store().await?;
         listed.retain(|it| it.is_whole && it.start_offset < last.end);
         self.view(|view| listed.retain(|it| view.list.state(it.id) != Some(SegmentState::CopyFinished)))?;
-        let (mut stored, mut unreadable) = (Vec::new(), None);
-        for some in listed.chunks(AT_ONCE) {
-            for result in side_by_side((0..some.len()).collect(), |at: usize| tiering.storage().describe(&some[at])).await {
-                match result {
-                    Ok(segment) => stored.push(segment),
-                    Err(error) => unreadable = Some(error),
-                }
-            }
-            if matches!(unreadable, Some(RemoteError::Unavailable(_))) {
-                break;
-            }
-        }
+        let (stored, unreadable) = self.read_manifests(&listed).await;
         drop(turn);
         let events = self.view(|view| view.mending(&stored))?;
         let count = events.iter().filter(|event| event.state == SegmentState::CopyFinished).count();
@@ -59,6 +48,24 @@ impl Round<'_> {
                 end - 1
             )
         }))
+    }
+
+    /// Returns the segments whose manifests can be read, and the last failure.
+    pub(super) async fn read_manifests(&self, listed: &[ListedSegment]) -> (Vec<SegmentMetadata>, Option<RemoteError>) {
+        let tiering = self.tiering;
+        let (mut stored, mut unreadable) = (Vec::new(), None);
+        for some in listed.chunks(AT_ONCE) {
+            for result in side_by_side((0..some.len()).collect(), |at: usize| tiering.storage().describe(&some[at])).await {
+                match result {
+                    Ok(segment) => stored.push(segment),
+                    Err(error) => unreadable = Some(error),
+                }
+            }
+            if matches!(unreadable, Some(RemoteError::Unavailable(_))) {
+                break;
+            }
+        }
+        (stored, unreadable)
     }
 
     pub(super) async fn list_store(&self) -> Result<Vec<ListedSegment>, String> {
