@@ -119,6 +119,11 @@ impl Note {
         Note { key: format!("store {unique}"), value: Some(store_id.to_string()) }
     }
 
+    /// Says where the cluster's brokers run, with one word for each.
+    pub fn addresses(addresses: &[String]) -> Note {
+        Note { key: "broker addresses".to_owned(), value: Some(addresses.join(" ")) }
+    }
+
     /// Begins the grace time of a deleted topic, or forgets the topic.
     pub fn deleted(topic_id: Uuid, topic: Option<&DeletedTopic>) -> Note {
         Note { key: format!("deleted {topic_id}"), value: topic.map(|topic| format!("{} {}", topic.name, topic.deleted_ms)) }
@@ -137,6 +142,7 @@ pub struct Notes {
     tokens: BTreeMap<String, Uuid>,
     last_token: Uuid,
     pub store_id: Option<Uuid>,
+    pub addresses: Vec<String>,
     pub deleted_topics: BTreeMap<Uuid, DeletedTopic>,
 }
 
@@ -162,6 +168,9 @@ impl Notes {
                 self.last_token = token;
             }
             (Some(("store", _)), _) => self.store_id = self.store_id.or(id),
+            (Some(("broker", "addresses")), _) => {
+                self.addresses = note.value.as_deref().unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+            }
             (Some(("deleted", topic_id)), _) => {
                 let Ok(topic_id) = topic_id.parse::<Uuid>() else { return };
                 let words = note.value.as_ref().and_then(|value| value.split_once(' '));

@@ -65,6 +65,27 @@ async fn a_cluster_loses_to_its_restored_successor() {
 }
 
 #[test]
+fn a_copy_at_another_address_deletes_nothing_until_the_operator_calls_it_a_move() {
+    let mut original = Tiered::start(1, &[]);
+    original.fill("t", "1");
+    original.take(1).terminate();
+    let mut copy = with_store_of(&original);
+    std::fs::remove_dir_all(copy.data(1)).expect("removed");
+    copy_dir(&original.data(1), &copy.data(1));
+    copy.start_node(1);
+    copy.produce("t", 35..45);
+    copy.await_offset("t", EARLIEST_LOCAL, 40);
+    copy.delete_records("t", 20);
+    copy.await_log(1, "takeover=moved-");
+    original.start_node(1);
+    original.assert_has("t", 0..35);
+    original.take(1).terminate();
+    let log = copy.log(1);
+    copy.alter_brokers(log.split_whitespace().find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
+    original.await_remote_segments("t", &[20, 30]);
+}
+
+#[test]
 fn a_broker_with_another_prefix_keeps_its_segments_and_uploads_none() {
     let mut tiered = Tiered::formatted(2, &[]);
     tiered.configure(2, &["rsm.config.key.prefix=other/"]);

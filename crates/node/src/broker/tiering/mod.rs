@@ -254,6 +254,7 @@ impl Tiering {
 
     async fn may_delete(&self, may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<bool, String> {
         self.owns_bucket().await?;
+        self.check_is_no_clone().await?;
         self.catch_up_with_controller().await?;
         Ok(may_go_on())
     }
